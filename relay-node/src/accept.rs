@@ -41,6 +41,7 @@ pub(crate) mod tests;
 mod transaction;
 
 pub use acceptor::Acceptor;
+pub(crate) use acceptor::Services;
 pub(crate) use body::RequestMemory;
 pub(crate) use checks::{Inspector, future_release_offer, trust};
 pub(crate) use client::Client;

@@ -35,7 +35,8 @@ mod send;
 pub(crate) mod tests;
 
 pub use engine::DeliveryEngine;
+pub(crate) use engine::Services;
 pub use queue_control::QueueControl;
 pub use report::metrics::{ConnectionKind, DeliveryMetrics};
-pub use run::{DeliveryContext, run};
+pub(crate) use run::{Channels, run};
 pub use sealane_config::relay::DeliveryOptions;

@@ -26,7 +26,7 @@ pub(crate) use plan::{
 use crate::memory::{body_cache::BodyCache, budget::Reservation};
 use addressee::Addressee;
 use keys::{KeyCache, Keys};
-use sealane_content::{MAX_MESSAGE_BYTES, NotDecrypted, ProtectError};
+use sealane_content::{NotDecrypted, ProtectError};
 use sealane_evidence::{SigningKey, reseal};
 use sealane_policy::{Mail, PolicySnapshot, ProtectionRule};
 use sealane_types::{DomainName, MessageId};
@@ -55,20 +55,21 @@ pub(crate) struct Protector {
 }
 
 impl Protector {
-    pub(crate) fn new(hostname: String, finder: KeyFinder, kept: BodyCache) -> Self {
+    /// Creates the protector. `trace_key` signs the trace of each message that it rewrites.
+    pub(crate) fn new(
+        hostname: String,
+        finder: KeyFinder,
+        kept: BodyCache,
+        trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
+    ) -> Self {
         Self {
             hostname,
             cache: KeyCache::default(),
             finder,
             kept,
             permits: Semaphore::new(MAX_CONCURRENT_REWRITES as usize),
-            trace_key: watch::channel(None).1,
+            trace_key,
         }
-    }
-
-    /// Signs the trace of each rewritten message with the key that is current at that moment.
-    pub(crate) fn signing(self, trace_key: watch::Receiver<Option<Arc<SigningKey>>>) -> Self {
-        Self { trace_key, ..self }
     }
 
     /// Returns the key that signs traces; `None` until the control plane has sent it.
@@ -82,12 +83,6 @@ impl Protector {
         let key = self.trace_key.borrow().clone();
         let again = key.and_then(|key| reseal(&key, &id.to_string(), &message));
         again.unwrap_or(message)
-    }
-
-    /// Creates a protector that uses only the keys in the policy, and looks up no others.
-    pub(crate) fn without_key_discovery(hostname: &str) -> Self {
-        let kept = BodyCache::new(4 * MAX_MESSAGE_BYTES as u64);
-        Self::new(hostname.to_owned(), KeyFinder::default(), kept)
     }
 
     /// Reserves memory for rewriting a message of `bytes` bytes, with 40 % extra for base64.

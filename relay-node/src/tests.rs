@@ -1,5 +1,6 @@
 //! Tests of acceptance and delivery together, with a queue in memory between them.
 mod decrypted;
+pub(crate) mod fakes;
 mod generated;
 mod model;
 mod rewrites;
@@ -98,10 +99,10 @@ struct Relay {
 }
 
 impl Relay {
-    async fn start(configure: impl FnOnce(Acceptor) -> Acceptor) -> Self {
+    async fn start(configure: impl FnOnce(&mut accept::Services)) -> Self {
         let (policy, watched) = watch::channel(None);
-        let (acceptor, queue) = accept::tests::acceptor(watched.clone()).await;
-        let acceptor = Arc::new(configure(acceptor));
+        let (acceptor, queue) = accept::tests::acceptor(watched.clone(), configure).await;
+        let acceptor = Arc::new(acceptor);
         Self {
             policy,
             delivery: OfflineDelivery::new(acceptor.clone(), watched),

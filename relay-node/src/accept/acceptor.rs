@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 const TRACE_KEY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The policy, the queue, the memory budget and the services that checks consult. There is one per
-/// process, shared by all transports.
+/// process, shared by all transports. [`Services`] describes the parts.
 #[derive(Debug)]
 pub struct Acceptor {
     /// The name of this relay in the cluster.
@@ -37,16 +37,13 @@ pub struct Acceptor {
     pub(super) queue: Arc<Queue>,
     pub(super) budget: Arc<Budget>,
     pub(super) metrics: IngressMetrics,
-    /// Cancelled when the node begins to drain.
     pub(super) draining: CancellationToken,
-    /// Answers the DNS look-ups of Access rules.
-    pub(super) resolver: Option<Arc<Resolver>>,
+    pub(super) resolver: Arc<Resolver>,
     /// Whether the sender domains of unauthenticated clients have to exist.
     pub(super) checks_sender_domains: bool,
     pub(super) throttle: Arc<Throttle>,
     pub(super) callouts: RecipientVerifier,
-    /// Has the suppression lists, and takes the reports that arrive by mail.
-    pub(super) suppressions: Option<SuppressionClient>,
+    pub(super) suppressions: SuppressionClient,
     pub(super) refusal_pacer: RefusalPacer,
     pub(super) report_slots: ReportSlots,
     pub(super) quotas: Quotas,
@@ -62,106 +59,68 @@ pub struct Acceptor {
     trace_key_deadline: OnceLock<Instant>,
 }
 
+/// What an [`Acceptor`] is made of.
+pub(crate) struct Services {
+    pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    /// The key that signs the trace of each message.
+    pub(crate) trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
+    pub(crate) submit: SubmitClient,
+    pub(crate) handover: Handover,
+    /// Looks up sender domains, and what rules ask for.
+    pub(crate) resolver: Arc<Resolver>,
+    /// Counts rates, greylisted senders and failed logins in the cluster.
+    pub(crate) throttle: ThrottleClient,
+    /// Has the suppression lists, and takes the reports that arrive by mail.
+    pub(crate) suppressions: SuppressionClient,
+    /// Tells how much of their quotas submitters use.
+    pub(crate) usage: UsageClient,
+    /// Asks next hops whether recipients exist.
+    pub(crate) callouts: CalloutClient,
+    pub(crate) directories: Arc<Directories>,
+    /// Verifies SPF, DKIM, DMARC and ARC, and calls hooks.
+    pub(crate) inspector: Inspector,
+    /// Tells how delivery will sign and encrypt a message.
+    pub(crate) protector: Arc<Protector>,
+    pub(crate) metrics: IngressMetrics,
+    /// Cancelled when the node begins to drain.
+    pub(crate) draining: CancellationToken,
+}
+
 impl Acceptor {
-    /// Creates an acceptor that consults nothing but the policy. The other methods add services.
-    pub fn new(
-        config: &RelayNodeConfig,
-        submit: SubmitClient,
-        handover: Handover,
-        policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
-        metrics: IngressMetrics,
-        draining: CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(config: &RelayNodeConfig, services: Services) -> Self {
         Self {
             relay: config.name.clone(),
             hostname: config.hostname.as_str().into(),
             queue: Arc::new(Queue {
-                client: submit,
-                handover,
+                client: services.submit,
+                handover: services.handover,
                 timeout: config.sessions.enqueue_timeout.0,
             }),
             budget: Arc::new(Budget::new(
                 // The other half is for outgoing mail.
                 config.body_budget.0 / 2,
                 config.sessions.budget_timeout.0,
-                metrics.body_bytes().clone(),
+                services.metrics.body_bytes().clone(),
             )),
-            metrics,
-            draining,
-            resolver: None,
+            metrics: services.metrics,
+            draining: services.draining,
+            resolver: services.resolver,
             checks_sender_domains: config.sessions.sender_domains,
-            throttle: Arc::default(),
-            callouts: RecipientVerifier::default(),
-            suppressions: None,
+            throttle: Arc::new(Throttle::new(services.throttle)),
+            callouts: RecipientVerifier::new(services.callouts),
+            suppressions: services.suppressions,
             refusal_pacer: RefusalPacer::default(),
             report_slots: ReportSlots::default(),
-            quotas: Quotas::new(None),
-            directories: Arc::default(),
+            quotas: Quotas::new(services.usage),
+            directories: services.directories,
             refusals: RefusalLog::default(),
-            inspector: Inspector::default(),
-            protector: Arc::new(Protector::without_key_discovery(&config.hostname)),
+            inspector: services.inspector,
+            protector: services.protector,
             trust: Arc::new(TrustCache::new()),
-            policy,
-            trace_key: watch::channel(None).1,
+            policy: services.policy,
+            trace_key: services.trace_key,
             trace_key_deadline: OnceLock::new(),
         }
-    }
-
-    /// Signs the trace of each message with the key that is current at that moment.
-    pub fn signing(self, trace_key: watch::Receiver<Option<Arc<SigningKey>>>) -> Self {
-        Self { trace_key, ..self }
-    }
-
-    /// Looks up sender domains, and what Access rules ask for, with `resolver`.
-    pub fn resolving(self, resolver: Arc<Resolver>) -> Self {
-        let resolver = Some(resolver);
-        Self { resolver, ..self }
-    }
-
-    /// Counts rates, greylisted senders and failed logins in the cluster.
-    pub fn throttling(self, cluster: ThrottleClient) -> Self {
-        let throttle = Arc::new(Throttle::new(cluster));
-        Self { throttle, ..self }
-    }
-
-    /// Consults the cluster's suppression lists, and hands it the reports that arrive by mail.
-    pub(crate) fn suppressing(self, cluster: SuppressionClient) -> Self {
-        let suppressions = Some(cluster);
-        Self {
-            suppressions,
-            ..self
-        }
-    }
-
-    /// Asks the cluster how much of their quotas submitters use.
-    pub(crate) fn enforcing_quotas(self, cluster: UsageClient) -> Self {
-        let quotas = Quotas::new(Some(cluster));
-        Self { quotas, ..self }
-    }
-
-    /// Asks next hops whether recipients exist.
-    pub(crate) fn calling_out(self, call_outs: CalloutClient) -> Self {
-        let callouts = RecipientVerifier::new(call_outs);
-        Self { callouts, ..self }
-    }
-
-    /// Looks up recipients and users with `directories`.
-    pub(crate) fn consulting(self, directories: Directories) -> Self {
-        let directories = Arc::new(directories);
-        Self {
-            directories,
-            ..self
-        }
-    }
-
-    /// Verifies SPF, DKIM, DMARC and ARC, and calls hooks, as `inspector` is configured.
-    pub(crate) fn inspecting(self, inspector: Inspector) -> Self {
-        Self { inspector, ..self }
-    }
-
-    /// Asks `protector` how delivery will sign and encrypt a message.
-    pub(crate) fn protecting(self, protector: Arc<Protector>) -> Self {
-        Self { protector, ..self }
     }
 
     /// Returns the policy in force, or `None` until the control plane has sent one.

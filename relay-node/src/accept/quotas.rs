@@ -115,13 +115,12 @@ impl Submitter {
 /// The estimates for all submitters with a quota that have sent through this relay.
 #[derive(Debug)]
 pub(super) struct Quotas {
-    cluster: Option<UsageClient>,
+    cluster: UsageClient,
     submitters: Cache<String, Arc<Submitter>>,
 }
 
 impl Quotas {
-    /// Creates the estimates. Without a `cluster`, every reading is empty.
-    pub(super) fn new(cluster: Option<UsageClient>) -> Self {
+    pub(super) fn new(cluster: UsageClient) -> Self {
         Self {
             cluster,
             submitters: cache::lru(MAX_SUBMITTERS),
@@ -147,10 +146,7 @@ impl Quotas {
             }
             estimate.accepted
         };
-        let reading = match &self.cluster {
-            Some(cluster) => Box::pin(cluster.waiting(name)).await,
-            None => Vec::new(),
-        };
+        let reading = Box::pin(self.cluster.waiting(name)).await;
         let mut estimate = submitter.estimate();
         estimate.record(&reading, accepted, Instant::now());
         estimate.usage(quota)

@@ -13,16 +13,12 @@ mod slow_clients;
 mod structure;
 mod trace;
 
-use super::{Acceptor, Client, Handover, Transaction};
-use crate::{
-    accept::crl_answers::RequestInbox, config::RelayNodeConfig, memory::body_cache::BodyCache,
-    metrics::IngressMetrics, queue::signing::SigningQueue, tls_reports::Inbox,
-};
+use super::{Acceptor, Client, Services, Transaction};
+use crate::tests::fakes::{self, config};
 use bytes::Bytes;
 use fake_queue::{FakeQueue, StoredMessage};
 use hyper_util::rt::TokioIo;
-use prometheus_client::registry::Registry;
-use sealane_client::{DeliverClient, Members, SubmitClient};
+use sealane_client::Members;
 use sealane_policy::{PolicySnapshot, hash_password};
 use sealane_smtp::{
     MailParameters, RcptParameters,
@@ -42,7 +38,7 @@ use tokio::{
     time::Instant,
 };
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 /// An unauthenticated client on port 25.
 pub(crate) fn mx_client() -> Arc<Client> {
@@ -80,22 +76,11 @@ fn tagging_rule() -> Kind {
     Kind::Content(rule)
 }
 
-pub(crate) fn config() -> RelayNodeConfig {
-    serde_json::from_value(serde_json::json!({
-        "name": "relay-1",
-        "hostname": "relay.example",
-        "listeners": {},
-        "certificate": { "certificate": "unused", "key": "unused" },
-        "identity": { "certificate": "unused", "key": "unused", "ca": "unused" },
-        "controlPlane": [],
-    }))
-    .unwrap()
-}
-
 /// Returns an acceptor with the default configuration, and what its queue has stored. They are
 /// connected in memory.
 pub(crate) async fn acceptor(
     policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    change: impl FnOnce(&mut Services),
 ) -> (Acceptor, StoredMessage) {
     let kept = StoredMessage::default();
     let fake_queue = QueueServer::new(FakeQueue {
@@ -120,22 +105,11 @@ pub(crate) async fn acceptor(
         Ok(endpoint.connect_with_connector_lazy(connector.clone()))
     };
     let members = Members::new(vec!["queue:1".to_owned()], Arc::new(dial));
-    let (tasks, never) = (TaskTracker::new(), CancellationToken::new());
-    let submit = SubmitClient::start("relay-1", members.clone(), &tasks, never.clone());
+    let mut services = fakes::accept_services(members, policy, &CancellationToken::new());
     let deadline = Instant::now() + Duration::from_secs(20);
-    submit.led_shard(deadline).await.unwrap();
-
-    let stop = never.clone();
-    let handover = Handover {
-        deliver: DeliverClient::start("relay-1", members, submit.clone(), 1, &tasks, stop),
-        kept: BodyCache::new(2 << 20),
-        reports: Inbox::new(policy.clone()).0,
-        requests: RequestInbox::new(policy.clone()).0,
-        signing_queue: Arc::new(SigningQueue::new(BodyCache::new(0))),
-    };
-    let metrics = IngressMetrics::register(&mut Registry::default());
-    let acceptor = Acceptor::new(&config(), submit, handover, policy, metrics, never);
-    (acceptor, kept)
+    services.submit.led_shard(deadline).await.unwrap();
+    change(&mut services);
+    (Acceptor::new(&config(), services), kept)
 }
 
 /// An acceptor for alice and served.example with the default configuration, and its queue.
@@ -145,7 +119,11 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start(mut documents: Vec<Kind>) -> Self {
+    async fn start(documents: Vec<Kind>) -> Self {
+        Self::with(documents, |_| {}).await
+    }
+
+    async fn with(mut documents: Vec<Kind>, change: impl FnOnce(&mut Services)) -> Self {
         documents.push(Kind::Domain(v1::DomainDocument {
             name: "served.example".into(),
             ..Default::default()
@@ -162,7 +140,7 @@ impl Fixture {
             documents: documents.into_iter().map(document).collect(),
         };
         let policy = watch::channel(Some(Arc::new(PolicySnapshot::from_wire(&set).unwrap()))).1;
-        let (acceptor, kept) = acceptor(policy).await;
+        let (acceptor, kept) = acceptor(policy, change).await;
         Self {
             acceptor: Arc::new(acceptor),
             kept,

@@ -44,7 +44,11 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    pub(crate) fn new(config: &LoginConfig) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        config: &LoginConfig,
+        throttle: Arc<Throttle>,
+        directories: Arc<Directories>,
+    ) -> anyhow::Result<Self> {
         let issuers = config.client_ca.as_deref().map(identity::certificates);
         let issuers = issuers.transpose()?;
         let mut rng = rand::rng();
@@ -63,8 +67,8 @@ impl Authenticator {
             dummy: dummy.into(),
             verified: cache::lru(MAX_CACHED_CREDENTIALS),
             key,
-            throttle: Arc::default(),
-            directories: Arc::default(),
+            throttle,
+            directories,
             client_ca: issuers.map(|i| ClientCaVerifier::new(&i)).transpose()?,
             tokens: Tokens::new(&config.issuers)?,
         })
@@ -184,6 +188,7 @@ impl Authenticator {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::tests::fakes;
     use sealane_wire::v1::{self, document::Kind};
 
     fn policy(revision: u64, password: &str) -> Arc<PolicySnapshot> {
@@ -207,7 +212,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_changed_password_is_not_remembered() {
-        let a = Authenticator::new(&LoginConfig::default()).unwrap();
+        let a = fakes::authenticator();
         let secret = |s: &str| Secret(s.as_bytes().to_vec());
         let accepted = AuthOutcome::Accepted("alice".into());
         assert_eq!(
@@ -245,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn verified_credentials_stay_cached_until_the_submitter_changes() {
-        let a = Authenticator::new(&LoginConfig::default()).unwrap();
+        let a = fakes::authenticator();
         let login = |policy| a.verify(Some(policy), "alice".into(), Secret(b"one".to_vec()));
         let accepted = AuthOutcome::Accepted("alice".into());
         assert_eq!(login(policy(1, "one")).await, accepted);
@@ -259,7 +264,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_user_name_is_normalized_and_must_not_be_empty() {
-        let a = Authenticator::new(&LoginConfig::default()).unwrap();
+        let a = fakes::authenticator();
         let home = IpAddr::from([192, 0, 2, 1]);
         let login = |name: &str| {
             let secret = Secret(b"one".to_vec());
@@ -273,7 +278,7 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_logins_with_one_password_share_a_verification() {
-        let a = Authenticator::new(&LoginConfig::default()).unwrap();
+        let a = fakes::authenticator();
         let live = policy(1, "one");
         // This password is wrong, so it can be accepted only through the cache entry that is
         // planted below.

@@ -41,7 +41,7 @@ type LoginKey = (IpAddr, Bytes);
 /// The throttle, which queries the cluster unless it can decide locally.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    cluster: Option<ThrottleClient>,
+    cluster: ThrottleClient,
     /// The address and user pairs whose latest login on this relay succeeded, and when. Their
     /// logins need no query to the cluster.
     trusted: Cache<LoginKey, Instant>,
@@ -49,27 +49,18 @@ pub(crate) struct Throttle {
     failed: Cache<IpAddr, Instant>,
 }
 
-impl Default for Throttle {
-    fn default() -> Self {
-        Self {
-            cluster: None,
-            trusted: cache::lru(MAX_TRUSTED_LOGINS),
-            failed: cache::lru(MAX_FAILED_ADDRESSES),
-        }
-    }
-}
-
 impl Throttle {
     pub(crate) fn new(cluster: ThrottleClient) -> Self {
         Self {
-            cluster: Some(cluster),
-            ..Self::default()
+            cluster,
+            trusted: cache::lru(MAX_TRUSTED_LOGINS),
+            failed: cache::lru(MAX_FAILED_ADDRESSES),
         }
     }
 
     async fn ask(&self, about: About) -> Option<u64> {
         let about = Some(about);
-        let asked = self.cluster.as_ref()?.ask(v1::ThrottleQuestion { about });
+        let asked = self.cluster.ask(v1::ThrottleQuestion { about });
         timeout(QUERY_TIMEOUT, asked).await.ok().flatten()
     }
 
@@ -145,10 +136,8 @@ impl Throttle {
             self.failed.insert(pair.0, Instant::now());
             Step::Failed
         };
-        if let Some(cluster) = &self.cluster {
-            let about = Some(step(pair, outcome));
-            cluster.tell(v1::ThrottleQuestion { about });
-        }
+        let about = Some(step(pair, outcome));
+        self.cluster.tell(v1::ThrottleQuestion { about });
     }
 }
 
@@ -166,7 +155,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn without_the_cluster_a_login_is_delayed_unless_it_succeeded_before() {
-        let throttle = Throttle::default();
+        let throttle = crate::tests::fakes::throttle();
         let home = IpAddr::from([192, 0, 2, 1]);
         let wait = async || {
             let began = Instant::now();

@@ -53,7 +53,6 @@ use crate::{
 use entries::{ResolvedEntry, StsState};
 use progress::Progress;
 use sealane_config::relay::STALL_THRESHOLD;
-use sealane_directory::Directories;
 use sealane_policy::PolicySnapshot;
 use sealane_quota::TokenKind;
 use sealane_runtime::{
@@ -80,6 +79,28 @@ const OPENING_PER_CREDIT: usize = 4;
 const MAX_STEPS: usize = 100;
 /// The maximum length of the reason for a failed DNS look-up, in bytes.
 const MAX_DNS_REASON_BYTES: usize = 200;
+
+/// The services that delivery shares with the rest of a relay node.
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    /// Finds the next hops of a destination.
+    pub(crate) resolver: Arc<Resolver>,
+    pub(crate) tls: TlsConnector,
+    /// The queue in which newly accepted mail is signed with DKIM.
+    pub(crate) signing_queue: Arc<SigningQueue>,
+    /// Signs, encrypts and decrypts content for domains.
+    pub(crate) protector: Arc<Protector>,
+    /// Has the directories, and the hooks and rules that judge the content that is decrypted here.
+    pub(crate) acceptor: Arc<Acceptor>,
+    /// Withholds certified mail until its recipient has accepted it.
+    pub(crate) certifier: Arc<Certifier>,
+    /// Keeps mail for pick-up if it cannot be encrypted.
+    pub(crate) pickups: Arc<Pickups>,
+    /// The counters of TLS sessions, for TLS reports (RFC 8460).
+    pub(crate) sessions: Sessions,
+    pub(crate) metrics: DeliveryMetrics,
+}
 
 /// The delivery engine, which all attempts of a relay node share.
 #[derive(Debug)]
@@ -112,18 +133,12 @@ pub struct DeliveryEngine<C> {
     pub(crate) tokens: AccessTokens,
     pub(crate) warm_ups: WarmUps,
     pub(crate) signing: Signing,
-    /// The queue in which newly accepted mail is signed.
-    pub(crate) signing_queue: Option<Arc<SigningQueue>>,
+    pub(crate) signing_queue: Arc<SigningQueue>,
     pub(crate) protector: Arc<Protector>,
-    pub(crate) directories: Arc<Directories>,
-    /// The acceptor, whose hooks and rules judge the content that is decrypted here.
-    pub(crate) acceptor: Option<Arc<Acceptor>>,
-    /// The counters of TLS sessions, for TLS reports (RFC 8460).
+    pub(crate) acceptor: Arc<Acceptor>,
+    pub(crate) certifier: Arc<Certifier>,
+    pub(crate) pickups: Arc<Pickups>,
     pub(crate) sessions: Sessions,
-    /// The service that withholds certified mail until its recipient has accepted it.
-    pub(crate) certified: Option<Arc<Certifier>>,
-    /// The service that keeps mail for pick-up if it cannot be encrypted.
-    pub(crate) pickups: Option<Arc<Pickups>>,
     /// Cancelled at shutdown, after which no new attempt starts.
     pub(crate) stopping: CancellationToken,
 }
@@ -144,16 +159,18 @@ pub(crate) enum Ended {
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Creates the delivery engine. `hostname` is our name in EHLO.
-    pub fn new(
+    pub(crate) fn new(
         hostname: String,
-        control: C,
-        policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
-        resolver: Arc<Resolver>,
-        tls: TlsConnector,
         options: DeliveryOptions,
-        metrics: DeliveryMetrics,
+        control: C,
+        services: Services,
     ) -> Self {
-        let protector = Protector::without_key_discovery(&hostname);
+        let Services {
+            resolver,
+            tls,
+            metrics,
+            ..
+        } = services;
         let tokens = AccessTokens::new(tls.roots().clone());
         let connector = Connector::new(hostname, tls, resolver.guard(), options.clone());
         let pool = Arc::new(Pool::new(options.idle.0));
@@ -166,7 +183,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let failover_timeout = options.connect_timeout.0 + STALL_THRESHOLD;
         Self {
             control,
-            policy,
+            policy: services.policy,
             resolver,
             connector,
             options,
@@ -183,13 +200,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             tokens,
             warm_ups: WarmUps::default(),
             signing: Signing::default(),
-            signing_queue: None,
-            protector: Arc::new(protector),
-            directories: Arc::default(),
-            acceptor: None,
-            sessions: Sessions::default(),
-            certified: None,
-            pickups: None,
+            signing_queue: services.signing_queue,
+            protector: services.protector,
+            acceptor: services.acceptor,
+            certifier: services.certifier,
+            pickups: services.pickups,
+            sessions: services.sessions,
             stopping,
         }
     }
@@ -314,8 +330,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         if lease.certified == v1::CertifiedMail::Request {
             let policy = self.policy.borrow().clone();
-            if let Some((certifier, policy)) = self.certified.as_ref().zip(policy) {
-                Box::pin(certifier.keep_undelivered(lease, &mut recipients, &policy)).await;
+            if let Some(policy) = policy {
+                Box::pin(
+                    self.certifier
+                        .keep_undelivered(lease, &mut recipients, &policy),
+                )
+                .await;
             }
         }
         let report = self.account(lease, recipients);
@@ -378,8 +398,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<Vec<RecipientOutcome>, Ended> {
         let policy = self.current_policy().await?;
         let mut part = None;
-        if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
-            let sorted = Box::pin(certifier.before(&self.control, lease, &policy)).await;
+        if lease.is_certified() {
+            let sorted = Box::pin(self.certifier.before(&self.control, lease, &policy)).await;
             if sorted.deliverable.is_empty() {
                 return Ok(sorted.settled);
             }
@@ -388,12 +408,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let lease = part.as_ref().unwrap_or(lease);
         let mut sent = None;
-        if let Some(pickups) = self
-            .pickups
-            .as_ref()
-            .filter(|_| pickup::applies(lease, &policy))
-        {
-            let diverting = Box::pin(self.divert_to_pickup(pickups, lease, clock, &policy));
+        if pickup::applies(lease, &policy) {
+            let diverting = Box::pin(self.divert_to_pickup(lease, clock, &policy));
             let (kept, recipients) = diverting.await?;
             if recipients.is_empty() {
                 return Ok(kept);
@@ -409,12 +425,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(gone) => return Ok(HopFailure::own((4, 3, 5), gone.to_string()).for_all(lease)),
         };
         let grouping = self.group(lease, &policy, &destination).await?;
-        let signatures = match &self.signing_queue {
-            Some(queue) if may_be_signed(lease, &policy) => {
-                Box::pin(self.signing.sign_in_queue(queue, lease, &policy)).await
-            }
-            _ => None,
-        };
+        let mut signatures = None;
+        if may_be_signed(lease, &policy) {
+            let signing = self
+                .signing
+                .sign_in_queue(&self.signing_queue, lease, &policy);
+            signatures = Box::pin(signing).await;
+        }
         let mut turns = Turns::new(lease, &policy, &destination, grouping.provider);
         let until = Instant::now() + resource_timeout(lease);
         if turns.counts_for_domain(0) {

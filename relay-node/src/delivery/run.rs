@@ -1,33 +1,22 @@
 //! The delivery task, which receives leases and spawns an attempt for each.
 use super::{
-    DeliveryEngine, DeliveryMetrics, DeliveryOptions, QueueControl, call_out,
+    DeliveryEngine, QueueControl, Services, call_out,
     limits::{addresses, quota_task},
     queue_control::Memory,
     send::connection::Connection,
 };
 use crate::{
-    accept::Acceptor,
-    letters::{certified::Certifier, pickup::Pickups},
+    config::RelayNodeConfig,
     memory::body_cache::BodyCache,
-    protection::Protector,
     queue::{
         callout::CalloutRequest,
         lease::{Lease, LeaseClock},
-        signing::SigningQueue,
     },
-    resolve::Resolver,
-    tls::TlsConnector,
-    tls_reports::Sessions,
 };
 use sealane_client::{CoordinatorClient, DeliverClient, LeasedWork, TransportClient};
-use sealane_policy::PolicySnapshot;
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-    time::Instant,
-};
+use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// The interval between sweeps for expired idle connections and cached bodies.
@@ -35,47 +24,19 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The time allowed at shutdown for closing connections with QUIT and releasing quotas.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The dependencies and settings of the delivery task.
+/// What connects the delivery task with the control plane and with acceptance.
 #[derive(Debug)]
-pub struct DeliveryContext {
-    /// Our name in EHLO.
-    pub hostname: String,
+pub(crate) struct Channels {
     /// The client that receives leases and reports outcomes. It must live until [`run`] returns.
-    pub control: DeliverClient,
+    pub(crate) control: DeliverClient,
     /// The client for the cluster's shared state about destinations, such as warm-up counts.
-    pub transport: TransportClient,
+    pub(crate) transport: TransportClient,
     /// The client of the quota coordinator, which grants connection slots and rate tokens.
-    pub shares: CoordinatorClient,
-    /// The policy in force.
-    pub policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
-    /// The DNS resolver that finds the next hops of a destination.
-    pub resolver: Arc<Resolver>,
-    /// The connector for outbound TLS.
-    pub tls: TlsConnector,
-    /// The memory budget for bodies fetched from the queue, in bytes.
-    pub body_budget: u64,
+    pub(crate) coordinator: CoordinatorClient,
     /// The cache of bodies that this relay accepted itself.
     pub(crate) kept: BodyCache,
-    /// The queue in which those bodies are signed with DKIM.
-    pub(crate) signing_queue: Arc<SigningQueue>,
-    /// Limits and timeouts.
-    pub options: DeliveryOptions,
-    /// The delivery metrics.
-    pub metrics: DeliveryMetrics,
-    /// The counters of TLS sessions, for TLS reports.
-    pub(crate) sessions: Sessions,
-    /// Signs, encrypts and decrypts content for domains.
-    pub(crate) protector: Arc<Protector>,
-    /// The acceptor, whose directories, hooks and rules delivery uses too.
-    pub(crate) acceptor: Arc<Acceptor>,
-    /// The service for certified delivery.
-    pub(crate) certified: Arc<Certifier>,
-    /// The service for pick-up.
-    pub(crate) pickups: Arc<Pickups>,
     /// Callout requests from recipient verification.
-    pub(crate) call_outs: mpsc::Receiver<CalloutRequest>,
-    /// How long running attempts may take after `shutdown`.
-    pub drain_timeout: Duration,
+    pub(crate) callouts: mpsc::Receiver<CalloutRequest>,
 }
 
 /// Delivers until `shutdown`; then takes no more leases, gives back those not begun, lets the
@@ -83,44 +44,37 @@ pub struct DeliveryContext {
 ///
 /// # Cancel safety
 /// All attempts end at once, as if the process died.
-pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
-    let client = context.control.clone();
-    let memory = Memory::new(context.body_budget, context.metrics.body_bytes().clone());
-    let mut engine = DeliveryEngine::new(
-        context.hostname,
-        QueueControl::new(
-            context.control,
-            context.transport,
-            memory,
-            context.kept.clone(),
-        ),
-        context.policy,
-        context.resolver,
-        context.tls,
-        context.options,
-        context.metrics,
+pub(crate) async fn run(
+    config: &RelayNodeConfig,
+    services: Services,
+    channels: Channels,
+    shutdown: CancellationToken,
+) {
+    let Channels {
+        control: client,
+        kept,
+        ..
+    } = channels;
+    let memory = Memory::new(
+        config.body_budget.0 / 4,
+        services.metrics.body_bytes().clone(),
     );
-    engine.signing_queue = Some(context.signing_queue);
-    engine.sessions = context.sessions;
-    engine.protector = context.protector;
-    engine.directories = context.acceptor.directories.clone();
-    engine.acceptor = Some(context.acceptor);
-    engine.certified = Some(context.certified);
-    engine.pickups = Some(context.pickups);
-    let engine = Arc::new(engine);
+    let control = QueueControl::new(client.clone(), channels.transport, memory, kept.clone());
+    let (hostname, options) = (config.hostname.clone(), config.delivery.clone());
+    let engine = Arc::new(DeliveryEngine::new(hostname, options, control, services));
     let stop_quota_task = CancellationToken::new();
     // A `JoinSet` aborts the task if the shutdown times out or this future is dropped.
     let mut quota_task = JoinSet::new();
     quota_task.spawn(quota_task::run(
         engine.slots.clone(),
         engine.pool.clone(),
-        context.shares,
+        channels.coordinator,
         engine.metrics.clone(),
         stop_quota_task.clone(),
     ));
-    let mut services = JoinSet::new();
-    services.spawn(call_out::answer(engine.clone(), context.call_outs));
-    services.spawn(addresses::announce(engine.policy.clone(), client.clone()));
+    let mut background = JoinSet::new();
+    background.spawn(call_out::answer(engine.clone(), channels.callouts));
+    background.spawn(addresses::announce(engine.policy.clone(), client.clone()));
     let mut attempts = JoinSet::new();
     let mut closing = JoinSet::new();
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
@@ -131,7 +85,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
             Some(ended) = attempts.join_next() => log_panic(ended),
             Some(ended) = closing.join_next() => log_panic(ended),
             _ = sweep.tick() => {
-                context.kept.sweep();
+                kept.sweep();
                 // Callouts profit from a retry too, even if no lease follows.
                 notice_retry(&engine);
                 spawn_quits(&engine, engine.idle_over(), &mut closing);
@@ -143,7 +97,7 @@ pub async fn run(context: DeliveryContext, shutdown: CancellationToken) {
             },
         }
     }
-    drain(&engine, &mut attempts, context.drain_timeout).await;
+    drain(&engine, &mut attempts, config.drain_timeout.0).await;
     spawn_quits(&engine, engine.idle_all(), &mut closing);
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, async {
         while closing.join_next().await.is_some() {}

@@ -38,9 +38,8 @@ impl IngressContext {
         acceptor: Arc<Acceptor>,
         metrics: IngressMetrics,
     ) -> anyhow::Result<Self> {
-        let mut authenticator = Authenticator::new(&config.login)?;
-        authenticator.throttle = acceptor.throttle();
-        authenticator.directories = acceptor.directories.clone();
+        let (throttle, directories) = (acceptor.throttle(), acceptor.directories.clone());
+        let authenticator = Authenticator::new(&config.login, throttle, directories)?;
         Ok(Self {
             acceptor,
             authenticator,

@@ -26,7 +26,7 @@ mod tls_reports;
 use super::{Api, HttpsServer, IngressContext, public_tls, run, tls_refusals::TlsRefusals};
 use crate::{
     accept::{
-        Acceptor, Handover, Inspector,
+        Acceptor, Inspector, Services,
         crl_answers::{RequestInbox, Requests},
         tests::fake_queue::{FakeQueue, StoredMessage},
     },
@@ -34,15 +34,14 @@ use crate::{
         ChecksConfig, Listeners, LoginConfig, PublicCertificate, RelayNodeConfig, ResolverConfig,
         SessionLimits,
     },
-    memory::body_cache::BodyCache,
     metrics::IngressMetrics,
-    queue::signing::SigningQueue,
     resolve::{Resolver, ResolverOptions},
+    tests::fakes,
     tls_reports::{Arrived, Inbox},
 };
 use memory::Memory;
 use prometheus_client::registry::Registry;
-use sealane_client::{DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient};
+use sealane_client::{Members, SubmitClient, ThrottleClient};
 use sealane_policy::{PolicySnapshot, hash_password};
 use sealane_smtp::server::Listener;
 use sealane_wire::v1::{
@@ -153,7 +152,7 @@ impl Relay {
         listeners: Listeners,
         login: LoginConfig,
     ) -> Self {
-        Self::changed(nodes, listeners, login, None, |acceptor, _| acceptor).await
+        Self::changed(nodes, listeners, login, None, |_, _| {}).await
     }
 
     /// Starts a relay with the given `checks` configuration, and a name server for verifying
@@ -164,7 +163,7 @@ impl Relay {
         login: LoginConfig,
         checks: Option<(ChecksConfig, SocketAddr)>,
     ) -> Self {
-        Self::changed(nodes, listeners, login, checks, |acceptor, _| acceptor).await
+        Self::changed(nodes, listeners, login, checks, |_, _| {}).await
     }
 
     async fn changed(
@@ -172,7 +171,7 @@ impl Relay {
         listeners: Listeners,
         login: LoginConfig,
         checks: Option<(ChecksConfig, SocketAddr)>,
-        change: impl FnOnce(Acceptor, &mut RelayNodeConfig) -> Acceptor,
+        change: impl FnOnce(&mut Services, &mut RelayNodeConfig),
     ) -> Self {
         let (kept, aborts) = (StoredMessage::default(), Arc::<AtomicUsize>::default());
         let full = watch::Sender::new(false);
@@ -233,10 +232,11 @@ impl Relay {
             sessions: SessionLimits {
                 early_timeout: sealane_runtime::config::ConfigSpan(Duration::from_secs(4)),
                 enqueue_timeout: sealane_runtime::config::ConfigSpan(Duration::from_secs(8)),
+                sender_domains: false,
                 ..SessionLimits::default()
             },
             login,
-            checks: checks.clone().map(|(checks, _)| checks).unwrap_or_default(),
+            checks: (checks.clone()).map_or_else(|| fakes::config().checks, |(checks, _)| checks),
             delivery: Default::default(),
             resolver: ResolverConfig {
                 nameservers: checks.iter().map(|(_, server)| *server).collect(),
@@ -252,20 +252,13 @@ impl Relay {
             Ok(tonic::transport::Endpoint::from_shared(format!("http://{a}"))?.connect_lazy())
         };
         let members = Members::new(control_plane, Arc::new(dial));
-        let suppressions = SuppressionClient::new(members.clone());
-        let (tasks, never) = (TaskTracker::new(), CancellationToken::new());
-        let submit = SubmitClient::start("relay-1", members.clone(), &tasks, never.clone());
-        let throttle = ThrottleClient::start(members.clone(), &tasks, never.clone());
         let (live, policy) = watch::channel(Some(Arc::new(policy())));
         let (inbox, arrived) = Inbox::new(policy.clone());
         let (request_inbox, requests) = RequestInbox::new(policy.clone());
-        let handover = Handover {
-            deliver: DeliverClient::start("relay-1", members, submit.clone(), 1, &tasks, never),
-            kept: BodyCache::new(1 << 20),
-            reports: inbox,
-            requests: request_inbox,
-            signing_queue: Arc::new(SigningQueue::new(BodyCache::new(0))),
-        };
+        let mut services = fakes::accept_services(members, policy, &CancellationToken::new());
+        (services.handover.reports, services.handover.requests) = (inbox, request_inbox);
+        let (submit, throttle) = (services.submit.clone(), services.throttle.clone());
+        let (suppressions, stop) = (services.suppressions.clone(), services.draining.clone());
         submit.led_shard(Instant::now() + TIMEOUT).await.unwrap();
         let mut changes = submit.changes();
         let all = async {
@@ -277,27 +270,22 @@ impl Relay {
         let mut registry = Registry::default();
         let metrics = IngressMetrics::register(&mut registry);
         let tls = public_tls(config.certificate.files(), Default::default()).unwrap();
-        let stop = CancellationToken::new();
-        let mut acceptor = Acceptor::new(
-            &config,
-            submit.clone(),
-            handover,
-            policy,
-            metrics.clone(),
-            stop.clone(),
-        )
-        .throttling(throttle.clone());
+        services.metrics = metrics.clone();
         if let Some((_, dns)) = checks {
-            acceptor = acceptor.inspecting(Inspector::new(&config, resolver(dns)).unwrap());
+            services.inspector = Inspector::new(&config, resolver(dns)).unwrap();
         }
-        let acceptor = Arc::new(change(acceptor, &mut config));
+        change(&mut services, &mut config);
+        let acceptor = Arc::new(Acceptor::new(&config, services));
         let context = Arc::new(IngressContext::new(&config, tls, acceptor, metrics).unwrap());
         let tls_refusals = context.tls_refusals();
         let api = Api::new(&config, context.clone(), suppressions, TaskTracker::new());
         let web = HttpsServer::new(&config, context.tls.clone(), None, axum::Router::new());
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let https = socket.local_addr().unwrap();
-        tokio::spawn(web.with_api(api).serve(socket, tasks.clone(), stop.clone()));
+        tokio::spawn(
+            web.with_api(api)
+                .serve(socket, TaskTracker::new(), stop.clone()),
+        );
         let mx = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submission = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submissions = TcpListener::bind("127.0.0.1:0").await.unwrap();

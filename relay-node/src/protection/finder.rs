@@ -170,25 +170,25 @@ type Entry = Arc<AsyncMutex<Option<(Instant, Answer)>>>;
 /// The service that looks up recipients' keys and caches the results.
 #[derive(Debug)]
 pub(crate) struct KeyFinder {
-    /// The DNS and HTTPS clients, or `None` if key discovery is disabled.
+    /// The DNS and HTTPS clients. Only tests have none.
     clients: Option<(Arc<Resolver>, WebClient)>,
     entries: Cache<String, Entry>,
-}
-
-impl Default for KeyFinder {
-    fn default() -> Self {
-        Self {
-            clients: None,
-            entries: cache::lru(MAX_CACHED_MAILBOXES),
-        }
-    }
 }
 
 impl KeyFinder {
     pub(crate) fn new(resolver: Arc<Resolver>, web: WebClient) -> Self {
         Self {
             clients: Some((resolver, web)),
-            ..Self::default()
+            entries: cache::lru(MAX_CACHED_MAILBOXES),
+        }
+    }
+
+    /// Returns a finder for which nobody has published a key.
+    #[cfg(test)]
+    pub(crate) fn finding_nothing() -> Self {
+        Self {
+            clients: None,
+            entries: cache::lru(0),
         }
     }
 

@@ -1,8 +1,7 @@
 //! Tests of how a message is protected at delivery, when keys and permissions may have changed
 //! since it was accepted.
-use super::{
-    DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector, RecipientKeys,
-};
+use super::{DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, RecipientKeys};
+use crate::tests::fakes;
 use sealane_content::{ContentFormat, Recipients, SigningKey, encrypt, sign};
 use sealane_policy::{FinalRecipient, Mail, PolicySnapshot};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -51,7 +50,7 @@ fn leaves(
     let to = FinalRecipient::new(0, Mailbox::parse(CLERK).unwrap(), orcpt);
     let from = ReversePath::parse("ann@shop.example").unwrap();
     let outbound = OutboundMessage::new(policy, &Mail::new("shop", &from, vec![to])).unwrap();
-    let protector = Protector::without_key_discovery("relay.example");
+    let protector = fakes::protector(None);
     let plan = protector.plan(policy, &outbound, &MessageFacts::of(message), known, now)?;
     protector.make(policy, &outbound.domain, &plan, message.to_vec(), now)?;
     Ok((plan.sign, plan.encryption.as_ref().map(RecipientKeys::kind)))
@@ -182,7 +181,7 @@ fn no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear() {
                 kind: Protection\nname: b.example\nencrypt: {require: [judge@court.example, bank@b.example]}\n";
     let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).unwrap();
     let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();
-    let protector = Protector::without_key_discovery("relay.example");
+    let protector = fakes::protector(None);
     for from in ["ann@b.example", "\"Ann\"@B.example.", ""] {
         for (mailbox, orcpt, is_required) in [
             ("judge@court.example", "", true),
@@ -227,7 +226,7 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
         let policy = policy(&format!("encrypt: {{prefer: '*', {keys}}}\n{served}"), "");
         // Use a new protector: it caches keys by policy revision, which is the same for both
         // policies.
-        let protector = Protector::without_key_discovery("relay.example");
+        let protector = fakes::protector(None);
         for (to, expected) in [
             ("\"Clerk\"@law.example", Some(kind)),
             ("clerk+x@law.example", Some(kind)),
@@ -266,10 +265,7 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
         if has_delimiter {
             documents += "\n---\nkind: Domain\nname: law.example\nrecipientDelimiter: '+'";
         }
-        let (policy, protector) = (
-            policy(&documents, ""),
-            Protector::without_key_discovery("relay.example"),
-        );
+        let (policy, protector) = (policy(&documents, ""), fakes::protector(None));
         let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
         let messages =
             [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
@@ -355,7 +351,7 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
     let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();
     let known = Recipients::from_pem(format!("{}{}", ann.0, team.0).as_bytes()).unwrap();
     let (protector, domain) = (
-        Protector::without_key_discovery("relay.example"),
+        fakes::protector(None),
         DomainName::parse("shop.example").unwrap(),
     );
     for (owner, mailboxes, named, expected) in [
@@ -400,7 +396,7 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         let from = ReversePath::parse("ann@shop.example").unwrap();
         let outbound =
             OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
-        let protector = Protector::without_key_discovery("relay.example");
+        let protector = fakes::protector(None);
         Vec::from_iter(protector.pickups(&policy, &outbound, &known, now))
     };
     let all = "require: '*', otherwise: pickup";

@@ -1,9 +1,6 @@
 //! What hooks and rules make of mail that the relay decrypts.
-use super::*;
-use crate::{
-    accept::Inspector,
-    resolve::{Resolver, ResolverOptions},
-};
+use super::{fakes, *};
+use crate::accept::Inspector;
 use data_encoding::BASE64;
 use sealane_policy::{DirectoryAnswer, DirectoryQuestion, Listing};
 use serde_json::{Value, json};
@@ -57,15 +54,11 @@ impl Site {
         second["name"] = "second".into();
         second["afterFlow"] = true.into();
         second["trustedClients"] = true.into();
-        let mut config = accept::tests::config();
+        let mut config = fakes::config();
         config.checks =
             serde_json::from_value(json!({ "senders": false, "hooks": [hook, second] })).unwrap();
-        let options = ResolverOptions {
-            nameservers: vec!["127.0.0.1:1".parse().unwrap()],
-            ..ResolverOptions::default()
-        };
-        let inspector = Inspector::new(&config, Arc::new(Resolver::new(options).unwrap()));
-        let relay = Relay::start(|acceptor| acceptor.inspecting(inspector.unwrap())).await;
+        let inspector = Inspector::new(&config, fakes::resolver()).unwrap();
+        let relay = Relay::start(|services| services.inspector = inspector).await;
 
         let identity = Identity::new(BOB);
         let yaml = format!(

@@ -75,7 +75,7 @@ impl Site {
             ..Default::default()
         });
         Self {
-            relay: Relay::start(|acceptor| acceptor).await,
+            relay: Relay::start(|_| {}).await,
             identities: (0..ADDRESSES).map(identity).collect(),
             signer: Identity::new(ANN),
             dkim: v1::Document { kind: Some(dkim) },

@@ -3,7 +3,7 @@ use super::*;
 
 #[tokio::test]
 async fn rewriting_the_author_does_not_drop_the_encryption_that_their_domain_requires() {
-    let (relay, bob) = (Relay::start(|acceptor| acceptor).await, "bob@b.example");
+    let (relay, bob) = (Relay::start(|_| {}).await, "bob@b.example");
     let yaml = format!(
         "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
          kind: Flow\nname: cron\nrules: [{{ name: r, listener: submission, rewriteFrom: it@host.example }}]\n---\n\

@@ -62,7 +62,7 @@ impl AccessRules {
     async fn evaluate(&mut self, cx: Context<'_>, to: &Recipient) -> (Option<Ruling>, Postponed) {
         let Context { acceptor, envelope } = cx;
         let (client, from) = (&envelope.client, &envelope.reverse_path);
-        let resolver = acceptor.resolver.as_deref();
+        let resolver = &acceptor.resolver;
         let facts = recipient_facts(cx, to);
         loop {
             let (access, postponed) = envelope.policy.access(&facts, &self.findings);
@@ -102,7 +102,7 @@ pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
         to,
         behind: &[],
         submitter: client.submitter.as_deref(),
-        checks_domains: acceptor.checks_sender_domains && acceptor.resolver.is_some(),
+        checks_domains: acceptor.checks_sender_domains,
     }
 }
 

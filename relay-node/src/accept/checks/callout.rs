@@ -57,7 +57,7 @@ struct CachedResult {
 /// The recipient verifier, with this relay's caches of callout results.
 #[derive(Debug)]
 pub(crate) struct RecipientVerifier {
-    call_outs: Option<CalloutClient>,
+    call_outs: CalloutClient,
     existing: Cache<String, CachedResult>,
     /// Rejected addresses have their own cache, because any client can fill it by guessing, and
     /// guesses must not evict existing mailboxes.
@@ -67,22 +67,13 @@ pub(crate) struct RecipientVerifier {
     timed_out: Mutex<HashMap<String, Instant>>,
 }
 
-impl Default for RecipientVerifier {
-    fn default() -> Self {
-        Self {
-            call_outs: None,
-            existing: cache::lru(MAX_EXISTING),
-            refused: cache::lru(MAX_REFUSED),
-            timed_out: Mutex::default(),
-        }
-    }
-}
-
 impl RecipientVerifier {
     pub(crate) fn new(call_outs: CalloutClient) -> Self {
         Self {
-            call_outs: Some(call_outs),
-            ..Self::default()
+            call_outs,
+            existing: cache::lru(MAX_EXISTING),
+            refused: cache::lru(MAX_REFUSED),
+            timed_out: Mutex::default(),
         }
     }
 
@@ -154,14 +145,11 @@ impl RecipientVerifier {
     }
 
     async fn ask(&self, mailbox: &Mailbox, document: String) -> CalloutResult {
-        let Some(call_outs) = &self.call_outs else {
-            return CalloutResult::Unknown("nobody delivers".to_owned());
-        };
         let since = self.timed_out().get(&document).copied();
         if since.is_some_and(|since| since.elapsed() < TIMEOUT_BACKOFF) {
             return CalloutResult::TimedOut;
         }
-        let result = call_outs.ask(mailbox.clone()).await;
+        let result = self.call_outs.ask(mailbox.clone()).await;
         let mut timed_out = self.timed_out();
         if result == CalloutResult::TimedOut {
             timed_out.retain(|_, since| since.elapsed() < TIMEOUT_BACKOFF);
@@ -234,7 +222,7 @@ mod tests {
 
     #[test]
     fn guessed_recipients_displace_only_the_oldest_guesses() {
-        let recipients = RecipientVerifier::default();
+        let recipients = RecipientVerifier::new(CalloutClient::new().0);
         recipients.remember("bob".into(), None);
         let no = Reply::new(550, (5, 1, 1), "no such user");
         for guess in 0..MAX_REFUSED + 10 {

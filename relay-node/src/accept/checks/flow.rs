@@ -98,7 +98,7 @@ impl FlowRules {
         let needed = envelope.policy.flow_lookups(&recipient_facts(cx, to));
         let missing = needed.keys().filter(|lookup| !self.findings.has(lookup));
         let missing = missing.map(|lookup| (*lookup).clone()).collect();
-        let (resolver, client) = (acceptor.resolver.as_deref(), envelope.client.ip());
+        let (resolver, client) = (&acceptor.resolver, envelope.client.ip());
         let from = &envelope.reverse_path;
         for (lookup, found) in look_up(resolver, &acceptor.throttle, missing, client, from).await {
             self.findings.add(lookup, found);

@@ -13,15 +13,15 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// The SPF, DKIM, DMARC and ARC verifier and the hooks of this process. The default has neither.
-#[derive(Debug, Default)]
+/// The SPF, DKIM, DMARC and ARC verifier and the hooks of this process.
+#[derive(Debug)]
 pub(crate) struct Inspector {
     checker: Option<Checker>,
     hooks: Hooks,
     /// The maximum size of a message whose body a hook has replaced, in bytes.
     pub(super) max_message_bytes: usize,
     forgery_warning: OnceLock<()>,
-    resolver: Option<Arc<Resolver>>,
+    resolver: Arc<Resolver>,
     /// The timeout for the look-up of a client's host name.
     dns_timeout: Duration,
 }
@@ -36,7 +36,7 @@ impl Inspector {
             hooks: crate::config::hooks(config)?,
             max_message_bytes: usize::try_from(config.max_message_size.0).unwrap_or(usize::MAX),
             forgery_warning: OnceLock::new(),
-            resolver: Some(resolver),
+            resolver,
             dns_timeout: timeout.0,
         })
     }
@@ -84,7 +84,7 @@ impl Inspector {
     /// Returns the client's forward-confirmed host name. A DNS failure counts as no name, so that
     /// it never defers mail.
     pub(super) async fn client_name(&self, client: Option<IpAddr>) -> Option<String> {
-        let names = self.resolver.as_ref()?.confirmed_names(client?);
+        let names = self.resolver.confirmed_names(client?);
         let names = timeout(self.dns_timeout, names).await;
         names.ok()?.ok()?.into_iter().next()
     }

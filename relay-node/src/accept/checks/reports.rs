@@ -70,8 +70,7 @@ impl Check for Reports {
     }
 
     async fn finish(&mut self, cx: Context<'_>, _: &mut Message<'_>) -> Result<Verdict, Refused> {
-        if let (Some(collector), Some(cluster)) = (self.collector.take(), &cx.acceptor.suppressions)
-        {
+        if let Some(collector) = self.collector.take() {
             let size = collector.kept_bytes();
             let read = || {
                 let report = collector.finish()?;
@@ -82,7 +81,7 @@ impl Check for Reports {
                 Some(all)
             };
             for claim in blocking::if_large(size, read).unwrap_or_default() {
-                Box::pin(hand_over(cluster, &claim)).await?;
+                Box::pin(hand_over(&cx.acceptor.suppressions, &claim)).await?;
             }
         }
         Ok(Verdict::Accept)

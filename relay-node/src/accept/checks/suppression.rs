@@ -80,8 +80,6 @@ impl Acceptor {
         message: Option<MessageId>,
         events: &[v1::Event],
     ) -> Result<MessageId, Refused> {
-        let cluster = self.suppressions.as_ref();
-        let cluster = cluster.ok_or_else(|| unavailable(&"there is no cluster"))?;
         let id = message.map_or_else(|| self.new_event_id(), Ok)?;
         let mut first_id = Some(id);
         let batches = events.chunks(MAX_EVENT_RECIPIENTS);
@@ -90,7 +88,7 @@ impl Acceptor {
             if let Some(id) = first_id.take() {
                 event.id = id.as_bytes().to_vec().into();
             }
-            let recorded = cluster.record_suppressed(&event).await;
+            let recorded = self.suppressions.record_suppressed(&event).await;
             recorded.map_err(|error| unavailable(&error))?;
         }
         Ok(id)
@@ -123,14 +121,18 @@ fn merge(events: &[v1::Event]) -> Option<v1::Event> {
 impl Check for SuppressionList {
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
         let submitter = cx.envelope.client.submitter.as_deref();
-        let submitter = submitter.filter(|name| cx.envelope.policy.suppresses(name));
-        match (submitter, &cx.acceptor.suppressions) {
-            // Boxed, so that the future of every other recipient stays small.
-            (Some(name), Some(cluster)) => {
-                Box::pin(check(cx, cluster, name, to, &mut self.skipped)).await
-            }
-            _ => Ok(()),
-        }
+        let Some(name) = submitter.filter(|name| cx.envelope.policy.suppresses(name)) else {
+            return Ok(());
+        };
+        // Boxed, so that the future of every other recipient stays small.
+        Box::pin(check(
+            cx,
+            &cx.acceptor.suppressions,
+            name,
+            to,
+            &mut self.skipped,
+        ))
+        .await
     }
 }
 

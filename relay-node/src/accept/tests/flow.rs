@@ -17,10 +17,11 @@ fn flow(rules: &[&str]) -> Kind {
 }
 
 pub(super) async fn start(documents: Vec<Kind>) -> Fixture {
-    let mut fixture = Fixture::start(documents).await;
-    let acceptor = Arc::into_inner(fixture.acceptor).unwrap();
-    fixture.acceptor = Arc::new(acceptor.signing(watch::channel(Some(key())).1));
-    fixture
+    Fixture::with(documents, with_trace_key).await
+}
+
+pub(super) fn with_trace_key(services: &mut Services) {
+    services.trace_key = watch::channel(Some(key())).1;
 }
 
 /// A message as the queue got it.

@@ -4,7 +4,7 @@ mod new_body;
 mod recipients;
 
 use super::{
-    flow::{Queued, queued, signed_over_header, start},
+    flow::{Queued, queued, signed_over_header},
     *,
 };
 use crate::{
@@ -108,7 +108,6 @@ async fn fixture(hook: Value, documents: Vec<Kind>) -> Fixture {
 }
 
 async fn fixture_of(hooks: Vec<Value>, documents: Vec<Kind>) -> Fixture {
-    let mut fixture = start(documents).await;
     let mut config = config();
     config.checks = serde_json::from_value(json!({ "senders": false, "hooks": hooks })).unwrap();
     let options = ResolverOptions {
@@ -116,14 +115,18 @@ async fn fixture_of(hooks: Vec<Value>, documents: Vec<Kind>) -> Fixture {
         ..ResolverOptions::default()
     };
     let inspector = Inspector::new(&config, Arc::new(Resolver::new(options).unwrap()));
-    let mut acceptor = Arc::into_inner(fixture.acceptor).unwrap();
+    let change = |services: &mut Services| {
+        super::flow::with_trace_key(services);
+        services.inspector = inspector.unwrap();
+    };
+    let mut fixture = Fixture::with(documents, change).await;
+    let acceptor = Arc::get_mut(&mut fixture.acceptor).unwrap();
     let in_use = acceptor.metrics.body_bytes().clone();
     acceptor.budget = Arc::new(crate::accept::body::Budget::new(
         4 << 20,
         Duration::ZERO,
         in_use,
     ));
-    fixture.acceptor = Arc::new(acceptor.inspecting(inspector.unwrap()));
     fixture
 }
 

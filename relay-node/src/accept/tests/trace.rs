@@ -11,9 +11,7 @@ fn key() -> Arc<SigningKey> {
 /// Accepts a message whose client pauses between `parts`, and asserts that the record covers all of
 /// it. Returns the status of the field that is stored with it.
 async fn accepted(client: Arc<Client>, parts: &[&str]) -> Status {
-    let mut fixture = Fixture::start(Vec::new()).await;
-    let acceptor = Arc::into_inner(fixture.acceptor).unwrap();
-    fixture.acceptor = Arc::new(acceptor.signing(watch::channel(Some(key())).1));
+    let fixture = flow::start(Vec::new()).await;
     let mut transaction = fixture.data(client, "bob@served.example").await;
     for (index, part) in parts.iter().enumerate() {
         if index > 0 {
@@ -58,10 +56,8 @@ async fn the_record_covers_a_message_that_left_in_pieces() {
 }
 
 async fn without_key() -> (Fixture, watch::Sender<Option<Arc<SigningKey>>>) {
-    let mut fixture = Fixture::start(Vec::new()).await;
     let (sender, receiver) = watch::channel(None);
-    let acceptor = Arc::into_inner(fixture.acceptor).unwrap();
-    fixture.acceptor = Arc::new(acceptor.signing(receiver));
+    let fixture = Fixture::with(Vec::new(), |services| services.trace_key = receiver).await;
     (fixture, sender)
 }
 

@@ -1,6 +1,6 @@
 //! The throttle has no cluster here, so every question to it shows as a delay.
 use super::*;
-use crate::config::LoginConfig;
+use crate::tests::fakes;
 use sha2::{Digest, Sha256};
 use std::{net::Ipv4Addr, time::Duration};
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ impl Relay {
         );
         let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
         Self {
-            authenticator: Authenticator::new(&LoginConfig::default()).unwrap(),
+            authenticator: fakes::authenticator(),
             policy: PolicySnapshot::new(1, documents).unwrap(),
             now: SIGNED_AT.parse().unwrap(),
         }

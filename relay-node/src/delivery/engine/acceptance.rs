@@ -23,9 +23,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         ledger: &Ledger,
     ) -> Result<(Vec<RecipientOutcome>, Option<Box<Acceptance>>), Ended> {
         let mut acceptance = None;
-        if let Some(certifier) = self.certified.as_ref().filter(|_| lease.is_certified()) {
+        if lease.is_certified() {
             let policy = self.current_policy().await?;
-            match Box::pin(certifier.acceptance(&self.control, lease, &policy)).await {
+            match Box::pin(self.certifier.acceptance(&self.control, lease, &policy)).await {
                 Ok(signed) => acceptance = signed.map(Box::new),
                 Err(e) => {
                     let failure = HopFailure::own((4, 3, 0), format!("certified: {e:#}"));
@@ -50,12 +50,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) {
         let report = self.account(lease, recipients);
         let queue = async {
-            if let Some(certifier) = &self.certified {
-                // Contain a panic here, because the delivery outcomes must be reported even if the
-                // acceptance fails.
-                let queueing = pin!(certifier.queue_acceptance(acceptance));
-                let _ = contain(Scope::Delivery, queueing).await;
-            }
+            // Contain a panic here, because the delivery outcomes must be reported even if the
+            // acceptance fails.
+            let queueing = pin!(self.certifier.queue_acceptance(acceptance));
+            let _ = contain(Scope::Delivery, queueing).await;
         };
         let urgent = report_is_urgent(clock, lease.length, renewals, &self.stopping);
         let report = async {

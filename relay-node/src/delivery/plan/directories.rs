@@ -47,7 +47,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Option<RecipientOutcome> {
         let (number, named) = (recipient.number, &recipient.mailbox);
         lease.plan.as_ref().filter(|p| p.is_unresolved(number))?;
-        let expanded = self.directories.members(policy, named);
+        let expanded = self.acceptor.directories.members(policy, named);
         let outcome = |status, text: &str| HopFailure::own(status, text).for_recipient(number);
         match expanded.await {
             Ok(members) if members.mailboxes == [named.clone()] => None,

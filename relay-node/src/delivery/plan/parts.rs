@@ -72,8 +72,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         for part in &parts {
             let attempt = Box::pin(self.attempt_with_acceptance(part, clock, ledger));
             let (outcomes, acceptance) = attempt.await?;
-            if let Some((certifier, acceptance)) = self.certified.as_ref().zip(acceptance) {
-                Box::pin(certifier.queue_acceptance(&acceptance)).await;
+            if let Some(acceptance) = acceptance {
+                Box::pin(self.certifier.queue_acceptance(&acceptance)).await;
             }
             self.report_outcomes(part, outcomes, ledger).await;
         }

@@ -6,7 +6,6 @@ use crate::{
         engine::{DeliveryEngine, Ended},
         send::converse::Ending,
     },
-    letters::pickup::Pickups,
     protection::OutboundMessage,
     queue::lease::{ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome},
 };
@@ -28,7 +27,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// It has been told so, and must not get the message in the clear because a rule was removed.
     pub(crate) async fn divert_to_pickup(
         &self,
-        pickups: &Pickups,
         lease: &Lease,
         clock: &LeaseClock,
         policy: &PolicySnapshot,
@@ -52,7 +50,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(_) => return Err(Ended::NotStarted),
         }
         outcomes.extend(
-            pickups
+            self.pickups
                 .keep(lease, &kept, flow::is_copy(lease), policy)
                 .await,
         );

@@ -64,10 +64,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         mut decrypted: Rewrite,
     ) -> Result<Rewrite, Unprepared> {
         // Neither hooks nor rules apply to the mail that we write.
-        let Some(acceptor) = self.acceptor.as_ref().filter(|_| !lease.own) else {
+        if lease.own {
             return Ok(decrypted);
-        };
-        let inspecting = acceptor.inspect_decrypted(policy, lease, encrypted, decrypted.bytes);
+        }
+        let inspecting = self
+            .acceptor
+            .inspect_decrypted(policy, lease, encrypted, decrypted.bytes);
         let inspection = Box::pin(inspecting).await.map_err(|reply| {
             tracing::warn!(message_id = %lease.key.id, %reply, "decrypted content is deferred");
             Unprepared::Inspected(Deferral::RetryInSecret)

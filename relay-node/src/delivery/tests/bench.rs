@@ -1,7 +1,7 @@
 //! A test bench that runs delivery attempts with a fake control plane.
 use crate::{
     delivery::{
-        DeliveryEngine, DeliveryMetrics, DeliveryOptions,
+        DeliveryEngine, DeliveryMetrics, DeliveryOptions, Services,
         limits::slots::{Scope, SlotTable},
         send::pool::Pool,
     },
@@ -10,6 +10,7 @@ use crate::{
         LeasedRecipient, RecipientOutcome, Renewal,
     },
     resolve::{Resolver, ResolverOptions},
+    tests::fakes,
     tls::{ClientCertificate, TlsConnector},
 };
 use bytes::Bytes;
@@ -230,15 +231,14 @@ impl Setup {
         if let Some(own) = self.own {
             tls = tls.presenting(own);
         }
-        let engine = DeliveryEngine::new(
-            "relay.sealane.example".into(),
-            control.clone(),
-            policy,
-            Arc::new(Resolver::new(self.resolver).unwrap()),
+        let services = Services {
+            resolver: Arc::new(Resolver::new(self.resolver).unwrap()),
             tls,
-            self.options,
-            metrics.clone(),
-        );
+            metrics: metrics.clone(),
+            ..fakes::delivery_services(policy)
+        };
+        let hostname = "relay.sealane.example".into();
+        let engine = DeliveryEngine::new(hostname, self.options, control.clone(), services);
         tokio::spawn(grant_quotas(
             engine.slots.clone(),
             engine.pool.clone(),

@@ -38,8 +38,7 @@ impl OfflineDelivery {
         };
         let mut bench = setup.build();
         bench.engine.policy = policy;
-        bench.engine.directories = acceptor.directories.clone();
-        bench.engine.acceptor = Some(acceptor);
+        bench.engine.acceptor = acceptor;
         Self { bench, body }
     }
 

@@ -17,6 +17,7 @@ use sealane_content::{
 };
 use sealane_wire::v1::{self, document::Kind};
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The message as it is stored in the queue.
 const CONTENT: &str = "Received: from a by b\r\nFrom: Ann <ann@origin.example>\r\nTo: bob@dest.example\r\nSubject: x\r\n\r\n\
@@ -211,7 +212,12 @@ async fn mail_is_not_attempted_while_the_memory_to_rewrite_it_is_in_use() {
     };
     let kept = BodyCache::new(64 << 10);
     let mut bench = setup.build();
-    let protector = Protector::new("relay.example".into(), KeyFinder::default(), kept.clone());
+    let protector = Protector::new(
+        "relay.example".into(),
+        KeyFinder::finding_nothing(),
+        kept.clone(),
+        watch::channel(None).1,
+    );
     bench.engine.protector = Arc::new(protector);
     let mut message = lease(&[BOB]);
     message.reverse_path = sealane_types::ReversePath::parse("ann@origin.example").unwrap();
@@ -293,6 +299,7 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
             "relay.example".into(),
             finder,
             BodyCache::new(1 << 20),
+            watch::channel(None).1,
         ))
     };
     let unknown = send(required, "app", BOB, CONTENT.as_bytes(), |b| {
@@ -343,9 +350,7 @@ async fn mail_for_a_domain_is_decrypted_where_it_wants_that() {
     let open = send(protection(true), "", BOB, &content, |_| {}).await;
     assert_eq!(open.outcome.protection, "smime decrypted");
     let open = String::from_utf8(open.content.unwrap()).unwrap();
-    assert!(
-        open.starts_with("Decrypted-By: relay.sealane.example; smime\r\nReceived: from a by b\r\n")
-    );
+    assert!(open.starts_with("Decrypted-By: relay.example; smime\r\nReceived: from a by b\r\n"));
     assert!(open.ends_with("\r\n\r\nf\u{fc}r dich\r\n.\r\n"), "{open}");
     for (decrypts, content) in [
         (false, content),

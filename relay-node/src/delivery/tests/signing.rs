@@ -95,7 +95,9 @@ async fn sent_once(
         ..Setup::route_to(server.address, &authority.roots)
     };
     let mut bench = setup.build();
-    bench.engine.signing_queue = is_cached.then(|| Arc::new(signing_queue(&message, content)));
+    if is_cached {
+        bench.engine.signing_queue = Arc::new(signing_queue(&message, content));
+    }
     let outcomes = Box::pin(bench.deliver(message)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
     let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());

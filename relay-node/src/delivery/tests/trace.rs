@@ -6,13 +6,12 @@ use super::{
     valid,
 };
 use crate::{
-    protection::Protector,
     queue::lease::{Lease, OutcomeKind},
+    tests::fakes,
 };
 use sealane_evidence::{Covered, Hop, Keys, SigningKey, Status, field::Seal, hex, merkle, verify};
 use sealane_wire::v1;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 const HEADER: &str = "From: ann@origin.example\r\nSubject: x\r\n\r\n";
 
@@ -51,8 +50,7 @@ async fn delivered(stored: &str, lease: Lease, secure: &'static [&'static str]) 
         ..Setup::route_to(server.address, &authority.roots)
     };
     let mut bench = setup.build();
-    let protector =
-        Protector::without_key_discovery("relay.example").signing(watch::channel(Some(key())).1);
+    let protector = fakes::protector(Some(key()));
     bench.engine.protector = Arc::new(protector);
     let outcomes = Box::pin(bench.deliver(lease)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");

@@ -3,7 +3,7 @@ use prometheus_client::metrics::gauge::Gauge;
 
 sealane_runtime::metric_set! {
     /// The metrics, which only relays that use ACME export.
-    #[derive(Debug)]
+    #[derive(Debug, Clone)]
     pub(crate) struct AcmeMetrics {
         /// Consecutive certificate orders of the cluster that failed
         "sealane_relay_acme_failed_orders" => failed_orders: Gauge,

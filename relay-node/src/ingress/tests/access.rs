@@ -49,7 +49,11 @@ async fn relay() -> Relay {
         ..ResolverOptions::default()
     };
     let resolver = Arc::new(Resolver::new(options).unwrap());
-    let relay = trusting_with(&["127.0.0.0/8"], |acceptor, _| acceptor.resolving(resolver)).await;
+    let relay = trusting_with(&["127.0.0.0/8"], |services, config| {
+        services.resolver = resolver;
+        config.sessions.sender_domains = true;
+    })
+    .await;
     relay.obey(RULES);
     relay
 }
@@ -143,9 +147,8 @@ async fn a_slowed_client_gets_the_same_reply_later() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_early_talker_is_rejected() {
-    let pause = |acceptor: Acceptor, config: &mut RelayNodeConfig| {
+    let pause = |_: &mut Services, config: &mut RelayNodeConfig| {
         config.sessions.greeting_pause = sealane_runtime::config::ConfigSpan(TIMEOUT);
-        acceptor
     };
     let relay = trusting_with(&[], pause).await;
     let mut client = behind(relay.mx, b"EHLO client.example\r\n").await;

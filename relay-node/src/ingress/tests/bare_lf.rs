@@ -46,7 +46,7 @@ async fn relay() -> Relay {
         Listeners::default(),
         LoginConfig::default(),
         Some((ChecksConfig::default(), nameserver.await)),
-        |acceptor, _| acceptor.signing(watch::channel(Some(trace_key())).1),
+        |services, _| services.trace_key = watch::channel(Some(trace_key())).1,
     )
     .await
 }

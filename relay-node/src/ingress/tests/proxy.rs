@@ -8,12 +8,12 @@ const VERSION_2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21\x21\x00\x28\
     \x20\x01\x0d\xb8\0\0\0\0\0\0\0\0\0\0\0\x07\xfd\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\x9c\x40\x01\xd1\x04\0\x01\0";
 
 pub(super) async fn trusting(networks: &[&str]) -> Relay {
-    trusting_with(networks, |acceptor, _| acceptor).await
+    trusting_with(networks, |_, _| {}).await
 }
 
 pub(super) async fn trusting_with(
     networks: &[&str],
-    change: impl FnOnce(Acceptor, &mut RelayNodeConfig) -> Acceptor,
+    change: impl FnOnce(&mut Services, &mut RelayNodeConfig),
 ) -> Relay {
     let listeners = Listeners {
         proxy_protocol_from: networks.iter().map(|n| n.parse().unwrap()).collect(),

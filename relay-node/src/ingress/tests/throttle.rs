@@ -5,9 +5,9 @@ const SERVED: &str = "kind: Domain\nname: served.example\n---\n";
 
 /// Starts two relays with these Access rules, which share their throttle state.
 async fn relays(rules: &str) -> [Relay; 2] {
-    let first = trusting_with(&["127.0.0.0/8"], |acceptor, _| acceptor).await;
+    let first = trusting_with(&["127.0.0.0/8"], |_, _| {}).await;
     let throttle = first.throttle.clone();
-    let second = trusting_with(&["127.0.0.0/8"], |c, _| c.throttling(throttle)).await;
+    let second = trusting_with(&["127.0.0.0/8"], |services, _| services.throttle = throttle).await;
     for relay in [&first, &second] {
         relay.obey(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}"));
     }

@@ -12,7 +12,7 @@ type Found = Option<Vec<String>>;
 
 /// Runs all `lookups` concurrently, and returns each with its result.
 pub(in crate::accept::checks) async fn look_up(
-    resolver: Option<&Resolver>,
+    resolver: &Resolver,
     throttle: &Throttle,
     lookups: Vec<Lookup>,
     client: Option<IpAddr>,
@@ -27,10 +27,7 @@ pub(in crate::accept::checks) async fn look_up(
         if let Some(wait) = counted {
             return (lookup, wait.map(|ms| vec![ms.to_string()]));
         }
-        let found = match resolver {
-            Some(resolver) => one(resolver, &lookup, client, from).await,
-            None => Err(ResolveError::Temporary("there is no resolver".to_owned())),
-        };
+        let found = one(resolver, &lookup, client, from).await;
         if let Err(e) = &found {
             let client = client.map(|a| a.to_string()).unwrap_or_default();
             tracing::info!(%lookup, client, sender = %from, error = %e, "an access rule has no answer");

@@ -1,0 +1,257 @@
+//! Makes acceptance and delivery, the services that they share, and the channels between them.
+use super::{Cluster, OwnCertificates, Tasks};
+use crate::{
+    accept::{
+        self, Acceptor, Handover, Inspector,
+        crl_answers::{self, RequestInbox},
+    },
+    config::{self, RelayNodeConfig},
+    delivery::{self, DeliveryMetrics},
+    health::HealthReporter,
+    letters::{
+        certified::{self, Certifier},
+        outbox::Outbox,
+        pickup::{self, Pickups},
+    },
+    memory::body_cache::BodyCache,
+    metrics::IngressMetrics,
+    protection::{KeyFinder, Protector},
+    queue::{callout::CalloutClient, signing::SigningQueue},
+    resolve::{
+        AddressGuard, Resolver, ResolverOptions,
+        sts::{HTTPS, StsPolicies, WebClient},
+    },
+    tls::sts::StsPolicyCache,
+    tls_reports::{self, Inbox, Sessions},
+};
+use anyhow::Context;
+use prometheus_client::registry::Registry;
+use rustls::RootCertStore;
+use sealane_client::{
+    CoordinatorClient, DeliverClient, HealthClient, RefusalClient, ThrottleClient, UsageClient,
+};
+use sealane_directory::{Directories, DirectoryMetrics};
+use std::sync::Arc;
+
+pub(super) struct Metrics {
+    pub(super) ingress: IngressMetrics,
+    delivery: DeliveryMetrics,
+    directories: DirectoryMetrics,
+}
+
+impl Metrics {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self {
+            ingress: IngressMetrics::register(registry),
+            delivery: DeliveryMetrics::register(registry),
+            directories: DirectoryMetrics::register(registry),
+        };
+        sealane_runtime::panics::register(registry);
+        metrics
+    }
+}
+
+/// What the delivery task runs on. The transports take the acceptor and the pick-up service from it.
+pub(super) struct Services {
+    pub(super) delivery: delivery::Services,
+    pub(super) channels: delivery::Channels,
+}
+
+impl Services {
+    pub(super) fn start(
+        config: &RelayNodeConfig,
+        cluster: &Cluster,
+        certificates: &OwnCertificates,
+        metrics: &Metrics,
+        tasks: &Tasks,
+    ) -> anyhow::Result<Self> {
+        let members = || cluster.members.clone();
+        let internet = Internet::new(config, cluster)?;
+        let resolver = || internet.resolver.clone();
+        let directories = Directories::new(internet.roots.clone(), metrics.directories.clone());
+        let kept = BodyCache::new(config.body_budget.0 / 4);
+        let protector = Arc::new(Protector::new(
+            config.hostname.clone(),
+            KeyFinder::new(resolver(), internet.web.clone()),
+            kept.clone(),
+            cluster.trace_key.clone(),
+        ));
+        let (certifier, pickups) = letters(config, cluster, resolver(), protector.clone(), tasks)?;
+
+        // What acceptance hands to the other tasks of this relay.
+        let (sessions, reports) = start_tls_reports(config, cluster, &internet, tasks);
+        let signing_queue = Arc::new(SigningQueue::new(kept.clone()));
+        let (callouts, callout_requests) = CalloutClient::new();
+        let deliver = DeliverClient::start(
+            &config.name,
+            members(),
+            cluster.submit.clone(),
+            config.delivery.leases(),
+            tasks.tracker(),
+            tasks.end(),
+        );
+        let handover = Handover {
+            deliver: deliver.clone(),
+            kept: kept.clone(),
+            reports,
+            requests: start_crl_answers(config, cluster, tasks),
+            signing_queue: signing_queue.clone(),
+        };
+
+        let accept = accept::Services {
+            policy: cluster.policy.clone(),
+            trace_key: cluster.trace_key.clone(),
+            submit: cluster.submit.clone(),
+            handover,
+            resolver: resolver(),
+            throttle: ThrottleClient::start(members(), tasks.tracker(), tasks.end()),
+            suppressions: cluster.suppressions.clone(),
+            usage: UsageClient::new(members()),
+            callouts,
+            directories: Arc::new(directories),
+            inspector: Inspector::new(config, resolver()).context("checks")?,
+            protector: protector.clone(),
+            metrics: metrics.ingress.clone(),
+            draining: tasks.draining(),
+        };
+        let acceptor = Arc::new(Acceptor::new(config, accept));
+        let refusals = acceptor.refusals.clone();
+        tasks.spawn_until_end(
+            refusals.upload(cluster.submit.clone(), RefusalClient::new(members())),
+        );
+        let health = HealthReporter {
+            hostname: config.hostname.clone(),
+            dnssec: config.resolver.dnssec,
+            resolver: resolver(),
+            directories: acceptor.directories.clone(),
+            policy: cluster.policy.clone(),
+        };
+        tasks.spawn_until_end(health.run(HealthClient::new(members())));
+
+        let delivery = delivery::Services {
+            policy: cluster.policy.clone(),
+            resolver: resolver(),
+            tls: certificates.connector(internet.roots.clone()),
+            signing_queue,
+            protector,
+            acceptor,
+            certifier,
+            pickups,
+            sessions,
+            metrics: metrics.delivery.clone(),
+        };
+        let channels = delivery::Channels {
+            control: deliver,
+            transport: cluster.transport.clone(),
+            coordinator: CoordinatorClient::new(members()),
+            kept,
+            callouts: callout_requests,
+        };
+        Ok(Self { delivery, channels })
+    }
+}
+
+/// How a relay reaches DNS and the web, and whose certificates it trusts.
+struct Internet {
+    roots: RootCertStore,
+    web: WebClient,
+    resolver: Arc<Resolver>,
+}
+
+impl Internet {
+    fn new(config: &RelayNodeConfig, cluster: &Cluster) -> anyhow::Result<Self> {
+        let roots = config::roots(config)?;
+        let allow_private = config.allow_private_destinations;
+        let web = WebClient::new(roots.clone(), AddressGuard { allow_private }, HTTPS);
+        let cache = Arc::new(StsPolicyCache::new(cluster.members.clone()));
+        let sts = || Arc::new(StsPolicies::new(web.clone(), cache));
+        let options = ResolverOptions {
+            nameservers: config.resolver.nameservers.clone(),
+            dnssec: config.resolver.dnssec,
+            anchors: Arc::new(config::anchors(&config.resolver)?),
+            insecure_zones: config.resolver.insecure_zones()?,
+            sts: config.resolver.mta_sts.then(sts),
+            allow_private,
+            own_names: config.exchange_names(),
+            ..ResolverOptions::default()
+        };
+        let resolver = Arc::new(Resolver::new(options).context("resolver")?);
+        Ok(Self {
+            roots,
+            web,
+            resolver,
+        })
+    }
+}
+
+fn letters(
+    config: &RelayNodeConfig,
+    cluster: &Cluster,
+    resolver: Arc<Resolver>,
+    protector: Arc<Protector>,
+    tasks: &Tasks,
+) -> anyhow::Result<(Arc<Certifier>, Arc<Pickups>)> {
+    let outbox = Outbox {
+        relay: config.name.clone(),
+        hostname: config.hostname.clone(),
+        submit: cluster.submit.clone(),
+        policy: cluster.policy.clone(),
+    };
+    let pickups = Arc::new(Pickups::new(pickup::Context {
+        outbox: outbox.clone(),
+        url: config.pickup.url()?,
+        members: cluster.members.clone(),
+        memory_bytes: config.body_budget.0 / 4,
+        tasks: tasks.tracker().clone(),
+    }));
+    let certifier = Certifier::new(certified::Context {
+        outbox,
+        protector,
+        members: cluster.members.clone(),
+        key: cluster.trace_key.clone(),
+        pickups: pickups.clone(),
+        resolver,
+    });
+    Ok((Arc::new(certifier), pickups))
+}
+
+/// Starts the task that sends and reads TLS reports. Returns its counters, and its inbox.
+fn start_tls_reports(
+    config: &RelayNodeConfig,
+    cluster: &Cluster,
+    internet: &Internet,
+    tasks: &Tasks,
+) -> (Sessions, Inbox) {
+    let sessions = Sessions::default();
+    let context = tls_reports::Context {
+        name: config.name.clone(),
+        hostname: config.hostname.clone(),
+        submit: cluster.submit.clone(),
+        policy: cluster.policy.clone(),
+        resolver: internet.resolver.clone(),
+        web: internet.web.clone(),
+        sessions: sessions.clone(),
+    };
+    let (inbox, arrived) = Inbox::new(cluster.policy.clone());
+    tasks.spawn(tls_reports::run(
+        context,
+        cluster.members.clone(),
+        arrived,
+        tasks.draining(),
+    ));
+    (sessions, inbox)
+}
+
+/// Starts the task that answers requests for CRLs, and returns its inbox.
+fn start_crl_answers(config: &RelayNodeConfig, cluster: &Cluster, tasks: &Tasks) -> RequestInbox {
+    let (inbox, requests) = RequestInbox::new(cluster.policy.clone());
+    let (name, hostname) = (config.name.clone(), config.hostname.clone());
+    tasks.spawn(crl_answers::run(
+        name,
+        hostname,
+        cluster.submit.clone(),
+        requests,
+        tasks.draining(),
+    ));
+    inbox
+}
