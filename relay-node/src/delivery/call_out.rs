@@ -1,18 +1,15 @@
-//! Callouts, which ask a domain's next hop whether it would accept mail for a mailbox. A callout is
-//! an ordinary delivery attempt, with the same route, TLS, credentials and limits, but it sends
+//! Callouts, which ask a domain's next hop whether it would accept mail for a mailbox. A callout has
+//! the same route, TLS, credentials and limits as a delivery attempt, but it sends
 //! only MAIL, RCPT and RSET.
-use super::{DeliveryEngine, report::ledger::Ledger};
+use super::DeliveryEngine;
 use crate::queue::{
     callout::{CalloutRequest, CalloutResult, MAX_CALLOUTS},
-    lease::{ControlPlane, Lease, LeaseClock, OutcomeKind},
+    lease::{ControlPlane, Envelope, OutcomeKind},
 };
 use sealane_runtime::panics::{Scope, contain};
 use sealane_types::{EnhancedStatus, Mailbox};
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::mpsc, task::JoinSet, time::Instant};
-
-/// The length of the synthetic lease under which a callout runs.
-const LEASE_LENGTH: Duration = Duration::from_secs(120);
+use std::sync::Arc;
+use tokio::{sync::mpsc, task::JoinSet};
 
 /// Serves callout requests until all handles are dropped.
 pub(super) async fn answer<C: ControlPlane>(
@@ -45,12 +42,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// # Cancel safety
     /// Cancelling drops the connection.
     pub(crate) async fn call_out(&self, mailbox: Mailbox) -> CalloutResult {
-        let Some(lease) = Lease::for_callout(mailbox, LEASE_LENGTH) else {
+        let Some(envelope) = Envelope::for_callout(mailbox) else {
             return CalloutResult::Unknown("it has no domain".to_owned());
         };
-        let clock = LeaseClock::new(Instant::now(), LEASE_LENGTH);
-        let ledger = Ledger::default();
-        let attempt = Box::pin(self.attempt(&lease, &clock, &ledger));
+        let attempt = Box::pin(self.attempt_callout(&envelope));
         let result = match contain(Scope::Delivery, attempt).await {
             Ok(result) => result,
             Err(panicked) => return CalloutResult::Unknown(panicked.to_string()),

@@ -62,14 +62,14 @@ impl Unprepared {
             Self::Inspected(deferral) => {
                 let mut outcomes =
                     HopFailure::own((4, 3, 0), "the message has not passed its checks yet")
-                        .for_all(lease);
+                        .for_all(&lease.envelope);
                 for outcome in &mut outcomes {
                     outcome.deferral = deferral.clone();
                 }
                 Ok(outcomes)
             }
             Self::Ended(ending) => match *ending {
-                Ending::Refused(failure) => Ok(failure.for_all(lease)),
+                Ending::Refused(failure) => Ok(failure.for_all(&lease.envelope)),
                 Ending::LeaseOver => Err(Ended::LeaseLost),
                 _ => Err(Ended::NotStarted),
             },
@@ -81,7 +81,7 @@ impl<'a> Prepared<'a> {
     /// Checks that content which is or is not encrypted may go to the recipients of `queued`. The
     /// earlier stages ensure that, so only a defect fails here.
     fn verify(queued: &'a Lease, is_encrypted: bool) -> Result<Self, Unprepared> {
-        let mut numbers = queued.recipients.iter().map(|r| r.number);
+        let mut numbers = queued.envelope.recipients.iter().map(|r| r.number);
         if let Some(plan) = queued.plan.as_ref().filter(|_| !is_encrypted)
             && numbers.any(|number| plan.requires_encryption(number))
         {
@@ -97,7 +97,7 @@ impl<'a> Prepared<'a> {
 
     /// Adopts the DKIM-Signature `fields` of the queue's copy, if that copy is what is sent.
     pub(crate) fn with_signatures(mut self, fields: Option<Bytes>) -> Self {
-        self.signatures = fields.filter(|_| self.lease().made.is_none());
+        self.signatures = fields.filter(|_| self.lease().content.made.is_none());
         self
     }
 
@@ -116,14 +116,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         policy: &Arc<PolicySnapshot>,
     ) -> Result<Prepared<'a>, Unprepared> {
         let outbound = OutboundMessage::new(policy, &lease.mail());
-        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
+        let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         if outbound.is_some() && size > MAX_MESSAGE_BYTES {
             return Err(rewrite::too_long().into());
         }
         // A message that is too large to decrypt is delivered as it is, since an outside sender knows
         // nothing of our decryption.
-        let decrypts =
-            policy.decrypts(&lease.destination) && size <= MAX_MESSAGE_BYTES && !lease.is_callout;
+        let decrypts = policy.decrypts(&lease.envelope.destination) && size <= MAX_MESSAGE_BYTES;
         if outbound.is_none() && !decrypts {
             return Prepared::verify(lease, false);
         }

@@ -122,8 +122,12 @@ impl ControlPlane for QueueControl {
                 })
                 .boxed());
         }
-        let needed = usize::try_from(lease.size.min(MAX_IN_FLIGHT_BYTES)).unwrap_or(usize::MAX);
-        let reservation = self.memory.reserve(&lease.destination, needed).await;
+        let needed =
+            usize::try_from(lease.content.size.min(MAX_IN_FLIGHT_BYTES)).unwrap_or(usize::MAX);
+        let reservation = self
+            .memory
+            .reserve(&lease.envelope.destination, needed)
+            .await;
         let reservation = reservation.ok_or(BodyError::NoMemory)?;
         let pieces = self
             .client

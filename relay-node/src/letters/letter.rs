@@ -19,8 +19,12 @@ pub(crate) struct Lifetime {
 
 impl Lifetime {
     pub(crate) fn of(lease: &Lease, length_ms: u64) -> Self {
-        let begins_ms = lease.key.id.time_ms().max(lease.release_at_ms);
-        let bounce_at = lease.deliver_by.filter(|by| !by.notify);
+        let begins_ms = lease
+            .key
+            .id
+            .time_ms()
+            .max(lease.envelope.parameters.release_at_ms);
+        let bounce_at = lease.envelope.parameters.deliver_by.filter(|by| !by.notify);
         let ends_ms = begins_ms.saturating_add(length_ms);
         Self {
             begins_ms,

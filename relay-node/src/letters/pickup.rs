@@ -71,8 +71,8 @@ fn new_registration(lease: &Lease, recipient: u32) -> v1::PickupRegistration {
     let mail = lease.letter_mail(recipient, LetterMailKind::Code);
     v1::PickupRegistration {
         secret: link::new_secret(),
-        require_tls: lease.require_tls,
-        route: lease.route_of(recipient).cloned(),
+        require_tls: lease.envelope.parameters.require_tls,
+        route: lease.envelope.route_of(recipient).cloned(),
         given_sender: mail.sender,
         submitter: mail.submitter,
         ..Default::default()

@@ -161,7 +161,7 @@ async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_rel
         assert_eq!(outcome.deferral, Deferral::Quarantine(reason.to_owned()));
         assert!(!outcome.reply.text.contains(reason), "{outcome:?}");
 
-        message.0.recipients[0].is_released = true;
+        message.0.envelope.recipients[0].is_released = true;
         let content = site.deliver(&message).await.unwrap();
         assert!(
             content.contains(&format!("Subject: [EXTERN] {subject}\r\n")),
@@ -200,7 +200,7 @@ async fn a_rule_for_a_nested_group_sees_the_inner_subject() {
 
     let mut message = site.accept(Some("Pay"), "text").await;
     site.deliver(&message).await.unwrap();
-    message.0.recipients[0].orcpt = "rfc822;all@corp.example".into();
+    message.0.envelope.recipients[0].orcpt = "rfc822;all@corp.example".into();
     let outcome = site.deliver(&message).await.unwrap_err();
     assert_eq!(
         outcome.deferral,
@@ -215,7 +215,7 @@ async fn hooks_keep_their_place_and_their_clients_after_decryption() {
     let content = site.deliver(&message).await.unwrap();
     assert!(content.contains("x-second=fail") && !content.contains("x-scan=fail"));
 
-    message.0.submitter = "lan".into();
+    message.0.envelope.submitter = "lan".into();
     for (rule, is_asked) in [("Submitter/lan by network", true), ("Submitter/lan", false)] {
         let mut entry = Arc::unwrap_or_clone(message.0.arrival.take().unwrap());
         (entry.listener, entry.rule) = ("submission".into(), rule.into());

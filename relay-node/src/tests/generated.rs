@@ -202,7 +202,7 @@ impl Site {
         let (leaving, others) = self.relay.deliver(queued).await;
         let mut fates = Vec::new();
         for Leaving { part, content } in leaving {
-            for recipient in &part.recipients {
+            for recipient in &part.envelope.recipients {
                 let address = address(recipient.mailbox.as_given());
                 let is_encrypted = !content.contains(TEXT);
                 let mut read = content.clone();
@@ -213,6 +213,7 @@ impl Site {
                 }
                 assert!(read.contains(TEXT), "{read}");
                 let route = part
+                    .envelope
                     .flow
                     .as_ref()
                     .and_then(|f| f.route_of(recipient.number));

@@ -110,10 +110,10 @@ impl Acceptor {
     ) -> Result<Envelope, Refused> {
         let original = lease.arrival.as_ref().and_then(|a| a.original_sender());
         let original = original.and_then(|sender| ReversePath::parse(sender).ok());
-        let sender = original.unwrap_or_else(|| lease.reverse_path.clone());
+        let sender = original.unwrap_or_else(|| lease.envelope.reverse_path.clone());
         let mut envelope = Envelope::new(policy.clone(), client, sender, MailParameters::default());
         let asked = RcptParameters::default();
-        for to in &lease.recipients {
+        for to in &lease.envelope.recipients {
             let mut recipient = Recipient::new(to.mailbox.clone());
             recipient.mailboxes.push(to.mailbox.clone());
             flow.rcpt(Context::new(self, &envelope), &mut recipient)
@@ -170,6 +170,7 @@ async fn ask_each(
 /// so they may only add to the rules for the recipients themselves.
 fn other_addresses(lease: &Lease) -> Vec<Mailbox> {
     let mut known: HashSet<_> = lease
+        .envelope
         .recipients
         .iter()
         .map(|to| to.mailbox.to_string())
@@ -196,7 +197,7 @@ fn client(lease: &Lease, arrival: &v1::EntryRecord) -> Client {
         helo: arrival.helo.clone(),
         tls: arrival.tls.clone().unwrap_or_default().into(),
         certificate: None,
-        submitter: Some(lease.submitter.clone()).filter(|name| !name.is_empty()),
+        submitter: Some(lease.envelope.submitter.clone()).filter(|name| !name.is_empty()),
         user: (!arrival.user.is_empty()).then(user),
         by_network: arrival.rule.ends_with(BY_NETWORK),
     }

@@ -29,7 +29,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Ok(signed) => acceptance = signed.map(Box::new),
                 Err(e) => {
                     let failure = HopFailure::own((4, 3, 0), format!("certified: {e:#}"));
-                    return Ok((failure.for_all(lease), None));
+                    return Ok((failure.for_all(&lease.envelope), None));
                 }
             }
         }

@@ -3,7 +3,7 @@
 use super::{DeliveryEngine, waits::AttemptContext};
 use crate::{
     delivery::send::{connect::Requirement, connection::Connection},
-    queue::lease::{ControlPlane, HopFailure, Lease},
+    queue::lease::{ControlPlane, Envelope, HopFailure},
     resolve::{
         Hop, ReportedPolicy, ResolveError, Resolved,
         sts::{FetchFailure, Mode},
@@ -16,22 +16,26 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Counts one TLS session with `hop`, by its connection or its failure.
     pub(super) fn count(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         hop: &Hop,
         requirement: Option<&Requirement>,
         outcome: Result<&Connection, &HopFailure>,
     ) {
-        if let Some(Requirement { reported, .. }) = requirement.filter(|_| !lease.own) {
-            let domain = lease.destination.as_str();
+        if let Some(Requirement { reported, .. }) = requirement.filter(|_| !envelope.own) {
+            let domain = envelope.destination.as_str();
             let outcome = outcome.map(|c| c.tls().map_or("", |tls| tls.verification.as_str()));
             self.sessions.note(domain, hop, reported, outcome);
         }
     }
 
     /// Counts a DNSSEC validation failure for the domain, or a failure to fetch its MTA-STS policy.
-    pub(super) fn count_look_up(&self, lease: &Lease, found: &Result<Resolved, ResolveError>) {
+    pub(super) fn count_look_up(
+        &self,
+        envelope: &Envelope,
+        found: &Result<Resolved, ResolveError>,
+    ) {
         let (reported, result) = match found {
-            _ if lease.own => return,
+            _ if envelope.own => return,
             Err(ResolveError::Bogus) => (ReportedPolicy::default(), "dnssec-invalid"),
             Err(_) => return,
             // Mode `none` means that the domain is withdrawing from MTA-STS, so fetch failures are
@@ -47,15 +51,20 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 (resolved.reported_sts(), result)
             }
         };
-        let domain = lease.destination.as_str();
+        let domain = envelope.destination.as_str();
         self.sessions.add(domain, None, &reported, Some(result));
     }
 
     /// Counts the addresses that are skipped because of the domain's DANE or MTA-STS policy, using
     /// the result types of RFC 8460 section 4.3. The RFC has no type for a host that cannot satisfy
     /// `verified` or REQUIRETLS.
-    pub(super) fn count_unused(&self, lease: &Lease, cx: &AttemptContext<'_>, resolved: &Resolved) {
-        if lease.own {
+    pub(super) fn count_unused(
+        &self,
+        envelope: &Envelope,
+        cx: &AttemptContext<'_>,
+        resolved: &Resolved,
+    ) {
+        if envelope.own {
             return;
         }
         let dane_only = cx.destination.tls.level() == Level::DaneOnly;
@@ -73,7 +82,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Row::D22 => (&resolved.reported_sts(), "validation-failure"),
                 _ => continue,
             };
-            let domain = lease.destination.as_str();
+            let domain = envelope.destination.as_str();
             self.sessions.add(domain, Some(hop), reported, Some(result));
         }
     }

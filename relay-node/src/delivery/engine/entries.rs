@@ -1,13 +1,17 @@
 //! The resolve stage of delivery: turns one entry of a route into hops with their TLS requirements.
 //! A route that is not a list has one entry, and so has a domain without a route: its MX records.
-use super::{DeliveryEngine, progress::Progress, resolve_failure, waits::AttemptContext};
+use super::{DeliveryEngine, progress::Progress, waits::AttemptContext};
 use crate::{
     delivery::send::connect::Requirements,
-    queue::lease::{ControlPlane, HopFailure, Lease, OutcomeKind},
-    resolve::{Hop, HopSource, Resolved, StaticRoute, sts::Mode},
+    queue::lease::{ControlPlane, Envelope, HopFailure, OutcomeKind},
+    resolve::{Hop, HopSource, ResolveError, Resolved, StaticRoute, sts::Mode},
 };
 use sealane_policy::Destination;
 use sealane_tls_policy::Row;
+use sealane_types::sanitize;
+
+/// The maximum length of the reason for a failed DNS look-up, in bytes.
+const MAX_DNS_REASON_BYTES: usize = 200;
 
 /// The hops of one entry of a route, and what each has to prove.
 pub(super) struct ResolvedEntry {
@@ -45,7 +49,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// of that entry.
     pub(super) async fn resolve_entry(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         destination: &Destination,
         position: usize,
     ) -> Result<ResolvedEntry, Box<HopFailure>> {
@@ -57,10 +61,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 let route = entry.route.as_ref().map(StaticRoute::of);
                 // The future is boxed, so that DNS state does not enlarge the future of every
                 // attempt.
-                let found = self.resolver.resolve(&lease.destination, route.as_ref());
+                let found = self.resolver.resolve(&envelope.destination, route.as_ref());
                 let found = Box::pin(found).await;
                 if route.is_none() {
-                    self.count_look_up(lease, &found);
+                    self.count_look_up(envelope, &found);
                 }
                 found.map_err(|error| resolve_failure(&error))?
             }
@@ -72,11 +76,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         // comes from DNS and proves nothing about the destination.
         let name = match resolved.hops.first() {
             Some(hop) if hop.source != HopSource::Exchange => hop.host.as_str(),
-            _ => lease.destination.as_str(),
+            _ => envelope.destination.as_str(),
         };
         let requirements = match entry.socket() {
             Some(_) => Requirements::default(),
-            None => Requirements::new(&entry.tls, lease, &resolved, name)?,
+            None => Requirements::new(&entry.tls, envelope, &resolved, name)?,
         };
         Ok(ResolvedEntry {
             resolved,
@@ -101,7 +105,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     entry.is_some_and(|entry| entry.route.is_none())
                 });
                 let is_temporary = failure.kind == OutcomeKind::Deferred;
-                if is_mx && is_temporary && !progress.lease().tls_optional {
+                if is_mx && is_temporary && !progress.envelope().parameters.tls_optional {
                     progress.require_verification();
                 }
                 progress.skip_entry(*failure);
@@ -112,7 +116,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         for hop in &mut resolved.hops {
             hop.egress = hop.address.tcp().and(cx.egress.clone());
         }
-        self.count_unused(progress.lease(), cx, &resolved);
+        self.count_unused(progress.envelope(), cx, &resolved);
         let better_mx_failure = resolved.better_mx_failure.as_ref().map(resolve_failure);
         let worse_mx_failure = resolved.worse_mx_failure.as_ref().map(resolve_failure);
         let requirements = &cx.requirements;
@@ -168,4 +172,13 @@ fn refusal_if_unverified(requirements: &Requirements, hop: &Hop) -> Option<HopFa
     let is_unverified = requirements.of(hop)?.decision.checks.is_empty();
     let failure = HopFailure::own((4, 7, 5), text).tls_caused();
     is_unverified.then(|| failure.at(&hop.remote()))
+}
+
+pub(super) fn resolve_failure(error: &ResolveError) -> HopFailure {
+    let text = sanitize(error.to_string().as_bytes(), MAX_DNS_REASON_BYTES);
+    let failure = HopFailure::own(error.status(), text);
+    match error.row() {
+        Some(row) => failure.by_row(row.into()),
+        None => failure,
+    }
 }

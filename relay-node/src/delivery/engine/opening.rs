@@ -1,5 +1,5 @@
 //! How an attempt gets its connection: from the pool, or by opening one.
-use super::{DeliveryEngine, HopEnd, resolve_failure, waits::AttemptContext};
+use super::{DeliveryEngine, entries::resolve_failure, hops::HopEnd, waits::AttemptContext};
 use crate::{
     delivery::{
         ConnectionKind,
@@ -7,7 +7,7 @@ use crate::{
             connect::Requirement, connection::Connection, dead_hosts::Health, egress, pool::PoolKey,
         },
     },
-    queue::lease::{ControlPlane, HopFailure, Lease},
+    queue::lease::{ControlPlane, Envelope, HopFailure},
     resolve::{Hop, HopSource, ResolveError},
 };
 use sealane_quota::TokenKind;
@@ -28,13 +28,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Reports a host that is slow to open, for `queue summary`: the attempt may take minutes more.
-    fn report_stall(&self, lease: &Lease, hop: &Hop) {
-        if lease.is_callout {
+    fn report_stall(&self, envelope: &Envelope, cx: &AttemptContext<'_>, hop: &Hop) {
+        let Some(lease) = cx.turns.lease else {
             return;
-        }
+        };
         let seconds = self.slow_opening.as_secs();
         let stall = v1::Stall {
-            destination: lease.destination.to_string(),
+            destination: envelope.destination.to_string(),
             reply: Some(v1::Reply {
                 text: format!(
                     "host not responding after {seconds} s{}",
@@ -44,7 +44,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 ..v1::Reply::default()
             }),
         };
-        self.control.stalled(lease.key, stall);
+        self.control.stalled(lease, stall);
     }
 
     /// Prepares an idle connection for reuse: checks that it is alive, and gives it a connection
@@ -78,7 +78,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// replaced once before that counts as a refusal.
     pub(super) async fn open(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         cx: &AttemptContext<'_>,
         hop: &Hop,
         requirement: Option<&Requirement>,
@@ -90,7 +90,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 return Err(HopEnd::Login(refusal));
             }
             let login = self.login(hop).await?;
-            let failure = match self.dial(lease, cx, hop, requirement, login.clone()).await {
+            let failure = match self
+                .dial(envelope, cx, hop, requirement, login.clone())
+                .await
+            {
                 Err(HopEnd::Login(failure)) => failure,
                 other => return other,
             };
@@ -133,7 +136,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Makes one connection to `hop`, and records the result in the table of dead hosts.
     async fn dial(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         cx: &AttemptContext<'_>,
         hop: &Hop,
         requirement: Option<&Requirement>,
@@ -159,7 +162,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // The report is repeated, because it expires, and because the shard's leader may
             // change.
             loop {
-                self.report_stall(lease, hop);
+                self.report_stall(envelope, cx, hop);
                 tokio::select! {
                     biased;
                     opened = timeout(self.slow_opening, work.as_mut()) => if let Ok(opened) = opened {

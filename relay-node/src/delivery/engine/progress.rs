@@ -1,7 +1,7 @@
 //! The state of a delivery attempt: the remaining recipients, the remaining hosts and the replies
 //! so far. It does no I/O.
 use crate::{
-    queue::lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome},
+    queue::lease::{Envelope, HopFailure, OutcomeKind, RecipientOutcome},
     resolve::{Hop, HopSource},
 };
 use sealane_seven_bit::ConversionError;
@@ -23,8 +23,8 @@ const MAX_DISCONNECTS: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Progress<'a> {
-    /// The lease, reduced to the recipients that remain to be delivered to.
-    lease: Cow<'a, Lease>,
+    /// The envelope, reduced to the recipients that remain to be delivered to.
+    envelope: Cow<'a, Envelope>,
     /// The positions of the route's entries that have not been begun.
     entries: Range<usize>,
     /// The remaining hops, in the order in which to try them.
@@ -49,7 +49,7 @@ pub(crate) struct Progress<'a> {
     deferring: Vec<Hop>,
     /// The number of times that a host disconnected after rejecting recipients.
     hang_ups: usize,
-    /// The latest outcome for each recipient of `lease`. It is empty before the first transaction.
+    /// The latest outcome for each recipient of `envelope`. It is empty before the first transaction.
     latest: Vec<RecipientOutcome>,
     /// The most relevant failure among the hops that completed no transaction. It is reported if
     /// `latest` is empty.
@@ -66,9 +66,9 @@ pub(crate) struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     /// Creates the state for a route with this number of entries, none of which has been begun.
-    pub(super) fn new(lease: &'a Lease, entries: usize) -> Self {
+    pub(super) fn new(envelope: &'a Envelope, entries: usize) -> Self {
         Self {
-            lease: Cow::Borrowed(lease),
+            envelope: Cow::Borrowed(envelope),
             entries: 0..entries,
             best: String::new(),
             unknown: None,
@@ -167,9 +167,9 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Returns the lease with only the remaining recipients.
-    pub(crate) fn lease(&self) -> &Lease {
-        &self.lease
+    /// Returns the envelope with only the remaining recipients.
+    pub(crate) fn envelope(&self) -> &Envelope {
+        &self.envelope
     }
 
     /// Returns the hops that remain to be tried, in order.
@@ -283,7 +283,7 @@ impl<'a> Progress<'a> {
     /// outcomes of the others.
     fn continue_with(&mut self, such: fn(&RecipientOutcome) -> bool) -> Vec<RecipientOutcome> {
         let mut left = self.latest.iter().map(such);
-        let recipients = &mut self.lease.to_mut().recipients;
+        let recipients = &mut self.envelope.to_mut().recipients;
         recipients.retain(|_| left.next() == Some(true));
         let over = self.latest.extract_if(.., |outcome| !such(outcome));
         let over: Vec<RecipientOutcome> = over.collect();
@@ -312,7 +312,7 @@ impl<'a> Progress<'a> {
             return failure;
         }
         let for_everybody = reply.code == 521 && reply.enhanced.is_none_or(|e| e.1 != 7);
-        if !for_everybody && self.lease.attempt() < MIN_ATTEMPT_TO_FAIL_ON_GREETING {
+        if !for_everybody && self.envelope.attempt() < MIN_ATTEMPT_TO_FAIL_ON_GREETING {
             let kind = OutcomeKind::Deferred;
             return HopFailure { kind, ..failure };
         }
@@ -376,7 +376,7 @@ impl<'a> Progress<'a> {
         let is_complete = self.hops.is_empty() && self.entries.is_empty();
         let failure = self.take_failure();
         let failure = failure.filter(|f| is_complete || f.kind == OutcomeKind::Deferred);
-        let failure = failure.map(|f| self.with_tls_failure(f).for_all(&self.lease));
+        let failure = failure.map(|f| self.with_tls_failure(f).for_all(&self.envelope));
         self.outcomes().or(failure)
     }
 

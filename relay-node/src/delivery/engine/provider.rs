@@ -1,6 +1,6 @@
 //! Finds the provider whose limits apply to an attempt, from the hosts that it is about to use.
 use super::{DeliveryEngine, Ended, entries::ResolvedEntry};
-use crate::queue::lease::{ControlPlane, HopFailure, Lease};
+use crate::queue::lease::{ControlPlane, Envelope, HopFailure};
 use sealane_policy::{Destination, PolicySnapshot};
 
 /// What is known of an attempt before it waits for its turn.
@@ -13,24 +13,25 @@ pub(super) struct Grouping<'a> {
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Looks up the provider of the lease's domain, if it may have one.
+    /// Looks up the provider of the envelope's domain, if it may have one.
     ///
-    /// Fails if the control plane counts the lease elsewhere. It would then send more mail than the
+    /// Fails if the control plane has `assumed` another one. It would then send more mail than the
     /// provider's limits let through, or mail for a provider that is paused or held.
     pub(super) async fn group<'a>(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
+        assumed: Option<&str>,
         policy: &'a PolicySnapshot,
         destination: &Destination,
     ) -> Result<Grouping<'a>, Ended> {
-        if destination.route.is_some() || !policy.may_have_provider(lease.destination.as_str()) {
+        if destination.route.is_some() || !policy.may_have_provider(envelope.destination.as_str()) {
             return Ok(Grouping::default());
         }
-        let first = Box::pin(self.resolve_entry(lease, destination, 0)).await;
+        let first = Box::pin(self.resolve_entry(envelope, destination, 0)).await;
         let mut provider = None;
         if let Ok(entry) = &first {
             provider = policy.provider_of_hosts(entry.hosts());
-            let (found, assumed) = (provider.unwrap_or(""), lease.assumed_provider.as_deref());
+            let found = provider.unwrap_or("");
             if assumed.is_some_and(|assumed| assumed != found) {
                 return Err(Ended::OtherProvider(found.to_owned()));
             }

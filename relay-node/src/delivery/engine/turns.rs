@@ -11,14 +11,18 @@
 //!
 //! A connection to a limited host owns a slot of that host, so that any domain can reuse it. It
 //! occupies a slot of a domain only while it works for that domain.
-use super::{DeliveryEngine, HopEnd, pool_key, waits::AttemptContext};
+use super::{
+    DeliveryEngine,
+    hops::{HopEnd, pool_key},
+    waits::AttemptContext,
+};
 use crate::{
     delivery::{
         limits::slots::{Priority, Slot, Turn},
         plan::flow,
         send::connection::Connection,
     },
-    queue::lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Envelope, LeaseKey},
     resolve::Hop,
 };
 use sealane_policy::{Destination, Limits, PolicySnapshot, host_key};
@@ -38,7 +42,9 @@ pub(super) struct Turns<'a> {
     /// The name under which the domain counts: its own, its provider's, or one for its Flow route.
     name: Cow<'a, str>,
     limits: Limits,
-    priority: Priority,
+    pub(super) priority: Priority,
+    /// The lease that the attempt works on, or `None` for a callout.
+    pub(super) lease: Option<LeaseKey>,
     /// The limited host of each entry of the route. Empty if the policy limits no host.
     hosts: Vec<Option<LimitedHost>>,
     /// Whether the domain's limits apply at limited hosts too. Mere defaults do not.
@@ -73,14 +79,15 @@ fn is_limited(limits: &Limits, kind: TokenKind) -> bool {
 impl<'a> Turns<'a> {
     /// Looks up the limits for an attempt, which holds no turn yet.
     pub(super) fn new(
-        lease: &'a Lease,
+        envelope: &'a Envelope,
+        lease: Option<LeaseKey>,
         policy: &PolicySnapshot,
         destination: &Destination,
         provider: Option<&'a str>,
     ) -> Self {
-        let domain = lease.destination.as_str();
+        let domain = envelope.destination.as_str();
         let of_flow =
-            || flow::route(lease).and_then(|_| policy.flow_quota_name(domain, destination));
+            || flow::route(envelope).and_then(|_| policy.flow_quota_name(domain, destination));
         let (name, limits) = match provider {
             Some(provider) => (provider.into(), policy.limits(provider)),
             None => (
@@ -100,10 +107,11 @@ impl<'a> Turns<'a> {
         Self {
             name,
             limits,
-            priority: match policy.is_bulk(&lease.submitter) {
+            priority: match policy.is_bulk(&envelope.submitter) {
                 true => Priority::Bulk,
                 false => Priority::Normal,
             },
+            lease,
             hosts,
             domain_binds_hosts,
             is_message_prepaid: AtomicBool::new(false),
@@ -149,14 +157,9 @@ impl<'a> Turns<'a> {
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Waits for the domain's turn, unless the attempt has it. Returns `None` on timeout or shutdown.
-    pub(super) async fn enter_domain(
-        &self,
-        lease: &Lease,
-        turns: &mut Turns<'_>,
-        until: Instant,
-    ) -> Option<()> {
+    pub(super) async fn enter_domain(&self, turns: &mut Turns<'_>, until: Instant) -> Option<()> {
         if turns.domain.is_none() {
-            let turn = self.turn(lease, &turns.name, &turns.limits, turns.priority);
+            let turn = self.turn(turns, &turns.name, &turns.limits);
             turns.domain = Some(self.wait_until(until, turn).await?);
         }
         Some(())
@@ -166,7 +169,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// connection to any of the hops that count against the same limits.
     pub(super) async fn admit(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         cx: &mut AttemptContext<'_>,
         hops: &[Hop],
         pooled: bool,
@@ -186,13 +189,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let no_slot = || Box::new(HopEnd::NoSlot);
         if cx.turns.domain.is_none() && cx.turns.counts_for_domain(next.entry) {
-            let entering = Box::pin(self.enter_domain(lease, &mut cx.turns, cx.until));
+            let entering = Box::pin(self.enter_domain(&mut cx.turns, cx.until));
             entering.await.ok_or_else(no_slot)?;
         }
         match host {
-            None => Ok(self.take_idle(lease, cx, cx.turns.current(), warm)),
+            None => Ok(self.take_idle(envelope, cx, cx.turns.current(), warm)),
             Some(host) => {
-                let entering = Box::pin(self.enter_host(lease, cx, &host, warm));
+                let entering = Box::pin(self.enter_host(envelope, cx, &host, warm));
                 let (turn, idle) = entering.await.ok_or_else(no_slot)?;
                 cx.turns.host = Some(turn);
                 Ok(idle)
@@ -204,7 +207,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// an idle connection to one of `warm`, or returns `None` on timeout or shutdown.
     async fn enter_host(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         cx: &AttemptContext<'_>,
         host: &LimitedHost,
         warm: &[Hop],
@@ -226,9 +229,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         // Only the turn at the host shows whether a new connection is needed.
         let mut unpaid = domain.filter(|_| is_limited(&turns.limits, TokenKind::Connection));
         loop {
-            let turn = self.turn(lease, &host.key, &limits, turns.priority);
+            let turn = self.turn(turns, &host.key, &limits);
             let turn = self.wait_until(until, turn).await?;
-            let idle = self.take_idle(lease, cx, &turn, warm);
+            let idle = self.take_idle(envelope, cx, &turn, warm);
             let Some(domain) = unpaid.take().filter(|_| idle.is_none()) else {
                 let turn = HostTurn {
                     turn,
@@ -249,12 +252,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     fn take_idle(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         cx: &AttemptContext<'_>,
         turn: &Turn,
         hops: &[Hop],
     ) -> Option<Idle> {
         let key = |hop: &Hop| pool_key(hop, cx.requirements.of(hop));
-        (self.pool).take_any(hops, key, turn.destination(), &lease.destination)
+        (self.pool).take_any(hops, key, turn.destination(), &envelope.destination)
     }
 }

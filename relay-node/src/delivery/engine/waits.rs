@@ -3,8 +3,7 @@
 use super::{DeliveryEngine, turns::Turns};
 use crate::{
     delivery::{
-        limits::slots::{Priority, Slot, Turn},
-        report::ledger::Ledger,
+        limits::slots::{Slot, Turn},
         send::connect::Requirements,
     },
     queue::lease::{ControlPlane, Lease},
@@ -25,8 +24,10 @@ const MAX_RESOURCE_WAIT: Duration = Duration::from_secs(20);
 /// The timeout for the QUIT of an idle connection that is closed to free its slot.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn resource_timeout(lease: &Lease) -> Duration {
-    (lease.length / 2).min(MAX_RESOURCE_WAIT)
+pub(super) fn resource_timeout(lease: Option<&Lease>) -> Duration {
+    lease.map_or(MAX_RESOURCE_WAIT, |lease| {
+        (lease.length / 2).min(MAX_RESOURCE_WAIT)
+    })
 }
 
 /// Runs `work` to completion. It holds `permit` for at most the time `slow`, so that slow work does
@@ -48,8 +49,9 @@ pub(super) async fn run_with_permit<T>(
 /// The context that all hops of one attempt share.
 pub(super) struct AttemptContext<'a> {
     pub(super) turns: Turns<'a>,
-    pub(super) ledger: &'a Ledger,
     pub(super) destination: &'a Destination,
+    /// The time allowed for obtaining the resources of one step.
+    pub(super) resource_timeout: Duration,
     /// The deadline for obtaining the resources for the next step.
     pub(super) until: Instant,
     /// Whether the shortened connection timeout applies, because there are other hosts to try.
@@ -65,20 +67,17 @@ pub(super) struct AttemptContext<'a> {
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Waits for the lease's turn at the domain, provider or host `name`. No attempt begins while many
+    /// Waits for an attempt's turn at the domain, provider or host `name`. No delivery begins while many
     /// delivery results are unrecorded: the relay may be cut off from the control plane, and then
     /// everything that it delivers would be delivered again.
-    pub(super) async fn turn(
-        &self,
-        lease: &Lease,
-        name: &str,
-        limits: &Limits,
-        priority: Priority,
-    ) -> Turn {
+    pub(super) async fn turn(&self, turns: &Turns<'_>, name: &str, limits: &Limits) -> Turn {
+        let Some(lease) = turns.lease else {
+            return self.slots.enter(name, limits, turns.priority).await;
+        };
         let max = self.options.credits() as usize;
-        let recorded = || self.control.until_recorded(lease.key, max);
+        let recorded = || self.control.until_recorded(lease, max);
         loop {
-            let turn = self.slots.enter(name, limits, priority).await;
+            let turn = self.slots.enter(name, limits, turns.priority).await;
             if recorded().now_or_never().is_some() {
                 return turn;
             }

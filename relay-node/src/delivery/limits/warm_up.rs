@@ -8,7 +8,7 @@ use crate::{
         send::egress::{of_policy, socket},
     },
     memory::cache,
-    queue::lease::{ControlPlane, Lease},
+    queue::lease::{ControlPlane, Envelope},
     resolve::Egress,
 };
 use moka::sync::Cache;
@@ -42,25 +42,27 @@ fn is_here(egress: &v1::Egress) -> bool {
     address.is_empty() || address.parse().is_ok_and(|ip| socket(ip).is_ok())
 }
 
+/// Returns the egress for a callout. It sends no mail, so it does not count against a warm-up limit,
+/// and may use the default address.
+pub(crate) fn callout_egress(envelope: &Envelope, policy: &PolicySnapshot) -> Option<Arc<Egress>> {
+    let egress = policy.egress(&envelope.submitter, envelope.destination.as_str())?;
+    (egress.warm_up.is_none() && is_here(egress)).then(|| of_policy(egress))
+}
+
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Returns the egress for this message, or `None` to use the system's default source address.
     /// An error means that only other relays have a suitable address.
     pub(crate) async fn egress(
         &self,
-        lease: &Lease,
+        envelope: &Envelope,
         policy: &PolicySnapshot,
         destination: &Destination,
         provider: Option<&str>,
     ) -> Result<Option<Arc<Egress>>, v1::SpentAddress> {
-        let domain = lease.destination.as_str();
-        let Some(egress) = policy.egress(&lease.submitter, domain) else {
+        let domain = envelope.destination.as_str();
+        let Some(egress) = policy.egress(&envelope.submitter, domain) else {
             return Ok(None);
         };
-        // A callout sends no mail, so it does not count against a warm-up limit and may use the
-        // default address.
-        if lease.is_callout && (egress.warm_up.is_some() || !is_here(egress)) {
-            return Ok(None);
-        }
         let Some(warm_up) = &egress.warm_up else {
             return Ok(Some(of_policy(egress)));
         };

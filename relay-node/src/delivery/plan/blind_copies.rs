@@ -36,16 +36,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
                 Err(_) => return Err(Ended::NotStarted),
             };
-            let recipients = part.recipients.drain(..);
+            let recipients = part.envelope.recipients.drain(..);
             let mut by_number: HashMap<_, _> = recipients.map(|r| (r.number, r)).collect();
             for outbound in messages {
                 let recipients = outbound.recipients.iter();
-                all.push(Lease {
-                    recipients: recipients
-                        .filter_map(|r| by_number.remove(&r.number))
-                        .collect(),
-                    ..part.clone()
-                });
+                let recipients = recipients.filter_map(|r| by_number.remove(&r.number));
+                all.push(part.with_recipients(recipients.collect()));
             }
         }
         Ok(all)
@@ -59,7 +55,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         policy: &PolicySnapshot,
     ) -> Result<Vec<OutboundMessage>, Ending> {
-        let size = usize::try_from(part.size).unwrap_or(usize::MAX);
+        let size = usize::try_from(part.content.size).unwrap_or(usize::MAX);
         let outbound = OutboundMessage::new(policy, &part.mail());
         let Some(outbound) = outbound.filter(|_| size <= MAX_MESSAGE_BYTES) else {
             return Ok(Vec::new());

@@ -19,7 +19,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         ledger: &Ledger,
     ) -> Lease {
         let (mut others, mut replaced, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-        for recipient in &lease.recipients {
+        for recipient in &lease.envelope.recipients {
             match self.look_up(lease, recipient, policy).await {
                 None => others.push(recipient.clone()),
                 Some(outcome) if outcome.deferral == Deferral::Retry => failed.push(outcome),

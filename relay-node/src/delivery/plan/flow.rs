@@ -1,5 +1,5 @@
 //! What Flow rules have decided about a leased message: its routes, copies and author.
-use crate::queue::lease::Lease;
+use crate::queue::lease::{Envelope, Lease};
 use sealane_policy::{Destination, PolicySnapshot, RouteGone};
 use sealane_types::DomainName;
 use sealane_wire::{
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 /// Copies travel apart because the reply to the final dot, which a DSN quotes, may name any
 /// recipient of the transaction.
 pub(crate) fn parts(lease: &Lease) -> Vec<Lease> {
-    let Some(flow) = &lease.flow else {
+    let Some(flow) = &lease.envelope.flow else {
         return Vec::new();
     };
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for recipient in &lease.recipients {
+    for recipient in &lease.envelope.recipients {
         let rule = flow.route_of(recipient.number).map(|route| &route.rule);
         let group = groups.entry((flow.is_copy(recipient.number), rule));
         group.or_default().push(recipient.clone());
@@ -29,8 +29,8 @@ pub(crate) fn parts(lease: &Lease) -> Vec<Lease> {
             // The sender's requests concern its own recipients. An offer or a deadline would also
             // cause mail to the sender that names the copy.
             part.certified = CertifiedMail::Unspecified;
-            part.deliver_by = None;
-            part.tls_optional = false;
+            part.envelope.parameters.deliver_by = None;
+            part.envelope.parameters.tls_optional = false;
         }
         part
     };
@@ -38,18 +38,21 @@ pub(crate) fn parts(lease: &Lease) -> Vec<Lease> {
 }
 
 /// Whether a part of a lease consists of copies.
-pub(crate) fn is_copy(part: &Lease) -> bool {
+pub(crate) fn is_copy(part: &Envelope) -> bool {
     let first = part.flow.as_ref().zip(part.recipients.first());
     first.is_some_and(|(flow, recipient)| flow.is_copy(recipient.number))
 }
 
 /// Returns the route that a Flow rule chose for a part of a lease.
-pub(crate) fn route(part: &Lease) -> Option<&FlowRoute> {
+pub(crate) fn route(part: &Envelope) -> Option<&FlowRoute> {
     part.route_of(part.recipients.first()?.number)
 }
 
 /// Returns the delivery settings for a part of a lease.
-pub(crate) fn destination(policy: &PolicySnapshot, part: &Lease) -> Result<Destination, RouteGone> {
+pub(crate) fn destination(
+    policy: &PolicySnapshot,
+    part: &Envelope,
+) -> Result<Destination, RouteGone> {
     let domain = part.destination.as_str();
     match route(part) {
         None => Ok(policy.destination(domain)),
@@ -59,6 +62,6 @@ pub(crate) fn destination(policy: &PolicySnapshot, part: &Lease) -> Result<Desti
 
 /// Whether a Flow rule wrote an address of this domain into the From field.
 pub(crate) fn is_author_domain(lease: &Lease, domain: &DomainName) -> bool {
-    let flow = lease.flow.as_ref();
+    let flow = lease.envelope.flow.as_ref();
     flow.is_some_and(|flow| domain_of(&flow.author).trim_end_matches('.') == domain.as_str())
 }

@@ -28,7 +28,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let policy = self.current_policy().await?;
         let rest = Box::pin(self.ask_directories(lease, &policy, ledger)).await;
-        if rest.recipients.is_empty() {
+        if rest.envelope.recipients.is_empty() {
             return Ok(Some(Vec::new()));
         }
         let parts = Box::pin(self.split(&rest, clock)).await?;
@@ -45,7 +45,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let split = |part| srs::parts(part, &policy, now);
             parts = routed.iter().flat_map(split).collect();
         }
-        if lease.recipients.len() > 1 && !lease.submitter.is_empty() {
+        if lease.envelope.recipients.len() > 1 && !lease.envelope.submitter.is_empty() {
             let policy = self.current_policy().await?;
             if policy.has_protections() {
                 parts = Box::pin(self.split_blind_copies(lease, parts, clock, &policy)).await?;

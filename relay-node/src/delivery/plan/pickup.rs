@@ -16,8 +16,8 @@ use std::{collections::BTreeSet, slice};
 
 /// Whether a recipient of the lease may have to pick the message up. Other mail skips this step.
 pub(crate) fn applies(lease: &Lease, policy: &PolicySnapshot) -> bool {
-    (policy.has_pickup() && !lease.submitter.is_empty())
-        || lease.recipients.iter().any(|r| r.awaits_pickup)
+    (policy.has_pickup() && !lease.envelope.submitter.is_empty())
+        || lease.envelope.recipients.iter().any(|r| r.awaits_pickup)
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
@@ -31,13 +31,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         policy: &PolicySnapshot,
     ) -> Result<(Vec<RecipientOutcome>, Vec<LeasedRecipient>), Ended> {
-        let all = lease.recipients.iter().cloned();
+        let all = lease.envelope.recipients.iter().cloned();
         let (mut kept, recipients): (Vec<_>, Vec<_>) = all.partition(|r| r.awaits_pickup);
         let undecided = lease.with_recipients(recipients);
         let (mut outcomes, mut others) = (Vec::new(), Vec::new());
         match self.without_keys(&undecided, clock, policy).await {
             Ok(keyless) => {
-                for (n, recipient) in undecided.recipients.into_iter().enumerate() {
+                for (n, recipient) in undecided.envelope.recipients.into_iter().enumerate() {
                     if keyless.contains(&n) {
                         kept.push(recipient);
                     } else {
@@ -45,13 +45,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     }
                 }
             }
-            Err(Ending::Refused(failure)) => outcomes = failure.for_all(&undecided),
+            Err(Ending::Refused(failure)) => outcomes = failure.for_all(&undecided.envelope),
             Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
             Err(_) => return Err(Ended::NotStarted),
         }
         outcomes.extend(
             self.pickups
-                .keep(lease, &kept, flow::is_copy(lease), policy)
+                .keep(lease, &kept, flow::is_copy(&lease.envelope), policy)
                 .await,
         );
         Ok((outcomes, others))
@@ -65,7 +65,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         policy: &PolicySnapshot,
     ) -> Result<BTreeSet<usize>, Ending> {
-        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
+        let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let outbound = OutboundMessage::new(policy, &lease.mail());
         let Some(outbound) =
             outbound.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)

@@ -11,19 +11,16 @@ pub(crate) fn parts(lease: &Lease, policy: &PolicySnapshot, now_ms: u64) -> Vec<
         domains.extend(numbers.map(|number| (*number, forward.domain.as_str())));
     }
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for recipient in &lease.recipients {
+    for recipient in &lease.envelope.recipients {
         let group = groups.entry(domains.get(&recipient.number).copied());
         group.or_default().push(recipient.clone());
     }
-    let without_recipients = Lease {
-        recipients: Vec::new(),
-        srs: Vec::new(),
-        ..lease.clone()
-    };
-    let part = |(domain, recipients): (Option<&str>, _)| Lease {
-        recipients,
-        srs_sender: domain.and_then(|domain| sender(lease, domain, policy, now_ms)),
-        ..without_recipients.clone()
+    let mut without_recipients = lease.with_recipients(Vec::new());
+    without_recipients.srs = Vec::new();
+    let part = |(domain, recipients): (Option<&str>, _)| {
+        let mut part = without_recipients.with_recipients(recipients);
+        part.envelope.srs_sender = domain.and_then(|domain| sender(lease, domain, policy, now_ms));
+        part
     };
     groups.into_iter().map(part).collect()
 }
@@ -31,7 +28,7 @@ pub(crate) fn parts(lease: &Lease, policy: &PolicySnapshot, now_ms: u64) -> Vec<
 /// Returns the SRS address for the lease's sender. Without one the message keeps its sender, which
 /// may fail SPF but loses no bounce.
 fn sender(lease: &Lease, domain: &str, policy: &PolicySnapshot, now_ms: u64) -> Option<String> {
-    match policy.srs_sender(domain, lease.reverse_path.mailbox()?, now_ms) {
+    match policy.srs_sender(domain, lease.envelope.reverse_path.mailbox()?, now_ms) {
         Ok(address) => Some(address.to_string()),
         Err(why) => {
             tracing::info!(message_id = %lease.key.id, domain, %why, "message forwarded without SRS");

@@ -43,7 +43,7 @@ impl Form {
     pub(crate) fn new(prepared: &Prepared<'_>) -> Self {
         let lease = prepared.lease();
         Self {
-            wanted: lease.long_lines && !lease.smtputf8,
+            wanted: lease.content.long_lines && !lease.envelope.parameters.smtputf8,
             found: None,
             signatures: (prepared.signatures.clone()).map(|fields| (false, Ok(fields))),
             trace: None,
@@ -85,34 +85,39 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     pub(crate) async fn settle(
         &self,
         form: &mut Form,
+        lease: &Lease,
         progress: &mut Progress<'_>,
         clock: &LeaseClock,
     ) -> Result<(), Ending> {
         let last_resort = progress.wants_seven_bit();
-        form.wanted |= last_resort || self.is_signed_as_text(progress.lease());
+        form.wanted |= last_resort || self.is_signed_as_text(lease);
         if progress.hops().is_empty() && !last_resort {
             return Ok(());
         }
         if form.wanted {
-            self.convert(form, last_resort, progress, clock).await?;
+            self.convert(form, lease, last_resort, progress, clock)
+                .await?;
         }
         if progress.hops().is_empty() {
             return Ok(());
         }
-        self.update_trace(form, progress.lease(), clock).await?;
-        self.sign(form, progress.lease(), clock).await
+        self.update_trace(form, lease, clock).await?;
+        self.sign(form, lease, clock).await
     }
 
     /// Returns whether binary content must be re-encoded because it may get a DKIM signature, which
     /// requires text (RFC 6376 section 5.3).
     fn is_signed_as_text(&self, lease: &Lease) -> bool {
         let signed = |policy: &Arc<PolicySnapshot>| may_be_signed(lease, policy);
-        lease.binary && !lease.smtputf8 && self.policy.borrow().as_ref().is_some_and(signed)
+        lease.content.binary
+            && !lease.envelope.parameters.smtputf8
+            && self.policy.borrow().as_ref().is_some_and(signed)
     }
 
     async fn convert(
         &self,
         form: &mut Form,
+        lease: &Lease,
         last_resort: bool,
         progress: &mut Progress<'_>,
         clock: &LeaseClock,
@@ -123,7 +128,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 let content = self.content(None, clock);
                 // The future is boxed, so that this rare step does not enlarge the future of every
                 // attempt.
-                Box::pin(survey(progress.lease(), &content)).await?
+                Box::pin(survey(lease, &content)).await?
             }
         };
         if last_resort {
@@ -165,7 +170,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// leaves with its stored field, because mail matters more than its evidence.
     pub(super) async fn wait_for_trace_key(&self, lease: &Lease) {
         let key = self.protector.trace_key();
-        if lease.relay_trace.is_some() && key.borrow().is_none() {
+        if lease.content.relay_trace.is_some() && key.borrow().is_none() {
             let mut key = key.clone();
             let _ = Box::pin(timeout(TRACE_KEY_TIMEOUT, key.changed())).await;
         }
@@ -206,8 +211,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             plan,
             trace: None,
             fields: &NONE,
-            mailboxes: false,
-            smtputf8: false,
         }
     }
 }

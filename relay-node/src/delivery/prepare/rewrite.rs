@@ -13,7 +13,9 @@ use crate::{
         DiscoveredKeys, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
         RewrittenContent,
     },
-    queue::lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
+    queue::lease::{
+        ContentFacts, ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome,
+    },
 };
 use bytes::Bytes;
 use sealane_content::{MAX_MESSAGE_BYTES, is_encrypted, may_be_encrypted};
@@ -64,7 +66,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         mut decrypted: Rewrite,
     ) -> Result<Rewrite, Unprepared> {
         // Neither hooks nor rules apply to the mail that we write.
-        if lease.own {
+        if lease.envelope.own {
             return Ok(decrypted);
         }
         let inspecting = self
@@ -74,7 +76,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             tracing::warn!(message_id = %lease.key.id, %reply, "decrypted content is deferred");
             Unprepared::Inspected(Deferral::RetryInSecret)
         })?;
-        let is_released = lease.recipients.iter().all(|r| r.is_released);
+        let is_released = lease.envelope.recipients.iter().all(|r| r.is_released);
         if !inspection.holds.is_empty() && !is_released && !mutant!(SkipsQuarantine) {
             return Err(Unprepared::Inspected(Deferral::Quarantine(
                 inspection.holds.join("; "),
@@ -113,7 +115,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         lease: &Lease,
         work: impl FnOnce(&Protector, &Lease) -> T + Send + 'static,
     ) -> Result<T, Ending> {
-        let size = usize::try_from(lease.size).unwrap_or(usize::MAX);
+        let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let _permit = self.protector.permit(size).await;
         let (protector, subject) = (self.protector.clone(), lease.clone());
         let done = blocking::run(move || work(&protector, &subject)).await;
@@ -135,11 +137,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         // memory than necessary.
         let reservation = self.protector.resize(reservation, bytes.len());
         let reservation = reservation.ok_or(Ending::NoMemory)?;
-        Ok(Lease {
+        let content = ContentFacts {
             size: bytes.len() as u64,
             eight_bit: !bytes.is_ascii(),
             // Signing and encryption produce text, even from binary content, so check again.
-            binary: lease.binary && !is_text(&bytes),
+            binary: lease.content.binary && !is_text(&bytes),
             long_lines: bytes
                 .split(|b| *b == b'\n')
                 .any(|l| l.len() > MAX_LINE_BYTES + 1),
@@ -149,6 +151,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 notes,
                 _reservation: reservation,
             })),
+            ..lease.content
+        };
+        Ok(Lease {
+            content,
             ..lease.clone()
         })
     }
@@ -168,10 +174,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             plan: None,
             trace: None,
             fields: &Bytes::new(),
-            mailboxes: false,
-            smtputf8: false,
         };
-        let size = usize::try_from(lease.size)
+        let size = usize::try_from(lease.content.size)
             .unwrap_or(0)
             .min(MAX_MESSAGE_BYTES);
         let mut message = Vec::with_capacity(size);
@@ -199,7 +203,7 @@ fn is_text(bytes: &[u8]) -> bool {
 /// Adds to each recipient's outcome the description of how the content was signed, encrypted or
 /// decrypted.
 pub(crate) fn note(lease: &Lease, outcomes: &mut [RecipientOutcome]) {
-    let Some(made) = &lease.made else {
+    let Some(made) = &lease.content.made else {
         return;
     };
     // A recipient who is to pick the message up keeps that mark.
@@ -223,15 +227,20 @@ fn decrypt(
     let (kind, decrypted) = protector.decrypt(
         lease.key.id,
         policy,
-        &lease.destination,
+        &lease.envelope.destination,
         &lease.mail(),
         message,
     )?;
-    tracing::info!(message_id = %lease.key.id, destination = %lease.destination, kind, "decrypted for its domain");
+    tracing::info!(message_id = %lease.key.id, destination = %lease.envelope.destination, kind, "decrypted for its domain");
     let note = |number| (number, format!("{kind} decrypted"));
     Some(Rewrite {
         bytes: decrypted,
-        notes: lease.recipients.iter().map(|r| note(r.number)).collect(),
+        notes: lease
+            .envelope
+            .recipients
+            .iter()
+            .map(|r| note(r.number))
+            .collect(),
     })
 }
 
@@ -260,7 +269,13 @@ fn protect(
         let both: Vec<_> = signed.clone().into_iter().chain(encrypted).collect();
         (recipient.number, both.join("; "))
     };
-    let notes = lease.recipients.iter().enumerate().map(note).collect();
+    let notes = lease
+        .envelope
+        .recipients
+        .iter()
+        .enumerate()
+        .map(note)
+        .collect();
     Ok(Some(Rewrite { bytes: made, notes }))
 }
 

@@ -68,7 +68,7 @@ impl Signing {
         content: &Content<'_, C>,
         policy: &PolicySnapshot,
     ) -> Result<Result<Bytes, UnsignedCause>, Ending> {
-        let is_binary = lease.binary && content.plan.is_none();
+        let is_binary = lease.content.binary && content.plan.is_none();
         let choose = |authors| match self.choose_signers(lease, authors, policy) {
             // Only text can be signed (RFC 6376 section 5.3).
             Ok(Some(_)) if is_binary => Err(UnsignedCause::BinaryContent),
@@ -125,9 +125,13 @@ impl Signing {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> Option<Bytes> {
-        let may_change = lease.binary || lease.long_lines || may_be_rewritten(lease, policy);
+        let may_change =
+            lease.content.binary || lease.content.long_lines || may_be_rewritten(lease, policy);
         // Bulk mail must not delay other mail.
-        if may_change || lease.size > MAX_QUEUED_BYTES || policy.is_bulk(&lease.submitter) {
+        if may_change
+            || lease.content.size > MAX_QUEUED_BYTES
+            || policy.is_bulk(&lease.envelope.submitter)
+        {
             return None;
         }
         let id = lease.key.id;
@@ -167,13 +171,13 @@ impl Signing {
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
-        let (sender, plan) = (&lease.reverse_path, lease.plan.as_deref());
-        let is_forwarded = policy.is_outsiders_mail(&lease.submitter, sender, plan);
+        let (sender, plan) = (&lease.envelope.reverse_path, lease.plan.as_deref());
+        let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan);
         let allowed = |d: &DomainName| {
-            (!is_forwarded && policy.may_send_from(&lease.submitter, d.as_str()))
+            (!is_forwarded && policy.may_send_from(&lease.envelope.submitter, d.as_str()))
                 || flow::is_author_domain(lease, d)
         };
-        if !lease.own && !domains.iter().all(allowed) {
+        if !lease.envelope.own && !domains.iter().all(allowed) {
             return Err(UnsignedCause::SenderNotAllowed);
         }
         Ok(Some(self.signers(policy.cache_key(), document)))
@@ -214,7 +218,7 @@ fn signatures(
 /// Returns whether the message could get a DKIM signature. This cheap test avoids reading the
 /// content of other messages.
 pub(crate) fn may_be_signed(lease: &Lease, policy: &PolicySnapshot) -> bool {
-    (lease.own || !lease.submitter.is_empty()) && policy.has_dkim_keys()
+    (lease.envelope.own || !lease.envelope.submitter.is_empty()) && policy.has_dkim_keys()
 }
 
 fn signers(document: &v1::DkimKeyDocument) -> Vec<Signer> {

@@ -14,7 +14,7 @@ pub(crate) async fn survey<C: ControlPlane>(
     lease: &Lease,
     content: &Content<'_, C>,
 ) -> Result<Result<Plan, ConversionError>, Ending> {
-    let mut survey = match lease.made {
+    let mut survey = match lease.content.made {
         Some(_) => Survey::without_dkim(),
         None => Survey::default(),
     };
@@ -55,7 +55,7 @@ pub(crate) async fn read<C: ControlPlane>(
             return Ok(false);
         }
     }
-    if bytes != lease.size {
+    if bytes != lease.content.size {
         return Err(unavailable(lease, "the stream ended early or late"));
     }
     Ok(true)

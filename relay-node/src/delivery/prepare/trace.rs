@@ -39,7 +39,7 @@ impl TraceUpdate {
     /// trace record, so the content is not read. Returns `None` if that record does not cover the
     /// whole message either.
     pub(crate) fn of_record(key: Arc<SigningKey>, lease: &Lease) -> Option<Self> {
-        let covered = Covered::from_record(lease.relay_trace.as_ref()?)?;
+        let covered = Covered::from_record(lease.content.relay_trace.as_ref()?)?;
         covered.is_whole().then_some(Self {
             key,
             id: lease.key.id,
@@ -84,7 +84,7 @@ impl TraceUpdate {
         };
         converter.finish(&mut converted);
         hash(&mut converted, skip);
-        let record = lease.relay_trace.as_ref();
+        let record = lease.content.relay_trace.as_ref();
         Ok(Some(Self {
             key,
             id: lease.key.id,

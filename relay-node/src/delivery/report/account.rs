@@ -14,9 +14,9 @@ pub(crate) fn span(lease: &Lease) -> Span {
         "delivery.attempt",
         otel.kind = "client",
         message_id = %lease.key.id,
-        destination = %lease.destination,
-        attempt = lease.attempt(),
-        recipients = lease.recipients.len(),
+        destination = %lease.envelope.destination,
+        attempt = lease.envelope.attempt(),
+        recipients = lease.envelope.recipients.len(),
         remote = Empty,
         tls.version = Empty,
         tls.cipher = Empty,
@@ -44,6 +44,7 @@ pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &Del
     for outcome in outcomes {
         metrics.recipient(outcome.kind, outcome.tls_caused);
         let mailbox = lease
+            .envelope
             .recipients
             .iter()
             .find(|r| r.number == outcome.number)
@@ -52,8 +53,8 @@ pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &Del
         tracing::info!(
             message_id = %lease.key.id,
             recipient = mailbox.unwrap_or_default(),
-            destination = %lease.destination,
-            attempt = lease.attempt(),
+            destination = %lease.envelope.destination,
+            attempt = lease.envelope.attempt(),
             outcome = outcome_label(outcome.kind),
             reply = %outcome.reply,
             remote = outcome.remote,
@@ -94,8 +95,8 @@ pub(crate) fn unsigned(
         metrics.unsigned(cause).inc();
         tracing::warn!(
             message_id = %lease.key.id,
-            submitter = lease.submitter,
-            destination = %lease.destination,
+            submitter = lease.envelope.submitter,
+            destination = %lease.envelope.destination,
             ?cause,
             "message sent without DKIM signature"
         );

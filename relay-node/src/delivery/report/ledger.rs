@@ -42,7 +42,7 @@ impl Ledger {
             mut delivered,
             reported,
         } = std::mem::take(&mut *self.lock());
-        let deferred = HopFailure::own((4, 3, 0), PANIC_REASON).for_all(lease);
+        let deferred = HopFailure::own((4, 3, 0), PANIC_REASON).for_all(&lease.envelope);
         let open = deferred
             .into_iter()
             .filter(|o| !reported.contains(&o.number));

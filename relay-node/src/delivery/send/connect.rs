@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
-    queue::lease::{HopFailure, Lease},
+    queue::lease::{Envelope, HopFailure},
     resolve::{AddressGuard, Endpoint, Hop, ReportedPolicy, Resolved, hop_facts},
     tls::{CertificateRequirement, TlsConnector, failed_with_host},
 };
@@ -49,7 +49,7 @@ impl Requirements {
     /// may be contacted.
     pub(crate) fn new(
         tls: &TlsRequirement,
-        lease: &Lease,
+        envelope: &Envelope,
         resolved: &Resolved,
         name: &str,
     ) -> Result<Self, Box<HopFailure>> {
@@ -63,8 +63,14 @@ impl Requirements {
             }
             // A DSN (null sender) is exempt from REQUIRETLS, so that it is not lost (RFC 8689
             // section 5).
-            let require_tls = lease.require_tls && !lease.reverse_path.is_null();
-            let facts = hop_facts(tls, resolved, hop, require_tls, lease.tls_optional);
+            let require_tls = envelope.parameters.require_tls && !envelope.reverse_path.is_null();
+            let facts = hop_facts(
+                tls,
+                resolved,
+                hop,
+                require_tls,
+                envelope.parameters.tls_optional,
+            );
             let decision = decide(facts);
             // An MTA-STS policy would not affect these hosts, so it does not matter if the domain's
             // policy is unknown.
@@ -73,7 +79,7 @@ impl Requirements {
                 let text = "the control plane did not say whether the domain enforces MTA-STS";
                 return Err(Box::new(HopFailure::own((4, 3, 0), text)));
             }
-            let published = facts::published(decision.checks, lease, resolved, hop);
+            let published = facts::published(decision.checks, envelope, resolved, hop);
             let certificate = published.unwrap_or_else(|| by_policy.clone());
             let mut key = Sha256::new_with_prefix(certificate.key());
             let Checks {

@@ -10,8 +10,8 @@ use super::{
 use crate::{
     delivery::{DeliveryOptions, plan::flow, prepare::trace::TraceUpdate},
     queue::lease::{
-        Body, BodyError, ControlPlane, Deferral, HopFailure, Lease, LeaseClock, OutcomeKind,
-        RecipientOutcome,
+        Body, BodyError, ControlPlane, Deferral, Envelope, HopFailure, Lease, LeaseClock,
+        OutcomeKind, RecipientOutcome,
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -38,6 +38,14 @@ pub(crate) struct Content<'a, C> {
     pub(crate) trace: Option<&'a TraceUpdate>,
     /// Header fields to prepend, such as DKIM signatures.
     pub(crate) fields: &'a Bytes,
+}
+
+/// What one transaction sends to one host.
+pub(crate) struct Request<'a, C> {
+    pub(crate) envelope: &'a Envelope,
+    /// The message, or `None` for a callout, which ends after RCPT.
+    pub(crate) content: Option<(&'a Lease, Content<'a, C>)>,
+    pub(crate) options: &'a DeliveryOptions,
     /// Whether the next hop performs final delivery instead of relaying.
     pub(crate) mailboxes: bool,
     /// Whether the message can go to the next hop only with SMTPUTF8.
@@ -81,7 +89,7 @@ impl From<&'static str> for Ending {
 }
 
 impl Connection {
-    /// Sends the message to the recipients of the lease, and returns their outcomes. `reused` is
+    /// Runs a transaction, and returns the outcomes of its recipients. `reused` is
     /// true if the connection comes from the pool. After an error, the connection must be dropped.
     ///
     /// # Cancel safety
@@ -89,16 +97,15 @@ impl Connection {
     /// dot had been sent.
     pub(crate) async fn transact<C: ControlPlane>(
         &mut self,
-        lease: &Lease,
-        content: Content<'_, C>,
+        request: Request<'_, C>,
         reused: bool,
     ) -> Result<Vec<RecipientOutcome>, Broken> {
-        let options = content.options;
+        let options = request.options;
         let replies_before = self.driver.session.replies();
         let (mut content_begun, mut dot_sent) = (false, false);
         self.transactions += 1;
-        let mut transaction = transaction(lease, &content);
-        if flow::is_copy(lease) && !self.driver.session.capabilities().dsn {
+        let mut transaction = request.transaction();
+        if flow::is_copy(request.envelope) && !self.driver.session.capabilities().dsn {
             // This host cannot be told NOTIFY=NEVER, and might bounce the copy later (RFC 3461
             // section 5.2.2).
             transaction.reverse_path.clear();
@@ -111,8 +118,11 @@ impl Connection {
                         Action::SendChunk(command) => Some(command),
                         _ => None,
                     };
+                    let Some((lease, content)) = &request.content else {
+                        return Err(self.protocol_error());
+                    };
                     content_begun = true;
-                    match self.send(lease, &content, chunk).await {
+                    match self.send(lease, content, chunk).await {
                         Ending::Sent => {
                             dot_sent = true;
                             self.driver.session.body_sent();
@@ -128,10 +138,7 @@ impl Connection {
                 DriverEvent::Action(Action::Done(results)) => break results,
                 DriverEvent::Action(Action::Ready) => {}
                 DriverEvent::Action(Action::Close(_) | Action::StartTls | Action::Send(_))
-                | DriverEvent::Over => {
-                    let failure = HopFailure::own((4, 5, 0), "protocol error");
-                    return Err(Broken::BeforeContent(self.with_session(failure)));
-                }
+                | DriverEvent::Over => return Err(self.protocol_error()),
             }
         };
         self.settle_down(options).await;
@@ -146,14 +153,18 @@ impl Connection {
             }
             match lost_before_content(&results) {
                 Some(_) if refused => {
-                    return Err(Broken::HungUp(self.outcomes(lease, results, &content)));
+                    return Err(Broken::HungUp(self.outcomes(&request, results)));
                 }
                 Some(failure) if reused && failure.reply.code == 421 => return Err(Broken::Stale),
                 Some(failure) => return Err(Broken::BeforeContent(self.with_session(failure))),
                 None => {}
             }
         }
-        Ok(self.outcomes(lease, results, &content))
+        Ok(self.outcomes(&request, results))
+    }
+
+    fn protocol_error(&self) -> Broken {
+        Broken::BeforeContent(self.with_session(HopFailure::own((4, 5, 0), "protocol error")))
     }
 
     /// Drives the session until it is ready for the next transaction, or closed.
@@ -201,7 +212,7 @@ impl Connection {
                 outgoing.push(step, &mut out);
                 // Binary content is checked here, after re-encoding, because DATA requires CRLF
                 // line endings.
-                if lease.binary && !ends.clean(&out) {
+                if lease.content.binary && !ends.clean(&out) {
                     return Err(malformed(lease));
                 }
             }
@@ -241,13 +252,14 @@ impl Connection {
 
     fn outcomes<C>(
         &self,
-        lease: &Lease,
+        request: &Request<'_, C>,
         results: Vec<SessionOutcome>,
-        content: &Content<'_, C>,
     ) -> Vec<RecipientOutcome> {
         let offers = self.driver.session.capabilities();
-        let needs_relayed_dsn = !content.mailboxes && requires_relayed_dsn(lease, offers);
-        lease
+        let needs_relayed_dsn =
+            !request.mailboxes && requires_relayed_dsn(request.envelope, offers);
+        request
+            .envelope
             .recipients
             .iter()
             .zip(results)
@@ -286,38 +298,54 @@ impl Connection {
     }
 }
 
-/// Returns the extensions that a server must offer for this message, in the form in which it will
-/// be sent.
-pub(crate) fn needs<C>(lease: &Lease, content: &Content<'_, C>) -> Needs {
-    let plan = content.plan;
-    let added = content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
-    Needs {
-        size: plan.map_or(lease.size, Plan::size) + added,
-        eight_bit: lease.eight_bit && plan.is_none(),
-        binary: lease.binary && plan.is_none(),
-        smtputf8: content.smtputf8,
-        require_tls: lease.require_tls,
-        by: time_left(lease),
-        mailboxes: content.mailboxes,
-        report: lease.reverse_path.is_null(),
+impl<C> Request<'_, C> {
+    /// Returns the extensions that a server must offer for the message, in the form in which it will
+    /// be sent.
+    pub(crate) fn needs(&self) -> Needs {
+        let mut needs = Needs {
+            size: 0,
+            eight_bit: false,
+            binary: false,
+            smtputf8: self.smtputf8,
+            require_tls: self.envelope.parameters.require_tls,
+            by: time_left(self.envelope),
+            mailboxes: self.mailboxes,
+            report: self.envelope.reverse_path.is_null(),
+        };
+        if let Some((lease, content)) = &self.content {
+            let (facts, plan) = (&lease.content, content.plan);
+            let added =
+                content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
+            needs.size = plan.map_or(facts.size, Plan::size) + added;
+            needs.eight_bit = facts.eight_bit && plan.is_none();
+            needs.binary = facts.binary && plan.is_none();
+        }
+        needs
     }
-}
 
-fn transaction<C>(lease: &Lease, content: &Content<'_, C>) -> Transaction {
-    let recipients = lease.recipients.iter().map(|r| Recipient {
-        address: r.mailbox.to_string(),
-        notify: r.notify,
-        orcpt: r.orcpt.clone(),
-    });
-    Transaction {
-        reverse_path: (lease.srs_sender.clone()).unwrap_or_else(|| lease.reverse_path.to_string()),
-        recipients: recipients.collect(),
-        needs: needs(lease, content),
-        exact: content.plan.is_none(),
-        is_callout: lease.is_callout,
-        envid: lease.envid.clone(),
-        returned: lease.returned,
-        priority: lease.priority,
+    fn transaction(&self) -> Transaction {
+        let Envelope {
+            reverse_path,
+            srs_sender,
+            recipients,
+            parameters,
+            ..
+        } = self.envelope;
+        let recipients = recipients.iter().map(|r| Recipient {
+            address: r.mailbox.to_string(),
+            notify: r.notify,
+            orcpt: r.orcpt.clone(),
+        });
+        Transaction {
+            reverse_path: (srs_sender.clone()).unwrap_or_else(|| reverse_path.to_string()),
+            recipients: recipients.collect(),
+            needs: self.needs(),
+            exact: (self.content.as_ref()).is_none_or(|(_, content)| content.plan.is_none()),
+            is_callout: self.content.is_none(),
+            envid: parameters.envid.clone(),
+            returned: parameters.returned,
+            priority: parameters.priority,
+        }
     }
 }
 
@@ -348,14 +376,13 @@ fn deadline(options: &DeliveryOptions, session: &ClientSession) -> Duration {
 /// Opens the content as a stream: the signed, encrypted or decrypted version if this relay made
 /// one, or else the queue's copy. The fetch has its own span, which the control plane continues.
 pub(crate) async fn fetch<C: ControlPlane>(lease: &Lease, control: &C) -> Result<Body, BodyError> {
-    if let Some(made) = &lease.made {
+    if let Some(made) = &lease.content.made {
         let bytes = made.bytes.clone();
         let pieces = (0..bytes.len()).step_by(CHUNK_SIZE);
         let piece = move |at| Ok(bytes.slice(at..bytes.len().min(at + CHUNK_SIZE)));
         return Ok(stream::iter(pieces).map(piece).boxed());
     }
-    let span =
-        tracing::info_span!("delivery.fetch_body", message_id = %lease.key.id, size = lease.size);
+    let span = tracing::info_span!("delivery.fetch_body", message_id = %lease.key.id, size = lease.content.size);
     let context = telemetry::current_context(&span);
     control.fetch_body(lease, context).instrument(span).await
 }

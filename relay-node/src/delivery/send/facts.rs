@@ -1,6 +1,6 @@
 //! Derives the requirements on a server's certificate from the policy and from DNS.
 use crate::{
-    queue::lease::Lease,
+    queue::lease::Envelope,
     resolve::{Hop, Resolved},
     tls::{CertificateRequirement, Published, RequirementError},
 };
@@ -27,12 +27,12 @@ pub(crate) fn certificate_requirement(
 /// does not call for DANE.
 pub(crate) fn published(
     checks: Checks,
-    lease: &Lease,
+    envelope: &Envelope,
     resolved: &Resolved,
     hop: &Hop,
 ) -> Option<CertificateRequirement> {
     let evidence = resolved.evidence(&hop.evidence_key());
-    let others = [hop.host.as_str(), lease.destination.as_str()];
+    let others = [hop.host.as_str(), envelope.destination.as_str()];
     checks.dane.then(|| CertificateRequirement::Dane {
         published: Arc::new(Published::new(
             evidence.records.clone(),

@@ -80,8 +80,8 @@ pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
     let Some(first) = of_login.peek() else {
         return;
     };
-    let domain = lease.destination.as_str();
-    let (document, destination) = match lease.route_of(first.number) {
+    let domain = lease.envelope.destination.as_str();
+    let (document, destination) = match lease.envelope.route_of(first.number) {
         Some(route) => (
             Some(format!("Flow rule {}", route.rule)),
             policy.flow_destination(domain, route).unwrap_or_default(),

@@ -45,7 +45,7 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
     pub(crate) async fn next(&mut self) -> Result<(Bytes, bool), Ending> {
         let (lease, options) = (self.lease, self.content.options);
         if let Some(rest) = self.behind_trace.take() {
-            return Ok((rest, self.bytes >= lease.size));
+            return Ok((rest, self.bytes >= lease.content.size));
         }
         let is_first = self.bytes == 0;
         let mut piece = match timeout(options.block_timeout.0, self.body.next()).await {
@@ -55,7 +55,7 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
             Err(_) => return Err(unavailable(lease, "no piece within the deadline")),
         };
         self.bytes += piece.len() as u64;
-        if !lease.binary && !self.ends.clean(&piece) {
+        if !lease.content.binary && !self.ends.clean(&piece) {
             return Err(malformed(lease));
         }
         if !self.content.clock.holds(options.lease_margin.0) {
@@ -64,7 +64,7 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
         if is_first && let Some(trace) = self.content.trace {
             self.behind_trace = trace.apply(&mut piece);
         }
-        let is_last = self.behind_trace.is_none() && self.bytes >= lease.size;
+        let is_last = self.behind_trace.is_none() && self.bytes >= lease.content.size;
         Ok((piece, is_last))
     }
 
@@ -73,10 +73,10 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
     pub(crate) async fn commit(mut self) -> Result<(), Ending> {
         let (lease, options) = (self.lease, self.content.options);
         let over = timeout(options.block_timeout.0, self.body.next()).await;
-        if self.bytes != lease.size || !matches!(over, Ok(None)) {
+        if self.bytes != lease.content.size || !matches!(over, Ok(None)) {
             return Err(unavailable(lease, "the stream ended early or late"));
         }
-        if !lease.binary && !self.ends.complete() {
+        if !lease.content.binary && !self.ends.complete() {
             return Err(malformed(lease));
         }
         if !self.content.clock.commit(options.lease_margin.0) {

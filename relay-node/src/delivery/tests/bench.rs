@@ -7,7 +7,7 @@ use crate::{
     },
     queue::lease::{
         Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseClock, LeaseKey,
-        LeasedRecipient, RecipientOutcome, Renewal,
+        RecipientOutcome, Renewal,
     },
     resolve::{Resolver, ResolverOptions},
     tests::fakes,
@@ -18,7 +18,7 @@ use futures_util::{StreamExt, stream};
 use sealane_client::GrantedQuotas;
 use sealane_policy::PolicySnapshot;
 use sealane_quota::{Coordinator, Limit, QuotaRequest, Timing, VALID_MS};
-use sealane_types::{DomainName, Mailbox, MessageId, Notify, ReversePath, ShardId, TraceContext};
+use sealane_types::{MessageId, ShardId, TraceContext};
 use sealane_wire::v1;
 use std::{
     collections::BTreeMap,
@@ -300,55 +300,24 @@ async fn grant_quotas(
 
 /// Returns a lease for `mailboxes`, with the destination `dest.example`.
 pub(super) fn lease(mailboxes: &[&str]) -> Lease {
-    Lease {
-        certified: v1::CertifiedMail::Unspecified,
-        needs_signature: false,
-        release_at_ms: 0,
-        key: LeaseKey {
-            id: MessageId::new(ShardId::new(1).unwrap(), 7, [7; 9]),
-            epoch: 42,
-        },
-        length: Duration::from_secs(60),
-        destination: DomainName::parse("dest.example").unwrap(),
-        reverse_path: ReversePath::parse("sender@origin.example").unwrap(),
-        eight_bit: false,
-        binary: false,
-        deliver_by: None,
-        priority: 0,
-        priority_in_header: false,
-        long_lines: false,
-        require_tls: false,
-        tls_optional: false,
-        smtputf8: false,
-        envid: String::new(),
-        returned: None,
-        recipients: mailboxes
-            .iter()
-            .zip(0..)
-            .map(|(m, number)| LeasedRecipient {
-                number,
-                mailbox: Mailbox::parse(m).unwrap(),
-                attempts: 0,
-                notify: Notify::UNSPECIFIED,
-                orcpt: String::new(),
-                awaits_pickup: false,
-                is_released: false,
-            })
-            .collect(),
+    let recipient = |(mailbox, recipient): (&&str, _)| v1::LeasedRecipient {
+        recipient,
+        mailbox: (*mailbox).to_owned(),
+        ..Default::default()
+    };
+    let id = MessageId::new(ShardId::new(1).unwrap(), 7, [7; 9]);
+    let lease = v1::Lease {
+        id: id.as_bytes().to_vec().into(),
+        epoch: 42,
+        lease_ms: 60_000,
+        destination: "dest.example".into(),
+        reverse_path: "sender@origin.example".into(),
+        recipients: mailboxes.iter().zip(0..).map(recipient).collect(),
         size: 21,
-        trace: TraceContext::default(),
-        submitter: String::new(),
-        own: false,
-        relay_trace: None,
-        made: None,
-        flow: None,
-        plan: None,
-        arrival: None,
-        srs: Vec::new(),
-        srs_sender: None,
-        assumed_provider: None,
-        is_callout: false,
-    }
+        provider_is_settled: true,
+        ..Default::default()
+    };
+    lease.try_into().unwrap()
 }
 
 impl Bench {

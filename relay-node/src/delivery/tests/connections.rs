@@ -151,7 +151,7 @@ async fn a_connection_occupies_a_slot_of_the_destination_it_serves() {
     }
     .build();
     let mut other = lease(&["eve@other.example"]);
-    other.destination = DomainName::parse("other.example").unwrap();
+    other.envelope.destination = DomainName::parse("other.example").unwrap();
     for lease in [lease(&[BOB]), other, lease(&[BOB])] {
         let outcomes = bench.deliver(lease).await;
         assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);

@@ -49,9 +49,9 @@ async fn deliver(
     })
     .await;
     let mut message = lease(&[BOB]);
-    message.eight_bit = eight_bit;
-    message.long_lines = long_lines;
-    message.size = content.len() as u64;
+    message.content.eight_bit = eight_bit;
+    message.content.long_lines = long_lines;
+    message.content.size = content.len() as u64;
     let content: &'static [u8] = content.into_bytes().leak();
     let setup = Setup {
         body: pieces(content.chunks(100_000).collect()),
@@ -107,8 +107,8 @@ async fn rfc3030_3_binary_content_stays_as_it_is_or_becomes_base64() {
         })
         .await;
         let mut message = lease(&[BOB]);
-        message.binary = true;
-        message.size = content.len() as u64;
+        message.content.binary = true;
+        message.content.size = content.len() as u64;
         let content: &'static [u8] = content.to_owned().into_bytes().leak();
         let setup = Setup {
             body: pieces(content.chunks(7).collect()),
@@ -197,7 +197,7 @@ async fn content_arrives_byte_for_byte_however_it_is_cut() {
     let stuffed = b"..\r\n...\r\n\r\n..a\r\nb.\r\n....\r\nend\r\n..\r\n.\r\n";
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let mut message = lease(&[BOB]);
-    message.size = content.len() as u64;
+    message.content.size = content.len() as u64;
     for cut in 1..content.len() {
         let setup = Setup {
             body: pieces(content.chunks(cut).collect()),
@@ -240,7 +240,7 @@ async fn large_content_streams_in_bounded_memory() {
     }
     .build();
     let mut message = lease(&[BOB]);
-    message.size = 50 << 20;
+    message.content.size = 50 << 20;
     let outcomes = bench.deliver(message).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);
     assert_eq!(made.load(Ordering::SeqCst), 50);

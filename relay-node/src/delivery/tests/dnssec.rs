@@ -6,7 +6,7 @@ use super::{
     fake_server::{Authority, FakeServer, Script, StartTls},
 };
 use crate::{
-    queue::lease::{Lease, OutcomeKind},
+    queue::lease::OutcomeKind,
     resolve::{
         Dnssec, ResolverOptions,
         testing::internet::{Internet, Outcome},
@@ -39,10 +39,8 @@ async fn mail_is_delivered_exactly_where_unbounds_verdicts_allow_it() {
 
     let (mut counts, mut differences) = (BTreeMap::new(), Vec::new());
     for domain in &internet.domains {
-        let lease = Lease {
-            destination: DomainName::parse(domain).unwrap(),
-            ..lease(&[BOB])
-        };
+        let mut lease = lease(&[BOB]);
+        lease.envelope.destination = DomainName::parse(domain).unwrap();
         let result = bench.deliver(lease).await.remove(0);
         let verification = result.tls.as_ref().map(|tls| tls.verification.to_string());
         let outcome = match result.kind {

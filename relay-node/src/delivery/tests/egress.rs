@@ -65,7 +65,7 @@ async fn the_egress_of_a_submitter_overrides_that_of_the_destination() {
     let bench = setup.build();
     for submitter in ["shop", "", "shop"] {
         let mut lease = lease(&[BOB]);
-        lease.submitter = submitter.into();
+        lease.envelope.submitter = submitter.into();
         let outcome = bench.deliver(lease).await.remove(0);
         assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
     }

@@ -40,7 +40,7 @@ async fn a_host_that_offers_dsn_takes_over_the_success_dsn() {
         ("FAILURE", &["SIZE"], true),
     ] {
         let mut message = lease(&[BOB]);
-        message.recipients[0].notify = Notify::parse(notify).unwrap();
+        message.envelope.recipients[0].notify = Notify::parse(notify).unwrap();
         let (outcome, commands) = deliver(message, offers).await;
         assert_eq!(outcome.kind, OutcomeKind::Delivered);
         assert_eq!(outcome.dsn_passed_on, passed_on, "{notify} {offers:?}");
@@ -53,9 +53,10 @@ async fn a_host_that_offers_dsn_takes_over_the_success_dsn() {
 
 #[tokio::test]
 async fn a_requiretls_message_bounces_if_no_host_offers_requiretls() {
-    let message = || Lease {
-        require_tls: true,
-        ..lease(&[BOB])
+    let message = || {
+        let mut lease = lease(&[BOB]);
+        lease.envelope.parameters.require_tls = true;
+        lease
     };
     let (outcome, commands) = deliver(message(), &["SIZE"]).await;
     let got = (outcome.kind, status(&outcome), outcome.tls_caused);
@@ -66,10 +67,8 @@ async fn a_requiretls_message_bounces_if_no_host_offers_requiretls() {
     assert_eq!(outcome.kind, OutcomeKind::Delivered);
     assert!(commands.iter().any(|c| c.ends_with("> REQUIRETLS")));
     // A DSN is delivered even to a server without REQUIRETLS (RFC 8689 section 5).
-    let report = Lease {
-        reverse_path: ReversePath::parse("").unwrap(),
-        ..message()
-    };
+    let mut report = message();
+    report.envelope.reverse_path = ReversePath::parse("").unwrap();
     assert_eq!(
         deliver(report, &["SIZE"]).await.0.kind,
         OutcomeKind::Delivered
@@ -80,9 +79,10 @@ async fn a_requiretls_message_bounces_if_no_host_offers_requiretls() {
 async fn smtputf8_mail_is_not_downgraded_for_a_host_without_smtputf8() {
     let message = || {
         let mut message = lease(&[BOB]);
-        message.recipients[0].mailbox = Mailbox::parse("j\u{fc}rgen@dest.example").unwrap();
-        message.smtputf8 = true;
-        message.eight_bit = true;
+        message.envelope.recipients[0].mailbox =
+            Mailbox::parse("j\u{fc}rgen@dest.example").unwrap();
+        message.envelope.parameters.smtputf8 = true;
+        message.content.eight_bit = true;
         message
     };
     let (outcome, commands) = deliver(message(), &["8BITMIME"]).await;
@@ -106,15 +106,13 @@ fn smtputf8_is_left_out_only_for_an_ascii_envelope_and_a_host_without_it() {
         (international, BOB, false, true),
         (BOB, international, false, true),
     ] {
-        let message = Lease {
-            smtputf8: true,
-            reverse_path: ReversePath::parse(from).unwrap(),
-            ..lease(&[to])
-        };
+        let mut message = lease(&[to]);
+        message.envelope.parameters.smtputf8 = true;
+        message.envelope.reverse_path = ReversePath::parse(from).unwrap();
         let mut offers = Capabilities::default();
         offers.smtputf8 = is_offered;
         assert_eq!(
-            needs_smtputf8(&message, offers, true),
+            needs_smtputf8(&message.envelope, offers, true),
             expected,
             "{from} {to}"
         );
@@ -134,7 +132,7 @@ async fn rfc2852_4_1_4_return_mode_mail_goes_only_to_hosts_that_can_meet_the_dea
         (true, &["SIZE"], true, false),
     ] {
         let mut message = lease(&[BOB]);
-        message.deliver_by = Some(v1::DeliverBy {
+        message.envelope.parameters.deliver_by = Some(v1::DeliverBy {
             at_ms: world::now_ms() + 3_600_000,
             notify,
             trace: false,
@@ -171,7 +169,10 @@ async fn rfc6710_4_2_a_priority_goes_on_as_a_parameter_or_in_the_header() {
         .await;
         let bench = Setup::route_to(server.address, &authority.roots).build();
         let mut message = lease(&[BOB]);
-        (message.priority, message.priority_in_header) = (-4, in_header);
+        (
+            message.envelope.parameters.priority,
+            message.content.priority_in_header,
+        ) = (-4, in_header);
         let outcome = bench.deliver(message).await.remove(0);
         assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
         server.seen(|s| {

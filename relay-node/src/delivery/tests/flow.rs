@@ -39,7 +39,7 @@ async fn each_recipient_of_a_lease_takes_its_own_route() {
         route,
     };
     let mut message = lease(&["ann@dest.example", BOB, "eve@dest.example"]);
-    message.flow = Some(Arc::new(v1::FlowDelivery {
+    message.envelope.flow = Some(Arc::new(v1::FlowDelivery {
         routes: vec![
             route("f/moved", 0, to_tenant.route),
             route("f/gone", 2, None),
@@ -66,8 +66,8 @@ async fn a_copy_travels_apart_and_no_later_host_can_bounce_it() {
     ] {
         let (server, setup) = server(offers).await;
         let mut message = lease(&[BOB, "archive@dest.example"]);
-        message.recipients[1].notify = Notify::NEVER;
-        message.flow = Some(Arc::new(v1::FlowDelivery {
+        message.envelope.recipients[1].notify = Notify::NEVER;
+        message.envelope.flow = Some(Arc::new(v1::FlowDelivery {
             copies: vec![1],
             ..Default::default()
         }));

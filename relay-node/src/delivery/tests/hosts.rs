@@ -269,8 +269,8 @@ async fn rejections_before_a_disconnect_stand_and_the_others_are_delivered() {
 fn eight_bit(content: &'static str, bench: &mut Bench) -> Lease {
     bench.engine.control.body = pieces(vec![content.as_bytes()]);
     let mut message = lease(&[BOB]);
-    message.eight_bit = true;
-    message.size = content.len() as u64;
+    message.content.eight_bit = true;
+    message.content.size = content.len() as u64;
     message
 }
 
@@ -380,7 +380,7 @@ async fn a_host_that_accepts_no_mail_is_skipped_and_mail_bounces_if_there_is_no_
 
         let alone = Setup::route_to(first.address, &authority.roots).build();
         let mut last = lease(&[BOB]);
-        last.recipients[0].attempts = 2;
+        last.envelope.recipients[0].attempts = 2;
         let outcomes = alone.deliver(last).await;
         assert_eq!(outcomes[0].kind, OutcomeKind::Failed, "{outcomes:?}");
         assert_eq!(outcomes[0].reply.to_string(), greeting);
@@ -505,7 +505,7 @@ async fn a_rejection_during_the_content_is_read() {
     };
     setup.options.block_timeout = ConfigSpan(Duration::from_millis(200));
     let mut message = lease(&[BOB]);
-    message.size = 50 << 20;
+    message.content.size = 50 << 20;
     let outcomes = setup.build().deliver(message).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Failed, "{outcomes:?}");
     assert_eq!(status(&outcomes[0]), "5.3.4");
@@ -525,7 +525,7 @@ async fn a_host_that_does_not_greet_keeps_no_message_from_others() {
     bench.engine.opening = Semaphore::new(1);
     bench.engine.slow_opening = Duration::from_millis(50);
     let mut stuck = lease(&["eve@silent.example"]);
-    stuck.destination = DomainName::parse("silent.example").unwrap();
+    stuck.envelope.destination = DomainName::parse("silent.example").unwrap();
     let clock = LeaseClock::new(Instant::now(), stuck.length);
     tokio::select! {
         () = bench.engine.deliver(stuck, clock) => panic!("nobody greets"),
@@ -556,7 +556,7 @@ async fn a_host_that_stalls_keeps_no_message_from_others() {
     let mut bench = setup.build();
     bench.engine.running = Semaphore::new(1);
     let mut stuck = lease(&["eve@silent.example"]);
-    stuck.destination = DomainName::parse("silent.example").unwrap();
+    stuck.envelope.destination = DomainName::parse("silent.example").unwrap();
     let clock = LeaseClock::new(Instant::now(), stuck.length);
     tokio::select! {
         () = bench.engine.deliver(stuck, clock) => panic!("nobody answers"),

@@ -145,7 +145,7 @@ async fn a_lease_is_renewed_every_third_and_without_renewal_the_attempt_ends() {
         (Renewal::Unknown, false),
     ] {
         let mut message = lease(&[BOB]);
-        message.size = 6;
+        message.content.size = 6;
         message.length = Duration::from_millis(300);
         let clock = LeaseClock::new(Instant::now() + Duration::from_secs(1), message.length);
         let renewals = watch::Sender::new(0u64);

@@ -11,10 +11,7 @@ use crate::{
     delivery::DeliveryMetrics,
     queue::{
         callout::CalloutResult,
-        lease::{
-            Lease,
-            OutcomeKind::{Deferred, Delivered, Failed},
-        },
+        lease::OutcomeKind::{Deferred, Delivered, Failed},
     },
 };
 use dovecot::Dovecot;
@@ -52,11 +49,9 @@ async fn dovecot_answers_for_each_recipient_by_socket_and_by_tls() {
         let bench = bench(&authority, &format!("{route}\ntls: {{ level: secure }}"));
         // Content that may be re-encoded has no exact size, and is sent with DATA instead of BDAT.
         for long_lines in [false, true] {
-            let message = Lease {
-                long_lines,
-                require_tls: true,
-                ..lease(&["full@dest.example", "gone@dest.example", BOB])
-            };
+            let mut message = lease(&["full@dest.example", "gone@dest.example", BOB]);
+            message.content.long_lines = long_lines;
+            message.envelope.parameters.require_tls = true;
             let outcomes = bench.deliver(message).await;
             let results: Vec<_> = outcomes.iter().map(|o| (o.kind, status(o))).collect();
             let expected = [(Failed, "5.2.2"), (Failed, "5.1.1"), (Delivered, "2.0.0")];
@@ -96,12 +91,10 @@ async fn dovecot_gets_a_utf8_header_unchanged_if_the_destination_allows_it() {
         };
         let destination = format!("{}\n{setting}", dovecot.socket_route());
         let bench = setup.with_destination(&destination).build();
-        let message = Lease {
-            smtputf8: true,
-            eight_bit: true,
-            size: CONTENT.len() as u64,
-            ..lease(&[BOB])
-        };
+        let mut message = lease(&[BOB]);
+        message.envelope.parameters.smtputf8 = true;
+        message.content.eight_bit = true;
+        message.content.size = CONTENT.len() as u64;
         let outcomes = bench.deliver(message).await;
         assert_eq!(status(&outcomes[0]), expected, "{outcomes:?}");
     }
@@ -143,10 +136,8 @@ async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_requir
     assert!(!metrics.contains("tls_sessions_total"), "{metrics}");
 
     let remote = bench(&distrustful, &over_tcp(dovecot.starttls_port, ""));
-    let demanding = Lease {
-        require_tls: true,
-        ..lease(&[BOB])
-    };
+    let mut demanding = lease(&[BOB]);
+    demanding.envelope.parameters.require_tls = true;
     let outcome = remote.deliver(demanding).await.remove(0);
     assert!(
         outcome.reply.text.starts_with("certificate not accepted"),

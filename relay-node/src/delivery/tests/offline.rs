@@ -64,7 +64,7 @@ impl OfflineDelivery {
             };
             let (sent, mut form) = (prepared.lease(), Form::new(&prepared));
             engine.sign(&mut form, sent, &clock).await.unwrap();
-            let content = sent.made.as_ref().map_or(body, |made| &made.bytes);
+            let content = sent.content.made.as_ref().map_or(body, |made| &made.bytes);
             let content = String::from_utf8([&form.signatures()[..], content].concat()).unwrap();
             let part = part.clone();
             leaving.push(Leaving { part, content });

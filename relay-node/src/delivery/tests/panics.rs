@@ -73,7 +73,7 @@ async fn a_panic_in_the_second_transaction_leaves_the_first_delivered() {
 #[test]
 fn a_delivery_that_was_not_reported_before_the_panic_is_reported_after_it() {
     let lease = lease(&[BOB, AL, "cy@dest.example"]);
-    let mut outcomes = HopFailure::own((4, 2, 0), "busy").for_all(&lease);
+    let mut outcomes = HopFailure::own((4, 2, 0), "busy").for_all(&lease.envelope);
     outcomes[0].kind = OutcomeKind::Delivered;
     outcomes[1].kind = OutcomeKind::Delivered;
     let ledger = Ledger::default();

@@ -95,11 +95,11 @@ async fn send(
         "exchange" => "eve@far.example",
         _ => "ann@origin.example",
     };
-    message.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
-    message.submitter = submitter.into();
-    message.eight_bit = !content.is_ascii();
-    message.binary = content.contains(&0);
-    message.size = content.len() as u64;
+    message.envelope.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
+    message.envelope.submitter = submitter.into();
+    message.content.eight_bit = !content.is_ascii();
+    message.content.binary = content.contains(&0);
+    message.content.size = content.len() as u64;
     let content: &'static [u8] = content.to_vec().leak();
     let setup = Setup {
         body: pieces(content.chunks(99).collect()),
@@ -220,9 +220,10 @@ async fn mail_is_not_attempted_while_the_memory_to_rewrite_it_is_in_use() {
     );
     bench.engine.protector = Arc::new(protector);
     let mut message = lease(&[BOB]);
-    message.reverse_path = sealane_types::ReversePath::parse("ann@origin.example").unwrap();
-    message.submitter = "app".into();
-    message.size = CONTENT.len() as u64;
+    message.envelope.reverse_path =
+        sealane_types::ReversePath::parse("ann@origin.example").unwrap();
+    message.envelope.submitter = "app".into();
+    message.content.size = CONTENT.len() as u64;
     let others = kept.reserve(64 << 10);
     assert!(Box::pin(bench.deliver(message.clone())).await.is_empty());
     assert_eq!(*bench.control.given_back.lock().unwrap(), [message.key]);

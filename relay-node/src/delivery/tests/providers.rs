@@ -42,11 +42,10 @@ async fn provider(secure: &'static [&'static str]) -> (FakeServer, Bench) {
 }
 
 fn to(domain: &str, assumed_provider: Option<&str>) -> Lease {
-    Lease {
-        destination: DomainName::parse(domain).unwrap(),
-        assumed_provider: assumed_provider.map(str::to_owned),
-        ..lease(&[&format!("bob@{domain}")])
-    }
+    let mut lease = lease(&[&format!("bob@{domain}")]);
+    lease.envelope.destination = DomainName::parse(domain).unwrap();
+    lease.assumed_provider = assumed_provider.map(str::to_owned);
+    lease
 }
 
 #[tokio::test]

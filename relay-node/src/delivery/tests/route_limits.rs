@@ -45,10 +45,9 @@ fn replace_policy(bench: &mut Bench, yaml: &str) {
 }
 
 fn to(domain: &str) -> Lease {
-    Lease {
-        destination: DomainName::parse(domain).unwrap(),
-        ..lease(&[&format!("bob@{domain}")])
-    }
+    let mut lease = lease(&[&format!("bob@{domain}")]);
+    lease.envelope.destination = DomainName::parse(domain).unwrap();
+    lease
 }
 
 async fn deliver_all(bench: &Bench, leases: Vec<Lease>) {
@@ -137,7 +136,7 @@ async fn mail_that_a_flow_rule_routes_does_not_wait_for_the_domains_silent_serve
     let (_new, mut setup) = server().await;
     let old = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut moved = to("dest.example");
-    moved.flow = Some(Arc::new(v1::FlowDelivery {
+    moved.envelope.flow = Some(Arc::new(v1::FlowDelivery {
         routes: vec![v1::FlowRoute {
             rule: "f/moved".into(),
             recipients: vec![0],

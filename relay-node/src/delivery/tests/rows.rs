@@ -306,10 +306,8 @@ pub(super) async fn outcome(setup: Setup, domain: &str, lease: Lease) -> String 
 
 async fn attempt(bench: &Bench, domain: &str, lease: Lease) -> String {
     let destination = DomainName::parse(domain).unwrap();
-    let lease = Lease {
-        destination,
-        ..lease
-    };
+    let mut lease = lease;
+    lease.envelope.destination = destination;
     let outcomes = bench.deliver(lease).await;
     let o = &outcomes[0];
     let end = if o.kind == OutcomeKind::Delivered {
@@ -424,18 +422,12 @@ async fn rows_that_no_certificate_changes() {
         ("expired.example", Signed::Expired, expired.to_owned()),
     ]);
     let any = || lease(&[BOB]);
-    let require_tls = Lease {
-        require_tls: true,
-        ..any()
-    };
-    let report = Lease {
-        reverse_path: ReversePath::parse("").unwrap(),
-        ..require_tls.clone()
-    };
-    let tls_optional = Lease {
-        tls_optional: true,
-        ..any()
-    };
+    let mut require_tls = any();
+    require_tls.envelope.parameters.require_tls = true;
+    let mut report = require_tls.clone();
+    report.envelope.reverse_path = ReversePath::parse("").unwrap();
+    let mut tls_optional = any();
+    tls_optional.envelope.parameters.tls_optional = true;
     for (domain, lease, expected) in [
         ("expired.example", any(), "D1 4.4.3"),
         ("none.example", any(), "D2 5.1.2"),

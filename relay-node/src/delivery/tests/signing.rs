@@ -86,7 +86,7 @@ async fn sent_once(
     })
     .await;
     let mut message = lease(&[BOB]);
-    message.size = content.len() as u64;
+    message.content.size = content.len() as u64;
     change(&mut message);
     let content: &'static [u8] = content.to_owned().into_bytes().leak();
     let setup = Setup {
@@ -126,7 +126,7 @@ async fn sent_once(
 }
 
 fn by_app(lease: &mut Lease) {
-    lease.submitter = "app".into();
+    lease.envelope.submitter = "app".into();
 }
 
 #[tokio::test]
@@ -140,12 +140,12 @@ async fn forwarded_mail_is_not_signed_even_if_its_author_claims_to_be_ours() {
         ("app", "eve@far.example", true, false),
     ] {
         let by_exchange = |lease: &mut Lease| {
-            lease.submitter = submitter.into();
+            lease.envelope.submitter = submitter.into();
             lease.plan = Some(Arc::new(v1::DeliveryPlan {
                 forwarded,
                 ..Default::default()
             }));
-            lease.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
+            lease.envelope.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
         };
         let got = sent(&format!("{ANN}hello\r\n"), by_exchange, &["8BITMIME"]).await;
         assert_eq!(got.starts_with("DKIM-Signature:"), is_signed, "{got}");
@@ -156,8 +156,8 @@ async fn forwarded_mail_is_not_signed_even_if_its_author_claims_to_be_ours() {
 async fn the_domain_that_a_flow_rule_wrote_into_from_signs_for_any_submitter() {
     for (author, is_signed) in [("ann@origin.example", true), ("ann@b.example", false)] {
         let rewritten = |lease: &mut Lease| {
-            lease.submitter = "cron".into();
-            lease.flow = Some(Arc::new(v1::FlowDelivery {
+            lease.envelope.submitter = "cron".into();
+            lease.envelope.flow = Some(Arc::new(v1::FlowDelivery {
                 author: author.into(),
                 ..Default::default()
             }));
@@ -177,7 +177,7 @@ async fn submitted_mail_is_signed_as_it_is_sent() {
     // signed again.
     let eight_bit = |lease: &mut Lease| {
         by_app(lease);
-        lease.eight_bit = true;
+        lease.content.eight_bit = true;
     };
     let got = sent(&format!("{ANN}für dich\r\n"), eight_bit, &["SIZE"]).await;
     assert!(
@@ -190,7 +190,7 @@ async fn submitted_mail_is_signed_as_it_is_sent() {
 async fn nobody_gets_a_signature_for_a_domain_that_is_not_his() {
     let forged = ANN.replace("origin.example", "other.example");
     let two = ANN.replace("Subject", "From: eve@origin.example\r\nSubject");
-    let eve = |lease: &mut Lease| lease.submitter = "eve".into();
+    let eve = |lease: &mut Lease| lease.envelope.submitter = "eve".into();
     for (content, change) in [
         // Mail from another server, which has no submitter.
         (ANN, (|_| {}) as fn(&mut Lease)),
@@ -200,7 +200,7 @@ async fn nobody_gets_a_signature_for_a_domain_that_is_not_his() {
     ] {
         assert_eq!(sent(content, change, &["8BITMIME"]).await, content);
     }
-    let own = sent(ANN, |lease| lease.own = true, &["8BITMIME"]).await;
+    let own = sent(ANN, |lease| lease.envelope.own = true, &["8BITMIME"]).await;
     assert!(own.starts_with("DKIM-Signature:"));
 }
 
@@ -226,7 +226,7 @@ async fn only_a_small_message_with_a_short_header_is_signed_before_its_turn() {
     {
         let content = "Comments: x\r\n".repeat(fields) + ANN + &"hello\r\n".repeat(lines);
         let mut message = lease(&[BOB]);
-        message.size = content.len() as u64;
+        message.content.size = content.len() as u64;
         by_app(&mut message);
         let queue = signing_queue(&message, content.as_bytes());
         let signatures = signing.sign_in_queue(&queue, &message, &snapshot).await;
@@ -262,13 +262,11 @@ async fn submit(header: &str, pem: &str, binary: bool) -> (bool, Vec<UnsignedCau
     }
     .build();
     for recipient in ["later@dest.example", BOB] {
-        let message = Lease {
-            submitter: "app".into(),
-            smtputf8: true,
-            binary,
-            size,
-            ..lease(&[recipient])
-        };
+        let mut message = lease(&[recipient]);
+        message.envelope.submitter = "app".into();
+        message.envelope.parameters.smtputf8 = true;
+        message.content.binary = binary;
+        message.content.size = size;
         bench.deliver(message).await;
     }
     let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());

@@ -6,7 +6,7 @@ use super::{
     status, valid,
 };
 use crate::{
-    queue::lease::{Lease, OutcomeKind},
+    queue::lease::OutcomeKind,
     resolve::{
         AddressGuard, ResolverOptions,
         sts::{Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},
@@ -79,10 +79,8 @@ async fn mail_is_deferred_while_it_is_unknown_whether_mta_sts_is_enforced() {
     assert_eq!(o.reply.text, response);
     assert_eq!(server.seen(|s| s.connections), 0);
     // With `TLS-Required: No` the policy would not apply, so the message is delivered without it.
-    let exempt = Lease {
-        tls_optional: true,
-        ..lease(&[BOB])
-    };
+    let mut exempt = lease(&[BOB]);
+    exempt.envelope.parameters.tls_optional = true;
     assert_eq!(bench.deliver(exempt).await[0].kind, OutcomeKind::Delivered);
 }
 

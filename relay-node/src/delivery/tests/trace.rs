@@ -28,10 +28,10 @@ fn queued(content: &str, arrived: usize) -> (String, Lease) {
     let begun = Covered::new(&content.as_bytes()[..arrived], arrived == content.len());
     let field = seal.field(&id, &begun);
     let stored = format!("Received: from a by b;\r\n\tnow\r\n{field}{content}");
-    lease.relay_trace = Some(seal.kept(&id, &Covered::new(content.as_bytes(), true)));
-    lease.size = stored.len() as u64;
-    lease.eight_bit = !content.is_ascii();
-    lease.long_lines = content.lines().any(|line| line.len() > 998);
+    lease.content.relay_trace = Some(seal.kept(&id, &Covered::new(content.as_bytes(), true)));
+    lease.content.size = stored.len() as u64;
+    lease.content.eight_bit = !content.is_ascii();
+    lease.content.long_lines = content.lines().any(|line| line.len() > 998);
     (stored, lease)
 }
 
@@ -89,16 +89,18 @@ async fn an_end_that_changed_in_the_queue_is_not_signed() {
 #[tokio::test]
 async fn mail_of_older_nodes_keeps_its_partial_field() {
     let (stored, lease) = queued(&text(), 2000);
-    let of_older_relay = lease.relay_trace.clone().map(|trace| v1::RelayTrace {
-        covers: (2000 - HEADER.len()).to_string(),
-        ..trace
-    });
+    let of_older_relay = lease
+        .content
+        .relay_trace
+        .clone()
+        .map(|trace| v1::RelayTrace {
+            covers: (2000 - HEADER.len()).to_string(),
+            ..trace
+        });
     // An older control plane sends no record.
     for relay_trace in [of_older_relay, None] {
-        let lease = Lease {
-            relay_trace,
-            ..lease.clone()
-        };
+        let mut lease = lease.clone();
+        lease.content.relay_trace = relay_trace;
         let (sent, hop) = delivered(&stored, lease, &[]).await;
         assert_eq!((&sent, hop.status), (&stored, Status::Partial));
     }
@@ -112,7 +114,7 @@ async fn re_encoded_mail_verifies_and_names_its_leaf_in_the_log() {
     for content in [long_line, long_field, eight_bit] {
         for arrived in [10, content.len()] {
             let (stored, lease) = queued(&content, arrived);
-            let leaf = merkle::leaf(&lease.relay_trace.as_ref().unwrap().hashes);
+            let leaf = merkle::leaf(&lease.content.relay_trace.as_ref().unwrap().hashes);
             let (sent, hop) = delivered(&stored, lease, &["SIZE"]).await;
             assert!(sent.is_ascii() && sent.lines().all(|line| line.len() <= 998));
             assert_eq!(hop.status, Status::Verified, "{hop:?} {sent}");

@@ -46,14 +46,18 @@ impl Acceptance {
         let (note, sealed) = read_offer(mail).context("the mail brings no offer")?;
         let offer = offer_of(&note).context("the offer cannot be read")?;
         ensure!(
-            lease.recipients.iter().any(|r| r.is_named(&offer.to)),
+            lease
+                .envelope
+                .recipients
+                .iter()
+                .any(|r| r.is_named(&offer.to)),
             "the offer is for somebody else"
         );
         ensure!(
             sha256(&sealed) == offer.sealed,
             "the sealed message was changed"
         );
-        let domain = lease.destination.as_str();
+        let domain = lease.envelope.destination.as_str();
         let answer = keys::accept(policy, domain, offer.id());
         let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
         let recipient = offer.to.as_str();
@@ -63,7 +67,7 @@ impl Acceptance {
         Ok(Self {
             offer,
             mail,
-            require_tls: lease.require_tls,
+            require_tls: lease.envelope.parameters.require_tls,
         })
     }
 }
@@ -80,11 +84,12 @@ impl Certifier {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<Option<Acceptance>> {
-        if lease.certified != CertifiedMail::Offer || !policy.accepts_certified(&lease.destination)
+        if lease.certified != CertifiedMail::Offer
+            || !policy.accepts_certified(&lease.envelope.destination)
         {
             return Ok(None);
         }
-        let signed = if lease.size > MAX_OFFER {
+        let signed = if lease.content.size > MAX_OFFER {
             Err(anyhow::anyhow!("the message is too long"))
         } else {
             let _permit = self.permits.acquire().await?;

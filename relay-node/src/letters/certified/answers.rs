@@ -58,12 +58,12 @@ impl Certifier {
             blocking::if_large(mail.len(), || (OfferDsn::parse(&mail), answered(&mail)));
         let reply = Reply {
             mail: &mail,
-            is_whole: mail.len() as u64 == lease.size,
-            has_null_sender: lease.reverse_path.mailbox().is_none(),
+            is_whole: mail.len() as u64 == lease.content.size,
+            has_null_sender: lease.envelope.reverse_path.mailbox().is_none(),
         };
         let Some((id, recipient)) = dsn.as_ref().map(|dsn| dsn.delivery).or(replied) else {
             // This is ordinary mail, so a failure must not defer it.
-            if lease.attempt() == 1
+            if lease.envelope.attempt() == 1
                 && let Err(error) = self.explain_unthreaded(lease, reply, policy).await
             {
                 tracing::warn!(message_id = %lease.key.id, %error, "a possible answer to a certified message is not examined");
@@ -89,7 +89,7 @@ impl Certifier {
             return self.record_domain_answer(&delivery, &text, policy).await;
         }
         let fault = self.record_reply(&delivery, reply, policy).await?;
-        if let Some(fault) = fault.filter(|_| lease.attempt() == 1) {
+        if let Some(fault) = fault.filter(|_| lease.envelope.attempt() == 1) {
             self.explain(&delivery, &fault, policy).await?;
         }
         Ok(false)
@@ -115,8 +115,13 @@ impl Certifier {
             .collect();
         let now = world::now_ms() / 1000;
         let meant = blocking::in_place(|| {
-            let is_addressed =
-                |d: &&Delivery| lease.recipients.iter().any(|r| r.is_named(&d.offer.from));
+            let is_addressed = |d: &&Delivery| {
+                lease
+                    .envelope
+                    .recipients
+                    .iter()
+                    .any(|r| r.is_named(&d.offer.from))
+            };
             let is_signed =
                 |d: &&Delivery| keys::check_signature(reply.mail, &d.offer, policy, now).is_ok();
             let quoted = open.iter().find(|d| text.names(&d.offer.id()));

@@ -91,8 +91,8 @@ pub(super) async fn read<C: ControlPlane>(
     lease: &Lease,
     max_bytes: u64,
 ) -> anyhow::Result<Vec<u8>> {
-    ensure!(lease.size <= max_bytes, "the message is too long");
-    read_start(control, lease, usize::try_from(lease.size)?).await
+    ensure!(lease.content.size <= max_bytes, "the message is too long");
+    read_start(control, lease, usize::try_from(lease.content.size)?).await
 }
 
 /// Fetches the content of a leased message, up to its first `max_bytes` bytes.
@@ -101,8 +101,8 @@ pub(super) async fn read_start<C: ControlPlane>(
     lease: &Lease,
     max_bytes: usize,
 ) -> anyhow::Result<Vec<u8>> {
-    let wanted = usize::try_from(lease.size).map_or(max_bytes, |size| size.min(max_bytes));
-    let is_whole = wanted as u64 == lease.size;
+    let wanted = usize::try_from(lease.content.size).map_or(max_bytes, |size| size.min(max_bytes));
+    let is_whole = wanted as u64 == lease.content.size;
     let mut pieces = control.fetch_body(lease, TraceContext::default()).await?;
     let mut content = Vec::with_capacity(wanted);
     while let Some(piece) = pieces.next().await {
@@ -137,7 +137,12 @@ fn settled(to: &Mailbox, record: &anyhow::Result<v1::CertifiedRecord>) -> Option
 
 /// Returns the time to answer an offer. Every attempt gets the same result, and so signs the same offer.
 fn answer_period(lease: &Lease, policy: &PolicySnapshot) -> v1::LetterPeriod {
-    let lifetime = Lifetime::of(lease, policy.retry(lease.destination.as_str()).lifetime_ms);
+    let lifetime = Lifetime::of(
+        lease,
+        policy
+            .retry(lease.envelope.destination.as_str())
+            .lifetime_ms,
+    );
     let period = lifetime.period_from(lifetime.begins_ms);
     v1::LetterPeriod {
         length_ms: period.length_ms.min(ANSWER_PERIOD_MS),
@@ -164,7 +169,7 @@ impl Certifier {
     ) -> Partition {
         let deliverable = || Partition {
             settled: Vec::new(),
-            deliverable: lease.recipients.clone(),
+            deliverable: lease.envelope.recipients.clone(),
         };
         match lease.certified {
             CertifiedMail::Request => self.request(control, lease, policy).await,
@@ -175,7 +180,8 @@ impl Certifier {
                     deliverable: Vec::new(),
                 },
                 Err(e) => Partition {
-                    settled: HopFailure::own((4, 3, 0), format!("certified: {e:#}")).for_all(lease),
+                    settled: HopFailure::own((4, 3, 0), format!("certified: {e:#}"))
+                        .for_all(&lease.envelope),
                     deliverable: Vec::new(),
                 },
             },
@@ -191,9 +197,9 @@ impl Certifier {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> Partition {
-        let mut states = Vec::with_capacity(lease.recipients.len());
+        let mut states = Vec::with_capacity(lease.envelope.recipients.len());
         let mut sorted = Partition::default();
-        for recipient in &lease.recipients {
+        for recipient in &lease.envelope.recipients {
             let state = match recipient.awaits_pickup {
                 true => self.follow(lease, recipient, false).await,
                 false => Box::pin(self.offered(control, lease, policy, recipient)).await,
@@ -272,7 +278,7 @@ impl Certifier {
         policy: &PolicySnapshot,
         recipient: &LeasedRecipient,
     ) -> anyhow::Result<v1::CertifiedRecord> {
-        if lease.attempt() > 1 {
+        if lease.envelope.attempt() > 1 {
             let record = self.follow(lease, recipient, false).await?;
             if !matches!(record.state(), State::Unspecified | State::Submitted) {
                 return Ok(record);
@@ -299,7 +305,7 @@ impl Certifier {
         let period = answer_period(lease, policy);
         let (sent, answer_by) = (id.time_ms() / 1000, period.latest_end_ms / 1000);
         let offer = Offer {
-            from: lease.reverse_path.to_string(),
+            from: lease.envelope.reverse_path.to_string(),
             to: recipient.mailbox.to_string(),
             sent,
             content: blocking::if_large(message.len(), || secret.content(&message)),
@@ -320,7 +326,7 @@ impl Certifier {
             key: secret.bytes().to_vec().into(),
             summary: Some(summary),
             period_ms: period.length_ms,
-            submitter: lease.submitter.clone(),
+            submitter: lease.envelope.submitter.clone(),
             ..Default::default()
         };
         let record = self.store.offer(made).await?;
@@ -342,12 +348,12 @@ impl Certifier {
             reverse_path: &offer.from,
             to: &offer.to,
             addressed: Addressed::Mailbox,
-            route: lease.route_of(recipient.number),
+            route: lease.envelope.route_of(recipient.number),
             fields: vec![
                 (FIELD, offer.tx.clone()),
                 (TOKEN_FIELD, bounce_token(&offer)),
             ],
-            require_tls: lease.require_tls,
+            require_tls: lease.envelope.parameters.require_tls,
         };
         let link = self
             .context
@@ -425,7 +431,8 @@ pub(super) fn compose_offer(
 /// Returns "delivered" outcomes for an answer or a bounce that this relay has consumed instead of
 /// relaying it.
 fn taken(lease: &Lease) -> Vec<RecipientOutcome> {
-    let mut outcomes = HopFailure::own((2, 0, 0), "certified: answer recorded").for_all(lease);
+    let mut outcomes =
+        HopFailure::own((2, 0, 0), "certified: answer recorded").for_all(&lease.envelope);
     for outcome in &mut outcomes {
         outcome.kind = OutcomeKind::Delivered;
         outcome.dsn_passed_on = true;

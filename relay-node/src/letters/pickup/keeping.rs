@@ -91,8 +91,13 @@ impl Pickups {
             recipient: recipient.number,
             kind: PickupKind::Message,
         };
-        let from = lease.reverse_path.mailbox();
-        let lifetime = Lifetime::of(lease, policy.retry(lease.destination.as_str()).lifetime_ms);
+        let from = lease.envelope.reverse_path.mailbox();
+        let lifetime = Lifetime::of(
+            lease,
+            policy
+                .retry(lease.envelope.destination.as_str())
+                .lifetime_ms,
+        );
         let period = lifetime.period_from(world::now_ms());
         let op = subject.op(Step::Register(v1::PickupRegistration {
             sender: from.map_or_else(

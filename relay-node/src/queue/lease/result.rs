@@ -1,5 +1,5 @@
 //! The delivery result of an attempt: one outcome per recipient.
-use super::{Lease, LeaseKey};
+use super::{Envelope, LeaseKey};
 use prometheus_client::encoding::EncodeLabelValue;
 use sealane_policy::Members;
 use sealane_smtp::client::Failure;
@@ -172,13 +172,17 @@ impl HopFailure {
         self
     }
     /// The same failure for every recipient of the lease.
-    pub(crate) fn for_all(&self, lease: &Lease) -> Vec<RecipientOutcome> {
-        let is_shared = lease.recipients.len() > 1 && self.stage != Stage::Unknown;
+    pub(crate) fn for_all(&self, envelope: &Envelope) -> Vec<RecipientOutcome> {
+        let is_shared = envelope.recipients.len() > 1 && self.stage != Stage::Unknown;
         let outcome = |number| RecipientOutcome {
             is_shared,
             ..self.for_recipient(number)
         };
-        lease.recipients.iter().map(|r| outcome(r.number)).collect()
+        envelope
+            .recipients
+            .iter()
+            .map(|r| outcome(r.number))
+            .collect()
     }
     /// Returns this failure as the outcome of the recipient with this index in the envelope.
     pub(crate) fn for_recipient(&self, number: u32) -> RecipientOutcome {
