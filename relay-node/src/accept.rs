@@ -43,6 +43,8 @@ mod transaction;
 pub use acceptor::Acceptor;
 pub(crate) use acceptor::Services;
 pub(crate) use body::RequestMemory;
+#[cfg(test)]
+pub(crate) use checks::Checks;
 pub(crate) use checks::{Inspector, future_release_offer, trust};
 pub(crate) use client::Client;
 pub(crate) use header::labels;

@@ -8,7 +8,8 @@
 //!                   auth                                 resolve, tls
 //! ```
 //!
-//! [`node`] is the composition root, and [`config`] defines the configuration file.
+//! [`node`] is the composition root, and [`config`] defines the configuration file. `README.md` beside
+//! `Cargo.toml` has a map of the modules, and the order in which they may import each other.
 #![forbid(unsafe_code)]
 
 pub mod accept;

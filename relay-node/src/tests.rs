@@ -4,6 +4,7 @@ pub(crate) mod fakes;
 mod generated;
 mod model;
 mod rewrites;
+mod structure;
 
 use crate::{
     accept::{self, Acceptor, Client, Transaction, tests::fake_queue::StoredMessage},

@@ -53,7 +53,7 @@ macro_rules! ordered_checks {
     ($($(#[$cfg:meta])? $name:ident: $check:ty,)*) => {
         /// The state of all checks for one message.
         #[derive(Debug, Default)]
-        pub(super) struct Checks {
+        pub(crate) struct Checks {
             $($(#[$cfg])? $name: $check,)*
             /// The reasons for which checks want the message held.
             holds: Vec<String>,
@@ -61,7 +61,7 @@ macro_rules! ordered_checks {
 
         impl Checks {
             #[cfg(test)]
-            pub(super) const NAMES: &[&str] = &[$(stringify!($name)),*];
+            pub(crate) const NAMES: &[&str] = &[$(stringify!($name)),*];
 
             pub(super) async fn mail(&mut self, cx: Context<'_>) -> Result<(), Refused> {
                 $($(#[$cfg])? { self.$name.mail(cx).await?; })*

@@ -10,7 +10,6 @@ mod own_results;
 mod panics;
 mod refusal_log;
 mod slow_clients;
-mod structure;
 mod trace;
 
 use super::{Acceptor, Client, Services, Transaction};
