@@ -1,6 +1,6 @@
 //! The scheduling state of one destination: its queue of due mail, and the limits on starting
 //! deliveries. A destination is a recipient domain, or that part of one which a Flow rule routes.
-use crate::{hops::HopId, lanes::Lanes, limiter::Limiter, names::Name, turns::Class};
+use crate::{SenderKey, hops::HopId, lanes::Lanes, limiter::Limiter, names::Name, turns::Class};
 use sealane_types::MessageId;
 
 /// The limits that apply to this node's deliveries to one destination.
@@ -31,13 +31,13 @@ pub trait Limits {
     fn of(&self, destination: &str) -> Limit;
 
     /// Whether the relay may deliver this sender's mail to the destination.
-    fn suits(&self, _relay: &str, _destination: &str, _sender: &str) -> bool {
+    fn suits(&self, _relay: &str, _destination: &str, _sender: &SenderKey) -> bool {
         true
     }
 
     /// Notes that `Scheduler::next` assigned a message of this sender to a relay. [`Self::suits`]
     /// may answer differently for the next message of the same call.
-    fn assigned(&self, _relay: &str, _sender: &str, _id: MessageId) {}
+    fn assigned(&self, _relay: &str, _sender: &SenderKey, _id: MessageId) {}
 }
 
 impl<F: Fn(&str) -> Limit> Limits for F {

@@ -1,7 +1,8 @@
 //! The next hops that several destinations share: the providers of the policy, with the domains that
 //! relays have found to be hosted by them, and the routes that have had mail.
 use crate::{
-    destination::Limit, limiter::Limiter, names::Name, scheduler::LastError, turns::Turns,
+    SenderKey, destination::Limit, limiter::Limiter, names::Name, scheduler::LastError,
+    turns::Turns,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -21,7 +22,7 @@ pub trait Routing: Debug + Send + Sync {
     fn route(&self, destination: &str) -> Option<(String, Route)>;
 
     /// Returns the source address of this sender's mail for the destination, or nothing for the default.
-    fn source(&self, destination: &str, sender: &str) -> &str;
+    fn source(&self, destination: &str, sender: &SenderKey) -> &str;
 }
 
 /// The properties of a route.

@@ -55,10 +55,11 @@ pub use bloom_filter::BloomFilter;
 pub use destination::{Limit, Limits};
 pub use hops::{HopKind, Route, Routing};
 pub use leases::ExpiredLease;
-pub use mail::{Mail, TlsDemand, Traits, destination_domain, destination_via, split_destination};
+pub use mail::{
+    Mail, SenderKey, TlsDemand, Traits, destination_domain, destination_via, split_destination,
+};
 pub use retry::retry_at;
 pub use scheduler::{
     Assignment, Attempt, BlockReason, Busy, Candidates, HopBlock, HopFault, LastError, NewItem,
-    PauseScope, QueueCounts, SENDER_QUALIFIER, Scheduler, TokenDemand, Verdict, WaitState,
-    WorkItem,
+    PauseScope, QueueCounts, Scheduler, TokenDemand, Verdict, WaitState, WorkItem,
 };

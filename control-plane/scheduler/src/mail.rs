@@ -60,13 +60,37 @@ impl Traits {
     }
 }
 
+/// The key under which mail queues for its destination: whose mail it is, and which relays may get it.
+/// The keys of a destination take turns, and one that no relay can serve holds up no other.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct SenderKey {
+    /// The submitter's name, or empty for mail without one.
+    pub submitter: String,
+    /// The domain of the reverse-path, for mail without a submitter.
+    pub domain: String,
+    /// The cluster version that a relay needs for this mail, or 0 if any relay may get it.
+    pub needed_version: u32,
+    /// Whether the last relay of this mail died while it had the lease.
+    pub is_suspect: bool,
+}
+
+impl SenderKey {
+    /// Returns the key for a submitter's mail that any relay may get.
+    pub fn of_submitter(name: &str) -> Self {
+        Self {
+            submitter: name.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
 /// The mail of one message for one destination.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mail<'a> {
     /// The name of the destination.
     pub destination: &'a str,
-    /// The key for fair queueing: the submitter, or the domain of the reverse-path.
-    pub sender: &'a str,
+    /// The key for fair queueing.
+    pub sender: &'a SenderKey,
     /// What decides which pauses apply.
     pub traits: Traits,
 }

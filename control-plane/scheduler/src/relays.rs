@@ -80,7 +80,7 @@ impl Relays {
     /// Whether any relay satisfies `suits`. If `able` is true, only relays with credit count.
     pub(crate) fn some(&self, able: bool, suits: impl Fn(&str) -> bool) -> bool {
         let mut all = self.credits.iter().filter(|(_, c)| !able || **c > 0);
-        all.any(|(w, _)| suits(self.names.text(*w)))
+        all.any(|(w, _)| suits(self.names.get(*w)))
     }
 
     /// Whether no relay is connected.
@@ -108,7 +108,7 @@ impl Relays {
         refuses: bool,
         suits: impl Fn(&str) -> bool,
     ) -> Option<Name> {
-        let able = |w: &Name| self.is_able(*w) && suits(self.names.text(*w));
+        let able = |w: &Name| self.is_able(*w) && suits(self.names.get(*w));
         if let Some(last) = last
             && refuses
         {

@@ -14,11 +14,10 @@ pub use outcomes::{Attempt, PauseScope, Verdict};
 pub use search::{Candidates, WaitState};
 pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
 
-pub use bulk::SENDER_QUALIFIER;
-
 pub(crate) use pauses::PauseKeys;
 
 use crate::{
+    SenderKey,
     bloom_filter::BloomFilter,
     destination::Destination,
     hops::{HopId, Hops, Routing},
@@ -45,7 +44,7 @@ pub struct NewItem<'a> {
     /// The recipients' domain in lower case, or a name from [`crate::destination_via`].
     pub destination: &'a str,
     /// The key for fair queueing: the submitter, or the domain of the reverse-path.
-    pub sender: &'a str,
+    pub sender: &'a SenderKey,
     /// What decides which pauses apply.
     pub traits: Traits,
     /// The relay that accepted the message and may still have its body cached. Empty if no relay is
@@ -146,8 +145,8 @@ pub struct Scheduler {
     /// Each destination's latest delivery error.
     last_errors: HashMap<Name, LastError>,
     names: Names,
-    senders: Names,
-    /// The senders whose mail is bulk mail.
+    senders: Names<SenderKey>,
+    /// The submitters whose mail is bulk mail.
     bulk_senders: BTreeSet<Box<str>>,
     /// Number of active leases for bulk mail.
     bulk_leases: u64,
@@ -288,7 +287,8 @@ impl Scheduler {
     pub fn leased(&mut self, id: MessageId, destination: &str, epoch: u64, until_ms: u64) {
         let mail = Mail {
             destination,
-            ..Mail::default()
+            sender: &SenderKey::default(),
+            traits: Traits::default(),
         };
         self.leased_for(mail, id, epoch, until_ms);
     }
@@ -304,7 +304,7 @@ impl Scheduler {
     }
 
     /// Returns how a lease for the destination `name` would count, and creates that destination.
-    fn charge(&mut self, name: Name, sender: &str, traits: Traits) -> Charge {
+    fn charge(&mut self, name: Name, sender: &SenderKey, traits: Traits) -> Charge {
         self.destination(name);
         Charge::new(self.pause_keys(name, sender, traits), self.class_of(sender))
     }
@@ -441,7 +441,7 @@ impl Scheduler {
         all.truncate(max);
         all.into_iter()
             .map(|(n, d)| Busy {
-                destination: self.names.text(*n).to_owned(),
+                destination: self.names.get(*n).to_owned(),
                 ready: d.ready,
                 in_flight: d.limiter.in_flight(),
                 held_until_ms: d.limiter.backoff.held_until(),

@@ -1,7 +1,7 @@
 //! Tests of the scheduler's rules, and of its invariants under random operations.
 use crate::{
     Assignment, Attempt, BloomFilter, LastError, Limit, Limits, Mail, NewItem, PauseScope, Route,
-    Routing, Scheduler, Traits, Verdict, backoff::Outcome,
+    Routing, Scheduler, SenderKey, Traits, Verdict, backoff::Outcome,
 };
 use sealane_types::{MessageId, ShardId};
 use std::{collections::BTreeMap, sync::Arc};
@@ -28,7 +28,7 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
     NewItem {
         id: id(n),
         destination,
-        sender: "s",
+        sender: key("s"),
         traits: Traits::default(),
         prefer: "",
         due_ms,
@@ -43,7 +43,8 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
 fn to(destination: &str) -> Mail<'_> {
     Mail {
         destination,
-        ..Mail::default()
+        sender: key(""),
+        traits: Traits::default(),
     }
 }
 
@@ -83,7 +84,7 @@ impl Routing for Routes {
         Some((format!("via {host}"), static_route(host, self.1)))
     }
 
-    fn source(&self, _: &str, _: &str) -> &str {
+    fn source(&self, _: &str, _: &SenderKey) -> &str {
         ""
     }
 }
@@ -111,4 +112,9 @@ fn with_relay(credits: u32) -> Scheduler {
     let mut s = Scheduler::new();
     s.worker("r", credits);
     s
+}
+
+/// Returns the key of a submitter, which outlives the test.
+fn key(submitter: &str) -> &'static SenderKey {
+    Box::leak(Box::new(SenderKey::of_submitter(submitter)))
 }

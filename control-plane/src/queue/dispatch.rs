@@ -46,7 +46,7 @@ use incarnations::Incarnations;
 use index::{Index, Relay, RelayInfo, TimeContext};
 use rules::Holds;
 use sealane_runtime::clock::{Gaps, Now};
-use sealane_scheduler::{Limits as _, Mail, retry_at};
+use sealane_scheduler::{Limits as _, Mail, SenderKey, retry_at};
 use sealane_state::{Effect, queries};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, recipient_record::State, reply::Origin};
@@ -279,12 +279,13 @@ impl Dispatch {
             return false;
         };
         let rules = self.rules();
-        if rules.policy.is_bulk(submitter) || !rules.suits(relay, &destination, submitter) {
+        let sender = &SenderKey::of_submitter(submitter);
+        if rules.policy.is_bulk(submitter) || !rules.suits(relay, &destination, sender) {
             return false;
         }
         let mail = Mail {
             destination: &destination,
-            sender: submitter,
+            sender,
             traits: routing::traits(envelope, submitter),
         };
         self.index()

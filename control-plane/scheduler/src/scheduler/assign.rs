@@ -43,7 +43,7 @@ impl Scheduler {
         }
         out.into_iter()
             .map(|(relay, items)| Assignment {
-                worker: self.relays.names.text(relay).to_owned(),
+                worker: self.relays.names.get(relay).to_owned(),
                 items,
             })
             .collect()
@@ -76,7 +76,7 @@ impl Scheduler {
         limits: &impl Limits,
     ) -> Option<(Name, WorkItem)> {
         let target = Target::Domain(name);
-        if split_destination(self.names.text(name)).1.is_some() {
+        if split_destination(self.names.get(name)).1.is_some() {
             // A relay's finding about a provider names only the domain.
             self.regroup(name);
         }
@@ -92,13 +92,13 @@ impl Scheduler {
             self.forget_if_quiet(name);
             return None;
         };
-        let sender = self.senders.text(item.sender);
+        let sender = self.senders.get(item.sender);
         let keys = self.pause_keys(name, sender, item.traits);
         let charge = Charge::new(keys, self.class_of(sender));
         // This finds a relay, because `pop` has checked that an eligible one has credit.
         let relay = self.choose_relay(&item, charge, limits)?;
-        limits.assigned(self.relays.names.text(relay), sender, item.id);
-        let destination = self.names.text(name);
+        limits.assigned(self.relays.names.get(relay), sender, item.id);
+        let destination = self.names.get(name);
         let domain = destination_domain(destination);
         let work = WorkItem {
             id: item.id,
@@ -126,12 +126,12 @@ impl Scheduler {
     ) -> Option<Item> {
         for _ in 0..MAX_MOVES {
             let (items, relays, senders) = (&self.items, &self.relays, &self.senders);
-            let destination = self.names.text(name);
+            let destination = self.names.get(name);
             let ticket = self.destinations.get_mut(&name)?.pop(
                 lowest,
                 |ticket| items.of_ticket(ticket).is_some(),
                 |sender| {
-                    let sender = senders.text(sender);
+                    let sender = senders.get(sender);
                     relays.some(true, |relay| limits.suits(relay, destination, sender))
                 },
             )?;
@@ -193,8 +193,8 @@ impl Scheduler {
             true => NO_RELAY,
             false => item.prefer,
         };
-        let destination = self.names.text(item.destination);
-        let sender = self.senders.text(item.sender);
+        let destination = self.names.get(item.destination);
+        let sender = self.senders.get(item.sender);
         let suits = |relay: &str| limits.suits(relay, destination, sender);
         (self.relays).choose(prefer, limiter.last_worker, limiter.refuses(), suits)
     }

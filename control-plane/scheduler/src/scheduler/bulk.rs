@@ -1,27 +1,21 @@
 //! Which mail is bulk mail, and how much of the relays' credit it may take.
 use super::{Scheduler, Target};
-use crate::{destination::Ticket, items::Item, lanes::BULK_PRIORITY, names::Name, turns::Class};
+use crate::{
+    SenderKey, destination::Ticket, items::Item, lanes::BULK_PRIORITY, names::Name, turns::Class,
+};
 use std::collections::BTreeSet;
 
 /// Bulk mail may have this many leases for each credit that the relays have left. It thus takes at
 /// most three quarters of their credit, and is never shut out by other mail.
 const BULK_LEASES_PER_FREE_CREDIT: u64 = 3;
 
-/// Separates a sender's name from a qualifier. Mail with another qualifier has a queue of its own, so
-/// that it can go to other relays, but it is bulk mail if the name is that of a bulk sender.
-pub const SENDER_QUALIFIER: char = '\u{2}';
-
-fn unqualified(sender: &str) -> &str {
-    sender.split(SENDER_QUALIFIER).next().unwrap_or(sender)
-}
-
 impl Scheduler {
-    /// Sets the senders whose mail is bulk mail. This also applies to their mail that is due
+    /// Sets the submitters whose mail is bulk mail. This also applies to their mail that is due
     /// already.
     pub fn set_bulk_senders<'a>(&mut self, senders: impl IntoIterator<Item = &'a str>) {
         let senders: BTreeSet<Box<str>> = senders.into_iter().map(Box::from).collect();
-        let has_changed = |sender: &str| {
-            let name = unqualified(sender);
+        let has_changed = |sender: &SenderKey| {
+            let name = sender.submitter.as_str();
             senders.contains(name) != self.bulk_senders.contains(name)
         };
         let changed: Vec<Name> = match senders == self.bulk_senders {
@@ -53,15 +47,15 @@ impl Scheduler {
 
     /// Returns the lane in which an item waits.
     pub(super) fn priority_of(&self, item: &Item) -> i8 {
-        match self.class_of(self.senders.text(item.sender)) {
+        match self.class_of(self.senders.get(item.sender)) {
             Class::Bulk => BULK_PRIORITY,
             Class::Normal | Class::Urgent => item.priority.max(BULK_PRIORITY + 1),
         }
     }
 
     /// Returns the class in which the leases of a sender's mail are counted.
-    pub(super) fn class_of(&self, sender: &str) -> Class {
-        match self.bulk_senders.contains(unqualified(sender)) {
+    pub(super) fn class_of(&self, sender: &SenderKey) -> Class {
+        match self.bulk_senders.contains(sender.submitter.as_str()) {
             true => Class::Bulk,
             false => Class::Normal,
         }

@@ -93,7 +93,7 @@ impl Scheduler {
 
     /// Returns the hop of a destination by the present policy, and creates that of a new route.
     pub(super) fn assign_hop(&mut self, name: Name) -> Option<HopId> {
-        let destination = self.names.text(name);
+        let destination = self.names.get(name);
         match self.routing.as_ref().and_then(|r| r.route(destination)) {
             Some((name, route)) => Some(self.hops.set_route(&name, route)),
             None => self.hops.provider_of(destination_domain(destination)),
@@ -104,7 +104,7 @@ impl Scheduler {
     pub(super) fn hop_of(&self, name: Name) -> Option<HopId> {
         match self.destinations.get(&name) {
             Some(d) => d.hop,
-            None => self.hop_by_name(self.names.text(name)),
+            None => self.hop_by_name(self.names.get(name)),
         }
     }
 
@@ -128,7 +128,7 @@ impl Scheduler {
 
     /// Returns the limits of the destination itself.
     pub(super) fn domain_limit(&self, name: Name, limits: &impl Limits) -> Limit {
-        self.limit_within(self.names.text(name), self.hop_of(name), limits)
+        self.limit_within(self.names.get(name), self.hop_of(name), limits)
     }
 
     /// Returns the limits of a destination with this hop. Those of a provider replace them, unless the

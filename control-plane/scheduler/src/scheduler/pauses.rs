@@ -4,6 +4,7 @@
 //! items to their destinations as the pause has room for: one probe, and then more with each delivery.
 use super::{BlockReason, LastError, Scheduler, Target};
 use crate::{
+    SenderKey,
     destination::{Limits, Ticket},
     items::{Item, ItemState},
     leases::Charge,
@@ -49,8 +50,8 @@ impl PauseKeys {
 
 impl Scheduler {
     /// Returns the keys of the pauses for the mail of `sender` with these traits.
-    pub(super) fn pause_keys(&self, name: Name, sender: &str, traits: Traits) -> PauseKeys {
-        let destination = self.names.text(name);
+    pub(super) fn pause_keys(&self, name: Name, sender: &SenderKey, traits: Traits) -> PauseKeys {
+        let destination = self.names.get(name);
         let routing = self.routing.as_ref();
         let source = routing.map_or("", |routing| routing.source(destination, sender));
         PauseKeys {
@@ -63,7 +64,7 @@ impl Scheduler {
     }
 
     fn pause_keys_of(&self, item: &Item) -> PauseKeys {
-        let sender = self.senders.text(item.sender);
+        let sender = self.senders.get(item.sender);
         self.pause_keys(item.destination, sender, item.traits)
     }
 
@@ -89,7 +90,7 @@ impl Scheduler {
         if self.pauses.is_empty() {
             return None;
         }
-        let class = self.class_of(self.senders.text(item.sender));
+        let class = self.class_of(self.senders.get(item.sender));
         let mut keys = self.pause_keys_of(item).iter().map(|(_, key)| key);
         keys.find(|key| self.pause_room(*key, class, now_ms, limits) == Some(0))
     }
@@ -225,7 +226,7 @@ impl Scheduler {
     /// Whether a destination is held or in backoff, so that its mail cannot probe for another pause.
     fn is_stopped(&self, name: Name, limits: &impl Limits) -> bool {
         let refuses = (self.limiter(Target::Domain(name))).is_some_and(|l| l.refuses());
-        refuses || limits.of(self.names.text(name)).leases == 0
+        refuses || limits.of(self.names.get(name)).leases == 0
     }
 
     fn remove_pause(&mut self, key: PauseKey) {

@@ -42,7 +42,7 @@ impl Scheduler {
     ) -> Vec<Candidates> {
         let mut found: HashMap<(Name, WaitState), Vec<MessageId>> = HashMap::new();
         for item in self.items.part(0, usize::MAX) {
-            let is_there = || destination_domain(self.names.text(item.destination)) == domain;
+            let is_there = || destination_domain(self.names.get(item.destination)) == domain;
             if item.id.shard() != shard
                 || !item.bloom_filter.may_have(wanted)
                 || !(domain.is_empty() || is_there())
@@ -63,7 +63,7 @@ impl Scheduler {
         let waiting = found
             .into_iter()
             .map(|((name, wait_state), ids)| Candidates {
-                destination: self.names.text(name).to_owned(),
+                destination: self.names.get(name).to_owned(),
                 wait_state,
                 ids,
             });

@@ -130,7 +130,7 @@ impl Scheduler {
         let d = d.unwrap_or(&mut unknown);
         let (relays, senders) = (&self.relays, &self.senders);
         let served = |sender: Name| {
-            let sender = senders.text(sender);
+            let sender = senders.get(sender);
             relays.some(false, |relay| limits.suits(relay, destination, sender))
         };
         let due = d.lanes.due();
@@ -228,7 +228,7 @@ impl Scheduler {
             }
         }
         for (name, tally) in here {
-            let text = self.names.text(name);
+            let text = self.names.get(name);
             match all.get_mut(text) {
                 Some(known) => known.add(&tally),
                 None => drop(all.insert(text.to_owned(), tally)),

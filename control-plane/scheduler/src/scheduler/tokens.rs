@@ -39,7 +39,7 @@ impl Scheduler {
         let room = self.limiter(target)?.room(due.highest(), limit, now_ms);
         let (destination, deliveries) = match target {
             Target::Domain(name) => {
-                let domain = destination_domain(self.names.text(name));
+                let domain = destination_domain(self.names.get(name));
                 (domain, self.startable(name, now_ms, limits))
             }
             Target::Hop(id) => {

@@ -13,7 +13,7 @@ fn newsletter(credits: u32, messages: u64, domains: u64) -> Scheduler {
     }
     for n in 0..messages {
         s.upsert(NewItem {
-            sender: "news",
+            sender: key("news"),
             ..item(n, &format!("d{}", n % domains), 0)
         });
     }
@@ -111,7 +111,7 @@ fn a_lease_that_is_read_again_still_counts_as_bulk_mail() {
     let mut s = newsletter(100, 10, 1);
     s.leased_for(
         Mail {
-            sender: "news",
+            sender: key("news"),
             ..to("d0")
         },
         id(500),

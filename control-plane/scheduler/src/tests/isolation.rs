@@ -98,8 +98,10 @@ impl Routing for World {
         Some((hop.to_owned(), static_route(hop, Limit::NONE)))
     }
 
-    fn source(&self, _: &str, sender: &str) -> &str {
-        let found = SENDERS.iter().find(|(submitter, ..)| *submitter == sender);
+    fn source(&self, _: &str, sender: &SenderKey) -> &str {
+        let found = SENDERS
+            .iter()
+            .find(|(submitter, ..)| *submitter == sender.submitter);
         found.map_or("", |(.., source)| source)
     }
 }
@@ -123,7 +125,7 @@ fn run(messages: &BTreeMap<u64, Message>, faults: &[Fault], leases: u32) -> Hist
         let m = messages[&n];
         let (sender, reverse_path, _) = SENDERS[m.sender];
         s.upsert(NewItem {
-            sender,
+            sender: key(sender),
             traits: Traits::new(sender, reverse_path, m.tls),
             ..item(n, &m.destination(), due_ms)
         });

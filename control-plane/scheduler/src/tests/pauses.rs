@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 fn from<'a>(sender: &'a str, tls: TlsDemand, n: u64, destination: &'a str) -> NewItem<'a> {
     NewItem {
-        sender,
+        sender: key(sender),
         traits: Traits::new(sender, "a@sender.example", tls),
         ..item(n, destination, 0)
     }

@@ -20,12 +20,12 @@ fn a_bulk_sender_delays_nobody_else() {
     let mut s = with_relay(1000);
     for n in 0..500 {
         s.upsert(NewItem {
-            sender: "bulk",
+            sender: key("bulk"),
             ..item(n, "a", 0)
         });
     }
     s.upsert(NewItem {
-        sender: "one",
+        sender: key("one"),
         ..item(900, "a", 0)
     });
     assert!(taken(s.next(0, 3, &free_slots(1000))).contains(&900));
@@ -41,7 +41,7 @@ fn black_holes_and_bulk_delay_nobody() {
         for _ in 0..count {
             n += 1;
             s.upsert(NewItem {
-                sender,
+                sender: key(sender),
                 ..item(n, destination, 0)
             });
         }
@@ -80,9 +80,9 @@ proptest! {
         let mut s = with_relay(100_000);
         for n in 0..bulk * destinations {
             let name = format!("d{}", n % destinations);
-            s.upsert(NewItem { sender: "bulk", ..item(n as u64, &name, 0) });
+            s.upsert(NewItem { sender: key("bulk"), ..item(n as u64, &name, 0) });
         }
-        s.upsert(NewItem { sender: "one", ..item(900_000, "d0", 0) });
+        s.upsert(NewItem { sender: key("one"), ..item(900_000, "d0", 0) });
         let got = taken(s.next(0, 2 * destinations, &free_slots(1_000_000)));
         prop_assert!(got.contains(&900_000));
     }
@@ -147,8 +147,8 @@ impl Limits for Apart {
     fn of(&self, destination: &str) -> Limit {
         free_slots(9)(destination)
     }
-    fn suits(&self, relay: &str, _: &str, sender: &str) -> bool {
-        sender != "picky" || relay == "far"
+    fn suits(&self, relay: &str, _: &str, sender: &SenderKey) -> bool {
+        sender.submitter != "picky" || relay == "far"
     }
 }
 
@@ -156,7 +156,7 @@ impl Limits for Apart {
 fn mail_that_needs_a_certain_relay_blocks_no_other_mail() {
     let mut s = with_relay(100);
     s.upsert(NewItem {
-        sender: "picky",
+        sender: key("picky"),
         ..item(1, "a", 0)
     });
     s.upsert(item(2, "a", 0));

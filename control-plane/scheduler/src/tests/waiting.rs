@@ -87,7 +87,7 @@ fn nothing_is_left_of_a_shard_that_goes() {
             let destination = format!("d{}", n % 7);
             s.upsert(NewItem {
                 id: id_in(shard, n),
-                sender: "someone",
+                sender: key("someone"),
                 ..item(0, &destination, n)
             });
         }

@@ -76,7 +76,7 @@ proptest! {
                     // Each message has one destination in this test, so remove its earlier item
                     // first.
                     s.remove(id(n));
-                    s.upsert(NewItem { sender: &sender, ..item(n, &destination, now + delay) });
+                    s.upsert(NewItem { sender: key(&sender), ..item(n, &destination, now + delay) });
                     waiting.insert(n, (destination, now + delay));
                 }
                 Do::Work { max } => {

@@ -209,7 +209,7 @@ mod tests {
         index.scheduler.upsert(NewItem {
             id: MessageId::from_slice(&[1; 16]).unwrap(),
             destination: NAME,
-            sender: "",
+            sender: &Default::default(),
             traits: Traits::default(),
             prefer: "",
             due_ms: 60_000,

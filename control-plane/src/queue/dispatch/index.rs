@@ -4,12 +4,7 @@
 //! All times in the index are on the monotonic clock. Stored times come from the leaders' wall
 //! clocks, and are converted when a message is read ([`TimeContext`]). Setting the wall clock
 //! afterwards therefore changes no retry or lease deadline.
-use super::{
-    Events, expires_at,
-    failing_routes::last_error,
-    routing, sender,
-    suspects::{self, Isolation},
-};
+use super::{Events, expires_at, failing_routes::last_error, routing, sender, suspects::Isolation};
 use crate::raft::EffectBatch;
 use bytes::Bytes;
 use sealane_mutants::mutant;
@@ -444,7 +439,7 @@ impl Index {
             return;
         };
         let (sender, release) = (sender::key(m), m.record.release_at_ms());
-        let traits = routing::traits(envelope, sender::submitter(&sender));
+        let traits = routing::traits(envelope, &sender.submitter);
         for (n, r) in m.recipients.iter().enumerate() {
             let destination = routing::destination(envelope, n);
             let domain = destination_domain(&destination);
@@ -471,10 +466,9 @@ impl Index {
         let priority = envelope.map_or(0, |e| e.priority);
         let first = m.recipients.iter().all(|r| r.attempts == 0);
         let entry = m.record.entry.as_ref();
-        let sender = suspects::marked(sender::key(m), m);
-        let submitter = entry.map_or("", |e| e.submitter.as_str());
+        let sender = sender::key(m);
         let traits = envelope
-            .map(|e| routing::traits(e, submitter))
+            .map(|e| routing::traits(e, &sender.submitter))
             .unwrap_or_default();
         let whole = NewItem {
             id: m.id,

@@ -220,11 +220,11 @@ impl Explainer<'_> {
         if (relays.iter()).all(|relay| self.rules.would_misread(&relay.name, &key)) {
             let text = format!(
                 "it needs a relay node of cluster version {}, and all that are connected are older: upgrade one",
-                sender::needed_version(&key)
+                key.needed_version
             );
             return Some((Reason::Relays, text));
         }
-        let Some(egress) = self.rules.egress(sender::submitter(&key), domain) else {
+        let Some(egress) = self.rules.egress(&key.submitter, domain) else {
             let text = "all relay nodes that are connected are of an older version, which cannot protect it: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         };

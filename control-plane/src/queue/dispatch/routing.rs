@@ -1,9 +1,9 @@
 //! Says where mail queues: under which destination, and with which other mail it shares a next hop or a
 //! source address.
-use super::{rules::pacing, sender::submitter};
+use super::rules::pacing;
 use sealane_policy::{Destination, PolicySnapshot, host_key, source_of};
 use sealane_scheduler::{
-    Limit, Route, Routing, TlsDemand, Traits, destination_domain, destination_via,
+    Limit, Route, Routing, SenderKey, TlsDemand, Traits, destination_domain, destination_via,
     split_destination,
 };
 use sealane_wire::v1;
@@ -81,8 +81,8 @@ impl Routing for PolicyRouting {
         Some((names.join(","), route))
     }
 
-    fn source(&self, destination: &str, sender: &str) -> &str {
-        let egress = (self.0).egress(submitter(sender), destination_domain(destination));
+    fn source(&self, destination: &str, sender: &SenderKey) -> &str {
+        let egress = (self.0).egress(&sender.submitter, destination_domain(destination));
         egress.map_or("", source_of)
     }
 }

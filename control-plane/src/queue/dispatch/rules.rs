@@ -1,13 +1,8 @@
 //! The scheduler's constraints on what may be attempted and by which relay: the policy's limits,
 //! held destinations, and the relays' versions and source addresses.
-use super::{
-    Dispatch, LEASES_PER_CONNECTION,
-    capabilities::Capabilities,
-    routing,
-    sender::{needed_version, submitter},
-};
+use super::{Dispatch, LEASES_PER_CONNECTION, capabilities::Capabilities, routing};
 use sealane_policy::{PolicySnapshot, host_key, source_of};
-use sealane_scheduler::{Limit, Limits, destination_domain};
+use sealane_scheduler::{Limit, Limits, SenderKey, destination_domain};
 use sealane_state::queries;
 use sealane_wire::v1;
 use std::{collections::BTreeMap, sync::Arc};
@@ -63,8 +58,8 @@ impl Limits for Rules {
         }
     }
 
-    fn suits(&self, relay: &str, destination: &str, sender: &str) -> bool {
-        let (submitter, domain) = (submitter(sender), destination_domain(destination));
+    fn suits(&self, relay: &str, destination: &str, sender: &SenderKey) -> bool {
+        let (submitter, domain) = (sender.submitter.as_str(), destination_domain(destination));
         if self.is_outdated(relay)
             || self.would_misread(relay, sender)
             || !self.may_have(relay, submitter)
@@ -100,8 +95,8 @@ impl Rules {
     }
 
     /// Returns whether `relay` is too old for the mail that is queued under the key `sender`.
-    pub(super) fn would_misread(&self, relay: &str, sender: &str) -> bool {
-        self.capabilities.version(relay) < needed_version(sender)
+    pub(super) fn would_misread(&self, relay: &str, sender: &SenderKey) -> bool {
+        self.capabilities.version(relay) < sender.needed_version
     }
 
     /// Returns whether `relay` may deliver mail from `submitter`. Such mail may need content
@@ -158,6 +153,13 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
+    fn from_domain(domain: &str) -> SenderKey {
+        SenderKey {
+            domain: domain.to_owned(),
+            ..SenderKey::default()
+        }
+    }
+
     #[test]
     fn nothing_is_attempted_where_all_mail_is_held() {
         let holds = Holds::from([("a.example".to_owned(), "mended".to_owned())]);
@@ -211,7 +213,8 @@ mod tests {
             capabilities: Arc::new(known),
             now_ms: 99,
         };
-        let suits = |rules: &Rules, destination: &str, sender: &str| {
+        let suits = |rules: &Rules, destination: &str, submitter: &str| {
+            let sender = &SenderKey::of_submitter(submitter);
             ["r1", "r2", "older"].map(|relay| rules.suits(relay, destination, sender))
         };
         assert_eq!(suits(&rules, "a.example", ""), [true, false, true]);
@@ -221,7 +224,7 @@ mod tests {
         // On r2 the proxy has reached its daily limit, and that relay lacks the fallback address.
         assert_eq!(suits(&rules, "c.example", "news"), [true, false, false]);
         // A sender domain called "shop" is not the submitter "shop".
-        assert_eq!(suits(&rules, "b.example", "\0shop"), [true; 3]);
+        assert!(rules.suits("older", "b.example", &from_domain("shop")));
         rules.now_ms = 100;
         assert_eq!(suits(&rules, "a.example", "shop"), [true, true, false]);
     }
@@ -243,8 +246,10 @@ mod tests {
             (9, [false, true, true]),
             (10, [false, false, true]),
         ] {
-            let key = super::super::sender::qualified("shop".to_owned(), version);
-            assert_eq!(submitter(&key), "shop");
+            let key = SenderKey {
+                needed_version: version,
+                ..SenderKey::of_submitter("shop")
+            };
             let suits =
                 ["silent", "nine", "ten"].map(|relay| rules.suits(relay, "b.example", &key));
             assert_eq!(suits, expected, "{version}");
@@ -261,18 +266,18 @@ mod tests {
             now_ms: 0,
         };
         // No newer relay has connected yet, so no queued mail can need protection.
-        assert!(rules.suits("old", "b.example", "shop"));
+        assert!(rules.suits("old", "b.example", &SenderKey::of_submitter("shop")));
         Arc::make_mut(&mut rules.capabilities).learn("new", 1, BTreeSet::new());
         for (relay, sender, suits) in [
-            ("new", "shop", true),
-            ("old", "shop", false),
-            ("old", "", true),
-            ("old", "\0b.example", true),
+            ("new", SenderKey::of_submitter("shop"), true),
+            ("old", SenderKey::of_submitter("shop"), false),
+            ("old", SenderKey::default(), true),
+            ("old", from_domain("b.example"), true),
         ] {
             assert_eq!(
-                rules.suits(relay, "b.example", sender),
+                rules.suits(relay, "b.example", &sender),
                 suits,
-                "{relay} {sender}"
+                "{relay} {sender:?}"
             );
         }
     }

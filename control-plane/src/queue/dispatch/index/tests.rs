@@ -2,12 +2,12 @@
 mod builds;
 
 use super::*;
-use sealane_scheduler::{Limit, Traits};
+use sealane_scheduler::{Limit, SenderKey, Traits};
 
 fn mail() -> Mail<'static> {
     Mail {
         destination: "example.org",
-        sender: "",
+        sender: Box::leak(Box::default()),
         traits: Traits::default(),
     }
 }
@@ -305,8 +305,8 @@ fn mail_without_a_submitter_counts_for_the_domain_that_it_is_from_however_that_i
         sender::key(&m)
     };
     assert_eq!(from("", "a@Example.ORG"), from("", "b@example.org"));
-    assert_eq!(sender::submitter(&from("", "a@example.org")), "");
-    assert_eq!(from("App", "a@example.org"), "App");
+    assert_eq!(from("", "a@example.org").submitter, "");
+    assert_eq!(from("App", "a@example.org"), SenderKey::of_submitter("App"));
 }
 
 #[test]
@@ -476,19 +476,17 @@ fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
 
 #[test]
 fn a_suspect_keeps_its_submitter() {
-    let suspect = stored(v1::RecipientRecord {
+    let mut suspect = stored(v1::RecipientRecord {
         state: State::Waiting.into(),
         dead_holders: 1,
         ..Default::default()
     });
-    assert_eq!(
-        sender::submitter(&suspects::marked("shop".into(), &suspect)),
-        "shop"
-    );
-    assert_eq!(
-        sender::submitter(&suspects::marked(sender::key(&suspect), &suspect)),
-        ""
-    );
+    suspect.record.entry = Some(v1::EntryRecord {
+        submitter: "shop".into(),
+        ..Default::default()
+    });
+    let key = sender::key(&suspect);
+    assert_eq!((key.submitter.as_str(), key.is_suspect), ("shop", true));
 }
 
 #[test]
