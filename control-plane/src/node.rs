@@ -175,10 +175,7 @@ pub async fn serve_on(
 
     let (groups, changes) = start_groups(config, &identity, &store, &node, &clock).await?;
     log.start(groups.clone());
-    let proposer = Proposer {
-        groups: groups.clone(),
-        identity: identity.clone(),
-    };
+    let proposer = Proposer::new(groups.clone(), identity.clone());
     let closing = Arc::new(AtomicBool::new(false));
     let common = NodeHandles {
         config: config.clone(),

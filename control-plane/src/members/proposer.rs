@@ -9,7 +9,11 @@ use sealane_runtime::{blocking, identity::Identity};
 use sealane_state::cluster_version::{for_version, needed_by};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, cluster_client::ClusterClient};
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
 use tonic::{Code, Status, transport::Channel};
 
 /// A handle that proposes commands to a group, on whichever node its leader runs.
@@ -17,6 +21,8 @@ use tonic::{Code, Status, transport::Channel};
 pub(crate) struct Proposer {
     pub(crate) groups: Arc<Groups>,
     pub(crate) identity: Identity,
+    /// The connections to the nodes to which the last forwarding succeeded, by their addresses.
+    leaders: Arc<Mutex<BTreeMap<String, ClusterClient<Channel>>>>,
 }
 
 /// Maximum number of attempts to reach the leader.
@@ -53,6 +59,18 @@ fn older_leader(node: u64, group: GroupId) -> Status {
 }
 
 impl Proposer {
+    pub(crate) fn new(groups: Arc<Groups>, identity: Identity) -> Self {
+        Self {
+            groups,
+            identity,
+            leaders: Arc::default(),
+        }
+    }
+
+    fn leaders(&self) -> MutexGuard<'_, BTreeMap<String, ClusterClient<Channel>>> {
+        self.leaders.lock().expect("no panic while held")
+    }
+
     /// Proposes `op` to `group`, locally or at its leader, and retries during an election. `op`
     /// must be idempotent, because it may be committed twice.
     pub(crate) async fn propose(
@@ -121,6 +139,8 @@ impl Proposer {
         nodes
     }
 
+    /// Returns `None` if `node` does not lead. After any failure, the next call connects anew, because
+    /// the connection may have died without notice.
     async fn forward(
         &self,
         group: &Group,
@@ -132,8 +152,28 @@ impl Proposer {
         let address = registered
             .or_else(|| group.members().remove(&node))
             .ok_or_else(|| anyhow::anyhow!("leader {node} has no address"))?;
-        let mut client = cluster_client(&address, &self.identity)?
-            .max_decoding_message_size(sealane_policy::MAX_RESPONSE_BYTES);
+        let kept = self.leaders().get(&address).cloned();
+        let client = kept.map_or_else(|| cluster_client(&address, &self.identity), Ok)?;
+        let forwarded = self
+            .forward_with(client.clone(), group, node, command)
+            .await;
+        let mut leaders = self.leaders();
+        match forwarded {
+            Ok(_) => leaders.insert(address, client),
+            Err(_) => leaders.remove(&address),
+        };
+        leaders.retain(|address, _| known.nodes.values().any(|n| n.address == *address));
+        forwarded
+    }
+
+    async fn forward_with(
+        &self,
+        client: ClusterClient<Channel>,
+        group: &Group,
+        node: u64,
+        command: Bytes,
+    ) -> anyhow::Result<Option<Committed>> {
+        let mut client = client.max_decoding_message_size(sealane_policy::MAX_RESPONSE_BYTES);
         let request = |command| v1::ForwardRequest {
             cluster_id: self.groups.cluster_id().to_owned(),
             group: group.id().0,

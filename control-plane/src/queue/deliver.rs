@@ -3,6 +3,7 @@ mod bounce;
 mod delays;
 mod dsn;
 mod failure_log;
+mod leases;
 mod letter_results;
 mod recorder;
 mod replan;
@@ -13,17 +14,13 @@ use super::{
     dispatch::{Dispatch, Events, StreamEnd},
     hello,
 };
-use crate::raft::{Group, Groups};
-use bytes::Bytes;
+use crate::raft::Groups;
+use leases::ShardPermits;
 use sealane_wire::{
     message_id,
-    v1::{
-        self, command::Op, command_reply::Result as Answer, deliver_event::Frame as Event,
-        deliver_request::Frame,
-    },
+    v1::{self, deliver_event::Frame as Event, deliver_request::Frame},
 };
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -65,6 +62,8 @@ struct Session {
     /// it.
     joined: bool,
     reports: Arc<Semaphore>,
+    renewals: ShardPermits,
+    returns: ShardPermits,
     /// The tasks that commit what the relay sent. They are joined when the stream ends.
     tasks: TaskTracker,
 }
@@ -106,6 +105,8 @@ impl DeliverStreams {
                 events,
                 joined: false,
                 reports: Arc::new(Semaphore::new(MAX_PENDING_RESULTS)),
+                renewals: ShardPermits::default(),
+                returns: ShardPermits::default(),
                 tasks: TaskTracker::new(),
             };
             let tasks = session.tasks.clone();
@@ -115,102 +116,6 @@ impl DeliverStreams {
             tasks.wait().await;
         });
         rx
-    }
-
-    /// Renews a relay's leases, and returns an acknowledgement for each one whose shard answered.
-    /// `sent_ms` is when the relay sent the request, by its own clock.
-    async fn renew(&self, relay: &str, renew: v1::Renew, sent_ms: u64) -> Vec<v1::RenewAck> {
-        let lease_ms = u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX);
-        let mut by_group: BTreeMap<_, Vec<v1::LeaseRef>> = Default::default();
-        for l in renew.leases {
-            if let Ok(id) = message_id("renew.id", &l.id) {
-                by_group.entry(id.shard().group()).or_default().push(l);
-            }
-        }
-        let mut acks = Vec::new();
-        for (group, leases) in by_group {
-            let Some(group) = self.groups.group(group) else {
-                continue;
-            };
-            let started = tokio::time::Instant::now();
-            let op = Op::Renew(v1::RenewOp {
-                holder: relay.to_owned(),
-                until_ms: self.groups.clock().wall_ms().saturating_add(lease_ms),
-                leases: leases.clone(),
-            });
-            let as_of = self.renewal_time(&group, &leases);
-            let Ok(committed) = group.propose_as_of(as_of, op, Bytes::new()).await else {
-                continue;
-            };
-            let Some(Answer::Counted(counted)) = committed.reply.result else {
-                continue;
-            };
-            let spent = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-            acks.extend(leases.into_iter().map(|l| {
-                let held = counted.accepted.contains(&l);
-                v1::RenewAck {
-                    id: l.id,
-                    epoch: l.epoch,
-                    lease_ms: match sent_ms {
-                        _ if !held => 0,
-                        0 => lease_ms.saturating_sub(spent),
-                        _ => lease_ms,
-                    },
-                    since_ms: sent_ms,
-                }
-            }));
-        }
-        acks
-    }
-
-    /// Returns the timestamp for renewing `leases`. The state machine renews none after its message's
-    /// stored expiry, so the command is dated before each expiry that a clock jump has postponed.
-    fn renewal_time(&self, group: &Group, leases: &[v1::LeaseRef]) -> u64 {
-        let (now, gaps) = (self.groups.clock().wall_ms(), self.groups.clock().gaps());
-        if gaps.jumps().is_empty() {
-            return now;
-        }
-        let reader = group.store().reader();
-        let before_expiry = |lease: &v1::LeaseRef| {
-            let id = message_id("renew.id", &lease.id).ok()?;
-            let record = sealane_state::queries::message(&reader, id).ok()??.record;
-            (gaps.expiry(&record) > now).then(|| record.expires_at_ms.saturating_sub(1))
-        };
-        sealane_runtime::blocking::in_place(|| {
-            leases.iter().filter_map(before_expiry).fold(now, u64::min)
-        })
-    }
-
-    async fn give_back(&self, give_back: v1::Return) {
-        let mut by_group: BTreeMap<_, Vec<v1::LeaseRef>> = Default::default();
-        let mut all = Vec::with_capacity(give_back.leases.len());
-        for l in give_back.leases {
-            if let Ok(id) = message_id("return.id", &l.id) {
-                all.push((id, l.epoch));
-                by_group.entry(id.shard().group()).or_default().push(l);
-            }
-        }
-        if give_back.spent.is_none() && give_back.provider.is_none() {
-            self.dispatch.no_connection_slot(&all);
-        }
-        for (group, leases) in by_group {
-            let Some(group) = self.groups.group(group) else {
-                continue;
-            };
-            if let Err(e) = group
-                .propose(
-                    Op::Release(v1::ReleaseOp {
-                        leases,
-                        expired: false,
-                        holder_died: false,
-                    }),
-                    Bytes::new(),
-                )
-                .await
-            {
-                tracing::debug!(error = %e, "returned leases not released: they will expire");
-            }
-        }
     }
 }
 
@@ -302,22 +207,38 @@ impl Session {
         });
     }
 
-    /// Spawns the task that renews leases and acknowledges them. It takes no permit, because
-    /// renewals that wait for one shard's quorum must not delay those for other shards.
-    fn spawn_renewal(&self, renew: v1::Renew, sent_ms: u64) {
-        let streams = self.streams.clone();
-        let (events, relay) = (self.events.clone(), self.relay.clone());
-        self.tasks.spawn(async move {
-            for ack in streams.renew(&relay, renew, sent_ms).await {
-                send_event(&events, Event::Renewed(ack)).await;
-            }
-        });
+    /// Spawns a task for each shard that renews its leases and acknowledges them.
+    fn spawn_renewal(&mut self, renew: v1::Renew, sent_ms: u64) {
+        for (shard, leases) in self.streams.by_shard(renew.leases) {
+            let Some(permit) = self.renewals.take(shard.id()) else {
+                continue;
+            };
+            let streams = self.streams.clone();
+            let (events, relay) = (self.events.clone(), self.relay.clone());
+            self.tasks.spawn(async move {
+                for ack in streams.renew(&shard, &relay, leases, sent_ms).await {
+                    send_event(&events, Event::Renewed(ack)).await;
+                }
+                drop(permit);
+            });
+        }
     }
 
-    /// Spawns the task that releases the leases which the relay has returned.
-    fn spawn_release(&self, leases: v1::Return) {
-        let streams = self.streams.clone();
-        self.tasks
-            .spawn(async move { streams.give_back(leases).await });
+    /// Spawns a task for each shard that releases the leases which the relay has returned.
+    fn spawn_release(&mut self, returned: v1::Return) {
+        if returned.spent.is_none() && returned.provider.is_none() {
+            let key = |l: &v1::LeaseRef| Some((message_id("return.id", &l.id).ok()?, l.epoch));
+            let all: Vec<_> = returned.leases.iter().filter_map(key).collect();
+            self.streams.dispatch.no_connection_slot(&all);
+        }
+        for (shard, leases) in self.streams.by_shard(returned.leases) {
+            let Some(permit) = self.returns.take(shard.id()) else {
+                continue;
+            };
+            self.tasks.spawn(async move {
+                leases::release(&shard, leases).await;
+                drop(permit);
+            });
+        }
     }
 }
