@@ -25,7 +25,7 @@ use sealane_state::{
 };
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
-    LETTER_VERSION, domain_of,
+    domain_of, gates,
     v1::{
         self, Letter, LetterStep, LetterStepKind, command::Op, command_reply::Result as Answer,
         recipient_record::State,
@@ -66,7 +66,7 @@ impl<'a> Letters<'a> {
 
     /// Whether the cluster has the version that stores letters.
     pub(crate) fn are_stored(self) -> bool {
-        self.proposer.groups.recorded_version() >= LETTER_VERSION
+        self.proposer.groups.recorded_version() >= gates::LETTERS
     }
 
     fn raw_id(self) -> Bytes {

@@ -24,3 +24,8 @@ pub(crate) mod large_request;
 pub(crate) mod letters;
 pub(crate) mod policy;
 pub(crate) mod queue;
+
+use std::time::Duration;
+
+/// The time that a quorum has to confirm that this node leads a group, before a read of it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_evidence::{field, sha256};
 use sealane_records::{
-    Secret, Secrets,
+    Secret, Secrets, gates,
     v1::{self, certified_record::State},
 };
 use sealane_state::{
@@ -65,8 +65,7 @@ impl<'a> Scope<'a> {
             all_records: true,
             sealed_probe: cipher.probe(),
             // An older program would drop the records, so it must refuse the file.
-            cluster_version: (header.cluster_version)
-                .max(sealane_state::backup::restore::ALL_RECORDS_VERSION),
+            cluster_version: (header.cluster_version).max(gates::ALL_RECORDS),
             ..header
         }
     }

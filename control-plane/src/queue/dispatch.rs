@@ -49,7 +49,10 @@ use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{Limits as _, Mail, SenderKey, retry_at};
 use sealane_state::{Effect, queries};
 use sealane_types::{GroupId, MessageId};
-use sealane_wire::v1::{self, recipient_record::State, reply::Origin};
+use sealane_wire::{
+    gates,
+    v1::{self, recipient_record::State, reply::Origin},
+};
 use std::{
     num::NonZeroU32,
     sync::{Arc, Mutex, MutexGuard},
@@ -73,9 +76,6 @@ const LEASE_GRACE_MS: u64 = 2_000;
 /// while its next lease is committed. On a busy node most of these leases are waiting for a commit,
 /// not for a connection.
 const LEASES_PER_CONNECTION: u32 = 16;
-
-/// The cluster version from which relays know the event `Retried`.
-const RETRIED_EVENT_VERSION: u32 = 13;
 
 /// Pause before retrying an expiry that was not recorded.
 const EXPIRE_AGAIN: Duration = Duration::from_secs(5);
@@ -491,7 +491,7 @@ impl Dispatch {
         };
         // The event precedes the leases of the retried mail. It is only a hint, so a full stream may drop it.
         for (relay, events) in retried {
-            if rules.capabilities.version(&relay) >= RETRIED_EVENT_VERSION {
+            if rules.capabilities.version(&relay) >= gates::RETRIED_EVENT {
                 let frame = Some(v1::deliver_event::Frame::Retried(v1::Retried {}));
                 let _ = events.try_send(Ok(v1::DeliverEvent { frame }));
             }

@@ -12,12 +12,15 @@ use crate::{
     raft::{Group, Groups, ProposeError, codec},
 };
 use sealane_backup::{BackupCipher, Exporter, Scope};
-use sealane_state::{Table, backup::restore::ALL_RECORDS_VERSION, evidence::restored_log_name};
+use sealane_state::{Table, evidence::restored_log_name};
 use sealane_store::{Export, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, backup_server::Backup as BackupService, command::Op, command_reply::Result as Answer,
-    export_frame::Frame, restore_cluster_op::Step,
+use sealane_wire::{
+    gates,
+    v1::{
+        self, backup_server::Backup as BackupService, command::Op, command_reply::Result as Answer,
+        export_frame::Frame, restore_cluster_op::Step,
+    },
 };
 use std::{
     pin::Pin,
@@ -36,7 +39,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// Maximum number of concurrent exports. Each pins a database snapshot and uses about 4 MiB.
 const MAX_EXPORTS: usize = 4;
 /// Timeout for a quorum to confirm this node's leadership.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+const EXPORT_START_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the client to accept an export frame. After it, the export ends and its snapshot is
 /// released.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -242,14 +245,14 @@ impl BackupService for BackupRpc {
             })?;
         self.audit(actor, "backup.export", format!("group {number}"))
             .await?;
-        match timeout(CONFIRM_TIMEOUT, group.confirm_leading()).await {
+        match timeout(EXPORT_START_TIMEOUT, group.confirm_leading()).await {
             Ok(Ok(())) => {}
             Ok(Err(ProposeError::NotLeader { leader })) => return redirect(Some(&group), leader),
             Ok(Err(e)) => return Err(Status::unavailable(e.to_string())),
             Err(_) => return Err(Status::unavailable("no quorum confirms the leader")),
         }
         // The first group of a backup decides: during an upgrade, an older node may lead a later one.
-        let is_known = number != 1 || self.groups.recorded_version() >= ALL_RECORDS_VERSION;
+        let is_known = number != 1 || self.groups.recorded_version() >= gates::ALL_RECORDS;
         let (tx, rx) = mpsc::channel(2);
         let service = self.clone();
         spawn_blocking(move || {

@@ -3,14 +3,12 @@
 use super::erasure::{RETRY_INTERVAL, Volume, obstacle};
 use sealane_runtime::blocking;
 use sealane_store::Conversion;
+use sealane_wire::gates;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
-/// The cluster version whose nodes all read the erasable layout. Once group 0 has recorded it, no
-/// node can be rolled back to an earlier one.
-const ERASABLE_VERSION: u32 = 14;
 /// Interval between checks of the cluster version. It is short, so that a new node has written
 /// nothing to convert by the time it learns the version.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -35,7 +33,7 @@ pub(crate) async fn encrypt(volume: Volume, rate: u64, stop: CancellationToken) 
 pub(crate) async fn make_erasable(volume: Volume, rate: u64, stop: CancellationToken) {
     let (groups, store) = (&volume.groups, &volume.store);
     let converted = async {
-        while blocking::in_place(|| groups.recorded_version()) < ERASABLE_VERSION {
+        while blocking::in_place(|| groups.recorded_version()) < gates::ERASABLE_LAYOUT {
             groups.metronome().sleep(VERSION_POLL_INTERVAL).await;
         }
         blocking::in_place(|| store.begin_erasable_layout())?;

@@ -14,7 +14,7 @@ use crate::{
     tables::{ReadTables, TableError, WriteTables},
 };
 use sealane_records::{
-    LETTER_VERSION,
+    gates,
     v1::{
         self, Letter, LetterStep, LetterStepKind as Kind, command_reply::Result as Answer,
         recipient_record::State,
@@ -27,7 +27,7 @@ const MAX_DETAILED_LETTERS: usize = 100;
 
 /// Returns whether group 0 stores letters yet.
 pub(crate) fn are_stored(t: &impl ReadTables) -> Result<bool, TableError> {
-    Ok(reached(t)? >= LETTER_VERSION)
+    Ok(reached(t)? >= gates::LETTERS)
 }
 
 /// Returns the letter of a recipient with this certified delivery and this link to the message.

@@ -6,9 +6,6 @@ mod transition;
 
 use crate::v1::{self, Letter, LetterMailKind, LetterState, LetterStep, LetterStepKind};
 
-/// The cluster version from which letters are stored.
-pub const LETTER_VERSION: u32 = 16;
-
 /// What keeps a recipient from answering or opening a letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LetterObstacle {

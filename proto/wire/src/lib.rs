@@ -21,11 +21,11 @@ pub mod v1 {
     tonic::include_proto!("sealane.v1");
 }
 
-pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, versions};
+pub use sealane_records::LetterObstacle;
+pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, gates, versions};
 pub use sealane_records::{
     COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };
-pub use sealane_records::{LETTER_VERSION, LetterObstacle};
 pub use sealane_records::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 
 /// What an administrator can do about a restore that has not finished.

@@ -3,13 +3,10 @@ use prost::Message;
 use sealane_scheduler::SenderKey;
 use sealane_state::queries::StoredMessage;
 use sealane_wire::{
-    domain_of,
+    domain_of, gates,
     v1::recipient_record::State,
     versions::{ENVELOPE, UNANNOUNCED_RELAY_VERSION},
 };
-
-/// The cluster version from which relays inspect what they decrypt.
-const QUARANTINE_VERSION: u32 = 12;
 
 pub(super) fn key(m: &StoredMessage) -> SenderKey {
     let submitter = m.record.entry.as_ref().map_or("", |e| e.submitter.as_str());
@@ -26,7 +23,7 @@ pub(super) fn key(m: &StoredMessage) -> SenderKey {
     // An older relay would deliver the decrypted content that a hook has refused or deferred.
     let mut replies = m.recipients.iter().flat_map(|r| &r.last_reply);
     if replies.any(|reply| reply.is_secret) {
-        version = version.max(QUARANTINE_VERSION);
+        version = version.max(gates::QUARANTINE);
     }
     // Every relay counts as having the lower versions, so their mail shares one queue.
     if version > UNANNOUNCED_RELAY_VERSION {

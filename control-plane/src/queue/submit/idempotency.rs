@@ -2,10 +2,9 @@
 //! answers look-ups.
 use super::{SubmitStreams, outcome};
 use bytes::Bytes;
-use sealane_state::queue::idempotency::MIN_CLUSTER_VERSION;
 use sealane_types::MessageId;
 use sealane_wire::{
-    message_id,
+    gates, message_id,
     v1::{self, command::Op, submit_outcome::Kind},
 };
 use std::sync::atomic::Ordering;
@@ -52,7 +51,7 @@ impl SubmitStreams {
     /// Whether the shard of `id` is known to be below the cluster version for keys, and so has none.
     fn predates_keys(&self, id: MessageId) -> bool {
         let group = self.groups.group(id.shard().group());
-        group.is_some_and(|group| group.is_known_below(MIN_CLUSTER_VERSION))
+        group.is_some_and(|group| group.is_known_below(gates::IDEMPOTENCY_KEYS))
     }
 }
 

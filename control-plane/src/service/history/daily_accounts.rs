@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 /// Timeout for a quorum to confirm that this node leads a shard.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+const SHARD_QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a node to return the accounts of its shards.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the nodes are asked while a shard is missing. All rounds and the pauses between them
@@ -50,7 +50,7 @@ impl BooksRpc {
         let mut confirmations = Vec::new();
         for shard in led_shards(&self.groups) {
             confirmations.push(async move {
-                let confirmed = timeout(CONFIRM_TIMEOUT, shard.confirm_leading()).await;
+                let confirmed = timeout(SHARD_QUORUM_TIMEOUT, shard.confirm_leading()).await;
                 matches!(confirmed, Ok(Ok(()))).then_some(shard)
             });
         }

@@ -1,17 +1,15 @@
 //! The `EventLog` gRPC service, which reads the events of one shard.
-use crate::{caller_view::CallerView, raft::Groups};
+use crate::{caller_view::CallerView, raft::Groups, service::CONFIRM_TIMEOUT};
 use sealane_runtime::blocking;
 use sealane_search::{EventQuery, EventScan, ScanError};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, event_log_server::EventLog};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 /// Maximum number of events in a reply.
 const MAX_LIMIT: u32 = 1000;
-/// Timeout for a quorum to confirm this node's leadership.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The implementation of the `EventLog` service.
 #[derive(Debug, Clone)]

@@ -1,6 +1,9 @@
 //! The `Certified` gRPC service, through which relays drive certified deliveries and administrators
 //! fetch their proofs.
-use crate::{evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups};
+use crate::{
+    evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups,
+    service::CONFIRM_TIMEOUT,
+};
 use sealane_evidence::{
     PublicKey,
     certified::{Logged, Offer, Proof, Secret, tx},
@@ -29,8 +32,6 @@ const MAX_ANSWER_BYTES: usize = 256 << 10;
 /// Number of times, `POLL_INTERVAL` apart, that the local replica is polled for a committed entry.
 const MAX_POLLS: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The time that a quorum has to confirm this node as leader.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The implementation of the `Certified` service.
 #[derive(Debug, Clone)]

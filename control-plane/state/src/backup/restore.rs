@@ -27,22 +27,21 @@ use crate::{
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, restore_record::State as Progress,
+use sealane_records::{
+    gates,
+    v1::{self, command_reply::Result as Answer, restore_record::State as Progress},
 };
 
-/// The cluster version from which a backup can hold all records.
-pub const ALL_RECORDS_VERSION: u32 = 14;
 /// Length of the digest that identifies a backup, in bytes.
 const DIGEST: usize = 32;
 
 /// Returns whether a group is still to get records or messages from a backup. Group 0 answers for the
 /// whole cluster. Time ends no restore: only its last step does, or an administrator who abandons it.
 ///
-/// It is false below [`ALL_RECORDS_VERSION`], because older replicas know no rule that depends on it.
+/// It is false below [`gates::ALL_RECORDS`], because older replicas know no rule that depends on it.
 pub fn is_unfinished(t: &impl ReadTables) -> Result<bool, TableError> {
     let is_restoring = queries::restore(t)?.is_some_and(|r| r.state() == Progress::Restoring);
-    Ok(is_restoring && reached(t)? >= ALL_RECORDS_VERSION)
+    Ok(is_restoring && reached(t)? >= gates::ALL_RECORDS)
 }
 
 fn save<T: WriteTables>(s: &mut ApplyContext<'_, T>, record: v1::RestoreRecord) -> Answer {

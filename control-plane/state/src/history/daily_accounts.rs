@@ -35,11 +35,9 @@ use crate::{
     tables::{TableError, WriteTables},
 };
 use bytes::Bytes;
-use sealane_records::v1;
+use sealane_records::{gates, v1};
 use sealane_types::GroupId;
 
-/// The cluster version from which a shard keeps daily accounts.
-const FIRST_VERSION: u32 = 8;
 /// The length of a day, in milliseconds.
 const DAY_MS: u64 = 86_400_000;
 /// The number of closed days that a shard keeps. It is a count and not an age, so that a clock that
@@ -71,7 +69,10 @@ impl DailyAccounts {
 /// Opens a shard's daily accounts if it has reached the cluster version for them. Sweeps count the messages
 /// that are in its queue by then, because one entry could not read a long queue.
 pub(crate) fn enable<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
-    if s.accounts.is_some() || s.group == GroupId::META || reached(s.tables)? < FIRST_VERSION {
+    if s.accounts.is_some()
+        || s.group == GroupId::META
+        || reached(s.tables)? < gates::DAILY_ACCOUNTS
+    {
         return Ok(());
     }
     let open = v1::OpenBooks {

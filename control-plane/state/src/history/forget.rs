@@ -29,8 +29,6 @@ use crate::{
 use bytes::Bytes;
 use sealane_records::v1::{self, command_reply::Result as Answer};
 
-/// The cluster version from which a command can redact rows, and reaches group 0.
-pub const REDACTION_VERSION: u32 = 14;
 /// Maximum number of ids that one entry handles, and of the other rows that it may list.
 pub const MAX_KEYS: usize = 1000;
 /// Approximate maximum number of history rows that one entry deletes. A single message may have far
@@ -50,7 +48,7 @@ pub trait Person {
 /// What the commands of a shard can do to a record or an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Granularity {
-    /// They can only delete it, because a member is older than [`REDACTION_VERSION`].
+    /// They can only delete it, because a member is older than `gates::REDACTION`.
     Whole,
     /// They can also remove single recipients and texts.
     Parts,

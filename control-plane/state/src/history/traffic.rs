@@ -19,11 +19,12 @@ use crate::{
     step::ApplyContext,
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use sealane_records::v1::{self, Outcome, TrafficBucket};
+use sealane_records::{
+    gates,
+    v1::{self, Outcome, TrafficBucket},
+};
 use std::collections::BTreeMap;
 
-/// The cluster version from which a group counts its mail.
-const FIRST_VERSION: u32 = 7;
 /// The number of rows in the ring.
 const SLOTS: u64 = TrafficBucket::WINDOW_MS / TrafficBucket::INTERVAL_MS;
 
@@ -44,7 +45,7 @@ fn closed(t: &impl ReadTables, start_ms: u64) -> Result<Option<TrafficBucket>, T
 /// Switches counting on if the group has reached the cluster version for it. The clock record then
 /// shows that it is on, so that commands for mail need not read the version.
 pub(crate) fn enable(t: &impl ReadTables, record: &mut v1::ClockRecord) -> Result<(), TableError> {
-    if record.traffic.is_none() && reached(t)? >= FIRST_VERSION {
+    if record.traffic.is_none() && reached(t)? >= gates::TRAFFIC {
         record.traffic = Some(TrafficBucket::default());
     }
     Ok(())

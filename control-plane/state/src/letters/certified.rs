@@ -31,17 +31,18 @@ use sealane_evidence::{
     certified::{entry, tx},
     sha256,
 };
-use sealane_records::v1::{
-    self, Letter, LetterMailKind, LetterState, LetterStep, LetterStepKind as Kind,
-    certified_record::State, command_reply::Result as Answer,
+use sealane_records::{
+    gates,
+    v1::{
+        self, Letter, LetterMailKind, LetterState, LetterStep, LetterStepKind as Kind,
+        certified_record::State, command_reply::Result as Answer,
+    },
 };
 use sealane_types::MessageId;
 
 const TABLE: Table = Table::Certified;
 /// Maximum number of deliveries per shard that one clean-up examines.
 const MAX_CLEANUP_ROWS: usize = 100;
-/// The cluster version from which a restore does not count as a change of a delivery.
-const KEPT_TIME_VERSION: u32 = 15;
 
 /// Returns the record of a delivery, including its secret key.
 pub fn find(
@@ -180,7 +181,7 @@ pub(crate) fn restore_open<T: WriteTables>(
 ) -> Result<(), TableError> {
     let (offered_at_ms, mut letter) = (record.changed_at_ms, record.to_letter());
     note_restore(s, &mut record, backup_at_ms)?;
-    if reached(s.tables)? >= KEPT_TIME_VERSION {
+    if reached(s.tables)? >= gates::KEPT_OFFER_TIME {
         record.changed_at_ms = offered_at_ms;
     }
     if letters::are_stored(s.tables)? {

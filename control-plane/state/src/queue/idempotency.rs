@@ -31,9 +31,6 @@ use sealane_mutants::mutant;
 use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate};
 use sealane_types::MessageId;
 
-/// The cluster version that a shard must have reached before a command may carry a key. An enqueue
-/// does not record the version that it needs, so the leader has to check this.
-pub const MIN_CLUSTER_VERSION: u32 = 8;
 /// How long a key is kept after the creation of its message's id, in milliseconds. That is 24
 /// hours, and the time that the message may have taken to arrive.
 pub const RETENTION_MS: u64 = 24 * 3_600_000 + DEDUPE_WINDOW_MS;

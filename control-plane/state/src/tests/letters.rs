@@ -9,7 +9,7 @@ use crate::{
     evidence,
     letters::{self, certified},
 };
-use sealane_records::{LETTER_VERSION, LetterObstacle as Obstacle, PICKUP_CODE_VALIDITY_MS};
+use sealane_records::{LetterObstacle as Obstacle, PICKUP_CODE_VALIDITY_MS, gates};
 use v1::{
     Letter, LetterMailKind as Mail, LetterState as Is, LetterStep, LetterStepKind as Kind,
     PickupAction as Action, PickupKind, PickupState, PickupVerdict as Verdict, pickup_op::Step,
@@ -69,7 +69,7 @@ impl Link {
     }
 
     fn upgrade(&mut self) {
-        let version = LETTER_VERSION;
+        let version = gates::LETTERS;
         self.commit(Op::RecordClusterVersion(v1::RecordClusterVersionOp {
             version,
         }));

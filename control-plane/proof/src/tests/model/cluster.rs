@@ -12,7 +12,7 @@ use sealane_state::{
 };
 use sealane_types::GroupId;
 use sealane_wire::{
-    LETTER_VERSION,
+    gates,
     v1::{
         self, LetterMailKind as Mail, LetterStep, LetterStepKind as Kind, PickupAction, PickupKind,
         command::Op, command_reply::Result as Answer, pickup_op::Step, recipient_record::State,
@@ -48,7 +48,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(way: Way) -> Self {
-        let (mut cluster, version) = (Self::default(), LETTER_VERSION);
+        let (mut cluster, version) = (Self::default(), gates::LETTERS);
         cluster.apply(Op::RecordClusterVersion(v1::RecordClusterVersionOp {
             version,
         }));

@@ -4,14 +4,15 @@ use crate::members::proposer::Proposer;
 use futures_util::future::join_all;
 use sealane_runtime::{blocking, grpc};
 use sealane_state::{cluster::revocations::KEY_BYTES, cluster_version};
-use sealane_wire::v1::{self, pki_client::PkiClient};
+use sealane_wire::{
+    gates,
+    v1::{self, pki_client::PkiClient},
+};
 use std::{collections::BTreeMap, time::Duration};
 use tonic::{Code, Status};
 
 /// Timeout for asking the nodes, which are all asked in parallel.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The cluster version that introduced revocations.
-const FIRST_VERSION: u32 = 4;
 
 /// The answers of the nodes that could be reached.
 #[derive(Debug, Default)]
@@ -90,5 +91,5 @@ async fn ask(
 fn is_upgraded(proposer: &Proposer) -> bool {
     let meta = proposer.groups.meta();
     let reached = blocking::in_place(|| cluster_version::reached(&meta.store().reader()));
-    reached.is_ok_and(|version| version >= FIRST_VERSION)
+    reached.is_ok_and(|version| version >= gates::REVOCATIONS)
 }

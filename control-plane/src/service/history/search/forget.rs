@@ -19,12 +19,12 @@ use crate::{
 use bytes::Bytes;
 use sealane_runtime::blocking;
 use sealane_search::Address;
-use sealane_state::{
-    TableError,
-    history::forget::{Granularity, REDACTION_VERSION},
-};
+use sealane_state::{TableError, history::forget::Granularity};
 use sealane_types::subject_text;
-use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
+use sealane_wire::{
+    gates,
+    v1::{self, command::Op, command_reply::Result as Answer},
+};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
@@ -97,7 +97,7 @@ pub(super) async fn run(
 
 /// Returns the command that changes nothing, and that a group refuses if a member cannot redact.
 fn require_redaction() -> Op {
-    let version = REDACTION_VERSION;
+    let version = gates::REDACTION;
     Op::RecordClusterVersion(v1::RecordClusterVersionOp { version })
 }
 
@@ -124,7 +124,7 @@ impl Forgetting {
     /// and a record that is deleted whole cannot be brought back.
     async fn granularity(&self) -> Result<Granularity, Status> {
         let recorded = self.shard.recorded_version();
-        if recorded.is_ok_and(|version| version >= REDACTION_VERSION) {
+        if recorded.is_ok_and(|version| version >= gates::REDACTION) {
             return Ok(Granularity::Parts);
         }
         match self.commit(require_redaction()).await {

@@ -11,12 +11,10 @@ use crate::{
     step::{ApplyContext, Effect, audit, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, restore_cluster_op::Step as Phase,
+use sealane_records::{
+    gates,
+    v1::{self, command_reply::Result as Answer, restore_cluster_op::Step as Phase},
 };
-
-/// The cluster version from which a restore can be abandoned.
-const ABANDON_VERSION: u32 = 15;
 
 /// Performs one step of a restore in group 0.
 pub(crate) fn apply<T: WriteTables>(
@@ -176,8 +174,11 @@ fn end_cluster<T: WriteTables>(
 
 /// Gives up the messages that are still to come, so that the cluster can be backed up as it is.
 fn abandon<T: WriteTables>(s: &mut ApplyContext<'_, T>, actor: &str) -> Result<Answer, TableError> {
-    if reached(s.tables)? < ABANDON_VERSION {
-        let why = format!("needs cluster version {ABANDON_VERSION}: upgrade all nodes first");
+    if reached(s.tables)? < gates::ABANDONING {
+        let why = format!(
+            "needs cluster version {}: upgrade all nodes first",
+            gates::ABANDONING
+        );
         return Ok(refused("step", why));
     }
     let mut r = queries::restore(s.tables)?.unwrap_or_default();

@@ -24,9 +24,12 @@ use crate::{
     step::{ApplyContext, Effect, HandlerResult, parse_id, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
-    restore_op::Step as Do,
+use sealane_records::{
+    gates,
+    v1::{
+        self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
+        restore_op::Step as Do,
+    },
 };
 use sealane_types::MessageId;
 
@@ -234,7 +237,7 @@ fn overrule_abort<T: WriteTables>(
     if (m.chunks == 0 || is_unfinished(s.tables)?)
         && m.record.as_ref().is_some_and(|record| record.kept)
         && fate(s, id)?.is_some_and(|f| f.fate() == Fate::Aborted)
-        && reached(s.tables)? >= idempotency::MIN_CLUSTER_VERSION
+        && reached(s.tables)? >= gates::IDEMPOTENCY_KEYS
     {
         s.tables.delete(Table::Dedupe, id.as_bytes());
     }

@@ -9,11 +9,9 @@ use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, uint64},
 };
-use sealane_records::v1;
+use sealane_records::{gates, v1};
 use sealane_types::GroupId;
 
-/// The cluster version from which a shard has an event log.
-const FIRST_VERSION: u32 = 8;
 /// Size at which a row is closed, in bytes. It bounds what a reader decodes to get one event.
 const FULL_ROW_BYTES: usize = 64 << 10;
 /// Capacity with which a row begins, in bytes. It holds the event of a usual message.
@@ -90,7 +88,7 @@ pub(crate) fn enable(
     group: GroupId,
     record: &mut v1::ClockRecord,
 ) -> Result<(), TableError> {
-    if group != GroupId::META && record.events.is_none() && reached(t)? >= FIRST_VERSION {
+    if group != GroupId::META && record.events.is_none() && reached(t)? >= gates::EVENTS {
         record.events = Some(v1::EventRange::default());
     }
     Ok(())
