@@ -24,5 +24,6 @@ pub use facts::tls_facts;
 pub use failure::{failed_with_client, failed_with_host};
 pub(crate) use own_certificate::OwnCertificate;
 pub(crate) use peer_certificate::PeerCertificate;
+pub use reason::{CertificateFault, Rejection};
 pub use requirement::{CertificateRequirement, RequirementError};
 pub use sealane_runtime::server_trust::server_name;

@@ -100,6 +100,17 @@ const FOLLOW_ON_TEXTS: [&str; 2] = ["Seen error. Skip writing", "previous error"
 const SHUTDOWN_TEXT: &str = "Shutdown in progress";
 
 impl StoreError {
+    /// Returns the error for a volume whose file `DAMAGED` has this text.
+    ///
+    /// The file holds only the text of an error, which ends with advice. That is cut off, because the
+    /// new error gives the present advice. The first releases worded it otherwise.
+    pub(crate) fn found_earlier(marker: &str) -> Self {
+        let advice = [". Nothing on ", ". This node must not vote"];
+        let end = advice.iter().filter_map(|start| marker.find(start)).min();
+        let damage = &marker[..end.unwrap_or(marker.len())];
+        Self::Damaged(format!("found earlier: {damage}"))
+    }
+
     /// Returns the error for a write during shutdown. See [`Self::is_shutdown`].
     pub(crate) fn shutdown() -> Self {
         Self::Io(SHUTDOWN_TEXT.into())
@@ -140,5 +151,21 @@ impl StoreError {
 impl From<std::io::Error> for StoreError {
     fn from(e: std::io::Error) -> Self {
         Self::Io(e.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damage_that_was_found_earlier_gets_its_advice_once() {
+        let present = StoreError::Damaged("a hole".into()).to_string();
+        let old = "the volume is damaged: a hole. Nothing on it can be trusted, and this node must not vote";
+        for marker in [&present, old] {
+            let expected = "the volume is damaged: found earlier: the volume is damaged: a hole";
+            let found = StoreError::found_earlier(marker).to_string();
+            assert_eq!(found, format!("{expected}. {WAY_OUT}"));
+        }
     }
 }

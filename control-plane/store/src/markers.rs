@@ -54,11 +54,7 @@ fn mark_damaged(dir: &Path, damage: &StoreError) -> std::io::Result<()> {
 /// process might not notice the damage.
 pub(crate) fn check_damaged(dir: &Path) -> Result<(), StoreError> {
     match std::fs::read(dir.join(DAMAGED)) {
-        Ok(found) => {
-            let found = String::from_utf8_lossy(&found).into_owned();
-            let first = found.split(". Nothing on").next().unwrap_or_default();
-            Err(StoreError::Damaged(format!("found earlier: {first}")))
-        }
+        Ok(marker) => Err(StoreError::found_earlier(&String::from_utf8_lossy(&marker))),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(e) => Err(e.into()),
     }

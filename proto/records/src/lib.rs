@@ -19,22 +19,11 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/debug.rs"));
 }
 
-/// The text that the reason of every hold after relay deaths contains. It is stored with the
-/// message, and `sealane doctor` searches for it, so it cannot change.
-pub const RELAY_DEATH_HOLD: &str = "died while delivering it";
-
-/// The start of the reason that `queue list` gives for a copy that cannot be delivered. `sealane
-/// doctor` searches for it.
-pub const COPY_HOLD: &str = "held because this copy cannot be delivered";
-
-/// The start of the reason that `queue list` gives for a recipient in quarantine. `sealane doctor`
-/// searches for it.
-pub const QUARANTINE_HOLD: &str = "held after decryption";
-
 pub mod access;
 mod capacity;
 mod convert;
 mod daily_accounts;
+mod entry;
 mod events;
 mod flow;
 pub mod gates;
@@ -42,6 +31,7 @@ mod lease;
 mod letter;
 mod pickup;
 mod plan;
+mod reasons;
 mod redundancy;
 mod revocations;
 mod route;
@@ -57,6 +47,7 @@ pub use convert::{FieldError, domain_of, message_id};
 pub use daily_accounts::AccountHolder;
 pub use letter::LetterObstacle;
 pub use pickup::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
+pub use reasons::{COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD};
 pub use redundancy::Redundancy;
 pub use secrets::{Secret, SecretField, Secrets};
 

@@ -6,7 +6,7 @@ mod failure;
 mod forwarded;
 mod peer;
 
-pub use access::{AccessTable, Denial};
+pub use access::{AccessTable, Denial, is_unknown_method};
 pub use batch::{batched, batched_for};
 pub use forwarded::{CALLER_KEY, FORWARDED_ROLES};
 pub use peer::Peer;
@@ -210,7 +210,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
     let peer = &peer.workload;
     if let Err(denial) = allowed {
         tracing::info!(%peer, %path, "call refused: role");
-        return Err(Status::permission_denied(denial.explain(peer.role, path)));
+        return Err(denial.status(peer.role, path));
     }
     let mut values = request.headers().get_all(INSTANCE_KEY).iter();
     let Some(instance) = values.next() else {

@@ -1,7 +1,7 @@
 //! The client side of the handshake.
 use super::{
-    CertificateEvidence, CertificateRequirement, CertificateVerifiers, PeerCertificate,
-    peer_certificate::UsageWarning, tls_facts,
+    CertificateEvidence, CertificateFault, CertificateRequirement, CertificateVerifiers,
+    PeerCertificate, peer_certificate::UsageWarning, tls_facts,
 };
 use rustls::{
     ClientConfig, Error, RootCertStore, SignatureScheme, SupportedProtocolVersion,
@@ -154,7 +154,9 @@ impl TlsConnector {
             let asked = shown.is_some_and(|s| s.asked.load(Ordering::Relaxed));
             evidence.passed.peer = asked;
             if !asked {
-                evidence.verification = "failed:the host does not ask for our certificate".into();
+                let why =
+                    CertificateFault::Other.because("the host does not ask for our certificate");
+                evidence = CertificateEvidence::new(evidence.passed, Err(why));
             }
         }
         let mut facts = tls_facts(session);

@@ -3,7 +3,10 @@ mod anchor;
 mod certificate;
 mod legacy;
 
-use super::server_name;
+use super::{
+    CertificateFault::{NoTlsaMatch, Other},
+    Rejection, server_name,
+};
 use crate::resolve::{DANE_EE, DANE_TA, TlsaRecord};
 use anchor::{Anchor, anchors};
 use certificate::Certificate;
@@ -54,9 +57,9 @@ pub(super) fn check(
     published: &Published,
     provider: &Arc<CryptoProvider>,
     now: UnixTime,
-) -> Result<(), String> {
+) -> Result<(), Rejection> {
     let Some((own, issuers)) = chain.split_first() else {
-        return Err("no certificate".to_owned());
+        return Err(Other.because("no certificate"));
     };
     let of = |usage| published.records.iter().filter(move |r| r.usage == usage);
     // Under DANE-EE, the certificate's names and validity period are not checked (RFC 7672 section
@@ -73,7 +76,7 @@ pub(super) fn check(
     let records: Vec<_> = of(DANE_TA).collect();
     let anchors = anchors(&records, issuers, &parsed, algorithms);
     if anchors.is_empty() {
-        return Err("no TLSA record matches the certificate".to_owned());
+        return Err(NoTlsaMatch.because("no TLSA record matches the certificate"));
     }
     let verdict = match parsed.split_first() {
         Some((leaf, issuers)) if leaf.der == own.as_ref() && legacy::applies_to(leaf) => {
@@ -81,7 +84,9 @@ pub(super) fn check(
         }
         _ => leads_to(own, issuers, &anchors, &published.names, provider, now),
     };
-    verdict.map_err(|reason| format!("a TLSA record matches its CA, but {reason}"))
+    verdict.map_err(|Rejection { fault, text }| {
+        fault.because(format!("a TLSA record matches its CA, but {text}"))
+    })
 }
 
 /// Validates the server's certificate with webpki: a path to one of the `anchors`, the validity
@@ -93,14 +98,14 @@ fn leads_to(
     names: &[ServerName<'_>],
     provider: &Arc<CryptoProvider>,
     now: UnixTime,
-) -> Result<(), String> {
+) -> Result<(), Rejection> {
     let mut roots = RootCertStore::empty();
     anchors.iter().for_each(|anchor| anchor.add_to(&mut roots));
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
             .build()
-            .map_err(|_| "that is malformed".to_owned())?;
-    let mut why = "there is no name to compare".to_owned();
+            .map_err(|_| Other.because("that is malformed"))?;
+    let mut why = Other.because("there is no name to compare");
     for name in names {
         match verifier.verify_server_cert(own, issuers, name, &[], now) {
             Ok(_) => return Ok(()),

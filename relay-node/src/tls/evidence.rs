@@ -1,5 +1,5 @@
 //! Validates a server's certificate chain after the handshake.
-use super::{CertificateRequirement, reason::reason};
+use super::{CertificateFault::Other, CertificateRequirement, Rejection, reason::reason};
 use rustls::{
     RootCertStore,
     crypto::CryptoProvider,
@@ -24,6 +24,8 @@ pub struct CertificateEvidence {
     /// The result as text, for `TlsFacts.verification`: `webpki`, `secure:<name>`, `pinned`,
     /// `dane`, `dane+webpki` or `failed:<why>`.
     pub verification: String,
+    /// The `<why>`, if it has failed.
+    pub rejection: Option<Rejection>,
 }
 
 impl CertificateVerifiers {
@@ -39,7 +41,7 @@ impl CertificateVerifiers {
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
-    ) -> Result<(), String> {
+    ) -> Result<(), Rejection> {
         let names = std::slice::from_ref(name);
         let verified = self.webpki.verify(own, intermediates, names, now);
         verified
@@ -56,19 +58,19 @@ impl CertificateVerifiers {
         now: UnixTime,
     ) -> CertificateEvidence {
         let Some((own, intermediates)) = chain.split_first() else {
-            return CertificateEvidence::failed("no certificate");
+            return CertificateEvidence::failed(Other.because("no certificate"));
         };
         match requirement {
             CertificateRequirement::Any => {
                 match self.webpki(own, intermediates, server_name, now) {
-                    Ok(()) => CertificateEvidence {
-                        passed: Checks {
+                    Ok(()) => CertificateEvidence::new(
+                        Checks {
                             webpki: true,
                             ..Checks::default()
                         },
-                        verification: "webpki".to_owned(),
-                    },
-                    Err(why) => CertificateEvidence::failed(&why),
+                        Ok("webpki"),
+                    ),
+                    Err(why) => CertificateEvidence::failed(why),
                 }
             }
             CertificateRequirement::Dane { published, webpki } => {
@@ -79,55 +81,59 @@ impl CertificateVerifiers {
                     webpki: valid.is_ok(),
                     ..Checks::default()
                 };
-                let verification = match (dane, valid) {
-                    (Ok(()), Ok(())) => "dane+webpki".to_owned(),
-                    (Ok(()), Err(why)) if *webpki => format!("failed:{why}"),
-                    (Ok(()), Err(_)) => "dane".to_owned(),
-                    (Err(why), _) => format!("failed:{why}"),
-                };
-                CertificateEvidence {
-                    passed,
-                    verification,
+                match (dane, valid) {
+                    (Ok(()), Ok(())) => CertificateEvidence::new(passed, Ok("dane+webpki")),
+                    (Ok(()), Err(why)) if *webpki => CertificateEvidence::new(passed, Err(why)),
+                    (Ok(()), Err(_)) => CertificateEvidence::new(passed, Ok("dane")),
+                    (Err(why), _) => CertificateEvidence::new(passed, Err(why)),
                 }
             }
             CertificateRequirement::Secure { names, roots, .. } => {
                 let roots = roots.as_deref().unwrap_or(&self.webpki);
                 match roots.verify(own, intermediates, names, now) {
                     Ok(name) => CertificateEvidence::secure(name),
-                    Err(error) => CertificateEvidence::failed(&reason(&error, own, names)),
+                    Err(error) => CertificateEvidence::failed(reason(&error, own, names)),
                 }
             }
             CertificateRequirement::Fingerprint { pins } => match is_pinned(own, pins) {
-                Some(true) => CertificateEvidence {
-                    passed: Checks {
+                Some(true) => CertificateEvidence::new(
+                    Checks {
                         fingerprint: true,
                         ..Checks::default()
                     },
-                    verification: "pinned".to_owned(),
-                },
-                Some(false) => CertificateEvidence::failed("public key is not pinned"),
-                None => CertificateEvidence::failed("malformed certificate"),
+                    Ok("pinned"),
+                ),
+                Some(false) => {
+                    CertificateEvidence::failed(Other.because("public key is not pinned"))
+                }
+                None => CertificateEvidence::failed(Other.because("malformed certificate")),
             },
         }
     }
 }
 
 impl CertificateEvidence {
-    fn secure(name: &ServerName<'_>) -> Self {
+    pub(super) fn new(passed: Checks, result: Result<&str, Rejection>) -> Self {
         Self {
-            passed: Checks {
-                secure: true,
-                ..Checks::default()
+            passed,
+            verification: match &result {
+                Ok(how) => (*how).to_owned(),
+                Err(why) => format!("failed:{}", why.text),
             },
-            verification: format!("secure:{}", name.to_str()),
+            rejection: result.err(),
         }
     }
 
-    fn failed(why: &str) -> Self {
-        Self {
-            passed: Checks::default(),
-            verification: format!("failed:{why}"),
-        }
+    fn secure(name: &ServerName<'_>) -> Self {
+        let passed = Checks {
+            secure: true,
+            ..Checks::default()
+        };
+        Self::new(passed, Ok(&format!("secure:{}", name.to_str())))
+    }
+
+    fn failed(why: Rejection) -> Self {
+        Self::new(Checks::default(), Err(why))
     }
 }
 

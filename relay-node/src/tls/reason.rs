@@ -1,4 +1,5 @@
 //! Explains to operators why a certificate failed validation.
+use CertificateFault::{Expired, HostMismatch, NotTrusted, Other};
 use rustls::{
     CertificateError, Error,
     pki_types::{CertificateDer, ServerName},
@@ -11,53 +12,85 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// reply line holds 512 bytes.
 const MAX_LIST_BYTES: usize = 150;
 
+/// The faults of a certificate that TLS reports tell apart (RFC 8460 section 4.3).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CertificateFault {
+    NoTlsaMatch,
+    /// It has expired, or is not valid yet.
+    Expired,
+    HostMismatch,
+    NotTrusted,
+    Other,
+}
+
+/// Why a certificate failed validation, for programs and for people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rejection {
+    pub fault: CertificateFault,
+    pub text: String,
+}
+
+impl CertificateFault {
+    pub(super) fn because(self, text: impl Into<String>) -> Rejection {
+        Rejection {
+            fault: self,
+            text: text.into(),
+        }
+    }
+}
+
 /// Returns the explanation of `error`, in printable ASCII of bounded length whatever the
 /// certificate contains. `wanted` are the names that were tried.
 pub(super) fn reason(
     error: &Error,
     certificate: &CertificateDer<'_>,
     wanted: &[ServerName<'_>],
-) -> String {
+) -> Rejection {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
-        return "malformed certificate".to_owned();
+        return Other.because("malformed certificate");
     };
     let Error::InvalidCertificate(error) = error else {
-        return "invalid certificate".to_owned();
+        return Other.because("invalid certificate");
     };
     let is_self_signed = parsed.issuer().as_raw() == parsed.subject().as_raw();
-    let word = match error {
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "expired",
+    match error {
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            Expired.because("expired")
+        }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "not valid yet"
+            Expired.because("not valid yet")
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             let wanted: Vec<_> = wanted.iter().map(|n| n.to_str().into_owned()).collect();
-            return mismatch(&names(&parsed), &wanted);
+            mismatch(&names(&parsed), &wanted)
         }
-        CertificateError::Revoked => "revoked",
+        CertificateError::Revoked => Other.because("revoked"),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "wrong purpose"
+            Other.because("wrong purpose")
         }
         // A self-signed certificate also causes other errors, such as an unknown issuer or a CA
         // flag, so name the root cause.
-        _ if is_self_signed => "self-signed certificate",
-        CertificateError::UnknownIssuer => "unknown issuer",
-        CertificateError::BadSignature => "bad signature",
-        CertificateError::BadEncoding => "malformed certificate",
-        _ if parsed.is_ca() => "the certificate is that of a CA, not of a host",
-        _ => "invalid certificate",
-    };
-    word.to_owned()
+        _ if is_self_signed => NotTrusted.because("self-signed certificate"),
+        CertificateError::UnknownIssuer => NotTrusted.because("unknown issuer"),
+        CertificateError::BadSignature => Other.because("bad signature"),
+        CertificateError::BadEncoding => Other.because("malformed certificate"),
+        _ if parsed.is_ca() => Other.because("the certificate is that of a CA, not of a host"),
+        _ => Other.because("invalid certificate"),
+    }
 }
 
 /// Returns the explanation that a certificate has these `names`, but none of those `wanted`.
-pub(super) fn mismatch(names: &[String], wanted: &[String]) -> String {
+pub(super) fn mismatch(names: &[String], wanted: &[String]) -> Rejection {
     let wanted = list(wanted);
     if names.is_empty() {
         // A common name does not count as a host name (RFC 9525 section 2).
-        return format!("the certificate has no subjectAltName with a host; wanted: {wanted}");
+        let text = format!("the certificate has no subjectAltName with a host; wanted: {wanted}");
+        return HostMismatch.because(text);
     }
-    format!("the certificate is for {}; wanted: {wanted}", list(names))
+    HostMismatch.because(format!(
+        "the certificate is for {}; wanted: {wanted}",
+        list(names)
+    ))
 }
 
 /// Returns the DNS names and IP addresses in the certificate's subjectAltName.
@@ -102,22 +135,22 @@ mod tests {
         let named = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
         let wanted = named(&["c.example"]);
         assert_eq!(
-            mismatch(&named(&["a.example", "*.b.example", "192.0.2.1"]), &wanted),
+            mismatch(&named(&["a.example", "*.b.example", "192.0.2.1"]), &wanted).text,
             "the certificate is for a.example, *.b.example, 192.0.2.1; wanted: c.example"
         );
         assert_eq!(
-            mismatch(&[], &wanted),
+            mismatch(&[], &wanted).text,
             "the certificate has no subjectAltName with a host; wanted: c.example"
         );
         let many = vec!["host.example".to_owned(); 300];
-        let explanation = mismatch(&many, &many);
+        let explanation = mismatch(&many, &many).text;
         assert!(
             explanation.contains(" and 289 more; wanted: host.example, "),
             "{explanation}"
         );
         let long = named(&[&"\r\n\u{7}é".repeat(9999), "x"]);
-        let explanation = mismatch(&long, &long);
-        for explanation in [explanation, mismatch(&many, &long)] {
+        let explanation = mismatch(&long, &long).text;
+        for explanation in [explanation, mismatch(&many, &long).text] {
             assert!(explanation.len() < 400, "{explanation}");
             assert!(
                 explanation.bytes().all(|b| (0x20..0x7f).contains(&b)),

@@ -2,6 +2,7 @@
 use crate::{
     queue::lease::HopFailure,
     resolve::{Hop, HopSource, PolicyKind, ReportedPolicy},
+    tls::CertificateFault,
 };
 use sealane_runtime::world;
 use sealane_types::{EnhancedStatus, matches_mx_patterns};
@@ -26,17 +27,17 @@ type Counted = BTreeMap<(u32, String), v1::TlsSessions>;
 pub(crate) struct Sessions(Arc<Mutex<Counted>>);
 
 impl Sessions {
-    /// Counts a new connection to a host of `domain`. The `outcome` is the `TlsFacts.verification`
-    /// of a session that may carry mail, or else its TLS failure.
+    /// Counts a new connection to a host of `domain`. The `outcome` is what is wrong with the
+    /// certificate of a session that may carry mail, or else its TLS failure.
     pub(crate) fn note(
         &self,
         domain: &str,
         hop: &Hop,
         applied: &ReportedPolicy,
-        outcome: Result<&str, &HopFailure>,
+        outcome: Result<Option<CertificateFault>, &HopFailure>,
     ) {
         let result = match outcome {
-            Ok(verification) => unenforced_result(hop, applied, verification),
+            Ok(fault) => unenforced_result(hop, applied, fault),
             Err(failure) => Some(result(failure)),
         };
         self.add(domain, Some(hop), applied, result);
@@ -139,10 +140,7 @@ fn result(failure: &HopFailure) -> &'static str {
     if let Some(EnhancedStatus(_, 7, 4)) = failure.reply.enhanced {
         return "starttls-not-supported";
     }
-    let Some((_, why)) = failure.reply.text.split_once("certificate not accepted: ") else {
-        return "validation-failure";
-    };
-    certificate_result(why)
+    certificate_result(failure.certificate_fault.unwrap_or(CertificateFault::Other))
 }
 
 /// Returns the result type for a session that is used although it violates the MTA-STS policy. Mode
@@ -150,7 +148,7 @@ fn result(failure: &HopFailure) -> &'static str {
 fn unenforced_result(
     hop: &Hop,
     applied: &ReportedPolicy,
-    verification: &str,
+    fault: Option<CertificateFault>,
 ) -> Option<&'static str> {
     if applied.kind != PolicyKind::Sts {
         return None;
@@ -158,17 +156,16 @@ fn unenforced_result(
     if !matches_mx_patterns(&applied.mx_host, &hop.host) {
         return Some("validation-failure");
     }
-    verification.strip_prefix("failed:").map(certificate_result)
+    fault.map(certificate_result)
 }
 
-/// Returns the result type for the reason why a certificate is invalid.
-fn certificate_result(why: &str) -> &'static str {
-    match why.trim_start_matches("a TLSA record matches its CA, but ") {
-        "no TLSA record matches the certificate" => "tlsa-invalid",
-        "expired" | "not valid yet" => "certificate-expired",
-        _ if why.contains("wanted: ") => "certificate-host-mismatch",
-        "self-signed certificate" | "unknown issuer" => "certificate-not-trusted",
-        _ => "validation-failure",
+fn certificate_result(fault: CertificateFault) -> &'static str {
+    match fault {
+        CertificateFault::NoTlsaMatch => "tlsa-invalid",
+        CertificateFault::Expired => "certificate-expired",
+        CertificateFault::HostMismatch => "certificate-host-mismatch",
+        CertificateFault::NotTrusted => "certificate-not-trusted",
+        CertificateFault::Other => "validation-failure",
     }
 }
 
@@ -190,21 +187,24 @@ mod tests {
         let sessions = Sessions::default();
         let exchange = hop(HopSource::Exchange);
         let failed = |status, text: &str| HopFailure::own(status, text).tls_caused();
+        let rejected = |fault| HopFailure {
+            certificate_fault: Some(fault),
+            ..failed((4, 7, 5), "certificate not accepted")
+        };
         let none = ReportedPolicy::default();
-        sessions.note("a.example", &hop(HopSource::Route), &none, Ok("webpki"));
-        sessions.note("a.example", &exchange, &none, Ok("failed:expired"));
+        sessions.note("a.example", &hop(HopSource::Route), &none, Ok(None));
+        sessions.note(
+            "a.example",
+            &exchange,
+            &none,
+            Ok(Some(CertificateFault::Expired)),
+        );
         let reasons = [
             failed((4, 7, 4), "no STARTTLS"),
-            failed((4, 7, 5), "certificate not accepted: expired"),
-            failed(
-                (4, 7, 5),
-                "certificate not accepted: a TLSA record matches its CA, but expired",
-            ),
-            failed(
-                (4, 7, 5),
-                "certificate not accepted: the certificate is for b; wanted: a",
-            ),
-            failed((4, 7, 5), "certificate not accepted: unknown issuer"),
+            rejected(CertificateFault::Expired),
+            rejected(CertificateFault::Expired),
+            rejected(CertificateFault::HostMismatch),
+            rejected(CertificateFault::NotTrusted),
             failed((4, 7, 5), "TLS handshake timed out"),
         ];
         for failure in &reasons {

@@ -6,7 +6,7 @@ use super::{
     routing,
     rules::Rules,
     sender,
-    words::{WaitReason, explain_block, explain_pause, format_reply, time, with},
+    words::{WaitReason, deferred, explain_block, explain_pause, format_reply, time, with},
 };
 use crate::raft::Group;
 use sealane_policy::FinalRecipient;
@@ -17,8 +17,12 @@ use sealane_scheduler::{
 };
 use sealane_state::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, sanitize};
-use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
-use sealane_wire::{COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD};
+use sealane_wire::v1::{
+    self,
+    queued_recipient::{HoldCause, Reason},
+    recipient_record::State,
+};
+use sealane_wire::{COPY_HOLD, QUARANTINE_HOLD};
 use std::collections::HashMap;
 
 /// Maximum length of a reason, in bytes. The reasons for a message's ten thousand recipients must
@@ -31,10 +35,29 @@ fn held_by(m: &v1::MessageRecord) -> String {
     if by_rule && !m.hold.is_empty() {
         return format!("held by {}", m.hold);
     }
-    if m.hold.contains(RELAY_DEATH_HOLD) {
+    if m.is_held_after_relay_deaths() {
         return format!("held because {}", m.hold);
     }
     with("held by an operator".to_owned(), Some(&m.hold))
+}
+
+/// Why a recipient is still queued. The fields are those of [`v1::QueuedRecipient`].
+#[derive(Debug, Default)]
+pub(crate) struct Explanation {
+    pub(crate) reason_kind: Reason,
+    pub(crate) reason: String,
+    pub(crate) failure_offset: u32,
+    pub(crate) hold_cause: HoldCause,
+    pub(crate) expires_at_ms: u64,
+}
+
+fn hold_cause(m: &v1::MessageRecord, n: usize, r: &v1::RecipientRecord) -> HoldCause {
+    match r.state() {
+        State::Held if m.is_held_copy(n, r) => HoldCause::Copy,
+        State::Held if r.is_in_quarantine() => HoldCause::Quarantine,
+        State::Held if m.is_held_after_relay_deaths() => HoldCause::RelayDeaths,
+        _ => HoldCause::None,
+    }
 }
 
 /// A helper that explains why the messages of one shard are still queued.
@@ -80,25 +103,25 @@ impl Explainer<'_> {
         }
     }
 
-    /// Returns why recipient number `n` is still queued, and when it will be bounced if nothing
-    /// changes.
-    pub(crate) fn of(&mut self, m: &StoredMessage, n: usize) -> (WaitReason, u64) {
+    /// Explains recipient number `n`.
+    pub(crate) fn of(&mut self, m: &StoredMessage, n: usize) -> Explanation {
         let given = m.record.envelope.as_ref();
         let destination = given.map(|e| routing::destination(e, n));
         let destination = destination.unwrap_or_default();
         let domain = destination_domain(&destination);
         let Some(r) = m.recipients.get(n) else {
-            return ((Reason::Unspecified, String::new()), 0);
+            return Explanation::default();
         };
         let expires = expires_at(&self.dispatch.gaps(), &m.record, r, || {
             self.rules.policy.retry(domain).tls_lifetime_ms
         });
+        let (hold_cause, mut failure_offset) = (hold_cause(&m.record, n, r), 0);
         let why = match r.state() {
-            State::Held if m.record.is_held_copy(n, r) => {
+            State::Held if hold_cause == HoldCause::Copy => {
                 let last = r.last_reply.as_ref().map(format_reply);
                 (Reason::Held, with(COPY_HOLD.to_owned(), last.as_deref()))
             }
-            State::Held if r.is_in_quarantine() => {
+            State::Held if hold_cause == HoldCause::Quarantine => {
                 let why = r.last_reply.as_ref().map(|reply| reply.quarantine.as_str());
                 (Reason::Held, with(QUARANTINE_HOLD.to_owned(), why))
             }
@@ -113,7 +136,8 @@ impl Explainer<'_> {
                 (Reason::Finished, with("failed".to_owned(), last.as_deref()))
             }
             State::Waiting | State::Unspecified => {
-                let why = self.waiting(&destination, r, m);
+                let why;
+                (why, failure_offset) = self.waiting(&destination, r, m);
                 match why.0 {
                     Reason::Ready | Reason::Relays => self.stranded(domain, m),
                     _ => None,
@@ -126,7 +150,13 @@ impl Explainer<'_> {
             text.truncate(text.floor_char_boundary(MAX_REASON_BYTES));
             text.push('…');
         }
-        ((kind, text), expires)
+        Explanation {
+            reason_kind: kind,
+            reason: text,
+            failure_offset,
+            hold_cause,
+            expires_at_ms: expires,
+        }
     }
 
     /// Returns the messages that may match the `wanted` Bloom filter and destination and the
@@ -174,17 +204,21 @@ impl Explainer<'_> {
         destination: &str,
         r: &v1::RecipientRecord,
         m: &StoredMessage,
-    ) -> WaitReason {
+    ) -> (WaitReason, u32) {
         let now = self.now.wall_ms;
         if r.attempts == 0 && r.due_ms > now && m.record.release_at_ms() > now {
             let text = format!("released at {}, as its sender wants", time(r.due_ms, now));
-            return (Reason::Deferred, text);
+            return ((Reason::Deferred, text), 0);
         }
         if r.due_ms > now && self.hold(destination).is_none() {
             let last = r.last_reply.as_ref().map(format_reply);
-            let next = format!("next try {}", time(r.due_ms, now));
-            return (Reason::Deferred, with(next, last.as_deref()));
+            return deferred(r.due_ms, now, last.as_deref());
         }
+        (self.blocked(destination, m), 0)
+    }
+
+    /// Returns why a recipient waits although it is due, or why its destination is held.
+    fn blocked(&mut self, destination: &str, m: &StoredMessage) -> WaitReason {
         if self.hold(destination).is_none() {
             let index = self.dispatch.index();
             let parked = index

@@ -3,7 +3,7 @@
 use super::{
     Dispatch,
     rules::Rules,
-    words::{WaitReason, explain_pause, time, with},
+    words::{self, WaitReason, explain_pause},
 };
 use sealane_runtime::clock::Now;
 use sealane_scheduler::{QueueCounts, destination_domain};
@@ -80,8 +80,8 @@ impl Dispatch {
         rules: &Rules,
         now: Now,
     ) -> v1::DestinationSummary {
-        let ((kind, reason), cause) = match self.destination_hold(domain, rules) {
-            Some(held) => (held, String::new()),
+        let (((kind, reason), cause), failure_offset) = match self.destination_hold(domain, rules) {
+            Some(held) => ((held, String::new()), 0),
             None => self.commonest_reason(&largest.0, &largest.1, rules, now),
         };
         v1::DestinationSummary {
@@ -97,17 +97,19 @@ impl Dispatch {
             hold: rules.holds.get(domain).cloned().unwrap_or_default(),
             provider: self.provider_of(domain).unwrap_or_default(),
             cause,
+            failure_offset,
         }
     }
 
-    /// Returns why most of a destination's mail waits, with the cause of the failure that this quotes.
+    /// Returns why most of a destination's mail waits, with the cause of the failure that this quotes,
+    /// and the `failure_offset` of the text.
     fn commonest_reason(
         &self,
         destination: &str,
         counts: &QueueCounts,
         rules: &Rules,
         now: Now,
-    ) -> (WaitReason, String) {
+    ) -> ((WaitReason, String), u32) {
         let QueueCounts {
             deferred,
             ready,
@@ -120,29 +122,38 @@ impl Dispatch {
         if let Some(id) = counts.parked_example.filter(|_| parked == most) {
             let index = self.index();
             if let Some((block, error)) = index.scheduler.parked(id, destination, now.steady_ms) {
-                return (explain_pause(block, error, now), error.cause.to_string());
+                return (
+                    (explain_pause(block, error, now), error.cause.to_string()),
+                    0,
+                );
             }
         }
         if ready == most || parked == most {
             let (why, cause) = self.blocked(destination, rules, now);
             return match why.0 {
-                Reason::Connections => self.with_recent_trouble(why, destination, now),
-                _ => (why, cause),
+                Reason::Connections => (self.with_recent_trouble(why, destination, now), 0),
+                _ => ((why, cause), 0),
             };
         }
         if deferred == most {
             let index = self.index();
-            let text = format!("next try {}", time(next_try_ms(counts, now), now.wall_ms));
             let error = index.scheduler.last_failure(destination);
-            let why = (Reason::Deferred, with(text, error.map(|e| &*e.text)));
-            return (why, error.map(|e| e.cause.to_string()).unwrap_or_default());
+            let (why, offset) = words::deferred(
+                next_try_ms(counts, now),
+                now.wall_ms,
+                error.map(|e| &*e.text),
+            );
+            return (
+                (why, error.map(|e| e.cause.to_string()).unwrap_or_default()),
+                offset,
+            );
         }
         if held == most {
             let text = "held by an operator or a rule, or after relay nodes died";
-            return ((Reason::Held, text.to_owned()), String::new());
+            return (((Reason::Held, text.to_owned()), String::new()), 0);
         }
         let why = (Reason::Delivering, "being delivered".to_owned());
-        self.with_recent_trouble(why, destination, now)
+        (self.with_recent_trouble(why, destination, now), 0)
     }
 
     /// Adds the latest failure or stall at a destination to a reason that names none, if it is recent.

@@ -44,6 +44,13 @@ pub(super) fn with(what: String, last_error: Option<&str>) -> String {
     }
 }
 
+/// Returns the reason for mail whose next attempt is at `at_ms`, and where it quotes `last_error`.
+pub(super) fn deferred(at_ms: u64, now_ms: u64, last_error: Option<&str>) -> (WaitReason, u32) {
+    let text = with(format!("next try {}", time(at_ms, now_ms)), last_error);
+    let offset = text.len() - last_error.map_or(0, str::len);
+    ((Reason::Deferred, text), u32::try_from(offset).unwrap_or(0))
+}
+
 pub(super) fn time(at_ms: u64, now_ms: u64) -> String {
     let at = i64::try_from(at_ms).ok();
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());

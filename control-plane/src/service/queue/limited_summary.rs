@@ -26,8 +26,8 @@ struct Tally {
     oldest_at_ms: Option<u64>,
     /// When the first message that is not held is due.
     due_at_ms: Option<u64>,
-    /// For each reason, the number of messages, and the text and the cause for the first of them.
-    reasons: BTreeMap<Reason, (u64, String, String)>,
+    /// For each reason, the number of messages, the first of them, and the cause that its reason quotes.
+    reasons: BTreeMap<Reason, (u64, v1::QueuedRecipient, String)>,
 }
 
 impl Tally {
@@ -42,7 +42,7 @@ impl Tally {
         }
         // Only the reason of a deferred recipient quotes its own reply.
         let cause = if kind == Reason::Deferred { cause } else { "" };
-        let first = || (0, recipient.reason, cause.to_owned());
+        let first = || (0, recipient, cause.to_owned());
         self.reasons.entry(kind).or_insert_with(first).0 += 1;
     }
 
@@ -51,13 +51,14 @@ impl Tally {
             .reasons
             .into_iter()
             .max_by_key(|(_, (count, ..))| *count);
-        let (kind, (_, reason, cause)) = commonest.unwrap_or_default();
+        let (kind, (_, first, cause)) = commonest.unwrap_or_default();
         v1::DestinationSummary {
             destination,
             waiting: self.waiting,
             oldest_at_ms: self.oldest_at_ms.unwrap_or(0),
             next_try_at_ms: self.due_at_ms.filter(|at| *at > now_ms).unwrap_or(0),
-            reason,
+            reason: first.reason,
+            failure_offset: first.failure_offset,
             reason_kind: kind.into(),
             hold: String::new(),
             provider: String::new(),

@@ -487,10 +487,11 @@ pub(super) fn queued(
     let now = why.now().wall_ms;
     let recipients = m.recipients.iter().zip(&envelope.recipients).enumerate();
     let recipients = recipients.map(|(n, (r, given))| {
-        let ((kind, mut reason), expires_at_ms) = why.of(m, n);
-        if kind == Reason::Paused && view.scope.is_limited() {
+        let mut why = why.of(m, n);
+        if why.reason_kind == Reason::Paused && view.scope.is_limited() {
             // The full text quotes the destination's last reply, which may be to another team.
-            reason = "paused, because the destination has refused all recent attempts".to_owned();
+            why.reason =
+                "paused, because the destination has refused all recent attempts".to_owned();
         }
         v1::QueuedRecipient {
             mailbox: given.mailbox.clone(),
@@ -502,9 +503,11 @@ pub(super) fn queued(
             epoch: r.epoch,
             silent_relays: r.lost_holders,
             dead_relays: r.dead_holders,
-            reason,
-            reason_kind: kind.into(),
-            expires_at_ms,
+            reason: why.reason,
+            reason_kind: why.reason_kind.into(),
+            failure_offset: why.failure_offset,
+            hold_cause: why.hold_cause.into(),
+            expires_at_ms: why.expires_at_ms,
             owed: (envelope.plan.as_ref()).and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
             plan: None,
         }

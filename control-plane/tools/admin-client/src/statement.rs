@@ -1,6 +1,7 @@
 //! The signed statement of a day.
 use sealane_cluster_admin::{CallError, Cluster};
 use sealane_evidence::daily_accounts::{Day, Statement};
+use sealane_runtime::grpc::is_unknown_method;
 use sealane_wire::{
     AccountHolder,
     v1::{self, books_client::BooksClient},
@@ -39,11 +40,9 @@ pub async fn fetch(
     Ok(SignedStatement { statement, note })
 }
 
-/// An older node has no rule for the method. Its refusal therefore ends with the method's name,
-/// where others go on to name the roles that may call it.
 fn explain_older_node(error: CallError) -> CallError {
     match error {
-        CallError::Refused(status) if status.message().ends_with("/GetStatement") => {
+        CallError::Refused(status) if is_unknown_method(&status) => {
             let why = "the node is too old to give statements: upgrade all control-plane nodes";
             CallError::Refused(Status::failed_precondition(why))
         }

@@ -2,7 +2,7 @@
 use super::{Finding, warn};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_wire::{
-    COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD,
+    RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},
 };
 
@@ -38,11 +38,15 @@ impl HoldCause {
 
     /// Returns a recipient of the message that is held for this cause.
     fn recipient(self, message: &v1::QueuedMessage) -> Option<&v1::QueuedRecipient> {
-        message.recipients.iter().find(|r| match self {
-            Self::RelayDeaths => r.reason.contains(RELAY_DEATH_HOLD),
-            Self::Copy => r.reason.starts_with(COPY_HOLD),
-            Self::Quarantine => r.reason.starts_with(QUARANTINE_HOLD),
-        })
+        let wanted = match self {
+            Self::RelayDeaths => v1::queued_recipient::HoldCause::RelayDeaths,
+            Self::Copy => v1::queued_recipient::HoldCause::Copy,
+            Self::Quarantine => v1::queued_recipient::HoldCause::Quarantine,
+        };
+        message
+            .recipients
+            .iter()
+            .find(|r| r.known_hold_cause() == wanted)
     }
 
     fn finding(self, message: &v1::QueuedMessage) -> Option<Finding> {

@@ -2,6 +2,7 @@
 use sealane_mutants::mutant;
 use sealane_records::access::{LIMITS, Limited, ROLES, Role};
 use sealane_types::AccessScope;
+use tonic::{Code, Status, metadata::MetadataValue};
 
 /// Services that every peer of the cluster may call.
 const OPEN_SERVICES: [&str; 3] = [
@@ -55,7 +56,39 @@ impl AccessTable {
     }
 }
 
+/// The metadata key with which a node marks its refusal of a method that it has no rule for.
+const UNKNOWN_METHOD_KEY: &str = "sealane-unknown-method";
+
+/// Whether a node has refused a call because it is too old to know the method.
+///
+/// A node of cluster version 17 or earlier refuses such a call like any other, so its text is read. It
+/// names the role and the method, and gives no way out. The method is unknown if the role may call it.
+pub fn is_unknown_method(refusal: &Status) -> bool {
+    let by_text = || {
+        let (role, path) = refusal
+            .message()
+            .strip_prefix("role ")?
+            .split_once(" may not call ")?;
+        let (_, roles) = ROLES.iter().find(|(method, _)| *method == path)?;
+        Some(roles.iter().any(|allowed| allowed.as_str() == role))
+    };
+    refusal.code() == Code::PermissionDenied
+        && (refusal.metadata().contains_key(UNKNOWN_METHOD_KEY) || by_text() == Some(true))
+}
+
 impl Denial {
+    /// Returns the reply to a caller with `role` that has called the method at `path`.
+    pub fn status(self, role: Role, path: &str) -> Status {
+        let is_unknown = matches!(self, Self::Role([]));
+        let mut status = Status::permission_denied(self.explain(role, path));
+        if is_unknown {
+            status
+                .metadata_mut()
+                .insert(UNKNOWN_METHOD_KEY, MetadataValue::from_static("true"));
+        }
+        status
+    }
+
     /// Explains to a caller with `role` why it may not call the method at `path`, and who may.
     pub fn explain(self, role: Role, path: &str) -> String {
         let way_out = match self {
@@ -107,6 +140,19 @@ mod tests {
         }
         let unlimited = TABLE.check("/undecided", Admin, &AccessScope::UNLIMITED);
         assert_eq!(unlimited, Ok(()));
+    }
+
+    #[test]
+    fn only_the_refusal_of_an_unknown_method_means_an_old_node() {
+        const PATH: &str = "/sealane.v1.Encryption/RotateEncryption";
+        let old = |role| Status::permission_denied(format!("role {role} may not call {PATH}"));
+        assert!(is_unknown_method(&Denial::Role(&[]).status(Viewer, "/m")));
+        assert!(is_unknown_method(&old("admin")));
+        assert!(!is_unknown_method(&old("viewer")));
+        assert!(!is_unknown_method(&Denial::Limits.status(Admin, PATH)));
+        assert!(!is_unknown_method(
+            &Denial::Role(&[Admin]).status(Viewer, PATH)
+        ));
     }
 
     #[test]

@@ -8,7 +8,6 @@ use super::{
     directory::DirectoryCheck,
     flow::{Earlier, FlowRules},
     hooks::Round,
-    relay::BY_NETWORK,
     results,
 };
 use crate::{
@@ -199,7 +198,7 @@ fn client(lease: &Lease, arrival: &v1::EntryRecord) -> Client {
         certificate: None,
         submitter: Some(lease.envelope.submitter.clone()).filter(|name| !name.is_empty()),
         user: (!arrival.user.is_empty()).then(user),
-        by_network: arrival.rule.ends_with(BY_NETWORK),
+        by_network: arrival.is_by_network(),
     }
 }
 

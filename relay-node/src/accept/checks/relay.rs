@@ -7,6 +7,7 @@ use crate::{
 use sealane_policy::{AcceptedRecipient, ListenerRole, PolicySnapshot};
 use sealane_runtime::world;
 use sealane_types::{Mailbox, Reply, ReversePath};
+use sealane_wire::v1;
 
 #[derive(Debug, Default)]
 pub(super) struct Relay;
@@ -65,15 +66,11 @@ fn recipient(
     })
 }
 
-/// The end of the [`rule`] for a submitter that is identified by its network.
-pub(super) const BY_NETWORK: &str = " by network";
-
 /// Returns the name of the policy document that admitted the message, for its entry record.
 pub(crate) fn rule(policy: &PolicySnapshot, client: &Client, first: &Mailbox) -> String {
     match &client.submitter {
         None => policy.domain_key_of(first),
-        Some(name) if client.by_network => format!("Submitter/{name}{BY_NETWORK}"),
-        Some(name) => format!("Submitter/{name}"),
+        Some(name) => v1::EntryRecord::submitter_rule(name, client.by_network),
     }
 }
 

@@ -23,7 +23,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) {
         if let Some(Requirement { reported, .. }) = requirement.filter(|_| !envelope.own) {
             let domain = envelope.destination.as_str();
-            let outcome = outcome.map(|c| c.tls().map_or("", |tls| tls.verification.as_str()));
+            let outcome = outcome.map(|c| c.certificate_fault);
             self.sessions.note(domain, hop, reported, outcome);
         }
     }

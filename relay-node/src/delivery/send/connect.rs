@@ -10,7 +10,7 @@ use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
     queue::lease::{Envelope, HopFailure},
     resolve::{AddressGuard, Endpoint, Hop, ReportedPolicy, Resolved, hop_facts},
-    tls::{CertificateRequirement, TlsConnector, failed_with_host},
+    tls::{CertificateFault, CertificateRequirement, TlsConnector, failed_with_host},
 };
 use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure, Login};
 use sealane_tls_policy::{
@@ -173,11 +173,12 @@ impl Connector {
     ) -> Result<Connection, HopFailure> {
         let remote = hop.remote();
         let work = async {
-            let (driver, tls) = match (&hop.address, requirement) {
-                (Endpoint::Unix(path), _) => (self.unix_socket(path).await?, None),
+            let (driver, tls, certificate_fault) = match (&hop.address, requirement) {
+                (Endpoint::Unix(path), _) => (self.unix_socket(path).await?, None, None),
                 (Endpoint::Tcp(address), Some(requirement)) => {
-                    let (driver, tls) = self.secured(hop, *address, requirement, login).await?;
-                    (driver, Some(tls))
+                    let (driver, tls, fault) =
+                        self.secured(hop, *address, requirement, login).await?;
+                    (driver, Some(tls), fault)
                 }
                 (Endpoint::Tcp(_), None) => {
                     return Err(HopFailure::own((4, 4, 1), "the host is not known any more"));
@@ -187,6 +188,7 @@ impl Connector {
                 driver,
                 remote: remote.clone(),
                 tls,
+                certificate_fault,
                 transactions: 0,
                 only_domain: None,
                 slot,
@@ -219,7 +221,7 @@ impl Connector {
         address: SocketAddr,
         requirement: &Requirement,
         login: Option<Arc<Login>>,
-    ) -> Result<(Box<Driver<Stream>>, TlsFacts), HopFailure> {
+    ) -> Result<(Box<Driver<Stream>>, TlsFacts, Option<CertificateFault>), HopFailure> {
         let stream = self.tcp(hop, address).await?;
         let own = hop.egress.as_ref().and_then(|e| e.hostname.as_ref());
         let config = ClientConfig {
@@ -237,9 +239,13 @@ impl Connector {
             mut session,
             ..
         } = clear;
-        let (stream, tls) = self.handshake(stream, hop, requirement).await?;
+        let (stream, tls, fault) = self.handshake(stream, hop, requirement).await?;
         session.tls_established();
-        Ok((Box::new(Driver::new(Stream::Left(stream), session)), tls))
+        Ok((
+            Box::new(Driver::new(Stream::Left(stream), session)),
+            tls,
+            fault,
+        ))
     }
 
     async fn tcp(&self, hop: &Hop, address: SocketAddr) -> Result<TcpStream, HopFailure> {
@@ -299,7 +305,7 @@ impl Connector {
         stream: TcpStream,
         hop: &Hop,
         requirement: &Requirement,
-    ) -> Result<(TlsStream<TcpStream>, TlsFacts), HopFailure> {
+    ) -> Result<(TlsStream<TcpStream>, TlsFacts, Option<CertificateFault>), HopFailure> {
         let tls = if hop.smtps_relay {
             &self.relays
         } else {
@@ -331,12 +337,18 @@ impl Connector {
             // message later.
             offers_require_tls: true,
         };
+        let certificate_fault = evidence.rejection.as_ref().map(|why| why.fault);
         match judge(requirement.decision, session) {
-            Judgement::Deliver(_) => Ok((stream, tls)),
+            Judgement::Deliver(_) => Ok((stream, tls, certificate_fault)),
             Judgement::Refuse { .. } => {
-                let why = evidence.verification.trim_start_matches("failed:");
+                let why = evidence
+                    .rejection
+                    .map_or(evidence.verification, |why| why.text);
                 let text = format!("certificate not accepted: {why}");
-                Err(tls_failure(requirement, session.tls, text).within(&tls))
+                Err(HopFailure {
+                    certificate_fault,
+                    ..tls_failure(requirement, session.tls, text).within(&tls)
+                })
             }
         }
     }

@@ -3,6 +3,7 @@ use super::driver::Driver;
 use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
     queue::lease::HopFailure,
+    tls::CertificateFault,
 };
 use sealane_smtp::client::Capabilities;
 use sealane_types::{DomainName, TlsFacts};
@@ -22,6 +23,8 @@ pub(crate) struct Connection {
     pub(crate) remote: String,
     /// The parameters of the TLS session, or `None` on a Unix socket.
     pub(crate) tls: Option<TlsFacts>,
+    /// What is wrong with the server's certificate, which the TLS decision has tolerated.
+    pub(crate) certificate_fault: Option<CertificateFault>,
     pub(crate) transactions: u32,
     /// The one domain that the connection may carry mail for; see [`Self::may_carry`].
     pub(crate) only_domain: Option<Box<DomainName>>,

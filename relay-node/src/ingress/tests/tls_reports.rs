@@ -113,7 +113,7 @@ async fn sessions_with_domains_that_want_reports_are_counted() {
     let failure = HopFailure::own((4, 7, 4), "no STARTTLS").tls_caused();
     for domain in ["a.example", "b.example"] {
         let sessions = &context.sessions;
-        sessions.note(domain, &hop, &ReportedPolicy::default(), Ok("webpki"));
+        sessions.note(domain, &hop, &ReportedPolicy::default(), Ok(None));
         sessions.note(domain, &hop, &ReportedPolicy::default(), Err(&failure));
     }
     let memory = Memory::default();

@@ -1,5 +1,6 @@
 //! The delivery result of an attempt: one outcome per recipient.
 use super::{Envelope, LeaseKey};
+use crate::tls::CertificateFault;
 use prometheus_client::encoding::EncodeLabelValue;
 use sealane_policy::Members;
 use sealane_smtp::client::Failure;
@@ -90,6 +91,8 @@ pub(crate) struct HopFailure {
     pub(crate) tls_caused: bool,
     pub(crate) login_caused: bool,
     pub(crate) tls_row: Option<DecidedBy>,
+    /// What is wrong with the server's certificate, if that is the cause.
+    pub(crate) certificate_fault: Option<CertificateFault>,
     /// Whether the host failed to respond before a timeout.
     pub(crate) timed_out: bool,
 }
@@ -117,6 +120,7 @@ impl HopFailure {
             tls_caused: false,
             login_caused: false,
             tls_row: None,
+            certificate_fault: None,
             timed_out: false,
         }
     }
@@ -147,6 +151,7 @@ impl HopFailure {
             tls_caused: false,
             login_caused: false,
             tls_row: None,
+            certificate_fault: None,
             timed_out: false,
         }
     }

@@ -10,7 +10,11 @@ use super::{
     anchor::Anchor,
     certificate::{Algorithms, Certificate},
 };
-use crate::tls::reason::mismatch;
+use crate::tls::{
+    CertificateFault::{Expired, NotTrusted, Other},
+    Rejection,
+    reason::mismatch,
+};
 use rustls::pki_types::{ServerName, UnixTime};
 use x509_parser::{
     extensions::{GeneralSubtree, NameConstraints, ParsedExtension},
@@ -30,19 +34,19 @@ pub(super) fn verify(
     names: &[ServerName<'_>],
     algorithms: Algorithms<'_>,
     now: UnixTime,
-) -> Result<(), String> {
+) -> Result<(), Rejection> {
     check_server_use(&leaf.x509, now)?;
     let name = matching_name(&leaf.x509, names)?;
     let anchors = || anchors.iter().take(MAX_CHAIN);
     // Search breadth first, so that each issuer is visited once, at its shortest path length.
     let mut unused: Vec<_> = issuers.iter().collect();
     let mut level = vec![leaf];
-    let mut why = "unknown issuer";
+    let mut why = NotTrusted.because("unknown issuer");
     for cas_below in 0..MAX_CHAIN {
         for anchor in anchors().filter(|a| level.iter().any(|c| a.issued(c, algorithms))) {
             match anchor {
                 Anchor::Certificate(ca) if !permits(&ca.x509, &name, cas_below) => {
-                    why = CONSTRAINED
+                    why = Other.because(CONSTRAINED)
                 }
                 _ => return Ok(()),
             }
@@ -56,20 +60,20 @@ pub(super) fn verify(
         });
         level = next;
     }
-    Err(why.to_owned())
+    Err(why)
 }
 
 const CONSTRAINED: &str = "a CA in the chain may not issue this certificate";
 
 /// Checks what applies to every certificate below the anchor: the validity period, the extended key
 /// usage, and that its extensions are well-formed and understood.
-fn check_server_use(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), &'static str> {
+fn check_server_use(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Rejection> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now < certificate.validity().not_before.timestamp() {
-        return Err("not valid yet");
+        return Err(Expired.because("not valid yet"));
     }
     if now > certificate.validity().not_after.timestamp() {
-        return Err("expired");
+        return Err(Expired.because("expired"));
     }
     // Each of these accessors fails if its extension is malformed or duplicated.
     let (Ok(purposes), Ok(_), Ok(_), Ok(_)) = (
@@ -78,10 +82,10 @@ fn check_server_use(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<
         certificate.basic_constraints(),
         certificate.key_usage(),
     ) else {
-        return Err("malformed certificate");
+        return Err(Other.because("malformed certificate"));
     };
     if purposes.is_some_and(|purposes| !purposes.value.server_auth) {
-        return Err("wrong purpose");
+        return Err(Other.because("wrong purpose"));
     }
     let mut critical = certificate.extensions().iter().filter(|e| e.critical);
     let understood = critical.all(|extension| {
@@ -97,7 +101,7 @@ fn check_server_use(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<
     if understood {
         Ok(())
     } else {
-        Err("invalid certificate")
+        Err(Other.because("invalid certificate"))
     }
 }
 
@@ -106,14 +110,14 @@ fn check_intermediate(
     name: &str,
     cas_below: usize,
     now: UnixTime,
-) -> Result<(), &'static str> {
+) -> Result<(), Rejection> {
     check_server_use(ca, now)?;
     let usage = ca.key_usage().ok().flatten();
     let may_sign = ca.is_ca() && usage.is_none_or(|usage| usage.value.key_cert_sign());
     if may_sign && permits(ca, name, cas_below) {
         Ok(())
     } else {
-        Err(CONSTRAINED)
+        Err(Other.because(CONSTRAINED))
     }
 }
 
@@ -172,7 +176,10 @@ fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 
 /// The first of the `wanted` names that the certificate has, in lower case. Common names count only
 /// if it has no DNS name (RFC 7672 section 3.2.3).
-fn matching_name(leaf: &X509Certificate<'_>, wanted: &[ServerName<'_>]) -> Result<String, String> {
+fn matching_name(
+    leaf: &X509Certificate<'_>,
+    wanted: &[ServerName<'_>],
+) -> Result<String, Rejection> {
     let mut presented = dns_names(leaf);
     if presented.is_empty() {
         let common_names = leaf.subject().iter_common_name();

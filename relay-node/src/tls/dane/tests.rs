@@ -55,7 +55,7 @@ fn record(usage: u8, selector: u8, matching: u8, of: &CertificateDer<'_>) -> Tls
 fn checked(chain: &[CertificateDer<'_>], record: TlsaRecord, year: u64) -> Result<(), String> {
     let published = Published::new(vec![record], "mx.dest.example", &["dest.example"]);
     let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_556_952));
-    check(chain, &published, &identity::provider(), now)
+    check(chain, &published, &identity::provider(), now).map_err(|why| why.text)
 }
 
 #[test]

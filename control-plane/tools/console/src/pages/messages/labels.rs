@@ -59,14 +59,14 @@ impl Badge {
     }
 }
 
-/// Returns the text of a reason for a table that has a column for the next attempt. The text of a
-/// deferral begins with that time, as in "next try 11:19:29 UTC: 450 4.2.0 Try later".
-pub(crate) fn without_next_try(kind: Reason, text: &str) -> String {
-    if kind == Reason::Deferred && text.starts_with("next try ") {
-        let rest = text.split_once(": ").map_or("–", |(_, rest)| rest);
-        return rest.to_owned();
+/// Returns the text of a reason for a table that has a column for the next attempt. `after_next_try` is
+/// what it says after that time, if it begins with one.
+pub(crate) fn without_next_try(text: &str, after_next_try: Option<&str>) -> String {
+    match after_next_try {
+        None => text.to_owned(),
+        Some("") => "–".to_owned(),
+        Some(failure) => failure.to_owned(),
     }
-    text.to_owned()
 }
 
 pub(crate) fn capitalized(text: &str) -> String {

@@ -144,7 +144,7 @@ fn row(m: &v1::QueuedMessage, domain: &str) -> Row {
         others: others(pending.len()),
         accepted: Time::from_ms(m.accepted_at_ms).relative(),
         badge: Badge::of_reason(shown.reason_kind()),
-        reason: without_next_try(shown.reason_kind(), &wait_reason(shown)),
+        reason: without_next_try(&wait_reason(shown), shown.after_next_try()),
         next_attempt: Time::from_ms(if is_deferred { shown.due_at_ms } else { 0 }).relative(),
     }
 }

@@ -136,7 +136,12 @@ fn only_a_deferral_loses_the_time_of_its_next_try() {
         (Deferred, "450 a: b", "450 a: b"),
         (Held, "next try tomorrow: ask", "next try tomorrow: ask"),
     ] {
-        assert_eq!(without_next_try(kind, text), shown);
+        let summary = v1::DestinationSummary {
+            reason_kind: kind.into(),
+            reason: text.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(without_next_try(text, summary.after_next_try()), shown);
     }
 }
 

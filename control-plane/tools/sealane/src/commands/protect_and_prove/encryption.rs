@@ -8,10 +8,10 @@ use anyhow::bail;
 use clap::Subcommand;
 use futures_util::future::join_all;
 use sealane_cluster_admin::NodeChannel;
+use sealane_runtime::grpc::is_unknown_method;
 use sealane_wire::v1::{self, encryption_client::EncryptionClient, volume_encryption::State};
 use serde_json::{Value, json};
 use std::time::Duration;
-use tonic::Code;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node may run its key command twice, for up to a minute each.
@@ -46,10 +46,7 @@ async fn ask(command: EncryptionCommand, channel: NodeChannel) -> Reply {
     };
     match reply {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        // A node refuses a method that it does not know even to an administrator.
-        Ok(Err(s))
-            if s.code() == Code::PermissionDenied && s.message().starts_with("role admin ") =>
-        {
+        Ok(Err(s)) if is_unknown_method(&s) => {
             Err("its version cannot encrypt: upgrade it".to_owned())
         }
         Ok(Err(s)) => Err(cause(&s)),
