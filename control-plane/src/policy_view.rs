@@ -237,7 +237,7 @@ mod tests {
         view.read_again();
         let second = view.current();
         let b = DomainName::parse("b.example").unwrap();
-        assert!(second.parsed.serves(&b) && !first.parsed.serves(&b));
+        assert!(second.parsed.domains().serves(&b) && !first.parsed.domains().serves(&b));
         let set = second.wire();
         assert_eq!((set.revision, set.documents.len()), (2, 2));
         let sizes: Vec<_> = second.sizes().collect();

@@ -136,7 +136,7 @@ impl Protector {
         all: bool,
     ) -> DiscoveredKeys {
         let unknown = messages.iter().flat_map(|outbound| {
-            let rule = policy.protection(&outbound.domain);
+            let rule = policy.protections().of(&outbound.domain);
             let keys = rule.and_then(|rule| Some((rule, self.keys(policy, rule).ok()?)));
             keys.map_or_else(Vec::new, |(rule, keys)| outbound.unknown(rule, &keys, all))
         });
@@ -153,7 +153,7 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> BTreeSet<usize> {
-        let rule = policy.protection(&outbound.domain);
+        let rule = policy.protections().of(&outbound.domain);
         let rule = rule.filter(|rule| rule.document().pickup);
         let keys = rule.and_then(|rule| self.keys(policy, rule).ok());
         keys.map_or_else(BTreeSet::new, |keys| {
@@ -206,7 +206,8 @@ impl Protector {
         policy: &PolicySnapshot,
         outbound: &OutboundMessage,
     ) -> Option<Arc<Keys>> {
-        self.keys(policy, policy.protection(&outbound.domain)?).ok()
+        self.keys(policy, policy.protections().of(&outbound.domain)?)
+            .ok()
     }
 
     /// Decides how a message is signed and encrypted for the recipients of `outbound`.
@@ -218,7 +219,7 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
-        let Some(rule) = policy.protection(&outbound.domain) else {
+        let Some(rule) = policy.protections().of(&outbound.domain) else {
             return outbound.plan_without_keys(facts);
         };
         let keys = self.keys(policy, rule)?;
@@ -239,7 +240,7 @@ impl Protector {
         message: &[u8],
         now: u64,
     ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
-        let Some(rule) = policy.protection(domain) else {
+        let Some(rule) = policy.protections().of(domain) else {
             return Ok(None);
         };
         let keys = self.keys(policy, rule)?;
@@ -283,7 +284,7 @@ impl Protector {
         mail: &Mail<'_>,
         message: &[u8],
     ) -> Option<(&'static str, Vec<u8>)> {
-        let keys = self.keys(policy, policy.protection(domain)?).ok()?;
+        let keys = self.keys(policy, policy.protections().of(domain)?).ok()?;
         let names = policy.key_owners(mail);
         let (kind, decrypted) = match keys.decrypt(message, &names) {
             Ok(decrypted) => decrypted,

@@ -109,7 +109,7 @@ pub(crate) async fn run(
             let current = policy.current().parsed;
             published.extend(sums.keys().cloned());
             published.retain(|name| {
-                let is_in_policy = current.called(name) == Some(name.as_str());
+                let is_in_policy = current.submitters().called(name) == Some(name.as_str());
                 if is_in_policy {
                     let sum = sums.get(name).copied().unwrap_or_default();
                     metrics.submitters.update(name, &sum);

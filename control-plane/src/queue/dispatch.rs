@@ -189,14 +189,19 @@ impl Dispatch {
         let policy = self.0.policy.current().parsed;
         let longest = |destination: &str, attempts: u32| match attempts {
             0 => 0,
-            n => retry_at(&policy.retry(destination).delays_ms, n, 0, 999),
+            n => retry_at(
+                &policy.destinations().retry(destination).delays_ms,
+                n,
+                0,
+                999,
+            ),
         };
         read(&TimeContext {
             now: self.now(),
             gaps: self.gaps(),
             lease_ms: self.lease_ms(),
             longest: &longest,
-            tls_lifetime: &|destination| policy.retry(destination).tls_lifetime_ms,
+            tls_lifetime: &|destination| policy.destinations().retry(destination).tls_lifetime_ms,
         })
     }
 
@@ -280,7 +285,8 @@ impl Dispatch {
         };
         let rules = self.rules();
         let sender = &SenderKey::of_submitter(submitter);
-        if rules.policy.is_bulk(submitter) || !rules.suits(relay, &destination, sender) {
+        if rules.policy.submitters().is_bulk(submitter) || !rules.suits(relay, &destination, sender)
+        {
             return false;
         }
         let mail = Mail {

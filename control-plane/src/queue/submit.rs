@@ -441,7 +441,7 @@ fn lifetime_ms(policy: &PolicyView, envelope: &v1::Envelope) -> u64 {
     envelope
         .recipients
         .iter()
-        .map(|r| policy.retry(&r.domain()).lifetime_ms)
+        .map(|r| policy.destinations().retry(&r.domain()).lifetime_ms)
         .max()
         .unwrap_or(0)
 }

@@ -68,7 +68,7 @@ impl Feeder {
         let mut policy_changes = self.policy.subscribe();
         loop {
             sleep(INTERVAL).await;
-            let mut is_idle = !self.policy.current().parsed.has_suppression();
+            let mut is_idle = !self.policy.current().parsed.submitters().has_suppression();
             let is_led = |g: &Group| g.id() != GroupId::META && g.leads().is_some();
             let led: Vec<Group> = self.groups.iter().filter(is_led).collect();
             for shard in led {
@@ -95,7 +95,7 @@ impl Feeder {
         if policy.revision() == 0 {
             return Ok(());
         }
-        let is_used = policy.has_suppression();
+        let is_used = policy.submitters().has_suppression();
         let stored = match (stored, is_used) {
             (Some(stored), true) => stored,
             (None, true) => return self.begin(shard).await,
@@ -186,7 +186,8 @@ async fn move_consumer(shard: &Group, position: Option<u64>) -> anyhow::Result<(
 /// Returns the entries that an event calls for.
 fn entries(event: &v1::Event, policy: &PolicySnapshot) -> Vec<v1::FedSuppression> {
     // A submitter can read its list, and must not learn of the copies that Flow rules send.
-    let is_wanted = |mail: &&v1::EventMail| !event.copies && policy.suppresses(&mail.submitter);
+    let is_wanted =
+        |mail: &&v1::EventMail| !event.copies && policy.submitters().suppresses(&mail.submitter);
     let Some(mail) = event.mail.as_ref().filter(is_wanted) else {
         return Vec::new();
     };

@@ -63,7 +63,9 @@ pub(crate) fn event(
         event.late = true;
         event.reply.clone_from(&failure.reply);
         if let Some(reply) = &mut event.reply {
-            policy.classify_late_bounce(&sealane_wire::domain_of(recipient), reply);
+            policy
+                .destinations()
+                .classify_late_bounce(&sealane_wire::domain_of(recipient), reply);
         }
     } else if COMPLAINTS.contains(&report.feedback_type.as_str()) {
         // Providers often redact the address (RFC 6590), and there is only one that it can be.

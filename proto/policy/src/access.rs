@@ -245,7 +245,7 @@ impl PolicySnapshot {
         let asks = facts.checks_domains
             && facts.listener_role == ListenerRole::Mx
             && !is_postmaster(facts.to)
-            && domain.is_some_and(|d| d.literal().is_none() && !self.serves(d));
+            && domain.is_some_and(|d| d.literal().is_none() && !self.domains().serves(d));
         if !asks {
             return Access::Open;
         }

@@ -1,11 +1,11 @@
 //! The one form in which rules compare addresses, and the lists of patterns that they compare with.
-use crate::{PolicySnapshot, domain::aliases};
+use crate::{ServedDomains, domain::aliases};
 use sealane_types::{DomainName, Mailbox};
 use std::collections::HashSet;
 use unicode_normalization::UnicodeNormalization;
 
 /// An address without quotes, in lower case and NFC, with its domain in A-labels. Rules match only
-/// this type, from [`PolicySnapshot::canonical`], so another spelling cannot evade them.
+/// this type, from [`ServedDomains::canonical`], so another spelling cannot evade them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CanonicalAddress {
     /// The whole local part, and then what is left of it without each of its extensions.
@@ -57,12 +57,12 @@ pub fn fold(local_part: &str) -> String {
     lower.nfc().collect()
 }
 
-impl PolicySnapshot {
+impl ServedDomains {
     /// Returns the form of `mailbox` that rules compare. Only a served domain can have a recipient
     /// delimiter, because only its own hosts know what a local part means (RFC 5321 section 2.3.11).
     pub fn canonical(&self, mailbox: &Mailbox) -> CanonicalAddress {
         let mut address = CanonicalAddress::without_extensions(mailbox);
-        if let Some(served) = self.domains().get(&address.domain) {
+        if let Some(served) = self.get(&address.domain) {
             address.local_parts.extend(served.base_names(mailbox));
         }
         address
@@ -71,7 +71,7 @@ impl PolicySnapshot {
     /// Returns every address that mail for `named` passes: itself first, then the aliases and
     /// mailboxes behind it.
     pub fn addresses_behind(&self, named: &Mailbox) -> Vec<CanonicalAddress> {
-        let all = aliases::reachable(self.domains(), named);
+        let all = aliases::reachable(self, named);
         all.iter().map(|m| self.canonical(m)).collect()
     }
 }

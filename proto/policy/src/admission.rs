@@ -70,7 +70,7 @@ impl PolicySnapshot {
         mailbox: &Mailbox,
         now_ms: u64,
     ) -> Result<AcceptedRecipient, Reply> {
-        self.verify_srs(mailbox, now_ms)?;
+        self.domains().verify_srs(mailbox, now_ms)?;
         self.admit_unverified(listener_role, mailbox)
     }
 
@@ -84,12 +84,12 @@ impl PolicySnapshot {
         let unknown = || Reply::new(550, (5, 1, 1), "No such mailbox here");
         let named = self.qualified(mailbox).ok_or_else(unknown)?;
         if listener_role == ListenerRole::Mx && !mutant!(RelaysForAnybody) {
-            self.accepts(&named).map_err(|why| match why {
+            self.domains().accepts(&named).map_err(|why| match why {
                 RecipientRefusal::Unknown => unknown(),
                 RecipientRefusal::Relaying => Reply::new(550, (5, 7, 1), "Relaying denied"),
             })?;
         }
-        let mailboxes = self.mailboxes(&named).map_err(|e| {
+        let mailboxes = self.domains().mailboxes(&named).map_err(|e| {
             // 5.2.4 is "mailing list expansion problem" (RFC 3463 section 3.3).
             Reply::new(550, (5, 2, 4), format!("Alias {named} {e}"))
         })?;
@@ -101,6 +101,6 @@ impl PolicySnapshot {
         if mailbox.domain().is_some() {
             return Some(mailbox.clone());
         }
-        Mailbox::parse(&format!("postmaster@{}", self.home()?)).ok()
+        Mailbox::parse(&format!("postmaster@{}", self.domains().home()?)).ok()
     }
 }

@@ -12,12 +12,13 @@ use crate::{
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{
-    ContentDocument,
+    self, ContentDocument,
     content_document::{Otherwise, Protection, Signer},
 };
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_yaml::closest_name;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 const PROTECTIONS: [(&str, Protection); 3] = [
     ("smime", Protection::Smime),
@@ -316,7 +317,7 @@ impl PolicySnapshot {
         from: &ReversePath,
         to: &Mailbox,
     ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
-        self.content_rules_along(from, self.addresses_behind(to))
+        self.content_rules_along(from, self.domains().addresses_behind(to))
     }
 
     /// Like [`Self::content_rules`], for a recipient whose mail passes the addresses `to`.
@@ -326,10 +327,34 @@ impl PolicySnapshot {
         to: Vec<CanonicalAddress>,
     ) -> impl Iterator<Item = &'a ContentRule> + use<'a> {
         // Most policies have no such rule, and this is asked for every recipient.
-        let from = from.mailbox().filter(|_| self.contents().len() > 0);
-        let from = from.map(|from| self.canonical(from));
+        let from = from.mailbox().filter(|_| self.contents().iter().len() > 0);
+        let from = from.map(|from| self.domains().canonical(from));
         self.contents()
+            .iter()
             .filter(move |rule| rule.applies(from.as_ref(), &to))
+    }
+}
+
+/// The Content rules of one policy revision.
+#[derive(Debug, Clone, Default)]
+pub struct ContentRules {
+    rules: BTreeMap<String, ContentRule>,
+}
+
+impl ContentRules {
+    pub(crate) fn add(&mut self, document: v1::ContentDocument) {
+        self.rules
+            .insert(document.name.clone(), ContentRule::new(document));
+    }
+
+    /// Returns the Content rules, in name order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &ContentRule> {
+        self.rules.values()
+    }
+
+    /// Returns the Content rule with this name.
+    pub fn get(&self, name: &str) -> Option<&ContentRule> {
+        self.rules.get(name)
     }
 }
 

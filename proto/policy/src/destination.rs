@@ -1,5 +1,6 @@
 //! Destination documents: the delivery settings for a domain, and their defaults.
 mod check;
+pub(crate) mod index;
 pub(crate) mod providers;
 mod replies;
 mod yaml;

@@ -21,7 +21,7 @@ pub use server::DirectoryServer;
 pub use user::DirectoryUser;
 pub(crate) use yaml::{YamlDirectory, YamlRecipients};
 
-use crate::PolicySnapshot;
+use crate::ServedDomains;
 use sealane_records::v1::{self, directory_document::Schema};
 use sealane_types::Mailbox;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -160,7 +160,7 @@ fn has_placeholders(filter: &str) -> bool {
 
 /// The directories of a policy, and the submitters that use them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Directories {
+pub struct Directories {
     by_name: BTreeMap<String, Arc<Directory>>,
     /// The rules for the users' senders, by the name of the directory.
     ownership: BTreeMap<String, Ownership>,
@@ -182,23 +182,25 @@ impl Directories {
     }
 }
 
-impl PolicySnapshot {
+impl Directories {
     /// Returns the Directory document of this name. Other documents may name one that is missing.
-    pub fn directory(&self, name: &str) -> Option<&Arc<Directory>> {
-        self.directories.by_name.get(name)
-    }
-
-    /// Returns the name of the directory that knows the recipients of this mailbox's domain.
-    pub fn directory_of(&self, mailbox: &Mailbox) -> Option<&str> {
-        let served = self.domains().of(mailbox)?;
-        Some(served.directory.as_str()).filter(|name| !name.is_empty())
+    pub fn get(&self, name: &str) -> Option<&Arc<Directory>> {
+        self.by_name.get(name)
     }
 
     /// Returns the name of each submitter that has a directory, and the name of that directory, in
     /// the order in which a login tries them.
-    pub fn directory_submitters(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.directories.by_submitter.iter();
+    pub fn submitters(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.by_submitter.iter();
         all.map(|(submitter, directory)| (submitter.as_str(), directory.as_str()))
+    }
+}
+
+impl ServedDomains {
+    /// Returns the name of the directory that knows the recipients of this mailbox's domain.
+    pub fn directory_of(&self, mailbox: &Mailbox) -> Option<&str> {
+        let served = self.of(mailbox)?;
+        Some(served.directory.as_str()).filter(|name| !name.is_empty())
     }
 }
 

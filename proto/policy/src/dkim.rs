@@ -11,7 +11,7 @@ use sealane_records::v1::{
 };
 use sealane_types::DomainName;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum keys per domain, including pending and retired ones.
 const MAX_KEYS: usize = 16;
@@ -222,6 +222,34 @@ pub(crate) fn check(x: &v1::DkimKeyDocument) -> Result<(), FieldError> {
     Ok(())
 }
 
+/// The DkimKey documents of one policy revision.
+#[derive(Debug, Clone, Default)]
+pub struct DkimKeys {
+    documents: BTreeMap<String, v1::DkimKeyDocument>,
+}
+
+impl DkimKeys {
+    pub(crate) fn add(&mut self, document: v1::DkimKeyDocument) {
+        self.documents.insert(document.name.clone(), document);
+    }
+
+    /// Whether the policy has any DkimKey document.
+    pub fn any(&self) -> bool {
+        !self.documents.is_empty()
+    }
+
+    /// Returns the DkimKey document for `domain`, which may have U-labels: its own, or that of the
+    /// nearest parent domain that signs for subdomains.
+    pub fn of(&self, domain: &str) -> Option<&v1::DkimKeyDocument> {
+        let domain = stored_domain(domain).ok()?.to_ascii_lowercase();
+        let above = domain
+            .match_indices('.')
+            .filter_map(|(n, _)| self.documents.get(domain.get(n + 1..)?))
+            .find(|d| d.subdomains);
+        self.documents.get(&domain).or(above)
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -296,7 +324,7 @@ mod tests {
             key("c.example", false),
         ];
         let policy = PolicySnapshot::new(1, documents(&all.join("---\n")).unwrap()).unwrap();
-        let signs = |domain: &str| policy.dkim_keys(domain).map(|d| d.name.as_str());
+        let signs = |domain: &str| policy.dkim_keys().of(domain).map(|d| d.name.as_str());
         assert_eq!(signs("A.example"), Some("a.example"));
         assert_eq!(signs("b.a.example"), Some("b.a.example"));
         assert_eq!(signs("x.b.a.example"), Some("a.example"));

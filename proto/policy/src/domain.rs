@@ -4,6 +4,7 @@ mod check;
 pub(crate) mod dmarc;
 pub(crate) mod letters;
 mod lint;
+mod look_up;
 pub(crate) mod manifest;
 pub(crate) mod mta_sts;
 pub(crate) mod served;
@@ -27,7 +28,7 @@ const MAX_PATH: usize = 8;
 
 /// The Domain documents of a policy. Every look-up of a domain goes through [`Self::get`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ServedDomains {
+pub struct ServedDomains {
     by_name: BTreeMap<String, ServedDomain>,
     /// Whether any document is for subdomains. If none is, a look-up takes one step.
     has_subdomains: bool,
@@ -73,7 +74,7 @@ impl ServedDomains {
 
     /// Returns the first domain by name. A document for subdomains names no domain, and an alias
     /// domain counts only if there is no other.
-    pub(crate) fn home(&self) -> Option<&str> {
+    pub fn home(&self) -> Option<&str> {
         let named = || self.by_name.values().filter(|d| !d.name.starts_with('.'));
         let home = named().find(|d| d.alias_of.is_none());
         Some(&home.or_else(|| named().next())?.name)
@@ -114,37 +115,39 @@ impl ServedDomains {
     }
 }
 
-impl PolicySnapshot {
+impl ServedDomains {
     /// Returns the address that gets the mail of an alias domain's address or of an SRS address.
     /// Any other address is returned as it is. Entries of `aliases` are not expanded.
     pub fn redirected<'m>(&self, mailbox: &'m Mailbox) -> Cow<'m, Mailbox> {
-        self.domains().follow(mailbox)
+        self.follow(mailbox)
     }
 
     /// Returns the key, "Domain/name", of the document that serves a lower-case domain. If none
     /// does, it is the key that a document for this domain would have.
-    pub fn domain_key(&self, domain: &str) -> String {
-        let served = self.domains().get(domain);
+    pub fn key(&self, domain: &str) -> String {
+        let served = self.get(domain);
         format!("Domain/{}", served.map_or(domain, |served| &served.name))
     }
 
-    /// Like [`Self::domain_key`], for the domain of a mailbox.
-    pub fn domain_key_of(&self, mailbox: &Mailbox) -> String {
-        self.domain_key(mailbox.domain().map_or("", DomainName::as_str))
+    /// Like [`Self::key`], for the domain of a mailbox.
+    pub fn key_of(&self, mailbox: &Mailbox) -> String {
+        self.key(mailbox.domain().map_or("", DomainName::as_str))
     }
 
     /// Whether `mailbox` is in a served domain.
     pub fn is_local(&self, mailbox: &Mailbox) -> bool {
-        self.domains().of(mailbox).is_some()
+        self.of(mailbox).is_some()
     }
+}
 
+impl PolicySnapshot {
     /// Whether `mailbox` belongs to another organisation: its domain is not served, and the policy
     /// has neither DKIM keys nor a Protection document for it.
     pub(crate) fn is_outsider(&self, mailbox: &Mailbox) -> bool {
         mailbox.domain().is_some_and(|domain| {
-            !self.serves(domain)
-                && self.protection(domain).is_none()
-                && self.dkim_keys(domain.as_str()).is_none()
+            !self.domains().serves(domain)
+                && self.protections().of(domain).is_none()
+                && self.dkim_keys().of(domain.as_str()).is_none()
         })
     }
 }

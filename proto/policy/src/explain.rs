@@ -207,7 +207,7 @@ fn rehearse(
     let rules = draft.content_rules().iter();
     out.content_rules = rules.map(|name| format!("Content/{name}")).collect();
     let keeper = draft.manifest_keeper();
-    out.proof_manifest = keeper.map(|m| source(policy.domain_key_of(m), "proofManifest"));
+    out.proof_manifest = keeper.map(|m| source(policy.domains().key_of(m), "proofManifest"));
     out.webhooks = crate::webhook::explain(policy, client.submitter);
 
     let mut envelope = draft.to_envelope(policy);

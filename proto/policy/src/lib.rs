@@ -36,15 +36,18 @@ pub use access::{
 };
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
-pub use content::ContentRule;
-pub use destination::{DelayNotice, Destination, Limits, RetrySchedule, level_name};
-pub use directory::{
-    DeliverTo, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryProtocol,
-    DirectoryQuestion, DirectoryServer, DirectoryUser, Expansion, Listing,
+pub use content::{ContentRule, ContentRules};
+pub use destination::{
+    DelayNotice, Destination, Limits, RetrySchedule, index::Destinations, level_name,
 };
-pub use dkim::in_use;
+pub use directory::{
+    DeliverTo, Directories, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths,
+    DirectoryProtocol, DirectoryQuestion, DirectoryServer, DirectoryUser, Expansion, Listing,
+};
+pub use dkim::{DkimKeys, in_use};
 pub use document::{Document, FieldError, document_key};
 pub use domain::{
+    ServedDomains,
     aliases::TooManyMailboxes,
     dmarc::DmarcRule,
     mta_sts::{DEFAULT_MTA_STS_MAX_AGE_S, MtaStsPolicy, mta_sts_domain, mta_sts_host},
@@ -64,8 +67,8 @@ pub use plan::{
     MAX_CERTIFIED_BYTES, Mail, Members, Owed, ProtectionPlan, RuleBudget, TooManyMembers,
     TooManyRecipients, check_certified_size,
 };
-pub use protection::{Encryption, ProtectionRule, SmimeEntry, smime_entries};
-pub use route::hosts::{host_key, is_host_key, warm_up_receiver};
+pub use protection::{Encryption, ProtectionRule, SmimeEntry, index::Protections, smime_entries};
+pub use route::hosts::{HostLimits, host_key, is_host_key, warm_up_receiver};
 pub use sealane_smtp::server::Listener;
 pub use secrets::{hide_passwords, hide_private_keys, hide_verifiers, logins::keep_passwords};
 pub use set::{
@@ -81,6 +84,7 @@ pub use submitter::{
         ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key,
     },
     certificates::PresentedCertificate,
+    index::Submitters,
     password::{
         Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier,
         verifiers_of, verify_password,

@@ -197,7 +197,7 @@ impl PolicySnapshot {
         let (name, _) =
             (candidates.into_iter()).min_by_key(|(_, strictest)| Reverse(*strictest))?;
         let domain = DomainName::parse(name).ok()?;
-        let least = match self.protection(&domain) {
+        let least = match self.protections().of(&domain) {
             Some(rule) if rule.signs() => Encryption::Never,
             Some(_) => Encryption::Preferred,
             None => Encryption::Required,
@@ -222,7 +222,7 @@ impl PolicySnapshot {
     /// Whether an author in this domain can make a message need encryption.
     pub(crate) fn requires_encryption_of(&self, author: &DomainName) -> bool {
         let domains = self.domains().with_targets(author);
-        let mut rules = domains.filter_map(|domain| self.protection(domain));
+        let mut rules = domains.filter_map(|domain| self.protections().of(domain));
         rules.any(|rule| !rule.document().require.is_empty())
     }
 
@@ -233,7 +233,7 @@ impl PolicySnapshot {
         stored_domains: &[DomainName],
     ) -> Vec<(&ProtectionRule, Concern)> {
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
-        let mut own = Vec::from_iter(sender.and_then(|domain| self.protection(domain)));
+        let mut own = Vec::from_iter(sender.and_then(|domain| self.protections().of(domain)));
         // The null sender has no domain, so use the submitter's domains. Otherwise `MAIL FROM:<>`
         // would bypass their protection, and so would the sender of forwarded mail.
         if sender.is_none() || self.is_outsiders_mail(mail.submitter, mail.sender, mail.stored) {
@@ -241,7 +241,7 @@ impl PolicySnapshot {
         }
         let others = (sender.into_iter().chain(mail.authors).chain(stored_domains))
             .flat_map(|domain| self.domains().with_targets(domain))
-            .filter_map(|domain| self.protection(domain));
+            .filter_map(|domain| self.protections().of(domain));
         let all = (own.into_iter().map(|rule| (rule, Concern::Sender)))
             .chain(others.map(|rule| (rule, Concern::Author)));
         let mut seen = BTreeSet::new();
@@ -250,8 +250,11 @@ impl PolicySnapshot {
     }
 
     fn add_content_rules(&self, mail: &Mail<'_>, graph: &AddressGraph, owed: &mut [Owed]) {
-        let sender = mail.sender.mailbox().map(|from| self.canonical(from));
-        for rule in self.contents() {
+        let sender = mail
+            .sender
+            .mailbox()
+            .map(|from| self.domains().canonical(from));
+        for rule in self.contents().iter() {
             let document = rule.document();
             if document.otherwise() == Otherwise::Tag {
                 continue;
@@ -290,13 +293,18 @@ impl PolicySnapshot {
     fn store_plan(&self, mail: &Mail<'_>, plan: &ProtectionPlan, record: &mut v1::DeliveryPlan) {
         record.protecting_domain = plan.domain.to_string();
         store_encryption(mail, plan, record);
-        let sender = mail.sender.mailbox().map(|from| self.canonical(from));
+        let sender = mail
+            .sender
+            .mailbox()
+            .map(|from| self.domains().canonical(from));
         let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
             // Delivery finds the rules for the mailbox itself without help.
-            let own = [self.canonical(&recipient.mailbox)];
+            let own = [self.domains().canonical(&recipient.mailbox)];
             for name in &owed.content_rules {
-                if (self.content(name)).is_some_and(|rule| !rule.applies(sender.as_ref(), &own)) {
+                if (self.contents().get(name))
+                    .is_some_and(|rule| !rule.applies(sender.as_ref(), &own))
+                {
                     covered.entry(name).or_default().push(recipient.number);
                 }
             }
@@ -328,8 +336,8 @@ impl PolicySnapshot {
         let graph =
             AddressGraph::from_record(self, mail, mail.stored.map_or(&[], |plan| &plan.paths));
         let origins = |(index, recipient): (usize, &FinalRecipient)| {
-            let mut seen = BTreeSet::from([self.canonical(&recipient.mailbox).text()]);
-            let named = self.canonical(recipient.named());
+            let mut seen = BTreeSet::from([self.domains().canonical(&recipient.mailbox).text()]);
+            let named = self.domains().canonical(recipient.named());
             let before = graph.addresses_before(index).into_iter().rev();
             let all = [&named]
                 .into_iter()
@@ -362,7 +370,7 @@ impl PolicySnapshot {
     /// Whether a recipient who is `owed` this gets no message without a key.
     pub(crate) fn needs_key(&self, owed: &Owed) -> bool {
         let demands_encryption = |name: &Arc<str>| {
-            (self.content(name)).is_some_and(|rule| !rule.document().encrypted.is_empty())
+            (self.contents().get(name)).is_some_and(|rule| !rule.document().encrypted.is_empty())
         };
         match owed.encryption {
             Encryption::Required => true,

@@ -1,4 +1,5 @@
 //! Protection documents, which make relays sign, encrypt and decrypt a domain's mail.
+pub(crate) mod index;
 mod private_keys;
 mod smime;
 

@@ -2,6 +2,7 @@
 pub(crate) mod api_keys;
 pub(crate) mod certificates;
 mod check;
+pub(crate) mod index;
 pub(crate) mod listeners;
 pub(crate) mod networks;
 pub(crate) mod password;

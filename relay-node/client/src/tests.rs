@@ -503,6 +503,6 @@ async fn a_policy_that_comes_in_pieces_is_in_force_as_a_whole() {
     assert_eq!(policy.revision(), 3);
     for name in names {
         let name = sealane_types::DomainName::parse(name).unwrap();
-        assert!(policy.serves(&name), "{name}");
+        assert!(policy.domains().serves(&name), "{name}");
     }
 }

@@ -205,7 +205,7 @@ impl Directories {
     pub fn failures(&self, policy: &PolicySnapshot) -> Vec<DirectoryFailure> {
         let mut all = Vec::new();
         for (directory, client) in &self.clients {
-            if policy.directory(&directory.name) == Some(&*directory) {
+            if policy.directories().get(&directory.name) == Some(&*directory) {
                 all.extend(client.failures(&directory.name));
             }
         }
@@ -214,7 +214,7 @@ impl Directories {
     }
 
     fn client(&self, policy: &PolicySnapshot, name: &str) -> Result<Arc<Client>, Failure> {
-        let directory = policy.directory(name).ok_or(Failure::Missing)?;
+        let directory = policy.directories().get(name).ok_or(Failure::Missing)?;
         Ok(self.clients.get_with_by_ref(directory, || {
             let (tls, metrics) = (self.tls(directory).into(), self.metrics.clone());
             Arc::new(Client::new(directory.clone(), tls, metrics))

@@ -134,7 +134,7 @@ impl Acceptor {
     /// # Cancel safety
     /// A cancelled call changes nothing.
     pub async fn quota_usage(&self, submitter: &str) -> Option<QuotaUsage> {
-        let quota = self.policy()?.quota(submitter)?;
+        let quota = self.policy()?.submitters().quota(submitter)?;
         Some(self.quotas.usage(submitter, quota).await)
     }
 

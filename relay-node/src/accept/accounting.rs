@@ -69,7 +69,7 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
         Ok(Submitted::Durable(_)) => {
             metrics.accepted(listener, message.size, message.elapsed);
             if let Some(name) = envelope.client.submitter.as_deref()
-                && envelope.policy.quota(name).is_some()
+                && envelope.policy.submitters().quota(name).is_some()
             {
                 acceptor.quotas.count_accepted(name, message.size);
             }

@@ -67,7 +67,7 @@ impl RequestInbox {
             return;
         };
         let envelope = &submission.envelope;
-        let mut rules = policy.contents().filter(|rule| {
+        let mut rules = policy.contents().iter().filter(|rule| {
             let is_asked = |text: &str| Mailbox::parse(text).is_ok_and(|to| rule.answers(&to));
             // If the service address is an alias, it has been expanded and remains only in ORCPT.
             let alias = |orcpt: &str| xtext::original_address(orcpt).is_some_and(|a| is_asked(&a));

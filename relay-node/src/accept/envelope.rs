@@ -134,7 +134,8 @@ impl Envelope {
             self.access_rules.extend(accepting_rule);
         }
         let first = self.first.get_or_insert_with(|| named.clone());
-        self.several |= self.policy.identity(first) != self.policy.identity(&named);
+        self.several |=
+            self.policy.domains().identity(first) != self.policy.domains().identity(&named);
         Ok(())
     }
 
@@ -279,7 +280,7 @@ mod tests {
 
     fn add(t: &mut Envelope, named: &str) -> Result<(), Refused> {
         let named = Mailbox::parse(named).unwrap();
-        let mailboxes = t.policy.mailboxes(&named).unwrap();
+        let mailboxes = t.policy.domains().mailboxes(&named).unwrap();
         t.add(
             Recipient {
                 mailboxes,
@@ -345,7 +346,7 @@ mod tests {
     fn only_one_mailbox_of_an_alias_gets_a_success_dsn() {
         let mut t = envelope();
         let named = Mailbox::parse("a1@served.example").unwrap();
-        let mailboxes = t.policy.mailboxes(&named).unwrap();
+        let mailboxes = t.policy.domains().mailboxes(&named).unwrap();
         let asked = RcptParameters {
             notify: Notify::parse("SUCCESS,DELAY").unwrap(),
             ..Default::default()

@@ -105,7 +105,7 @@ impl Deduplication {
     /// Begins the key of a message whose envelope is complete, if its submitter has `deduplicate`.
     pub(super) fn by_content(envelope: &Envelope) -> Option<Self> {
         let submitter = envelope.client.submitter.as_deref()?;
-        if !envelope.policy.deduplicates(submitter) {
+        if !envelope.policy.submitters().deduplicates(submitter) {
             return None;
         }
         let sender = envelope.sender_address();

@@ -94,10 +94,13 @@ impl Authenticator {
             return Err(ApiAuthError::Missing);
         }
         let (key, signature) = match authorization.and_then(|v| bearer_token(v.as_bytes())) {
-            Some(secret) => (policy.api_key_with_secret(secret), None),
+            Some(secret) => (policy.submitters().api_key_with_secret(secret), None),
             None => {
                 let signed = SignedRequest::parse(head.into(), &SERVICES, now)?;
-                (policy.api_key(signed.key_id()), Some(Box::new(signed)))
+                (
+                    policy.submitters().api_key(signed.key_id()),
+                    Some(Box::new(signed)),
+                )
             }
         };
         // All unknown keys count as one, so that trying many is throttled like trying one.
@@ -147,7 +150,11 @@ impl Authenticator {
             key,
             signature,
         } = login;
-        let current = policy.and_then(|policy| policy.api_key_with_secret(key.secret.as_bytes()));
+        let current = policy.and_then(|policy| {
+            policy
+                .submitters()
+                .api_key_with_secret(key.secret.as_bytes())
+        });
         if current.is_none_or(|now| now.id != key.id || now.submitter != key.submitter) {
             self.throttle.record_login(from, &throttle_name(""), false);
             return Err(ApiAuthError::UnknownKey);

@@ -101,7 +101,9 @@ impl Authenticator {
         name: String,
         password: Secret,
     ) -> AuthOutcome {
-        let called = policy.as_ref().and_then(|policy| policy.called(&name));
+        let called = policy
+            .as_ref()
+            .and_then(|policy| policy.submitters().called(&name));
         let name = called.map_or(name.clone(), str::to_owned);
         if !self.throttle.delay_login(from, &name).await {
             return AuthOutcome::Unavailable;
@@ -128,7 +130,7 @@ impl Authenticator {
         let Some(policy) = policy else {
             return AuthOutcome::Unavailable;
         };
-        let verifier = policy.verifier(&name);
+        let verifier = policy.submitters().verifier(&name);
         let known = verifier.is_some();
         let verifier: Arc<str> = verifier.map_or_else(|| self.dummy.clone(), Arc::from);
         let fingerprint = self.fingerprint(&verifier, &name, &password);
@@ -283,7 +285,11 @@ mod tests {
         // This password is wrong, so it can be accepted only through the cache entry that is
         // planted below.
         let secret = Secret(b"two".to_vec());
-        let fingerprint = a.fingerprint(live.verifier("alice").unwrap(), "alice", &secret);
+        let fingerprint = a.fingerprint(
+            live.submitters().verifier("alice").unwrap(),
+            "alice",
+            &secret,
+        );
         let permits = u32::try_from(a.permits.available_permits()).unwrap();
         let busy = a.permits.acquire_many(permits).await.unwrap();
         let another = async {

@@ -28,8 +28,11 @@ impl From<AuthOutcome> for PasswordLogin {
 /// Whether directories verify the password for this name. A submitter's own password takes
 /// precedence, and is never sent to a directory.
 fn is_for_directories(policy: &PolicySnapshot, name: &str) -> bool {
-    let own = policy.called(name).and_then(|name| policy.verifier(name));
-    own.is_none() && policy.directory_submitters().next().is_some()
+    let own = policy
+        .submitters()
+        .called(name)
+        .and_then(|name| policy.submitters().verifier(name));
+    own.is_none() && policy.directories().submitters().next().is_some()
 }
 
 impl Authenticator {
@@ -67,7 +70,7 @@ impl Authenticator {
             return AuthOutcome::Unavailable.into();
         }
         let (mut has_failed, mut rejection) = (false, None);
-        for (submitter, directory) in policy.directory_submitters() {
+        for (submitter, directory) in policy.directories().submitters() {
             let asked = self
                 .directories
                 .log_in(policy, directory, name, &password.0, from);

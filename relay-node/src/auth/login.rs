@@ -64,17 +64,17 @@ impl Login {
             .then(|| tls.export_keying_material(vec![0; 32], EXPORTER_LABEL, Some(&[])))
             .and_then(Result::ok);
         let shown = match tls.peer_certificates() {
-            Some(chain) if policy.offers_external() => {
+            Some(chain) if policy.submitters().offers_external() => {
                 authenticator.examine(chain, Role::Submitter)
             }
             _ => None,
         };
-        let shown = shown.filter(|shown| policy.knows_certificate(shown));
-        let tokens = policy.offers_tokens() && authenticator.tokens.has_issuers();
+        let shown = shown.filter(|shown| policy.submitters().knows_certificate(shown));
+        let tokens = policy.submitters().offers_tokens() && authenticator.tokens.has_issuers();
         let mut offered = Mechanism::ALL.to_vec();
         offered.retain(|mechanism| match mechanism {
-            Mechanism::ScramSha256 => policy.offers_scram(),
-            Mechanism::ScramSha256Plus => policy.offers_scram() && exported.is_some(),
+            Mechanism::ScramSha256 => policy.submitters().offers_scram(),
+            Mechanism::ScramSha256Plus => policy.submitters().offers_scram() && exported.is_some(),
             Mechanism::External => shown.is_some(),
             Mechanism::OauthBearer | Mechanism::Xoauth2 => tokens,
         });
@@ -162,11 +162,13 @@ impl Login {
         let first = ClientFirst::parse(message, &binding)?;
         first.name().clone_into(&mut self.user);
         let name = policy
+            .submitters()
             .called(first.name())
             .unwrap_or(first.name())
             .to_owned();
         let nonce = BASE64.encode(&rand::rng().random::<[u8; 18]>());
-        let (exchange, challenge) = first.challenge(policy.scram_verifier(&name), &nonce);
+        let (exchange, challenge) =
+            first.challenge(policy.submitters().scram_verifier(&name), &nonce);
         self.progress = SaslState::Proof(exchange, name);
         Ok(AuthOutcome::Challenge(challenge.into_bytes()))
     }
@@ -176,7 +178,7 @@ impl Login {
         let wanted = wanted.map_err(|_| Fault::Malformed("EXTERNAL response is not UTF-8"))?;
         wanted.clone_into(&mut self.user);
         let shown = self.shown.as_ref();
-        let found = shown.and_then(|shown| policy.submitter_with(shown, wanted));
+        let found = shown.and_then(|shown| policy.submitters().with_certificate(shown, wanted));
         let name = found.ok_or_else(|| {
             self.reason = "the certificate is not that of one such submitter";
             Fault::Rejected
@@ -192,7 +194,7 @@ impl Login {
     ) -> Result<AuthOutcome, Fault> {
         let Bearer { name, token } = message?;
         let named = authenticator.tokens.subject(&token).and_then(|subject| {
-            let submitter = |wanted| policy.submitter_of_token(&subject.name, wanted);
+            let submitter = |wanted| policy.submitters().with_token(&subject.name, wanted);
             // Mail clients send the user's address as the name, which may differ from the
             // submitter's name. Accept it if the token has it too.
             let found = submitter(&name);

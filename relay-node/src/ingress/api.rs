@@ -94,7 +94,7 @@ impl Api {
         let (path, query) = (request.uri().path(), request.uri().query());
         let version = Version::of(request.method().as_str(), path, query.unwrap_or_default())?;
         let is_open = match self.context.policy() {
-            Some(policy) => policy.has_api_keys(),
+            Some(policy) => policy.submitters().has_api_keys(),
             None => request.headers().contains_key(AUTHORIZATION) || query.is_some(),
         };
         is_open.then_some(version)
@@ -103,7 +103,7 @@ impl Api {
     /// Whether some Submitter has `apiKeys`, or that is not known yet.
     pub(super) fn may_be_open(&self) -> bool {
         let policy = self.context.policy();
-        policy.is_none_or(|policy| policy.has_api_keys())
+        policy.is_none_or(|policy| policy.submitters().has_api_keys())
     }
 
     /// Answers a request.
@@ -191,7 +191,7 @@ impl Api {
             Call::SendEmail(mail) => (mail, Answer::Email as fn(MessageId) -> Answer),
             Call::SendRawEmail(mail) => (mail, Answer::RawEmail as fn(MessageId) -> Answer),
             Call::Account => {
-                let account = Box::pin(self.account(name, policy.suppresses(name)));
+                let account = Box::pin(self.account(name, policy.submitters().suppresses(name)));
                 return Ok(Answer::Account(account.await));
             }
             Call::Suppression(call) => {
@@ -199,7 +199,8 @@ impl Api {
             }
         };
         // The key of `deduplicate` is the better one, because it outlives a new signature.
-        let signature = signature.filter(|_| !(policy.deduplicates(name) && mail.has_message_id()));
+        let signature = signature
+            .filter(|_| !(policy.submitters().deduplicates(name) && mail.has_message_id()));
         let key = send::idempotency_key(&head.headers, name, &sha256, signature);
         // The type is erased, because a transaction nests too deeply for the compiler to prove it `Send` from
         // the listener.

@@ -20,7 +20,7 @@ impl Addressee {
             number: recipient.number,
             mailbox: recipient.mailbox.clone(),
             named: recipient.named().as_given().to_lowercase(),
-            address: policy.canonical(&recipient.mailbox),
+            address: policy.domains().canonical(&recipient.mailbox),
             owed,
         }
     }

@@ -22,7 +22,7 @@ impl<'a> Demand<'a> {
                 .owed
                 .content_rules
                 .iter()
-                .filter_map(|name| policy.content(name));
+                .filter_map(|name| policy.contents().get(name));
             all.extend(
                 rules
                     .map(ContentRule::document)

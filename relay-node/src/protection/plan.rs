@@ -86,7 +86,9 @@ impl MessageFacts {
     /// Returns the canonical names of the From address, which choose the key that signs.
     pub(super) fn author(&self, policy: &PolicySnapshot) -> Vec<String> {
         let from = self.from.iter().flatten().find_map(ReversePath::mailbox);
-        from.map_or_else(Vec::new, |from| policy.canonical(from).names().collect())
+        from.map_or_else(Vec::new, |from| {
+            policy.domains().canonical(from).names().collect()
+        })
     }
 
     /// Whether the header shows this recipient, or an address by which the message was sent to it. A match
@@ -297,7 +299,8 @@ impl OutboundMessage {
             return Ok(plan);
         }
         let signs = policy
-            .protection(&self.domain)
+            .protections()
+            .of(&self.domain)
             .is_some_and(ProtectionRule::signs);
         if signs
             && !self.is_outsiders_mail

@@ -38,7 +38,7 @@ impl Inbox {
         let domain = texts.find_map(|text| {
             let text = text.rsplit_once(';').map_or(text, |(_, address)| address);
             let mailbox = Mailbox::parse(text).ok()?;
-            let wanted = policy.takes_tls_reports(&mailbox);
+            let wanted = policy.domains().takes_tls_reports(&mailbox);
             wanted.then(|| mailbox.domain().map(|d| d.as_str().to_owned()))?
         });
         if let Some(domain) = domain {

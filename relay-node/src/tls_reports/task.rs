@@ -146,7 +146,7 @@ impl<S: Store> Task<S> {
         let policy = self.context.policy.borrow();
         let keys = policy
             .as_ref()
-            .and_then(|p| p.dkim_keys(&self.context.hostname));
+            .and_then(|p| p.dkim_keys().of(&self.context.hostname));
         keys.is_some_and(|d| d.keys.iter().any(in_use))
     }
 

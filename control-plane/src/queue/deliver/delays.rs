@@ -79,7 +79,10 @@ fn late(
             return None;
         }
         let domain = given.domain();
-        let (retry, notice) = (policy.retry(&domain), policy.delay_notice(&domain));
+        let (retry, notice) = (
+            policy.destinations().retry(&domain),
+            policy.destinations().delay_notice(&domain),
+        );
         let last = stored.last_reply.as_ref();
         let tls = last.filter(|reply| reply.effective_origin() == Origin::Tls);
         let (after, lifetime) = match tls {
@@ -119,7 +122,10 @@ fn rule(
         _ if envelope.require_tls => "the sender, by REQUIRETLS".to_owned(),
         "D4" | "D5" | "D8" | "D12" => format!("{domain}, by TLSA records (DANE)"),
         "D9" | "D13" | "D22" => format!("{domain}, by its MTA-STS policy"),
-        _ => policy.tls_document(domain).unwrap_or_default(),
+        _ => policy
+            .destinations()
+            .tls_document(domain)
+            .unwrap_or_default(),
     }
 }
 

@@ -96,12 +96,14 @@ impl ResultRecorder {
             original_header: &self.content(group, message, HEADER_LIMIT),
             original: whole.as_deref(),
             reporting_mta: &self.hostname,
-            style: policy.wording_style(envelope.map_or("", |e| e.reverse_path.as_str())),
+            style: policy
+                .domains()
+                .wording_style(envelope.map_or("", |e| e.reverse_path.as_str())),
             now_ms: now,
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);
         let domain = reverse_path.map_or_else(String::new, |path| domain_of(path));
-        let lifetime_ms = policy.retry(&domain).lifetime_ms;
+        let lifetime_ms = policy.destinations().retry(&domain).lifetime_ms;
         let mut envelope = notification.envelope;
         policy.plan_own_mail(&mut envelope, Addressed::Named);
         let op = v1::EnqueueOp {

@@ -99,8 +99,8 @@ impl ResultRecorder {
     fn classify(&self, report: &mut v1::Report) {
         let policy = self.policy.current().parsed;
         match report.recipients.len() > MAX_INLINE_RECIPIENTS {
-            true => sealane_runtime::blocking::in_place(|| policy.classify(report)),
-            false => policy.classify(report),
+            true => sealane_runtime::blocking::in_place(|| policy.destinations().classify(report)),
+            false => policy.destinations().classify(report),
         }
     }
 
@@ -190,7 +190,7 @@ impl ResultRecorder {
                     .reply
                     .as_ref()
                     .is_some_and(|reply| !reply.quarantine.is_empty());
-                let schedule = policy.retry(&given.domain());
+                let schedule = policy.destinations().retry(&given.domain());
                 let lifetime = if r.tls_caused && !result.hold {
                     schedule.tls_lifetime_ms.min(schedule.lifetime_ms)
                 } else {

@@ -100,11 +100,11 @@ impl Routes {
     /// Adds a destination, unless it is somebody else's domain that is reached by its MX records.
     fn add(&mut self, policy: &PolicySnapshot, destination: &str, waiting: u64, failure: Failure) {
         let (name, rule) = split_destination(destination);
-        let served = DomainName::parse(name).is_ok_and(|domain| policy.serves(&domain));
+        let served = DomainName::parse(name).is_ok_and(|domain| policy.domains().serves(&domain));
         let document = match rule {
             Some(rule) => format!("Flow/{}", rule.split('/').next().unwrap_or(rule)),
             None if !served && policy.destination(name).is_mx_only() => return,
-            None => (policy.route_document(name)).unwrap_or_else(|| policy.domain_key(name)),
+            None => (policy.route_document(name)).unwrap_or_else(|| policy.domains().key(name)),
         };
         let entry = self.0.entry((document, served, failure.cause));
         let route = entry.or_insert_with_key(|(document, served, cause)| v1::FailingRoute {

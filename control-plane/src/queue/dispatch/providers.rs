@@ -22,8 +22,8 @@ impl Dispatch {
         if index.policy_revision != policy.revision() {
             index.policy_revision = policy.revision();
             let is_eligible = |domain: &str| policy.may_have_provider(domain);
-            (index.scheduler).set_providers(policy.providers(), is_eligible);
-            index.scheduler.set_bulk_senders(policy.bulk_submitters());
+            (index.scheduler).set_providers(policy.destinations().providers(), is_eligible);
+            index.scheduler.set_bulk_senders(policy.submitters().bulk());
             index.scheduler.set_routing(Arc::new(PolicyRouting(policy)));
         }
     }

@@ -113,7 +113,11 @@ impl Explainer<'_> {
             return Explanation::default();
         };
         let expires = expires_at(&self.dispatch.gaps(), &m.record, r, || {
-            self.rules.policy.retry(domain).tls_lifetime_ms
+            self.rules
+                .policy
+                .destinations()
+                .retry(domain)
+                .tls_lifetime_ms
         });
         let (hold_cause, mut failure_offset) = (hold_cause(&m.record, n, r), 0);
         let why = match r.state() {

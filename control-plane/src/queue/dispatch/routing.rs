@@ -74,7 +74,11 @@ impl Routing for PolicyRouting {
             .map(|entry| entry.map_or_else(|| MX.to_owned(), host_key))
             .collect();
         let route = Route {
-            limit: self.0.host_limits(&first_host).map_or(Limit::NONE, pacing),
+            limit: self
+                .0
+                .hosts()
+                .limits(&first_host)
+                .map_or(Limit::NONE, pacing),
             first_host,
             is_static: settings.entries().all(|entry| entry.route.is_some()),
         };

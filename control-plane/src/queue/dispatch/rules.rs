@@ -48,7 +48,7 @@ impl Limits for Rules {
         let own = pacing(self.policy.limits(domain));
         match self.host_limits(destination) {
             None => own,
-            Some(_) if !self.policy.has_limits(domain) => Limit::NONE,
+            Some(_) if !self.policy.destinations().has_limits(domain) => Limit::NONE,
             // Leases that wait in a relay for their domain must not use up those of the host.
             Some(host) if own.first < host.connections => Limit {
                 leases: own.first,
@@ -82,11 +82,11 @@ impl Rules {
     /// Returns the limits of the first host of a destination's route, if a route limits it.
     fn host_limits(&self, destination: &str) -> Option<sealane_policy::Limits> {
         // Fast path: this is called constantly, and most policies limit no host.
-        if !self.policy.has_host_limits() {
+        if !self.policy.hosts().are_limited() {
             return None;
         }
         let route = routing::settings(&self.policy, destination)?.route?;
-        self.policy.host_limits(&host_key(&route))
+        self.policy.hosts().limits(&host_key(&route))
     }
 
     /// Returns whether `relay` would misread the policy, and so must deliver nothing.

@@ -57,9 +57,9 @@ fn verdict(policy: &PolicySnapshot, report: &v1::Report, now_ms: u64) -> Option<
 /// Returns the provider whose host has replied to an attempt.
 fn provider<'a>(policy: &'a PolicySnapshot, report: &v1::Report) -> Option<&'a str> {
     // Most policies have no provider.
-    policy.providers().next()?;
+    policy.destinations().providers().next()?;
     let (host, _address) = host_replies(report).next()?.remote.split_once(' ')?;
-    policy.provider_of_hosts([host])
+    policy.destinations().provider_of_hosts([host])
 }
 
 impl Dispatch {

@@ -32,7 +32,7 @@ struct Count(BTreeMap<String, (u64, u64)>);
 
 impl Count {
     fn new(policy: &PolicySnapshot) -> Self {
-        let watched = policy.watched().take(WATCHED);
+        let watched = policy.destinations().watched().take(WATCHED);
         Self(watched.map(|name| (name.to_owned(), (0, 0))).collect())
     }
 
@@ -43,7 +43,9 @@ impl Count {
             .zip(&m.recipients)
             .filter(|(_, r)| matches!(r.state(), State::Waiting | State::Leased | State::Held));
         let domains: BTreeSet<String> = open.map(|(given, _)| Recipient::domain(given)).collect();
-        let names = domains.iter().filter_map(|d| policy.watched_as(d));
+        let names = domains
+            .iter()
+            .filter_map(|d| policy.destinations().watched_as(d));
         for name in names.collect::<BTreeSet<&str>>() {
             if let Some((messages, oldest_ms)) = self.0.get_mut(name) {
                 *messages += 1;

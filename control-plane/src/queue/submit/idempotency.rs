@@ -15,7 +15,12 @@ impl SubmitStreams {
     pub(super) fn admit_key(&self, relay: &str, e: &mut v1::Enqueue) -> Result<(), &'static str> {
         if !e.knows_deduplicate
             && let Some(entry) = &e.entry
-            && self.policy.current().parsed.deduplicates(&entry.submitter)
+            && self
+                .policy
+                .current()
+                .parsed
+                .submitters()
+                .deduplicates(&entry.submitter)
         {
             if !self.has_reported_older_relay.swap(true, Ordering::Relaxed) {
                 tracing::error!(

@@ -221,7 +221,13 @@ impl Suppressions for SuppressionsRpc {
         let caller = Peer::of(request.extensions())?;
         let r = request.into_inner();
         let actor = actor(&caller, &r.submitter)?;
-        if !self.policy.current().parsed.suppresses(&r.submitter) {
+        if !self
+            .policy
+            .current()
+            .parsed
+            .submitters()
+            .suppresses(&r.submitter)
+        {
             let name = detail(&r.submitter);
             let why = format!("there is no Submitter {name:?} with suppress: true");
             return Err(Status::invalid_argument(why));

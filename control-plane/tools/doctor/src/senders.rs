@@ -75,7 +75,7 @@ pub async fn check(
     let domains = names.iter().take(MAX_DOMAINS).map(|name| SendingDomain {
         name,
         sources: sources.of(name, &snapshot),
-        keys: snapshot.dkim_keys(name),
+        keys: snapshot.dkim_keys().of(name),
         is_served: is_served(policy, name),
     });
     let domains: Vec<SendingDomain<'_>> = domains.collect();

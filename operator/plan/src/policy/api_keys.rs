@@ -50,7 +50,7 @@ mod tests {
         let wanted = merged(by_reference(), "*", &format!("{SECRET}\n"));
         let wanted = wanted.documents.unwrap();
         let policy = PolicySnapshot::new(1, wanted.clone()).unwrap();
-        assert_eq!(policy.api_key("web-1").unwrap().secret, SECRET);
+        assert_eq!(policy.submitters().api_key("web-1").unwrap().secret, SECRET);
         let mut live = wanted.clone();
         live.iter_mut().for_each(sealane_policy::hide_private_keys);
         let change = difference(&live, &wanted).unwrap();

@@ -25,7 +25,7 @@ impl<'a> Addresses<'a> {
         to: impl Into<Cow<'a, [CanonicalAddress]>>,
     ) -> Self {
         Self {
-            from: from.mailbox().map(|from| policy.canonical(from)),
+            from: from.mailbox().map(|from| policy.domains().canonical(from)),
             to: to.into(),
         }
     }
@@ -36,7 +36,7 @@ impl<'a> Addresses<'a> {
 
     /// Returns the sender and the recipient, without following aliases.
     pub(crate) fn alone(policy: &PolicySnapshot, from: &ReversePath, to: &Mailbox) -> Self {
-        Self::new(policy, from, vec![policy.canonical(to)])
+        Self::new(policy, from, vec![policy.domains().canonical(to)])
     }
 
     pub(crate) fn sender(&self) -> Option<&CanonicalAddress> {
@@ -57,7 +57,7 @@ impl<'a> Addresses<'a> {
 pub(super) enum Reach {
     /// The address that the client named.
     Named,
-    /// Only addresses behind it, by their positions in [`crate::PolicySnapshot::addresses_behind`].
+    /// Only addresses behind it, by their positions in [`crate::ServedDomains::addresses_behind`].
     Behind(Vec<usize>),
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
             let domain = from
                 .rsplit_once('@')
                 .map(|(_, domain)| DomainName::parse(domain));
-            domain.is_some_and(|d| d.is_ok_and(|d| policy.serves(&d)))
+            domain.is_some_and(|d| d.is_ok_and(|d| policy.domains().serves(&d)))
         };
         let alone = rule.spec().client.is_empty() && rule.spec().client_name.is_empty();
         if let Some(from) = rule.spec().from.iter().find(is_ours)

@@ -55,7 +55,7 @@ fn ask_all<'a>(
         checks_domains: false,
     };
     change(&mut facts);
-    let behind = &policy.addresses_behind(facts.to);
+    let behind = &policy.domains().addresses_behind(facts.to);
     policy.access(&Facts { behind, ..facts }, findings)
 }
 

@@ -1,8 +1,8 @@
 //! Every kind of rule with every spelling of an address.
 use super::*;
 use crate::{
-    Access, Decision, Encryption, Facts, Findings, ListenerRole, Lookup, Postponed, Question,
-    Ruling, explain, parse_yaml,
+    Access, Decision, Encryption, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Postponed,
+    Question, Ruling, explain, parse_yaml,
 };
 use sealane_types::ReversePath;
 
@@ -90,7 +90,7 @@ fn access_with(
         from: &ReversePath::parse(from).unwrap(),
         to,
         submitter: None,
-        behind: &policy.addresses_behind(to),
+        behind: &policy.domains().addresses_behind(to),
         checks_domains: false,
     };
     policy.access(&facts, findings)
@@ -257,8 +257,12 @@ const KINDS: &[(&str, bool, Applies)] = &[
 ];
 
 fn encryption(policy: &PolicySnapshot, to: &str) -> Encryption {
-    let rule = policy.protection(&DomainName::parse("law.example").unwrap());
-    let to = policy.addresses_behind(&Mailbox::parse(to).unwrap());
+    let rule = policy
+        .protections()
+        .of(&DomainName::parse("law.example").unwrap());
+    let to = policy
+        .domains()
+        .addresses_behind(&Mailbox::parse(to).unwrap());
     let each = to.iter().map(|to| rule.unwrap().encryption(to));
     each.max().unwrap()
 }
@@ -299,7 +303,9 @@ fn a_domain_pattern_may_have_capitals_and_a_final_dot() {
         ("a@outlaw.example", false),
         ("\"a@court.example\"@other.example", false),
     ] {
-        let canonical = policy.canonical(&Mailbox::parse(address).unwrap());
+        let canonical = policy
+            .domains()
+            .canonical(&Mailbox::parse(address).unwrap());
         assert_eq!(patterns.matches(&canonical), expected, "{address}");
     }
 }

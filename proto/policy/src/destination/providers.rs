@@ -3,7 +3,7 @@
 //! MX records are rarely signed, so a provider decides only how fast mail leaves, and what the
 //! replies of its hosts mean. It has no route, TLS level or credentials that a forged record could select.
 use crate::{
-    PolicySnapshot,
+    Destinations, PolicySnapshot,
     document::{FieldError, err, name_is_domain},
     yaml::{ConversionError, names::stored_domain, words::Words, wrong},
 };
@@ -97,23 +97,11 @@ impl Providers {
     }
 }
 
-impl PolicySnapshot {
-    /// Returns the names of the providers. [`Self::limits`] takes such a name in place of a domain.
+impl Destinations {
+    /// Returns the names of the providers. [`crate::PolicySnapshot::limits`] takes such a name in
+    /// place of a domain.
     pub fn providers(&self) -> impl Iterator<Item = &str> {
         self.providers.names.iter().map(String::as_str)
-    }
-
-    /// Whether the MX hosts of `domain` decide about its limits. They do not if its mail goes to a
-    /// route first, or if a Destination other than `"*"` gives it limits by its name.
-    pub fn may_have_provider(&self, domain: &str) -> bool {
-        let names = &self.providers.names;
-        if names.is_empty() || names.contains(domain) {
-            return false;
-        }
-        let has_own_limits = |d: &v1::DestinationDocument| d.limits.is_some() && d.name != "*";
-        !DomainName::parse(domain).is_ok_and(|name| name.literal().is_some())
-            && self.destination_key_with(domain, has_own_limits).is_none()
-            && self.destination(domain).route.is_none()
     }
 
     /// Returns the provider to which all of these `hosts` belong. One foreign host is enough for
@@ -122,6 +110,24 @@ impl PolicySnapshot {
         let mut providers = hosts.into_iter().map(|host| self.providers.of_host(host));
         let first = providers.next()??;
         providers.all(|other| other == Some(first)).then_some(first)
+    }
+}
+
+impl PolicySnapshot {
+    /// Whether the MX hosts of `domain` decide about its limits. They do not if its mail goes to a
+    /// route first, or if a Destination other than `"*"` gives it limits by its name.
+    pub fn may_have_provider(&self, domain: &str) -> bool {
+        let names = &self.destinations().providers.names;
+        if names.is_empty() || names.contains(domain) {
+            return false;
+        }
+        let has_own_limits = |d: &v1::DestinationDocument| d.limits.is_some() && d.name != "*";
+        !DomainName::parse(domain).is_ok_and(|name| name.literal().is_some())
+            && self
+                .destinations()
+                .key_with(domain, has_own_limits)
+                .is_none()
+            && self.destination(domain).route.is_none()
     }
 }
 

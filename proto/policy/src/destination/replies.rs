@@ -8,12 +8,12 @@ mod yaml;
 pub(super) use check::check;
 pub(super) use yaml::YamlReplyRule;
 
-use crate::PolicySnapshot;
+use crate::Destinations;
 use sealane_records::v1::{self, Outcome, reply};
 use sealane_types::classifier::{Bounce, Cause, Facts, Origin, Rule, Scope, Stage, Verdict};
 use std::collections::HashMap;
 
-impl PolicySnapshot {
+impl Destinations {
     /// Stores the verdict in the reply of each recipient that was deferred or has failed, in place of
     /// any that the relay sent.
     pub fn classify(&self, report: &mut v1::Report) {
@@ -58,10 +58,10 @@ impl PolicySnapshot {
     fn reply_rules(&self, domain: &str, host: &str) -> Vec<&v1::ReplyRule> {
         let domain = domain.to_ascii_lowercase();
         // The name of a provider may be that of a domain, whose mail need not go to its hosts.
-        let by_name = self.matching_destinations(&domain);
+        let by_name = self.matching(&domain);
         let mut documents: Vec<_> = by_name.filter(|d| d.mx.is_empty()).collect();
         let provider = self.provider_of_hosts([host]);
-        documents.extend(provider.and_then(|name| self.matching_destinations(name).next()));
+        documents.extend(provider.and_then(|name| self.matching(name).next()));
         documents.sort_by_key(|d| d.name == "*");
         documents.into_iter().flat_map(|d| &d.replies).collect()
     }

@@ -177,7 +177,7 @@ impl<'a> Walk<'a> {
     }
 
     fn visit(&mut self, mailbox: Mailbox) -> Result<(), TooLarge> {
-        let identity = self.policy.identity(&mailbox);
+        let identity = self.policy.domains().identity(&mailbox);
         if let Some(real) = self.visited.get(&identity) {
             if let Some(real) = real.clone() {
                 self.deliver(real);
@@ -199,7 +199,10 @@ impl<'a> Walk<'a> {
     }
 
     fn deliver(&mut self, mailbox: Mailbox) {
-        if self.delivered.insert(self.policy.identity(&mailbox)) {
+        if self
+            .delivered
+            .insert(self.policy.domains().identity(&mailbox))
+        {
             self.mailboxes.push(mailbox);
         }
     }
@@ -208,13 +211,16 @@ impl<'a> Walk<'a> {
     /// a question is still open. A mailbox that needs no look-up counts as unknown.
     fn answer(&mut self, mailbox: &Mailbox) -> Option<&'a DirectoryAnswer> {
         const UNKNOWN: &DirectoryAnswer = &DirectoryAnswer::Unknown;
-        let directory = self.policy.directory_of(mailbox);
-        let directory =
-            directory.filter(|_| !self.primary.contains(&self.policy.identity(mailbox)));
+        let directory = self.policy.domains().directory_of(mailbox);
+        let directory = directory.filter(|_| {
+            !self
+                .primary
+                .contains(&self.policy.domains().identity(mailbox))
+        });
         let Some(directory) = directory else {
             return Some(UNKNOWN);
         };
-        let mut names: Vec<String> = self.policy.canonical(mailbox).names().collect();
+        let mut names: Vec<String> = self.policy.domains().canonical(mailbox).names().collect();
         names.drain(1..names.len().saturating_sub(MAX_BASE_NAMES).max(1));
         // Postfix sends no partial keys, so such a server handles extensions itself, or refuses them.
         if self.is_in_socketmap(mailbox) {
@@ -236,8 +242,8 @@ impl<'a> Walk<'a> {
     }
 
     fn is_in_socketmap(&self, mailbox: &Mailbox) -> bool {
-        let name = self.policy.directory_of(mailbox);
-        let directory = name.and_then(|name| self.policy.directory(name));
+        let name = self.policy.domains().directory_of(mailbox);
+        let directory = name.and_then(|name| self.policy.directories().get(name));
         directory.is_some_and(|directory| directory.protocol == DirectoryProtocol::Socketmap)
     }
 
@@ -246,18 +252,30 @@ impl<'a> Walk<'a> {
     fn replace(&mut self, mailbox: &Mailbox, listing: &Listing) -> Result<(), TooLarge> {
         let (policy, passed) = (self.policy, self.path.len());
         let real = listing.groups.is_empty().then(|| mailbox.clone());
-        self.visited.insert(policy.identity(mailbox), real);
-        self.steps.push(Step::Leave(policy.identity(mailbox)));
-        (self.path).extend(listing.groups.iter().map(|group| policy.canonical(group)));
-        (self.primary).extend(listing.mailboxes.iter().map(|m| policy.identity(m)));
+        self.visited
+            .insert(policy.domains().identity(mailbox), real);
+        self.steps
+            .push(Step::Leave(policy.domains().identity(mailbox)));
+        (self.path).extend(
+            listing
+                .groups
+                .iter()
+                .map(|group| policy.domains().canonical(group)),
+        );
+        (self.primary).extend(
+            listing
+                .mailboxes
+                .iter()
+                .map(|m| policy.domains().identity(m)),
+        );
         let own_names = self.own_names(mailbox);
         for member in listing.mailboxes.iter().chain(&listing.forwards).rev() {
             if own_names.contains(&CanonicalAddress::without_extensions(member).text()) {
                 let is_respelt = self.is_in_socketmap(mailbox);
                 self.deliver(if is_respelt { member } else { mailbox }.clone());
             } else {
-                self.path.extend(policy.addresses_behind(member));
-                let next = policy.mailboxes(member).map_err(|_| TooLarge)?;
+                self.path.extend(policy.domains().addresses_behind(member));
+                let next = policy.domains().mailboxes(member).map_err(|_| TooLarge)?;
                 self.steps.extend(next.into_iter().rev().map(Step::Visit));
             }
             if self.path.len() > MAX_VISITS {
@@ -273,8 +291,12 @@ impl<'a> Walk<'a> {
     /// Returns the addresses that mean `mailbox` itself in its listing. If the directory knows a
     /// form of it, a shorter one is another recipient, as `it` is for the group `it-team`.
     fn own_names(&self, mailbox: &Mailbox) -> Vec<String> {
-        let names: Vec<String> = self.policy.canonical(mailbox).names().collect();
-        let directory = self.policy.directory_of(mailbox).unwrap_or_default();
+        let names: Vec<String> = self.policy.domains().canonical(mailbox).names().collect();
+        let directory = self
+            .policy
+            .domains()
+            .directory_of(mailbox)
+            .unwrap_or_default();
         let listed = names.iter().find(|address| {
             let question = DirectoryQuestion {
                 directory: directory.to_owned(),
@@ -291,7 +313,9 @@ impl<'a> Walk<'a> {
         let served = self.policy.domains().of(mailbox)?;
         let is_certain = served.directory.is_empty()
             || served.lists(mailbox)
-            || self.primary.contains(&self.policy.identity(mailbox));
+            || self
+                .primary
+                .contains(&self.policy.domains().identity(mailbox));
         (!is_certain).then_some(served)
     }
 
@@ -305,7 +329,7 @@ impl<'a> Walk<'a> {
 
     /// Whether neither the directory of its domain nor the Domain document knows the recipient.
     fn is_unknown(&mut self, named: &Mailbox) -> bool {
-        let named = self.policy.redirected(named);
+        let named = self.policy.domains().redirected(named);
         let served = self.domain_in_doubt(&named);
         served.is_some_and(|served| served.catch_all().is_none())
             && self.answer(&named) == Some(&DirectoryAnswer::Unknown)

@@ -5,7 +5,12 @@ use sealane_records::v1::{self, document::Kind};
 
 /// Returns the warnings for a Directory, and for a Domain or a Submitter that names one.
 pub(crate) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
-    let protocol = |name: &str| policy.directory(name).map(|directory| directory.protocol);
+    let protocol = |name: &str| {
+        policy
+            .directories()
+            .get(name)
+            .map(|directory| directory.protocol)
+    };
     let unusable = |field: &str, name: &str, unfit: DirectoryProtocol| {
         let why = match protocol(name) {
             None => "has to be applied too, or clients get 4xx",
@@ -24,7 +29,7 @@ pub(crate) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
             DirectoryProtocol::Dovecot,
         )),
         Some(Kind::Submitter(x)) if !x.directory.is_empty() => {
-            let mut all = policy.directory_submitters();
+            let mut all = policy.directories().submitters();
             // Dovecot refuses a name that it does not know like a wrong password.
             let is_final = |name: &str| protocol(name) == Some(DirectoryProtocol::Dovecot);
             let first = all.find(|(_, directory)| *directory == x.directory || is_final(directory));
@@ -51,7 +56,7 @@ pub(crate) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
 
 /// Returns a warning if the directory rewrites recipients although its document does not ask for it.
 fn rewriting(name: &str, policy: &PolicySnapshot) -> Option<&'static str> {
-    let directory = policy.directory(name)?;
+    let directory = policy.directories().get(name)?;
     let is_implied = directory.protocol == DirectoryProtocol::Ldap
         && directory.deliver_to == DeliverTo::Unspecified
         && (policy.domains().iter()).any(|(_, domain)| domain.directory == name);

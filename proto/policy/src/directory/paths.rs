@@ -56,13 +56,13 @@ impl DirectoryPaths {
         &self.listings
     }
 
-    /// Like [`PolicySnapshot::addresses_behind`], with the addresses from directories at the end.
+    /// Like [`crate::ServedDomains::addresses_behind`], with the addresses from directories at the end.
     pub fn addresses_behind(
         &self,
         policy: &PolicySnapshot,
         named: &Mailbox,
     ) -> Vec<CanonicalAddress> {
-        let mut all = policy.addresses_behind(named);
+        let mut all = policy.domains().addresses_behind(named);
         if self.addresses > 0 {
             let path = self.by_recipient.get(&named.to_string());
             all.extend(path.into_iter().flatten().cloned());

@@ -2,8 +2,8 @@ mod expansion;
 
 use super::*;
 use crate::{
-    Question, compare, describe_change, explain, hide_passwords, hints, keep_passwords,
-    parse_with_passwords, to_yaml,
+    PolicySnapshot, Question, compare, describe_change, explain, hide_passwords, hints,
+    keep_passwords, parse_with_passwords, to_yaml,
 };
 use sealane_types::ReversePath;
 
@@ -116,7 +116,7 @@ fn urls_are_read_as_people_write_them() {
 fn a_filter_may_span_lines_and_lack_its_outer_parentheses() {
     let filters = "filters:\n  recipients: ou=a b\n  logins: |\n    (&\n      (cn=a b)\n      (!(ou= c))\n    )\n";
     let policy = policy(&format!("{CORP}{filters}"));
-    let directory = policy.directory("corp").unwrap();
+    let directory = policy.directories().get("corp").unwrap();
     assert_eq!(directory.recipient_filter, "(ou=a b)");
     assert_eq!(directory.login_filter, "(&(cn=a b)(!(ou= c)))");
 }
@@ -224,7 +224,10 @@ fn lint_names_a_missing_directory_and_a_submitter_that_nobody_reaches() {
 fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() {
     let user = DirectoryUser::new("ann".into(), &[mailbox("Ann"), mailbox("a@b.example")]);
     let with_staff = policy(&format!("{DOMAIN}{STAFF}"));
-    assert!(with_staff.checks_authors("staff"), "strict is the default");
+    assert!(
+        with_staff.submitters().checks_authors("staff"),
+        "strict is the default"
+    );
     for (from, is_own) in [
         ("\"ANN\"@clinic.example.", true),
         ("ann+x@clinic.example", true),
@@ -239,9 +242,9 @@ fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() 
         assert_eq!(admitted.is_ok(), is_own, "{from}");
         assert!(user.admit_sender(&policy(DOMAIN), "staff", &path).is_err());
     }
-    assert!(with_staff.may_send_from("staff", "b.example"));
+    assert!(with_staff.submitters().may_send_from("staff", "b.example"));
     let limited = policy(&format!("{STAFF}senders: '@clinic.example'\n"));
-    assert!(!limited.may_send_from("staff", "b.example"));
+    assert!(!limited.submitters().may_send_from("staff", "b.example"));
 }
 
 #[test]
@@ -261,8 +264,8 @@ fn scram_is_not_offered_once_a_directory_verifies_passwords() {
     let verifiers = crate::verifiers_of("p", &[1; 16]).unwrap();
     let app =
         format!("kind: Submitter\nname: app\npasswordVerifier: '{verifiers}'\nsenders: '*'\n");
-    assert!(policy(&app).offers_scram());
-    assert!(!policy(&format!("{app}{STAFF}")).offers_scram());
+    assert!(policy(&app).submitters().offers_scram());
+    assert!(!policy(&format!("{app}{STAFF}")).submitters().offers_scram());
 }
 
 #[test]

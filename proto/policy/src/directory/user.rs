@@ -109,7 +109,7 @@ impl DirectoryUser {
     }
 
     fn may_use(&self, policy: &PolicySnapshot, submitter: &str, mailbox: &Mailbox) -> bool {
-        let address = policy.canonical(mailbox);
+        let address = policy.domains().canonical(mailbox);
         let directory = policy.directories.by_submitter.get(submitter);
         let ownership = directory.and_then(|name| policy.directories.ownership.get(name));
         let allowed = ownership.and_then(|ownership| ownership.allows(&self.name, &address));

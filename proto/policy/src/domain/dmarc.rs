@@ -56,7 +56,7 @@ mod tests {
             documents,
         })
         .unwrap();
-        let rule = |mailbox: &str| policy.dmarc(&Mailbox::parse(mailbox).unwrap());
+        let rule = |mailbox: &str| policy.domains().dmarc(&Mailbox::parse(mailbox).unwrap());
         assert_eq!(rule("x@a.example"), super::DmarcRule::default());
         let of_b = rule("x@b.example");
         assert!(of_b.observes && of_b.sealers == ["lists.example"]);

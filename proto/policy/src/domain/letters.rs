@@ -1,6 +1,6 @@
 //! The `letters` field of a Domain: how the mails read that Sealane writes for its senders.
 use crate::{
-    PolicySnapshot,
+    PolicySnapshot, ServedDomains,
     document::{FieldError, err},
     yaml::{ConversionError, words::Word, wrong},
 };
@@ -18,16 +18,18 @@ const MAX_TEXT_CHARS: usize = 2000;
 
 static DEFAULT_STYLE: LazyLock<Style> = LazyLock::new(Style::default);
 
-impl PolicySnapshot {
+impl ServedDomains {
     /// Returns the style of the mails about a message from the address `sender`. It is the default
     /// unless the sender's domain is served and has `letters`.
     pub fn wording_style(&self, sender: &str) -> &Style {
         let sender = Mailbox::parse(sender).ok();
-        let served = sender.and_then(|sender| self.domains().of(&sender));
+        let served = sender.and_then(|sender| self.of(&sender));
         let style = served.and_then(|served| served.letters.as_deref());
         style.unwrap_or_else(|| LazyLock::force(&DEFAULT_STYLE))
     }
+}
 
+impl PolicySnapshot {
     /// Whether a Content document has roots or keys for mail from the address `from` to `to`.
     /// Without one, no signed reply to an offer can count.
     pub fn trusts_signatures(&self, from: &str, to: &str) -> bool {
@@ -204,14 +206,18 @@ mod tests {
         let again = parse_yaml(to_yaml(&documents), "f", &mut || [0; 16]).unwrap();
         assert!(again.iter().map(|d| d.wire()).eq(&documents));
         let policy = PolicySnapshot::new(1, documents).unwrap();
-        let style = policy.wording_style("Ann@A.Example");
+        let style = policy.domains().wording_style("Ann@A.Example");
         assert_eq!(style.organisation.as_deref(), Some("Bank Zürich"));
         assert_eq!(style.language, Language::German);
         assert_eq!(style.time_zone.name(), "Europe/Zurich");
         assert_eq!(style.texts.footer, "Bahnhofstr. 1\nZürich");
-        assert_eq!(policy.wording_style("ann@old.example"), style);
+        assert_eq!(policy.domains().wording_style("ann@old.example"), style);
         for other in ["ann@b.example", "ann@sub.a.example", ""] {
-            assert_eq!(*policy.wording_style(other), Style::default(), "{other}");
+            assert_eq!(
+                *policy.domains().wording_style(other),
+                Style::default(),
+                "{other}"
+            );
         }
     }
 

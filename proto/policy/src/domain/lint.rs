@@ -22,7 +22,7 @@ fn about_catch_all(document: &v1::DomainDocument) -> Option<String> {
 fn caught_members(document: &v1::DomainDocument, policy: &PolicySnapshot) -> Vec<String> {
     let is_caught = |member: &&String| {
         Mailbox::parse(member).is_ok_and(|member| {
-            let member = policy.redirected(&member);
+            let member = policy.domains().redirected(&member);
             let served = policy.domains().of(&member);
             let alias = served.and_then(|served| served.alias(&member));
             alias.is_some_and(|(name, all)| name == CATCH_ALL && !all.contains(&member))
@@ -42,11 +42,11 @@ fn caught_members(document: &v1::DomainDocument, policy: &PolicySnapshot) -> Vec
 
 fn about_target(target: &str, policy: &PolicySnapshot) -> Option<String> {
     let postmaster = Mailbox::parse(&format!("postmaster@{target}")).ok()?;
-    if !policy.is_local(&postmaster) {
+    if !policy.domains().is_local(&postmaster) {
         return Some(format!(
             "aliasOf: no Domain serves {target}, so mail for every local part is accepted and forwarded there"
         ));
     }
-    let is_circle = policy.accepts(&postmaster).is_err();
+    let is_circle = policy.domains().accepts(&postmaster).is_err();
     is_circle.then(|| format!("aliasOf: {target} leads in a circle, so all mail is refused"))
 }

@@ -1,11 +1,11 @@
 //! Which domains have the subject and the attachments of their mail recorded for proofs.
-use crate::PolicySnapshot;
+use crate::ServedDomains;
 use sealane_types::Mailbox;
 
-impl PolicySnapshot {
+impl ServedDomains {
     /// Whether the domain of `mailbox` has `proofManifest`.
     pub fn keeps_manifest(&self, mailbox: &Mailbox) -> bool {
-        let served = self.domains().of(mailbox);
+        let served = self.of(mailbox);
         served.is_some_and(|served| served.proof_manifest)
     }
 }

@@ -1,6 +1,6 @@
 //! The MTA-STS policy (RFC 8461) that relays serve for a domain.
 use crate::{
-    PolicySnapshot,
+    ServedDomains,
     content::{name_of, parse_keyword},
     document::{FieldError, err, name_is_domain},
     yaml::{
@@ -71,15 +71,15 @@ impl MtaStsPolicy {
     }
 }
 
-impl PolicySnapshot {
+impl ServedDomains {
     /// Returns the MTA-STS policy of a served domain, given in lower case.
     pub fn mta_sts(&self, domain: &str) -> Option<&MtaStsPolicy> {
-        self.domains().get(domain)?.mta_sts.as_ref()
+        self.get(domain)?.mta_sts.as_ref()
     }
 
     /// Returns the names of the policy hosts of all domains that have an MTA-STS policy.
     pub fn mta_sts_hosts(&self) -> impl Iterator<Item = String> {
-        let with_policy = self.domains().iter().filter(|(_, d)| d.mta_sts.is_some());
+        let with_policy = self.iter().filter(|(_, d)| d.mta_sts.is_some());
         with_policy.map(|(name, _)| mta_sts_host(name))
     }
 }
@@ -168,6 +168,7 @@ pub(crate) fn check(domain: &v1::DomainDocument) -> Result<(), FieldError> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::PolicySnapshot;
     use crate::{parse_yaml, to_yaml};
 
     fn parse(field: &str) -> Result<Vec<v1::Document>, String> {
@@ -178,8 +179,8 @@ mod tests {
 
     fn policy(field: &str) -> MtaStsPolicy {
         let snapshot = PolicySnapshot::new(1, parse(field).unwrap()).unwrap();
-        assert!(snapshot.mta_sts_hosts().eq(["mta-sts.a.example"]));
-        snapshot.mta_sts("a.example").unwrap().clone()
+        assert!(snapshot.domains().mta_sts_hosts().eq(["mta-sts.a.example"]));
+        snapshot.domains().mta_sts("a.example").unwrap().clone()
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod address;
 pub(crate) use address::{has_prefix, original};
 
 use crate::{
-    PolicySnapshot,
+    PolicySnapshot, ServedDomains,
     document::{FieldError, err},
     domain::aliases,
 };
@@ -84,6 +84,47 @@ pub enum NotRewritten {
     UnfitSender,
 }
 
+impl ServedDomains {
+    /// Returns the SRS address in `domain` that stands for `sender` from `now_ms` on.
+    pub fn srs_sender(
+        &self,
+        domain: &str,
+        sender: &Mailbox,
+        now_ms: u64,
+    ) -> Result<Mailbox, NotRewritten> {
+        let srs = self.get(domain).and_then(|d| d.srs.as_ref());
+        let secret = &srs.ok_or(NotRewritten::SwitchedOff)?.secret;
+        if secret.is_empty() {
+            return Err(NotRewritten::NoSecret);
+        }
+        address::rewrite(sender, domain, secret, now_ms).ok_or(NotRewritten::UnfitSender)
+    }
+
+    /// Refuses a recipient that is, or is redirected to, a forged or expired SRS address (INV-3).
+    pub(crate) fn verify_srs(&self, recipient: &Mailbox, now_ms: u64) -> Result<(), Reply> {
+        for address in self.path(recipient) {
+            let served = self.of(&address).filter(|d| d.is_srs(&address));
+            let Some(srs) = served.and_then(|served| served.srs.as_ref()) else {
+                continue;
+            };
+            address::verify(&address, &srs.secret, now_ms).map_err(|why| {
+                let text = match why {
+                    Invalid::Forged => "This SRS address is not valid",
+                    Invalid::Expired => "This SRS address has expired",
+                };
+                Reply::new(550, (5, 1, 1), text)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Whether [`Self::verify_srs`] has anything to verify for this recipient.
+    pub(crate) fn is_srs(&self, recipient: &Mailbox) -> bool {
+        let mut path = self.path(recipient);
+        path.any(|address| (self.of(&address)).is_some_and(|d| d.is_srs(&address)))
+    }
+}
+
 impl PolicySnapshot {
     /// Returns the domain of the SRS address for mail to `named`, or `None` if the mail keeps its
     /// sender. This applies only to those mailboxes behind `named` that are not
@@ -97,7 +138,7 @@ impl PolicySnapshot {
         sender.mailbox().filter(|sender| self.is_outsider(sender))?;
         // The holder of one SRS address could otherwise write to it in anybody's name, and so
         // obtain a valid address for that sender (INV-3).
-        if self.is_srs(named) {
+        if self.domains().is_srs(named) {
             return None;
         }
         let domains = self.domains();
@@ -105,7 +146,7 @@ impl PolicySnapshot {
             domains.of(address).is_some_and(|d| d.srs.is_some())
                 && (address == named
                     || aliases::is_alias(domains, address)
-                    || self.directory_of(address).is_some())
+                    || self.domains().directory_of(address).is_some())
         };
         let passed = aliases::reachable(domains, named);
         match passed.iter().find(|address| forwards(address)) {
@@ -132,46 +173,11 @@ impl PolicySnapshot {
             let served = self.domains().get(domain.as_str());
             served.is_some_and(|served| served.srs.is_some())
         };
-        self.senders(submitter)?.domains().find(has_srs).cloned()
-    }
-
-    /// Returns the SRS address in `domain` that stands for `sender` from `now_ms` on.
-    pub fn srs_sender(
-        &self,
-        domain: &str,
-        sender: &Mailbox,
-        now_ms: u64,
-    ) -> Result<Mailbox, NotRewritten> {
-        let srs = self.domains().get(domain).and_then(|d| d.srs.as_ref());
-        let secret = &srs.ok_or(NotRewritten::SwitchedOff)?.secret;
-        if secret.is_empty() {
-            return Err(NotRewritten::NoSecret);
-        }
-        address::rewrite(sender, domain, secret, now_ms).ok_or(NotRewritten::UnfitSender)
-    }
-
-    /// Refuses a recipient that is, or is redirected to, a forged or expired SRS address (INV-3).
-    pub(crate) fn verify_srs(&self, recipient: &Mailbox, now_ms: u64) -> Result<(), Reply> {
-        for address in self.domains().path(recipient) {
-            let served = self.domains().of(&address).filter(|d| d.is_srs(&address));
-            let Some(srs) = served.and_then(|served| served.srs.as_ref()) else {
-                continue;
-            };
-            address::verify(&address, &srs.secret, now_ms).map_err(|why| {
-                let text = match why {
-                    Invalid::Forged => "This SRS address is not valid",
-                    Invalid::Expired => "This SRS address has expired",
-                };
-                Reply::new(550, (5, 1, 1), text)
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Whether [`Self::verify_srs`] has anything to verify for this recipient.
-    pub(crate) fn is_srs(&self, recipient: &Mailbox) -> bool {
-        let mut path = self.domains().path(recipient);
-        path.any(|address| (self.domains().of(&address)).is_some_and(|d| d.is_srs(&address)))
+        self.submitters()
+            .senders(submitter)?
+            .domains()
+            .find(has_srs)
+            .cloned()
     }
 }
 

@@ -81,8 +81,14 @@ fn every_look_up_takes_the_most_specific_domain() {
         assert_eq!(policy.route_document(domain), route.map(|_| key.clone()));
         assert_eq!(explained(&policy, "", "", &to).decided_by.document, key);
         let to = mailbox(&to);
-        assert_eq!(policy.dmarc(&to).observes, document == ".clinic.example");
-        assert_eq!(policy.asks_next_hop(&to), route == Some("labs.example"));
+        assert_eq!(
+            policy.domains().dmarc(&to).observes,
+            document == ".clinic.example"
+        );
+        assert_eq!(
+            policy.domains().asks_next_hop(&to),
+            route == Some("labs.example")
+        );
     }
 }
 
@@ -176,7 +182,7 @@ fn an_alias_domain_has_the_recipients_of_its_target() {
             ("eve@x.example", "5.1.1"),
         ],
     );
-    assert!(policy.dmarc(&mailbox("ann@a.example")).observes);
+    assert!(policy.domains().dmarc(&mailbox("ann@a.example")).observes);
     let by = |to| explained(&policy, "", "", to).decided_by.to_string();
     assert_eq!(by("ann@a.example"), "Domain/a.example: aliasOf");
     assert_eq!(by("eve@a.example"), "Domain/b.example: recipients");
@@ -210,7 +216,7 @@ fn deduplicate_is_off_by_default_and_survives_a_round_trip() {
         "kind: Submitter, name: b, networks: 10.0.0.2, listener: mx, senders: '*'",
     ];
     let policy = policy(&all);
-    assert!(policy.deduplicates("a") && !policy.deduplicates("b"));
+    assert!(policy.submitters().deduplicates("a") && !policy.submitters().deduplicates("b"));
     let output = explained(&policy, "10.0.0.1", "ann@a.example", "x@far.example");
     let note = "whether the message was sent before, for Submitter/a: deduplicate";
     assert!(output.not_asked.iter().any(|text| text == note));
@@ -236,7 +242,8 @@ fn only_a_submitter_with_mx_relays_on_port_25() {
     }
     assert!(
         policy
-            .admit_submitter(ListenerRole::Submission, "only25")
+            .submitters()
+            .admit(ListenerRole::Submission, "only25")
             .is_err()
     );
 }
@@ -267,7 +274,11 @@ fn forwards_allows_the_addresses_of_outsiders_only() {
         ("xa.example", false),
         ("far.example", false),
     ] {
-        assert_eq!(policy.may_send_from("exchange", domain), may, "{domain}");
+        assert_eq!(
+            policy.submitters().may_send_from("exchange", domain),
+            may,
+            "{domain}"
+        );
     }
 }
 
@@ -366,6 +377,6 @@ fn a_domain_may_have_a_hundred_thousand_aliases() {
     let yaml = format!("kind: Domain\nname: a.example\naliases:\n{aliases}");
     let documents = crate::parse_yaml(yaml, "t", &mut || [1; 16]).unwrap();
     let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();
-    let found = policy.mailboxes(&mailbox("u99999@a.example"));
+    let found = policy.domains().mailboxes(&mailbox("u99999@a.example"));
     assert_eq!(found, Ok(vec![mailbox("u99999@b.example")]));
 }

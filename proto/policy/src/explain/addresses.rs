@@ -13,8 +13,9 @@ impl PolicySnapshot {
         user: Option<&'a str>,
         client: Option<IpAddr>,
     ) -> (Listener, Option<&'a str>) {
-        let known = user.or_else(|| self.submitter_at(client?));
-        let submits = known.is_some_and(|name| self.may_use(ListenerRole::Submission, name));
+        let known = user.or_else(|| self.submitters().at(client?));
+        let submits =
+            known.is_some_and(|name| self.submitters().may_use(ListenerRole::Submission, name));
         let listener = given.unwrap_or(if submits {
             Listener::Submission
         } else {
@@ -23,7 +24,7 @@ impl PolicySnapshot {
         let submitter = match listener {
             Listener::Submission | Listener::Submissions => known,
             Listener::Https => user,
-            Listener::Mx => known.filter(|name| self.may_use(ListenerRole::Mx, name)),
+            Listener::Mx => known.filter(|name| self.submitters().may_use(ListenerRole::Mx, name)),
             Listener::SmtpsRelay => None,
         };
         (listener, submitter)
@@ -47,20 +48,20 @@ pub(super) fn accepting_field(policy: &PolicySnapshot, named: &Mailbox) -> Sourc
         _ => "recipients",
     };
     let field = redirecting_field(policy, named).unwrap_or(otherwise);
-    source(policy.domain_key_of(named), field)
+    source(policy.domains().key_of(named), field)
 }
 
 /// Returns the field under which the MX listener refuses `named`, which is in a served domain.
 pub(super) fn refusing_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
-    let redirected = policy.redirected(named);
-    let refused = Some(&*redirected).filter(|last| policy.is_local(last));
+    let redirected = policy.domains().redirected(named);
+    let refused = Some(&*redirected).filter(|last| policy.domains().is_local(last));
     let refused = refused.unwrap_or(named);
     let field = redirecting_field(policy, refused).unwrap_or("recipients");
-    source(policy.domain_key_of(refused), field)
+    source(policy.domains().key_of(refused), field)
 }
 
 /// Returns the field that leads from `named` to other mailboxes.
 pub(super) fn expanding_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
     let field = redirecting_field(policy, named).unwrap_or("aliases");
-    source(policy.domain_key_of(named), field)
+    source(policy.domains().key_of(named), field)
 }

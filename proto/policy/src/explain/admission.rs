@@ -39,12 +39,14 @@ pub(super) fn sender(
         let why = "nobody logs in, and the client is in no submitter's network";
         return Err(Refusal::new(&reply, source("", "networks")).because(Some(why)));
     };
-    if !out.by_network && !client.is_directory_user && !policy.can_log_in(name) {
+    if !out.by_network && !client.is_directory_user && !policy.submitters().can_log_in(name) {
         let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");
         let why = "there is no such submitter with a password";
         return Err(Refusal::new(&reply, field_of(name, "password")).because(Some(why)));
     }
-    let admitted = policy.admit_submitter(ListenerRole::of(client.port), name);
+    let admitted = policy
+        .submitters()
+        .admit(ListenerRole::of(client.port), name);
     admitted.map_err(|reply| Refusal::new(&reply, field_of(name, "listener")))?;
     if client.port == Listener::Mx {
         out.because = Some("its mail counts as a submission");
@@ -53,11 +55,11 @@ pub(super) fn sender(
     out.decided_by = field_of(name, if is_forwarded { "forwards" } else { "senders" });
     let admitted = policy.admit_sender(client.role(), client.submitter, &question.from);
     admitted.map_err(|reply| Refusal::new(&reply, out.decided_by.clone()))?;
-    if policy.deduplicates(name) {
+    if policy.submitters().deduplicates(name) {
         let by = field_of(name, "deduplicate");
         (out.not_asked).push(format!("whether the message was sent before, for {by}"));
     }
-    if let Some(quota) = policy.quota(name) {
+    if let Some(quota) = policy.submitters().quota(name) {
         let by = field_of(name, "quota");
         (out.not_asked).push(format!("the queue, for {by} of {quota}"));
     }
@@ -90,12 +92,12 @@ pub(super) fn note_verification(
     out: &mut Explanation,
 ) {
     directory::note(policy, &recipient.mailboxes, out);
-    if policy.is_srs(&recipient.named) {
+    if policy.domains().is_srs(&recipient.named) {
         (out.not_asked).push("the hash and the age of the SRS address".to_owned());
     }
-    let redirected = policy.redirected(&recipient.named);
-    if client.role() == ListenerRole::Mx && policy.asks_next_hop(&redirected) {
-        let by = source(policy.domain_key_of(&redirected), "recipients");
+    let redirected = policy.domains().redirected(&recipient.named);
+    if client.role() == ListenerRole::Mx && policy.domains().asks_next_hop(&redirected) {
+        let by = source(policy.domains().key_of(&redirected), "recipients");
         out.not_asked.push(format!("the next hop, for {by}"));
     }
 }
@@ -107,11 +109,11 @@ pub(super) fn submission(
     name: &str,
     out: &mut Explanation,
 ) -> Result<(), Refusal> {
-    if policy.suppresses(name) {
+    if policy.submitters().suppresses(name) {
         let by = field_of(name, "suppress");
         (out.not_asked).push(format!("the suppression list, for {by}"));
     }
-    if policy.checks_authors(name) {
+    if policy.submitters().checks_authors(name) {
         let by = field_of(name, "from");
         match &question.author {
             None => out.not_asked.push(format!("the From field, for {by}")),
@@ -128,11 +130,11 @@ impl PolicySnapshot {
         let Some(named) = self.qualified(mailbox) else {
             return (source("", "name"), Some("no domain is served"));
         };
-        let key = self.domain_key_of(&named);
-        if !named.domain().is_some_and(|d| self.serves(d)) {
+        let key = self.domains().key_of(&named);
+        if !named.domain().is_some_and(|d| self.domains().serves(d)) {
             return (source(key, "name"), Some("there is no such document"));
         }
-        if self.accepts(&named).is_ok() {
+        if self.domains().accepts(&named).is_ok() {
             return (source(key, "aliases"), None);
         }
         (addresses::refusing_field(self, &named), None)

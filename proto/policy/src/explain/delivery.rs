@@ -98,8 +98,9 @@ impl PolicySnapshot {
             protection: None,
             pickup: None,
             utf8_header: self
-                .destination_key_with(domain, |d| d.sends_utf8_header.is_some())
-                .filter(|_| self.sends_utf8_header(domain) == Some(true))
+                .destinations()
+                .key_with(domain, |d| d.sends_utf8_header.is_some())
+                .filter(|_| self.destinations().sends_utf8_header(domain) == Some(true))
                 .map(|document| source(document, "utf8Header")),
             next_hop: first.address,
             implicit_tls: first.implicit_tls,
@@ -113,14 +114,14 @@ impl PolicySnapshot {
             tls_level: first.tls_level,
             tls_names: way.tls.names.clone(),
             tls: from(
-                self.destination_key_with(domain, |d| d.tls.is_some()),
+                self.destinations().key_with(domain, |d| d.tls.is_some()),
                 "tls",
             ),
             delays: retry.delays_ms.iter().map(|ms| yaml::ms(*ms)).collect(),
             lifetime: yaml::ms(retry.lifetime_ms),
             tls_lifetime: yaml::ms(retry.tls_lifetime_ms),
             retry: from(
-                self.destination_key_with(domain, |d| d.retry.is_some()),
+                self.destinations().key_with(domain, |d| d.retry.is_some()),
                 "retry",
             ),
             connections: limits.connections,
@@ -128,7 +129,7 @@ impl PolicySnapshot {
             messages_per_minute: limits.messages_per_minute,
             connections_per_minute: limits.connections_per_minute,
             limits: from(
-                self.destination_key_with(domain, |d| d.limits.is_some()),
+                self.destinations().key_with(domain, |d| d.limits.is_some()),
                 "limits",
             ),
         })

@@ -30,9 +30,9 @@ impl fmt::Display for Login<'_> {
 /// question may also name the submitter that has the directory.
 pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question) -> Option<Login<'a>> {
     let user = question.user.as_deref();
-    let user = user.filter(|user| !policy.can_log_in(user))?;
-    let named = policy.directory_submitters().find(|(s, _)| *s == user);
-    let (submitter, directory) = named.or_else(|| policy.directory_submitters().next())?;
+    let user = user.filter(|user| !policy.submitters().can_log_in(user))?;
+    let named = policy.directories().submitters().find(|(s, _)| *s == user);
+    let (submitter, directory) = named.or_else(|| policy.directories().submitters().next())?;
     Some(Login {
         submitter,
         directory,
@@ -46,7 +46,10 @@ pub(super) fn note<'a>(
     out: &mut Explanation,
 ) {
     let describe = |mailbox| {
-        let (directory, domain) = (policy.directory_of(mailbox)?, policy.domain_key_of(mailbox));
+        let (directory, domain) = (
+            policy.domains().directory_of(mailbox)?,
+            policy.domains().key_of(mailbox),
+        );
         Some(format!("Directory/{directory}, for {domain}: recipients"))
     };
     let mut lines: BTreeSet<_> = mailboxes.into_iter().filter_map(describe).collect();

@@ -36,7 +36,7 @@ pub(super) fn explain(
     });
     let is_required =
         |number| (envelope.plan.as_ref()).is_some_and(|plan| plan.requires_encryption(number));
-    let reads_author = draft.may_be_protected(policy) && policy.requires_encryption();
+    let reads_author = draft.may_be_protected(policy) && policy.protections().requires_encryption();
     if reads_author && author.is_none() && !(0..).take(out.deliveries.len()).all(is_required) {
         (out.not_asked).push("the From field, for encrypt.require of its domain".to_owned());
     }
@@ -49,7 +49,7 @@ fn describe(
     author: Option<&Mailbox>,
     out: &mut Explanation,
 ) {
-    let Some(rule) = policy.protection(&plan.domain) else {
+    let Some(rule) = policy.protections().of(&plan.domain) else {
         return;
     };
     let document = format!("Protection/{}", plan.domain);

@@ -7,10 +7,16 @@ use std::collections::BTreeSet;
 const MAX_NAMES: usize = 10;
 
 pub(super) fn explain(policy: &PolicySnapshot, submitter: Option<&str>, out: &mut Explanation) {
-    let bulk = submitter.filter(|name| policy.is_bulk(name));
+    let bulk = submitter.filter(|name| policy.submitters().is_bulk(name));
     out.bulk = bulk.map(|name| source(format!("Submitter/{name}"), "priority"));
-    let mut names: Vec<&str> = policy.providers().take(MAX_NAMES).collect();
-    names.extend(policy.providers().nth(MAX_NAMES).map(|_| "…"));
+    let mut names: Vec<&str> = policy.destinations().providers().take(MAX_NAMES).collect();
+    names.extend(
+        policy
+            .destinations()
+            .providers()
+            .nth(MAX_NAMES)
+            .map(|_| "…"),
+    );
     let names = names.join(", ");
     let by_mx = out.deliveries.iter().filter(|d| d.next_hop.is_none());
     let domains = by_mx.filter_map(|d| Some(d.mailbox.rsplit_once('@')?.1));

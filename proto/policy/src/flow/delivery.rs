@@ -55,8 +55,11 @@ impl<'a> FlowPlan<'a> {
             }
         }
         if !plan.copies.is_empty() {
-            let mut known: HashSet<_> = mailboxes.iter().map(|m| policy.identity(m)).collect();
-            (plan.copies).retain(|(mailbox, _)| known.insert(policy.identity(mailbox)));
+            let mut known: HashSet<_> = mailboxes
+                .iter()
+                .map(|m| policy.domains().identity(m))
+                .collect();
+            (plan.copies).retain(|(mailbox, _)| known.insert(policy.domains().identity(mailbox)));
         }
         plan
     }
@@ -97,7 +100,7 @@ fn without_limits(route: &v1::Route) -> v1::Route {
 /// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
 /// passed on as it is, so that a fault of the copy does not refuse the message.
 fn expanded(policy: &PolicySnapshot, named: &Mailbox) -> Vec<Mailbox> {
-    (policy.mailboxes(named)).unwrap_or_else(|_| vec![named.clone()])
+    (policy.domains().mailboxes(named)).unwrap_or_else(|_| vec![named.clone()])
 }
 
 /// A queued message needs a route with a login, which is no longer in the policy.
@@ -117,12 +120,13 @@ impl PolicySnapshot {
                 .flat_map(|text| Mailbox::parse(text))
             {
                 for mailbox in expanded(self, &named) {
-                    let both = [&named, &mailbox].map(|address| self.canonical(address));
+                    let both = [&named, &mailbox].map(|address| self.domains().canonical(address));
                     let requires = |p: &&ProtectionRule| {
                         both.iter().any(|a| p.encryption(a) == Encryption::Required)
                     };
                     found.extend(
                         self.protections()
+                            .iter()
                             .filter(requires)
                             .map(|p| (rule, mailbox.clone(), p)),
                     );

@@ -11,7 +11,9 @@ pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec
         let Some(when) = &rule.when else { continue };
         let mut hint = |text| out.push(format!("rules: {}: {text}", name_of(rule)));
         // A file without any Submitter is only a part of the policy.
-        let is_unknown = |name: &&String| policy.has_submitters() && policy.senders(name).is_none();
+        let is_unknown = |name: &&String| {
+            policy.submitters().any() && policy.submitters().senders(name).is_none()
+        };
         for name in rule.submitters.iter().filter(is_unknown) {
             hint(format!("submitter: there is no Submitter {name:?}"));
         }
@@ -76,13 +78,15 @@ fn mailboxes(addresses: &[String]) -> impl Iterator<Item = Mailbox> {
 
 fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
-    if mailbox.domain().is_some_and(|d| policy.serves(d)) && policy.accepts(mailbox).is_err() {
+    if mailbox.domain().is_some_and(|d| policy.domains().serves(d))
+        && policy.domains().accepts(mailbox).is_err()
+    {
         out.push(format!(
             "{mailbox} is in no `recipients`: does the mailbox exist?"
         ));
     }
-    let behind = policy.addresses_behind(mailbox);
-    for content in policy.contents().map(|rule| rule.document()) {
+    let behind = policy.domains().addresses_behind(mailbox);
+    for content in policy.contents().iter().map(|rule| rule.document()) {
         let to = crate::address::AddressPatterns::new(&content.to);
         if behind.iter().any(|address| to.matches(address)) {
             out.push(format!(
@@ -97,8 +101,9 @@ fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
 fn about_route(route: &v1::Route, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
     for named in mailboxes(&when.to) {
-        let is_itself = |m: &Mailbox| policy.identity(m) == policy.identity(&named);
-        if (policy.mailboxes(&named)).is_ok_and(|all| !all.iter().any(is_itself)) {
+        let is_itself =
+            |m: &Mailbox| policy.domains().identity(m) == policy.domains().identity(&named);
+        if (policy.domains().mailboxes(&named)).is_ok_and(|all| !all.iter().any(is_itself)) {
             out.push(format!(
                 "{named} is an alias, and routes go by the final mailbox: name its members in `to`"
             ));

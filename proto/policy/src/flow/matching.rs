@@ -196,7 +196,7 @@ impl PolicySnapshot {
             rule.route().is_some()
                 && rule.spec.submitters.is_empty()
                 && (selects(ListenerRole::Submission)
-                    || (self.is_local(mailbox) && selects(ListenerRole::Mx)))
+                    || (self.domains().is_local(mailbox) && selects(ListenerRole::Mx)))
         });
         found.map(Arc::as_ref)
     }
@@ -235,7 +235,10 @@ impl PolicySnapshot {
             .flat_map(|text| Mailbox::parse(text))
             .collect();
         let mailboxes = draft.mailboxes();
-        let from = facts.from.mailbox().map(|from| self.canonical(from));
+        let from = facts
+            .from
+            .mailbox()
+            .map(|from| self.domains().canonical(from));
         let behind = LazyCell::new(|| {
             let addresses =
                 |to| Addresses::new(self, facts.from, draft.paths().addresses_behind(self, to));

@@ -121,7 +121,7 @@ impl PolicySnapshot {
         let (numbers, mut new) = self.number_members(envelope, number, &members.mailboxes)?;
         let sender = ReversePath::parse(&envelope.reverse_path).unwrap_or(ReversePath::NULL);
         let mut plan = envelope.plan.take().unwrap_or_default();
-        if !submitter.is_empty() && self.has_protections() {
+        if !submitter.is_empty() && self.protections().any() {
             if plan.paths.is_empty() {
                 let all = FinalRecipient::all(&envelope.recipients);
                 let mail = Mail {
@@ -173,17 +173,19 @@ impl PolicySnapshot {
         let others = FinalRecipient::all(&envelope.recipients).into_iter();
         let others = others.filter(|other| other.number != number);
         let mut known: HashMap<_, _> = others
-            .map(|o| (self.identity(&o.mailbox), o.number))
+            .map(|o| (self.domains().identity(&o.mailbox), o.number))
             .collect();
         let count = u32::try_from(envelope.recipients.len()).unwrap_or(u32::MAX);
         let mut free = [number].into_iter().chain(count..);
         let (mut numbers, mut new) = (Vec::new(), Vec::new());
         for mailbox in mailboxes {
-            let number = known.entry(self.identity(mailbox)).or_insert_with(|| {
-                let number = free.next().unwrap_or(u32::MAX);
-                new.push((number, mailbox));
-                number
-            });
+            let number = known
+                .entry(self.domains().identity(mailbox))
+                .or_insert_with(|| {
+                    let number = free.next().unwrap_or(u32::MAX);
+                    new.push((number, mailbox));
+                    number
+                });
             numbers.push(*number);
         }
         match envelope.recipients.len() + new.len() > MAX_RECIPIENTS + 1 {
@@ -230,11 +232,14 @@ impl PolicySnapshot {
         let mut known = HashSet::new();
         for recipient in mem::take(&mut envelope.recipients) {
             let named = Mailbox::parse(&recipient.mailbox).ok();
-            let Some(mailboxes) = named.and_then(|named| self.mailboxes(&named).ok()) else {
+            let Some(mailboxes) = named.and_then(|named| self.domains().mailboxes(&named).ok())
+            else {
                 envelope.recipients.push(recipient);
                 continue;
             };
-            let new = mailboxes.iter().filter(|m| known.insert(self.identity(m)));
+            let new = mailboxes
+                .iter()
+                .filter(|m| known.insert(self.domains().identity(m)));
             envelope.recipients.extend(new.map(|mailbox| v1::Recipient {
                 mailbox: mailbox.as_given().to_owned(),
                 ..recipient.clone()
@@ -244,7 +249,9 @@ impl PolicySnapshot {
 
     fn plan_added(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
         self.add_route(envelope, recipient);
-        if self.directory_of(&recipient.mailbox).is_some() && !mutant!(LeavesOwnMailUnplanned) {
+        if self.domains().directory_of(&recipient.mailbox).is_some()
+            && !mutant!(LeavesOwnMailUnplanned)
+        {
             let plan = envelope.plan.get_or_insert_default();
             insert(&mut plan.unresolved, recipient.number);
         }

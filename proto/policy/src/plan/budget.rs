@@ -57,7 +57,7 @@ impl AddressCosts {
                 .iter()
                 .map(|rule| rule.address_cost(role));
             let flow = (policy.flow_rules().iter()).map(|rule| rule.selector().address_cost(role));
-            access.chain(flow).sum::<u64>() + policy.contents().len() as u64
+            access.chain(flow).sum::<u64>() + policy.contents().iter().len() as u64
         };
         Self {
             mx: cost(ListenerRole::Mx),

@@ -40,7 +40,7 @@ impl PolicySnapshot {
         }
         let path = ReversePath::parse(path).ok();
         let domain = path.as_ref().and_then(|p| p.mailbox()?.domain());
-        if !domain.is_some_and(|domain| self.serves(domain)) {
+        if !domain.is_some_and(|domain| self.domains().serves(domain)) {
             let why = "answers would not come back through this relay: no Domain document serves the sender's domain";
             return refused(550, (5, 7, 1), why);
         }

@@ -31,7 +31,7 @@ pub struct ExpandedRecipient {
 impl ExpandedRecipient {
     pub(crate) fn without_directories(policy: &PolicySnapshot, taken: AcceptedRecipient) -> Self {
         Self {
-            behind: policy.addresses_behind(&taken.named),
+            behind: policy.domains().addresses_behind(&taken.named),
             named: taken.named,
             mailboxes: taken.mailboxes,
             paths: DirectoryPaths::default(),
@@ -50,7 +50,7 @@ pub struct Draft {
     submitter: Option<String>,
     sender: ReversePath,
     recipients: Vec<v1::Recipient>,
-    /// The [`PolicySnapshot::identity`] of each mailbox in `recipients`, to detect duplicates.
+    /// The [`crate::ServedDomains::identity`] of each mailbox in `recipients`, to detect duplicates.
     known: HashSet<String>,
     /// The indexes in `recipients` that get an SRS address as their sender, by its domain.
     srs: BTreeMap<DomainName, Vec<u32>>,
@@ -95,7 +95,9 @@ impl Draft {
         } = recipient;
         let (is_alias, count) = (mailboxes.iter().ne([&named]), mailboxes.len());
         let mailboxes = mailboxes.into_iter();
-        let mut new: Vec<_> = mailboxes.map(|m| (policy.identity(&m), m)).collect();
+        let mut new: Vec<_> = mailboxes
+            .map(|m| (policy.domains().identity(&m), m))
+            .collect();
         new.retain(|(identity, _)| !self.known.contains(identity));
         if self.recipients.len() + new.len() > MAX_RECIPIENTS || !self.paths.try_add(paths) {
             return Err(TooManyRecipients);
@@ -117,7 +119,9 @@ impl Draft {
                 .into_iter()
                 .chain([&named])
                 .chain(new.iter().map(|(_, mailbox)| mailbox));
-            self.manifest_keeper = parties.find(|party| policy.keeps_manifest(party)).cloned();
+            self.manifest_keeper = parties
+                .find(|party| policy.domains().keeps_manifest(party))
+                .cloned();
         }
         self.note_forwards(policy, &named, new.iter().map(|(_, mailbox)| mailbox));
 
@@ -151,7 +155,9 @@ impl Draft {
         mailboxes: impl Iterator<Item = &'a Mailbox>,
     ) {
         let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
-        let outside = mailboxes.zip(next..).filter(|(m, _)| !policy.is_local(m));
+        let outside = mailboxes
+            .zip(next..)
+            .filter(|(m, _)| !policy.domains().is_local(m));
         let mut numbers = outside.map(|(_, number)| number).peekable();
         if numbers.peek().is_some()
             && let Some(domain) = policy.srs_domain(self.submitter.as_deref(), &self.sender, named)

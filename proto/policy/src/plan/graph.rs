@@ -153,7 +153,7 @@ impl AddressGraph {
 
     fn add(&mut self, policy: &PolicySnapshot, address: Option<&Mailbox>) -> usize {
         self.nodes.push(Node {
-            address: address.map(|address| (address.clone(), policy.canonical(address))),
+            address: address.map(|address| (address.clone(), policy.domains().canonical(address))),
             is_named: false,
             next: Vec::new(),
             previous: Vec::new(),
@@ -169,7 +169,9 @@ impl AddressGraph {
 
 impl Builder<'_> {
     fn mailbox(&mut self, mailbox: &Mailbox) -> usize {
-        let entry = self.mailboxes.entry(self.policy.identity(mailbox));
+        let entry = self
+            .mailboxes
+            .entry(self.policy.domains().identity(mailbox));
         *entry.or_insert_with(|| self.graph.add(self.policy, Some(mailbox)))
     }
 
@@ -190,8 +192,8 @@ impl Builder<'_> {
     /// Without the answers of a directory, a group there is assumed to lead to the recipient whose
     /// ORCPT names it. The edge runs only forwards: rules for the group apply, and its key does not.
     fn assume_membership(&mut self, named: &Mailbox, recipient: usize) {
-        let group = self.policy.redirected(named);
-        if self.policy.directory_of(&group).is_some() {
+        let group = self.policy.domains().redirected(named);
+        if self.policy.domains().directory_of(&group).is_some() {
             for address in [named, &group] {
                 let entry = self.assumed.entry(address.to_string());
                 let node = *entry.or_insert_with(|| self.graph.add(self.policy, Some(address)));
@@ -251,7 +253,7 @@ impl Builder<'_> {
     }
 
     fn link_to_mailbox(&mut self, from: usize, mailbox: &Mailbox) {
-        if let Some(&to) = self.mailboxes.get(&self.policy.identity(mailbox)) {
+        if let Some(&to) = self.mailboxes.get(&self.policy.domains().identity(mailbox)) {
             self.graph.link(from, to);
         }
     }

@@ -102,7 +102,8 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
         panic!("{documents:?}");
     };
     let (rule, policy) = (ProtectionRule::new(law.clone()), PolicySnapshot::default());
-    let wish = |to: &str| rule.encryption(&policy.canonical(&Mailbox::parse(to).unwrap()));
+    let wish =
+        |to: &str| rule.encryption(&policy.domains().canonical(&Mailbox::parse(to).unwrap()));
     assert_eq!(wish("clerk@court.example"), Encryption::Required);
     assert_eq!(wish("bob@other.example"), Encryption::Preferred);
 
@@ -200,9 +201,10 @@ fn pickup_needs_no_keys_and_survives_a_round_trip() {
         assert_eq!(parsed(&to_yaml(&stored)).unwrap(), stored);
         let policy = PolicySnapshot::new(1, stored).unwrap();
         let rule = policy
-            .protection(&DomainName::parse("law.example").unwrap())
+            .protections()
+            .of(&DomainName::parse("law.example").unwrap())
             .unwrap();
-        assert!(policy.has_pickup());
+        assert!(policy.protections().has_pickup());
         // Older relays would reject a document with `only_given` and no keys.
         assert_eq!(
             (rule.looks_up(), rule.document().only_given),

@@ -1,5 +1,5 @@
 //! The hosts that routes name, and the limits that all routes to one of them share.
-use crate::{Destination, Limits, PolicySnapshot};
+use crate::{Destination, Destinations, Limits, PolicySnapshot};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -79,7 +79,7 @@ pub fn warm_up_receiver(destination: &Destination, provider: Option<&str>) -> Op
 
 /// The limits of each host that a route limits, by [`host_key`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HostLimits(BTreeMap<String, Limits>);
+pub struct HostLimits(BTreeMap<String, Limits>);
 
 impl HostLimits {
     /// Indexes all entries of the `routes`. For each field, the strictest value holds.
@@ -116,30 +116,34 @@ impl From<&v1::Limits> for Limits {
     }
 }
 
-impl PolicySnapshot {
+impl HostLimits {
     /// Returns the limits of the host with this [`host_key`], or `None` if no route limits it.
-    pub fn host_limits(&self, key: &str) -> Option<Limits> {
-        self.hosts.0.get(key).copied()
+    pub fn limits(&self, key: &str) -> Option<Limits> {
+        self.0.get(key).copied()
     }
 
     /// Whether any route has `limits`.
-    pub fn has_host_limits(&self) -> bool {
-        !self.hosts.0.is_empty()
+    pub fn are_limited(&self) -> bool {
+        !self.0.is_empty()
     }
+}
 
+impl Destinations {
     /// Whether a Destination gives `domain` its limits, so that they are not merely the defaults.
     pub fn has_limits(&self, domain: &str) -> bool {
-        let document = self.destination_key_with(domain, |d| d.limits.is_some());
+        let document = self.key_with(domain, |d| d.limits.is_some());
         document.is_some()
     }
+}
 
+impl PolicySnapshot {
     /// Returns the name under which mail for `domain` that a Flow rule has `routed` gets default
     /// limits of its own. `None` means that it counts with the domain's other mail, because a
     /// Destination gives the domain limits, or because that mail goes to the same host first.
     ///
     /// The name has the form of a domain, which every quota coordinator accepts.
     pub fn flow_quota_name(&self, domain: &str, routed: &Destination) -> Option<String> {
-        if self.has_limits(domain) {
+        if self.destinations().has_limits(domain) {
             return None;
         }
         let key = |d: &Destination| d.route.as_ref().map_or_else(|| MX_KEY.into(), host_key);

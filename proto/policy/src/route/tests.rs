@@ -263,6 +263,11 @@ fn an_lmtp_route_gets_a_warning_until_a_destination_has_utf8_header() {
         assert_eq!(read(to_yaml(&documents)), documents);
         let warns = crate::hints(&documents).concat().contains("utf8Header");
         assert_eq!(warns, expected.is_none());
-        assert_eq!(snapshot(documents).sends_utf8_header("a.example"), expected);
+        assert_eq!(
+            snapshot(documents)
+                .destinations()
+                .sends_utf8_header("a.example"),
+            expected
+        );
     }
 }

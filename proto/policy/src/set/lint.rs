@@ -33,7 +33,8 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
                 let lost = |m: &&String| {
                     let mailbox = Mailbox::parse(m);
                     mailbox.is_ok_and(|m| {
-                        m.domain().is_some_and(|d| policy.serves(d)) && policy.accepts(&m).is_err()
+                        m.domain().is_some_and(|d| policy.domains().serves(d))
+                            && policy.domains().accepts(&m).is_err()
                     })
                 };
                 for mailbox in alias.mailboxes.iter().filter(lost) {
@@ -74,7 +75,7 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
     let is_lmtp = |entry: &v1::Route| entry.lmtp || !entry.socket.is_empty();
     if route(document).is_some_and(|r| r.entries().any(is_lmtp))
         && let Some((_, name)) = document_key(document).split_once('/')
-        && policy.sends_utf8_header(name).is_none()
+        && policy.destinations().sends_utf8_header(name).is_none()
     {
         out.push(
             "route: if the LMTP server lacks SMTPUTF8, as Dovecot 2.3 does, mail with a UTF-8 header \

@@ -1,6 +1,6 @@
 //! The field `listener` of a Submitter, with which a mail server such as Exchange relays on port 25.
 use crate::{
-    ListenerRole, PolicySnapshot, PresentedCertificate,
+    ListenerRole, PolicySnapshot, PresentedCertificate, Submitters,
     access::LISTENERS,
     content::{name_of, parse_keyword},
     document::{FieldError, err},
@@ -72,30 +72,21 @@ pub(crate) fn check(submitter: &SubmitterDocument) -> Result<(), FieldError> {
     Ok(())
 }
 
-impl PolicySnapshot {
+impl Submitters {
     /// Returns the submitter that a client's certificate identifies on port 25.
-    pub fn mx_submitter_with(&self, shown: &PresentedCertificate) -> Option<&str> {
-        self.submitter_listeners().credentials.shown(shown, "")
+    pub fn on_mx_with_certificate(&self, shown: &PresentedCertificate) -> Option<&str> {
+        self.listeners().credentials.shown(shown, "")
     }
 
     /// Returns the submitter that a client's address identifies on port 25. As on the other ports,
     /// the most specific network decides who the client is, even if that submitter lacks `mx`.
-    pub fn mx_submitter_at(&self, address: IpAddr) -> Option<&str> {
-        let name = self.submitter_at(address);
+    pub fn on_mx_at(&self, address: IpAddr) -> Option<&str> {
+        let name = self.at(address);
         name.filter(|name| self.may_use(ListenerRole::Mx, name))
     }
 
-    /// Whether port 25 must ask clients for certificates on account of submitters: to identify one,
-    /// or for the rules that apply to their mail.
-    pub fn mx_submitters_need_certificates(&self) -> bool {
-        let listeners = self.submitter_listeners();
-        listeners.credentials.has_certificates()
-            || (!listeners.on_mx.is_empty()
-                && self.reads_certificates(ListenerRole::Submission, crate::Listener::Mx))
-    }
-
     /// Checks that a submitter may send on the listener that it has connected to.
-    pub fn admit_submitter(&self, listener: ListenerRole, name: &str) -> Result<(), Reply> {
+    pub fn admit(&self, listener: ListenerRole, name: &str) -> Result<(), Reply> {
         if self.may_use(listener, name) {
             return Ok(());
         }
@@ -104,10 +95,21 @@ impl PolicySnapshot {
     }
 
     pub(crate) fn may_use(&self, listener: ListenerRole, name: &str) -> bool {
-        let listeners = self.submitter_listeners();
+        let listeners = self.listeners();
         match listener {
             ListenerRole::Mx => listeners.on_mx.contains(name),
             ListenerRole::Submission => !listeners.only_on_mx.contains(name),
         }
+    }
+}
+
+impl PolicySnapshot {
+    /// Whether port 25 must ask clients for certificates on account of submitters: to identify one,
+    /// or for the rules that apply to their mail.
+    pub fn mx_submitters_need_certificates(&self) -> bool {
+        let listeners = self.submitters().listeners();
+        listeners.credentials.has_certificates()
+            || (!listeners.on_mx.is_empty()
+                && self.reads_certificates(ListenerRole::Submission, crate::Listener::Mx))
     }
 }

@@ -1,6 +1,6 @@
 //! The field `priority` of a Submitter, which marks its mail as bulk mail.
 use crate::{
-    PolicySnapshot,
+    Submitters,
     yaml::{ConversionError, words::Word, wrong},
 };
 use sealane_records::v1;
@@ -22,14 +22,14 @@ pub(crate) fn readable(submitter: &v1::SubmitterDocument) -> Option<Word> {
     submitter.bulk.then(|| Word("bulk".to_owned()))
 }
 
-impl PolicySnapshot {
+impl Submitters {
     /// Whether the submitter has `priority: bulk`.
     pub fn is_bulk(&self, submitter: &str) -> bool {
-        self.bulk_submitters.contains(submitter)
+        self.bulk.contains(submitter)
     }
 
     /// Returns the names of the submitters with `priority: bulk`.
-    pub fn bulk_submitters(&self) -> impl Iterator<Item = &str> {
-        self.bulk_submitters.iter().map(String::as_str)
+    pub fn bulk(&self) -> impl Iterator<Item = &str> {
+        self.bulk.iter().map(String::as_str)
     }
 }

@@ -123,7 +123,10 @@ mod tests {
             ("{ size: 1025 }", "1025B"),
             ("{ messages: 50, size: 2048 MiB }", "50 messages or 2GiB"),
         ] {
-            assert_eq!(policy(quota).quota("app").unwrap().to_string(), text);
+            assert_eq!(
+                policy(quota).submitters().quota("app").unwrap().to_string(),
+                text
+            );
             let stored = documents(quota).unwrap();
             let again = parse_with_passwords(to_yaml(&stored).as_str(), "test").unwrap();
             assert_eq!(again.0, stored);
@@ -145,10 +148,13 @@ mod tests {
 
     #[test]
     fn either_limit_is_enough_to_reach_a_quota() {
-        let quota = policy("{ messages: 3, size: 1KiB }").quota("app").unwrap();
+        let quota = policy("{ messages: 3, size: 1KiB }")
+            .submitters()
+            .quota("app")
+            .unwrap();
         assert!(!quota.is_reached(2, 1023));
         assert!(quota.is_reached(3, 0) && quota.is_reached(1, 1024));
-        let quota = policy("{ messages: 3 }").quota("app").unwrap();
+        let quota = policy("{ messages: 3 }").submitters().quota("app").unwrap();
         assert!(!quota.is_reached(2, u64::MAX));
     }
 

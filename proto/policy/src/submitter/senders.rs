@@ -1,7 +1,7 @@
 //! The addresses that a submitter may send as: in the envelope and, under `from: strict`, in the
 //! header.
 use crate::{
-    PolicySnapshot,
+    PolicySnapshot, Submitters,
     address::AddressPatterns,
     content::{name_of, parse_keyword},
     yaml::{ConversionError, words::Word},
@@ -72,7 +72,7 @@ pub(crate) fn hints(document: &SubmitterDocument, policy: &PolicySnapshot) -> Ve
                 .to_owned(),
         );
     }
-    if !domain.is_empty() && !policy.may_send_from(name, domain) {
+    if !domain.is_empty() && !policy.submitters().may_send_from(name, domain) {
         out.push(format!(
             "defaultDomain: senders has no address of {domain}, so MAIL FROM:<root> is refused"
         ));
@@ -124,13 +124,30 @@ pub(crate) fn author_refusal(field: &str, author: &Mailbox) -> Reply {
     Reply::new(550, (5, 7, 1), text)
 }
 
+impl Submitters {
+    /// Whether the submitter has `deduplicate: true`.
+    pub fn deduplicates(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.deduplicates)
+    }
+
+    /// Returns the domain that completes the submitter's addresses if they have none.
+    pub fn default_domain(&self, submitter: &str) -> Option<&DomainName> {
+        self.senders(submitter)?.default_domain.as_ref()
+    }
+
+    /// Whether the submitter has `from: strict`.
+    pub fn checks_authors(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.is_strict)
+    }
+}
+
 impl PolicySnapshot {
     /// Whether the submitter may use this reverse-path. Everyone may use the null one (RFC 6409
     /// section 3.2).
     pub fn may_send_as(&self, submitter: &str, path: &ReversePath) -> bool {
         match path.mailbox() {
             Some(mailbox) => self.is_sender_of(submitter, mailbox),
-            None => self.senders(submitter).is_some(),
+            None => self.submitters().senders(submitter).is_some(),
         }
     }
 
@@ -146,29 +163,19 @@ impl PolicySnapshot {
     pub fn may_be_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
         match path.mailbox() {
             Some(sender) => self.forwards_for(submitter, sender),
-            None => self.senders(submitter).is_some_and(|s| s.forwards),
+            None => self
+                .submitters()
+                .senders(submitter)
+                .is_some_and(|s| s.forwards),
         }
     }
 
     fn forwards_for(&self, submitter: &str, mailbox: &Mailbox) -> bool {
-        self.senders(submitter).is_some_and(|s| s.forwards)
+        self.submitters()
+            .senders(submitter)
+            .is_some_and(|s| s.forwards)
             && self.is_outsider(mailbox)
             && !self.is_sender_of(submitter, mailbox)
-    }
-
-    /// Whether the submitter has `deduplicate: true`.
-    pub fn deduplicates(&self, submitter: &str) -> bool {
-        self.senders(submitter).is_some_and(|s| s.deduplicates)
-    }
-
-    /// Returns the domain that completes the submitter's addresses if they have none.
-    pub fn default_domain(&self, submitter: &str) -> Option<&DomainName> {
-        self.senders(submitter)?.default_domain.as_ref()
-    }
-
-    /// Whether the submitter has `from: strict`.
-    pub fn checks_authors(&self, submitter: &str) -> bool {
-        self.senders(submitter).is_some_and(|s| s.is_strict)
     }
 
     /// Decides whether the submitter may name `author` in the header field `field`, which is From
@@ -179,7 +186,7 @@ impl PolicySnapshot {
         field: &str,
         author: &Mailbox,
     ) -> Result<(), Reply> {
-        if !self.checks_authors(submitter)
+        if !self.submitters().checks_authors(submitter)
             || self.is_sender_of(submitter, author)
             || self.forwards_for(submitter, author)
         {
@@ -189,8 +196,8 @@ impl PolicySnapshot {
     }
 
     fn is_sender_of(&self, submitter: &str, mailbox: &Mailbox) -> bool {
-        let senders = self.senders(submitter);
-        senders.is_some_and(|s| s.patterns.matches(&self.canonical(mailbox)))
+        let senders = self.submitters().senders(submitter);
+        senders.is_some_and(|s| s.patterns.matches(&self.domains().canonical(mailbox)))
     }
 }
 

@@ -468,10 +468,10 @@ fn notices_of_delay_and_egress_are_read_back_as_they_are_written() {
         documents: once,
     };
     let policy = crate::PolicySnapshot::from_wire(&set).unwrap();
-    let notice = policy.delay_notice("A.example");
+    let notice = policy.destinations().delay_notice("A.example");
     assert_eq!((notice.after_ms, notice.tls_after_ms), (0, 1_800_000));
     assert_eq!(
-        policy.delay_notice("b.example"),
+        policy.destinations().delay_notice("b.example"),
         crate::DelayNotice::default()
     );
     let egress = policy.egress("", "A.example").unwrap();

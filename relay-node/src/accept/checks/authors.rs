@@ -28,7 +28,7 @@ pub(super) struct Authors {
 impl Check for Authors {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let policy = &cx.envelope.policy;
-        self.is_strict = submitter(cx).is_some_and(|name| policy.checks_authors(name));
+        self.is_strict = submitter(cx).is_some_and(|name| policy.submitters().checks_authors(name));
         if self.is_strict {
             Needs::Header
         } else {

@@ -38,11 +38,14 @@ pub(super) struct Callout;
 impl Check for Callout {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let policy = &cx.envelope.policy;
-        let named = &*policy.redirected(&recipient.named);
-        if cx.envelope.client.is_submission() || !policy.asks_next_hop(named) {
+        let named = &*policy.domains().redirected(&recipient.named);
+        if cx.envelope.client.is_submission() || !policy.domains().asks_next_hop(named) {
             return Ok(());
         }
-        let (identity, document) = (policy.identity(named), policy.domain_key_of(named));
+        let (identity, document) = (
+            policy.domains().identity(named),
+            policy.domains().key_of(named),
+        );
         cx.acceptor.callouts.check(named, identity, document).await
     }
 }

@@ -87,7 +87,8 @@ impl Check for SignedReply {
         let is_signed = message.summary.fields.is_signed()
             || message.entry.content.iter().any(|c| c.signed == "pass");
         let is_served = |r: &v1::Recipient| {
-            DomainName::parse(&r.domain()).is_ok_and(|domain| cx.envelope.policy.serves(&domain))
+            DomainName::parse(&r.domain())
+                .is_ok_and(|domain| cx.envelope.policy.domains().serves(&domain))
         };
         if is_signed
             && message.envelope.certified() == CertifiedMail::Unspecified

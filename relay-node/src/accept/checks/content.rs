@@ -128,7 +128,7 @@ impl Job {
         let sent = signed.map_or_else(|| self.content.clone(), Bytes::from);
         let (mut results, mut holds, mut checks) = (Vec::new(), Vec::new(), Vec::new());
         let mut rejection = None;
-        for rule in self.policy.contents().map(ContentRule::document) {
+        for rule in self.policy.contents().iter().map(ContentRule::document) {
             if !self.demands.contains(&rule.name) {
                 continue;
             }

@@ -124,7 +124,10 @@ impl Acceptor {
             let (cx, mut recipient) = (Context::new(self, &envelope), Recipient::new(named));
             if policy.has_flow_rules() {
                 // Rules also cover the groups behind an address. One that the directory refuses has none.
-                recipient.mailboxes = policy.mailboxes(&recipient.named).unwrap_or_default();
+                recipient.mailboxes = policy
+                    .domains()
+                    .mailboxes(&recipient.named)
+                    .unwrap_or_default();
                 match DirectoryCheck.rcpt(cx, &mut recipient).await {
                     Err(refused) if refused.reply.code < 500 => return Err(refused),
                     _ => recipient.mailboxes.clear(),

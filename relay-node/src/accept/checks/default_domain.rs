@@ -32,7 +32,7 @@ impl Check for DefaultDomain {
 fn default_domain(cx: Context<'_>) -> Option<&DomainName> {
     let envelope = cx.envelope;
     let submitter = envelope.client.submitter.as_deref()?;
-    let domain = envelope.policy.default_domain(submitter)?;
+    let domain = envelope.policy.submitters().default_domain(submitter)?;
     (!envelope
         .policy
         .may_be_forwarded(submitter, &envelope.reverse_path))

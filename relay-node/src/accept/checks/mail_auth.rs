@@ -30,7 +30,8 @@ impl Check for MailAuth {
         let envelope = cx.envelope;
         if !envelope.client.is_submission()
             && let Some(first) = envelope.first_recipient()
-            && envelope.policy.dmarc(first) != envelope.policy.dmarc(&recipient.named)
+            && envelope.policy.domains().dmarc(first)
+                != envelope.policy.domains().dmarc(&recipient.named)
         {
             return Err(Refused::send_separately(
                 "This domain has other rules for DMARC than the one before, send to it separately",
@@ -89,7 +90,7 @@ impl Check for MailAuth {
         };
         let rule = envelope
             .first_recipient()
-            .map(|to| envelope.policy.dmarc(to));
+            .map(|to| envelope.policy.domains().dmarc(to));
         let rule = rule.unwrap_or_default();
         // If the header never ended, it has not been searched for signatures yet, so assume that it
         // has some.

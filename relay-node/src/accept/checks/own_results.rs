@@ -23,7 +23,7 @@ impl Check for OwnResults {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         // If there are Content rules, stage the header so that each field is examined whole, which
         // the streaming header filter cannot do.
-        if cx.envelope.policy.contents().len() > 0 {
+        if cx.envelope.policy.contents().iter().len() > 0 {
             Needs::Header
         } else {
             Needs::Envelope

@@ -31,8 +31,8 @@ pub(super) struct Planning {
 impl Check for Planning {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let envelope = cx.envelope;
-        self.reads_authors =
-            envelope.client.submitter.is_some() && envelope.policy.requires_encryption();
+        self.reads_authors = envelope.client.submitter.is_some()
+            && envelope.policy.protections().requires_encryption();
         let work = envelope.draft.recipients().len() * RECIPIENT_BYTES;
         // A copy or a new sender can add to the plan too.
         let may_be_rewritten =

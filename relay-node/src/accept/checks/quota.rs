@@ -10,7 +10,7 @@ impl Check for SubmitterQuota {
         let Some(name) = cx.envelope.client.submitter.as_deref() else {
             return Ok(());
         };
-        let Some(quota) = cx.envelope.policy.quota(name) else {
+        let Some(quota) = cx.envelope.policy.submitters().quota(name) else {
             return Ok(());
         };
         if cx.acceptor.quotas.usage(name, quota).await.is_reached() {

@@ -18,11 +18,14 @@ impl Check for Relay {
         // The policy may have removed the client's network from its submitter since the client
         // connected.
         let is_current = |name: &&str| {
-            !client.by_network || client.ip().and_then(|ip| policy.submitter_at(ip)) == Some(*name)
+            !client.by_network
+                || client.ip().and_then(|ip| policy.submitters().at(ip)) == Some(*name)
         };
         let submitter = client.submitter.as_deref().filter(is_current);
         if let Some(name) = submitter {
-            let admitted = policy.admit_submitter(ListenerRole::of(client.listener), name);
+            let admitted = policy
+                .submitters()
+                .admit(ListenerRole::of(client.listener), name);
             admitted.map_err(refused_sender)?;
         }
         sender(policy, client.role(), submitter, &cx.envelope.reverse_path)
@@ -69,7 +72,7 @@ fn recipient(
 /// Returns the name of the policy document that admitted the message, for its entry record.
 pub(crate) fn rule(policy: &PolicySnapshot, client: &Client, first: &Mailbox) -> String {
     match &client.submitter {
-        None => policy.domain_key_of(first),
+        None => policy.domains().key_of(first),
         Some(name) => v1::EntryRecord::submitter_rule(name, client.by_network),
     }
 }

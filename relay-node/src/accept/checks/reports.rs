@@ -49,7 +49,8 @@ pub(super) struct Reports {
 impl Check for Reports {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let policy = &cx.envelope.policy;
-        let may_return_notice = policy.has_pickup() && cx.envelope.reverse_path.mailbox().is_none();
+        let may_return_notice =
+            policy.protections().has_pickup() && cx.envelope.reverse_path.mailbox().is_none();
         if !policy.reads_reports() && !may_return_notice {
             return Needs::Envelope;
         }

@@ -121,7 +121,8 @@ fn merge(events: &[v1::Event]) -> Option<v1::Event> {
 impl Check for SuppressionList {
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
         let submitter = cx.envelope.client.submitter.as_deref();
-        let Some(name) = submitter.filter(|name| cx.envelope.policy.suppresses(name)) else {
+        let Some(name) = submitter.filter(|name| cx.envelope.policy.submitters().suppresses(name))
+        else {
             return Ok(());
         };
         // Boxed, so that the future of every other recipient stays small.
@@ -199,7 +200,7 @@ async fn check(
         ..Default::default()
     };
     if cx.envelope.client.listener == Listener::Https
-        && cx.envelope.policy.skips_suppressed(submitter)
+        && cx.envelope.policy.submitters().skips_suppressed(submitter)
     {
         *skipped = Some(Box::new(event));
     } else {

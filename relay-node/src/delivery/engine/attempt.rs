@@ -173,8 +173,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // Time spent on DNS does not count against the deadline.
             until: until + resolving.elapsed(),
             uses_failover_timeout: false,
-            mailboxes: policy.serves(&envelope.destination),
-            sends_utf8_header: policy.sends_utf8_header(envelope.destination.as_str())
+            mailboxes: policy.domains().serves(&envelope.destination),
+            sends_utf8_header: policy
+                .destinations()
+                .sends_utf8_header(envelope.destination.as_str())
                 == Some(true),
             requirements: Requirements::default(),
             egress,

@@ -30,7 +30,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let first = Box::pin(self.resolve_entry(envelope, destination, 0)).await;
         let mut provider = None;
         if let Ok(entry) = &first {
-            provider = policy.provider_of_hosts(entry.hosts());
+            provider = policy.destinations().provider_of_hosts(entry.hosts());
             let found = provider.unwrap_or("");
             if assumed.is_some_and(|assumed| assumed != found) {
                 return Err(Ended::OtherProvider(found.to_owned()));

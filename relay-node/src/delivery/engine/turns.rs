@@ -96,18 +96,18 @@ impl<'a> Turns<'a> {
             ),
         };
         let (mut hosts, mut domain_binds_hosts) = (Vec::new(), false);
-        if policy.has_host_limits() {
+        if policy.hosts().are_limited() {
             hosts.extend(destination.entries().map(|entry| {
                 let key = host_key(entry.route.as_ref()?);
-                let limits = policy.host_limits(&key)?;
+                let limits = policy.hosts().limits(&key)?;
                 Some(LimitedHost { key, limits })
             }));
-            domain_binds_hosts = provider.is_some() || policy.has_limits(domain);
+            domain_binds_hosts = provider.is_some() || policy.destinations().has_limits(domain);
         }
         Self {
             name,
             limits,
-            priority: match policy.is_bulk(&envelope.submitter) {
+            priority: match policy.submitters().is_bulk(&envelope.submitter) {
                 true => Priority::Bulk,
                 false => Priority::Normal,
             },

@@ -47,7 +47,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         if lease.envelope.recipients.len() > 1 && !lease.envelope.submitter.is_empty() {
             let policy = self.current_policy().await?;
-            if policy.has_protections() {
+            if policy.protections().any() {
                 parts = Box::pin(self.split_blind_copies(lease, parts, clock, &policy)).await?;
             }
         }

@@ -130,7 +130,7 @@ impl Signing {
         // Bulk mail must not delay other mail.
         if may_change
             || lease.content.size > MAX_QUEUED_BYTES
-            || policy.is_bulk(&lease.envelope.submitter)
+            || policy.submitters().is_bulk(&lease.envelope.submitter)
         {
             return None;
         }
@@ -167,14 +167,19 @@ impl Signing {
         })?;
         let domains: Option<Vec<_>> = authors.iter().map(|a| domain_of(a)).collect();
         let domains = domains.ok_or(UnsignedCause::InvalidFromDomain)?;
-        let mut documents = domains.iter().filter_map(|d| policy.dkim_keys(d.as_str()));
+        let mut documents = domains
+            .iter()
+            .filter_map(|d| policy.dkim_keys().of(d.as_str()));
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
         let (sender, plan) = (&lease.envelope.reverse_path, lease.plan.as_deref());
         let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan);
         let allowed = |d: &DomainName| {
-            (!is_forwarded && policy.may_send_from(&lease.envelope.submitter, d.as_str()))
+            (!is_forwarded
+                && policy
+                    .submitters()
+                    .may_send_from(&lease.envelope.submitter, d.as_str()))
                 || flow::is_author_domain(lease, d)
         };
         if !lease.envelope.own && !domains.iter().all(allowed) {
@@ -218,7 +223,7 @@ fn signatures(
 /// Returns whether the message could get a DKIM signature. This cheap test avoids reading the
 /// content of other messages.
 pub(crate) fn may_be_signed(lease: &Lease, policy: &PolicySnapshot) -> bool {
-    (lease.envelope.own || !lease.envelope.submitter.is_empty()) && policy.has_dkim_keys()
+    (lease.envelope.own || !lease.envelope.submitter.is_empty()) && policy.dkim_keys().any()
 }
 
 fn signers(document: &v1::DkimKeyDocument) -> Vec<Signer> {

@@ -266,7 +266,7 @@ async fn grant_quotas(
     limit: Limit,
 ) {
     let limits = |name: &str| match policy.limits(name) {
-        limits if policy.has_host_limits() => Limit {
+        limits if policy.hosts().are_limited() => Limit {
             connections: limits.connections,
             connections_per_minute: limits.connections_per_minute,
             messages_per_minute: limits.messages_per_minute,

@@ -177,7 +177,11 @@ impl Driver {
     }
 
     async fn announce(&mut self, policy: &PolicySnapshot) -> anyhow::Result<v1::AcmeRecord> {
-        self.announcement.policy_names = policy.mta_sts_hosts().take(MAX_POLICY_NAMES).collect();
+        self.announcement.policy_names = policy
+            .domains()
+            .mta_sts_hosts()
+            .take(MAX_POLICY_NAMES)
+            .collect();
         let record = self.cluster.sync(&self.announcement).await?;
         self.announcement.is_starting = false;
         self.announcement.keys = None;

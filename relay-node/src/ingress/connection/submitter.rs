@@ -18,15 +18,18 @@ impl Connection {
         let address = (!self.hidden).then_some(self.peer.ip());
         match self.listener {
             Listener::Submission | Listener::Submissions => {
-                if let Some(name) = address.and_then(|address| policy.submitter_at(address)) {
+                if let Some(name) = address.and_then(|address| policy.submitters().at(address)) {
                     self.announce_submitter(policy, name);
                     self.session.handle(Event::TrustedNetwork(name.to_owned()));
                 }
             }
             Listener::Mx => {
                 let shown = self.certificate.as_ref();
-                let by_certificate = shown.and_then(|shown| policy.mx_submitter_with(shown));
-                if let Some(name) = by_certificate.or_else(|| policy.mx_submitter_at(address?)) {
+                let by_certificate =
+                    shown.and_then(|shown| policy.submitters().on_mx_with_certificate(shown));
+                if let Some(name) =
+                    by_certificate.or_else(|| policy.submitters().on_mx_at(address?))
+                {
                     self.mx_submitter = Some(MxSubmitter {
                         name: name.to_owned(),
                         by_network: by_certificate.is_none(),
@@ -40,7 +43,7 @@ impl Connection {
 
     /// Tells the session how to read the addresses of the submitter `name`.
     pub(super) fn announce_submitter(&mut self, policy: &PolicySnapshot, name: &str) {
-        let default_domain = policy.default_domain(name).cloned();
+        let default_domain = policy.submitters().default_domain(name).cloned();
         self.session.handle(Event::Submitter { default_domain });
     }
 }

@@ -233,7 +233,7 @@ async fn a_report_about_us_is_read_and_goes_on() {
     }
     assert_eq!(relay.kept.lock().unwrap().len(), 3);
     let mailbox = Mailbox::parse("tls@served.example").unwrap();
-    assert!(policy().takes_tls_reports(&mailbox));
+    assert!(policy().domains().takes_tls_reports(&mailbox));
     // Close the channel, so that `keep` returns after reading what has arrived.
     let memory = Memory::default();
     let mut arrived = relay.arrived.take().unwrap();

@@ -17,7 +17,7 @@ pub(super) async fn policy_file(
     let host = host(&uri, &headers).ok_or(StatusCode::BAD_REQUEST)?;
     let policy = policy.borrow().clone();
     let policy = policy.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
-    let file = mta_sts_domain(&host).and_then(|domain| policy.mta_sts(domain));
+    let file = mta_sts_domain(&host).and_then(|domain| policy.domains().mta_sts(domain));
     Ok(file.ok_or(StatusCode::NOT_FOUND)?.text().to_owned())
 }
 

@@ -61,8 +61,8 @@ impl Acceptance {
         let answer = keys::accept(policy, domain, offer.id());
         let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
         let recipient = offer.to.as_str();
-        let mut mail =
-            DomainAcceptance { domain, recipient }.compose(policy.wording_style(recipient));
+        let mut mail = DomainAcceptance { domain, recipient }
+            .compose(policy.domains().wording_style(recipient));
         mail.attach(answers::DOMAIN, answer.into_bytes());
         Ok(Self {
             offer,
@@ -85,7 +85,9 @@ impl Certifier {
         policy: &PolicySnapshot,
     ) -> anyhow::Result<Option<Acceptance>> {
         if lease.certified != CertifiedMail::Offer
-            || !policy.accepts_certified(&lease.envelope.destination)
+            || !policy
+                .domains()
+                .accepts_certified(&lease.envelope.destination)
         {
             return Ok(None);
         }

@@ -277,7 +277,7 @@ impl Certifier {
             fields: Vec::new(),
             require_tls: false,
         };
-        let mail = explanation.compose(policy.wording_style(&offer.from));
+        let mail = explanation.compose(policy.domains().wording_style(&offer.from));
         self.context.outbox.send(addressing, mail).await
     }
 }

@@ -140,6 +140,7 @@ fn answer_period(lease: &Lease, policy: &PolicySnapshot) -> v1::LetterPeriod {
     let lifetime = Lifetime::of(
         lease,
         policy
+            .destinations()
             .retry(lease.envelope.destination.as_str())
             .lifetime_ms,
     );
@@ -422,7 +423,7 @@ pub(super) fn compose_offer(
         link,
         trusts_signatures: policy.trusts_signatures(&offer.to, &offer.from),
     };
-    let mut mail = facts.compose(policy.wording_style(&offer.from));
+    let mut mail = facts.compose(policy.domains().wording_style(&offer.from));
     mail.attach(OFFER_FILE, note.into_bytes());
     mail.attach(SEALED_FILE, sealed);
     mail

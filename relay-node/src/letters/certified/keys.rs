@@ -12,7 +12,7 @@ use sealane_wording::AnswerFault;
 /// Signs an acceptance of `offer` on behalf of the users of `domain`. Returns `None` if the domain
 /// has no usable active DKIM key.
 pub(super) fn accept(policy: &PolicySnapshot, domain: &str, offer: [u8; 32]) -> Option<String> {
-    let document = policy.dkim_keys(domain)?;
+    let document = policy.dkim_keys().of(domain)?;
     let mut keys = document.keys.iter().filter(|key| in_use(key));
     keys.find_map(|stored| {
         let der = pem::private_key(stored.private_key.as_bytes()).ok()?;
@@ -35,7 +35,7 @@ pub(super) async fn is_of_domain(
     policy: &PolicySnapshot,
     resolver: &Resolver,
 ) -> anyhow::Result<bool> {
-    if let Some(document) = policy.dkim_keys(&answer.domain)
+    if let Some(document) = policy.dkim_keys().of(&answer.domain)
         && document.name == answer.domain
     {
         let mut keys = document.keys.iter().filter(|key| in_use(key));

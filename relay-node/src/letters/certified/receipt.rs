@@ -100,7 +100,7 @@ impl Certifier {
             fields: Vec::new(),
             require_tls: false,
         };
-        let mail = receipt.compose(policy.wording_style(&offer.from));
+        let mail = receipt.compose(policy.domains().wording_style(&offer.from));
         let id = receipt_id(&record)?;
         self.context.outbox.send_once(id, addressing, mail).await?;
         if record.summary.is_some() {

@@ -95,6 +95,7 @@ impl Pickups {
         let lifetime = Lifetime::of(
             lease,
             policy
+                .destinations()
                 .retry(lease.envelope.destination.as_str())
                 .lifetime_ms,
         );
@@ -117,7 +118,7 @@ impl Pickups {
         // The sender gets the bounce if the notice cannot be delivered. It must not learn of a copy,
         // and the outside sender of forwarded mail has not authorised this cluster to send for it.
         let domain = from.and_then(Mailbox::domain);
-        let is_own = !is_copy && domain.is_some_and(|d| policy.protection(d).is_some());
+        let is_own = !is_copy && domain.is_some_and(|d| policy.protections().of(d).is_some());
         let reverse_path = if is_own { &registration.sender[..] } else { "" };
         self.mail_notice(subject, &registration, reverse_path, policy)
             .await?;
@@ -147,7 +148,7 @@ impl Pickups {
             available_until: registration.deadline_ms / 1000,
             link: &url,
         };
-        let mail = notice.compose(policy.wording_style(&registration.sender));
+        let mail = notice.compose(policy.domains().wording_style(&registration.sender));
         self.mail(
             v1::LetterMailKind::Notice,
             subject,

@@ -86,6 +86,7 @@ impl Pickups {
         let lifetime = Lifetime::of(
             lease,
             policy
+                .destinations()
                 .retry(lease.envelope.destination.as_str())
                 .lifetime_ms,
         );

@@ -244,7 +244,7 @@ impl Site {
         let Some(registration) = &visit.reply.registration else {
             return Err(Box::new(plain.unknown().response()));
         };
-        let style = policy.wording_style(&registration.sender);
+        let style = policy.domains().wording_style(&registration.sender);
         let screens = Screens::new(style, language, Some(&link)).after(&visit);
         Ok((link, visit, screens))
     }

@@ -158,7 +158,7 @@ impl Pickups {
             code: &reply.code,
             valid_until: valid_until_ms / 1000,
         };
-        let mail = code.compose(policy.wording_style(&registration.sender));
+        let mail = code.compose(policy.domains().wording_style(&registration.sender));
         // With the null sender there is no bounce, which would show the code to the message's sender.
         self.mail(
             v1::LetterMailKind::Code,

@@ -13,7 +13,7 @@ fn lacks_key(r: &Addressee, keys: &Keys, discovered: &DiscoveredKeys, now: u64) 
 impl OutboundMessage {
     /// Whether the sender's domain has `encrypt.otherwise: pickup`.
     pub(crate) fn allows_pickup(&self, policy: &PolicySnapshot) -> bool {
-        let rule = policy.protection(&self.domain);
+        let rule = policy.protections().of(&self.domain);
         rule.is_some_and(|rule| rule.document().pickup)
     }
 

@@ -45,7 +45,7 @@ pub fn explain(policy: v1::PolicySet, inquiry: Inquiry) -> Result<Explanation, E
         PolicySnapshot::new(policy.revision, policy.documents).map_err(ExplainError::Policy)?;
     let user = inquiry.user.as_deref();
     let (_, submitter) = snapshot.identify(inquiry.listener, user, inquiry.client);
-    let domain = submitter.and_then(|name| snapshot.default_domain(name));
+    let domain = submitter.and_then(|name| snapshot.submitters().default_domain(name));
     let (from, to) = addresses(&inquiry.from, &inquiry.to, domain)?;
     let question = Question {
         from,

@@ -85,7 +85,7 @@ impl<'a> Sources<'a> {
             }
         }
         let submitters = self.submitters.iter();
-        let users = submitters.filter(|s| policy.may_send_from(&s.name, domain));
+        let users = submitters.filter(|s| policy.submitters().may_send_from(&s.name, domain));
         let own: Vec<Option<&v1::Egress>> = users.map(|s| s.egress.as_ref()).collect();
         for egress in own.iter().flatten() {
             self.add(egress, &mut all);

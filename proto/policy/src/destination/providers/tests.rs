@@ -58,7 +58,9 @@ fn all_hosts_must_belong_to_one_provider_and_the_longest_pattern_wins() {
         ("a.mx.xn--bcher-kva.example", None),
         ("", None),
     ] {
-        let found = policy.provider_of_hosts(hosts.split_whitespace());
+        let found = policy
+            .destinations()
+            .provider_of_hosts(hosts.split_whitespace());
         assert_eq!(found, provider, "{hosts}");
     }
     let connections = ["big", "small"].map(|name| policy.limits(name).connections);
@@ -116,7 +118,7 @@ fn providers_and_priorities_survive_a_round_trip() {
     let documents = parse_with_passwords(POLICY, "t").unwrap().0;
     let yaml = to_yaml(&documents);
     assert_eq!(parse_with_passwords(&yaml, "t").unwrap().0, documents);
-    assert_eq!(Vec::from_iter(policy().bulk_submitters()), ["news"]);
+    assert_eq!(Vec::from_iter(policy().submitters().bulk()), ["news"]);
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn classified(policy: &str, domain: &str, all: Vec<v1::RecipientReport>) -> Vec<
         recipients: all,
         ..Default::default()
     };
-    snapshot(policy).classify(&mut report);
+    snapshot(policy).destinations().classify(&mut report);
     let recipients = report.recipients.into_iter();
     recipients.map(|r| r.reply.unwrap()).collect()
 }
@@ -99,7 +99,9 @@ fn a_bare_user_unknown_suppresses_only_by_an_operators_rule() {
     let mut late = refused(Stage::Unspecified, 550, "User unknown")
         .reply
         .unwrap();
-    snapshot(POLICY).classify_late_bounce("b.example", &mut late);
+    snapshot(POLICY)
+        .destinations()
+        .classify_late_bounce("b.example", &mut late);
     assert_eq!(late.bounce(), Bounce::Suppress);
 }
 

@@ -25,7 +25,9 @@ fn with_secret(byte: u8) -> PolicySnapshot {
 }
 
 fn rewritten(policy: &PolicySnapshot, sender: &str) -> String {
-    let address = policy.srs_sender("a.example", &mailbox(sender), NOW);
+    let address = policy
+        .domains()
+        .srs_sender("a.example", &mailbox(sender), NOW);
     address.unwrap().to_string()
 }
 
@@ -148,7 +150,7 @@ fn mail_that_passed_us_twice_still_returns() {
     let second = rewritten(&policy, &format!("SRS1=h=a.example={opaque}@far.example"));
     assert_eq!(inbound_at(&policy, &second, NOW), "eve@origin.example");
     // Our own DSN to such a sender expands it in the same way.
-    let readers = policy.mailboxes(&mailbox(&second)).unwrap();
+    let readers = policy.domains().mailboxes(&mailbox(&second)).unwrap();
     assert_eq!(readers, [mailbox("eve@origin.example")]);
 }
 
@@ -158,7 +160,9 @@ fn a_sender_that_does_not_fit_is_not_rewritten() {
     let long = |bytes| format!("{}@origin.example", "x".repeat(bytes));
     assert_eq!(rewritten(&policy, &long(212)).len(), 254);
     for sender in [long(213), "a@[192.0.2.1]".into(), "a@localhost".into()] {
-        let result = policy.srs_sender("a.example", &mailbox(&sender), NOW);
+        let result = policy
+            .domains()
+            .srs_sender("a.example", &mailbox(&sender), NOW);
         assert_eq!(result, Err(NotRewritten::UnfitSender), "{sender}");
     }
 }
@@ -167,7 +171,7 @@ fn a_sender_that_does_not_fit_is_not_rewritten() {
 fn without_its_secret_a_domain_neither_makes_nor_accepts_addresses() {
     let policy = PolicySnapshot::new(1, documents(POLICY)).unwrap();
     let sender = mailbox("eve@origin.example");
-    let made = policy.srs_sender("a.example", &sender, NOW);
+    let made = policy.domains().srs_sender("a.example", &sender, NOW);
     assert_eq!(made, Err(NotRewritten::NoSecret));
     let guessed = address::rewrite(&sender, "a.example", "", NOW).unwrap();
     assert_eq!(inbound_at(&policy, guessed.as_given(), NOW), "5.1.1");

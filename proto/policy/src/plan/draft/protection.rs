@@ -72,7 +72,7 @@ impl Draft {
 
     /// Whether the message is a submission, and the policy has any Protection document.
     pub fn may_be_protected(&self, policy: &PolicySnapshot) -> bool {
-        self.submitter.is_some() && policy.has_protections()
+        self.submitter.is_some() && policy.protections().any()
     }
 
     /// Returns the sender after `rewriteFrom`, whose address the policy has validated.

@@ -98,7 +98,7 @@ fn generated_mail_is_owed_what_any_path_and_either_policy_asks_for() {
         let (policy, named) = (before.policy(), random.addresses(3));
         let expanded = named
             .iter()
-            .flat_map(|a| policy.mailboxes(&mailbox(&text(*a))).unwrap());
+            .flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap());
         let expanded: Vec<_> = expanded.collect();
         let mailboxes = (0..ADDRESSES).filter(|a| expanded.contains(&mailbox(&text(*a))));
         let mailboxes: Vec<_> = mailboxes.collect();

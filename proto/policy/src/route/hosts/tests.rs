@@ -61,10 +61,10 @@ fn the_strictest_value_of_all_routes_to_a_host_holds() {
         messages_per_minute: Some(30),
         connections_per_minute: Some(5),
     };
-    assert_eq!(policy.host_limits("h.example:25"), Some(expected));
+    assert_eq!(policy.hosts().limits("h.example:25"), Some(expected));
     assert_eq!(policy.limits("h.example:25"), expected);
     assert_eq!(policy.limits("unix:/run/LMTP").connections, 2);
-    assert_eq!(policy.host_limits("h.example:587"), None);
+    assert_eq!(policy.hosts().limits("h.example:587"), None);
     assert_eq!(policy.limits("h.example").connections, 9);
     let queued = policy.flow_rules()[0].queued_route(Vec::new());
     assert_eq!(queued.route.unwrap().limits, None);

@@ -1,5 +1,5 @@
 //! Finds the API key that a request presents.
-use crate::PolicySnapshot;
+use crate::Submitters;
 use aws_lc_rs::digest::{SHA256, digest};
 use sealane_records::v1;
 use std::{collections::HashMap, fmt, sync::Arc};
@@ -60,7 +60,7 @@ impl ApiKeyIndex {
     }
 }
 
-impl PolicySnapshot {
+impl Submitters {
     /// Whether any submitter has the field `apiKeys`, even an empty one. Only then do relays serve
     /// the HTTP API.
     pub fn has_api_keys(&self) -> bool {

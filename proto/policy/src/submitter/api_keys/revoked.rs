@@ -167,7 +167,7 @@ mod tests {
             assert_eq!(undo.unrevoke, [record.keys[0].fingerprint.clone()]);
             record.withhold(&mut policy[0]);
             let policy = crate::PolicySnapshot::new(1, policy).unwrap();
-            assert_eq!(policy.api_key(id).is_none(), is_revoked);
+            assert_eq!(policy.submitters().api_key(id).is_none(), is_revoked);
         }
     }
 

@@ -24,15 +24,21 @@ fn with_key(name: &str, id: &str, secret: &str) -> Vec<v1::Document> {
 fn a_key_is_found_by_its_id_and_by_its_secret() {
     let documents = [with_key("web", "one", ONE), with_key("app", "two", TWO)].concat();
     let policy = PolicySnapshot::new(1, documents).unwrap();
-    assert!(policy.has_api_keys() && policy.can_log_in("web"));
-    assert_eq!(policy.api_key("one").unwrap().submitter, "web");
-    let by_secret = policy.api_key_with_secret(TWO.as_bytes());
+    assert!(policy.submitters().has_api_keys() && policy.submitters().can_log_in("web"));
+    assert_eq!(policy.submitters().api_key("one").unwrap().submitter, "web");
+    let by_secret = policy.submitters().api_key_with_secret(TWO.as_bytes());
     assert_eq!(by_secret.unwrap().submitter, "app");
-    assert!(policy.api_key("ONE").is_none() && policy.api_key(ONE).is_none());
-    assert!(policy.api_key_with_secret(b"one").is_none());
-    assert_eq!(policy.verifier("web"), None, "a key is no SMTP password");
+    assert!(
+        policy.submitters().api_key("ONE").is_none() && policy.submitters().api_key(ONE).is_none()
+    );
+    assert!(policy.submitters().api_key_with_secret(b"one").is_none());
+    assert_eq!(
+        policy.submitters().verifier("web"),
+        None,
+        "a key is no SMTP password"
+    );
     assert!(!format!("{policy:?}").contains(ONE));
-    assert!(!PolicySnapshot::default().has_api_keys());
+    assert!(!PolicySnapshot::default().submitters().has_api_keys());
 }
 
 #[test]
@@ -40,7 +46,7 @@ fn a_submitter_with_an_empty_list_is_valid_and_cannot_log_in() {
     let documents = parse(&yaml("web", "[]")).unwrap();
     assert_eq!(parse(&to_yaml(&documents)).unwrap(), documents);
     let policy = PolicySnapshot::new(1, documents).unwrap();
-    assert!(policy.has_api_keys() && !policy.can_log_in("web"));
+    assert!(policy.submitters().has_api_keys() && !policy.submitters().can_log_in("web"));
 }
 
 #[test]
@@ -51,7 +57,10 @@ fn a_key_without_its_secret_authenticates_nobody_and_blocks_no_change() {
     keep_passwords(&mut again, &restored).unwrap();
     assert_eq!(again, restored);
     let policy = PolicySnapshot::new(1, restored).unwrap();
-    assert!(policy.api_key("one").is_none() && policy.api_key_with_secret(b"").is_none());
+    assert!(
+        policy.submitters().api_key("one").is_none()
+            && policy.submitters().api_key_with_secret(b"").is_none()
+    );
 }
 
 #[test]
@@ -77,7 +86,11 @@ fn keys_are_kept_without_the_field_and_revoked_by_an_empty_list() {
         let mut applied = parse(&text).unwrap();
         keep_api_keys(&mut applied, &stored);
         let policy = PolicySnapshot::new(1, applied).unwrap();
-        assert_eq!(policy.api_key("one").is_some(), is_kept, "{text}");
+        assert_eq!(
+            policy.submitters().api_key("one").is_some(),
+            is_kept,
+            "{text}"
+        );
     }
 }
 

@@ -11,8 +11,10 @@ const SUBMITTERS: [&str; 2] = [
 #[test]
 fn only_a_submitter_that_asks_for_it_has_a_list() {
     let both = policy(&SUBMITTERS);
-    assert!(both.suppresses("shop") && !both.suppresses("bank"));
-    assert!(both.skips_suppressed("shop") && !both.skips_suppressed("bank"));
+    assert!(both.submitters().suppresses("shop") && !both.submitters().suppresses("bank"));
+    assert!(
+        both.submitters().skips_suppressed("shop") && !both.submitters().skips_suppressed("bank")
+    );
     assert!(both.reads_reports());
     assert!(!policy(&SUBMITTERS[..1]).reads_reports());
 }

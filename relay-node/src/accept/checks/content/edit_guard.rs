@@ -29,7 +29,7 @@ pub(in crate::accept::checks) async fn demanded_signature(
         .draft
         .content_rules()
         .iter()
-        .filter_map(|name| policy.content(name));
+        .filter_map(|name| policy.contents().get(name));
     let rules: Vec<_> = applying
         .map(|rule| rule.document())
         .filter(|rule| !rule.signed.is_empty())

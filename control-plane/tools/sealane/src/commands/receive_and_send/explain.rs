@@ -235,7 +235,9 @@ pub(crate) async fn run(
     let resolver = resolver(&args, connection)?;
     let found = resolve(&resolver, &domain, &policy).await;
     let hops = found.iter().flat_map(|resolved| &resolved.hops);
-    let provider = all.provider_of_hosts(hops.map(|hop| hop.host.as_str()));
+    let provider = all
+        .destinations()
+        .provider_of_hosts(hops.map(|hop| hop.host.as_str()));
     let provider = provider.filter(|_| all.may_have_provider(domain.as_str()));
     let from = egress::explain(connection, &all, domain.as_str(), provider).await?;
     let described = entry(&resolver, &domain, &policy, found, from.as_deref()).await;
@@ -277,7 +279,7 @@ fn with_limits(
     entry: &Destination,
 ) -> (Value, String) {
     let key = entry.route.as_ref().map(host_key);
-    let Some((limits, key)) = key.and_then(|key| Some((policy.host_limits(&key)?, key))) else {
+    let Some((limits, key)) = key.and_then(|key| Some((policy.hosts().limits(&key)?, key))) else {
         value["routeLimits"] = Value::Null;
         return (value, text);
     };

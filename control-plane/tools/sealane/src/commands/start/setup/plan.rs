@@ -403,13 +403,13 @@ mod tests {
             assert_eq!(documents.len(), 3, "{text}");
             let documents = documents.iter().map(|d| d.wire().clone());
             let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
-            assert!(snapshot.checks_authors("app"));
+            assert!(snapshot.submitters().checks_authors("app"));
             let for_dns = policy.domain_documents();
             let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else {
                 panic!("{for_dns:?}")
             };
             let file = sealane_policy::MtaStsPolicy::new(first.mta_sts.as_ref().unwrap());
-            assert_eq!(snapshot.mta_sts("example.org"), Some(&file));
+            assert_eq!(snapshot.domains().mta_sts("example.org"), Some(&file));
             assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
         }
     }

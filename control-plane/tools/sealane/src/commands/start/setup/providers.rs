@@ -53,7 +53,10 @@ mod tests {
             ),
             ("mx01.mail.icloud.com", "apple"),
         ] {
-            assert_eq!(policy.provider_of_hosts(hosts.split(' ')), Some(provider));
+            assert_eq!(
+                policy.destinations().provider_of_hosts(hosts.split(' ')),
+                Some(provider)
+            );
             assert!(policy.limits(provider).connections < policy.limits("a.example").connections);
         }
         for other in [
@@ -62,7 +65,7 @@ mod tests {
             "edge.b.yahoodns.net",
             "imap.mail.icloud.com",
         ] {
-            assert_eq!(policy.provider_of_hosts([other]), None);
+            assert_eq!(policy.destinations().provider_of_hosts([other]), None);
         }
     }
 
