@@ -1,7 +1,7 @@
 //! The commands that `--help` lists under "Operate".
 pub(crate) mod audit;
 pub(crate) mod backup;
-pub(crate) mod confirm_time;
+pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod doctor;
 pub(crate) mod events;

@@ -19,9 +19,9 @@ pub(crate) use flags::{Flags, parse};
 pub(crate) use port_forward::{SUPERVISOR, supervise};
 
 use crate::{
-    Cli, Command, NodeCommand,
+    Cli, Command,
     commands::{
-        operate::backup::BackupCommand,
+        operate::{backup::BackupCommand, node::NodeCommand},
         protect_and_prove::{certified::CertifiedCommand, pki::PkiCommand, trace::TraceCommand},
         receive_and_send::policy::PolicyCommand,
     },
@@ -95,7 +95,7 @@ pub(crate) async fn run(mut cli: Cli, flags: Flags) -> anyhow::Result<()> {
         "--control: kubectl sealane finds the control plane itself. To give addresses, run sealane"
     );
     if !needs_cluster(&cli.command) {
-        return Box::pin(crate::run(cli)).await;
+        return Box::pin(crate::commands::run(cli)).await;
     }
     let kubectl = Kubectl::new(flags.kubectl);
     let cluster = target::cluster(&kubectl, flags.relay_cluster.as_deref())?;
@@ -118,7 +118,7 @@ pub(crate) async fn run(mut cli: Cli, flags: Flags) -> anyhow::Result<()> {
         node,
         volume_key_problem: cluster.volume_key_problem,
     });
-    let result = Box::pin(crate::run(cli)).await;
+    let result = Box::pin(crate::commands::run(cli)).await;
     let messages = forward.stop();
     match result {
         Err(e) if e.is::<Unreachable>() && !messages.is_empty() => {

@@ -1,12 +1,12 @@
-//! `sealane node list`, and the commands that change the cluster's membership or replication
-//! factor.
+//! `sealane node`, and the change of the cluster's replication factor.
 use crate::{
-    Connection, Output, Wait,
-    commands::receive_and_send::policy::with_revisions,
+    Connection, Output,
+    commands::{receive_and_send::policy::with_revisions, start::setup},
     connect::call_error,
     output::{date, now_ms, print, table},
     states::NodeState,
 };
+use clap::{Args, Subcommand};
 use sealane_admin_client::{nodes::describe, replicas::obstacles, status::gather};
 use sealane_cluster_admin::{PeerReports, Reachability};
 use sealane_wire::v1::{self, admin_client::AdminClient, change_node_request::Action};
@@ -17,6 +17,71 @@ use std::{convert::Infallible, io::IsTerminal, time::Duration};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which a membership change that is still running is checked for obstacles.
 const OBSTACLE_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum NodeCommand {
+    /// Write an invitation file with which another machine joins the cluster.
+    ///
+    /// It contains that machine's identities, the cluster's addresses and the SMTP certificate.
+    /// Run this as root on the machine that has the cluster's CA.
+    ///
+    ///   sealane node invite 2 --address 10.0.0.2
+    #[command(verbatim_doc_comment)]
+    Invite(setup::invite::InviteArgs),
+    /// List all nodes with their states, and how many shards each holds and leads (actual/planned).
+    List,
+    /// Put a spare node into service. Replicas and leadership move to it one at a time.
+    Add {
+        /// The node's name from `node list`.
+        node: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Move a node's replicas to the other nodes, then remove it permanently. It keeps working
+    /// until then.
+    Remove {
+        /// The node's name from `node list`, or its id if the name was used twice.
+        node: String,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Replace a node whose volume is lost. The old node id never becomes valid again.
+    Replace {
+        /// The lost node's name from `node list`, or its id if the name was used twice.
+        node: String,
+        /// The spare that takes over its replicas. Default: the oldest spare in the zone with the
+        /// fewest active nodes, or the next node that joins.
+        #[arg(long)]
+        with: Option<String>,
+        #[command(flatten)]
+        wait: Wait,
+    },
+}
+
+#[derive(Args, Debug, Clone, Copy)]
+pub(crate) struct Wait {
+    /// Return as soon as the change is committed, without waiting for the replicas to move.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+pub(crate) async fn run(
+    command: NodeCommand,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
+    let (action, node, with, wait) = match command {
+        NodeCommand::Invite(args) => {
+            return Box::pin(setup::invite::run(args, connection, output)).await;
+        }
+        NodeCommand::List => return list(connection, output).await,
+        NodeCommand::Add { node, wait } => (Action::Add, node, None, wait),
+        NodeCommand::Remove { node, wait } => (Action::Remove, node, None, wait),
+        NodeCommand::Replace { node, with, wait } => (Action::Replace, node, with, wait),
+    };
+    let with = with.unwrap_or_default();
+    change(connection, output, action, node, with, wait).await
+}
 
 fn kind(n: &v1::NodeInfo) -> &'static str {
     match n.kind() {
@@ -148,7 +213,7 @@ pub(crate) async fn set_replication_factor(
 
 /// Requests a membership change and, unless `--no-wait` is given, waits until all replicas have
 /// moved.
-pub(crate) async fn change(
+async fn change(
     connection: &Connection,
     output: Output,
     action: Action,

@@ -7,7 +7,7 @@ use sealane_runtime::world;
 use sealane_wire::v1::{self, clock_client::ClockClient};
 use serde_json::json;
 
-pub(crate) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
+pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let cluster = connection.cluster().await?;
     let now_ms = world::now_ms();
     let confirm = |channel| async move {
