@@ -3,7 +3,6 @@ use super::{Group, Groups, GroupsConfig, ProposeError, types::TypeConfig};
 use bytes::Bytes;
 use futures_util::{StreamExt, future::join_all, stream::unfold};
 use openraft::{RaftMetrics, ServerState};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 use sealane_cluster_admin::access;
 use sealane_runtime::{
     clock::Clock,
@@ -13,6 +12,7 @@ use sealane_runtime::{
 };
 use sealane_state::cluster_version::{CLUSTER_VERSION, reached};
 use sealane_store::{Options, Store};
+use sealane_test_kit::pki::{self, Authority};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, append_reply,
@@ -42,25 +42,19 @@ const KEPT: u64 = 10;
 
 /// Creates the workload identity of a control-plane node, with its files in `folder`.
 fn identity(folder: &Path) -> Identity {
-    let key = KeyPair::generate().unwrap();
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let ca = authority.self_signed(&key).unwrap().pem();
-    let issuer = Issuer::from_ca_cert_pem(&ca, key).unwrap();
-    let key = KeyPair::generate().unwrap();
-    let mut node = CertificateParams::new(vec![CONTROL_SERVER_NAME.to_owned()]).unwrap();
-    let name = "spiffe://c/control/node".try_into().unwrap();
-    node.subject_alt_names.push(SanType::URI(name));
-    let certificate = node.signed_by(&key, &issuer).unwrap().pem();
+    let authority = Authority::new();
+    let node = authority.issue_with(&[CONTROL_SERVER_NAME], |params| {
+        pki::add_workload(params, "spiffe://c/control/node");
+    });
     let write = |name: &str, text: String| {
         let path = folder.join(name);
         std::fs::write(&path, text).unwrap();
         path
     };
     let config = IdentityConfig {
-        certificate: write("tls.crt", certificate),
-        key: write("tls.key", key.serialize_pem()),
-        ca: write("ca.crt", ca),
+        certificate: write("tls.crt", node.certificate),
+        key: write("tls.key", node.key),
+        ca: write("ca.crt", authority.pem),
     };
     Identity::load(&config).unwrap()
 }

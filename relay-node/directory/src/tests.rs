@@ -7,16 +7,16 @@ mod recipients;
 mod scripted;
 mod socketmap;
 
-use crate::{
-    Directories, DirectoryMetrics, LoginAnswer, LoginName, Unavailable,
-    testing::{Certificates, Slapd, document},
-};
+use crate::{Directories, DirectoryMetrics, LoginAnswer, LoginName, Unavailable};
 use prometheus_client::registry::Registry;
 use rustls::RootCertStore;
 use sealane_policy::{DirectoryAnswer, DirectoryQuestion, PolicySnapshot, parse_with_passwords};
-use sealane_runtime::{identity, pem};
+use sealane_test_kit::{
+    pki::Authority,
+    slapd::{Slapd, document},
+};
 use sealane_types::Mailbox;
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, time::Duration};
 use tokio::net::{TcpListener, UnixStream};
 use tokio_rustls::TlsAcceptor;
 
@@ -44,18 +44,9 @@ async fn advance(duration: Duration) {
 
 /// Returns the TLS side of a server on 127.0.0.1, and its CA.
 fn tls_server() -> (TlsAcceptor, String) {
-    let Certificates {
-        ca,
-        certificate,
-        key,
-    } = Certificates::generate();
-    let chain = pem::certificates(certificate.as_bytes()).unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(identity::provider())
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain, pem::private_key(key.as_bytes()).unwrap());
-    (TlsAcceptor::from(Arc::new(config.unwrap())), ca)
+    let authority = Authority::new();
+    let config = authority.server(&["127.0.0.1"]).config;
+    (TlsAcceptor::from(config), authority.pem)
 }
 
 /// Puts a TLS proxy in front of the `socket` that a document names. Returns the document for that

@@ -170,54 +170,36 @@ impl ClientCaVerifier {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use rcgen::{
-        BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    };
+    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+    use sealane_test_kit::pki::{self, Authority};
 
     #[test]
     fn names_need_a_trusted_issuer_but_the_key_does_not() {
-        let ca = |name: &str| {
-            let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            let key = KeyPair::generate().unwrap();
-            let certificate = params.self_signed(&key).unwrap();
-            (certificate, Issuer::new(params, key))
-        };
-        let (trusted, other) = (ca("ca.example"), ca("other.example"));
-        let client_ca = ClientCaVerifier::new(&[trusted.0.der().clone()]).unwrap();
+        let (trusted, other) = (Authority::new(), Authority::new());
+        let client_ca = ClientCaVerifier::new(std::slice::from_ref(&trusted.der)).unwrap();
         let key = KeyPair::generate().unwrap();
-        let show = |issuer: &Issuer<'_, KeyPair>, until: i32| {
+        let show = |ca: &Authority, until: i32| {
             let mut params = CertificateParams::new(vec!["app.example".to_owned()]).unwrap();
             params.not_after = rcgen::date_time_ymd(until, 1, 1);
-            let certificate = params.signed_by(&key, issuer).unwrap();
+            let certificate = params.signed_by(&key, &ca.issuer).unwrap();
             client_ca.examine(&[certificate.der().clone()], Role::Submitter)
         };
-        let good = show(&trusted.1, 2080).unwrap();
+        let good = show(&trusted, 2080).unwrap();
         assert_eq!(good.names, ["app.example"]);
-        let untrusted = show(&other.1, 2080).unwrap();
+        let untrusted = show(&other, 2080).unwrap();
         assert!(untrusted.names.is_empty());
         assert_eq!(untrusted.key, good.key);
-        assert_eq!(show(&trusted.1, 2001), None);
+        assert_eq!(show(&trusted, 2001), None);
     }
 
     #[test]
     fn a_server_certificate_names_a_mail_server_but_never_a_submitter() {
         use ExtendedKeyUsagePurpose::{Any, ClientAuth, CodeSigning, EmailProtection, ServerAuth};
-        let authority = |name: &str, usages: &[ExtendedKeyUsagePurpose]| {
-            let mut params = CertificateParams::default();
-            params
-                .distinguished_name
-                .push(rcgen::DnType::CommonName, name);
-            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            params.extended_key_usages = usages.to_vec();
-            (params, KeyPair::generate().unwrap())
-        };
-        let trusting = |(params, key): &(CertificateParams, KeyPair)| {
-            ClientCaVerifier::new(&[params.self_signed(key).unwrap().der().clone()]).unwrap()
-        };
-        let root = authority("root", &[]);
-        let (client_ca, unrelated) = (trusting(&root), trusting(&authority("root", &[])));
-        let root = Issuer::new(root.0, root.1);
+        let [root, namesake] =
+            [(); 2].map(|()| Authority::with(|p| pki::set_common_name(p, "root")));
+        let trusting =
+            |ca: &Authority| ClientCaVerifier::new(std::slice::from_ref(&ca.der)).unwrap();
+        let (client_ca, unrelated) = (trusting(&root), trusting(&namesake));
         // Each case has the extended key usages of the intermediate and the leaf, and whether the
         // name is accepted for a mail server and for a submitter.
         for (of_issuer, of_leaf, expected) in [
@@ -235,12 +217,11 @@ mod tests {
             (vec![], vec![EmailProtection, CodeSigning], [false, false]),
             (vec![], vec![Any], [false, false]),
         ] {
-            let (params, key) = authority("intermediate", &of_issuer);
-            let intermediate = params.signed_by(&key, &root).unwrap();
-            let mut leaf = CertificateParams::new(vec!["mx.partner.example".to_owned()]).unwrap();
-            leaf.extended_key_usages.clone_from(&of_leaf);
-            let leaf = leaf.signed_by(&KeyPair::generate().unwrap(), &Issuer::new(params, key));
-            let chain = [leaf.unwrap().der().clone(), intermediate.der().clone()];
+            let intermediate = root.intermediate(|p| p.extended_key_usages.clone_from(&of_issuer));
+            let leaf = intermediate.issue_with(&["mx.partner.example"], |p| {
+                p.extended_key_usages.clone_from(&of_leaf);
+            });
+            let chain = [leaf.der, intermediate.der];
             let named = |client_ca: &ClientCaVerifier| {
                 [Listener::Mx, Listener::Submission].map(|listener| {
                     let shown = client_ca.examine(&chain, Role::at(listener)).unwrap();

@@ -12,7 +12,6 @@ mod dnssec;
 mod egress;
 mod explained;
 mod extensions;
-mod fake_server;
 mod flow;
 mod hosts;
 mod leases;
@@ -35,7 +34,7 @@ mod tls;
 mod trace;
 
 use crate::queue::lease::RecipientOutcome;
-use fake_server::{Authority, ServerCertificate};
+use sealane_test_kit::pki::{Authority, ServerCertificate};
 
 const BOB: &str = "bob@dest.example";
 
@@ -50,6 +49,6 @@ fn status(outcome: &RecipientOutcome) -> String {
 /// Returns a CA, and a certificate from it that is valid for the address that the tests dial.
 fn valid() -> (Authority, ServerCertificate) {
     let authority = Authority::new();
-    let certificate = authority.issue(&["127.0.0.1"]);
+    let certificate = authority.server(&["127.0.0.1"]);
     (authority, certificate)
 }

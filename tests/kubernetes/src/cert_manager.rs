@@ -2,15 +2,13 @@
 //!
 //! It does not implement cert-manager's validation, approvals or renewals.
 
+use sealane_test_kit::pki::Authority;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use data_encoding::BASE64;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, SanType,
-};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType};
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -22,21 +20,9 @@ use sealane_tests::wait;
 pub const ISSUER: &str = "sealane";
 const CERTIFICATES: &str = "/apis/cert-manager.io/v1/namespaces/mail/certificates";
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
-
 /// The issuer and its CA.
 #[derive(Debug)]
 pub struct CertManager(Mutex<Authority>);
-
-fn authority() -> Result<Authority> {
-    let mut params = CertificateParams::default();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, "an issuer of yours");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
-}
 
 impl CertManager {
     /// Installs the Certificate CRD, and creates a CA.
@@ -66,12 +52,12 @@ impl CertManager {
             || async { cluster.api.list(CERTIFICATES).await },
         )
         .await?;
-        Ok(Self(Mutex::new(authority()?)))
+        Ok(Self(Mutex::new(Authority::new())))
     }
 
     /// The CA's certificate, PEM.
     pub fn ca(&self) -> String {
-        self.0.lock().expect("no panic while held").pem()
+        self.0.lock().expect("no panic while held").pem.clone()
     }
 
     /// Switches to a new CA. All certificates of the old one are then reissued.
@@ -79,7 +65,7 @@ impl CertManager {
     /// # Errors
     /// When the CA cannot be generated.
     pub fn rotate(&self) -> Result<()> {
-        *self.0.lock().expect("no panic while held") = authority()?;
+        *self.0.lock().expect("no panic while held") = Authority::new();
         Ok(())
     }
 
@@ -164,11 +150,11 @@ impl CertManager {
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let ca = self.0.lock().expect("no panic while held");
-        let leaf = params.signed_by(&key, &*ca)?.pem();
+        let leaf = params.signed_by(&key, &ca.issuer)?.pem();
         let data = [
             ("tls.crt", leaf.as_str()),
             ("tls.key", &key.serialize_pem()),
-            ("ca.crt", &ca.pem()),
+            ("ca.crt", &ca.pem),
         ];
         let mut issued = secret(
             text(certificate, "/spec/secretName"),

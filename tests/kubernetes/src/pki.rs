@@ -1,13 +1,11 @@
 //! Certificates of the API server and its clients, and the key of service accounts' tokens.
 
+use sealane_test_kit::pki::Authority;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
-};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 
 /// The keys and certificates of one cluster, stored in one folder.
 #[derive(Debug, Clone)]
@@ -18,15 +16,11 @@ pub(super) struct Pki {
 impl Pki {
     pub(super) fn make(folder: PathBuf) -> Result<Self> {
         fs::create_dir_all(&folder)?;
-        let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "kubernetes");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+        let ca = Authority::with(|params| {
+            params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        });
         let pki = Self { folder };
-        fs::write(pki.ca(), ca.pem())?;
+        fs::write(pki.ca(), &ca.pem)?;
 
         let names = ["127.0.0.1", "localhost", "kubernetes.default.svc"].map(str::to_owned);
         let mut server = CertificateParams::new(names)?;
@@ -51,16 +45,11 @@ impl Pki {
         Ok(pki)
     }
 
-    fn issue(
-        &self,
-        name: &str,
-        mut params: CertificateParams,
-        ca: &CertifiedIssuer<'_, KeyPair>,
-    ) -> Result<()> {
+    fn issue(&self, name: &str, mut params: CertificateParams, ca: &Authority) -> Result<()> {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, ca)?;
+        let certificate = params.signed_by(&key, &ca.issuer)?;
         fs::write(self.certificate(name), certificate.pem())?;
         fs::write(self.key(name), key.serialize_pem())?;
         Ok(())

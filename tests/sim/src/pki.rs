@@ -1,10 +1,10 @@
 //! Identities of the simulated processes.
 use anyhow::Context;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
 };
 use sealane_runtime::identity::{CONTROL_SERVER_NAME, Identity, IdentityConfig, Role, WorkloadId};
+use sealane_test_kit::pki::{self, Authority};
 use std::path::Path;
 
 /// The cluster's name in its certificates.
@@ -13,7 +13,7 @@ pub(crate) const CLUSTER: &str = "sim";
 /// A certificate authority in a folder.
 pub(crate) struct Pki<'a> {
     dir: &'a Path,
-    issuer: Issuer<'static, KeyPair>,
+    authority: Authority,
 }
 
 impl std::fmt::Debug for Pki<'_> {
@@ -25,17 +25,10 @@ impl std::fmt::Debug for Pki<'_> {
 impl<'a> Pki<'a> {
     /// Creates a CA, and writes its certificate to `dir`.
     pub(crate) fn new(dir: &'a Path) -> anyhow::Result<Self> {
-        let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "simulated CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let cert = params.self_signed(&key)?;
-        std::fs::write(dir.join("ca.crt"), cert.pem())?;
-        let issuer = Issuer::from_ca_cert_pem(&cert.pem(), key)?;
-        Ok(Self { dir, issuer })
+        // The name is fixed, so that the size of a handshake does not depend on earlier runs.
+        let authority = Authority::with(|params| pki::set_common_name(params, "simulated CA"));
+        std::fs::write(dir.join("ca.crt"), &authority.pem)?;
+        Ok(Self { dir, authority })
     }
 
     /// Issues an identity, and returns it with the paths of its files.
@@ -60,7 +53,7 @@ impl<'a> Pki<'a> {
             .subject_alt_names
             .push(SanType::URI(id.to_string().as_str().try_into()?));
         let key = KeyPair::generate()?;
-        let cert = params.signed_by(&key, &self.issuer)?;
+        let cert = params.signed_by(&key, &self.authority.issuer)?;
         let config = IdentityConfig {
             certificate: self.dir.join(format!("{name}.crt")),
             key: self.dir.join(format!("{name}.key")),

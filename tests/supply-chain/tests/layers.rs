@@ -68,6 +68,7 @@ const PROGRAMS: &[&str] = &[
 ];
 
 const TESTS: &[&str] = &[
+    "sealane-test-kit",
     "sealane-tests",
     "sealane-supply-chain-tests",
     "sealane-kubernetes-tests",

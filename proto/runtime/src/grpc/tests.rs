@@ -1,13 +1,14 @@
 use super::*;
 use crate::{
     reload::ReloadOutcome,
-    testing::{Authority, Files},
+    testing::{self, Files},
 };
 use axum::{
     body::{Body, Bytes},
     routing::get,
 };
 use sealane_records::v1::{CertificateFacts, Revocation, RevocationList};
+use sealane_test_kit::pki::Authority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -118,13 +119,13 @@ async fn has_failed(mut stream: tonic::Streaming<HealthCheckResponse>) -> bool {
 }
 
 fn load(authority: &Authority, workload: &str) -> Identity {
-    let files = Files::new(&authority.issue(workload, 2080), &authority.pem);
+    let files = Files::new(&testing::issue(authority, workload, 2080), &authority.pem);
     Identity::load(&files.config()).unwrap()
 }
 
 #[tokio::test]
 async fn a_revoked_client_loses_its_streams_and_is_refused_until_it_is_reinstated() {
-    let authority = Authority::new();
+    let authority = testing::authority();
     let [server, thief, owner] = [CONTROL, RELAY, RELAY].map(|id| load(&authority, id));
     let address = serve_health(server.clone()).await;
     let [stolen, replaced] = [&thief, &owner].map(|id| channel(&address, id).unwrap());
@@ -149,7 +150,7 @@ async fn a_revoked_client_loses_its_streams_and_is_refused_until_it_is_reinstate
 
 #[tokio::test]
 async fn a_client_leaves_a_revoked_server() {
-    let authority = Authority::new();
+    let authority = testing::authority();
     let [server, client] = [CONTROL, RELAY].map(|id| load(&authority, id));
     let address = serve_health(server.clone()).await;
     let stream = open_stream(&channel(&address, &client).unwrap()).await;
@@ -161,10 +162,10 @@ async fn a_client_leaves_a_revoked_server() {
 
 #[tokio::test]
 async fn an_authority_is_replaced_while_connections_live() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let (old, new) = (testing::authority(), testing::authority());
     let both = format!("{}{}", old.pem, new.pem);
-    let served = Files::new(&old.issue(CONTROL, 2080), &old.pem);
-    let calling = Files::new(&old.issue(RELAY, 2080), &old.pem);
+    let served = Files::new(&testing::issue(&old, CONTROL, 2080), &old.pem);
+    let calling = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
     let address = serve_health(server.clone()).await;
@@ -174,12 +175,22 @@ async fn an_authority_is_replaced_while_connections_live() {
     call(&living).await.unwrap();
     // Rotate the CA one process at a time. Old and new connections must work after every step.
     let steps = [
-        (&served, &server, old.issue(CONTROL, 2080), &both),
-        (&calling, &client, old.issue(RELAY, 2080), &both),
-        (&calling, &client, new.issue(RELAY, 2080), &both),
-        (&served, &server, new.issue(CONTROL, 2080), &both),
-        (&served, &server, new.issue(CONTROL, 2080), &new.pem),
-        (&calling, &client, new.issue(RELAY, 2080), &new.pem),
+        (&served, &server, testing::issue(&old, CONTROL, 2080), &both),
+        (&calling, &client, testing::issue(&old, RELAY, 2080), &both),
+        (&calling, &client, testing::issue(&new, RELAY, 2080), &both),
+        (&served, &server, testing::issue(&new, CONTROL, 2080), &both),
+        (
+            &served,
+            &server,
+            testing::issue(&new, CONTROL, 2080),
+            &new.pem,
+        ),
+        (
+            &calling,
+            &client,
+            testing::issue(&new, RELAY, 2080),
+            &new.pem,
+        ),
     ];
     for (n, (files, identity, issued, bundle)) in steps.iter().enumerate() {
         files.write(issued, bundle);
@@ -190,10 +201,10 @@ async fn an_authority_is_replaced_while_connections_live() {
 
     // A client with a certificate from the old CA fails, and so does one that trusts only the old
     // CA.
-    let late = Files::new(&old.issue(RELAY, 2080), &both);
+    let late = Files::new(&testing::issue(&old, RELAY, 2080), &both);
     let late = Identity::load(&late.config()).unwrap();
     assert!(call(&channel(&address, &late).unwrap()).await.is_err());
-    let ignorant = Files::new(&new.issue(RELAY, 2080), &old.pem);
+    let ignorant = Files::new(&testing::issue(&new, RELAY, 2080), &old.pem);
     let ignorant = Identity::load(&ignorant.config()).unwrap();
     assert!(call(&channel(&address, &ignorant).unwrap()).await.is_err());
     call(&living).await.unwrap();
@@ -201,24 +212,24 @@ async fn an_authority_is_replaced_while_connections_live() {
 
 #[tokio::test]
 async fn a_channel_that_was_made_before_dials_with_what_is_new() {
-    let (old, new) = (Authority::new(), Authority::new());
-    let served = Files::new(&new.issue(CONTROL, 2080), &new.pem);
-    let calling = Files::new(&old.issue(RELAY, 2080), &old.pem);
+    let (old, new) = (testing::authority(), testing::authority());
+    let served = Files::new(&testing::issue(&new, CONTROL, 2080), &new.pem);
+    let calling = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
     let address = serve_health(server).await;
     let made = channel(&address, &client).unwrap();
     assert!(call(&made).await.is_err());
-    calling.write(&new.issue(RELAY, 2080), &new.pem);
+    calling.write(&testing::issue(&new, RELAY, 2080), &new.pem);
     assert_eq!(client.reload(), ReloadOutcome::Renewed);
     call(&made).await.unwrap();
 }
 
 #[tokio::test]
 async fn every_connection_proves_its_certificates_anew() {
-    let ca = Authority::new();
-    let served = Files::new(&ca.issue(CONTROL, 2080), &ca.pem);
-    let calling = Files::new(&ca.issue(RELAY, 2080), &ca.pem);
+    let ca = testing::authority();
+    let served = Files::new(&testing::issue(&ca, CONTROL, 2080), &ca.pem);
+    let calling = Files::new(&testing::issue(&ca, RELAY, 2080), &ca.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -254,9 +265,9 @@ async fn every_connection_proves_its_certificates_anew() {
 /// A server that was stalled for a while finds many calls that the client has since cancelled.
 #[test]
 fn cancelled_calls_do_not_close_the_connection() {
-    let ca = Authority::new();
-    let served = Files::new(&ca.issue(CONTROL, 2080), &ca.pem);
-    let calling = Files::new(&ca.issue(RELAY, 2080), &ca.pem);
+    let ca = testing::authority();
+    let served = Files::new(&testing::issue(&ca, CONTROL, 2080), &ca.pem);
+    let calling = Files::new(&testing::issue(&ca, RELAY, 2080), &ca.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
     let (orders, mut ordered) = mpsc::channel::<Duration>(1);
@@ -305,9 +316,9 @@ fn cancelled_calls_do_not_close_the_connection() {
 async fn unread_responses_do_not_block_other_calls() {
     const ANSWERS: usize = 16;
     const PIECE: usize = 64 << 10;
-    let ca = Authority::new();
-    let served = Files::new(&ca.issue(CONTROL, 2080), &ca.pem);
-    let calling = Files::new(&ca.issue(RELAY, 2080), &ca.pem);
+    let ca = testing::authority();
+    let served = Files::new(&testing::issue(&ca, CONTROL, 2080), &ca.pem);
+    let calling = Files::new(&testing::issue(&ca, RELAY, 2080), &ca.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
 
@@ -384,9 +395,9 @@ async fn late_responses_do_not_close_the_connection() {
     const CALLS: u32 = 500;
     /// Bytes of the RST_STREAM frame that cancels a call (RFC 9113 section 6.4).
     const RESET: usize = 13;
-    let ca = Authority::new();
-    let served = Files::new(&ca.issue(CONTROL, 2080), &ca.pem);
-    let calling = Files::new(&ca.issue(RELAY, 2080), &ca.pem);
+    let ca = testing::authority();
+    let served = Files::new(&testing::issue(&ca, CONTROL, 2080), &ca.pem);
+    let calling = Files::new(&testing::issue(&ca, RELAY, 2080), &ca.pem);
     let server = Identity::load(&served.config()).unwrap();
     let client = Identity::load(&calling.config()).unwrap();
     let answered = Arc::new(Semaphore::new(0));

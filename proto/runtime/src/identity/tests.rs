@@ -1,5 +1,6 @@
 use super::*;
-use crate::testing::{Authority, Files, Issued};
+use crate::testing::{self, Files};
+use sealane_test_kit::pki::Issued;
 
 const RELAY: &str = "spiffe://c/relay/mail-relay";
 
@@ -24,8 +25,8 @@ fn an_instance_is_told_from_its_certificate_unless_it_is_called_like_it() {
 
 #[test]
 fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
-    let (old, new) = (Authority::new(), Authority::new());
-    let files = Files::new(&old.issue(RELAY, 2080), &old.pem);
+    let (old, new) = (testing::authority(), testing::authority());
+    let files = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
     let identity = Identity::load(&files.config()).unwrap();
     let year = |y: i64| (y - 1970) * 31_556_952;
     let ends = |name| identity.figures().not_after(name);
@@ -35,7 +36,10 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
 
     let (server, client) = (identity.server_config(), identity.client_config());
     let clone = identity.clone();
-    files.write(&new.issue(RELAY, 2085), &format!("{}{}", old.pem, new.pem));
+    files.write(
+        &testing::issue(&new, RELAY, 2085),
+        &format!("{}{}", old.pem, new.pem),
+    );
     assert_eq!(identity.reload(), ReloadOutcome::Renewed);
     assert!(ends("identity") > year(2084));
     assert!(!Arc::ptr_eq(&server, &clone.server_config()), "clones too");
@@ -45,16 +49,17 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
 
 #[test]
 fn an_unusable_renewal_is_refused_and_the_old_certificate_stays() {
-    let (ca, other) = (Authority::new(), Authority::new());
-    let good = ca.issue(RELAY, 2080);
+    let (ca, other) = (testing::authority(), testing::authority());
+    let good = testing::issue(&ca, RELAY, 2080);
     let files = Files::new(&good, &ca.pem);
     let identity = Identity::load(&files.config()).unwrap();
     let before = identity.server_config();
-    let key = ca.issue(RELAY, 2080).key;
+    let key = testing::issue(&ca, RELAY, 2080).key;
     let half = good.certificate.len() / 2;
     let of = |certificate: &str, key: &str| Issued {
         certificate: certificate.to_owned(),
         key: key.to_owned(),
+        ..good.clone()
     };
     let bad: [(&str, Issued, &str); 9] = [
         (
@@ -64,18 +69,22 @@ fn an_unusable_renewal_is_refused_and_the_old_certificate_stays() {
         ),
         (
             "another workload",
-            ca.issue("spiffe://c/relay/other", 2080),
+            testing::issue(&ca, "spiffe://c/relay/other", 2080),
             &ca.pem,
         ),
         (
             "another role",
-            ca.issue("spiffe://c/control/mail-relay", 2080),
+            testing::issue(&ca, "spiffe://c/control/mail-relay", 2080),
             &ca.pem,
         ),
-        ("a certificate that is over", ca.issue(RELAY, 2001), &ca.pem),
+        (
+            "a certificate that is over",
+            testing::issue(&ca, RELAY, 2001),
+            &ca.pem,
+        ),
         (
             "an authority that is not in the bundle",
-            other.issue(RELAY, 2080),
+            testing::issue(&other, RELAY, 2080),
             &ca.pem,
         ),
         ("the bundle without our authority", good.clone(), &other.pem),

@@ -1,6 +1,5 @@
 use super::*;
-use crate::testing::Authority;
-use rcgen::{CertificateParams, IsCa, KeyPair, PublicKeyData};
+use sealane_test_kit::pki::{self, Authority, Issued};
 
 const NO_PINS: &[&[u8]] = &[];
 
@@ -14,11 +13,11 @@ fn accepts(trust: &ServerTrust, certificate: &str, host: &str) -> bool {
 /// Returns a certificate as `openssl req -x509` makes it, with the CA flag and only a common name,
 /// and the pin of its key.
 fn self_signed(until: i32) -> (String, Vec<u8>) {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
-    params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    params.not_after = rcgen::date_time_ymd(until, 1, 1);
-    let pin = Sha256::digest(key.subject_public_key_info()).to_vec();
-    (params.self_signed(&key).unwrap().pem(), pin)
+    let own = Issued::self_signed(&[], |params| {
+        pki::mark_as_ca(params);
+        params.not_after = rcgen::date_time_ymd(until, 1, 1);
+    });
+    (own.certificate, own.pin.to_vec())
 }
 
 #[test]
@@ -38,14 +37,14 @@ fn a_pin_alone_decides() {
     };
     let trust = ServerTrust::of_document(&authority.pem, Some(&identity), &Roots::public());
     assert!(accepts(&trust, &own, "dc.example"));
-    let issued = authority.issue_for("dc.example").certificate;
+    let issued = authority.issue(&["dc.example"]).certificate;
     assert!(!accepts(&trust, &issued, "dc.example"));
 }
 
 #[test]
 fn names_replace_the_host_and_a_malformed_one_trusts_nobody() {
     let authority = Authority::new();
-    let issued = authority.issue_for("dc.example").certificate;
+    let issued = authority.issue(&["dc.example"]).certificate;
     let roots = Roots::default().with(pem::certificates(authority.pem.as_bytes()).unwrap());
     let roots = roots.unwrap();
     for (names, host, expected) in [

@@ -1,12 +1,10 @@
 use super::*;
-use crate::{
-    dovecot::{read_handshake, read_reply},
-    testing::Dovecot,
-};
+use crate::dovecot::{read_handshake, read_reply};
+use sealane_test_kit::dovecot::Dovecot;
 
 #[tokio::test]
 async fn dovecot_judges_the_password_and_names_the_user() {
-    let dovecot = Dovecot::start();
+    let dovecot = Dovecot::auth();
     let fixture = Fixture::new(&dovecot.document(&["auth-client"]));
     for (name, password, expected) in [
         ("ANN@clinic.example", "ann-pw", "ann@clinic.example"),
@@ -31,7 +29,7 @@ async fn dovecot_judges_the_password_and_names_the_user() {
 
 #[tokio::test]
 async fn a_cached_login_does_not_serve_a_network_that_dovecot_refuses() {
-    let dovecot = Dovecot::start();
+    let dovecot = Dovecot::auth();
     let mut fixture = Fixture::new(&dovecot.document(&["auth-client"]));
     assert_eq!(fixture.log_in("near", "near-pw").await, "near");
     fixture.client = IpAddr::from([198, 51, 100, 1]);
@@ -40,7 +38,7 @@ async fn a_cached_login_does_not_serve_a_network_that_dovecot_refuses() {
 
 #[tokio::test]
 async fn dovecot_is_reached_by_failover_and_over_verified_tls() {
-    let dovecot = Dovecot::start();
+    let dovecot = Dovecot::auth();
     let fixture = Fixture::new(&dovecot.document(&["none", "auth-userdb", "auth-client"]));
     assert_eq!(fixture.log_in("near", "near-pw").await, "near");
     assert_eq!(fixture.directories.failures(&fixture.policy).len(), 2);

@@ -2,8 +2,8 @@ use super::*;
 use crate::{
     client::{MAX_ADMITTED, MAX_RUNNING},
     pool::BACKOFF,
-    testing::Certificates,
 };
+use sealane_test_kit::pki::Authority;
 use std::sync::Arc;
 use tokio::{net::TcpListener, task::JoinSet};
 
@@ -11,7 +11,7 @@ use tokio::{net::TcpListener, task::JoinSet};
 async fn a_wrong_setting_is_a_failure_with_its_cause_and_never_an_answer() {
     let slapd = Slapd::start("");
     let yaml = slapd.document(OPENLDAP);
-    let other_ca = Certificates::generate().ca;
+    let other_ca = Authority::new().pem;
     let without = |field: &str| {
         let lines = yaml.lines().filter(|line| !line.starts_with(field));
         lines.collect::<Vec<_>>().join("\n")
@@ -40,14 +40,16 @@ async fn a_wrong_setting_is_a_failure_with_its_cause_and_never_an_answer() {
 
 #[tokio::test]
 async fn a_certificate_without_names_is_trusted_if_it_is_listed_or_its_key_is_pinned() {
-    let certificates = Certificates::with_names(&[]);
-    let own = certificates.certificate.clone();
+    // Like that of Samba, it has only a common name.
+    let authority = Authority::new();
+    let issued = authority.issue(&[]);
+    let own = issued.certificate.clone();
     let manual = "printf %s \"$0\" | openssl x509 -noout -pubkey | openssl pkey -pubin -outform DER | sha256sum";
     let pin = std::process::Command::new("sh")
         .args(["-c", manual, &own])
         .output();
     let pin = String::from_utf8(pin.unwrap().stdout).unwrap()[..64].to_owned();
-    let slapd = Slapd::presenting(certificates, "");
+    let slapd = Slapd::presenting(issued, &authority, "");
     let ca = format!("rootsPem: {:?}", slapd.ca);
     for url in [&slapd.ldaps, &slapd.ldap] {
         for (tls, expected) in [

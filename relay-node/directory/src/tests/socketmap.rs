@@ -1,5 +1,6 @@
 use super::*;
-use crate::{socketmap::read_reply, testing::Socketmap};
+use crate::socketmap::read_reply;
+use sealane_test_kit::socketmap::Socketmap;
 use std::{fs::File, process::Command, time::SystemTime};
 
 const REPLIES: &[(&str, &str)] = &[

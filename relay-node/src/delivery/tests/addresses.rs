@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     hosts::{by_dns, two},
     valid,
 };
@@ -11,6 +10,10 @@ use crate::{
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use tokio::net::TcpListener;
 
 /// Starts MX servers for `dest.example`, all on one port. Each is given as (MX preference, address,

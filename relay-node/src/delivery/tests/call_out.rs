@@ -1,10 +1,10 @@
 //! Tests of callouts, which verify a recipient with the next hop before mail is accepted.
 use super::{
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use crate::queue::{callout::CalloutResult, lease::OutcomeKind};
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::Mailbox;
 
 fn mailbox(local: &str) -> Mailbox {

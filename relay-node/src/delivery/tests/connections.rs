@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Farewell, Script, StartTls},
     valid,
 };
 use crate::{
@@ -10,6 +9,7 @@ use crate::{
     queue::lease::OutcomeKind,
 };
 use sealane_runtime::config::ConfigSpan;
+use sealane_test_kit::smtp::{FakeServer, Farewell, Script, StartTls};
 use sealane_types::DomainName;
 use std::time::Duration;
 use tokio::{sync::watch, time::sleep};

@@ -3,12 +3,12 @@
 use super::{
     BOB,
     bench::{Setup, lease, mebibytes, pieces},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::queue::lease::{BodyError, OutcomeKind, RecipientOutcome};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},

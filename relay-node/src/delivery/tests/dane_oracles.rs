@@ -4,7 +4,6 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
     rows::{outcome, resolver},
 };
 use crate::resolve::testing::signed::{Signed, SignedTree};
@@ -14,6 +13,10 @@ use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SingleCertAndKey},
+};
+use sealane_test_kit::{
+    pki::{Authority, ServerCertificate},
+    smtp::{FakeServer, Script, StartTls},
 };
 use sha2::{Digest, Sha256, Sha512};
 use std::{

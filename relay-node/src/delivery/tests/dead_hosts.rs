@@ -2,12 +2,15 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     hosts::two,
     valid,
 };
 use crate::{delivery::ConnectionKind, queue::lease::OutcomeKind};
 use sealane_runtime::config::ConfigSpan;
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 

@@ -3,7 +3,6 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
 };
 use crate::{
     queue::lease::OutcomeKind,
@@ -12,12 +11,16 @@ use crate::{
         testing::internet::{Internet, Outcome},
     },
 };
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use sealane_types::DomainName;
 use std::collections::BTreeMap;
 
 #[tokio::test]
 async fn mail_is_delivered_exactly_where_unbounds_verdicts_allow_it() {
-    let certificate = Authority::new().issue(&["other.example"]);
+    let certificate = Authority::new().server(&["other.example"]);
     let server = FakeServer::start(Script::good(StartTls::Good(certificate.clone()))).await;
     let internet = Internet::start(server.address.port(), certificate.pin);
     let bench = Setup {

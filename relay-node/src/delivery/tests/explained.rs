@@ -2,36 +2,33 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
 };
 use crate::queue::lease::OutcomeKind;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::{
     ServerConfig,
     crypto::{CryptoProvider, aws_lc_rs},
-    pki_types::PrivateKeyDer,
+};
+use sealane_test_kit::{
+    pki::{self, Authority, Issued, ServerCertificate},
+    smtp::{FakeServer, Script, StartTls},
 };
 use sealane_wire::v1::{self, tls_requirement::Level};
 use std::sync::Arc;
 
 /// Returns a self-signed server certificate like that of `openssl req -x509`, and its PEM text.
 fn own_certificate(provider: CryptoProvider) -> (ServerCertificate, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec!["mail.internal".to_owned()]).unwrap();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let certificate = params.self_signed(&key).unwrap();
-    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+    let own = Issued::self_signed(&["mail.internal"], pki::mark_as_ca);
     let config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![certificate.der().clone()], key)
+        .with_single_cert(vec![own.der.clone()], own.key_der())
         .unwrap();
     let shown = ServerCertificate {
         config: Arc::new(config),
-        pin: [0; 32],
+        pin: own.pin,
     };
-    (shown, certificate.pem())
+    (shown, own.certificate)
 }
 
 fn secure(roots_pem: &str) -> v1::TlsRequirement {
@@ -65,7 +62,7 @@ async fn a_host_with_its_own_certificate_gets_mail_if_the_policy_has_it() {
 #[tokio::test]
 async fn the_reason_names_what_is_missing() {
     let authority = Authority::new();
-    let named = authority.issue(&["a.example", "b.example"]);
+    let named = authority.server(&["a.example", "b.example"]);
     let mut old = aws_lc_rs::default_provider();
     // Keep only RSA suites, none of which fits the certificate's key. Like an old Windows with an
     // RSA certificate, the server then has no usable suite.

@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::{
@@ -11,6 +10,7 @@ use crate::{
 };
 use sealane_runtime::world;
 use sealane_smtp::client::Capabilities;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::{Mailbox, Notify, ReversePath};
 use sealane_wire::v1;
 

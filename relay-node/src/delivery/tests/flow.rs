@@ -2,10 +2,10 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::queue::lease::OutcomeKind;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::Notify;
 use sealane_wire::v1;
 use std::sync::Arc;

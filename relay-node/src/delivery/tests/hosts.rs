@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease, mebibytes, pieces},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::{
@@ -15,6 +14,10 @@ use crate::{
 };
 use hickory_resolver::proto::{op::ResponseCode, rr::RecordType};
 use sealane_runtime::config::ConfigSpan;
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use sealane_types::DomainName;
 use sealane_wire::v1;
 use std::{net::SocketAddr, time::Duration};

@@ -2,13 +2,13 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use crate::queue::lease::{LeaseClock, OutcomeKind, Renewal};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use sealane_runtime::config::ConfigSpan;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,

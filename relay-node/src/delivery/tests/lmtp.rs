@@ -1,10 +1,8 @@
 //! Tests of delivery by LMTP, against Debian's Dovecot.
-mod dovecot;
 
 use super::{
     BOB,
     bench::{Bench, Setup, lease, pieces},
-    fake_server::Authority,
     status,
 };
 use crate::{
@@ -14,8 +12,8 @@ use crate::{
         lease::OutcomeKind::{Deferred, Delivered, Failed},
     },
 };
-use dovecot::Dovecot;
 use prometheus_client::{encoding::text::encode, registry::Registry};
+use sealane_test_kit::{dovecot::Dovecot, pki::Authority};
 use sealane_types::Mailbox;
 use sealane_wire::v1;
 use tokio::{
@@ -33,17 +31,18 @@ fn over_tcp(port: u16, fields: &str) -> String {
     format!("route: {{ host: 127.0.0.1, port: {port}, lmtp: true, {fields} }}")
 }
 
+fn socket_route(dovecot: &Dovecot) -> String {
+    format!("route: {{ socket: {} }}", dovecot.socket("lmtp"))
+}
+
 #[tokio::test]
 async fn dovecot_answers_for_each_recipient_by_socket_and_by_tls() {
     let authority = Authority::new();
-    let dovecot = Dovecot::start(&authority);
+    let (dovecot, ports) = Dovecot::lmtp(&authority);
     let routes = [
-        (dovecot.socket_route(), false),
-        (over_tcp(dovecot.starttls_port, ""), true),
-        (
-            over_tcp(dovecot.implicit_tls_port, "implicitTls: true"),
-            true,
-        ),
+        (socket_route(&dovecot), false),
+        (over_tcp(ports.starttls, ""), true),
+        (over_tcp(ports.implicit_tls, "implicitTls: true"), true),
     ];
     for (route, has_tls) in &routes {
         let bench = bench(&authority, &format!("{route}\ntls: {{ level: secure }}"));
@@ -83,13 +82,13 @@ async fn dovecot_answers_for_each_recipient_by_socket_and_by_tls() {
 async fn dovecot_gets_a_utf8_header_unchanged_if_the_destination_allows_it() {
     const CONTENT: &str = "Subject: Gr\u{fc}\u{df}e\r\n\r\nhello\r\n";
     let authority = Authority::new();
-    let dovecot = Dovecot::start(&authority);
+    let (dovecot, _) = Dovecot::lmtp(&authority);
     for (setting, expected) in [("", "5.6.7"), ("utf8Header: send", "2.0.0")] {
         let setup = Setup {
             body: pieces(vec![CONTENT.as_bytes()]),
             ..Setup::route_to("127.0.0.1:1".parse().unwrap(), &authority.roots)
         };
-        let destination = format!("{}\n{setting}", dovecot.socket_route());
+        let destination = format!("{}\n{setting}", socket_route(&dovecot));
         let bench = setup.with_destination(&destination).build();
         let mut message = lease(&[BOB]);
         message.envelope.parameters.smtputf8 = true;
@@ -108,12 +107,12 @@ async fn dovecot_gets_a_utf8_header_unchanged_if_the_destination_allows_it() {
 
 #[tokio::test]
 async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_required() {
-    let dovecot = Dovecot::start(&Authority::new());
+    let (dovecot, ports) = Dovecot::lmtp(&Authority::new());
     let distrustful = Authority::new();
     // The source address does not exist, and does not matter to a socket.
     let route = format!(
         "{}\negress: {{ address: 192.0.2.77 }}",
-        dovecot.socket_route()
+        socket_route(&dovecot)
     );
     let (mut local, mut registry) = (bench(&distrustful, &route), Registry::default());
     local.engine.metrics = DeliveryMetrics::register(&mut registry);
@@ -135,7 +134,7 @@ async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_requir
     );
     assert!(!metrics.contains("tls_sessions_total"), "{metrics}");
 
-    let remote = bench(&distrustful, &over_tcp(dovecot.starttls_port, ""));
+    let remote = bench(&distrustful, &over_tcp(ports.starttls, ""));
     let mut demanding = lease(&[BOB]);
     demanding.envelope.parameters.require_tls = true;
     let outcome = remote.deliver(demanding).await.remove(0);
@@ -149,7 +148,7 @@ async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_requir
 #[tokio::test]
 async fn after_a_break_between_the_replies_only_a_deferred_recipient_goes_to_the_next_entry() {
     let authority = Authority::new();
-    let dovecot = Dovecot::start(&authority);
+    let (dovecot, _) = Dovecot::lmtp(&authority);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("lmtp");
     let listener = UnixListener::bind(&path).unwrap();
@@ -170,7 +169,7 @@ async fn after_a_break_between_the_replies_only_a_deferred_recipient_goes_to_the
         let replies = b"250 2.0.0 saved\r\n451 4.2.0 locked\r\n";
         stream.write_all(replies).await.unwrap();
     };
-    let (first, second) = (path.display(), dovecot.socket());
+    let (first, second) = (path.display(), dovecot.socket("lmtp"));
     let route = format!("route: [{{ socket: {first} }}, {{ socket: {second} }}]");
     let bench = bench(&authority, &route);
     let message = lease(&["ann@dest.example", BOB, "eve@dest.example"]);

@@ -2,10 +2,10 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::queue::lease::{OutcomeKind, RecipientOutcome};
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_wire::v1;
 
 const PASSWORD: &str = "correct horse";

@@ -2,11 +2,14 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease},
-    fake_server::{FakeServer, Script, ServerCertificate, StartTls},
     status, valid,
 };
 use crate::queue::lease::OutcomeKind;
 use futures_util::future::join_all;
+use sealane_test_kit::{
+    pki::ServerCertificate,
+    smtp::{FakeServer, Script, StartTls},
+};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use tokio::{
@@ -178,7 +181,7 @@ async fn a_failing_token_endpoint_defers_mail_with_its_reason_and_is_not_asked_a
 #[tokio::test]
 async fn an_endpoint_without_a_valid_certificate_gets_no_secret() {
     let (authority, certificate) = valid();
-    let certificates = [&certificate, &authority.issue(&["other.example"])];
+    let certificates = [&certificate, &authority.server(&["other.example"])];
     let roots = &authority.roots;
     let provider = Provider::with_endpoint(XOAUTH2, SECRET, |_| token("good"), roots, certificates);
     let provider = provider.await;

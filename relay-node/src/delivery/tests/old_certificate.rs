@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
     status,
 };
 use crate::queue::lease::OutcomeKind;
@@ -11,6 +10,10 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer},
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
+};
+use sealane_test_kit::{
+    pki::{Authority, ServerCertificate},
+    smtp::{FakeServer, Script, StartTls},
 };
 use sealane_wire::v1::{self, tls_requirement::Level};
 use std::sync::Arc;

@@ -2,13 +2,13 @@
 use super::{
     BOB,
     bench::{Setup, lease, pieces},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::{
     delivery::report::ledger::Ledger,
     queue::lease::{Body, HopFailure, OutcomeKind, RecipientOutcome},
 };
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},

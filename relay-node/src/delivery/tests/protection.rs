@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease, pieces},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::{
@@ -15,6 +14,7 @@ use hickory_resolver::proto::op::ResponseCode;
 use sealane_content::{
     DecryptionKey, Encrypted, Keyring, Recipients, Signed, Trust, check, decrypt, encrypt,
 };
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_wire::v1::{self, document::Kind};
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -1,7 +1,6 @@
 //! Tests of domains that share the connection slots of their provider.
 use super::{
     bench::{Bench, Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     hosts::by_dns,
     valid,
 };
@@ -11,6 +10,7 @@ use crate::{
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::DomainName;
 
 /// Starts a server that is the MX host of every domain. It bears a name of the provider "big",

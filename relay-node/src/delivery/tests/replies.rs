@@ -2,11 +2,14 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::queue::lease::OutcomeKind;
 use sealane_runtime::config::ConfigSpan;
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use std::time::Duration;
 use tokio::net::TcpListener;
 

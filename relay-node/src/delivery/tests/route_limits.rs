@@ -1,7 +1,6 @@
 //! Tests of what is counted for a route's host, and of what is still counted for a domain.
 use super::{
     bench::{Bench, Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use crate::{
@@ -13,6 +12,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use sealane_policy::{PolicySnapshot, parse_with_passwords};
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1;
 use std::{net::SocketAddr, sync::Arc, time::Duration};

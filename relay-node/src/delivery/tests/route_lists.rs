@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     hosts::by_dns,
     status, valid,
 };
@@ -14,6 +13,10 @@ use crate::{
     resolve::testing::{dns_server, exchange_server, ip},
 };
 use hickory_resolver::proto::{op::ResponseCode, rr::RecordType};
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use sealane_wire::v1::tls_requirement::Level;
 use std::{net::SocketAddr, time::Duration};
 use tokio::net::TcpSocket;
@@ -155,7 +158,7 @@ async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
         let server = FakeServer::start(Script {
             secure: &["AUTH PLAIN"],
             login: Some(("app", "third")),
-            ..Script::good(StartTls::Good(authority.issue(&[certified])))
+            ..Script::good(StartTls::Good(authority.server(&[certified])))
         })
         .await;
         let (port, login) = (
@@ -277,7 +280,7 @@ async fn a_rejection_is_a_deferral_while_the_login_of_an_earlier_entry_fails() {
             (kind == RecordType::A).then(|| ip("127.0.0.1")),
         ))
     });
-    let good = || Script::good(StartTls::Good(authority.issue(&["one.example"])));
+    let good = || Script::good(StartTls::Good(authority.server(&["one.example"])));
     let (mut first, mut second) = (good(), good());
     first.secure = &["AUTH PLAIN"];
     first.login = Some(("app", "right"));

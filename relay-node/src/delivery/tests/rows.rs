@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease},
-    fake_server::{Authority, FakeServer, Script, ServerCertificate, StartTls},
     status,
 };
 use crate::{
@@ -16,6 +15,10 @@ use crate::{
 use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use rustls::{server::WebPkiClientVerifier, sign::CertifiedKey};
+use sealane_test_kit::{
+    pki::{Authority, ServerCertificate},
+    smtp::{FakeServer, Script, StartTls},
+};
 use sealane_types::{DomainName, ReversePath};
 use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, tls_requirement::Level};
 use std::{collections::HashMap, sync::Arc};
@@ -341,9 +344,9 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
     for case in cases() {
         let host = format!("mx.{}", case.name);
         let certificate = if case.valid {
-            authority.issue(&[&host])
+            authority.server(&[&host])
         } else {
-            Authority::new().issue(&["other.example"])
+            Authority::new().server(&["other.example"])
         };
         let server = server(&certificate).await;
         let (records, zone) = records(&case, server.address.port(), &certificate.pin);
@@ -404,7 +407,7 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
 
 #[tokio::test]
 async fn rows_that_no_certificate_changes() {
-    let certificate = Authority::new().issue(&["other.example"]);
+    let certificate = Authority::new().server(&["other.example"]);
     let server = server(&certificate).await;
     let port = server.address.port();
     let wrong = HEXLOWER.encode(&[7; 32]);
@@ -477,10 +480,10 @@ async fn a_peer_has_to_ask_for_our_certificate() {
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::new(trusted), Arc::new(provider));
     let names = ["127.0.0.1"];
-    let asking = authority.issue_for(&names, clients.build().unwrap());
+    let asking = authority.issue(&names).server(clients.build().unwrap());
     for (certificate, expected) in [
         (asking, "D19 delivered secure:127.0.0.1"),
-        (authority.issue(&names), "D19 4.7.5"),
+        (authority.server(&names), "D19 4.7.5"),
     ] {
         let server = server(&certificate).await;
         let own = Arc::clone(&own);

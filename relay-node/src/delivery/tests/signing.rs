@@ -3,7 +3,6 @@
 use super::{
     BOB,
     bench::{Setup, lease, pieces},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use crate::{
@@ -16,6 +15,7 @@ use crate::{
 };
 use sealane_dkim::{Algorithm, Key, Reader, Signer};
 use sealane_policy::PolicySnapshot;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_wire::v1::{self, document::Kind};
 use std::sync::Arc;
 

@@ -2,11 +2,11 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use sealane_policy::{ListenerRole, PolicySnapshot};
 use sealane_runtime::world;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_types::Mailbox;
 use sealane_wire::v1::{self, document::Kind};
 

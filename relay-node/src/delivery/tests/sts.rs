@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Bench, Setup, lease},
-    fake_server::{FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::{
@@ -15,6 +14,7 @@ use crate::{
 };
 use futures_util::future::BoxFuture;
 use hickory_resolver::proto::rr::RecordType;
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use std::sync::Arc;
 
 const WEB: &str = "mta-sts.dest.example";

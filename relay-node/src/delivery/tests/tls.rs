@@ -2,10 +2,13 @@
 use super::{
     BOB,
     bench::{Setup, lease},
-    fake_server::{Authority, FakeServer, Script, StartTls},
     status, valid,
 };
 use crate::queue::lease::OutcomeKind;
+use sealane_test_kit::{
+    pki::Authority,
+    smtp::{FakeServer, Script, StartTls},
+};
 use sealane_wire::v1::{self, tls_requirement::Level};
 
 #[tokio::test]
@@ -127,7 +130,7 @@ async fn implicit_tls_has_no_byte_in_clear() {
 
 #[tokio::test]
 async fn encrypt_accepts_any_certificate_and_records_its_verification() {
-    let certificate = Authority::new().issue(&["other.example"]);
+    let certificate = Authority::new().server(&["other.example"]);
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let outcomes = Setup::route_to(server.address, &Authority::new().roots)
         .build()
@@ -143,7 +146,7 @@ async fn encrypt_accepts_any_certificate_and_records_its_verification() {
 #[tokio::test]
 async fn pins_and_names_are_enforced_before_mail() {
     let authority = Authority::new();
-    let certificate = authority.issue(&["mx.dest.example"]);
+    let certificate = authority.server(&["mx.dest.example"]);
     let pin = certificate.pin;
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
     let fingerprint = |pin: [u8; 32]| v1::TlsRequirement {

@@ -2,7 +2,6 @@
 use super::{
     BOB,
     bench::{Setup, lease, pieces},
-    fake_server::{FakeServer, Script, StartTls},
     valid,
 };
 use crate::{
@@ -10,6 +9,7 @@ use crate::{
     tests::fakes,
 };
 use sealane_evidence::{Covered, Hop, Keys, SigningKey, Status, field::Seal, hex, merkle, verify};
+use sealane_test_kit::smtp::{FakeServer, Script, StartTls};
 use sealane_wire::v1;
 use std::sync::Arc;
 

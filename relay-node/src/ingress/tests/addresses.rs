@@ -1,6 +1,6 @@
 //! Tests of submitters on port 25, default domains, and what is queued for forwarded mail.
 use super::{proxy::trusting, smtps_relay::issued, *};
-use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 
 const POLICY: &str = "\
 kind: Domain
@@ -104,7 +104,6 @@ async fn a_server_certificate_relays_on_port_25_only_if_the_client_ca_issued_it(
     let relay = Relay::configured(vec![(Kind::Durable, 1..=8)], Listeners::default(), login).await;
     relay.obey(POLICY);
     for (certificate, key, code) in [(foreign, foreign_key, 550), (own, key, 250)] {
-        let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
         let pair = sealane_runtime::pem::pair(vec![certificate], key).unwrap();
         let mut config = (**relay.client.config()).clone();
         config.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(pair));

@@ -1,22 +1,19 @@
 //! Tests of the autoresponder for CRL requests.
 use super::*;
 use crate::accept::crl_answers::run as answer;
+use sealane_test_kit::pki::{self, Authority};
 use x509_parser::prelude::FromDer;
 
 /// Returns a CRL of `Test CA` that revokes serial number 7, the CA's certificate, and its name in
 /// DER.
 fn authority() -> (String, String, Vec<u8>) {
-    let mut parameters = rcgen::CertificateParams::default();
-    parameters
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "Test CA");
-    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    parameters.key_usages = vec![
-        rcgen::KeyUsagePurpose::KeyCertSign,
-        rcgen::KeyUsagePurpose::CrlSign,
-    ];
-    let key = rcgen::KeyPair::generate().unwrap();
-    let certificate = parameters.self_signed(&key).unwrap();
+    let ca = Authority::with(|params| {
+        pki::set_common_name(params, "Test CA");
+        params.key_usages = vec![
+            rcgen::KeyUsagePurpose::KeyCertSign,
+            rcgen::KeyUsagePurpose::CrlSign,
+        ];
+    });
     let day = |day| rcgen::date_time_ymd(2026, 1, day);
     let list = rcgen::CertificateRevocationListParams {
         this_update: day(1),
@@ -31,12 +28,10 @@ fn authority() -> (String, String, Vec<u8>) {
         }],
         key_identifier_method: rcgen::KeyIdMethod::Sha256,
     };
-    let issuer = rcgen::Issuer::new(parameters, key);
-    let list = list.signed_by(&issuer).unwrap().pem().unwrap();
-    let der = certificate.der();
-    let (_, parsed) = x509_parser::certificate::X509Certificate::from_der(der).unwrap();
+    let list = list.signed_by(&ca.issuer).unwrap().pem().unwrap();
+    let (_, parsed) = x509_parser::certificate::X509Certificate::from_der(&ca.der).unwrap();
     let name = parsed.subject().as_raw().to_vec();
-    (list, certificate.pem(), name)
+    (list, ca.pem.clone(), name)
 }
 
 #[tokio::test(flavor = "multi_thread")]

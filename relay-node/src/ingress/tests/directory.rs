@@ -1,7 +1,11 @@
 //! Tests of recipients and logins that Debian's slapd, Dovecot or a socketmap knows.
 use super::*;
 use data_encoding::BASE64;
-use sealane_directory::testing::{Dovecot, Slapd, Socketmap, document};
+use sealane_test_kit::{
+    dovecot::Dovecot,
+    slapd::{Slapd, document},
+    socketmap::Socketmap,
+};
 
 const POLICY: &str = "\
 ---
@@ -246,7 +250,7 @@ async fn a_socketmap_gets_whole_addresses_and_its_aliases_recurse() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_of_dovecot_sends_as_the_directory_allows() {
-    let (dovecot, relay) = (Dovecot::start(), Relay::start(Kind::Durable).await);
+    let (dovecot, relay) = (Dovecot::auth(), Relay::start(Kind::Durable).await);
     let directory = dovecot.document(&["auth-client"]);
     for (more, allowed, refused) in [
         ("", "robert", "bob"),

@@ -6,6 +6,7 @@ use super::*;
 use crate::resolve::testing::dns_server;
 use daemon::{Daemon, VIRUS};
 use data_encoding::BASE64;
+use sealane_test_kit::dovecot::Dovecot;
 use serde_json::{Value, json};
 use std::{
     io::Write,
@@ -258,10 +259,11 @@ async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgrey_and_dovecots_quota_status_refuse_single_recipients() {
-    let (postgrey, quota) = (Daemon::postgrey().await, Daemon::quota_status().await);
-    let hooks = [("postgrey", &postgrey), ("quota", &quota)].map(|(name, service)| {
-        json!({ "name": name, "protocol": "policy", "url": service.url(), "timeout": "60s" })
-    });
+    let (postgrey, quota) = (Daemon::postgrey().await, Dovecot::quota_status());
+    let quota_url = format!("unix:{}", quota.socket("quota-status"));
+    let hooks = [("postgrey", postgrey.url()), ("quota", quota_url)].map(
+        |(name, url)| json!({ "name": name, "protocol": "policy", "url": url, "timeout": "60s" }),
+    );
     let relay = relay_with(json!(hooks), empty_dns().await).await;
     let mut client = relay.unauthenticated_client("192.0.2.1").await;
     for (command, expected) in [

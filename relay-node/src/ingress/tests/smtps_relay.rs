@@ -2,22 +2,18 @@
 //! both sides.
 use super::*;
 use crate::tls::{CertificateRequirement, TlsConnector as Outbound};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use sealane_runtime::pem;
+use sealane_test_kit::pki::Authority;
 
 /// Returns a CA certificate, a certificate that it issued for `name`, and that one's key. Like
 /// those of public CAs, the certificate is for `serverAuth` only.
-pub(super) fn issued(name: &str) -> (String, CertificateDer<'static>, KeyPair) {
-    let mut ca = CertificateParams::new(Vec::new()).unwrap();
-    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let ca_key = KeyPair::generate().unwrap();
-    let authority = ca.self_signed(&ca_key).unwrap().pem();
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let own = params.signed_by(&key, &Issuer::new(ca, ca_key)).unwrap();
-    (authority, own.der().clone(), key)
+pub(super) fn issued(name: &str) -> (String, CertificateDer<'static>, PrivateKeyDer<'static>) {
+    let authority = Authority::new();
+    let own = authority.issue_with(&[name], |params| {
+        params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    });
+    (authority.pem, own.der.clone(), own.key_der())
 }
 
 impl Relay {
@@ -77,8 +73,7 @@ async fn a_partner_presents_its_certificate_and_reaches_served_domains_only() {
     let mut roots = rustls::RootCertStore::empty();
     let root = CertificateDer::from_pem_slice(authority.as_bytes()).unwrap();
     roots.add(root).unwrap();
-    let pair = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let pair = Arc::new(pem::pair(vec![own], pair).unwrap());
+    let pair = Arc::new(pem::pair(vec![own], key).unwrap());
     let ordinary = Outbound::with_roots(roots).presenting(Arc::new(move || pair.clone()));
     let wanted = CertificateRequirement::Any;
     let connect = async |outbound: &Outbound| {

@@ -1,8 +1,9 @@
 mod chains;
 
 use super::*;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::CertificateParams;
 use sealane_runtime::identity;
+use sealane_test_kit::pki::Authority;
 use std::time::Duration;
 
 struct Chain {
@@ -12,23 +13,14 @@ struct Chain {
 
 /// Returns a host certificate that is valid from 2020 to 2030, and the CA that signed it.
 fn chain(names: &[&str]) -> Chain {
-    let params = |names: &[&str], is_ca| {
-        let names: Vec<_> = names.iter().map(|n| (*n).to_owned()).collect();
-        let mut params = CertificateParams::new(names).unwrap();
+    let dated = |params: &mut CertificateParams| {
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
         params.not_after = rcgen::date_time_ymd(2030, 1, 1);
-        params.is_ca = is_ca;
-        params
     };
-    let mut root = params(&[], IsCa::Ca(BasicConstraints::Unconstrained));
-    root.distinguished_name.push(DnType::CommonName, "a CA");
-    let key = KeyPair::generate().unwrap();
-    let ca = root.self_signed(&key).unwrap().der().clone();
-    let issuer = Issuer::new(root, key);
-    let own = params(names, IsCa::NoCa).signed_by(&KeyPair::generate().unwrap(), &issuer);
+    let authority = Authority::with(dated);
     Chain {
-        own: own.unwrap().der().clone(),
-        ca,
+        own: authority.issue_with(names, dated).der,
+        ca: authority.der,
     }
 }
 

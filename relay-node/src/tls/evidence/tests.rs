@@ -3,6 +3,7 @@ use crate::tls::server_name;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use sealane_runtime::identity;
 use sealane_runtime::pem;
+use sealane_test_kit::pki::Authority;
 use std::time::Duration;
 
 /// A certificate from `openssl req -x509 -newkey ec -subj /CN=mail.partner.example -days 36500`. It
@@ -93,10 +94,7 @@ fn a_self_signed_certificate_that_nobody_named_is_called_so() {
 #[test]
 fn a_name_counts_in_subject_alt_name_only_and_a_wildcard_is_one_whole_label() {
     const HOST: &str = "mx.dest.example";
-    let ca = params(&[], "authority", IsCa::Ca(BasicConstraints::Unconstrained));
-    let key = KeyPair::generate().unwrap();
-    let roots = ca.self_signed(&key).unwrap().pem();
-    let authority = Issuer::new(ca, key);
+    let authority = Authority::new();
     for (names, fits) in [
         (&[HOST][..], true),
         (&["*.dest.example"], true),
@@ -107,9 +105,10 @@ fn a_name_counts_in_subject_alt_name_only_and_a_wildcard_is_one_whole_label() {
         (&["mx.*.example"], false),
         (&["*.example"], false),
     ] {
-        let key = KeyPair::generate().unwrap();
-        let own = params(names, HOST, IsCa::NoCa).signed_by(&key, &authority);
-        let reason = verified(&own.unwrap().pem(), &roots, &[HOST], 2030);
+        let own = authority.issue_with(names, |p| {
+            p.distinguished_name.push(DnType::CommonName, HOST)
+        });
+        let reason = verified(&own.certificate, &authority.pem, &[HOST], 2030);
         assert_eq!(reason.starts_with("secure:"), fits, "{names:?}: {reason}");
     }
 }

@@ -1,12 +1,9 @@
 use super::*;
 use crate::tls::{CertificateRequirement, TlsConnector};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType,
-    ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth},
-    IsCa, KeyPair,
-};
+use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rustls::RootCertStore;
 use sealane_runtime::reload::ReloadOutcome;
+use sealane_test_kit::pki::Authority;
 use std::{fs, io, process::Stdio};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -18,32 +15,28 @@ const HOST: &str = "mx.example";
 
 struct Pki {
     folder: tempfile::TempDir,
-    ca: CertifiedIssuer<'static, KeyPair>,
+    ca: Authority,
 }
 
 impl Pki {
     fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "CA");
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let ca = Authority::new();
         let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("ca.crt"), ca.pem()).unwrap();
+        fs::write(folder.path().join("ca.crt"), &ca.pem).unwrap();
         Self { folder, ca }
     }
 
     /// Writes `NAME.crt` and `NAME.key`, and loads them.
     fn issue(&self, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> Arc<Live<PeerCertificate>> {
-        let mut params = CertificateParams::new([HOST.to_owned()]).unwrap();
-        params.extended_key_usages = usages.to_vec();
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &*self.ca).unwrap();
+        let issued = self
+            .ca
+            .issue_with(&[HOST], |p| p.extended_key_usages = usages.to_vec());
         let files = PublicCertificate {
             certificate: self.folder.path().join(name).with_extension("crt"),
             key: self.folder.path().join(name).with_extension("key"),
         };
-        fs::write(&files.certificate, certificate.pem()).unwrap();
-        fs::write(&files.key, key.serialize_pem()).unwrap();
+        fs::write(&files.certificate, issued.certificate).unwrap();
+        fs::write(&files.key, issued.key).unwrap();
         PeerCertificate::load(&files, CertificateMetrics::default()).unwrap()
     }
 
@@ -82,7 +75,7 @@ async fn openssl_refuses_a_server_certificate_and_accepts_the_current_client_cer
     let pki = Pki::new();
     let server = pki.issue("server", &[ServerAuth]);
     let mut roots = RootCertStore::empty();
-    roots.add(pki.ca.der().clone()).unwrap();
+    roots.add(pki.ca.der.clone()).unwrap();
     let tls = TlsConnector::with_roots(roots).presenting(Arc::new(move || server.current().pair()));
     let secure = || CertificateRequirement::secure(&[], "", HOST).unwrap();
     let peer = secure().mutual();

@@ -1,6 +1,6 @@
 //! A CA, and the files that a console needs.
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 use sealane_runtime::identity::{Identity, IdentityConfig};
+use sealane_test_kit::pki::{Authority, Issued, add_workload};
 use std::path::PathBuf;
 use tempfile::TempDir;
 
@@ -8,37 +8,27 @@ use tempfile::TempDir;
 /// identities of a console (`web`) and of a person (`admin`).
 pub(crate) struct Pki {
     folder: TempDir,
-    issuer: Issuer<'static, KeyPair>,
 }
 
 impl Pki {
     pub(crate) fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "CA");
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        let ca = params.self_signed(&key).unwrap().pem();
+        let authority = Authority::new();
         let pki = Self {
             folder: tempfile::tempdir().unwrap(),
-            issuer: Issuer::from_ca_cert_pem(&ca, key).unwrap(),
         };
-        pki.write("ca.crt", &ca);
+        pki.write("ca.crt", &authority.pem);
         pki.write("client-secret", "s3cret\n");
-        pki.issue("https", SanType::IpAddress([127, 0, 0, 1].into()));
+        pki.save("https", &authority.issue(&["127.0.0.1"]));
         for (file, workload) in [("web", "console/web"), ("admin", "admin/ann")] {
             let uri = format!("spiffe://demo/{workload}");
-            pki.issue(file, SanType::URI(uri.try_into().unwrap()));
+            pki.save(file, &authority.issue_with(&[], |p| add_workload(p, &uri)));
         }
         pki
     }
 
-    fn issue(&self, file: &str, name: SanType) {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::default();
-        params.subject_alt_names.push(name);
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        self.write(&format!("{file}.crt"), &certificate.pem());
-        self.write(&format!("{file}.key"), &key.serialize_pem());
+    fn save(&self, file: &str, issued: &Issued) {
+        self.write(&format!("{file}.crt"), &issued.certificate);
+        self.write(&format!("{file}.key"), &issued.key);
     }
 
     pub(crate) fn folder(&self) -> &str {

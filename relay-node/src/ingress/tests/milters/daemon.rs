@@ -1,8 +1,7 @@
 //! Debian's milters and policy services, each on a Unix socket in a folder of its own.
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, File},
     net::SocketAddr,
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Child, Command},
     time::Duration,
@@ -42,8 +41,6 @@ impl Daemon {
     /// `config` under that name.
     async fn start(command: &str, config: &str, files: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        // Dovecot writes there as another user.
-        fs::set_permissions(&folder, Permissions::from_mode(0o1777)).unwrap();
         let mut words = command.split(' ');
         let program = words.next().unwrap();
         let path = |name: &str| folder.path().join(name);
@@ -109,18 +106,6 @@ impl Daemon {
         let command = "postgrey --unix=DIR/socket --dbdir=DIR --user=root --group=root \
             --hostname=relay.example --whitelist-clients=/dev/null --whitelist-recipients=DIR/config";
         Self::start(command, "bob@\n", &[]).await
-    }
-
-    /// Starts Dovecot's quota-status, with a mailbox of 100 KiB for everybody.
-    pub(super) async fn quota_status() -> Self {
-        let config = "base_dir = DIR/run\nstate_dir = DIR/state\nlog_path = /dev/stderr\n\
-            protocols = none\nssl = no\nmail_plugins = quota\nmail_location = maildir:DIR/%n\n\
-            passdb {\n driver = static\n}\n\
-            userdb {\n driver = static\n args = uid=nobody gid=nogroup allow_all_users=yes\n}\n\
-            plugin {\n quota = maildir\n quota_rule = *:storage=100k\n}\n\
-            service quota-status {\n executable = quota-status -p postfix\n\
-            unix_listener DIR/socket {\n}\n}\n";
-        Self::start("dovecot -F -c DIR/config", config, &[]).await
     }
 
     pub(super) fn url(&self) -> String {

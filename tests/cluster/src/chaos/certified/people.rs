@@ -1,5 +1,6 @@
 //! The simulated sender of certified mail, and the recipients that answer its offers.
 
+use sealane_test_kit::pki::Authority;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,24 +35,19 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct People {
     folder: PathBuf,
     sealane: PathBuf,
-    issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
-    root: String,
+    authority: Authority,
 }
 
 impl People {
     pub(super) fn new(cluster: &Cluster) -> Result<Self> {
         let folder = cluster.layout.root.join("people");
         fs::create_dir_all(&folder)?;
-        let mut parameters = rcgen::CertificateParams::default();
-        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let key = rcgen::KeyPair::generate()?;
-        let root = parameters.self_signed(&key)?.pem();
-        fs::write(folder.join("root.pem"), &root)?;
+        let authority = Authority::new();
+        fs::write(folder.join("root.pem"), &authority.pem)?;
         Ok(Self {
             folder,
             sealane: cluster.layout.sealane(),
-            issuer: rcgen::Issuer::new(parameters, key),
-            root,
+            authority,
         })
     }
 
@@ -66,7 +62,7 @@ impl People {
              trust:\n  rootsPem: |\n    {}\n---\n\
              kind: Destination\nname: {SILENT}\nroute: {{ host: {}, port: {} }}\nretry: {{ delays: [1s], lifetime: 30s }}\n",
             demo(sink, "[1s]"),
-            self.root.replace('\n', "\n    "),
+            self.authority.pem.replace('\n', "\n    "),
             sink.ip(),
             sink.port(),
         )
@@ -74,12 +70,12 @@ impl People {
 
     /// The signed mail with which `to` answers an offer.
     fn answer(&self, to: &str, verb: &str, offer: &Path) -> Result<Vec<u8>> {
-        let mut parameters = rcgen::CertificateParams::default();
-        parameters.subject_alt_names = vec![rcgen::SanType::Rfc822Name(to.try_into()?)];
-        let key = rcgen::KeyPair::generate()?;
-        let certificate = parameters.signed_by(&key, &self.issuer)?.pem();
+        let name = rcgen::SanType::Rfc822Name(to.try_into()?);
+        let own = self
+            .authority
+            .issue_with(&[], |p| p.subject_alt_names.push(name));
         let file = self.folder.join(format!("{to}.{verb}.pem"));
-        fs::write(&file, format!("{certificate}{}", key.serialize_pem()))?;
+        fs::write(&file, own.certificate + &own.key)?;
         let mut command = Command::new(&self.sealane);
         command.args(["certified", verb]).arg(offer);
         Ok(tools::run(command.arg("--key").arg(file))?.stdout)

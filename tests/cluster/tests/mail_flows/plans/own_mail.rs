@@ -1,6 +1,6 @@
 //! Bounces, copies and receipts go through aliases, a real directory and the routes of Flow rules.
 use super::*;
-use sealane_directory::testing::Slapd;
+use sealane_test_kit::slapd::Slapd;
 use sealane_tests::sink::{Sink, SinkConfig};
 
 const ANN: &str = "ann@clinic.example";

@@ -1,8 +1,5 @@
 //! A collector on loopback that demands a client certificate and a token.
-use crate::{
-    identity::provider,
-    testing::{Authority, Files},
-};
+use crate::{identity::provider, testing::Files};
 use axum::{
     body::Bytes,
     response::{IntoResponse, Response},
@@ -16,6 +13,7 @@ use opentelemetry_proto::tonic::collector::{
     trace::v1::{trace_service_server::*, *},
 };
 use prost::Message;
+use sealane_test_kit::pki::Authority;
 use std::{
     io::Read,
     sync::{Arc, Mutex},
@@ -99,7 +97,7 @@ impl Collector {
     pub(super) fn start(&self) -> (u16, Files) {
         let _already = Arc::unwrap_or_clone(provider()).install_default();
         let authority = Authority::new();
-        let own = authority.issue_for("127.0.0.1");
+        let own = authority.issue(&["127.0.0.1"]);
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(own.certificate, own.key))
             .client_ca_root(Certificate::from_pem(&authority.pem));
@@ -115,7 +113,7 @@ impl Collector {
         let server = Server::builder().accept_http1(true).tls_config(tls);
         let server = server.unwrap().add_routes(routes.into());
         tokio::spawn(server.serve_with_incoming(incoming));
-        let files = Files::new(&authority.issue_for("relay.example"), &authority.pem);
+        let files = Files::new(&authority.issue(&["relay.example"]), &authority.pem);
         std::fs::write(files.at("headers"), "Authorization=Bearer secret-1\r\n").unwrap();
         (port, files)
     }

@@ -1,10 +1,5 @@
-//! Servers for tests: Debian's slapd on loopback with a CA of its own, Dovecot, and a socketmap.
-mod dovecot;
-mod socketmap;
-
-pub use dovecot::Dovecot;
-pub use socketmap::Socketmap;
-
+//! Debian's slapd on loopback, with a CA of its own.
+use crate::pki::{Authority, Issued};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -16,43 +11,10 @@ use std::{
 };
 
 /// The attributes of Active Directory that the schema `activeDirectory` reads.
-const ACTIVE_DIRECTORY_SCHEMA: &str = include_str!("testing/active_directory.schema");
+const ACTIVE_DIRECTORY_SCHEMA: &str = include_str!("slapd/active_directory.schema");
 /// The entries of every server. Each password is the entry's first name followed by `-pw`.
-const ENTRIES: &str = include_str!("testing/entries.ldif");
+const ENTRIES: &str = include_str!("slapd/entries.ldif");
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A CA, and a certificate for 127.0.0.1 that it has issued.
-#[derive(Debug)]
-pub struct Certificates {
-    /// The CA's certificate, as PEM.
-    pub ca: String,
-    /// The server's certificate, as PEM.
-    pub certificate: String,
-    /// The server's key, as PEM.
-    pub key: String,
-}
-
-impl Certificates {
-    /// Generates both with new keys.
-    pub fn generate() -> Self {
-        Self::with_names(&["127.0.0.1".to_owned()])
-    }
-
-    /// Like [`Self::generate`]. Without `names`, the certificate has only a common name, as Samba's.
-    pub fn with_names(names: &[String]) -> Self {
-        let mut ca = rcgen::CertificateParams::default();
-        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        (ca.distinguished_name).push(rcgen::DnType::CommonName, "Directory CA");
-        let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap());
-        let (ca, key) = (ca.unwrap(), rcgen::KeyPair::generate().unwrap());
-        let server = rcgen::CertificateParams::new(names).unwrap();
-        Self {
-            ca: ca.pem(),
-            certificate: server.signed_by(&key, &ca).unwrap().pem(),
-            key: key.serialize_pem(),
-        }
-    }
-}
 
 /// Returns a Directory document, in YAML, for the entries of [`Slapd`]. `more` are further lines.
 pub fn document(name: &str, urls: &[&str], ca: &str, more: &str) -> String {
@@ -79,15 +41,16 @@ pub struct Slapd {
 impl Slapd {
     /// Starts a server with the common entries and those in `ldif`, and blocks until it serves.
     pub fn start(ldif: &str) -> Self {
-        Self::presenting(Certificates::generate(), ldif)
+        let authority = Authority::new();
+        Self::presenting(authority.issue(&["127.0.0.1"]), &authority, ldif)
     }
 
-    /// Like [`Self::start`], with these certificates.
-    pub fn presenting(certificates: Certificates, ldif: &str) -> Self {
+    /// Like [`Self::start`], with a certificate that `authority` has issued.
+    pub fn presenting(own: Issued, authority: &Authority, ldif: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in [
-            ("certificate.pem", certificates.certificate),
-            ("key.pem", certificates.key),
+            ("certificate.pem", own.certificate),
+            ("key.pem", own.key),
             ("ad.schema", ACTIVE_DIRECTORY_SCHEMA.to_owned()),
             ("entries.ldif", format!("{ENTRIES}\n{ldif}")),
             ("slapd.conf", configuration(folder.path())),
@@ -107,7 +70,7 @@ impl Slapd {
             process: serve(folder.path(), &ldaps, &ldap),
             ldaps,
             ldap,
-            ca: certificates.ca,
+            ca: authority.pem.clone(),
             folder,
         }
     }

@@ -1,17 +1,10 @@
 //! A scripted SMTP server that records everything it receives.
+use crate::pki::ServerCertificate;
 use bytes::BytesMut;
 use data_encoding::BASE64;
-use rustls::{
-    ServerConfig,
-    pki_types::PrivateKeyDer,
-    server::{NoClientAuth, danger::ClientCertVerifier},
-};
 use std::{
     net::SocketAddr,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
@@ -21,88 +14,9 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// A test certificate authority, with a root store that trusts it.
-pub(super) struct Authority {
-    pub(super) roots: rustls::RootCertStore,
-    pub(super) pem: String,
-    issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
-}
-
-/// A server certificate for some names.
-#[derive(Clone)]
-pub(super) struct ServerCertificate {
-    pub(super) config: Arc<ServerConfig>,
-    /// The SHA-256 hash of the certificate's public key.
-    pub(super) pin: [u8; 32],
-}
-
-impl Authority {
-    pub(super) fn new() -> Self {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::new(Vec::<String>::new()).unwrap();
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let name = format!("test authority {}", COUNT.fetch_add(1, Ordering::Relaxed));
-        params
-            .distinguished_name
-            .push(rcgen::DnType::CommonName, name);
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).unwrap();
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(certificate.der().clone()).unwrap();
-        Self {
-            roots,
-            pem: certificate.pem(),
-            issuer: rcgen::Issuer::new(params, key),
-        }
-    }
-
-    /// Issues a certificate for another program, and returns it and its key as PEM.
-    pub(super) fn issue_pem(&self, name: &str) -> (String, String) {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        (certificate.pem(), key.serialize_pem())
-    }
-
-    pub(super) fn issue(&self, names: &[&str]) -> ServerCertificate {
-        self.issue_for(names, Arc::new(NoClientAuth))
-    }
-
-    /// Issues a certificate for a server that requests client certificates.
-    pub(super) fn issue_for(
-        &self,
-        names: &[&str],
-        clients: Arc<dyn ClientCertVerifier>,
-    ) -> ServerCertificate {
-        use rcgen::PublicKeyData;
-        use sha2::Digest;
-        let key = rcgen::KeyPair::generate().unwrap();
-        let params = rcgen::CertificateParams::new(
-            names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>(),
-        )
-        .unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_client_cert_verifier(clients)
-            .with_single_cert(
-                vec![certificate.der().clone()],
-                PrivateKeyDer::Pkcs8(key.serialize_der().into()),
-            )
-            .unwrap();
-        let pin = sha2::Sha256::digest(key.subject_public_key_info()).into();
-        ServerCertificate {
-            config: Arc::new(config),
-            pin,
-        }
-    }
-}
-
 /// The server's TLS behaviour.
-#[derive(Clone)]
-pub(super) enum StartTls {
+#[derive(Debug, Clone)]
+pub enum StartTls {
     NotOffered,
     /// STARTTLS is offered, but rejected with this reply.
     Refused(&'static str),
@@ -116,48 +30,48 @@ pub(super) enum StartTls {
 }
 
 /// The behaviour of a fake server.
-#[derive(Clone)]
-pub(super) struct Script {
-    pub(super) greeting: &'static str,
+#[derive(Debug, Clone)]
+pub struct Script {
+    pub greeting: &'static str,
     /// The delay before the greeting.
-    pub(super) greets_after: Duration,
+    pub greets_after: Duration,
     /// The host name in replies to EHLO.
-    pub(super) name: &'static str,
-    pub(super) starttls: StartTls,
+    pub name: &'static str,
+    pub starttls: StartTls,
     /// The EHLO keywords before TLS, other than STARTTLS.
-    pub(super) clear: &'static [&'static str],
+    pub clear: &'static [&'static str],
     /// EHLO keywords inside TLS.
-    pub(super) secure: &'static [&'static str],
+    pub secure: &'static [&'static str],
     /// The user name and password that are required for sending. With `None`, no login is needed
     /// and any is accepted.
-    pub(super) login: Option<(&'static str, &'static str)>,
-    pub(super) mail: &'static str,
+    pub login: Option<(&'static str, &'static str)>,
+    pub mail: &'static str,
     /// A function from a RCPT command line to its reply.
-    pub(super) rcpt: fn(&str) -> &'static str,
+    pub rcpt: fn(&str) -> &'static str,
     /// The maximum number of recipients per message. Further ones get 452.
-    pub(super) at_most: usize,
+    pub at_most: usize,
     /// The number of rejected recipients after which the server closes the connection.
-    pub(super) refusals: usize,
-    pub(super) data: &'static str,
+    pub refusals: usize,
+    pub data: &'static str,
     /// A reply to send in the middle of the content. The server then stops reading, but keeps the
     /// connection open.
-    pub(super) midway: Option<&'static str>,
+    pub midway: Option<&'static str>,
     /// The reply to the final dot. If it is empty, the server closes the connection without
     /// replying.
-    pub(super) dot: &'static str,
+    pub dot: &'static str,
     /// If this is set, the reply to the final dot is delayed until shortly after the value becomes
     /// non-zero.
-    pub(super) dot_after: Option<watch::Receiver<u64>>,
+    pub dot_after: Option<watch::Receiver<u64>>,
     /// The number of messages after which the server closes a connection, without 421.
-    pub(super) close_after: usize,
+    pub close_after: usize,
     /// How the server ends a connection that has carried a message.
-    pub(super) farewell: Option<Farewell>,
+    pub farewell: Option<Farewell>,
     /// Whether content is only counted instead of stored.
-    pub(super) discard: bool,
+    pub discard: bool,
 }
 
-#[derive(Clone)]
-pub(super) enum Farewell {
+#[derive(Debug, Clone)]
+pub enum Farewell {
     /// Answers this verb with these bytes, and closes.
     At(&'static str, &'static str),
     /// Sends these bytes unprompted when the watched value becomes true, resets the value, and
@@ -167,7 +81,7 @@ pub(super) enum Farewell {
 
 impl Script {
     /// Returns a script that rejects the mailbox `gone`, and defers the mailbox `later`.
-    pub(super) fn choosy(starttls: StartTls) -> Self {
+    pub fn choosy(starttls: StartTls) -> Self {
         Self {
             rcpt: |line| match line {
                 l if l.contains("later@") => "450 4.2.1 try later",
@@ -178,7 +92,7 @@ impl Script {
         }
     }
 
-    pub(super) fn good(starttls: StartTls) -> Self {
+    pub fn good(starttls: StartTls) -> Self {
         Self {
             greeting: "220 fake.example ESMTP",
             greets_after: Duration::ZERO,
@@ -209,41 +123,43 @@ impl Script {
 
 /// Everything that the server has received.
 #[derive(Default)]
-pub(super) struct SessionLog {
+#[allow(missing_debug_implementations, reason = "it holds a closure")]
+pub struct SessionLog {
     /// The bytes received outside TLS.
-    pub(super) clear: Vec<u8>,
+    pub clear: Vec<u8>,
     /// Command lines inside TLS.
-    pub(super) commands: Vec<String>,
+    pub commands: Vec<String>,
     /// Content as on the wire, the final dot line included.
-    pub(super) contents: Vec<Vec<u8>>,
+    pub contents: Vec<Vec<u8>>,
     /// The number of content bytes received so far, including those of incomplete messages.
-    pub(super) content_bytes: u64,
-    pub(super) connections: usize,
+    pub content_bytes: u64,
+    pub connections: usize,
     /// The client address of each connection.
-    pub(super) peers: Vec<SocketAddr>,
+    pub peers: Vec<SocketAddr>,
     /// SNI of each handshake.
-    pub(super) names: Vec<Option<String>>,
+    pub names: Vec<Option<String>>,
     /// Called with `content_bytes` at every read.
-    pub(super) watch: Option<Box<dyn FnMut(u64) + Send>>,
+    pub watch: Option<Box<dyn FnMut(u64) + Send>>,
 }
 
 impl SessionLog {
-    pub(super) fn clear_text(&self) -> String {
+    pub fn clear_text(&self) -> String {
         String::from_utf8_lossy(&self.clear).to_ascii_uppercase()
     }
 }
 
-pub(super) struct FakeServer {
-    pub(super) address: SocketAddr,
-    pub(super) seen: Arc<Mutex<SessionLog>>,
+#[allow(missing_debug_implementations, reason = "the log holds a closure")]
+pub struct FakeServer {
+    pub address: SocketAddr,
+    pub seen: Arc<Mutex<SessionLog>>,
 }
 
 impl FakeServer {
-    pub(super) async fn start(script: Script) -> Self {
+    pub async fn start(script: Script) -> Self {
         Self::start_on(TcpListener::bind("127.0.0.1:0").await.unwrap(), script)
     }
 
-    pub(super) fn start_on(listener: TcpListener, script: Script) -> Self {
+    pub fn start_on(listener: TcpListener, script: Script) -> Self {
         let address = listener.local_addr().unwrap();
         let seen = Arc::new(Mutex::new(SessionLog::default()));
         let shared = Arc::clone(&seen);
@@ -264,7 +180,7 @@ impl FakeServer {
         Self { address, seen }
     }
 
-    pub(super) fn seen<T>(&self, look: impl FnOnce(&SessionLog) -> T) -> T {
+    pub fn seen<T>(&self, look: impl FnOnce(&SessionLog) -> T) -> T {
         look(&self.seen.lock().unwrap())
     }
 }
