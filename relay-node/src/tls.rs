@@ -5,6 +5,7 @@
 //! and before the first MAIL command, in the same way for full and resumed handshakes. The result
 //! is a [`CertificateEvidence`], which `sealane_tls_policy` compares with the requirement.
 
+mod certificate_check;
 mod connector;
 mod dane;
 mod evidence;
@@ -13,9 +14,9 @@ mod failure;
 mod own_certificate;
 mod peer_certificate;
 mod reason;
-mod requirement;
 pub(crate) mod sts;
 
+pub use certificate_check::{CertificateRequirement, RequirementError};
 pub(crate) use connector::SMTPS_RELAY;
 pub use connector::{ClientCertificate, TlsConnector};
 pub use dane::Published;
@@ -25,5 +26,4 @@ pub use failure::{failed_with_client, failed_with_host};
 pub(crate) use own_certificate::OwnCertificate;
 pub(crate) use peer_certificate::PeerCertificate;
 pub use reason::{CertificateFault, Rejection};
-pub use requirement::{CertificateRequirement, RequirementError};
 pub use sealane_runtime::server_trust::server_name;

@@ -1,7 +1,7 @@
 //! The `Queue.Deliver` stream, which carries leases to a relay and delivery results back.
-mod bounce;
 mod delays;
 mod dsn;
+mod early_bounce;
 mod failure_log;
 mod leases;
 mod letter_results;

@@ -9,15 +9,15 @@
 //!
 //! The link shows who writes and until when. Everything else takes a code, which is mailed to the
 //! same mailbox. A relay keeps no state: the control plane decides every step.
+mod ask_control_plane;
 mod content;
 mod keeping;
 mod link;
 mod offers;
 pub(crate) mod pages;
-mod visit;
 
+pub(crate) use ask_control_plane::{Action, Visit};
 pub(crate) use link::{Link, Subject, hide_links, parse_code};
-pub(crate) use visit::{Action, Visit};
 
 use crate::{
     letters::outbox::{Addressing, Outbox, mailer_daemon},
@@ -84,7 +84,7 @@ impl Pickups {
         let client = PickupClient::new(context.members.clone());
         Self {
             contents: ContentReader::new(client.clone(), context.memory_bytes),
-            visits: Arc::new(Semaphore::new(visit::MAX_CONCURRENT_VISITS)),
+            visits: Arc::new(Semaphore::new(ask_control_plane::MAX_CONCURRENT_VISITS)),
             client,
             context,
         }
