@@ -8,7 +8,7 @@ mod events;
 use aho_corasick::AhoCorasick;
 use bytes::Bytes;
 use sealane_runtime::{grpc::Peer, identity::Role};
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::AccessScope;
 use sealane_wire::v1::{self, recipient_record::State};
 use std::collections::HashSet;

@@ -1,4 +1,4 @@
-//! What the nodes make of the daily accounts of the shards ([`sealane_state::history::daily_accounts`]).
+//! What the nodes make of the daily accounts of the shards ([`sealane_state_machine::history::daily_accounts`]).
 //!
 //! ```text
 //!  statement  adding up the shards' accounts of a day

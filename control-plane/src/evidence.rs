@@ -15,7 +15,7 @@ pub(crate) mod outcomes;
 mod timestamps;
 pub(crate) mod witnesses;
 
-use sealane_state::evidence::signer;
+use sealane_state_machine::evidence::signer;
 
 pub(crate) use cosigner::Cosigner;
 pub(crate) use files::Files;

@@ -12,13 +12,13 @@
 //! It may import `members` and `raft`.
 mod returned_notice;
 
-pub(crate) use sealane_state::letters::add_to_history;
+pub(crate) use sealane_state_machine::letters::add_to_history;
 
 use crate::members::proposer::Proposer;
 use bytes::Bytes;
 use sealane_evidence::certified::Offer;
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     letters::{self, certified},
     queries::{self, StoredMessage},

@@ -12,7 +12,7 @@
 //!   arrows.
 //! - [`node`] is the composition root, which creates the node's tasks and channels.
 //! - `raft` is the only user of openraft, and `sealane-store` the only user of RocksDB.
-//! - `sealane-state` decides what a log entry does, and `sealane-scheduler` what is delivered next.
+//! - `sealane-state-machine` decides what a log entry does, and `sealane-scheduler` what is delivered next.
 //!
 //! The control plane does not speak SMTP; only relay nodes do.
 #![forbid(unsafe_code)]

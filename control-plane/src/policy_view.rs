@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_policy::{PolicySnapshot, RevokedApiKeys};
 use sealane_runtime::blocking;
-use sealane_state::{policy::revoked_api_keys, queries};
+use sealane_state_machine::{policy::revoked_api_keys, queries};
 use sealane_store::GroupStore;
 use sealane_wire::v1;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -199,7 +199,7 @@ fn read(store: &GroupStore) -> anyhow::Result<PolicyRevision> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use sealane_state::{Table, WriteTables};
+    use sealane_state_machine::{Table, WriteTables};
     use sealane_store::{Options, Store};
     use sealane_types::{DomainName, GroupId};
 

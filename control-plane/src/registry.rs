@@ -2,7 +2,7 @@
 //! placement, and the reported membership of each group.
 mod zone_spread;
 
-use sealane_state::{cluster::placement::Zones, queries};
+use sealane_state_machine::{cluster::placement::Zones, queries};
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, node_record::State};
@@ -33,7 +33,7 @@ pub(crate) struct Wanted {
 
 impl Registry {
     /// Reads the metadata group's state.
-    pub(crate) fn read(meta: &GroupStore) -> Result<Self, sealane_state::TableError> {
+    pub(crate) fn read(meta: &GroupStore) -> Result<Self, sealane_state_machine::TableError> {
         let reader = meta.reader();
         let placement = queries::placement(&reader)?;
         let nodes = queries::nodes(&reader)?;

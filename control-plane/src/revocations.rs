@@ -1,6 +1,6 @@
 //! Puts the revocations of the local replica of group 0 in force on this node's connections.
 use sealane_runtime::identity::Identity;
-use sealane_state::{TableError, cluster::revocations};
+use sealane_state_machine::{TableError, cluster::revocations};
 use sealane_store::GroupStore;
 
 /// Reads the revocations from `meta`, and enforces them on all connections with `identity`.

@@ -115,7 +115,7 @@ fn write_backup(
         replicas: cluster.replicas,
         created_at_ms: world::now_ms(),
         software: env!("CARGO_PKG_VERSION").to_owned(),
-        cluster_version: sealane_state::cluster_version::CLUSTER_VERSION,
+        cluster_version: sealane_state_machine::cluster_version::CLUSTER_VERSION,
         clock_jumps: clock.unwrap_or_default().gaps,
         ..Default::default()
     });

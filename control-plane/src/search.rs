@@ -8,7 +8,7 @@
 use crate::raft::{Group, Groups};
 use sealane_runtime::blocking;
 use sealane_search::{Page, Query, ShardIndex, View};
-use sealane_state::{Effect, TableError, queries};
+use sealane_state_machine::{Effect, TableError, queries};
 use sealane_types::{MessageId, ShardId};
 use std::{
     collections::BTreeMap,

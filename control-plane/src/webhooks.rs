@@ -22,7 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{TableError, history::webhooks, queries};
+use sealane_state_machine::{TableError, history::webhooks, queries};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use sender::Sender;

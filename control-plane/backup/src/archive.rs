@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_records::v1;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_types::MessageId;
 use std::{
     collections::VecDeque,

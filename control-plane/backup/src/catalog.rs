@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use prost::Message;
 use sealane_records::v1;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sha2::{Digest as _, Sha256};
 use std::io::Read;
 

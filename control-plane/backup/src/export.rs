@@ -19,7 +19,7 @@ use sealane_records::{
     Secret, Secrets, gates,
     v1::{self, certified_record::State},
 };
-use sealane_state::{
+use sealane_state_machine::{
     InBackup, ReadTables, Table, TableError,
     cluster::acme,
     evidence::{self, checkpoints, signer::TraceKeys},

@@ -1,7 +1,7 @@
 //! Checksummed frames, which make up the whole file after its 12-byte preamble.
 use crate::BackupError;
 use bytes::Bytes;
-use sealane_state::cluster_version::CLUSTER_VERSION;
+use sealane_state_machine::cluster_version::CLUSTER_VERSION;
 use std::io::{ErrorKind, Read};
 
 /// The magic number at the start of a backup file.

@@ -1,7 +1,7 @@
 //! One group of a backup, as tables that the state machine's queries can read.
 use crate::{Archive, BackupError};
 use bytes::Bytes;
-use sealane_state::{ReadTables, Table, TableError};
+use sealane_state_machine::{ReadTables, Table, TableError};
 use std::{
     cell::RefCell,
     io::{Read, Seek},

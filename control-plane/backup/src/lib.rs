@@ -46,10 +46,10 @@ pub use keys::{
     without_private_keys,
 };
 pub use rows::Row;
-pub use sealane_state::cluster::acme::KEY as ACME_KEY;
-pub use sealane_state::policy::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
-pub use sealane_state::policy::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
-pub use sealane_state::{
+pub use sealane_state_machine::cluster::acme::KEY as ACME_KEY;
+pub use sealane_state_machine::policy::revoked_api_keys::KEY as REVOKED_API_KEYS_KEY;
+pub use sealane_state_machine::policy::suppressions::FIRST_ENTRY_KEY as FIRST_SUPPRESSION_KEY;
+pub use sealane_state_machine::{
     ReadTables, Table,
     backup::restore,
     letters::{certified, pickup},

@@ -1,6 +1,6 @@
 //! The records of a backup: rows of the state machine's tables, and chunks of message bodies.
 use bytes::{Buf, Bytes};
-use sealane_state::Table;
+use sealane_state_machine::Table;
 
 /// The table number that marks a body chunk, as in a snapshot. Real tables have non-zero numbers.
 const BODY: u8 = 0;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
 use sealane_records::v1;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_types::{MessageId, ShardId};
 use sha2::{Digest as _, Sha256};
 use std::{io::Cursor, sync::Arc};
@@ -228,7 +228,7 @@ fn an_oversized_frame_a_wrong_magic_and_a_newer_version_are_refused() {
     let mut newer = small();
     newer[11] = 2;
     assert_eq!(read(&newer), Err(BackupError::Version(2)));
-    let ours = sealane_state::cluster_version::CLUSTER_VERSION;
+    let ours = sealane_state_machine::cluster_version::CLUSTER_VERSION;
     for (cluster_version, expected) in [
         (8, Ok(1)),
         (ours, Ok(ours)),

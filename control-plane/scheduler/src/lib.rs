@@ -31,6 +31,7 @@
 //!   bytes.
 #![forbid(unsafe_code)]
 
+mod active_leases;
 mod backoff;
 mod blocks;
 mod bloom_filter;
@@ -38,7 +39,6 @@ mod destination;
 mod hops;
 mod items;
 mod lanes;
-mod leases;
 mod limiter;
 mod mail;
 mod names;
@@ -51,10 +51,10 @@ mod scheduler;
 mod tests;
 mod turns;
 
+pub use active_leases::ExpiredLease;
 pub use bloom_filter::BloomFilter;
 pub use destination::{Limit, Limits};
 pub use hops::{HopKind, Route, Routing};
-pub use leases::ExpiredLease;
 pub use mail::{
     Mail, SenderKey, TlsDemand, Traits, destination_domain, destination_via, split_destination,
 };

@@ -18,11 +18,11 @@ pub(crate) use pauses::PauseKeys;
 
 use crate::{
     SenderKey,
+    active_leases::{Charge, ExpiredLease, Lease, Leases},
     bloom_filter::BloomFilter,
     destination::Destination,
     hops::{HopId, Hops, Routing},
     items::{Item, ItemState, Items},
-    leases::{Charge, ExpiredLease, Lease, Leases},
     mail::{Mail, Traits},
     names::{Name, Names},
     pauses::Pauses,

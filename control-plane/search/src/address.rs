@@ -2,7 +2,7 @@
 use sealane_policy::{CanonicalAddress, fold};
 use sealane_records::{FieldError, v1};
 use sealane_smtp::xtext;
-use sealane_state::history::forget::Person;
+use sealane_state_machine::history::forget::Person;
 use sealane_types::Mailbox;
 
 /// Returns an address as rules compare it: without quotes, in lower case and NFC, with A-labels and

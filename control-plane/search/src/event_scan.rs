@@ -2,7 +2,7 @@
 use crate::EventQuery;
 use prost::Message;
 use sealane_records::v1;
-use sealane_state::{ReadTables, TableError, history::events};
+use sealane_state_machine::{ReadTables, TableError, history::events};
 
 /// Number of events that are read at a time.
 const WINDOW: u16 = 256;

@@ -9,7 +9,7 @@ use crate::{
     view::{Everything, View},
 };
 use sealane_records::v1;
-use sealane_state::{Effect, ReadTables, TableError, history::mail_records};
+use sealane_state_machine::{Effect, ReadTables, TableError, history::mail_records};
 use sealane_types::{MessageId, ShardId};
 use std::{collections::BTreeMap, ops::Range};
 

@@ -1,7 +1,7 @@
 //! Messages and refusals in one form, as far as a caller may see them.
 use crate::View;
 use sealane_records::v1::{self, MailState, recipient_record::State};
-use sealane_state::{
+use sealane_state_machine::{
     DELETED_BY_ADMINISTRATOR, ReadTables, TableError,
     history::{mail_records, refusals},
 };

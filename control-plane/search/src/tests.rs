@@ -7,7 +7,7 @@ mod pages;
 use crate::{Query, ShardIndex, view::Everything};
 use prost::Message;
 use sealane_records::v1::{self, MailState, MessageFilter, Outcome, command::Op};
-use sealane_state::{MemoryTables, apply};
+use sealane_state_machine::{MemoryTables, apply};
 use sealane_types::{AccessScope, MessageId, ShardId};
 
 fn shard_id() -> ShardId {

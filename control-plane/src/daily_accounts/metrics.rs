@@ -3,7 +3,7 @@
 use super::led_shards;
 use crate::{metrics::Metrics, policy_view::PolicyView, raft::Groups};
 use sealane_runtime::blocking;
-use sealane_state::{ReadTables, TableError, history::daily_accounts};
+use sealane_state_machine::{ReadTables, TableError, history::daily_accounts};
 use sealane_types::GroupId;
 use sealane_wire::{
     AccountHolder,
@@ -130,7 +130,7 @@ pub(crate) async fn run(
 mod tests {
     use super::*;
     use prost::Message;
-    use sealane_state::MemoryTables;
+    use sealane_state_machine::MemoryTables;
     use sealane_types::{MessageId, ShardId};
     use sealane_wire::v1::command::Op;
 
@@ -143,7 +143,8 @@ mod tests {
             op: Some(op),
         };
         let (header, mut effects) = (command.encode_to_vec(), Vec::new());
-        sealane_state::apply(shard, GroupId(1), index.into(), &header, 5, &mut effects).unwrap();
+        sealane_state_machine::apply(shard, GroupId(1), index.into(), &header, 5, &mut effects)
+            .unwrap();
     }
 
     fn submit(shard: &mut MemoryTables, index: u8, now_ms: u64) {

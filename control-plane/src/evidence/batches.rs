@@ -5,7 +5,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::evidence;
+use sealane_state_machine::evidence;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{sync::Arc, time::Duration};

@@ -14,7 +14,7 @@ use sealane_evidence::{
     merkle::Tree,
 };
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     backup::restore,
     evidence::{self, checkpoints},
 };

@@ -4,7 +4,7 @@ use super::signer;
 use crate::raft::Groups;
 use sealane_evidence::merkle::Tree;
 use sealane_runtime::public_files::PublicFile;
-use sealane_state::{ReadTables, TableError, backup::restore, evidence};
+use sealane_state_machine::{ReadTables, TableError, backup::restore, evidence};
 use std::sync::{Arc, OnceLock};
 
 /// Number of hashes in a full tile, and of entries in a full entry bundle.
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
     use prost::Message;
     use sealane_evidence::{Keys, PublicKey, SigningKey, merkle, note};
-    use sealane_state::MemoryTables;
+    use sealane_state_machine::MemoryTables;
     use sealane_types::GroupId;
     use sealane_wire::v1::{self, command::Op};
 
@@ -171,7 +171,8 @@ mod tests {
                 ..Default::default()
             };
             let (group, header) = (GroupId::META, command.encode_to_vec());
-            sealane_state::apply(&mut tables, group, index, &header, 0, &mut Vec::new()).unwrap();
+            sealane_state_machine::apply(&mut tables, group, index, &header, 0, &mut Vec::new())
+                .unwrap();
         };
         let key = v1::MakeTraceKeyOp {
             name: "mail.example/trace".into(),

@@ -3,7 +3,7 @@
 use crate::raft::{Group, Groups};
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{TableError, evidence::outcomes};
+use sealane_state_machine::{TableError, evidence::outcomes};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};

@@ -12,7 +12,7 @@ use crate::{members::proposer::Proposer, raft::Groups};
 use anyhow::{Context, bail};
 use sealane_evidence::checkpoint::Head;
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     backup::restore,
     evidence::{checkpoints, timestamps},

@@ -13,7 +13,7 @@ use sealane_evidence::{
     witness::{Answer, Witness, answer, request},
 };
 use sealane_runtime::blocking;
-use sealane_state::evidence::{self, checkpoints};
+use sealane_state_machine::evidence::{self, checkpoints};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 use super::{Letters, unreadable};
 use sealane_evidence::sha256;
 use sealane_runtime::blocking;
-use sealane_state::letters::pickup;
+use sealane_state_machine::letters::pickup;
 use sealane_wire::v1::{self, LetterMailKind, LetterStep, LetterStepKind, pickup_op::Step};
 use tonic::Status;
 

@@ -202,7 +202,8 @@ pub(crate) async fn initialize_cluster(
     groups
         .initialize(&config.advertised(), &config.name)
         .await?;
-    let recorded = sealane_state::queries::cluster(&groups.meta().store().reader())?.is_some();
+    let recorded =
+        sealane_state_machine::queries::cluster(&groups.meta().store().reader())?.is_some();
     if recorded {
         return Ok(());
     }

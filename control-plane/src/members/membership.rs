@@ -17,7 +17,7 @@ use crate::{
     registry::{Registry, Wanted},
 };
 use promotion::Promotion;
-use sealane_state::cluster::placement::Zones;
+use sealane_state_machine::cluster::placement::Zones;
 use sealane_types::GroupId;
 use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_cluster_admin::cause;
 use sealane_runtime::{blocking, identity::Identity};
-use sealane_state::cluster_version::{for_version, needed_by};
+use sealane_state_machine::cluster_version::{for_version, needed_by};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, cluster_client::ClusterClient};
 use std::{

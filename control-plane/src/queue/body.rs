@@ -1,7 +1,7 @@
 //! Streams a message's body to the relay that delivers it.
 use crate::raft::Group;
 use sealane_runtime::blocking::ItemSink;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_types::MessageId;
 use sealane_wire::v1;
 use tonic::Status;

@@ -47,7 +47,7 @@ use index::{Index, Relay, RelayInfo, TimeContext};
 use rules::Holds;
 use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{Limits as _, Mail, SenderKey, retry_at};
-use sealane_state::{Effect, queries};
+use sealane_state_machine::{Effect, queries};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     gates,

@@ -1,11 +1,11 @@
 //! Tracks the cluster version that each member of a group supports
-//! ([`sealane_state::cluster_version`]). Members report it in every append reply, and the leader
+//! ([`sealane_state_machine::cluster_version`]). Members report it in every append reply, and the leader
 //! proposes only commands that all of them understand.
 use super::groups::{Group, ProposeError};
 use bytes::Bytes;
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use sealane_runtime::blocking;
-use sealane_state::cluster_version::{CLUSTER_VERSION, for_version, needed_by, reached};
+use sealane_state_machine::cluster_version::{CLUSTER_VERSION, for_version, needed_by, reached};
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op};

@@ -1,5 +1,5 @@
 //! The effects on a group's records, collected for a reader that fetches them when it has time.
-use sealane_state::Effect;
+use sealane_state_machine::Effect;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Maximum number of effects between two fetches. Beyond it the feed is interrupted.

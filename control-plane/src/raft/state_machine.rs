@@ -1,4 +1,4 @@
-//! openraft's state machine on [`sealane_state::apply`] and [`sealane_store`].
+//! openraft's state machine on [`sealane_state_machine::apply`] and [`sealane_store`].
 //!
 //! Each run of entries is committed in one write batch, together with the applied position. The
 //! batch is not synced, because the log entries that produced it precede it in the same WAL. A
@@ -16,7 +16,7 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
 use sealane_runtime::blocking;
-use sealane_state::Effect;
+use sealane_state_machine::Effect;
 use sealane_store::{Applied, GroupStore, StagedSnapshot};
 use sealane_types::GroupId;
 use sealane_wire::v1;
@@ -137,7 +137,7 @@ impl StateMachine {
                     applied.membership = codec::membership_bytes(m);
                     v1::CommandReply::default()
                 }
-                EntryPayload::Normal(p) => sealane_state::apply(
+                EntryPayload::Normal(p) => sealane_state_machine::apply(
                     &mut txn,
                     self.group,
                     entry.log_id.index,

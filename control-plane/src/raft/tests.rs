@@ -10,7 +10,7 @@ use sealane_runtime::{
     identity::{CONTROL_SERVER_NAME, Identity, IdentityConfig},
     world::Listener,
 };
-use sealane_state::cluster_version::{CLUSTER_VERSION, reached};
+use sealane_state_machine::cluster_version::{CLUSTER_VERSION, reached};
 use sealane_store::{Options, Store};
 use sealane_test_kit::pki::{self, Authority};
 use sealane_types::GroupId;

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest};
 use sealane_runtime::blocking;
-use sealane_state::cluster_version::CLUSTER_VERSION;
+use sealane_state_machine::cluster_version::CLUSTER_VERSION;
 use sealane_store::{LogPosition, SnapshotStage};
 use sealane_types::GroupId;
 use sealane_wire::v1::{

@@ -7,7 +7,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use prost::Message;
 use sealane_backup::{ACME_KEY, ACME_NAME, BackupError, Exporter, PrivateKeys, Writer};
-use sealane_state::{
+use sealane_state_machine::{
     ReadTables, Table, evidence,
     history::daily_accounts::Waiting,
     queries::{self, StoredMessage},

@@ -1,5 +1,5 @@
 //! What a salvage tells the operator: what it saved, what is lost, and what may be out of date.
-use sealane_state::{InBackup, Table};
+use sealane_state_machine::{InBackup, Table};
 use sealane_store::{Finding, Salvage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1;

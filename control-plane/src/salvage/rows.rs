@@ -1,6 +1,6 @@
 //! Scans a table of which some parts cannot be read.
 use bytes::Bytes;
-use sealane_state::{ReadTables, Table};
+use sealane_state_machine::{ReadTables, Table};
 
 /// Number of rows that are read at once while no damage is near.
 const PAGE_ROWS: usize = 256;
@@ -84,7 +84,7 @@ impl<T: ReadTables> Iterator for IntactRows<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sealane_state::{MemoryTables, TableError, WriteTables};
+    use sealane_state_machine::{MemoryTables, TableError, WriteTables};
 
     /// Tables in which a scan fails if it reaches a row whose value is `damaged`.
     struct Damaged(MemoryTables);

@@ -115,8 +115,15 @@ impl Node {
         for entry in group.read_entries(last, last + 1, 0).unwrap() {
             let mut tables = group.transaction();
             if let StoredPayload::Command { header, body } = &entry.payload {
-                sealane_state::apply(&mut tables, id, last, header, body.len(), &mut Vec::new())
-                    .unwrap();
+                sealane_state_machine::apply(
+                    &mut tables,
+                    id,
+                    last,
+                    header,
+                    body.len(),
+                    &mut Vec::new(),
+                )
+                .unwrap();
             }
             tables.set_applied(Applied {
                 last: Some(entry.position),
@@ -174,13 +181,13 @@ impl Node {
 fn revocations_and_held_destinations_are_saved() {
     let node = Node::start();
     let rows = [
-        (sealane_state::Table::Hold, &b"b.example"[..]),
-        (sealane_state::Table::Revocation, b""),
+        (sealane_state_machine::Table::Hold, &b"b.example"[..]),
+        (sealane_state_machine::Table::Revocation, b""),
     ];
     let group = node.store.group(GroupId::META);
     let mut tables = group.transaction();
     for (table, key) in rows {
-        sealane_state::WriteTables::put(&mut tables, table, key, b"value");
+        sealane_state_machine::WriteTables::put(&mut tables, table, key, b"value");
     }
     tables.commit().unwrap();
     drop(group);
@@ -201,7 +208,7 @@ fn revocations_and_held_destinations_are_saved() {
 #[test]
 fn an_encrypted_salvage_has_the_records_and_its_books_do_not_wait_for_lost_mail() {
     let mut node = Node::start();
-    let version = sealane_state::cluster_version::CLUSTER_VERSION;
+    let version = sealane_state_machine::cluster_version::CLUSTER_VERSION;
     let reach = Op::RecordClusterVersion(v1::RecordClusterVersionOp { version });
     node.log(SHARD, reach, "");
     (1..=3).for_each(|n| _ = node.enqueue(n));
@@ -217,9 +224,9 @@ fn an_encrypted_salvage_has_the_records_and_its_books_do_not_wait_for_lost_mail(
         assert_eq!(catalog.header.all_records, cipher.is_some());
         let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
         let shard = sealane_backup::GroupTables::new(&mut archive, SHARD.0);
-        let page = sealane_state::history::events::read(&shard, 0, 10).unwrap();
+        let page = sealane_state_machine::history::events::read(&shard, 0, 10).unwrap();
         assert_eq!(page.events.len(), events);
-        let day = sealane_state::history::daily_accounts::day(&shard, 0).unwrap();
+        let day = sealane_state_machine::history::daily_accounts::day(&shard, 0).unwrap();
         let account = day.accounts[0].account.unwrap();
         assert_eq!((account.accepted, account.waiting_after), (3, 2));
     }
@@ -345,7 +352,7 @@ fn the_idempotency_key_of_a_lost_message_is_left_out() {
     write_backup(&salvage, None, &mut backup, &mut report).unwrap();
     let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
     let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
-    let table = Some(sealane_state::Table::Idempotency);
+    let table = Some(sealane_state_machine::Table::Idempotency);
     let (mut rows, mut keys) = (archive.scan(SHARD.0, table, b"").unwrap(), Vec::new());
     while let Some(row) = rows.next(&mut archive).unwrap() {
         keys.push(row.key[0]);

@@ -13,7 +13,7 @@ use crate::{
     registry::Registry,
 };
 use sealane_runtime::{blocking, grpc::Peer};
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_store::Store;
 use sealane_types::{AccessScope, GroupId};
 use sealane_wire::v1::{

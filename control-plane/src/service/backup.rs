@@ -12,7 +12,7 @@ use crate::{
     raft::{Group, Groups, ProposeError, codec},
 };
 use sealane_backup::{BackupCipher, Exporter, Scope};
-use sealane_state::{Table, evidence::restored_log_name};
+use sealane_state_machine::{Table, evidence::restored_log_name};
 use sealane_store::{Export, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
 use sealane_wire::{

@@ -190,7 +190,7 @@ impl ClusterService for ClusterRpc {
 /// nodes query in this way.
 fn no_command() -> Status {
     let mut refusal = Status::invalid_argument("command.op: missing");
-    let version = MetadataValue::from(sealane_state::cluster_version::CLUSTER_VERSION);
+    let version = MetadataValue::from(sealane_state_machine::cluster_version::CLUSTER_VERSION);
     refusal.metadata_mut().insert(VERSION_HEADER, version);
     refusal
 }
@@ -204,7 +204,7 @@ mod tests {
     fn the_refusal_of_an_empty_command_carries_the_cluster_version() {
         assert_eq!(
             version_in(&no_command()),
-            sealane_state::cluster_version::CLUSTER_VERSION
+            sealane_state_machine::cluster_version::CLUSTER_VERSION
         );
         let of_version_1 = Status::invalid_argument("command.op: missing");
         assert_eq!(version_in(&of_version_1), 1);

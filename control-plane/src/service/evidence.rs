@@ -13,7 +13,7 @@ use sealane_evidence::{
     PublicKey, SigningKey, checkpoint::Head, field, note, record, statement, witness::Witness,
 };
 use sealane_runtime::{blocking, identity::WorkloadId};
-use sealane_state::{
+use sealane_state_machine::{
     ReadTables, TableError,
     backup::restore,
     evidence::{self, checkpoints, public_key as public, signer},

@@ -7,7 +7,7 @@ pub(crate) mod webhooks;
 use crate::{caller_view::CallerView, letters, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_search::View;
-use sealane_state::{
+use sealane_state_machine::{
     Deliveries,
     history::{self, refusals, traffic},
     queries,

@@ -13,7 +13,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::blocking;
-use sealane_state::history::events;
+use sealane_state_machine::history::events;
 use sealane_types::{GroupId, classifier::Bounce};
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason,

@@ -1,7 +1,7 @@
 //! Pages through the suppression lists, in the order of submitters and addresses.
 use super::canonical;
 use data_encoding::BASE64URL_NOPAD;
-use sealane_state::{ReadTables, TableError, policy::suppressions};
+use sealane_state_machine::{ReadTables, TableError, policy::suppressions};
 use sealane_types::AccessScope;
 use sealane_wire::{FieldError, v1};
 
@@ -121,7 +121,7 @@ fn parse_token(token: &str) -> Option<(String, String)> {
 mod tests {
     use super::*;
     use prost::Message;
-    use sealane_state::MemoryTables;
+    use sealane_state_machine::MemoryTables;
     use sealane_types::GroupId;
     use v1::{command::Op, suppression::Reason, suppression_op::Change};
 
@@ -151,7 +151,8 @@ mod tests {
             ..Default::default()
         };
         let (mut tables, header) = (MemoryTables::default(), command.encode_to_vec());
-        sealane_state::apply(&mut tables, GroupId::META, 1, &header, 0, &mut Vec::new()).unwrap();
+        sealane_state_machine::apply(&mut tables, GroupId::META, 1, &header, 0, &mut Vec::new())
+            .unwrap();
         tables
     }
 

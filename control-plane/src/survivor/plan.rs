@@ -1,7 +1,7 @@
 //! What a survivor's volume holds, and whether it may become a cluster.
 use crate::{members::bootstrap::belongs_to, registry::Registry};
 use anyhow::{Context, ensure};
-use sealane_state::{
+use sealane_state_machine::{
     backup::incarnation,
     cluster_version::{CLUSTER_VERSION, reached},
     queries,

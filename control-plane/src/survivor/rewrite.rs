@@ -3,7 +3,7 @@ use super::{plan::Plan, report};
 use crate::registry::Registry;
 use anyhow::Context;
 use prost::Message;
-use sealane_state::{
+use sealane_state_machine::{
     backup::incarnation::{self, NewIncarnation},
     queries,
 };

@@ -4,7 +4,7 @@ use crate::{members::bootstrap::check_volume, registry::Registry};
 use bytes::Bytes;
 use prost::Message;
 use sealane_evidence::{SigningKey, checkpoint::cosign};
-use sealane_state::{
+use sealane_state_machine::{
     evidence::{self, checkpoints},
     policy::suppressions,
     queries,
@@ -314,6 +314,6 @@ fn group_0_does_not_skip_the_next_bounces_and_batches_of_a_shard_that_is_behind(
     let mut meta = store.group(META).transaction();
     assert_eq!(evidence::logged(&meta, MISSING_SHARD).unwrap(), 0);
     let next = encode(bounce(1, "b@b.example"));
-    sealane_state::apply(&mut meta, META, u64::MAX, &next, 0, &mut Vec::new()).unwrap();
+    sealane_state_machine::apply(&mut meta, META, u64::MAX, &next, 0, &mut Vec::new()).unwrap();
     assert_eq!(suppressions::entries(&meta, "app", "", 9).unwrap().len(), 2);
 }

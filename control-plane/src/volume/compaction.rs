@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     DEDUPE_WINDOW_MS, evidence,
     letters::{certified, pickup},
 };

@@ -5,7 +5,7 @@ use crate::{
     raft::{FreeSpace, Groups},
 };
 use sealane_runtime::blocking;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_store::{Store, StoreError};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;

@@ -6,7 +6,7 @@
 use crate::raft::{Group, Groups};
 use bytes::Bytes;
 use sealane_runtime::blocking;
-use sealane_state::{policy::secrets, queries};
+use sealane_state_machine::{policy::secrets, queries};
 use sealane_wire::v1::{self, command::Op};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};

@@ -7,7 +7,7 @@ use sealane_runtime::{
     https::{self, Route, Server},
     server_trust::{Roots, ServerTrust},
 };
-use sealane_state::history::webhooks::Webhook;
+use sealane_state_machine::history::webhooks::Webhook;
 use sealane_types::sanitize;
 use sealane_webhook::{Outcome, requested_pause};
 use sealane_wire::v1;

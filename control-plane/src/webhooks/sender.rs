@@ -6,7 +6,7 @@ use crate::{
 };
 use sealane_policy::webhook_wants;
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     history::{events, webhooks},
 };

@@ -6,7 +6,7 @@ use crate::{
     error::StoreError,
     layout::{BODY, FAMILIES, Key, SM, sm_key},
 };
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_types::GroupId;
 use std::{collections::VecDeque, sync::Arc};
 

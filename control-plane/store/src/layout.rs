@@ -21,7 +21,7 @@ use crate::{
     error::StoreError,
 };
 use bytes::Bytes;
-use sealane_state::{Erased, Table};
+use sealane_state_machine::{Erased, Table};
 use sealane_types::GroupId;
 use smallvec::SmallVec;
 

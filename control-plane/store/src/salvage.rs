@@ -33,7 +33,7 @@ use crate::{
 };
 use finding::cause;
 use read_only::ReadOnly;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_types::GroupId;
 use std::{
     collections::BTreeMap,

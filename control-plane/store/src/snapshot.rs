@@ -24,7 +24,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_mutants::mutant;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sha2::{Digest, Sha256};
 use std::{
     io::{BufReader, BufWriter, ErrorKind, Read, Write},

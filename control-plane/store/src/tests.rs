@@ -2,7 +2,7 @@
 //! ARCHITECTURE.md.
 use crate::*;
 use bytes::Bytes;
-use sealane_state::{ReadTables, Table, WriteTables};
+use sealane_state_machine::{ReadTables, Table, WriteTables};
 use sealane_types::GroupId;
 use std::{
     collections::BTreeMap,

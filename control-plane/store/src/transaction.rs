@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_mutants::mutant;
-use sealane_state::{Erased, ReadTables, Table, TableError, WriteTables};
+use sealane_state_machine::{Erased, ReadTables, Table, TableError, WriteTables};
 use std::collections::BTreeMap;
 
 impl GroupStore {

@@ -7,7 +7,7 @@
 //!     └── look-up ── responder ◄── ingress::https ◄┘ validation, at any relay
 //! ```
 //!
-//! The control plane decides who orders, when, and for which names (`acme` in `sealane-state`). A
+//! The control plane decides who orders, when, and for which names (`acme` in `sealane-state-machine`). A
 //! relay only acts, so its restart loses neither a key nor a back-off.
 mod driver;
 mod http;

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use prost::Message;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_store::{
     engine::Encoding,
     inspect::{self, Record},

@@ -119,7 +119,7 @@ impl States {
 mod tests {
     use super::*;
     use crate::disk::tests::{disk, open};
-    use sealane_state::{Table, WriteTables};
+    use sealane_state_machine::{Table, WriteTables};
 
     #[test]
     fn a_digest_follows_the_rows_of_its_group_however_they_are_stored() {

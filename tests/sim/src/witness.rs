@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use prost::Message;
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_store::{
     Applied, LogPosition, VoteRecord,
     engine::Family,
@@ -387,7 +387,7 @@ impl Witness {
 mod tests {
     use super::*;
     use crate::disk::tests::{applied, belongs_to, disk, open};
-    use sealane_state::WriteTables;
+    use sealane_state_machine::WriteTables;
 
     #[test]
     fn states_that_differ_at_one_position_are_noticed_as_they_are_written() {

@@ -28,7 +28,7 @@ const PURE: &[&str] = &[
     "sealane-volume-key",
     "sealane-tls-report",
     "sealane-pickup-view",
-    "sealane-state",
+    "sealane-state-machine",
     "sealane-scheduler",
     "sealane-search",
     "sealane-dsn",

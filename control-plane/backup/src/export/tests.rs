@@ -2,7 +2,7 @@
 use super::*;
 use crate::{Catalog, Row, SALT_LEN, Writer, group_at};
 use sealane_evidence::{Keys, SigningKey, note};
-use sealane_state::{MemoryTables, WriteTables, evidence::signer};
+use sealane_state_machine::{MemoryTables, WriteTables, evidence::signer};
 
 /// Every secret in these tests. It is as long as a seed.
 const SECRET: &str = "secret-secret-secret-secret-1234";

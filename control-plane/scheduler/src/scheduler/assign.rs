@@ -5,10 +5,10 @@
 //! Whichever is blocked leaves its queue, and the event that unblocks it queues it again.
 use super::{Assignment, Scheduler, Target, WorkItem, pauses::MAX_MOVES};
 use crate::{
+    active_leases::{Charge, UNCOMMITTED_LEASE},
     destination::{Limit, Limits},
     hops::{HopId, HopKind},
     items::Item,
-    leases::{Charge, UNCOMMITTED_LEASE},
     limiter::{Blocked, Limiter},
     mail::{destination_domain, split_destination},
     names::Name,

@@ -5,9 +5,9 @@
 use super::{BlockReason, LastError, Scheduler, Target};
 use crate::{
     SenderKey,
+    active_leases::Charge,
     destination::{Limits, Ticket},
     items::{Item, ItemState},
-    leases::Charge,
     limiter::Blocked,
     mail::{Traits, hash},
     names::Name,

@@ -1,9 +1,9 @@
-//! Grants a lease together with the enqueue of its message, which saves a round of replication.
+//! Reserves a lease together with the enqueue of its message, which saves a round of replication.
 use super::{Scheduler, Target};
 use crate::{
+    active_leases::{Charge, UNCOMMITTED_LEASE},
     destination::{Limit, Limits},
     hops::HopKind,
-    leases::{Charge, UNCOMMITTED_LEASE},
     mail::Mail,
     turns::Due,
 };

@@ -1,7 +1,7 @@
 //! Scans of a shard's event log.
 use super::*;
 use crate::{Address, EventQuery, EventScan, ScanError};
-use sealane_state::history::forget::{FoundEvents, Granularity};
+use sealane_state_machine::history::forget::{FoundEvents, Granularity};
 use v1::{EventFilter, event::Kind};
 
 fn logging_shard() -> Shard {

@@ -2,7 +2,7 @@
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use sealane_state::{
+use sealane_state_machine::{
     ReadTables, Table, TableError,
     history::forget::{FoundRecords, Granularity},
 };
@@ -237,7 +237,9 @@ fn a_recipient_that_a_directory_has_replaced_is_found_by_its_new_address() {
         id: id(1).as_bytes().to_vec().into(),
         epoch: 1,
         recipients: vec![0],
-        replaces: sealane_state::envelope_digest(&bounce).to_vec().into(),
+        replaces: sealane_state_machine::envelope_digest(&bounce)
+            .to_vec()
+            .into(),
         envelope: Some(envelope("", &["new@a.example"])),
     }));
     assert_eq!(shard.find(&filter(&[("to", "new@a.example")])), [1]);

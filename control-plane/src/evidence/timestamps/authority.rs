@@ -17,7 +17,7 @@ use sealane_runtime::{
     https::{self, Server},
     server_trust::Roots,
 };
-use sealane_state::evidence::timestamps::MAX_TOKEN_BYTES;
+use sealane_state_machine::evidence::timestamps::MAX_TOKEN_BYTES;
 use std::time::Duration;
 use tokio::time::timeout;
 

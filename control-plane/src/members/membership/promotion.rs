@@ -12,7 +12,7 @@
 //! leader. Joint consensus needs a majority of both the old and the new voters, so the change
 //! itself survives the loss of a zone if both memberships do.
 use crate::raft::GroupView;
-use sealane_state::cluster::placement::Zones;
+use sealane_state_machine::cluster::placement::Zones;
 use std::collections::BTreeSet;
 
 /// A change that makes learners voters.

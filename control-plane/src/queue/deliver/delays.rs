@@ -13,7 +13,7 @@ use crate::{
 use sealane_dsn::Disposition;
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::clock::Gaps;
-use sealane_state::{
+use sealane_state_machine::{
     MIN_DELAY_DSN_AGE_MS, TableError,
     letters::certified,
     queries::{self, StoredMessage},

@@ -6,7 +6,7 @@ use rand::Rng;
 use sealane_dsn::Disposition;
 use sealane_mutants::mutant;
 use sealane_policy::Addressed;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{MessageId, Notify};
 use sealane_wire::{
     domain_of,

@@ -6,7 +6,7 @@ use crate::{
     raft::Group,
 };
 use bytes::Bytes;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_wire::v1::{
     self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State,
 };

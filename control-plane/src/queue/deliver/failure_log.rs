@@ -1,6 +1,6 @@
 //! Logs one line for each recipient that fails permanently. The relays' logs cannot show this,
 //! because relays see only attempts and not expiry.
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, Outcome};
 

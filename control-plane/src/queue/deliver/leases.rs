@@ -93,7 +93,9 @@ impl DeliverStreams {
         let reader = group.store().reader();
         let before_expiry = |lease: &v1::LeaseRef| {
             let id = message_id("renew.id", &lease.id).ok()?;
-            let record = sealane_state::queries::message(&reader, id).ok()??.record;
+            let record = sealane_state_machine::queries::message(&reader, id)
+                .ok()??
+                .record;
             (gaps.expiry(&record) > now).then(|| record.expires_at_ms.saturating_sub(1))
         };
         sealane_runtime::blocking::in_place(|| {

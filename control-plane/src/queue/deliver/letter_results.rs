@@ -2,7 +2,7 @@
 use super::ResultRecorder;
 use crate::letters::{self, LetterMap, Letters};
 use bytes::Bytes;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{
     self, Letter, LetterMailKind, LetterStep, LetterStepKind as Kind, Outcome,

@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use rand::Rng;
 use sealane_scheduler::retry_at;
-use sealane_state::queries::{self, StoredMessage};
+use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     message_id,

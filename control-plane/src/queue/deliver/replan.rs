@@ -5,7 +5,7 @@ use crate::raft::Group;
 use bytes::Bytes;
 use sealane_policy::Members;
 use sealane_runtime::blocking;
-use sealane_state::{envelope_digest, queries};
+use sealane_state_machine::{envelope_digest, queries};
 use sealane_types::{Mailbox, MessageId};
 use sealane_wire::v1::{
     self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State,

@@ -3,7 +3,7 @@
 use super::{Dispatch, index::Build};
 use crate::raft::Group;
 use sealane_runtime::blocking;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 
 /// Messages per page.
 const PAGE: usize = 512;

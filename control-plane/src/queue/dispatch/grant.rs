@@ -8,7 +8,7 @@ use crate::raft::Group;
 use bytes::Bytes;
 use sealane_mutants::mutant;
 use sealane_scheduler::{WorkItem, destination_domain};
-use sealane_state::queries::{self, StoredMessage};
+use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, recipient_record::State,

@@ -15,7 +15,7 @@ use sealane_runtime::clock::Now;
 use sealane_scheduler::{
     BloomFilter, HopKind, LastError, Limits as _, WaitState, destination_domain,
 };
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, sanitize};
 use sealane_wire::v1::{
     self,

@@ -6,7 +6,7 @@
 use super::{Dispatch, index::LeaseToRevoke};
 use crate::raft::Group;
 use bytes::Bytes;
-use sealane_state::queries::{self, StoredMessage};
+use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_wire::{
     RELAY_DEATH_HOLD,
     v1::{self, command::Op, recipient_record::State},

@@ -3,7 +3,7 @@
 use super::{Dispatch, LEASES_PER_CONNECTION, capabilities::Capabilities, routing};
 use sealane_policy::{PolicySnapshot, host_key, source_of};
 use sealane_scheduler::{Limit, Limits, SenderKey, destination_domain};
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_wire::v1;
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,7 +1,7 @@
 //! The key under which the scheduler queues a message: whose mail it is, and which relays may get it.
 use prost::Message;
 use sealane_scheduler::SenderKey;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_wire::{
     domain_of, gates,
     v1::recipient_record::State,

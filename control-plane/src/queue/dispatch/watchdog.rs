@@ -7,7 +7,7 @@ use super::{Dispatch, Expire};
 use crate::metrics::WATCHDOG_KINDS;
 use bytes::Bytes;
 use sealane_runtime::clock::{Gaps, Now};
-use sealane_state::queries::{self, StoredMessage};
+use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, command::Op, recipient_record::State};
 use std::{
@@ -163,7 +163,7 @@ impl Dispatch {
         &self,
         group: GroupId,
         walk: &mut ShardScan,
-    ) -> Result<Vec<(MessageId, Finding)>, sealane_state::TableError> {
+    ) -> Result<Vec<(MessageId, Finding)>, sealane_state_machine::TableError> {
         let Some(g) = self.0.groups.group(group) else {
             return Ok(Vec::new());
         };

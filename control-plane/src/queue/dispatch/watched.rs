@@ -6,7 +6,7 @@
 use super::Dispatch;
 use crate::metrics::WATCHED;
 use sealane_policy::PolicySnapshot;
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     queries::{self, StoredMessage},
 };

@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_runtime::{blocking, clock::Clock};
-use sealane_state::backup::restore::{caveats, is_unfinished};
+use sealane_state_machine::backup::restore::{caveats, is_unfinished};
 use sealane_types::{CHUNK_SIZE, ShardId};
 use sealane_wire::{
     FieldError, UNFINISHED_RESTORE_ADVICE, message_id,

@@ -1,7 +1,7 @@
 //! The `Acme` gRPC service, through which relays share one certificate. Only `sync` returns keys.
 use crate::{members::proposer::Proposer, service::backup::refusal};
 use sealane_runtime::{blocking, identity::WorkloadId};
-use sealane_state::cluster::acme;
+use sealane_state_machine::cluster::acme;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, acme_op::Change, acme_server::Acme, command::Op, command_reply::Result as Answer,

@@ -9,7 +9,7 @@ use crate::{
     },
 };
 use sealane_runtime::blocking;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_store::Store;
 use sealane_types::ShardId;
 use sealane_wire::v1::{self, capacity_server::Capacity as CapacityService};

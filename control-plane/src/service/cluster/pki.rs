@@ -11,7 +11,7 @@ mod survey;
 use crate::members::proposer::Proposer;
 use guards::Refusal;
 use sealane_runtime::{grpc::Peer, revocations::Revocations};
-use sealane_state::cluster::revocations::changed;
+use sealane_state_machine::cluster::revocations::changed;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, change_revocations_op::Change, command::Op, command_reply::Result as Answer,

@@ -1,7 +1,7 @@
 //! The `Throttle` gRPC service, which tells relays how long their SMTP clients must wait.
 use crate::{members::proposer::Proposer, raft::Groups};
 use sealane_runtime::blocking;
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, throttle_server::Throttle,

@@ -2,7 +2,7 @@
 //! refusals and warm-up counts.
 use crate::{members::proposer::Proposer, raft::Groups};
 use sealane_runtime::{blocking, identity::WorkloadId};
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_types::{DomainName, GroupId};
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, transport_server::Transport,

@@ -2,7 +2,7 @@
 use crate::service::letters::certified::proof;
 use sealane_evidence::{outcome::Stamped, statement};
 use sealane_proof::Receipt;
-use sealane_state::{
+use sealane_state_machine::{
     ReadTables, TableError,
     evidence::outcomes::{self, OutcomeTime},
     letters::certified,

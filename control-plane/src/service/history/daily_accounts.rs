@@ -13,7 +13,7 @@ use sealane_runtime::{
     grpc::{self, Peer},
     identity::Identity,
 };
-use sealane_state::{TableError, history::daily_accounts};
+use sealane_state_machine::{TableError, history::daily_accounts};
 use sealane_wire::v1::{self, books_client::BooksClient, books_server::Books};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};

@@ -61,7 +61,7 @@ impl EventLog for EventLogRpc {
             // A leader that has just been deposed lacks events that the caller may have seen.
             let confirmed = timeout(CONFIRM_TIMEOUT, group.confirm_leading()).await;
             let range = blocking::in_place(|| {
-                sealane_state::history::events::range(&group.store().reader())
+                sealane_state_machine::history::events::range(&group.store().reader())
             });
             let has_caught_up = matches!(range, Ok(Some(range)) if Some(range.last) >= position);
             if has_caught_up || !matches!(confirmed, Ok(Ok(()))) {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::WorkloadId};
 use sealane_search::Query;
-use sealane_state::history::refusals;
+use sealane_state_machine::history::refusals;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     FieldError, message_id,
@@ -44,7 +44,7 @@ fn invalid(error: FieldError) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-fn unreadable(error: sealane_state::TableError) -> Status {
+fn unreadable(error: sealane_state_machine::TableError) -> Status {
     Status::internal(format!("state unreadable: {error}"))
 }
 

@@ -1,7 +1,7 @@
 //! The `Webhooks` gRPC service: the state of the webhooks in this node's replicas, and test events.
 use crate::{raft::Groups, webhooks::Endpoint};
 use sealane_runtime::blocking;
-use sealane_state::{TableError, history::webhooks};
+use sealane_state_machine::{TableError, history::webhooks};
 use sealane_types::GroupId;
 use sealane_webhook::{event_id, test_event};
 use sealane_wire::v1::{self, webhooks_server::Webhooks};

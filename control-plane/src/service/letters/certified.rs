@@ -10,7 +10,7 @@ use sealane_evidence::{
     hex,
 };
 use sealane_runtime::blocking;
-use sealane_state::{
+use sealane_state_machine::{
     ReadTables, TableError,
     evidence::{self, signer},
     letters::{certified, pickup},
@@ -351,7 +351,7 @@ mod tests {
         certified::{Outcome, ProofError, verify},
         note,
     };
-    use sealane_state::MemoryTables;
+    use sealane_state_machine::MemoryTables;
 
     fn apply(tables: &mut MemoryTables, index: u64, op: Op) {
         let command = v1::Command {
@@ -360,7 +360,7 @@ mod tests {
             ..Default::default()
         };
         let (group, header) = (GroupId::META, command.encode_to_vec());
-        sealane_state::apply(tables, group, index, &header, 0, &mut Vec::new()).unwrap();
+        sealane_state_machine::apply(tables, group, index, &header, 0, &mut Vec::new()).unwrap();
     }
 
     /// The proof under test is that of an offer which the recipient refused.

@@ -5,7 +5,7 @@ use crate::{
     service::{admin::AdminRpc, queue::target::Target},
 };
 use futures_util::future::try_join_all;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{
     self, Letter, LetterStepKind as Kind, change_messages_request::Action, command::Op,

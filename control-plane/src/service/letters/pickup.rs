@@ -5,7 +5,7 @@ use crate::{
     raft::{Group, Groups},
 };
 use sealane_runtime::blocking::{self, ItemSink};
-use sealane_state::{TableError, letters::pickup, queries};
+use sealane_state_machine::{TableError, letters::pickup, queries};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     message_id,

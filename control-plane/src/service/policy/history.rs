@@ -2,7 +2,7 @@
 use super::PolicyRpc;
 use crate::policy_view::PolicyRevision;
 use sealane_runtime::blocking;
-use sealane_state::policy::secrets;
+use sealane_state_machine::policy::secrets;
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 use tonic::Status;

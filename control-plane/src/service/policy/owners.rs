@@ -1,12 +1,12 @@
 //! The owners of policy documents: reading and recording them, and refusing the changes that the
-//! operator would undo. `sealane_state::policy::owners` has the rules.
+//! operator would undo. `sealane_state_machine::policy::owners` has the rules.
 use super::{PolicyRpc, refusal};
 use sealane_policy::document_key;
 use sealane_runtime::{
     blocking,
     identity::{Role, WorkloadId},
 };
-use sealane_state::policy::owners;
+use sealane_state_machine::policy::owners;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,7 +12,7 @@ use crate::{
 };
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::Role};
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     history::{self, reported},
     policy::suppressions,

@@ -3,7 +3,7 @@ use crate::{caller_view::CallerView, raft::Group, service::admin::AdminRpc};
 use bytes::Bytes;
 use sealane_message::Scanner;
 use sealane_runtime::blocking::{self, ItemSink};
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, command::Op, read_message_request::Part};
 use std::pin::Pin;

@@ -2,7 +2,7 @@
 use crate::queue::dispatch::reasons::Explainer;
 use aho_corasick::AhoCorasick;
 use sealane_scheduler::BloomFilter;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State};
 

@@ -8,7 +8,7 @@ use crate::{
     caller_view::CallerView,
     service::admin::{AdminRpc, storage},
 };
-use sealane_state::queries;
+use sealane_state_machine::queries;
 use sealane_wire::{
     domain_of,
     v1::{self, queued_recipient::Reason},

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::Message;
 use sealane_cluster_admin::access;
 use sealane_runtime::blocking;
-use sealane_state::queries::{self, StoredMessage};
+use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
     self, LetterStepKind, change_messages_request::Action, command::Op,

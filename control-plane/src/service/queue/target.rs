@@ -1,7 +1,7 @@
 //! The recipients that an operator's action on a queued message applies to.
 use super::filter::is_open;
 use bytes::Bytes;
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::AccessScope;
 use sealane_wire::v1::{change_messages_request::Action, recipient_record::State};
 

@@ -5,7 +5,7 @@ use crate::{
     raft::{Group, Groups},
 };
 use sealane_runtime::blocking;
-use sealane_state::history::events;
+use sealane_state_machine::history::events;
 use sealane_wire::v1::{self, command::Op};
 
 /// How much longer an event is kept for a consumer that has not passed it, in milliseconds. It

@@ -5,7 +5,7 @@ use crate::{
     error::StoreError,
     layout::{BODY, Key, SM, erased, unverified},
 };
-use sealane_state::Erased;
+use sealane_state_machine::Erased;
 use std::sync::{RwLockReadGuard, atomic::Ordering};
 
 /// A change to a concealed row.

@@ -15,7 +15,7 @@ use crate::{
 };
 use aws_lc_rs::hmac;
 use bytes::Bytes;
-use sealane_state::{PersonalKey, Table};
+use sealane_state_machine::{PersonalKey, Table};
 use sealane_types::GroupId;
 
 pub(super) const BUCKET_HASH_BYTES: usize = 8;

@@ -65,7 +65,8 @@ fn apply(group: &GroupStore, entry: &StoredEntry, body_length: u32) -> bool {
         let (id, index) = (group.id(), entry.position.index);
         let body_length = usize::try_from(body_length).unwrap_or(usize::MAX);
         let effects = &mut Vec::new();
-        if sealane_state::apply(&mut transaction, id, index, header, body_length, effects).is_err()
+        if sealane_state_machine::apply(&mut transaction, id, index, header, body_length, effects)
+            .is_err()
         {
             return false;
         }

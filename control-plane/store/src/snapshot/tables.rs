@@ -4,7 +4,7 @@ use crate::{
     error::StoreError,
     layout::{SM, sm_key},
 };
-use sealane_state::Table;
+use sealane_state_machine::Table;
 use sealane_types::GroupId;
 
 /// Calls `row` for each record of a group in key order, except for those of the tables in

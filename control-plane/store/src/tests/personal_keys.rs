@@ -1,7 +1,7 @@
 //! Tests that tables with concealed keys behave like any other.
 use super::*;
 use proptest::prelude::*;
-use sealane_state::MemoryTables;
+use sealane_state_machine::MemoryTables;
 
 const TABLES: [Table; 5] = [
     Table::Policy,

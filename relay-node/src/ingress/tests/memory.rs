@@ -1,7 +1,7 @@
 //! A fake throttle service, which runs the control plane's throttle logic in memory, without Raft.
 use prost::Message;
 use sealane_runtime::world;
-use sealane_state::{MemoryTables, ReadTables, Table, apply};
+use sealane_state_machine::{MemoryTables, ReadTables, Table, apply};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, throttle_server::Throttle,

@@ -117,16 +117,25 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         name: "M4",
         breaks: "the result of any lease is accepted, whatever its epoch",
         caught_by: &[
-            test("sealane_state", "tests::only_the_current_epoch_counts"),
-            test("sealane_state", "tests::random_logs_agree_with_the_model"),
+            test(
+                "sealane_state_machine",
+                "tests::only_the_current_epoch_counts",
+            ),
+            test(
+                "sealane_state_machine",
+                "tests::random_logs_agree_with_the_model",
+            ),
         ],
     },
     Mutant {
         name: "M5",
         breaks: "a repeated enqueue is stored again",
         caught_by: &[
-            test("sealane_state", "tests::enqueue_is_idempotent"),
-            test("sealane_state", "tests::random_logs_agree_with_the_model"),
+            test("sealane_state_machine", "tests::enqueue_is_idempotent"),
+            test(
+                "sealane_state_machine",
+                "tests::random_logs_agree_with_the_model",
+            ),
         ],
     },
     Mutant {
@@ -192,7 +201,10 @@ pub(super) const MUTANTS: [Mutant; 41] = [
     Mutant {
         name: "M12",
         breaks: "a node's id is the ordinal in its name",
-        caught_by: &[test("sealane_state", "tests::p7_node_ids_are_never_reused")],
+        caught_by: &[test(
+            "sealane_state_machine",
+            "tests::p7_node_ids_are_never_reused",
+        )],
     },
     Mutant {
         name: "M13",
@@ -240,8 +252,14 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         name: "M19",
         breaks: "the state machine leases what is leased",
         caught_by: &[
-            test("sealane_state", "tests::only_the_current_epoch_counts"),
-            test("sealane_state", "tests::random_logs_agree_with_the_model"),
+            test(
+                "sealane_state_machine",
+                "tests::only_the_current_epoch_counts",
+            ),
+            test(
+                "sealane_state_machine",
+                "tests::random_logs_agree_with_the_model",
+            ),
         ],
     },
     Mutant {
@@ -290,7 +308,7 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         name: "M26",
         breaks: "what is retried waits by the clock that was ahead",
         caught_by: &[test(
-            "sealane_state",
+            "sealane_state_machine",
             "tests::clock::what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right",
         )],
     },
@@ -322,7 +340,7 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         name: "M30",
         breaks: "a repeated key queues a second message",
         caught_by: &[test(
-            "sealane_state",
+            "sealane_state_machine",
             "tests::idempotency::a_repetition_gets_the_first_id_before_and_after_the_delivery",
         )],
     },
@@ -330,7 +348,7 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         name: "M31",
         breaks: "a repetition does not mark the first message as kept",
         caught_by: &[test(
-            "sealane_state",
+            "sealane_state_machine",
             "tests::idempotency::a_message_that_a_reply_has_named_cannot_be_aborted",
         )],
     },
@@ -339,7 +357,7 @@ pub(super) const MUTANTS: [Mutant; 41] = [
         breaks: "a result writes no event",
         caught_by: &[
             test(
-                "sealane_state",
+                "sealane_state_machine",
                 "tests::events::an_entry_writes_one_row_and_its_repetition_none",
             ),
             simulation("I11: "),

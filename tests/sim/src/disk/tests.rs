@@ -1,7 +1,7 @@
 //! Tests of what survives a crash on the simulated disk, and of how the product's store recovers.
 use super::*;
 use bytes::Bytes;
-use sealane_state::{ReadTables, Table, WriteTables};
+use sealane_state_machine::{ReadTables, Table, WriteTables};
 use sealane_store::{
     Applied, Drive, Export, GroupStore, LogPosition, NodeIdentity, Options, StagedSnapshot, Store,
     VoteRecord,

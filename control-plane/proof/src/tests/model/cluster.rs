@@ -6,7 +6,7 @@ use crate::{
 };
 use prost::Message;
 use sealane_evidence::{certified::Offer, statement};
-use sealane_state::{
+use sealane_state_machine::{
     MemoryTables, evidence,
     letters::{self, certified},
 };
@@ -160,7 +160,7 @@ impl Cluster {
             ..Default::default()
         };
         let (header, effects) = (command.encode_to_vec(), &mut Vec::new());
-        let reply = sealane_state::apply(
+        let reply = sealane_state_machine::apply(
             &mut self.tables,
             GroupId::META,
             self.index,

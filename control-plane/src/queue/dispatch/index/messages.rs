@@ -7,7 +7,7 @@ use crate::{
 };
 use sealane_mutants::mutant;
 use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, destination_domain};
-use sealane_state::{Effect, queries::StoredMessage};
+use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The shards that this node leads: building their part of the index, and searching it.
 use super::{Index, Shard, TimeContext};
 use sealane_scheduler::{BloomFilter, Candidates, WaitState};
-use sealane_state::queries::StoredMessage;
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::HashSet;
 

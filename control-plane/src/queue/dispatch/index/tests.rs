@@ -5,7 +5,7 @@ use super::{relays::CLOCK_SAMPLE_LIFETIME_MS, *};
 use crate::{queue::dispatch::sender, raft::EffectBatch};
 use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{BloomFilter, Limit, Mail, SenderKey, Traits, WaitState, WorkItem};
-use sealane_state::{Effect, queries::StoredMessage};
+use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_wire::v1::{self, recipient_record::State};
 
 fn mail() -> Mail<'static> {

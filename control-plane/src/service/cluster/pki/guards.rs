@@ -2,7 +2,7 @@
 use super::survey::Survey;
 use crate::registry::Registry;
 use sealane_runtime::identity::Role;
-use sealane_state::cluster::revocations::ChangeError;
+use sealane_state_machine::cluster::revocations::ChangeError;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, change_revocations_op::Change};
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 use crate::members::proposer::Proposer;
 use futures_util::future::join_all;
 use sealane_runtime::{blocking, grpc};
-use sealane_state::{cluster::revocations::KEY_BYTES, cluster_version};
+use sealane_state_machine::{cluster::revocations::KEY_BYTES, cluster_version};
 use sealane_wire::{
     gates,
     v1::{self, pki_client::PkiClient},

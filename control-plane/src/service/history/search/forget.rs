@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The events follow the records, so that those of a message that leaves the queue meanwhile are not
-//! missed. [`sealane_state::history::forget`] decides what each row loses.
+//! missed. [`sealane_state_machine::history::forget`] decides what each row loses.
 mod events;
 mod group_zero;
 mod records;
@@ -19,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use sealane_runtime::blocking;
 use sealane_search::Address;
-use sealane_state::{TableError, history::forget::Granularity};
+use sealane_state_machine::{TableError, history::forget::Granularity};
 use sealane_types::subject_text;
 use sealane_wire::{
     gates,

@@ -21,7 +21,7 @@ use properties::{Counts, read_counts};
 use queue_files::is_of_queue;
 use ranges::{TableFile, covering_ranges};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
-use sealane_state::Erased;
+use sealane_state_machine::Erased;
 use std::{collections::BTreeSet, time::Duration};
 
 /// How often, and how many times, an erasure looks whether the replaced files are deleted.

@@ -1,6 +1,6 @@
 //! A model of a small cluster: the StatefulSet controller, kubelets, volumes, and a control plane
 //! that moves replicas. It advances only when called, so a test controls all timing. It follows the
-//! membership rules of `control-plane/state/src/cluster/nodes.rs`.
+//! membership rules of `control-plane/state-machine/src/cluster/nodes.rs`.
 mod observation;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Removes an address from a part of a shard's event log.
 use super::{EVENTS, Forgetting};
-use sealane_state::history::forget::{FoundEvents, Granularity};
+use sealane_state_machine::history::forget::{FoundEvents, Granularity};
 use sealane_wire::v1::{self, command::Op};
 use tonic::Status;
 

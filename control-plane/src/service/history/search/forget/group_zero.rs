@@ -2,7 +2,7 @@
 //! The clients that were refused for their TLS belong to no shard, so the first one takes them too.
 use super::{ENOUGH_ROWS, Forgetting, GROUP_ZERO, QUORUM_TIMEOUT, counted, require_redaction};
 use bytes::Bytes;
-use sealane_state::{
+use sealane_state_machine::{
     TableError,
     history::forget::{self, Letter, MAX_KEYS},
 };

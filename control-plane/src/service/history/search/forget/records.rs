@@ -1,7 +1,7 @@
 //! Removes an address from a part of a shard's history and refusals.
 use super::{ENOUGH_ROWS, Forgetting, events};
 use prost::Message;
-use sealane_state::history::forget::{FoundRecords, Granularity};
+use sealane_state_machine::history::forget::{FoundRecords, Granularity};
 use sealane_wire::v1::{self, command::Op};
 use std::mem::take;
 use tonic::Status;

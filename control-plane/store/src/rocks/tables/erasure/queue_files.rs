@@ -12,7 +12,7 @@ use crate::{
     layout::{BODY_KEY_TABLE, SM},
     rocks::options::{LAST_LEVEL, TABLE_FILE_BYTES},
 };
-use sealane_state::Table;
+use sealane_state_machine::Table;
 
 const QUEUE_TABLES: [u8; 3] = [Table::Message as u8, Table::Recipient as u8, BODY_KEY_TABLE];
 /// The smallest size that these files aim at, in bytes.

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Maximum number of finished message ids per frame.
 const MAX_FINISHED_IDS_PER_FRAME: usize = 5_000;
 /// Age in milliseconds beyond which a finished id is not restored, because no relay will retry it
-/// (see sealane-state).
+/// (see sealane-state-machine).
 const DEDUPE_WINDOW_MS: u64 = 2 * 3_600_000;
 
 impl RestoreJob {
