@@ -5,6 +5,7 @@
 pub mod certified;
 pub(crate) mod copies;
 pub mod pickup;
+mod pickup_codes;
 
 use crate::{
     backup::restore,

@@ -338,7 +338,7 @@ impl Suppressions for SuppressionsRpc {
         match blocking::in_place(|| self.judge(id, &report))? {
             Some(event) => self.record(id, event).await,
             None => {
-                Box::pin(Letters::of(&self.proposer, id).note_returned_notice(&report)).await?;
+                Box::pin(Letters::of(&self.proposer, id).note_bounced_notice(&report)).await?;
                 Ok(Response::new(v1::EventRecorded::default()))
             }
         }

@@ -17,7 +17,6 @@
 //! |---|---|
 //! | 0, message id, recipient number (u16 BE), kind (u8) | `PickupRecord` |
 //! | 1, deadline in Unix milliseconds (u64 BE), the key above | empty |
-mod codes;
 pub(crate) mod removal;
 mod transition;
 

@@ -1,7 +1,7 @@
 //! What one step does to a link and its letter. Nothing here writes.
-use super::{MESSAGE, OFFER, TABLE, codes, record_key};
+use super::{MESSAGE, OFFER, TABLE, record_key};
 use crate::{
-    letters::{self, certified},
+    letters::{self, certified, pickup_codes},
     records::get,
     tables::{ReadTables, TableError},
 };
@@ -85,7 +85,7 @@ pub(super) fn transition(
         Step::Register(_) => record.closed = is_over && !is_offer,
         Step::Notified(notified) => record.notified |= *notified,
         Step::Keep(keeping) if is_offer => advance(&mut reply, kept(keeping), now),
-        Step::Visit(visit) if codes::is_same(&visit.secret, &registration.secret) => {
+        Step::Visit(visit) if pickup_codes::is_same(&visit.secret, &registration.secret) => {
             let is_unanswered = reply.state() == PickupState::Waiting && !acceptance_waits(&reply);
             let verdict = act(&mut record, op.kind(), visit, &mut reply, now);
             reply.set_verdict(verdict);
@@ -105,7 +105,7 @@ pub(super) fn transition(
         registration.deadline_ms = letter.deadline_ms(now);
     }
     reply.registration = Some(registration);
-    reply.tries_left = codes::tries_left(&record, now);
+    reply.tries_left = pickup_codes::tries_left(&record, now);
     reply.notified = record.notified;
     reply.opened_at_ms = record.opened_at_ms;
     let changed = reply
@@ -223,14 +223,16 @@ fn act(
     };
     match visit.action() {
         // The relay repeats its call because the reply was lost, for example with the leader.
-        _ if is_answer && is_answered && codes::is_repeated(record, visit) => {
+        _ if is_answer && is_answered && pickup_codes::is_repeated(record, visit) => {
             PickupVerdict::Granted
         }
         _ if !is_open => PickupVerdict::None,
-        PickupAction::Look if codes::has_session(record, visit, now) => PickupVerdict::Granted,
+        PickupAction::Look if pickup_codes::has_session(record, visit, now) => {
+            PickupVerdict::Granted
+        }
         PickupAction::SendCode => {
-            let is_new = visit.tracks_code && !codes::is_repeated(record, visit);
-            let verdict = codes::issue(record, visit, now);
+            let is_new = visit.tracks_code && !pickup_codes::is_repeated(record, visit);
+            let verdict = pickup_codes::issue(record, visit, now);
             if verdict == PickupVerdict::Granted {
                 reply.code.clone_from(&record.code);
                 if is_new {
@@ -242,9 +244,9 @@ fn act(
             verdict
         }
         PickupAction::Open if kind == PickupKind::Message || is_kept => {
-            let verdict = codes::check(record, visit, now);
+            let verdict = pickup_codes::check(record, visit, now);
             if verdict == PickupVerdict::Granted {
-                reply.session = codes::begin_session(record, visit, now);
+                reply.session = pickup_codes::begin_session(record, visit, now);
                 advance(reply, LetterStepKind::Opened.into(), now);
                 if kind == PickupKind::Message {
                     reply.set_state(PickupState::Opened);
@@ -256,7 +258,7 @@ fn act(
             verdict
         }
         _ if is_answer => {
-            let verdict = codes::check(record, visit, now);
+            let verdict = pickup_codes::check(record, visit, now);
             if verdict == PickupVerdict::Granted {
                 record.last_request = visit.request;
             }
