@@ -49,7 +49,7 @@ async fn serve(
     identity: Identity,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    // A port or a certificate that is wrong ends the start before the cluster hears of this relay.
+    // Bind and load first, so that a bad port or certificate fails before the relay connects.
     let listeners = Listeners::bind(config).await?;
     let mut registry = Registry::default();
     let metrics = Metrics::register(&mut registry);
