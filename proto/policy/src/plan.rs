@@ -248,8 +248,9 @@ impl PolicySnapshot {
             .collect();
         let least = match self.protections().of(&domain) {
             _ if !signers.is_empty() => Encryption::Never,
-            Some(_) => Encryption::Preferred,
-            None => Encryption::Required,
+            // Without any document there are no keys, so a preference could not be met.
+            None if rules.is_empty() => Encryption::Required,
+            _ => Encryption::Preferred,
         };
         if !is_signature_asked && !owed.iter().any(|o| o.signature || o.encryption >= least) {
             return None;

@@ -114,8 +114,12 @@ impl Case {
             .iter()
             .flat_map(|a| self.before.paths(*a, true));
         // The sender's own recipients do not wait for the directory to say who else gets the message.
+        // A copy does, and then takes only the paths that still exist.
+        let later = self.before.archive.iter();
+        let later: Vec<_> = later.flat_map(|a| self.after.paths(*a, true)).collect();
         let is_known = |path: &Vec<_>| {
-            difference != Difference::NoDirectory || !requested.contains(path.last().unwrap())
+            difference != Difference::NoDirectory
+                || (!requested.contains(path.last().unwrap()) && later.contains(path))
         };
         paths.extend(copies.filter(is_known));
         for (&mailbox, fate) in fates {
