@@ -96,6 +96,7 @@ impl Facts<'_> {
         let found = rows.find(|row| {
             row.origin == self.origin
                 && row.provider.is_none_or(|wanted| Some(wanted) == provider)
+                && !(row.needs_host && self.host.is_empty())
                 && row.rule.matches(self, prose)
                 && prose.has_any_if_given(row.also)
         });

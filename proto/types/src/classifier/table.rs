@@ -33,6 +33,8 @@ pub(super) static ROWS: &[Row] = &[
     row(Content, Message).origin(Origin::Relay).status(&["x.6.x"]),
     row(TooManyRecipients, Message).origin(Origin::Relay).status(&["x.5.3"]),
     row(Protocol, Message).origin(Origin::Relay).status(&["x.5.0"]),
+    // A relay turns every failed login into a 4.7.0 of its own that names the host.
+    row(Login, Message).origin(Origin::Relay).status(&["4.7.0"]).with_host(),
     row(Local, Message).origin(Origin::Relay),
 
     // Exchange Online counts the connections of an account, from whatever address they come.
@@ -144,6 +146,7 @@ pub(super) static ROWS: &[Row] = &[
 pub(super) struct Row {
     pub(super) origin: Origin,
     pub(super) provider: Option<Provider>,
+    pub(super) needs_host: bool,
     /// A second list of phrases of which one must occur.
     pub(super) also: Phrases,
     pub(super) rule: Rule<'static>,
@@ -154,6 +157,7 @@ const fn row(cause: Cause, scope: Scope) -> Row {
     Row {
         origin: Origin::Host,
         provider: None,
+        needs_host: false,
         also: &[],
         rule: Rule {
             stages: &[],
@@ -185,6 +189,11 @@ impl Row {
 
     const fn provider(mut self, provider: Provider) -> Self {
         self.provider = Some(provider);
+        self
+    }
+
+    const fn with_host(mut self) -> Self {
+        self.needs_host = true;
         self
     }
 

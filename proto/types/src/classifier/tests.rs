@@ -393,3 +393,17 @@ fn a_given_rule_comes_first_but_cannot_condemn_an_address_that_the_reply_is_not_
         );
     }
 }
+
+#[test]
+fn a_login_that_a_host_refuses_is_not_a_local_error() {
+    for (host, cause) in [("smtp.example", Cause::Login), ("", Cause::Local)] {
+        let facts = Facts {
+            origin: Origin::Relay,
+            host,
+            status: Some(EnhancedStatus(4, 7, 0)),
+            ..Facts::default()
+        };
+        let verdict = facts.verdict();
+        assert_eq!((verdict.cause, verdict.scope), (cause, Scope::Message));
+    }
+}
