@@ -24,10 +24,10 @@ pub mod metrics;
 pub mod node;
 mod protection;
 pub mod queue;
+mod reports;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 pub mod tls;
-mod tls_reports;
 
 pub use sealane_next_hop as resolve;

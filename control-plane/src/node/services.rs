@@ -152,8 +152,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         dispatch: mail.dispatch.clone(),
         proposer: proposer.clone(),
     });
+    let relay_reports = std::sync::Arc::new(RelayReports::default());
     let relay_health = RelayHealthServer::new(RelayHealthRpc {
-        reports: RelayReports::default(),
+        reports: relay_reports.clone(),
         dispatch: mail.dispatch.clone(),
     });
     let raft = RaftTransport::server(
@@ -166,6 +167,9 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         .add_service(TransportServer::new(TransportRpc {
             groups: groups.clone(),
             proposer: proposer.clone(),
+            dispatch: mail.dispatch.clone(),
+            policy: policy.clone(),
+            relay_reports,
         }))
         .add_service(EncryptionServer::new(EncryptionRpc::new(
             config.name.clone(),

@@ -2,7 +2,7 @@
 //! the command's handler.
 use crate::{
     backup::restore,
-    cluster::{acme, holds, nodes, revocations, sts, throttle, tls_refusals, tls_reports, warm_up},
+    cluster::{acme, holds, nodes, reports, revocations, sts, throttle, tls_refusals, warm_up},
     cluster_version,
     evidence::{batches, checkpoints, keys, logged_batches, outcomes, timestamps},
     history::{
@@ -185,9 +185,9 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::SetPolicyOwners(o) if meta => without_body(owners::set(s, o)?),
         Op::Acme(o) if meta => without_body(acme::apply(s, *o)?),
         Op::StsPolicy(o) if meta => without_body(sts::sts_policy(s, o)?),
-        Op::CountTlsSessions(o) if meta => without_body(tls_reports::count(s, o)?),
-        Op::TakeTlsReport(o) if meta => without_body(tls_reports::take(s, o)?),
-        Op::FinishTlsReport(o) if meta => without_body(tls_reports::finish(s, &o)?),
+        Op::CountTlsSessions(o) if meta => without_body(reports::count(s, o)?),
+        Op::TakeTlsReport(o) if meta => without_body(reports::take(s, o)?),
+        Op::FinishTlsReport(o) if meta => without_body(reports::finish(s, &o)?),
         Op::NoteTlsRefusals(o) if meta => without_body(tls_refusals::note(s, o)?),
         Op::Throttle(o) if meta => without_body(throttle::throttle(s, &o)?),
         Op::CountWarmUp(o) if meta => without_body(warm_up::count(s, &o)?),

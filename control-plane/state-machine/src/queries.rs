@@ -1,7 +1,7 @@
 //! Read-only queries on the state, for the gRPC services, the dispatcher and the relays' policy
 //! watch.
 use crate::{
-    cluster::{throttle, tls_refusals, tls_reports, warm_up},
+    cluster::{reports, throttle, tls_refusals, warm_up},
     records::{RESTORE, clock, decode, get, prefix_end, recipient_count, recipients},
     tables::{ReadTables, Table, TableError},
 };
@@ -332,9 +332,15 @@ pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefus
 
 /// Returns whether [`Op::TakeTlsReport`](v1::command::Op::TakeTlsReport) would find a report to
 /// send or rows to clean up.
-pub fn tls_report_is_due(t: &impl ReadTables, now_ms: u64) -> Result<bool, TableError> {
-    tls_reports::find(t, now_ms).map(|found| found != tls_reports::DueWork::Nothing)
+pub fn report_is_due(
+    t: &impl ReadTables,
+    kind: v1::ReportKind,
+    now_ms: u64,
+) -> Result<bool, TableError> {
+    reports::find(t, kind, now_ms).map(|found| found != reports::DueWork::Nothing)
 }
+
+pub use reports::dmarc::received::page as received_dmarc_reports;
 
 /// Returns the TLS reports received about `domain`, oldest first. An empty `domain` selects all
 /// domains, sorted by name.

@@ -104,11 +104,15 @@ pub enum Table {
     Reported = 57,
     /// Partners' certificates. `policy/learnt_keys.rs` lists the keys.
     LearntKey = 58,
+    /// As `TlsReport`; day, 1 → `DmarcDomains`
+    DmarcReport = 59,
+    /// day (u32 BE), domain, 0, reporter → `ReceivedDmarcDay`; day, domain, 1 → `DmarcReporters`
+    DmarcReceived = 60,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 42] = [
+    pub const ALL: [Table; 44] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -151,6 +155,8 @@ impl Table {
         Table::Suppression,
         Table::Reported,
         Table::LearntKey,
+        Table::DmarcReport,
+        Table::DmarcReceived,
     ];
 
     /// Returns the table with this on-disk number.

@@ -7,6 +7,7 @@ mod lint;
 mod look_up;
 pub(crate) mod manifest;
 pub(crate) mod mta_sts;
+mod reports;
 pub(crate) mod served;
 pub(crate) mod srs;
 mod yaml;
@@ -108,6 +109,7 @@ impl ServedDomains {
                 None if steps == 1 => return Err(RecipientRefusal::Relaying),
                 None => {}
                 Some(_) if steps == MAX_PATH => return Err(RecipientRefusal::Unknown),
+                Some(served) if served.is_dmarc_address(&address) => return Ok(()),
                 Some(served) => served.accepts(&address)?,
             }
         }

@@ -36,6 +36,7 @@ mod pickup;
 mod plan;
 mod reasons;
 mod redundancy;
+pub mod reports;
 mod revocations;
 mod route;
 mod search;

@@ -58,6 +58,8 @@ pub(crate) struct Transaction {
     refused: Option<Refused>,
     /// The rule that refused the complete message, if it was one.
     refusing_rule: String,
+    /// What a DMARC report says of the message, if its reply is final.
+    dmarc_counts: Option<Box<sealane_wire::v1::DmarcCounts>>,
     /// Whether a step has panicked. Further content is then not even scanned, because the scanner
     /// may be the cause.
     has_panicked: bool,
@@ -92,6 +94,7 @@ impl Transaction {
             deduplication: None,
             refused: None,
             refusing_rule: String::new(),
+            dmarc_counts: None,
             has_panicked: false,
         })
     }
@@ -361,6 +364,14 @@ impl Transaction {
             (Err(refused), Some(key)) => Box::pin(self.recall(&mut body, key, refused)).await,
             (result, _) => result,
         };
+        // A deferred message comes again, and must count once.
+        let is_final = match &result {
+            Ok(submitted) => matches!(submitted, Submitted::Durable(_)),
+            Err(refused) => refused.reply.code >= 500,
+        };
+        if let Some(counts) = self.dmarc_counts.take().filter(|_| is_final) {
+            self.acceptor.inspector.dmarc_counter.add(*counts);
+        }
         let finished = Finished {
             id: match &result {
                 Ok(Submitted::Repeated(first)) => first.id(),
@@ -414,6 +425,7 @@ impl Transaction {
         let cx = Context::new(&self.acceptor, &self.envelope);
         let checked = contained(pin!(self.checks.finish(cx, &mut message))).await;
         self.refusing_rule = std::mem::take(&mut message.results.refusing_rule);
+        self.dmarc_counts = message.results.dmarc_counts.take();
         checked?;
         if let Some(late) = &self.late {
             late.add_refused(&mut message.envelope)?;

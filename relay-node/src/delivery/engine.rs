@@ -31,9 +31,9 @@ use crate::{
     letters::{certified::Certifier, pickup::Pickups},
     protection::Protector,
     queue::{lease::ControlPlane, signing::SigningQueue},
+    reports::Sessions,
     resolve::Resolver,
     tls::TlsConnector,
-    tls_reports::Sessions,
 };
 use sealane_config::relay::STALL_THRESHOLD;
 use sealane_policy::PolicySnapshot;

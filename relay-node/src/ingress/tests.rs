@@ -17,11 +17,11 @@ mod policy;
 mod proxy;
 mod queue;
 mod recipients;
+mod reports;
 mod rspamd;
 mod smtps_relay;
 mod throttle;
 mod tls;
-mod tls_reports;
 
 use super::{Api, HttpsServer, IngressContext, public_tls, run, tls_refusals::TlsRefusals};
 use crate::{
@@ -35,9 +35,9 @@ use crate::{
         SessionLimits,
     },
     metrics::IngressMetrics,
+    reports::{Arrived, Inbox},
     resolve::{Resolver, ResolverOptions},
     tests::fakes,
-    tls_reports::{Arrived, Inbox},
 };
 use memory::Memory;
 use prometheus_client::registry::Registry;

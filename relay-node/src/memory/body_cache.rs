@@ -52,6 +52,11 @@ impl Collected {
         }
     }
 
+    /// Returns the pieces so far, unless collection was abandoned.
+    pub(crate) fn pieces(&self) -> Option<&[Bytes]> {
+        self.pieces.as_deref()
+    }
+
     /// Returns whether every piece so far has been kept.
     pub(crate) fn is_whole(&self) -> bool {
         self.pieces.is_some()

@@ -17,12 +17,12 @@ use crate::{
     metrics::IngressMetrics,
     protection::{KeyFinder, Protector},
     queue::{callout::CalloutClient, signing::SigningQueue},
+    reports::{self, DmarcCounter, Inbox, Sessions},
     resolve::{
         AddressGuard, Resolver, ResolverOptions,
         sts::{HTTPS, StsPolicies, WebClient},
     },
     tls::sts::StsPolicyCache,
-    tls_reports::{self, Inbox, Sessions},
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
@@ -79,7 +79,9 @@ impl Services {
         let (certifier, pickups) = letters(config, cluster, resolver(), protector.clone(), tasks)?;
 
         // What acceptance hands to the other tasks of this relay.
-        let (sessions, reports) = start_tls_reports(config, cluster, &internet, tasks);
+        let inspector = Inspector::new(config, resolver()).context("checks")?;
+        let dmarc = inspector.dmarc_counter.clone();
+        let (sessions, reports) = start_reports(config, cluster, &internet, dmarc, tasks);
         let signing_queue = Arc::new(SigningQueue::new(kept.clone()));
         let (callouts, callout_requests) = CalloutClient::new();
         let deliver = DeliverClient::start(
@@ -109,7 +111,7 @@ impl Services {
             usage: UsageClient::new(members()),
             callouts,
             directories: Arc::new(directories),
-            inspector: Inspector::new(config, resolver()).context("checks")?,
+            inspector,
             protector: protector.clone(),
             metrics: metrics.ingress.clone(),
             draining: tasks.draining(),
@@ -219,15 +221,16 @@ fn letters(
     Ok((Arc::new(certifier), pickups))
 }
 
-/// Starts the task that sends and reads TLS reports. Returns its counters, and its inbox.
-fn start_tls_reports(
+/// Starts the task that sends and reads reports. Returns its counters of TLS sessions, and its inbox.
+fn start_reports(
     config: &RelayNodeConfig,
     cluster: &Cluster,
     internet: &Internet,
+    dmarc: DmarcCounter,
     tasks: &Tasks,
 ) -> (Sessions, Inbox) {
     let sessions = Sessions::default();
-    let context = tls_reports::Context {
+    let context = reports::Context {
         name: config.name.clone(),
         hostname: config.hostname.clone(),
         submit: cluster.submit.clone(),
@@ -235,13 +238,14 @@ fn start_tls_reports(
         resolver: internet.resolver.clone(),
         web: internet.web.clone(),
         sessions: sessions.clone(),
+        dmarc,
     };
     let (inbox, arrived) = Inbox::new(cluster.policy.clone());
-    tasks.spawn(tls_reports::run(
+    tasks.spawn(reports::run(
         context,
         cluster.members.clone(),
         arrived,
-        tasks.draining(),
+        tasks.end(),
     ));
     (sessions, inbox)
 }

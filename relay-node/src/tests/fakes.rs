@@ -12,8 +12,8 @@ use crate::{
     metrics::IngressMetrics,
     protection::{KeyFinder, Protector},
     queue::{callout::CalloutClient, signing::SigningQueue},
+    reports::Inbox,
     resolve::{Resolver, ResolverOptions},
-    tls_reports::Inbox,
 };
 use prometheus_client::registry::Registry;
 use sealane_client::{

@@ -11,7 +11,7 @@ const ORDER: [&[&str]; 10] = [
     &["health", "ingress"],
     &["delivery"],
     &["accept"],
-    &["letters", "tls_reports"],
+    &["letters", "reports"],
     &["queue"],
     &["protection", "auth"],
     &["memory", "tls"],

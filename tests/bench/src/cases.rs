@@ -17,6 +17,8 @@ pub(crate) enum Rules {
     FlowIdle,
     /// Flow rules that read the subject of every message, and edit its header.
     FlowEdits,
+    /// The served domain sends DMARC reports, so that every message is counted.
+    Reports,
     /// An S/MIME signature with a user's key, and encryption to a learnt certificate.
     Keys {
         users: usize,
@@ -99,6 +101,17 @@ const BASE: Case = Case {
     slow_host: false,
     scattered: false,
     peer: true,
+};
+
+/// Incoming mail as the Internet sends it.
+const MX: Case = Case {
+    name: "mx",
+    size: 32 << 10,
+    per_connection: 1,
+    messages: 6_000,
+    arrives_signed: true,
+    checked: true,
+    ..BASE
 };
 
 const SUBMITTED: Case = Case {
@@ -234,14 +247,12 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
+        MX,
         Case {
-            name: "mx",
-            size: 32 << 10,
-            per_connection: 1,
-            messages: 6_000,
-            arrives_signed: true,
-            checked: true,
-            ..BASE
+            name: "mx-reports",
+            rules: Rules::Reports,
+            peer: false,
+            ..MX
         },
         Case {
             name: "flow-idle",
@@ -428,6 +439,7 @@ impl Case {
         let rules = match self.rules {
             Rules::Keys { .. } => Some("signed and encrypted with S/MIME"),
             Rules::Demo => None,
+            Rules::Reports => Some("counted for DMARC reports"),
             Rules::Dkim => Some("signed with DKIM (RSA-2048)"),
             Rules::Content => Some("a Content rule asks for signatures"),
             Rules::FlowIdle => Some("Flow rules that do not fit"),

@@ -226,6 +226,15 @@ impl Testbed {
             Rules::FlowIdle => Some(include_str!("flow-idle.yaml").to_owned()),
             Rules::FlowEdits => Some(include_str!("flow-edits.yaml").to_owned()),
             Rules::Dkim => Some(sender.key()?.document()?),
+            Rules::Reports => Some(format!(
+                "kind: Domain\nname: {}\nsendDmarcReports: true\n---\n{}",
+                sealane_tests::policy::SERVED,
+                // This key signs nothing but reports, because incoming mail is never signed.
+                sender
+                    .key()?
+                    .document()?
+                    .replace("client.example", sealane_tests::policy::SERVED)
+            )),
             Rules::Content => {
                 let roots = std::fs::read_to_string(self.cluster.layout.ca())?;
                 let roots = roots.replace('\n', "\n    ");

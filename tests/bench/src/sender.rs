@@ -15,7 +15,7 @@ use crate::run::runtime;
 /// The DNS records of the sender's domain: MX, SPF and DMARC.
 const RECORDS: &str = "client.example. 3600 IN MX 1 ns.\n\
     client.example. 3600 IN TXT \"v=spf1 ip4:127.0.0.0/8 -all\"\n\
-    _dmarc.client.example. 3600 IN TXT \"v=DMARC1; p=reject\"\n";
+    _dmarc.client.example. 3600 IN TXT \"v=DMARC1; p=reject; rua=mailto:dmarc@client.example\"\n";
 
 /// The sender's domain in one run of a case.
 #[derive(Debug)]

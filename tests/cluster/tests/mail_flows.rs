@@ -8,6 +8,7 @@ mod clients;
 mod clock_jumps;
 mod content;
 mod dane;
+mod dmarc_reports;
 mod events;
 pub(crate) mod evidence;
 mod extensions;

@@ -174,6 +174,11 @@ const RECORDS: &[Target] = &[
     ),
     target("receipt", certified::receipt, samples::RECEIPTS),
     target("TLS report", parsers::tls_report, samples::REPORTS),
+    target(
+        "DMARC report",
+        parsers::dmarc_report,
+        samples::DMARC_REPORTS,
+    ),
     target("TXT records", parsers::txt_records, samples::TXT),
     target("MTA-STS policy", parsers::sts_policy, samples::STS),
     target("PEM files", parsers::pem, samples::PEM),

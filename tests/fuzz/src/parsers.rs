@@ -177,15 +177,26 @@ pub(crate) fn trace(bytes: &[u8]) {
 }
 
 pub(crate) fn tls_report(bytes: &[u8]) {
-    let _ = sealane_tls_report::read(bytes);
+    let _ = sealane_reports::tls::read(bytes);
+}
+
+pub(crate) fn dmarc_report(bytes: &[u8]) {
+    let results = sealane_reports::dmarc::read_file(bytes);
+    assert!(!results.is_empty());
+    for report in results.iter().flatten() {
+        let mut texts = [&report.organization, &report.report_id].into_iter();
+        assert!(texts.all(|text| !text.contains(char::is_control)));
+        assert!(report.begin_s <= report.end_s);
+        sealane_reports::registered_domain(&report.domain);
+    }
 }
 
 pub(crate) fn txt_records(bytes: &[u8]) {
     let record = String::from_utf8_lossy(bytes).into_owned();
     sealane_mail_checks::fuzzing::read_record(bytes);
     assert!(!sealane_dkim::matches(&record, &[7; 32]));
-    let destinations = sealane_tls_report::destinations(&[record]);
-    sealane_tls_report::addresses(&destinations);
+    let destinations = sealane_reports::tls::destinations(&[record]);
+    sealane_reports::addresses(&destinations);
 }
 
 pub(crate) fn sts_policy(bytes: &[u8]) {

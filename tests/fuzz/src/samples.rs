@@ -154,3 +154,9 @@ pub(crate) const POLICY_REPLIES: &[&[u8]] = &[
     b"action=PREPEND X-Greylist: delayed\n\n",
     b"action=552 5.2.2 Full\n\n",
 ];
+
+pub(crate) const DMARC_REPORTS: &[&[u8]] = &[
+    b"<feedback><report_metadata><org_name>b &amp; c</org_name><report_id>1</report_id><date_range><begin>1</begin><end>2</end></date_range></report_metadata><policy_published><domain>a.example</domain></policy_published><record><row><source_ip>192.0.2.1</source_ip><count>3</count><policy_evaluated><dkim>pass</dkim><reason><type>other</type></reason></policy_evaluated></row><auth_results><dkim><domain>a.example</domain><result>pass</result></dkim><spf><scope>helo</scope></spf></auth_results></record></feedback>",
+    b"Content-Type: text/xml\r\n\r\n<!DOCTYPE feedback [<!ENTITY a \"b\">]><feedback><![CDATA[x]]>&a;&#65;</feedback>",
+    b"\x50\x4b\x03\x04\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x72\xb3\x49\x4b\x4d\x4d\x49\x4a\x4c\xce\xb6\xb3\xd1\x87\x33\x01\x50\x4b\x01\x02\x14\x03\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80\x01\x00\x00\x00\x00\x72\x50\x4b\x05\x06\x00\x00\x00\x00\x01\x00\x01\x00\x2f\x00\x00\x00\x2e\x00\x00\x00\x00\x00",
+];

@@ -26,7 +26,7 @@ const PURE: &[&str] = &[
     "sealane-content",
     "sealane-dkim",
     "sealane-volume-key",
-    "sealane-tls-report",
+    "sealane-reports",
     "sealane-pickup-view",
     "sealane-state-machine",
     "sealane-scheduler",

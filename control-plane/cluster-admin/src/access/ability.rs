@@ -25,6 +25,8 @@ pub enum Ability {
     SeeFailingRoutes,
     /// See TLS summaries, refusals and reports.
     SeeTls,
+    /// See the DMARC reports about the caller's domains.
+    SeeDmarc,
     SeeAudit,
     /// See the policy and its history.
     SeePolicy,
@@ -68,6 +70,7 @@ impl Ability {
                 "/sealane.v1.Transport/ListTlsRefusals",
                 "/sealane.v1.Transport/ListTlsReports",
             ],
+            Self::SeeDmarc => &["/sealane.v1.Transport/ListDmarcReports"],
             Self::SeeAudit => &["/sealane.v1.Admin/ListAudit"],
             Self::SeePolicy => &[
                 "/sealane.v1.Policy/Get",
@@ -94,6 +97,7 @@ pub fn may(role: Role, scope: &AccessScope, ability: Ability) -> bool {
         Ability::SeeSuppressions | Ability::ChangeSuppressions => {
             !scope.is_limited() || scope.submitters().next().is_some()
         }
+        Ability::SeeDmarc => !scope.is_limited() || scope.domains().next().is_some(),
         _ => true,
     };
     let mut methods = ability.methods().iter();

@@ -55,7 +55,7 @@ impl Scheduler {
 
     /// Returns the class in which the leases of a sender's mail are counted.
     pub(super) fn class_of(&self, sender: &SenderKey) -> Class {
-        match self.bulk_senders.contains(sender.submitter.as_str()) {
+        match sender.is_own_bulk || self.bulk_senders.contains(sender.submitter.as_str()) {
             true => Class::Bulk,
             false => Class::Normal,
         }

@@ -10,6 +10,7 @@ use sealane_mutants::mutant;
 use sealane_scheduler::{WorkItem, destination_domain};
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::MessageId;
+use sealane_wire::reports::{DMARC_LISTENER, TLS_LISTENER};
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, recipient_record::State,
 };
@@ -22,7 +23,13 @@ const NO_QUORUM_PAUSE: std::time::Duration = std::time::Duration::from_millis(20
 
 /// The `listener` values in the entry records of messages that Sealane generates itself, such as
 /// DSNs.
-const INTERNAL_LISTENERS: [&str; 4] = ["dsn", "tls-report", "certified", "crl-service"];
+const INTERNAL_LISTENERS: [&str; 5] = [
+    "dsn",
+    TLS_LISTENER,
+    DMARC_LISTENER,
+    "certified",
+    "crl-service",
+];
 
 /// Sleeps before a failed batch is returned, because the dispatcher would assign it again
 /// immediately.

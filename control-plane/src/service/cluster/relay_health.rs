@@ -1,12 +1,13 @@
 //! The `RelayHealth` service, which passes the relays' reports on to administrators.
 use crate::{queue::dispatch::Dispatch, relay_reports::RelayReports, service::queue::relay_name};
 use sealane_wire::v1::{self, relay_health_server::RelayHealth};
+use std::sync::Arc;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 #[derive(Debug)]
 pub(crate) struct RelayHealthRpc {
-    pub(crate) reports: RelayReports,
+    pub(crate) reports: Arc<RelayReports>,
     pub(crate) dispatch: Dispatch,
 }
 

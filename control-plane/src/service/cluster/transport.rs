@@ -1,13 +1,17 @@
-//! The `Transport` gRPC service, through which relays share MTA-STS policies, TLS reports, TLS
-//! refusals and warm-up counts.
-use crate::{members::proposer::Proposer, raft::Groups};
+//! The `Transport` gRPC service, through which relays share MTA-STS policies, TLS and DMARC
+//! reports, TLS refusals and warm-up counts.
+use crate::{
+    caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView,
+    queue::dispatch::Dispatch, raft::Groups, relay_reports::RelayReports,
+};
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::queries;
 use sealane_types::{DomainName, GroupId};
 use sealane_wire::v1::{
     self, command::Op, command_reply::Result as Answer, transport_server::Transport,
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 /// The implementation of the `Transport` service.
@@ -15,6 +19,9 @@ use tonic::{Request, Response, Status};
 pub(crate) struct TransportRpc {
     pub(crate) groups: Arc<Groups>,
     pub(crate) proposer: Proposer,
+    pub(crate) dispatch: Dispatch,
+    pub(crate) policy: PolicyView,
+    pub(crate) relay_reports: Arc<RelayReports>,
 }
 
 fn domain(text: &str) -> Result<String, Status> {
@@ -24,6 +31,23 @@ fn domain(text: &str) -> Result<String, Status> {
 }
 
 impl TransportRpc {
+    /// Returns the host names of the relays, and the egress addresses that `days` name. The other egress
+    /// addresses may be those of another team.
+    fn own_sources(&self, days: &[v1::ReceivedDmarcDay]) -> Vec<String> {
+        let rows = days
+            .iter()
+            .flat_map(|day| &day.reports)
+            .flat_map(|r| &r.rows);
+        let named: BTreeSet<IpAddr> = rows.filter_map(|row| row.source_ip.parse().ok()).collect();
+        let policy = self.policy.current().parsed;
+        let egress = policy.egress_addresses().iter();
+        let egress = egress.filter(|address| address.parse().is_ok_and(|ip| named.contains(&ip)));
+        let relays = self.dispatch.relays().into_iter().map(|relay| relay.name);
+        let relays = self.relay_reports.of(relays, Instant::now());
+        let hostnames = relays.into_iter().map(|report| report.hostname);
+        hostnames.chain(egress.cloned()).collect()
+    }
+
     async fn decide(&self, op: Op) -> Result<Answer, Status> {
         match self.proposer.propose(GroupId::META, op).await?.reply.result {
             Some(Answer::Refused(why)) => Err(Status::invalid_argument(format!(
@@ -76,7 +100,7 @@ impl Transport for TransportRpc {
         let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
             relay,
             sessions: Some(request.into_inner()),
-            received: None,
+            ..Default::default()
         });
         self.decide(op).await?;
         Ok(Response::new(v1::CountTlsSessionsReply {}))
@@ -89,13 +113,15 @@ impl Transport for TransportRpc {
         let group = self.groups.group(GroupId::META);
         let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
         let now = self.groups.clock().wall_ms();
+        let kind = request.get_ref().kind();
         // Check the local replica first. Usually no report is due, and nothing needs to be written.
-        let due = blocking::in_place(|| queries::tls_report_is_due(&group.store().reader(), now));
+        let due = blocking::in_place(|| queries::report_is_due(&group.store().reader(), kind, now));
         if !due.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
             return Ok(Response::new(v1::TakeTlsReportReply::default()));
         }
         let op = Op::TakeTlsReport(v1::TakeTlsReportOp {
             message_id: request.into_inner().message_id,
+            kind: kind.into(),
         });
         match self.decide(op).await? {
             Answer::TlsReport(reply) => Ok(Response::new(reply)),
@@ -107,8 +133,8 @@ impl Transport for TransportRpc {
         &self,
         request: Request<v1::FinishTlsReportRequest>,
     ) -> Result<Response<v1::FinishTlsReportReply>, Status> {
-        let v1::FinishTlsReportRequest { day, domain } = request.into_inner();
-        let op = Op::FinishTlsReport(v1::FinishTlsReportOp { day, domain });
+        let v1::FinishTlsReportRequest { day, domain, kind } = request.into_inner();
+        let op = Op::FinishTlsReport(v1::FinishTlsReportOp { day, domain, kind });
         self.decide(op).await?;
         Ok(Response::new(v1::FinishTlsReportReply {}))
     }
@@ -117,12 +143,13 @@ impl Transport for TransportRpc {
         &self,
         request: Request<v1::AddTlsReportRequest>,
     ) -> Result<Response<v1::AddTlsReportReply>, Status> {
-        let received = request.into_inner().report;
-        if received.is_none() {
+        let v1::AddTlsReportRequest { report, dmarc } = request.into_inner();
+        if report.is_none() && dmarc.is_none() {
             return Err(Status::invalid_argument("report: missing"));
         }
         let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
-            received,
+            received: report,
+            received_dmarc: dmarc.map(Box::new),
             ..Default::default()
         });
         self.decide(op).await?;
@@ -140,6 +167,29 @@ impl Transport for TransportRpc {
         let reports = blocking::in_place(read)
             .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::ListTlsReportsReply { reports }))
+    }
+
+    async fn list_dmarc_reports(
+        &self,
+        request: Request<v1::ListDmarcReportsRequest>,
+    ) -> Result<Response<v1::ListDmarcReportsReply>, Status> {
+        let scope = CallerView::of(&request)?.scope;
+        let group = self.groups.group(GroupId::META);
+        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let now = self.groups.clock().wall_ms();
+        let read = || {
+            let is_visible = |domain: &str| scope.covers_domain(domain);
+            queries::received_dmarc_reports(
+                &group.store().reader(),
+                request.get_ref(),
+                now,
+                is_visible,
+            )
+        };
+        let mut page = blocking::in_place(read)
+            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        page.own_sources = self.own_sources(&page.days);
+        Ok(Response::new(page))
     }
 
     async fn note_tls_refusals(

@@ -64,6 +64,7 @@ impl Table {
             Self::Node | Self::Placement | Self::Revocation => (Always, Eventually, NoAddress),
             Self::Hold | Self::StsPolicy => (Always, WhenDeleted, NoAddress),
             Self::TlsReport | Self::TlsReceived => (Always, WhenDeleted, NoAddress),
+            Self::DmarcReport | Self::DmarcReceived => (Always, WhenDeleted, NoAddress),
             Self::Suppression | Self::LearntKey => (Always, WhenDeleted, Removes),
             Self::TlsRefusal => (Encrypted, WhenChanged, Removes),
             Self::Throttle | Self::WarmUp => (Encrypted, WhenDeleted, NoAddress),

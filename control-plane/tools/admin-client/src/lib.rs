@@ -17,6 +17,7 @@
 pub mod acme;
 pub mod api_keys;
 mod count;
+pub mod dmarc;
 pub mod dns;
 pub mod events;
 pub mod message;

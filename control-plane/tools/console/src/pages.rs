@@ -1,5 +1,6 @@
 //! The sections of the console. One table makes both the routes and the navigation.
 mod cluster;
+mod dmarc;
 mod domains;
 mod events;
 mod messages;
@@ -26,7 +27,7 @@ pub(crate) struct Section {
     routes: fn() -> Router,
 }
 
-static SECTIONS: [Section; 10] = [
+static SECTIONS: [Section; 11] = [
     Section {
         path: "/overview",
         label: "Overview",
@@ -75,6 +76,13 @@ static SECTIONS: [Section; 10] = [
         icon: "tls",
         ability: Ability::SeeTls,
         routes: tls::routes,
+    },
+    Section {
+        path: "/dmarc",
+        label: "DMARC",
+        icon: "dmarc",
+        ability: Ability::SeeDmarc,
+        routes: dmarc::routes,
     },
     Section {
         path: "/policy",

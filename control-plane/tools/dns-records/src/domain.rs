@@ -129,9 +129,7 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
     let keys = policy.dkim_keys.get(name).copied().unwrap_or_default();
     let keys = keys.iter().filter(|key| !is_obsolete(key, today));
     all.extend(keys.map(|key| dkim(name, key)));
-    let dmarc = Data::Txt("v=DMARC1; p=none".to_owned());
-    let note = "only if the domain has none; p=reject once all your mail passes SPF or DKIM";
-    all.push(Record::new(Purpose::Dmarc, &format!("_dmarc.{name}"), dmarc).noting(note));
+    all.push(dmarc(name, policy));
     if let Some(served) = served {
         all.extend(mta_sts(served, hosts));
         all.push(tls_reports(name, served).noting("only if the domain has none"));
@@ -174,6 +172,27 @@ fn mta_sts(domain: &v1::DomainDocument, hosts: &[Host]) -> Vec<Record> {
     let id = Record::new(Purpose::MtaSts, &format!("_mta-sts.{}", domain.name), id);
     let id = id.noting("the id changes with mtaSts");
     alias.into_iter().chain([id]).collect()
+}
+
+/// Reports go to the address of the domain, or else to that of the nearest parent, which needs no consent in DNS.
+fn dmarc(name: &str, policy: &Policy<'_>) -> Record {
+    let mut names = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
+    let address = names.find_map(|name| {
+        let local_part = &policy.domain(name)?.dmarc_reports;
+        let encoded = utf8_percent_encode(local_part, ESCAPED);
+        (!local_part.is_empty()).then(|| format!("{encoded}@{name}"))
+    });
+    let (text, note) = match address {
+        Some(address) => (
+            format!("v=DMARC1; p=none; rua=mailto:{address}"),
+            "if the domain has one, add only rua to it; p=reject once all your mail passes SPF or DKIM",
+        ),
+        None => (
+            "v=DMARC1; p=none".to_owned(),
+            "only if the domain has none; p=reject once all your mail passes SPF or DKIM",
+        ),
+    };
+    Record::new(Purpose::Dmarc, &format!("_dmarc.{name}"), Data::Txt(text)).noting(note)
 }
 
 fn tls_reports(name: &str, domain: &v1::DomainDocument) -> Record {

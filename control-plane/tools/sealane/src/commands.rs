@@ -9,7 +9,7 @@ use crate::{Cli, Format, Output, UsageError};
 use clap::Subcommand;
 use operate::{audit, backup, cluster, console, doctor, events, message, node, queue, restore};
 use protect_and_prove::{certified, content, encryption, keys, pki, proof, statement, tls, trace};
-use receive_and_send::{api_key, dkim, explain, policy, suppression, webhook};
+use receive_and_send::{api_key, dkim, dmarc, explain, policy, suppression, webhook};
 use start::{certificate, context, dns, import, roles, setup};
 use std::{io::IsTerminal, path::PathBuf};
 
@@ -87,6 +87,9 @@ pub(crate) enum Command {
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
+    /// Show who sends mail in the name of our domains, according to DMARC reports.
+    #[command(subcommand)]
+    Dmarc(dmarc::DmarcCommand),
     /// Manage the keys with which programs send through the HTTP API.
     #[command(subcommand)]
     ApiKey(api_key::ApiKeyCommand),
@@ -222,6 +225,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         },
         Command::Keys(c) => Box::pin(keys::run(c, &cli.connection, output)).await,
         Command::Dkim(c) => Box::pin(dkim::run(c, &cli.connection, chosen, output)).await,
+        Command::Dmarc(c) => Box::pin(dmarc::run(c, &cli.connection, output)).await,
         Command::ApiKey(c) => Box::pin(api_key::run(c, &cli.connection, output)).await,
         Command::Tls(c) => tls::run(c, &cli.connection, chosen, output).await,
         Command::Trace(c) => match Box::pin(trace::run(c, &cli.connection, output)).await? {

@@ -13,6 +13,8 @@ use crate::{
 use futures_util::future::join_all;
 use mail_auth::{ArcOutput, AuthenticatedMessage, DkimResult, Error, dkim::Signature};
 use sealane_next_hop::Resolver;
+use sealane_records::v1::DmarcCounts;
+use sealane_reports::dmarc::is_report_subject;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -118,7 +120,7 @@ impl Checker {
             arc: seals.as_ref().map_or("none", |seals| seals.result),
         };
         let rejection = match authors {
-            Ok(_) => is_refused(&dmarc).then_some(Rejection::Policy(dmarc.domain)),
+            Ok(_) => is_refused(&dmarc).then(|| Rejection::Policy(dmarc.domain.clone())),
             Err(TooManyAuthors) => Some(Rejection::TooManyAuthors),
         };
         let mut findings = vec![sender];
@@ -129,7 +131,30 @@ impl Checker {
             findings,
             facts,
             rejection,
+            assessment: dmarc,
+            identifiers,
+            has_trusted_sealer: trusted_sealer.is_some(),
         }
+    }
+
+    /// Returns what a DMARC aggregate report says of a checked message, or `None` if its author's domain
+    /// wants no reports. A report is not reported on, so that two servers do not keep each other busy.
+    ///
+    /// # Cancel safety
+    /// Cancelling only abandons the pending DNS queries.
+    pub async fn feedback(
+        &self,
+        evidence: &Evidence,
+        session: &Session,
+        report: &Report,
+        is_rejected: bool,
+    ) -> Option<DmarcCounts> {
+        let subject = evidence.header().first("Subject");
+        if subject.is_some_and(|subject| is_report_subject(subject.value())) {
+            return None;
+        }
+        let counts = dmarc::counts(&self.resolver, report, session, is_rejected);
+        timeout(self.timeout, counts).await.ok()?
     }
 
     async fn spf(&self, session: &Session) -> SpfResult {

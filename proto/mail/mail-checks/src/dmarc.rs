@@ -10,10 +10,13 @@
 //! records, gives up on a record with one malformed tag, and does not know `pct`, which domains
 //! that follow RFC 7489 still publish.
 mod authors;
+mod feedback;
 mod record;
 mod tree_walk;
 
 pub(crate) use authors::{Authors, MAX_AUTHOR_DOMAINS, TooManyAuthors};
+pub(crate) use feedback::counts;
+pub use feedback::report_addresses;
 pub use record::Policy;
 
 use crate::domain::is_within;
@@ -59,6 +62,8 @@ pub(crate) struct Assessment {
     pub(crate) result: DmarcResult,
     /// The policy for this message, after `t` and `pct`. `None` if no record applies.
     pub(crate) policy: Option<Policy>,
+    /// The record that gave the policy, with what it asks for this author before `t` and `pct`.
+    applied: Option<(PolicyRecord, Policy)>,
 }
 
 impl Assessment {
@@ -67,6 +72,7 @@ impl Assessment {
             domain: domain.to_owned(),
             result,
             policy: None,
+            applied: None,
         }
     }
 
@@ -123,7 +129,7 @@ pub(crate) async fn assess(
         Err(DnsFailure) => return unchecked(DmarcResult::TempError),
     };
     let record = &found.record;
-    let policy = match record.request {
+    let requested = match record.request {
         RequestedPolicy::Valid(policies) => select_policy(resolver, author, &found, policies).await,
         RequestedPolicy::Absent => return unchecked(DmarcResult::None),
         RequestedPolicy::Invalid => return unchecked(DmarcResult::PermError),
@@ -133,14 +139,15 @@ pub(crate) async fn assess(
     // says: failing mail outside the sample gets the next milder policy.
     let is_outside_sample = result == DmarcResult::Fail && draw >= record.percent;
     let policy = if record.is_testing || is_outside_sample {
-        policy.milder()
+        requested.milder()
     } else {
-        policy
+        requested
     };
     Assessment {
         domain: author.to_owned(),
         result,
         policy: Some(policy.min(found.ceiling)),
+        applied: Some((found, requested)),
     }
 }
 

@@ -34,7 +34,7 @@ mod spf;
 mod verifier;
 
 pub use checker::{Checker, Session};
-pub use dmarc::{DmarcResult, Policy as DmarcPolicy};
+pub use dmarc::{DmarcResult, Policy as DmarcPolicy, report_addresses};
 pub use evidence::{Evidence, TooLong};
 pub use finding::{Facts, Finding};
 pub use hook::{

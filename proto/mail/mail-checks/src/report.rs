@@ -1,6 +1,6 @@
 //! The results of sender authentication, and the rejection that DMARC may ask for.
 use crate::{
-    dmarc::MAX_AUTHOR_DOMAINS,
+    dmarc::{Assessment, Identifier, MAX_AUTHOR_DOMAINS},
     domain::MAX_NAME_BYTES,
     finding::{Facts, Finding},
 };
@@ -14,6 +14,10 @@ pub struct Report {
     /// The overall result of each method, for policy rules.
     pub facts: Facts,
     pub(crate) rejection: Option<Rejection>,
+    /// How DMARC came to its result, for [`Checker::feedback`](crate::Checker::feedback).
+    pub(crate) assessment: Assessment,
+    pub(crate) identifiers: Vec<Identifier>,
+    pub(crate) has_trusted_sealer: bool,
 }
 
 /// Why DMARC refuses a message.

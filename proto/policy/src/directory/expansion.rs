@@ -8,6 +8,7 @@ use crate::{
     AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot,
     domain::served::ServedDomain, yaml::names::written_local_part,
 };
+use sealane_records::v1::ReportKind;
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Reply};
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -329,6 +330,13 @@ impl<'a> Walk<'a> {
 
     /// Whether neither the directory of its domain nor the Domain document knows the recipient.
     fn is_unknown(&mut self, named: &Mailbox) -> bool {
+        if self
+            .policy
+            .domains()
+            .takes_reports(named, ReportKind::Dmarc)
+        {
+            return false;
+        }
         let named = self.policy.domains().redirected(named);
         let served = self.domain_in_doubt(&named);
         served.is_some_and(|served| served.catch_all().is_none())

@@ -48,6 +48,9 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
     if !x.tls_reports.is_empty() {
         local_part("tlsReports", &x.tls_reports)?;
     }
+    if !x.dmarc_reports.is_empty() {
+        local_part("dmarcReports", &x.dmarc_reports)?;
+    }
     mta_sts::check(x)?;
     x.letters.as_deref().map_or(Ok(()), letters::check)?;
     for sealer in &x.trusted_sealers {

@@ -7,6 +7,10 @@ pub(crate) fn hints(document: &v1::DomainDocument, policy: &PolicySnapshot) -> V
     let mut out = caught_members(document, policy);
     out.extend(about_target(&document.alias_of, policy));
     out.extend(about_catch_all(document));
+    if document.sends_dmarc_reports && !policy.dkim_keys().any() {
+        let text = "sendDmarcReports: no report is sent unsigned: add a DkimKey for this domain";
+        out.push(text.to_owned());
+    }
     out
 }
 

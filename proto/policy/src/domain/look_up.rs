@@ -3,7 +3,6 @@ use super::{
     ServedDomains,
     aliases::{self, TooManyMailboxes},
     dmarc::DmarcRule,
-    served::local_part,
 };
 use sealane_types::{DomainName, Mailbox};
 
@@ -28,13 +27,6 @@ impl ServedDomains {
     /// Returns a key that is equal for identical mailboxes.
     pub fn identity(&self, mailbox: &Mailbox) -> String {
         aliases::identity(self, mailbox)
-    }
-
-    /// Whether this mailbox is the `tlsReports` address of a served domain.
-    pub fn takes_tls_reports(&self, mailbox: &Mailbox) -> bool {
-        let domain = mailbox.domain().map_or("", DomainName::as_str);
-        let served = self.get(domain);
-        served.is_some_and(|s| !s.tls_reports.is_empty() && s.tls_reports == local_part(mailbox))
     }
 
     /// Returns the handling of mail to `mailbox` that fails DMARC. Bare `postmaster` belongs to the

@@ -42,6 +42,9 @@ pub(crate) struct ServedDomain {
     catch_all: Option<Vec<Mailbox>>,
     /// The local part that receives TLS reports. Empty if there is none.
     pub(crate) tls_reports: String,
+    /// The same for DMARC reports.
+    pub(crate) dmarc_reports: String,
+    pub(crate) sends_dmarc_reports: bool,
     pub(crate) mta_sts: Option<crate::MtaStsPolicy>,
     pub(crate) dmarc: DmarcRule,
     pub(crate) accepts_certified: bool,
@@ -81,6 +84,8 @@ impl ServedDomain {
             catch_all: aliases.remove(CATCH_ALL),
             aliases,
             tls_reports: lower(&document.tls_reports),
+            dmarc_reports: lower(&document.dmarc_reports),
+            sends_dmarc_reports: document.sends_dmarc_reports,
             mta_sts: document.mta_sts.as_deref().map(crate::MtaStsPolicy::new),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
@@ -101,6 +106,7 @@ impl ServedDomain {
         out.delimiter = self.delimiter.or(target.delimiter);
         out.letters = self.letters.as_ref().or(target.letters.as_ref()).cloned();
         out.proof_manifest |= target.proof_manifest;
+        out.sends_dmarc_reports |= target.sends_dmarc_reports;
         if self.dmarc == DmarcRule::default() {
             out.dmarc = target.dmarc.clone();
         }
@@ -150,7 +156,12 @@ impl ServedDomain {
 
     /// Whether this mailbox must be verified by a callout to the next hop.
     pub(crate) fn asks_next_hop(&self, mailbox: &Mailbox) -> bool {
-        self.asks_next_hop && self.entry(&local_part(mailbox)).is_none()
+        self.asks_next_hop && !self.lists(mailbox) && !self.is_dmarc_address(mailbox)
+    }
+
+    /// Whether DMARC reports arrive at this mailbox, which is accepted whether it exists or not.
+    pub(crate) fn is_dmarc_address(&self, mailbox: &Mailbox) -> bool {
+        !self.dmarc_reports.is_empty() && self.dmarc_reports == local_part(mailbox)
     }
 
     /// Whether the document itself makes this mailbox a recipient, as it does `postmaster`.

@@ -53,6 +53,14 @@ pub(crate) struct YamlDomain {
     /// The recipient or alias at which you receive TLS reports. See docs/policy.md#tls-reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_reports: Option<Word>,
+    /// The local part at which you receive DMARC reports. It needs no mailbox. See
+    /// docs/dmarc-reports.md.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dmarc_reports: Option<Word>,
+    /// With `true`, the authors' domains get DMARC reports about the mail that arrives for this
+    /// domain. Default: `false`. See docs/dmarc-reports.md#send-reports.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    send_dmarc_reports: bool,
     /// The MTA-STS policy that the relays serve for the domain. See docs/certificates.md#mta-sts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mta_sts: Option<Box<YamlMtaSts>>,
@@ -92,6 +100,8 @@ impl YamlDomain {
             srs,
             proof_manifest,
             tls_reports,
+            dmarc_reports,
+            send_dmarc_reports,
             mta_sts,
             dmarc: given_dmarc,
             trusted_sealers,
@@ -110,6 +120,10 @@ impl YamlDomain {
                 mailboxes: each("aliases", mailboxes, stored_mailbox)?,
             })
         };
+        let report_address = |field, given: Option<Word>| {
+            let stored = given.map_or_else(|| Ok(String::new()), |w| local_part(&w.0));
+            stored.or_else(|e| wrong(field, e))
+        };
         let (given, directory) = YamlRecipients::split(given)?;
         Ok(v1::DomainDocument {
             name: stored_domain(&name).or_else(|e| wrong("name", e))?,
@@ -126,9 +140,9 @@ impl YamlDomain {
             alias_of: domain_name("aliasOf", alias_of)?,
             srs: srs.then(v1::Srs::default),
             proof_manifest,
-            tls_reports: tls_reports
-                .map_or_else(|| Ok(String::new()), |w| local_part(&w.0))
-                .or_else(|e| wrong("tlsReports", e))?,
+            tls_reports: report_address("tlsReports", tls_reports)?,
+            dmarc_reports: report_address("dmarcReports", dmarc_reports)?,
+            sends_dmarc_reports: send_dmarc_reports,
             mta_sts: mta_sts.map(|x| x.into_wire().map(Box::new)).transpose()?,
             dmarc: dmarc::stored(given_dmarc)?.into(),
             trusted_sealers: each("trustedSealers", trusted_sealers, |name| {
@@ -149,6 +163,8 @@ impl YamlDomain {
     }
 
     pub(crate) fn readable(x: &v1::DomainDocument) -> Self {
+        let report_address =
+            |local: &str| (!local.is_empty()).then(|| Word(written_local_part(local)));
         Self {
             kind: KindName::Domain,
             name: x.name.clone(),
@@ -165,8 +181,9 @@ impl YamlDomain {
             alias_of: (!x.alias_of.is_empty()).then(|| x.alias_of.clone()),
             srs: x.srs.is_some(),
             proof_manifest: x.proof_manifest,
-            tls_reports: (!x.tls_reports.is_empty())
-                .then(|| Word(written_local_part(&x.tls_reports))),
+            tls_reports: report_address(&x.tls_reports),
+            dmarc_reports: report_address(&x.dmarc_reports),
+            send_dmarc_reports: x.sends_dmarc_reports,
             mta_sts: x.mta_sts.as_deref().map(|x| YamlMtaSts::readable(x).into()),
             dmarc: dmarc::readable(x.dmarc()),
             trusted_sealers: Words::of(&x.trusted_sealers),

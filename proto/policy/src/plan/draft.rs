@@ -12,7 +12,7 @@ pub use flow::{FlowRefusal, FlowRefusalCause, Rewrite};
 use crate::{AcceptedRecipient, CanonicalAddress, DirectoryPaths, PolicySnapshot};
 use sealane_records::v1;
 use sealane_smtp::{RcptParameters, xtext};
-use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, ReversePath};
+use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Notify, ReversePath};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// A recipient with all that aliases and directories put behind it.
@@ -152,6 +152,9 @@ impl Draft {
         // Only the first mailbox of an alias keeps NOTIFY=SUCCESS, so that the sender gets one
         // success DSN (RFC 3461 section 5.2.7.3).
         let mut notify = asked.notify;
+        if policy.domains().is_only_for_reports(&named) {
+            notify = Notify::NEVER;
+        }
         for (identity, mailbox) in new {
             self.known.insert(identity);
             self.recipients.push(v1::Recipient {

@@ -164,4 +164,6 @@ pub(crate) struct Results {
     pub(super) content: Vec<String>,
     /// The Access rule, Content document or hook that has refused the message, if it was one.
     pub(crate) refusing_rule: String,
+    /// What a DMARC report says of the message, if one does.
+    pub(crate) dmarc_counts: Option<Box<v1::DmarcCounts>>,
 }

@@ -2,6 +2,7 @@
 use crate::{
     accept::Client,
     config::{ChecksConfig, Configured, HookConfig, HookListener, Hooks, RelayNodeConfig},
+    reports::DmarcCounter,
     resolve::Resolver,
 };
 use sealane_mail_checks::{Checker, Hook, PolicyService};
@@ -17,6 +18,8 @@ use tokio::time::timeout;
 #[derive(Debug)]
 pub(crate) struct Inspector {
     checker: Option<Checker>,
+    /// The results of DMARC, for the reports to the authors' domains.
+    pub(crate) dmarc_counter: DmarcCounter,
     hooks: Hooks,
     /// The maximum size of a message whose body a hook has replaced, in bytes.
     pub(super) max_message_bytes: usize,
@@ -33,6 +36,7 @@ impl Inspector {
         } = config.checks;
         Ok(Self {
             checker: senders.then(|| Checker::new(resolver.clone(), timeout.0)),
+            dmarc_counter: DmarcCounter::default(),
             hooks: crate::config::hooks(config)?,
             max_message_bytes: usize::try_from(config.max_message_size.0).unwrap_or(usize::MAX),
             forgery_warning: OnceLock::new(),

@@ -1,13 +1,17 @@
 //! SPF, DKIM, DMARC and ARC, for mail that is not a submission.
 use super::check::{Check, Chunk, Context, Message, Needs, Verdict};
 use crate::{
-    accept::{Refused, envelope::Recipient},
+    accept::{
+        Refused,
+        envelope::{Envelope, Recipient},
+    },
     memory::budget::Reservation,
     metrics::Refusal,
 };
 use sealane_mail_checks::{Evidence, Session};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
+use sealane_wire::v1::ReportKind;
 
 /// Bytes of a header that the verifier may keep without a reservation from the budget.
 const FREE_BYTES: usize = 16 << 10;
@@ -103,12 +107,17 @@ impl Check for MailAuth {
         } else {
             checking.await
         };
+        let refusal = report.refusal().filter(|_| !rule.observes);
+        if is_reported(envelope) {
+            let feedback = checker.feedback(evidence, &session, &report, refusal.is_some());
+            message.results.dmarc_counts = Box::pin(feedback).await.map(Box::new);
+        }
         // Free the evidence now: later checks may wait for a long time.
         *self = Self::default();
         for (name, result) in report.facts.named() {
             acceptor.metrics.checked(name, result);
         }
-        if let Some(reply) = report.refusal().filter(|_| !rule.observes) {
+        if let Some(reply) = refusal {
             let why = Refusal::Authentication;
             return Err(Refused { reply, why });
         }
@@ -116,4 +125,14 @@ impl Check for MailAuth {
         message.results.findings.extend(report.findings);
         Ok(Verdict::Accept)
     }
+}
+
+/// Whether a message is counted for DMARC reports. Mail to a report address is not.
+fn is_reported(envelope: &Envelope) -> bool {
+    let domains = envelope.policy.domains();
+    envelope.first_recipient().is_some_and(|to| {
+        domains.sends_dmarc_reports(to)
+            && !domains.takes_reports(to, ReportKind::Dmarc)
+            && !domains.takes_reports(to, ReportKind::Tls)
+    })
 }

@@ -4,7 +4,7 @@ use crate::{
     accept::crl_answers::RequestInbox,
     memory::body_cache::{BodyCache, Collected},
     queue::signing::SigningQueue,
-    tls_reports::Inbox,
+    reports::Inbox,
 };
 use sealane_client::{Content, DeliverClient, Durable, Submission};
 use sealane_wire::v1;
@@ -39,10 +39,9 @@ impl Handover {
         durable: &Durable,
         body: &mut Collected,
     ) {
-        // Only inline messages are examined: TLS reports and CRL requests are too small to be
-        // uploaded in pieces.
+        self.reports.offer(submission, body.pieces());
+        // CRL requests are too small to be uploaded in pieces.
         if let Content::Inline(body) = &submission.content {
-            self.reports.offer(&submission.envelope, body);
             self.requests.offer(submission, body);
         }
         self.kept.keep(durable.id(), body);

@@ -27,6 +27,7 @@ use crate::{
 };
 use sealane_policy::{Destination, Limits, PolicySnapshot, host_key, source_of};
 use sealane_quota::TokenKind;
+use sealane_wire::reports::OWN_BULK_PRIORITY;
 use std::{
     borrow::Cow,
     future::{pending, ready},
@@ -107,11 +108,13 @@ impl<'a> Turns<'a> {
             domain_binds_hosts = provider.is_some() || policy.destinations().has_limits(domain);
         }
         let source = policy.egress(&envelope.submitter, domain).map(source_of);
+        let is_bulk = policy.submitters().is_bulk(&envelope.submitter)
+            || (envelope.own && envelope.parameters.priority == OWN_BULK_PRIORITY);
         Self {
             name,
             limits,
             sources: (SourceKey::of((source, domain)), SourceKey::of(source)),
-            priority: match policy.submitters().is_bulk(&envelope.submitter) {
+            priority: match is_bulk {
                 true => Priority::Bulk,
                 false => Priority::Normal,
             },

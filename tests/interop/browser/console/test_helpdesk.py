@@ -26,7 +26,7 @@ def helpdesk(console, browser):
 
 def test_searches_and_the_queue_have_only_its_own_mail(console, helpdesk):
     helpdesk.open(console.url)
-    assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Events", "Cluster"]
+    assert helpdesk.texts(".navigation a") == ["Messages", "Queue", "Events", "DMARC", "Cluster"]
     for path in ("/messages?state=refused", "/messages?state=held", "/queue", "/queue/messages", "/events"):
         helpdesk.open(console.url + path)
         assert "shop.example" in helpdesk.text("tbody") and OTHER_TEAM not in helpdesk.driver.page_source, path

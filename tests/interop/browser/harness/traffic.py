@@ -17,6 +17,7 @@ kind: Domain
 name: clinic.example
 recipients: any
 tlsReports: tls-reports
+dmarcReports: dmarc
 proofManifest: true
 ---
 kind: Domain
@@ -41,6 +42,9 @@ DNS_RECORDS = f"""
 clinic.example. 60 IN MX 10 relay-node-1.demo.example.
 clinic.example. 60 IN TXT "v=spf1 mx -all"
 relay-node-1.demo.example. 60 IN A 127.0.0.1
+relay-node-2.demo.example. 60 IN A 127.0.0.1
+reporter.example. 60 IN TXT "v=spf1 ip4:127.0.0.0/8 -all"
+_dmarc.reporter.example. 60 IN TXT "v=DMARC1; p=reject"
 _dmarc.clinic.example. 60 IN TXT {json.dumps("v=DMARC1; p=none; " + hostile.long_script("dns"))}
 _smtp._tls.clinic.example. 60 IN TXT {json.dumps("v=TLSRPTv1; rua=" + hostile.long_script("dns"))}
 """

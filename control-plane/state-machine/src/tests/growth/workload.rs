@@ -317,17 +317,22 @@ impl Workload {
         }
     }
 
-    /// Sends yesterday's TLS report and receives one, and delivers to a new domain that has an
+    /// Sends yesterday's reports and receives some, and delivers to a new domain that has an
     /// MTA-STS policy, from an address that is being warmed up.
     fn report_tls(&mut self) {
-        let take = Op::TakeTlsReport(v1::TakeTlsReportOp::default());
-        while let Answer::TlsReport(v1::TakeTlsReportReply {
-            report: Some(report),
-        }) = self.groups.commit(0, take.clone())
-        {
-            let (day, domain) = (report.day, report.sessions.unwrap().domain);
-            let finish = v1::FinishTlsReportOp { day, domain };
-            self.groups.commit(0, Op::FinishTlsReport(finish));
+        for kind in [v1::ReportKind::Tls, v1::ReportKind::Dmarc].map(i32::from) {
+            let take = Op::TakeTlsReport(v1::TakeTlsReportOp {
+                kind,
+                ..Default::default()
+            });
+            while let Answer::TlsReport(v1::TakeTlsReportReply {
+                report: Some(report),
+            }) = self.groups.commit(0, take.clone())
+            {
+                let (day, domain) = (report.day, report.domain().to_owned());
+                let finish = v1::FinishTlsReportOp { day, domain, kind };
+                self.groups.commit(0, Op::FinishTlsReport(finish));
+            }
         }
         let (day, domain) = (self.today(), self.new_name());
         let sessions = |domain: &str| v1::TlsSessions {
@@ -341,9 +346,27 @@ impl Workload {
                 sequence: 1,
                 day,
                 domains: vec![sessions(&domain)],
+                dmarc: Vec::new(),
             }),
-            received: None,
+            ..Default::default()
         };
+        let mut dmarc = counted.clone();
+        dmarc.sessions.as_mut().unwrap().dmarc = vec![v1::DmarcCounts {
+            domain: domain.clone(),
+            ..Default::default()
+        }];
+        self.groups.commit(0, Op::CountTlsSessions(dmarc));
+        let mut unread = v1::ReceivedDmarcDay {
+            domain: "served.example".into(),
+            reporter: domain.clone(),
+            ..Default::default()
+        };
+        unread.add_unread(v1::unread_reports::Cause::Invalid, 1);
+        let unread = v1::CountTlsSessionsOp {
+            received_dmarc: Some(unread.into()),
+            ..Default::default()
+        };
+        self.groups.commit(0, Op::CountTlsSessions(unread));
         let received = v1::CountTlsSessionsOp {
             received: Some(v1::ReceivedTlsReport {
                 day,

@@ -16,6 +16,7 @@ enum Format {
     Full,
     Relative,
     Clock,
+    Day,
 }
 
 impl Time {
@@ -40,6 +41,12 @@ impl Time {
         Self { format, ..self }
     }
 
+    /// Shows only the UTC date, in every time zone.
+    pub fn day(self) -> Self {
+        let format = Format::Day;
+        Self { format, ..self }
+    }
+
     pub(super) fn rfc3339(self) -> String {
         self.at.map(|at| at.to_string()).unwrap_or_default()
     }
@@ -54,6 +61,7 @@ impl fmt::Display for Time {
             Format::Full => ("full", "%Y-%m-%d %H:%M:%S"),
             Format::Relative => ("relative", "%Y-%m-%d %H:%M:%S"),
             Format::Clock => ("clock", "%H:%M"),
+            Format::Day => return write!(f, "{}", at.strftime("%b %-d")),
         };
         let text = at.strftime(pattern);
         write!(

@@ -8,6 +8,7 @@ const SIZE: u128 = 1000;
 const DIVISIONS: u64 = 4;
 /// Maximum number of points of a line. Beyond that, neighbouring intervals are added up.
 const MAX_POINTS: usize = 96;
+const DAY_MS: u64 = 86_400_000;
 
 /// One line of a [`TimeSeries`].
 #[derive(Debug, Clone)]
@@ -30,6 +31,8 @@ pub struct TimeSeries {
     grid: Vec<u128>,
     y_labels: Vec<Count>,
     x_labels: Vec<Time>,
+    /// Whether the intervals are UTC days, which the script does not turn into local time.
+    is_daily: bool,
 }
 
 #[derive(Debug)]
@@ -54,7 +57,7 @@ struct Interval {
 
 impl TimeSeries {
     /// Draws intervals of `step_ms`, of which the first begins at `start_ms` since 1970. `title`
-    /// names the chart for screen readers.
+    /// names the chart for screen readers. Intervals of a day are UTC days.
     pub fn new(title: &str, start_ms: u64, step_ms: u64, series: &[Series]) -> Self {
         let length = series.iter().map(|s| s.counts.len()).max().unwrap_or(0);
         let intervals = intervals(start_ms, step_ms, length, series);
@@ -69,13 +72,21 @@ impl TimeSeries {
         });
         let lines = lines.collect();
         let x_step_ms = step_ms.saturating_mul(length as u64) / DIVISIONS;
-        let x_label = |n: u64| Time::from_ms(start_ms.saturating_add(x_step_ms * n)).clock();
+        let x_label = |n: u64| {
+            let ms = start_ms.saturating_add(x_step_ms * n);
+            match step_ms {
+                // The right edge is the end of the last day.
+                DAY_MS => Time::from_ms(ms.saturating_sub(n / DIVISIONS)).day(),
+                _ => Time::from_ms(ms).clock(),
+            }
+        };
         let y_label = |n: u64| Count(division.saturating_mul(DIVISIONS - n));
         let grid_line = |n: u64| SIZE * u128::from(n) / u128::from(DIVISIONS);
         Self {
             title: title.to_owned(),
             lines,
             intervals,
+            is_daily: step_ms == DAY_MS,
             grid: (0..=DIVISIONS).map(grid_line).collect(),
             y_labels: (0..=DIVISIONS).map(y_label).collect(),
             x_labels: (0..=DIVISIONS).map(x_label).collect(),
@@ -96,7 +107,11 @@ fn intervals(start_ms: u64, step_ms: u64, length: usize, series: &[Series]) -> V
     let interval = |first: usize| {
         let offset_ms = step_ms.saturating_mul(first as u64);
         let start = Time::from_ms(start_ms.saturating_add(offset_ms));
-        let (mut values, mut tooltip) = (Vec::new(), vec![start.rfc3339()]);
+        let (start, heading) = match step_ms {
+            DAY_MS => (start.day(), start.day().to_string()),
+            _ => (start, start.rfc3339()),
+        };
+        let (mut values, mut tooltip) = (Vec::new(), vec![heading]);
         for line in series {
             let value = sum(line.counts.iter().skip(first).take(merged));
             tooltip.push(format!("{}: {value}", line.label));

@@ -2,6 +2,10 @@
 //!
 //! A record is read in one pass. DNS limits it to 64 KiB.
 
+/// Maximum number of addresses that get a domain's report.
+pub(super) const MAX_REPORT_URIS: usize = 3;
+const MAX_URI_BYTES: usize = 300;
+
 /// What a domain wants done with mail that fails, from the mildest to the strictest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Policy {
@@ -71,6 +75,8 @@ pub(super) struct Record {
     pub(super) is_testing: bool,
     /// `pct` of RFC 7489, from 0 to 100.
     pub(super) percent: u8,
+    /// The first `mailto:` URIs of `rua`, without the size limits of RFC 7489.
+    pub(super) rua: Vec<String>,
 }
 
 impl Record {
@@ -93,11 +99,12 @@ impl Record {
             public_suffix: PublicSuffix::Unknown,
             is_testing: false,
             percent: 100,
+            rua: Vec::new(),
         };
         let [mut p, mut sp, mut np] = [PolicyTag::Absent; 3];
         let mut wants_reports = false;
-        for (name, value) in tags.flatten() {
-            let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
+        for (name, given) in tags.flatten() {
+            let (name, value) = (name.to_ascii_lowercase(), given.to_ascii_lowercase());
             match (name.as_str(), value.as_str()) {
                 ("p", value) => p.set(value),
                 ("sp", value) => sp.set(value),
@@ -108,7 +115,11 @@ impl Record {
                 ("psd", "n") => record.public_suffix = PublicSuffix::No,
                 ("t", "y") => record.is_testing = true,
                 ("pct", value) => record.percent = record.percent.min(value.parse().unwrap_or(100)),
-                ("rua", value) => wants_reports |= value.split(',').any(is_uri),
+                ("rua", value) => {
+                    wants_reports |= value.split(',').any(is_uri);
+                    let uris = given.split(',').filter_map(mailto_uri);
+                    record.rua = uris.take(MAX_REPORT_URIS).map(str::to_owned).collect();
+                }
                 _ => {}
             }
         }
@@ -181,8 +192,14 @@ fn request(p: PolicyTag, sp: PolicyTag, np: PolicyTag) -> RequestedPolicy {
     })
 }
 
-/// Whether `text` has the outline of a URI: a scheme, a colon and something visible. Reports are
-/// not sent, so nothing else about it matters.
+/// Returns a `mailto:` URI of `rua` without its size limit.
+fn mailto_uri(text: &str) -> Option<&str> {
+    let uri = text.split('!').next()?.trim_ascii();
+    let is_mailto = uri.split_once(':')?.0.eq_ignore_ascii_case("mailto");
+    (is_mailto && is_uri(uri) && uri.len() <= MAX_URI_BYTES).then_some(uri)
+}
+
+/// Whether `text` has the outline of a URI: a scheme, a colon and something visible.
 fn is_uri(text: &str) -> bool {
     let uri = text.trim_ascii().split_once(':');
     uri.is_some_and(|(scheme, rest)| {

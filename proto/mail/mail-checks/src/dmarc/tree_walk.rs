@@ -11,8 +11,10 @@ const MAX_ANCESTOR_LABELS: usize = 7;
 pub(super) struct DnsFailure;
 
 /// The record that applies to an author domain.
-#[derive(Debug)]
-pub(super) struct PolicyRecord {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PolicyRecord {
+    /// The domain that publishes it.
+    pub(super) domain: String,
     pub(super) record: Record,
     /// Whether the record is published by an ancestor of the author domain.
     pub(super) is_inherited: bool,
@@ -66,6 +68,7 @@ pub(super) async fn policy_record(
             PublishedRecords::Several { strictest } => ceiling = ceiling.min(strictest),
             PublishedRecords::One(record) => {
                 return Ok(Some(PolicyRecord {
+                    domain: name.to_owned(),
                     record,
                     is_inherited: name != author,
                     ceiling,
@@ -127,15 +130,19 @@ async fn published(
     resolver: &Resolver,
     domain: &str,
 ) -> Result<Option<PublishedRecords>, DnsFailure> {
-    let texts = match Box::pin(resolver.texts(&format!("_dmarc.{domain}"))).await {
-        Ok(texts) => texts,
-        Err(Missing::NoDomain | Missing::NoData { .. }) => return Ok(None),
-        Err(Missing::Bogus | Missing::Temporary(_)) => return Err(DnsFailure),
-    };
-    let mut records: Vec<Record> = texts.iter().filter_map(|t| Record::parse(t)).collect();
+    let mut records = records_at(resolver, &format!("_dmarc.{domain}")).await?;
     if records.len() > 1 {
         let strictest = records.iter().map(Record::strictest_policy).max();
         return Ok(strictest.map(|strictest| PublishedRecords::Several { strictest }));
     }
     Ok(records.pop().map(PublishedRecords::One))
+}
+
+/// Returns the TXT records at `name` that are DMARC records.
+pub(super) async fn records_at(resolver: &Resolver, name: &str) -> Result<Vec<Record>, DnsFailure> {
+    match Box::pin(resolver.texts(name)).await {
+        Ok(texts) => Ok(texts.iter().filter_map(|t| Record::parse(t)).collect()),
+        Err(Missing::NoDomain | Missing::NoData { .. }) => Ok(Vec::new()),
+        Err(Missing::Bogus | Missing::Temporary(_)) => Err(DnsFailure),
+    }
 }

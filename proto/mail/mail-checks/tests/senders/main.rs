@@ -5,6 +5,7 @@
 mod authors;
 mod cost;
 mod dmarc;
+mod feedback;
 mod name_servers;
 mod spf;
 mod spf_suite;

@@ -68,12 +68,15 @@ impl Zone {
 }
 
 pub(crate) fn checker(nameservers: Vec<SocketAddr>) -> Checker {
+    Checker::new(Arc::new(resolver(nameservers)), Duration::from_secs(3))
+}
+
+pub(crate) fn resolver(nameservers: Vec<SocketAddr>) -> Resolver {
     let options = ResolverOptions {
         nameservers,
         ..ResolverOptions::default()
     };
-    let resolver = Resolver::new(options).unwrap();
-    Checker::new(Arc::new(resolver), Duration::from_secs(3))
+    Resolver::new(options).unwrap()
 }
 
 /// An absolute name whose labels may contain any character.

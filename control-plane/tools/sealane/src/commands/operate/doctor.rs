@@ -20,8 +20,8 @@ use clap::Args;
 use report::Report;
 use sealane_admin_client::dns::hosts;
 use sealane_doctor::{
-    Finding, Severity, check_acme, check_cluster, check_dns, check_relay_health, check_senders,
-    fail, lost_volume_key, no_cluster, ok, warn,
+    Finding, Severity, check_acme, check_cluster, check_dmarc, check_dns, check_relay_health,
+    check_senders, fail, lost_volume_key, no_cluster, ok, warn,
 };
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -84,6 +84,10 @@ pub(crate) async fn run(
                 acme_state = state;
             }
             (policy, reports, appendix) = (report.policy, report.relays, report.appendix);
+            if let Some(policy) = policy.as_ref().filter(|_| !args.no_dns) {
+                let dmarc = check_dmarc(&cluster, args.name_server, &reports, policy);
+                appendix.extend(Box::pin(dmarc).await);
+            }
         }
         Err(e) => all.extend([no_cluster(format!("{e:#}"))]),
     }

@@ -1,0 +1,152 @@
+//! The records of TLS and DMARC reports, as relays and the state machine both handle them.
+use crate::v1::{self, ReportKind, unread_reports::Cause};
+use prost::Message;
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// The `listener` in the entry record of an outgoing report.
+pub const TLS_LISTENER: &str = "tls-report";
+/// The same for a DMARC report.
+pub const DMARC_LISTENER: &str = "dmarc-report";
+/// The MT-PRIORITY that makes the cluster's own mail bulk mail. It is the lowest (RFC 6710).
+pub const OWN_BULK_PRIORITY: i8 = -9;
+/// The number of days before today for which received reports are kept.
+pub const RETENTION_DAYS: u32 = 30;
+/// Maximum bytes of the rows that are counted for one domain in one day: about 1000 sources.
+pub const MAX_COUNTED_BYTES: usize = 128 << 10;
+/// Maximum bytes of what one reporter has sent about one domain and day: about 300 sources.
+pub const MAX_RECEIVED_BYTES: usize = 32 << 10;
+/// The bytes that a row takes beyond its fields, for its tag and its length.
+const ROW_OVERHEAD: usize = 3;
+
+/// Returns the UTC day, counted from 1970, of a time in Unix milliseconds.
+pub fn day_of(ms: u64) -> u32 {
+    u32::try_from(ms / 86_400_000).unwrap_or(u32::MAX)
+}
+
+/// Whether reports about `day` are kept. Tomorrow is allowed for the reporter's time zone.
+pub fn is_kept(day: u32, today: u32) -> bool {
+    (today.saturating_sub(RETENTION_DAYS)..=today.saturating_add(1)).contains(&day)
+}
+
+/// Returns the number of messages in `rows`.
+pub fn messages(rows: &[v1::DmarcRow]) -> u64 {
+    (rows.iter()).fold(0, |sum, row| sum.saturating_add(row.messages))
+}
+
+/// Joins equal rows, and puts the busiest first. Rows beyond `max_bytes` lose their source and their
+/// identifiers, so that few remain of them and every sum stays right.
+pub fn compact(rows: Vec<v1::DmarcRow>, max_bytes: usize) -> Vec<v1::DmarcRow> {
+    let mut room = max_bytes;
+    let fitted = join(rows).into_iter().map(|row| {
+        match room.checked_sub(row.encoded_len() + ROW_OVERHEAD) {
+            Some(left) => {
+                room = left;
+                row
+            }
+            None => row.without_source(),
+        }
+    });
+    join(fitted)
+}
+
+fn join(rows: impl IntoIterator<Item = v1::DmarcRow>) -> Vec<v1::DmarcRow> {
+    let mut joined: BTreeMap<Vec<u8>, v1::DmarcRow> = BTreeMap::new();
+    for mut row in rows {
+        let messages = std::mem::take(&mut row.messages);
+        let same = joined.entry(row.encode_to_vec()).or_insert(row);
+        same.messages = same.messages.saturating_add(messages);
+    }
+    let mut rows = Vec::from_iter(joined.into_values());
+    rows.sort_by_key(|row| Reverse(row.messages));
+    rows
+}
+
+impl v1::DmarcRow {
+    /// Whether the messages passed DMARC.
+    pub fn passes(&self) -> bool {
+        self.is_dkim_aligned || self.is_spf_aligned
+    }
+
+    /// Returns the row with only its count and its verdicts.
+    #[must_use]
+    pub fn without_source(self) -> Self {
+        Self {
+            messages: self.messages,
+            disposition: self.disposition,
+            is_dkim_aligned: self.is_dkim_aligned,
+            is_spf_aligned: self.is_spf_aligned,
+            reason: self.reason,
+            ..Self::default()
+        }
+    }
+}
+
+impl v1::ReceivedDmarcReport {
+    /// Returns the day under which the report is shown: that of the middle of its period.
+    pub fn day(&self) -> u32 {
+        day_of(self.begin_s.midpoint(self.end_s).saturating_mul(1000))
+    }
+
+    /// Whether this is `other` sent again. Some reporters use one id on several days, or for
+    /// several domains.
+    pub fn repeats(&self, other: &Self) -> bool {
+        (&self.report_id, &self.organization, &self.domain)
+            == (&other.report_id, &other.organization, &other.domain)
+            && self.day() == other.day()
+    }
+}
+
+impl v1::ReceivedDmarcDay {
+    /// Counts messages that gave no figures.
+    pub fn add_unread(&mut self, cause: Cause, count: u64) {
+        match self.unread.iter_mut().find(|known| known.cause() == cause) {
+            Some(known) => known.count = known.count.saturating_add(count),
+            None => self.unread.push(v1::UnreadReports {
+                cause: cause.into(),
+                count,
+            }),
+        }
+    }
+}
+
+impl v1::TlsReportRecord {
+    /// Returns the kind of the report.
+    pub fn kind(&self) -> ReportKind {
+        match self.dmarc {
+            Some(_) => ReportKind::Dmarc,
+            None => ReportKind::Tls,
+        }
+    }
+
+    /// Returns the domain that the report is about.
+    pub fn domain(&self) -> &str {
+        match (&self.dmarc, &self.sessions) {
+            (Some(counts), _) => &counts.domain,
+            (None, sessions) => sessions.as_ref().map_or("", |s| &s.domain),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compacting_keeps_the_busiest_sources_and_every_sum() {
+        let row = |n: u64| v1::DmarcRow {
+            source_ip: format!("2001:db8::{n:x}"),
+            messages: n,
+            is_spf_aligned: n.is_multiple_of(2),
+            ..Default::default()
+        };
+        let rows = compact((1..=1000).chain([1000]).map(row).collect(), 300);
+        let (named, rest): (Vec<_>, Vec<_>) = rows.iter().partition(|r| !r.source_ip.is_empty());
+        assert_eq!(
+            (&*named[0].source_ip, named[0].messages),
+            ("2001:db8::3e8", 2000)
+        );
+        assert!(named.len() < 20 && rest.len() == 2, "{rows:?}");
+        let passing: Vec<_> = rows.iter().filter(|r| r.passes()).cloned().collect();
+        assert_eq!((messages(&rows), messages(&passing)), (501_500, 251_500));
+    }
+}
