@@ -45,9 +45,9 @@
 #   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
 #                                 ARGS="--only M1,M14" tries some, ARGS=--quick what unit tests catch
 #   make product                  what is installed: control-plane, relay-node and sealane in target/release
-#   make deb                      the same as a Debian package
-#   make test-deb                 install that package on bare Debians, relay mail and grow to three
-#                                 machines, as root; not part of the gate
+#   make deb                      the same as a Debian package, and the package sealane-sendmail
+#   make test-deb                 install those packages on bare Debians, relay mail, grow to three machines, and
+#                                 switch a satellite from Postfix, as root; not part of the gate
 #   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
 #                                 no Docker engine
 #   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
@@ -266,6 +266,7 @@ image: packages-run
 deb: packages-dist
 	$(call release-of,$(PRODUCT))
 	@.ci/deb "$(PACKED)" "$(TARGET)/release/package"
+	@.ci/deb-sendmail "$(TARGET)/release/package"
 
 dist: packages-dist test-manual
 	$(call release-of,$(LOCAL) --bin operator --bin sealane-probe)
@@ -274,7 +275,8 @@ dist: packages-dist test-manual
 # The bare Debians of these three are made once, and stay in ~/.cache/sealane/debian.
 test-deb: packages-dist
 	$(call release-of,$(PRODUCT))
-	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/debian/check "$$package" && tests/release/debian/boot "$$package"
+	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/debian/check "$$package" && tests/release/debian/boot "$$package" && \
+	  sendmail=$$(.ci/deb-sendmail "$(TARGET)/release/package") && tests/release/debian/boot "$$package" "$$sendmail"
 
 test-archive: packages-dist
 	$(call release-of,$(LOCAL))

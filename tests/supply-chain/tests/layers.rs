@@ -57,6 +57,7 @@ const DRIVERS: &[&str] = &[
     "sealane-policy-check",
     "sealane-proof",
     "sealane-console",
+    "sealane-sendmail",
 ];
 
 const PROGRAMS: &[&str] = &[

@@ -19,6 +19,7 @@
 //! - The report names settings and keys, but never the contents of a table of passwords.
 #![forbid(unsafe_code)]
 
+pub mod alias_file;
 mod config;
 mod mail_log;
 mod names;

@@ -9,7 +9,7 @@ use crate::{Cli, Format, Output, UsageError};
 use clap::Subcommand;
 use operate::{audit, backup, cluster, console, doctor, events, message, node, queue, restore};
 use protect_and_prove::{certified, content, encryption, keys, pki, proof, statement, tls, trace};
-use receive_and_send::{api_key, dkim, dmarc, explain, policy, suppression, webhook};
+use receive_and_send::{api_key, dkim, dmarc, explain, policy, sendmail, suppression, webhook};
 use start::{certificate, context, dns, import, roles, setup};
 use std::{io::IsTerminal, path::PathBuf};
 
@@ -84,6 +84,9 @@ pub(crate) enum Command {
     /// Explain to which hosts and with which TLS mail for a domain would be delivered.
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
+    /// Send a message from standard input, as /usr/sbin/sendmail does for cron and PHP.
+    #[command(long_about = sealane_sendmail::USAGE)]
+    Sendmail(sendmail::SendmailArgs),
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
@@ -170,6 +173,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Sendmail(_)
             | Command::Proof(_)
             | Command::Statement(statement::StatementArgs {
                 command: Some(_),
@@ -217,6 +221,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Message(c) => message::run(c, &cli.connection, output).await,
         Command::Events(args) => Box::pin(events::run(&args, &cli.connection, chosen)).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
+        Command::Sendmail(args) => std::process::exit(sendmail::run(&args).await.into()),
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,
         Command::Policy(c) => policy::run(c, &cli.connection, chosen, output).await,
         Command::Content(c) => match content::run(&c, chosen, output) {

@@ -6,7 +6,7 @@ const GROUPS: [(&str, &str); 5] = [
     ("Start", "setup join import context whoami certificate dns"),
     (
         "Receive and send",
-        "policy dkim dmarc api-key webhook suppression explain",
+        "policy dkim dmarc api-key webhook suppression explain sendmail",
     ),
     (
         "Protect and prove",

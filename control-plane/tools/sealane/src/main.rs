@@ -18,7 +18,7 @@ mod output;
 mod x509;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
-use commands::{Command, protect_and_prove::statement};
+use commands::{Command, protect_and_prove::statement, receive_and_send::sendmail};
 use connect::{kubernetes, revoked_nodes};
 use sealane_cluster_admin::states;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
@@ -58,7 +58,7 @@ const EXIT_CODES: &str = "Exit codes:
   2   wrong command line
   64  wrong input file
   69  no control-plane node answered: try again later
-`statement`, `content check` and the `verify` commands have their own: see their --help.";
+`sendmail`, `statement`, `content check` and the `verify` commands have their own: see their --help.";
 
 #[derive(Args, Debug, Clone, Default)]
 struct Connection {
@@ -109,6 +109,9 @@ fn main() -> ExitCode {
     let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     if program.ends_with(kubernetes::SUPERVISOR) {
         return kubernetes::supervise();
+    }
+    if let Some(exit_code) = sendmail::run_if_called(&program) {
+        return exit_code;
     }
     let (cli, plugin, mut runtime) = if program.ends_with(kubernetes::PLUGIN) {
         let (cli, flags) =

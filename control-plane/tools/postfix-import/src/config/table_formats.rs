@@ -5,6 +5,7 @@ use super::{
     table::Table,
 };
 use crate::{
+    alias_file::split_entry,
     networks,
     report::{Origin, Report},
 };
@@ -57,18 +58,10 @@ impl<'a> Reader<'a> {
     /// Reads lines whose key ends at one of `separators`. Of equal keys, the first counts.
     pub(super) fn indexed(&mut self, lines: &Lines, separators: &[char]) {
         for (line, text) in lines {
-            let mut is_quoted = false;
-            let end = text.find(|c| {
-                is_quoted ^= c == '"';
-                !is_quoted && separators.contains(&c)
-            });
-            let (key, rest) = text.split_at(end.unwrap_or(0));
-            let rest = rest.trim_ascii();
-            let value = rest.strip_prefix(separators).unwrap_or(rest).trim_ascii();
-            if key.is_empty() || value.is_empty() {
+            let Some((key, value)) = split_entry(text, separators) else {
                 self.malformed(*line);
                 continue;
-            }
+            };
             let (origin, key) = ((self.place)(*line, key), key.to_lowercase());
             if self.table.index.contains_key(&key) {
                 let note = "An earlier line has the same key, so Postfix ignores it too.";

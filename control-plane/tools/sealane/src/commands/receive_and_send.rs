@@ -4,5 +4,6 @@ pub(crate) mod dkim;
 pub(crate) mod dmarc;
 pub(crate) mod explain;
 pub(crate) mod policy;
+pub(crate) mod sendmail;
 pub(crate) mod suppression;
 pub(crate) mod webhook;

@@ -64,6 +64,7 @@ fn needs_cluster(command: &Command) -> bool {
         Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Sendmail(_)
             | Command::Console(crate::commands::operate::console::ConsoleArgs {
                 config: Some(_),
                 ..

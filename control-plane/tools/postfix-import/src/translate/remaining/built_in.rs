@@ -65,8 +65,8 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>) {
         .iter()
         .filter(|s| s.command == "pickup")
     {
-        let step = "If cron or PHP send mail, run `sealane setup --msmtp`, because Sealane has \
-                    no sendmail command.";
+        let step = "If cron or PHP send mail, run `sealane setup` with --sendmail, and install \
+                    the package sealane-sendmail.";
         report.needs_step(&pickup.origin, step);
     }
     let appends = main.get("append_dot_mydomain");

@@ -1,7 +1,8 @@
 //! Translates virtual(5), the recipient side of canonical(5), and aliases(5).
 use super::{Domains, Router, socketmap};
 use crate::{
-    config::{Entry, Key, Tables, logical_lines, words},
+    alias_file::{self, Member},
+    config::{Entry, Key, Tables},
     names,
     translate::site::{Site, is_placeholder},
 };
@@ -164,26 +165,25 @@ fn add(site: &Site<'_>, domains: &mut Domains, user: &str, names: &[String], val
 }
 
 fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, String> {
-    let mut text = String::new();
-    let value = without_display_names(value);
-    for word in words(&value) {
-        match word.trim_matches('"').strip_prefix(":include:") {
-            Some(path) => {
+    let mut all = Vec::new();
+    for member in alias_file::members(value) {
+        match member {
+            Member::Include(path) => {
                 let unreadable = |why| format!("{why}. Make the file readable, and import again.");
-                let lines = logical_lines(&site.main.postfix.text(path).map_err(unreadable)?);
-                text.extend(lines.iter().map(|(_, line)| without_display_names(line)));
+                let text = site.main.postfix.text(&path).map_err(unreadable)?;
+                all.extend(alias_file::included_members(&text));
             }
-            None => text.extend([word, ","]),
+            other => all.push(other),
         }
     }
-    let member = |word: &str| {
-        if word.trim_start_matches('"').starts_with(['|', '/', ':']) {
+    let member = |member: &Member| {
+        let Member::Address(word) = member else {
             return Err(
                 "Sealane delivers to no commands or files. Make this an alias on the \
                         mailbox server, or give it a Flow route to a machine that does."
                     .to_owned(),
             );
-        }
+        };
         let address = match word.starts_with('@') {
             true => site.qualify(&format!("{user}{word}")),
             false => site.qualify(word.trim_start_matches('\\')),
@@ -193,10 +193,7 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
             .filter(|address| !address.rsplit('@').next().is_some_and(is_placeholder))
             .ok_or_else(|| format!("{word:?} is not a full address. Write user@domain."))
     };
-    let members: Vec<String> = words(&text)
-        .into_iter()
-        .map(member)
-        .collect::<Result<_, _>>()?;
+    let members: Vec<String> = all.iter().map(member).collect::<Result<_, _>>()?;
     match members.len() {
         1..=MAX_MEMBERS => Ok(members),
         _ => Err(size_limit()),
@@ -205,26 +202,4 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
 
 fn size_limit() -> String {
     format!("An alias has 1 to {MAX_MEMBERS} members. Use a list server.")
-}
-
-/// Reduces each `Ann Smith <ann@example.org>` in a list to its address, and ends each member with a
-/// comma.
-fn without_display_names(list: &str) -> String {
-    let mut is_quoted = false;
-    let members = list.split(|c: char| {
-        is_quoted ^= c == '"';
-        c == ',' && !is_quoted
-    });
-    let is_name = |text: &str| {
-        let start = text.trim_start_matches([' ', '\t', '"']);
-        !text.contains('@') && !start.starts_with(['|', '/', ':'])
-    };
-    let mut text = String::new();
-    for member in members {
-        match member.split_once('<') {
-            Some((name, address)) if is_name(name) => text.extend(["<", address, ","]),
-            _ => text.extend([member, ","]),
-        }
-    }
-    text
 }

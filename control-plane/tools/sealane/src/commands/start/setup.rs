@@ -9,6 +9,7 @@ mod msmtp;
 mod plan;
 mod providers;
 mod restore;
+mod sendmail;
 pub(crate) mod services;
 mod summary;
 mod tenant;
@@ -85,6 +86,10 @@ pub(crate) struct SetupArgs {
     /// Write the files below this directory and start nothing, for building an image.
     #[arg(long, value_name = "DIR")]
     root: Option<PathBuf>,
+    /// Also write /etc/sealane/sendmail.yaml and apply its Submitter, so that cron and PHP can send
+    /// mail through the package sealane-sendmail.
+    #[arg(long)]
+    sendmail: bool,
     /// Also write /etc/msmtprc, so that cron and PHP can send mail through msmtp's sendmail. Every
     /// account on this machine can then send from your domains.
     #[arg(long)]
@@ -301,6 +306,9 @@ fn bootstrap_files(
     }
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
+    if args.sendmail {
+        parts.extend(sendmail::files(machine, &policy.domains));
+    }
     if args.msmtp {
         parts.extend(msmtp::files(&machine.hostname, &policy.domains));
     }
@@ -359,6 +367,10 @@ pub(crate) async fn run(
         } else {
             apply_policy().await?;
         }
+        if args.sendmail {
+            apply_file(sendmail::POLICY)?;
+            sendmail::restart()?;
+        }
         if args.msmtp {
             apply_file(msmtp::POLICY)?;
         }
@@ -387,8 +399,10 @@ pub(crate) async fn run(
     };
     let advice = if site.dry_run {
         ""
+    } else if args.msmtp && !args.sendmail {
+        msmtp::ADVICE
     } else {
-        msmtp::advice(args.msmtp)
+        sendmail::advice(args.sendmail)
     };
     print(output, &summary.json(), || summary.text() + advice);
     Ok(())

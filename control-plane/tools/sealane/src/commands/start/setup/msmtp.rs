@@ -32,15 +32,6 @@ pub(super) fn files(hostname: &str, domains: &[String]) -> Vec<FileSet> {
     ]
 }
 
-/// Returns the paragraph that ends the output of setup.
-pub(super) fn advice(is_configured: bool) -> &'static str {
-    match is_configured {
-        true => {
-            "\n\nmsmtp is configured. To make it this machine's sendmail, in place of Postfix's or \
-             Exim's: apt-get install msmtp-mta"
-        }
-        false => {
-            "\n\nIf cron or PHP send mail on this machine, run this command again with --msmtp."
-        }
-    }
-}
+/// The paragraph that ends the output of setup.
+pub(super) const ADVICE: &str = "\n\nmsmtp is configured. To make it this machine's sendmail, in place of \
+    Postfix's or Exim's: apt-get install msmtp-mta";

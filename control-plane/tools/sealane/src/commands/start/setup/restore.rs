@@ -16,7 +16,7 @@ use std::path::PathBuf;
 #[group(id = "restoring")]
 pub(super) struct RestoreArgs {
     /// Restore this backup, a file or s3://BUCKET/KEY, instead of applying a first policy.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["root", "route", "submitter", "msmtp"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["root", "route", "submitter", "msmtp", "sendmail"])]
     restore: Option<PathBuf>,
     /// With --restore: a file whose first line is the backup's passphrase.
     #[arg(long, value_name = "FILE", requires = "restore")]

@@ -50,7 +50,7 @@ pub(crate) const RELAY: Process = Process {
 };
 
 /// Runs a system command. If it fails, the error includes its standard error output.
-fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let shown = format!("{program} {}", arguments.join(" "));
     let done = Command::new(program)
         .args(arguments)

@@ -1,0 +1,167 @@
+//! The commands `sendmail`, `mailq` and `newaliases`.
+mod arguments;
+mod direct;
+mod input;
+mod listing;
+
+use crate::{
+    compose,
+    config::{self, Config},
+    failure::{Exit, Failure},
+    machine,
+    protocol::{self, FrameLimits, ReadError, Reply, Request, Success},
+    relay::within,
+    service,
+};
+use arguments::Mode;
+use std::{
+    ffi::OsString,
+    io::{self, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::net::UnixStream;
+
+/// Where the service listens, unless `SEALANE_SENDMAIL_SOCKET` names another socket.
+const DEFAULT_SOCKET: &str = "/run/sealane-sendmail.socket";
+/// Timeout for a request to the service, which includes its start and the account's other requests.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The help text.
+pub const USAGE: &str = "Send a message from standard input, as /usr/sbin/sendmail does for cron and PHP.
+
+The message goes to this machine's spool, which submits it when a relay answers. Without the spool's
+socket, as in a container, it is submitted directly. The configuration is /etc/sealane/sendmail.yaml.
+
+  sendmail [OPTION...] [RECIPIENT...]
+    -t                 also send to the addresses in To, Cc and Bcc
+    -i, -oi            do not end the message at a line with a lone dot
+    -f, -r ADDRESS     the envelope sender
+    -F NAME            the display name, if the message has no From field
+    -N, -R, -V VALUE   NOTIFY, RET and ENVID, for delivery status notifications
+  sendmail -bp         list your messages in the spool, or all for root; also: mailq
+  sendmail -bi         check /etc/aliases; also: newaliases
+  sendmail -q          try the deferred messages now
+  sendmail --show ID
+  sendmail --retry ID|refused
+  sendmail --delete ID|refused
+  sendmail --serve DIR   run the spool service, with its listening socket as standard input
+
+The exit codes are those of sysexits.h: 64 wrong arguments, 65 invalid or too large message, 66 no such
+message, 67 recipient refused, 69 message refused, 74 I/O error, 75 try again later, 77 sender not
+allowed, 78 wrong configuration.";
+
+/// The name under which the program is called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Program {
+    /// `sendmail`, or `sealane sendmail`.
+    Sendmail,
+    /// `mailq`, which is `sendmail -bp`.
+    Mailq,
+    /// `newaliases`, which is `sendmail -bi`.
+    Newaliases,
+}
+
+impl Program {
+    /// Returns the program that has the file name of `path`, if there is one.
+    pub fn named(path: &Path) -> Option<Self> {
+        match path.file_name()?.to_str()? {
+            // bsd-mailx and mailutils have called it `send-mail` since BSD.
+            "sendmail" | "send-mail" => Some(Self::Sendmail),
+            "mailq" => Some(Self::Mailq),
+            "newaliases" => Some(Self::Newaliases),
+            _ => None,
+        }
+    }
+}
+
+/// Runs a command with the arguments that follow its name, and returns its exit code. It blocks while it reads
+/// standard input, so it should be the only task of its runtime.
+///
+/// # Cancel safety
+/// If this is cancelled, the message may or may not have been sent.
+pub async fn run(program: Program, arguments: &[OsString]) -> u8 {
+    let arguments = arguments.iter().map(|a| a.to_string_lossy().into_owned());
+    let outcome = match arguments::parse(program, arguments) {
+        Ok(mode) => Box::pin(execute(mode)).await,
+        Err(why) => Err(Exit::Usage.because(why)),
+    };
+    match outcome {
+        Ok(()) => 0,
+        Err(failure) => {
+            warn(&failure.text);
+            failure.exit as u8
+        }
+    }
+}
+
+async fn execute(mode: Mode) -> Result<(), Failure> {
+    // The caller may set these, because this process has no privileges to lend.
+    let path = |variable, default: &str| {
+        PathBuf::from(std::env::var_os(variable).unwrap_or_else(|| default.into()))
+    };
+    let socket = path("SEALANE_SENDMAIL_SOCKET", DEFAULT_SOCKET);
+    let load = || Config::load(&path("SEALANE_SENDMAIL_CONFIG", config::DEFAULT_PATH));
+    match mode {
+        Mode::Help => print(format!("{USAGE}\n").as_bytes()),
+        Mode::Serve(folder) => service::run(load()?, &folder).await,
+        Mode::CheckAliases => {
+            // The scripts of other packages call this, and must not fail before we are configured.
+            let file = load().map_or_else(|_| config::DEFAULT_ALIASES.into(), |c| c.aliases);
+            for warning in compose::check_aliases(&machine::read_aliases, &file) {
+                warn(&warning);
+            }
+            Ok(())
+        }
+        Mode::Send(call, end) => {
+            let input = input::read(io::stdin().lock(), end, config::MAX_MESSAGE_BYTES)?;
+            match socket.exists() {
+                true => ask(&socket, &Request::Send(call), &input).await,
+                false => direct::send(&load()?, &call, &input).await,
+            }
+        }
+        Mode::Manage(request) => ask(&socket, &request, &[]).await,
+    }
+}
+
+/// Sends a request to the service, and prints its reply.
+async fn ask(socket: &Path, request: &Request, content: &[u8]) -> Result<(), Failure> {
+    let limits = FrameLimits {
+        head: u32::MAX.into(),
+        content: u32::MAX.into(),
+    };
+    let exchange = async {
+        let mut stream = UnixStream::connect(socket).await?;
+        // The service refuses a message that is too large without reading it, and its reply says why.
+        let _ = protocol::write(&mut stream, request, content).await;
+        protocol::read::<Reply>(&mut stream, limits).await
+    };
+    let (reply, content) =
+        within(SERVICE_TIMEOUT, exchange)
+            .await
+            .map_err(|error: ReadError| {
+                Exit::TempFail.because(format!(
+                    "no reply from the spool at {}: {error}",
+                    socket.display()
+                ))
+            })?;
+    match reply? {
+        Success::Listing(messages) => print(listing::render(&messages).as_bytes()),
+        Success::Done => print(&content),
+    }
+}
+
+fn print(bytes: &[u8]) -> Result<(), Failure> {
+    let mut output = io::stdout();
+    match output.write_all(bytes).and_then(|()| output.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Exit::IoErr.because(format!("standard output: {error}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Writes to standard error, which a daemon may have closed.
+fn warn(text: &str) {
+    let _ = writeln!(io::stderr(), "sendmail: {text}");
+}

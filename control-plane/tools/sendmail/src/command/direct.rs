@@ -1,0 +1,58 @@
+//! Submission without a spool. The exit code is all that the caller learns, so it is 0 only if a relay has accepted
+//! the message for every recipient.
+use crate::{
+    compose::Call,
+    config::Config,
+    envelope::Uid,
+    failure::{Exit, Failure},
+    machine,
+    protocol::ReadError,
+    relay::Connection,
+};
+use sealane_smtp::client::RecipientOutcome;
+use sealane_types::classifier::Stage;
+use tokio::net::UnixStream;
+
+pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(), Failure> {
+    let max_bytes = config.limits.message_size.0;
+    if input.len() as u64 > max_bytes {
+        return Err(Exit::DataErr.because(ReadError::TooLarge(max_bytes).to_string()));
+    }
+    let user = machine::user(own_uid()?).await;
+    let (_, composed) = machine::compose(config, &user, call, input)?;
+    composed.warnings.iter().for_each(|text| super::warn(text));
+    let (mut message, mut exit) = (composed.message, Exit::Unavailable);
+    // A relay limits the recipients of a transaction, so go on while it accepts some.
+    while !message.envelope.pending.is_empty() {
+        let opened = Connection::open(config, &machine::hostname()).await;
+        let mut connection = opened.map_err(|why| Exit::TempFail.because(why))?;
+        let outcomes = connection.submit(&message).await;
+        connection.quit().await;
+        if outcomes.iter().any(is_unknown_recipient) {
+            exit = Exit::NoUser;
+        }
+        let attempt = message.envelope.record(outcomes);
+        if attempt.accepted.is_none() && !message.envelope.pending.is_empty() {
+            return Err(Exit::TempFail.because(attempt.deferred.unwrap_or_default()));
+        }
+    }
+    let refused = message.envelope.refused.iter();
+    let refused: Vec<String> = refused
+        .map(|r| format!("{}: {}", r.recipient, r.reply))
+        .collect();
+    match refused.is_empty() {
+        true => Ok(()),
+        false => Err(exit.because(refused.join("; "))),
+    }
+}
+
+fn is_unknown_recipient(outcome: &RecipientOutcome) -> bool {
+    matches!(outcome, RecipientOutcome::Failed(why) if why.permanent && why.stage == Stage::Rcpt)
+}
+
+/// Returns this process's user as the service would see it.
+fn own_uid() -> Result<Uid, Failure> {
+    let credentials = UnixStream::pair().and_then(|(ours, _theirs)| ours.peer_cred());
+    let credentials = credentials.map_err(|error| Exit::TempFail.because(error.to_string()))?;
+    Ok(Uid(credentials.uid()))
+}

@@ -1,0 +1,149 @@
+//! What is known about a message besides its content.
+use sealane_smtp::client::{Needs, Recipient, RecipientOutcome, Transaction};
+use sealane_types::{Notify, Returned};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A user id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Uid(pub(crate) u32);
+
+impl Uid {
+    pub(crate) const ROOT: Self = Self(0);
+}
+
+/// A local account.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct User {
+    pub(crate) uid: Uid,
+    pub(crate) name: String,
+}
+
+/// The random id of a message, which is written as 16 hexadecimal digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct SpoolId(pub(crate) u64);
+
+impl SpoolId {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let id = Self(u64::from_str_radix(text, 16).ok()?);
+        (id.to_string() == text).then_some(id)
+    }
+}
+
+impl fmt::Display for SpoolId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The DSN parameters of RFC 3461, as the caller wrote them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dsn {
+    pub(crate) notify: Option<String>,
+    pub(crate) ret: Option<String>,
+    pub(crate) envid: Option<String>,
+}
+
+/// A recipient that a relay has refused permanently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Refusal {
+    pub(crate) recipient: String,
+    pub(crate) reply: String,
+}
+
+/// The owner and the sender of a message, and the recipients for which no relay has accepted it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Envelope {
+    pub(crate) owner: User,
+    /// When the message was composed, in seconds since 1970.
+    pub(crate) arrived_s: i64,
+    /// The reverse-path, which is empty for `<>`.
+    pub(crate) sender: String,
+    pub(crate) pending: Vec<String>,
+    pub(crate) refused: Vec<Refusal>,
+    pub(crate) dsn: Dsn,
+    /// Whether this is our notice about a refused message. Its own refusal causes no further notice.
+    pub(crate) is_notice: bool,
+}
+
+/// A message that is ready for a relay. All lines of its content end in CRLF.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Message {
+    pub(crate) envelope: Envelope,
+    pub(crate) content: Vec<u8>,
+}
+
+/// What one attempt has achieved.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Attempt {
+    /// The relay's reply to the content, if it has accepted any recipient.
+    pub(crate) accepted: Option<String>,
+    pub(crate) refused: Vec<Refusal>,
+    /// Why recipients are still pending, if any are.
+    pub(crate) deferred: Option<String>,
+}
+
+impl Envelope {
+    /// Applies the outcomes of a transaction, which are in the order of the pending recipients.
+    pub(crate) fn record(&mut self, outcomes: Vec<RecipientOutcome>) -> Attempt {
+        let (mut attempt, mut outcomes) = (Attempt::default(), outcomes.into_iter());
+        for recipient in std::mem::take(&mut self.pending) {
+            match outcomes.next() {
+                Some(RecipientOutcome::Delivered(reply)) => {
+                    attempt.accepted = Some(reply.to_string());
+                }
+                Some(RecipientOutcome::Failed(why)) if why.permanent => {
+                    let reply = describe(&why.reply);
+                    attempt.refused.push(Refusal { recipient, reply });
+                }
+                Some(RecipientOutcome::Failed(why)) => {
+                    attempt.deferred = Some(describe(&why.reply));
+                    self.pending.push(recipient);
+                }
+                None => self.pending.push(recipient),
+            }
+        }
+        self.refused.extend_from_slice(&attempt.refused);
+        attempt
+    }
+}
+
+/// Returns a reply as one line. One that the session has made itself has no code.
+pub(crate) fn describe(reply: &sealane_types::Reply) -> String {
+    match reply.code {
+        0 => reply.text.clone(),
+        _ => reply.to_string(),
+    }
+}
+
+impl Message {
+    /// Returns the transaction for the pending recipients.
+    pub(crate) fn transaction(&self) -> Transaction {
+        let Envelope {
+            sender,
+            pending,
+            dsn,
+            ..
+        } = &self.envelope;
+        let notify = dsn.notify.as_deref().and_then(Notify::parse);
+        let recipient = |address: &String| Recipient {
+            address: address.clone(),
+            notify: notify.unwrap_or_default(),
+            orcpt: String::new(),
+        };
+        Transaction {
+            reverse_path: sender.clone(),
+            recipients: pending.iter().map(recipient).collect(),
+            needs: Needs {
+                size: self.content.len() as u64,
+                eight_bit: !self.content.is_ascii(),
+                // A subject in UTF-8 alone does not ask for it, because mail to hosts without SMTPUTF8 would bounce.
+                smtputf8: pending.iter().chain([sender]).any(|a| !a.is_ascii()),
+                ..Needs::default()
+            },
+            envid: dsn.envid.clone().unwrap_or_default(),
+            returned: dsn.ret.as_deref().and_then(Returned::parse),
+            ..Transaction::default()
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The spool service. It has a task for each caller (`requests`), and one that submits messages (`delivery`).
+mod delivery;
+mod requests;
+
+use crate::{
+    config::Config,
+    envelope::Uid,
+    failure::{Exit, Failure},
+    spool::{SharedSpool, Spool},
+};
+use std::{
+    collections::HashMap,
+    io,
+    os::{fd::AsFd, unix},
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use tokio::{
+    net::{UnixListener, UnixStream},
+    sync::{Notify, Semaphore},
+    task::JoinSet,
+};
+
+/// The number of an account's requests that are served at once. Each may hold a message in memory.
+const ACTIVE_PER_USER: usize = 2;
+/// Maximum number of an account's connections. Further ones are closed, and `sendmail` exits with 75.
+const MAX_CONNECTIONS_PER_USER: usize = 512;
+/// The pause after `accept` has failed, as it does while no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the tasks share.
+#[derive(Debug)]
+struct Service {
+    config: Config,
+    spool: SharedSpool,
+    /// Tells the delivery task that a message may have become due.
+    wake: Notify,
+}
+
+/// Serves the listening socket on standard input until SIGTERM or SIGINT.
+pub(crate) async fn run(config: Config, folder: &Path) -> Result<(), Failure> {
+    let stop = sealane_runtime::shutdown::token();
+    let log = tracing_subscriber::fmt().with_writer(io::stderr);
+    log.with_ansi(false)
+        .with_target(false)
+        .without_time()
+        .init();
+    let listener = inherited_listener().map_err(|error| {
+        Exit::Usage.because(format!(
+            "standard input must be a listening Unix socket: {error}"
+        ))
+    })?;
+    let spool = Spool::open(folder, config.limits, Instant::now())
+        .map_err(|error| Exit::IoErr.because(format!("{}: {error}", folder.display())))?;
+    let service = Arc::new(Service {
+        config,
+        spool: SharedSpool::new(spool),
+        wake: Notify::new(),
+    });
+    let delivery = tokio::spawn(delivery::run(service.clone()));
+    let (mut callers, mut turns) = (JoinSet::new(), Turns::default());
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => break,
+            Some(_) = callers.join_next() => {}
+            accepted = listener.accept() => match accepted.and_then(|(stream, _)| identify(stream)) {
+                Ok((stream, uid)) => {
+                    if let Some(turn) = turns.join(uid) {
+                        callers.spawn(requests::serve(service.clone(), stream, uid, turn));
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "a connection cannot be accepted");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+    // Callers that have been accepted get their replies. Later ones wait in systemd's socket for the next service.
+    let _ = tokio::time::timeout(service.config.limits.timeout.0, callers.join_all()).await;
+    // An attempt that ends here is repeated, which `deduplicate` makes harmless.
+    delivery.abort();
+    let _ = delivery.await;
+    Ok(())
+}
+
+/// Takes the socket of `StandardInput=socket`. The one that `LISTEN_FDS` names could be had only with unsafe code.
+fn inherited_listener() -> io::Result<UnixListener> {
+    let listener = unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
+    listener.local_addr()?;
+    listener.set_nonblocking(true)?;
+    UnixListener::from_std(listener)
+}
+
+fn identify(stream: UnixStream) -> io::Result<(UnixStream, Uid)> {
+    let uid = Uid(stream.peer_cred()?.uid());
+    Ok((stream, uid))
+}
+
+/// A semaphore for each account that has connections, so that an account can keep only itself waiting.
+#[derive(Debug, Default)]
+struct Turns(HashMap<Uid, Arc<Semaphore>>);
+
+impl Turns {
+    /// Returns the semaphore for a new connection, or `None` if the account has too many.
+    fn join(&mut self, uid: Uid) -> Option<Arc<Semaphore>> {
+        // Each connection holds one reference, and the map holds another.
+        self.0.retain(|_, turn| Arc::strong_count(turn) > 1);
+        let new = || Arc::new(Semaphore::new(ACTIVE_PER_USER));
+        let turn = self.0.entry(uid).or_insert_with(new);
+        (Arc::strong_count(turn) <= MAX_CONNECTIONS_PER_USER).then(|| turn.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_account_with_too_many_connections_locks_out_only_itself() {
+        let mut turns = Turns::default();
+        let joined = (0..1000).filter_map(|_| turns.join(Uid(1000)));
+        let mut held: Vec<_> = joined.collect();
+        assert_eq!(held.len(), MAX_CONNECTIONS_PER_USER);
+        assert!(turns.join(Uid(1001)).is_some());
+        held.pop();
+        assert!(turns.join(Uid(1000)).is_some());
+    }
+}
