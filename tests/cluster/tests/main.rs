@@ -47,6 +47,7 @@ mod rolling_restart;
 mod route_hosts;
 mod s3;
 mod secrets;
+mod sendmail;
 mod slips;
 mod statements;
 mod telemetry;

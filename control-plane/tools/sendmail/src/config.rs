@@ -50,7 +50,7 @@ impl Config {
         let bytes = std::fs::read(path).map_err(|error| match error.kind() {
             // The file is for the service, so its socket should have been there.
             io::ErrorKind::PermissionDenied => Exit::TempFail.because(format!(
-                "sealane-sendmail.socket is not active, and this account cannot read {}",
+                "this account cannot read {}, so it can send only while sealane-sendmail.socket is active",
                 path.display()
             )),
             _ => Exit::Config.because(format!("{}: {error}", path.display())),

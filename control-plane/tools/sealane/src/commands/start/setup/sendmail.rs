@@ -19,9 +19,14 @@ pub(super) fn files(machine: &Machine, domains: &[String]) -> Option<FileSet> {
         Some(_) => String::new(),
         None => format!("  trustedCas: {}.crt\n", plan::PUBLIC),
     };
+    // A served domain has mailboxes and aliases of its own, which /etc/aliases must not override.
+    let local_names = match domains.contains(&machine.hostname) {
+        true => String::new(),
+        false => format!("localNames: [{}]\n", quoted(&machine.hostname)),
+    };
     let configuration = format!(
         "# Written by sealane. docs/sendmail.md describes every field. After a change: systemctl restart {UNIT}\n\
-         relays: [\"127.0.0.1:587\"]\ndomain: {}\nlogin:\n  username: sendmail\n  password: {password}\n\
+         relays: [\"127.0.0.1:587\"]\ndomain: {}\n{local_names}login:\n  username: sendmail\n  password: {password}\n\
          tls:\n  names: [{}]\n{trusted}\
          # The addresses that accounts other than root may use besides their own:\n\
          # senders:\n#   www-data: [shop@example.org]\n",

@@ -1,0 +1,191 @@
+//! `sealane sendmail` with the files of `sealane setup --sendmail`: through its spool, and without one.
+
+use std::fs::{self, File};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use sealane_tests::cluster::Cluster;
+use sealane_tests::process::Running;
+use sealane_tests::{tools, wait};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RELAY: &str = "relay-node-1";
+/// The arguments of Debian's cron.
+const CRON: [&str; 5] = ["-FCronDaemon", "-i", "-B8BITMIME", "-oem", "root"];
+/// A sender that sendmail allows, and the relay does not.
+const FOREIGN: [&str; 3] = ["-f", "ceo@bank.example", "you@remote.example"];
+
+/// A machine with a cluster of one node, on which the mail of root goes to it@remote.example.
+struct Machine {
+    cluster: Cluster,
+    folder: PathBuf,
+}
+
+impl Machine {
+    async fn start() -> Result<Self> {
+        let cluster = Cluster::builder()
+            .control_planes(1)
+            .relays(1)
+            .start()
+            .await?;
+        let (layout, folder) = (&cluster.layout, cluster.layout.root.join("image"));
+        let mut setup = Command::new(layout.sealane());
+        setup.args([
+            "setup",
+            "--hostname=mx.clinic.example",
+            "--domain=clinic.example",
+        ]);
+        tools::run(setup.args(["--sendmail", "--root"]).arg(&folder))?;
+        let read = |name: &str| fs::read_to_string(folder.join("etc/sealane").join(name));
+        cluster
+            .apply_policy_and_wait(&read("sendmail-submitter.yaml")?)
+            .await?;
+
+        let account = String::from_utf8(tools::run(Command::new("id").arg("-un"))?.stdout)?;
+        let aliases = folder.join("aliases");
+        fs::write(&aliases, "root: it@remote.example\n")?;
+        fs::set_permissions(
+            &aliases,
+            std::os::unix::fs::PermissionsExt::from_mode(0o644),
+        )?;
+        let config = read("sendmail.yaml")?
+            .replace("127.0.0.1:587", &layout.relays[0].submission.to_string())
+            .replace("  names: [", "  names: [localhost, ")
+            .replace("/etc/sealane/mx.crt", &layout.ca().display().to_string());
+        let senders = format!("senders: {{ {}: [{}] }}", account.trim(), FOREIGN[1]);
+        let config = format!("{config}{senders}\naliases: {}\n", aliases.display());
+        fs::write(folder.join("sendmail.yaml"), config)?;
+        Ok(Self { cluster, folder })
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(self.cluster.layout.sealane());
+        command.env("SEALANE_SENDMAIL_CONFIG", self.folder.join("sendmail.yaml"));
+        command.env("SEALANE_SENDMAIL_SOCKET", self.folder.join("socket"));
+        command.arg("sendmail");
+        command
+    }
+
+    /// Starts the spool service as systemd does.
+    fn serve(&self, socket: &UnixListener) -> Result<Running> {
+        let mut command = self.command();
+        command.arg("--serve").arg(self.folder.join("spool"));
+        command.stdin(OwnedFd::from(socket.try_clone()?));
+        Ok(Running::new(command.spawn()?))
+    }
+
+    /// Calls sendmail, and checks its exit code.
+    fn send(&self, arguments: &[&str], message: &str, exit_code: i32) -> Result<()> {
+        let input = self.folder.join("input");
+        fs::write(&input, message)?;
+        let output = self
+            .command()
+            .args(arguments)
+            .stdin(File::open(input)?)
+            .output()?;
+        ensure!(
+            output.status.code() == Some(exit_code),
+            "{arguments:?}: {output:?}"
+        );
+        Ok(())
+    }
+
+    async fn mailq_shows(&self, text: &str) -> Result<()> {
+        wait::until(text, TIMEOUT, || async {
+            let listing = String::from_utf8(tools::run(self.command().arg("-bp"))?.stdout)?;
+            ensure!(listing.contains(text), "{listing}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the messages that have left the cluster, once its queue is empty. All must be for root's alias.
+    async fn delivered(&self) -> Result<Vec<String>> {
+        self.cluster.drained(TIMEOUT).await?;
+        let mut texts = Vec::new();
+        for received in self.cluster.sink.store().list()? {
+            let envelope = &received.envelope;
+            ensure!(envelope.recipients == ["it@remote.example"], "{envelope:?}");
+            texts.push(String::from_utf8(received.bytes()?)?);
+        }
+        Ok(texts)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Result<()> {
+    let mut machine = Machine::start().await?;
+    let socket = UnixListener::bind(machine.folder.join("socket"))?;
+    let mut service = machine.serve(&socket)?;
+    machine.cluster.kill(RELAY)?;
+    let long_line = "x".repeat(5000);
+    let output = format!("Subject: Cron für alle\n\n0%\r100%\n.\n{long_line}\nDone");
+    machine.send(&CRON, &output, 0)?;
+    machine.mailq_shows("(deferred: ").await?;
+    service.kill_and_reap();
+    let file = fs::read_dir(machine.folder.join("spool"))?.next();
+    let file = file.context("the spool is empty")??.path();
+    let spooled = fs::read(&file)?;
+
+    machine.cluster.start(RELAY)?;
+    machine.cluster.ready(RELAY, TIMEOUT).await?;
+    // The second round is that of a service that died before it could record the relay's 250.
+    for _ in 0..2 {
+        fs::write(&file, &spooled)?;
+        let mut service = machine.serve(&socket)?;
+        machine.mailq_shows("Mail queue is empty").await?;
+        service.kill_and_reap();
+    }
+    let delivered = machine.delivered().await?;
+    ensure!(
+        matches!(&delivered[..], [one] if one.contains("\r\n0% 100%\r\n.\r\nxxx") && one.ends_with("Done\r\n")),
+        "{delivered:?}"
+    );
+
+    let _service = machine.serve(&socket)?;
+    machine.send(&["-t"], "From: director@clinic.example\nTo: root\n", 77)?;
+    machine.send(&FOREIGN, "Subject: secret\n", 0)?;
+    machine.mailq_shows("(refused: 5").await?;
+    wait::until("the notice to root", TIMEOUT, || async {
+        let delivered = machine.delivered().await?;
+        let is_notice =
+            |text: &String| text.contains("Refused mail is kept") && !text.contains("secret");
+        ensure!(
+            delivered.len() == 2 && delivered.iter().any(is_notice),
+            "{delivered:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    machine.send(&["--delete", "refused"], "", 0)?;
+    machine.mailq_shows("Mail queue is empty").await?;
+    machine.cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Result<()> {
+    let mut machine = Machine::start().await?;
+    machine.send(&["-t", "-i"], "To: root@mx.clinic.example\n\nDirect\n", 0)?;
+    machine.send(&FOREIGN, "", 69)?;
+    let delivered = machine.delivered().await?;
+    ensure!(
+        matches!(&delivered[..], [one] if one.ends_with("Direct\r\n")),
+        "{delivered:?}"
+    );
+
+    // Without the cluster's CA, the relay's certificate does not verify.
+    let path = machine.folder.join("sendmail.yaml");
+    let config = fs::read_to_string(&path)?;
+    fs::write(&path, config.replace("  trustedCas:", "# trustedCas:"))?;
+    machine.send(&CRON, "", 75)?;
+    fs::write(&path, config)?;
+    machine.cluster.kill(RELAY)?;
+    machine.send(&CRON, "", 75)?;
+    machine.cluster.start(RELAY)?;
+    machine.cluster.ready(RELAY, TIMEOUT).await?;
+    machine.cluster.pass()
+}
