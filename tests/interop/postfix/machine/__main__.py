@@ -20,7 +20,8 @@ MAILBOXES = pathlib.Path("/srv/mail")
 
 
 def zone(site, next_hops, dkim_record):
-    addresses = "".join(f"{host}. A {address}\n" for address, host in next_hops.hosts.items())
+    hosts = next_hops.hosts.items()
+    addresses = "".join(f"{host}. {'AAAA' if ':' in address else 'A'} {address}\n" for address, host in hosts)
     strings = " ".join(f'"{part}"' for part in textwrap.wrap(dkim_record, 255))
     return addresses + site.records.replace("DKIM_RECORD", strings)
 

@@ -31,11 +31,15 @@ def _accept_login(_server, _session, _envelope, _mechanism, data):
     return AuthResult(success=True, auth_data=b":".join(data).decode())
 
 
+def _address(number, host):
+    return "2001:db8::6" if "ipv6" in host else f"198.51.100.{number}"
+
+
 class NextHops:
     """A handler for aiosmtpd. `arrivals` has the envelope, as a line of text, and the content for each recipient."""
 
     def __init__(self, hosts):
-        self.hosts = {f"198.51.100.{number}": host for number, host in enumerate(hosts, 1)}
+        self.hosts = {_address(number, host): host for number, host in enumerate(hosts, 1)}
         self.arrivals = []
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(keys.FOLDER / "next-hop.pem")
@@ -60,7 +64,7 @@ class NextHops:
         return "250 2.1.5 OK"
 
     async def handle_DATA(self, server, session, envelope):
-        address, port = server.transport.get_extra_info("sockname")
+        address, port, *_ = server.transport.get_extra_info("sockname")
         route = f"at {self.hosts[address]}:{port} by {session.host_name} [{session.peer[0]}]"
         login = f" as {session.auth_data}" if session.auth_data else ""
         for recipient in envelope.rcpt_tos:

@@ -31,6 +31,7 @@ ip -batch - <<END
 link set lo up
 link add outside type veth peer name eth0 netns server
 address add 192.0.2.1/24 dev outside
+address add 2001:db8::6/64 dev outside nodad
 link set outside up
 route add local 10.0.0.0/8 dev lo
 route add local 198.51.100.0/24 dev lo
@@ -40,6 +41,7 @@ ip -netns server -batch - <<END
 link set lo up
 address add 192.0.2.25/24 dev eth0
 address add 192.0.2.26/24 dev eth0
+address add 2001:db8::25/64 dev eth0 nodad
 link set eth0 up
 route add default via 192.0.2.1
 END

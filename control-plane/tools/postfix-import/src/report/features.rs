@@ -65,6 +65,11 @@ const DIFFERENCES: &[(&[&str], &str)] = &[
         "It counts invalid commands, whereas Postfix counts all refusals.",
     ),
     (
+        &[" inet_protocols"],
+        "Mail for a domain whose hosts have only addresses of the other family is deferred, \
+         whereas Postfix bounces it at once.",
+    ),
+    (
         &[" smtp_tls_CAfile"],
         "Mozilla's CAs are trusted too, unless a Destination has tls.rootsPem.",
     ),

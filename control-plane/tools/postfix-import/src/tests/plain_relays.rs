@@ -40,6 +40,59 @@ fn a_satellite_can_switch_if_the_mail_of_root_leaves_the_machine() {
 }
 
 #[test]
+fn a_satellite_is_told_what_sendmail_needs() {
+    let master = format!("{MASTER}pickup unix n - n 60 1 pickup\n");
+    for (file, is_named) in [("/etc/aliases", false), ("/etc/mail/aliases", true)] {
+        let imported = imported(
+            &format!("mydestination = $myhostname\nalias_maps = hash:{file}\n"),
+            &[("master.cf", &master), (file, "postmaster: root\n")],
+        );
+        let step = &imported.finding("pickup/unix").note;
+        assert!(
+            step.contains("--sendmail") && step.contains("senders"),
+            "{step}"
+        );
+        assert_eq!(step.contains(file), is_named, "{step}");
+        assert!(imported.result.unserved_domains[0].contains("Give root an alias"));
+    }
+}
+
+#[test]
+fn old_defaults_and_spare_passwords_stop_a_switch_only_if_mail_may_depend_on_them() {
+    let old =
+        "compatibility_level = 0\nlocal_transport = smtp:[store.example]\nlocal_recipient_maps =\n";
+    let login = "smtp_sasl_auth_enable = yes\nsmtp_sasl_password_maps = hash:/etc/postfix/p\n";
+    let classes = "recipient_canonical_maps = hash:/etc/postfix/p\nrecipient_canonical_classes =";
+    for (main, table, expected) in [
+        (
+            format!("{old}mydestination = $myhostname localhost"),
+            "",
+            None,
+        ),
+        (
+            format!("{old}mydestination = $mydomain"),
+            "",
+            Some("relay_domains"),
+        ),
+        (login.to_owned(), "[old.example]:587 a:b", None),
+        (
+            login.to_owned(),
+            "mx.far.example a:b",
+            Some("mx.far.example"),
+        ),
+        (format!("{classes} envelope_recipient"), "", None),
+        (
+            format!("{classes} header_recipient"),
+            "",
+            Some("recipient_canonical_classes"),
+        ),
+    ] {
+        let imported = imported(&main, &[("p", table)]);
+        assert_eq!(obstacles(&imported).last().copied(), expected, "{main}");
+    }
+}
+
+#[test]
 fn a_check_of_from_is_covered_only_by_a_rule_for_every_sender_with_its_address() {
     let main = "sender_canonical_classes = envelope_sender\nsender_canonical_maps = regexp:/etc/postfix/c\n\
                 smtp_header_checks = regexp:/etc/postfix/h\n";

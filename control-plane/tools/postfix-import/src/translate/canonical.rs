@@ -11,15 +11,12 @@ pub(super) fn tables(main: Scope<'_>, name: &str, class: &str, note: &str) -> Ta
     }
     let words = classes.words();
     let has = |class: &str| words.iter().any(|word| word.eq_ignore_ascii_case(class));
-    if has("envelope_sender") == has("header_sender")
-        && has("envelope_recipient") == has("header_recipient")
-    {
+    // An alias changes the envelope alone, so it needs no header class.
+    let recipients_fit = has("envelope_recipient") || !has("header_recipient");
+    if has("envelope_sender") == has("header_sender") && recipients_fit {
         let note = "It selects whether the tables become aliases or Flow rules.";
         main.report.translated(&classes.origin, note);
-    } else if has("envelope_sender")
-        && has("envelope_recipient") == has("header_recipient")
-        && replaces_author(main)
-    {
+    } else if has("envelope_sender") && recipients_fit && replaces_author(main) {
         let note = "rewriteFrom also replaces the address in From, as your header check does.";
         main.report.differs(&classes.origin, note);
     } else {

@@ -65,9 +65,7 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>) {
         .iter()
         .filter(|s| s.command == "pickup")
     {
-        let step = "If cron or PHP send mail, run `sealane setup` with --sendmail, and install \
-                    the package sealane-sendmail.";
-        report.needs_step(&pickup.origin, step);
+        report.needs_step(&pickup.origin, &sendmail_step(main));
     }
     let appends = main.get("append_dot_mydomain");
     if appends.is_yes() {
@@ -76,4 +74,24 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>) {
             "It completes the addresses in tables, but not those that clients send.",
         );
     }
+}
+
+/// Returns the step that replaces Postfix's `sendmail`.
+fn sendmail_step(main: Scope<'_>) -> String {
+    let mut step = "If cron or PHP send mail, run `sealane setup` with --sendmail, and install the \
+                    package sealane-sendmail. An account other than root then sends only as itself, \
+                    so list its other addresses under senders in sendmail.yaml."
+        .to_owned();
+    let aliases = main.get("alias_maps");
+    let tables = aliases.words();
+    let mut files = tables.iter().filter_map(|table| {
+        let (kind, path) = table.split_once(':')?;
+        ["hash", "btree", "lmdb", "cdb", "dbm"]
+            .contains(&kind)
+            .then_some(path)
+    });
+    if let Some(file) = files.next().filter(|file| *file != "/etc/aliases") {
+        step += &format!(" Set aliases to {file} there.");
+    }
+    step
 }

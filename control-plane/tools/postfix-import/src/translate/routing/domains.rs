@@ -217,6 +217,16 @@ impl Domains {
                 Delivery::Mx if router.is_routed_above(self, name) => Some("mx".into()),
                 Delivery::Refused if self.has_only_listed_aliases(name) => Some("mx".into()),
                 Delivery::Mx | Delivery::Refused => None,
+                Delivery::Impossible
+                    if is_own_name(router.main, name) && router.is_local(self, name) =>
+                {
+                    let cause = "Postfix delivers the mail of this machine's accounts itself. Give root \
+                                 an alias that leads off the machine, or set the transport to Dovecot's \
+                                 LMTP socket, and import again.";
+                    report.not_possible(&domain.origin, cause);
+                    report.unserved(name, cause);
+                    None
+                }
                 Delivery::Impossible => {
                     let note = format!(
                         "Only the aliases of {name} are served. For its mailboxes, give the Domain \
@@ -293,6 +303,11 @@ impl Domain {
     }
 }
 
+/// Whether `name` is the machine's own name.
+fn is_own_name(main: Scope<'_>, name: &str) -> bool {
+    names::domain(&main.get("myhostname").value).is_some_and(|own| own == name)
+}
+
 /// Returns the names in the parameter `list`, each with its origin.
 fn listed(
     main: Scope<'_>,
@@ -302,10 +317,17 @@ fn listed(
 ) -> Vec<(String, Origin)> {
     let (list, report) = (main.take(list, "Domain documents."), main.report);
     if class == Class::Relay && list.origin.is_default() {
-        if !list.value.is_empty() {
-            let note = "Below compatibility level 2, Postfix also relays to the subdomains of \
-                        mydestination. If you rely on that, add a Domain for them.";
-            report.not_possible(&list.origin, note);
+        let note = "Below compatibility level 2, Postfix also relays to the subdomains of \
+                    mydestination. If you rely on that, add a Domain for them.";
+        // A machine's names have no subdomains that get mail.
+        let is_machine = |word: &&str| {
+            names::domain(word)
+                .is_some_and(|name| is_placeholder(&name) || is_own_name(main, &name))
+        };
+        match list.words() {
+            words if words.is_empty() => {}
+            words if words.iter().all(is_machine) => report.differs(&list.origin, note),
+            _ => report.not_possible(&list.origin, note),
         }
         return Vec::new();
     }

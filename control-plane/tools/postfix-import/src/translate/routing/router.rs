@@ -189,7 +189,13 @@ impl<'a> Router<'a> {
         }
         for entry in self.logins(self.main).entries() {
             let note = "No route leads to this host. If you still need it, add one with a login.";
-            report.otherwise(&entry.origin, Outcome::NotPossible, note);
+            // A key in brackets matches only a configured next hop, and one that is not translated is an
+            // obstacle of its own. Any other key may match an MX host or a sender.
+            let outcome = match &entry.key {
+                Key::Exact(key) if key.starts_with('[') => Outcome::Differs,
+                _ => Outcome::NotPossible,
+            };
+            report.otherwise(&entry.origin, outcome, note);
         }
         for entry in super::tls::policies(self.main).entries() {
             if matches!(&entry.key, Key::Pattern(tests) if !tests.is_empty())
