@@ -13,6 +13,7 @@ rules:
   - { name: external, subjectPrefix: '[EXTERN] ', addHeaders: { X-Origin: outside } }
   - { name: forged, if: \"subject.startsWith('[extern]')\", hold: forged tag }
   - { name: look, via: mx, if: \"subject.contains('wire transfer')\", hold: look first }
+  - { name: lottery, if: \"subject.contains('lottery')\", reject: no games }
   - { name: partners, via: smtpsRelay, if: \"subject != 'hello'\", hold: other port }
   - { name: bills, if: \"subject.contains('invoice')\", copyTo: books@law.example }
   - { name: pay, to: finance@corp.example, if: \"subject == 'pay'\", hold: check it }
@@ -124,6 +125,7 @@ async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_rel
             "hook scan: virus found; hook second: virus found",
         ),
         ("Wire transfer", "text", "rule office/look: look first"),
+        ("Lottery", "text", "rule office/lottery: no games"),
         (
             "Invoice",
             "text",

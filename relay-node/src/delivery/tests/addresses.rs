@@ -10,6 +10,7 @@ use crate::{
     resolve::testing::{dns_server, ip, mx},
 };
 use hickory_resolver::proto::rr::RecordType;
+use sealane_config::relay::AddressFamily;
 use sealane_test_kit::{
     pki::Authority,
     smtp::{FakeServer, Script, StartTls},
@@ -171,4 +172,33 @@ async fn two_addresses_each_of_three_hosts_are_tried_and_always_both_families() 
     let asked: Vec<_> = servers.iter().map(|s| recipients(s).len()).collect();
     assert_eq!(asked[..3].iter().sum::<usize>(), 2);
     assert_eq!(asked[3..], [1, 1, 0, 1]);
+}
+
+#[tokio::test]
+async fn with_an_address_family_no_other_address_is_tried() {
+    use AddressFamily::{Ipv4, Ipv6};
+    use OutcomeKind::{Deferred, Delivered};
+    let (authority, certificate) = valid();
+    let good = Script::good(StartTls::Good(certificate));
+    // The addresses are in the order of their MX preference.
+    let cases: [(_, &[&'static str], _, &[usize]); 5] = [
+        (None, &["::1", "127.0.0.1"], Delivered, &[1, 0]),
+        (Some(Ipv4), &["::1", "127.0.0.1"], Delivered, &[0, 1]),
+        (Some(Ipv6), &["127.0.0.1", "::1"], Delivered, &[0, 1]),
+        (Some(Ipv4), &["::1"], Deferred, &[0]),
+        (Some(Ipv6), &["127.0.0.1"], Deferred, &[0]),
+    ];
+    for (family, addresses, kind, connections) in cases {
+        let all = (10..)
+            .zip(addresses)
+            .map(|(n, address)| (n, *address, good.clone()));
+        let (servers, mut bench) = exchanges(all.collect(), &authority).await;
+        bench.engine.options.address_family = family;
+        let outcomes = bench.deliver(lease(&[BOB])).await;
+        let names_setting = outcomes[0].reply.text.contains("delivery.addressFamily");
+        assert_eq!(names_setting, kind == Deferred, "{outcomes:?}");
+        assert_eq!(kinds(outcomes), [kind], "{family:?} {addresses:?}");
+        let seen: Vec<_> = servers.iter().map(|s| s.seen(|s| s.connections)).collect();
+        assert_eq!(seen, connections, "{family:?} {addresses:?}");
+    }
 }

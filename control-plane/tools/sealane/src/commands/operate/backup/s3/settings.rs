@@ -128,6 +128,13 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use http::{HeaderMap, Response};
+    use object_store::{
+        ClientOptions,
+        client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
+        multipart::MultipartStore,
+    };
+    use std::sync::{Arc, Mutex};
 
     const KEY: &str = "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret";
     const ROLE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE=token AWS_ROLE_ARN=role";
@@ -138,6 +145,51 @@ mod tests {
             all.find_map(|(key, value)| (key == name).then(|| value.to_owned()))
         };
         Environment(variable).builder()
+    }
+
+    /// A transport that keeps the header of each request, and answers as S3 does during an upload.
+    #[derive(Debug, Clone, Default)]
+    struct Recorder(Arc<Mutex<Vec<HeaderMap>>>);
+
+    impl HttpConnector for Recorder {
+        fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+            Ok(HttpClient::new(self.clone()))
+        }
+    }
+
+    #[tonic::async_trait]
+    impl HttpService for Recorder {
+        async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+            self.0.lock().unwrap().push(request.headers().clone());
+            let body = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+            let response = Response::builder().header("etag", "\"1\"");
+            Ok(response.body(body.to_owned().into()).unwrap())
+        }
+    }
+
+    #[tokio::test]
+    async fn each_part_has_a_checksum_unless_that_is_switched_off() {
+        // The SHA-256 of "abc" (FIPS 180-2 appendix B.1).
+        const DIGEST: &str = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
+        for (others, expected) in [
+            ("", [Some("SHA256"), Some(DIGEST)]),
+            ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", [None; 2]),
+        ] {
+            let variables = format!("{KEY} AWS_ENDPOINT_URL=https://127.0.0.1 {others}");
+            let (builder, recorder) = (builder(&variables).unwrap(), Recorder::default());
+            let builder = builder.with_http_connector(recorder.clone());
+            let (store, key) = (builder.with_bucket_name("b").build().unwrap(), "k".into());
+            let id = store.create_multipart(&key).await.unwrap();
+            store.put_part(&key, &id, 0, "abc".into()).await.unwrap();
+
+            let requests = recorder.0.lock().unwrap();
+            let field = |n: usize, name: &str| requests[n].get(name).map(|v| v.to_str().unwrap());
+            let sent = [
+                field(0, "x-amz-checksum-algorithm"),
+                field(1, "x-amz-checksum-sha256"),
+            ];
+            assert_eq!(sent, expected, "{others}");
+        }
     }
 
     #[test]
