@@ -78,7 +78,7 @@ def parsed(content):
 def clinic(programs, tmp_path_factory):
     with (
         start_cluster(programs, tmp_path_factory.mktemp("clinic"), RECORDS) as cluster,
-        tenants.provider(cluster) as provider,
+        tenants.provider(cluster.variables()["MX_ADDR"].split(",")[0], cluster.next_hop) as provider,
         smime.authority(tmp_path_factory.mktemp("ca")) as ca,
     ):
         yield Clinic(cluster, provider, ca)

@@ -1,24 +1,19 @@
 """The examples of the manual, run in a shell as a reader would after `make run`."""
 
 import json
-import pathlib
-import re
 import shlex
 import sys
 
 import pytest
 from harness import process
+from harness.manual import Page
 
-DOCS = pathlib.Path(__file__).parents[3] / "docs"
 RECIPIENT = "ann@example.com"
 SOURCE = ". .run/cluster.env\n"
 
 
 def example(page, containing):
-    """Returns the only code block of a page that contains a text."""
-    blocks = re.findall(r"^```\w*\n(.*?)^```$", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
-    (block,) = (block for block in blocks if containing in block)
-    return block
+    return Page(page).block(containing)
 
 
 @pytest.fixture

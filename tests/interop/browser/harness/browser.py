@@ -22,10 +22,10 @@ ARGUMENTS = [
     "--disable-sync",
     "--disable-dev-shm-usage",
     "--hide-scrollbars",
-    # Nothing but loopback can be reached, whatever a page asks for.
     "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost, EXCLUDE *.localhost",
 ]
+# Nothing but loopback and the hosts that a test names can be reached, whatever a page asks for.
+RESOLVER_RULES = ["MAP * ~NOTFOUND", "EXCLUDE 127.0.0.1", "EXCLUDE localhost", "EXCLUDE *.localhost"]
 WIDTHS = {"wide": 1280, "narrow": 400}
 HEIGHT = 800
 MAX_SCREENSHOT_HEIGHT = 4000
@@ -224,11 +224,12 @@ def _program(name):
 
 
 @contextlib.contextmanager
-def browser(folder, screenshots):
-    """Starts Chromium with an empty profile. `screenshots` is a folder, or None."""
+def browser(folder, screenshots, hosts=()):
+    """Starts Chromium with an empty profile. `screenshots` is a folder or None, and `hosts` has names with addresses."""
+    rules = ", ".join([*(f"MAP {name} {address}" for name, address in hosts), *RESOLVER_RULES])
     options = webdriver.ChromeOptions()
     options.binary_location = _program("chromium")
-    for argument in [*ARGUMENTS, f"--user-data-dir={folder / 'profile'}"]:
+    for argument in [*ARGUMENTS, f"--host-resolver-rules={rules}", f"--user-data-dir={folder / 'profile'}"]:
         options.add_argument(argument)
     if os.geteuid() == 0:
         options.add_argument("--no-sandbox")

@@ -22,8 +22,8 @@ REJECTIONS = {
 class NextHop:
     """A handler for aiosmtpd that keeps the mail of each recipient in memory."""
 
-    def __init__(self):
-        self.port = process.free_port()
+    def __init__(self, port):
+        self.port = port
         self._mailboxes = collections.defaultdict(list)
 
     async def handle_RCPT(self, _server, _session, envelope, address, _options):
@@ -62,13 +62,13 @@ def text_of(mail):
 
 
 @contextlib.contextmanager
-def next_hop(folder):
-    handler = NextHop()
+def next_hop(folder, host="127.0.0.1", port=None):
+    handler = NextHop(port or process.free_port())
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*process.self_signed_certificate(folder / "next-hop", "<img src=x onerror=alert(1)>"))
     controller = Controller(
         handler,
-        hostname="127.0.0.1",
+        hostname=host,
         port=handler.port,
         ready_timeout=wait.TIMEOUT_SECONDS,
         server_hostname="mx.partner.example",

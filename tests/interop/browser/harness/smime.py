@@ -45,13 +45,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 class Authority(http.server.ThreadingHTTPServer):
     """Issues certificates, and serves the bytes in `crl`. Each certificate is newer than the one before."""
 
-    def __init__(self, folder):
-        super().__init__(("127.0.0.1", 0), _Handler)
+    def __init__(self, folder, host):
+        super().__init__((host, 0), _Handler)
         self.folder = folder
         self._issued_at = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)
         (folder / "config").write_text(CONFIG)
         (folder / "index").touch()
-        self.openssl("req -x509 -newkey rsa:2048 -noenc -subj /CN=CA -keyout root.key -out root.pem")
+        self.openssl("req -x509 -newkey rsa:2048 -noenc -days 3650 -subj /CN=CA -keyout root.key -out root.pem")
         self.root = (folder / "root.pem").read_text()
         self.publish()
         (folder / "nss").mkdir()
@@ -75,7 +75,7 @@ class Authority(http.server.ThreadingHTTPServer):
         self.openssl(
             f"req -new -newkey rsa:2048 -noenc -subj /CN={name} -keyout {name}.key -out request"
             f" -addext subjectAltName=email:{address} -addext keyUsage={usage} -addext extendedKeyUsage=emailProtection"
-            f" -addext crlDistributionPoints=URI:http://127.0.0.1:{self.server_port}/ca.crl"
+            f" -addext crlDistributionPoints=URI:http://{self.server_address[0]}:{self.server_port}/ca.crl"
         )
         self.openssl(f"ca -config config -batch -in request -startdate {self._issued_at:%Y%m%d%H%M%SZ} -out {name}.pem")
         self.openssl(f"pkcs12 -export -in {name}.pem -inkey {name}.key -name {name} -passout pass:{PASSWORD} -out {name}.p12")
@@ -125,8 +125,8 @@ class Authority(http.server.ThreadingHTTPServer):
 
 
 @contextlib.contextmanager
-def authority(folder):
-    with Authority(folder) as server:
+def authority(folder, host="127.0.0.1"):
+    with Authority(folder, host) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield server

@@ -43,11 +43,17 @@ scache unix - - n - 1 scache
 
 
 class Provider:
-    """Sends its tenants' outgoing mail to the cluster. The cluster's next hop stands for its mailboxes."""
+    """Sends its tenants' outgoing mail to `mx`, a relay's HOST:PORT. The next hop `mailboxes` stands for its mailboxes.
 
-    def __init__(self, folder, cluster):
+    With `public_host`, the connector listens on port 25 of that address. It trusts the CA in the file `relay_ca` too.
+    """
+
+    def __init__(self, folder, mx, mailboxes, public_host=None, relay_ca=None):
         self.folder = folder
+        self.hosts = dict.fromkeys(WAYS, "127.0.0.1")
         self.ports = {way: process.free_port() for way in WAYS}
+        if public_host:
+            self.hosts["connector"], self.ports["connector"] = public_host, 25
         self.ca, self.certificate = folder / "ca.crt", folder / "tls.pem"
         new = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc")
         process.run(*new, "-subj", "/CN=CA", "-keyout", "ca.key", "-out", self.ca, cwd=folder)
@@ -55,12 +61,13 @@ class Provider:
             process.run(
                 *(*new, "-subj", f"/CN={name}", "-keyout", f"{stem}.key", "-out", f"{stem}.crt"),
                 *("-CA", self.ca, "-CAkey", "ca.key", "-addext", "basicConstraints=CA:false"),
-                *("-addext", f"subjectAltName=DNS:{name},IP:127.0.0.1"),
+                *("-addext", f"subjectAltName=DNS:{name},DNS:*.{name},IP:127.0.0.1"),
                 cwd=folder,
             )
         self.certificate.write_text((folder / "tls.key").read_text() + (folder / "tls.crt").read_text())
-        relay = "smtp:[{}]:{}".format(*cluster.variables()["MX_ADDR"].split(",")[0].split(":"))
-        (folder / "main.cf").write_text(self._settings(cluster, relay))
+        (folder / "clients.crt").write_text(self.ca.read_text() + (relay_ca.read_text() if relay_ca else ""))
+        relay = "smtp:[{}]:{}".format(*mx.split(":"))
+        (folder / "main.cf").write_text(self._settings(mailboxes, relay))
         (folder / "master.cf").write_text(self._services(relay))
         for name in ("queue", "data"):
             (folder / name).mkdir()
@@ -68,7 +75,7 @@ class Provider:
         # Postfix waits before it reads a file that is less than two seconds old.
         process.run("touch", "-d", "1 minute ago", "main.cf", "master.cf", cwd=folder)
 
-    def _settings(self, cluster, relay):
+    def _settings(self, mailboxes, relay):
         def stamps(values):
             fields = zip(("Id", "AuthAs", "FromEntityHeader"), values, strict=True)
             return " ".join(f"check_client_access static:{{PREPEND Stamp-{name}: {value}}}" for name, value in fields)
@@ -81,18 +88,21 @@ maillog_file = {self.folder}/log
 maillog_file_prefixes = {self.folder}
 myhostname = {NAME}
 mydestination =
+relay_domains = clinic.example
+relay_transport = smtp
+smtpd_client_event_limit_exceptions = static:all
 alias_maps =
 inet_interfaces = 127.0.0.1
 inet_protocols = ipv4
 mynetworks = 127.0.0.0/8
-relayhost = [127.0.0.1]:{cluster.next_hop.port}
+relayhost = [127.0.0.1]:{mailboxes.port}
 smtp_dns_support_level = disabled
 smtp_host_lookup = native
 smtp_tls_security_level = encrypt
 smtp_tls_chain_files = {self.certificate}
 smtpd_peername_lookup = no
 smtpd_tls_chain_files = {self.certificate}
-smtpd_tls_CAfile = {self.ca}
+smtpd_tls_CAfile = {self.folder}/clients.crt
 local_header_rewrite_clients =
 header_checks = regexp:{{ {{/^X-MS-Exchange-CrossTenant-/ IGNORE}}, {{/^Stamp-(.*)/ REPLACE X-MS-Exchange-CrossTenant-$$1}} }}
 srs = regexp:{{ {{/^([^=]*)@(.*)/ bounces+SRS=44ldt=IX=$$2=$$1@clinic.example}} }}
@@ -106,11 +116,11 @@ mailboxes = check_recipient_access inline:{{ {{nobody@clinic.example = 550 5.4.1
         options["connector"][1:] = [
             *("smtpd_tls_security_level=encrypt", "smtpd_tls_req_ccert=yes", "smtpd_recipient_restrictions=$mailboxes")
         ]
-        lines = (f"127.0.0.1:{self.ports[way]} inet n - n - - smtpd -o {' -o '.join(options[way])}\n" for way in WAYS)
+        lines = (f"{self.hosts[way]}:{self.ports[way]} inet n - n - - smtpd -o {' -o '.join(options[way])}\n" for way in WAYS)
         return "".join(lines) + DAEMONS
 
     def smtp(self, way):
-        return smtplib.SMTP("127.0.0.1", self.ports[way], "client.example", wait.TIMEOUT_SECONDS)
+        return smtplib.SMTP(self.hosts[way], self.ports[way], "client.example", wait.TIMEOUT_SECONDS)
 
     def tls(self, ca):
         """Returns a context with the provider's certificate, for a session that Postfix cannot be made to hold."""
@@ -120,12 +130,12 @@ mailboxes = check_recipient_access inline:{{ {{nobody@clinic.example = 550 5.4.1
 
 
 @contextlib.contextmanager
-def provider(cluster):
+def provider(mx, mailboxes, **options):
     """Needs root. Postfix's own account cannot enter the folders of pytest."""
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         folder.chmod(0o755)
-        running = Provider(folder, cluster)
+        running = Provider(folder, mx, mailboxes, **options)
         process.run("postfix", "-c", folder, "start")
         try:
             yield running
