@@ -48,6 +48,8 @@
 #   make deb                      the same as a Debian package, and the package sealane-sendmail
 #   make test-deb                 install those packages on bare Debians, relay mail, grow to three machines, and
 #                                 switch a satellite from Postfix, as root; not part of the gate
+#   make test-recipes             follow the manual's recipes with that package on bare Debians, as root; TESTS=WORD runs
+#                                 some; not part of the gate
 #   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
 #                                 no Docker engine
 #   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
@@ -272,11 +274,17 @@ dist: packages-dist test-manual
 	$(call release-of,$(LOCAL) --bin operator --bin sealane-probe)
 	@.ci/dist "$(PACKED)" "$(TARGET)"
 
-# The bare Debians of these three are made once, and stay in ~/.cache/sealane/debian.
+# The bare Debians of these targets are made once, and stay in ~/.cache/sealane/debian.
 test-deb: packages-dist
 	$(call release-of,$(PRODUCT))
 	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/debian/check "$$package" && tests/release/debian/boot "$$package" && \
 	  sendmail=$$(.ci/deb-sendmail "$(TARGET)/release/package") && tests/release/debian/boot "$$package" "$$sendmail"
+
+.PHONY: test-recipes
+test-recipes: packages-dist packages-test
+	@tests/scripts/install-packages procps
+	$(call release-of,$(PRODUCT))
+	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/recipes/run "$$package" $(if $(TESTS),-k "$(TESTS)")
 
 test-archive: packages-dist
 	$(call release-of,$(LOCAL))
