@@ -143,11 +143,11 @@ impl PolicySnapshot {
         self.replace(envelope, group, &new);
         new.iter().for_each(|(n, _)| plan.extend_to(number, *n));
         let recipients = numbers.iter().filter_map(|n| recipient(envelope, *n));
-        let members = Mail::new(submitter, &sender, recipients.collect());
-        self.store_pending(&members, &mut plan);
+        let mail = Mail::new(submitter, &sender, recipients.collect());
+        self.store_pending(&mail, &mut plan);
         let mail = Mail {
             stored: Some(&plan),
-            ..members
+            ..mail
         };
         if let Some(protection) = self.plan_protection(&mail) {
             let recipients = mail.recipients;
@@ -156,11 +156,19 @@ impl PolicySnapshot {
                 plan.protecting_domain = protection.domain.to_string();
             }
         }
-        if let Some((_, first)) = second_copy {
-            plan.extend_to(first, number);
-            let nodes = plan.paths.iter_mut();
-            for node in nodes.filter(|node| node.recipients.contains(&first)) {
-                node.recipients.push(number);
+        // A mailbox with a second copy, from this group or an earlier one, is owed the same under both numbers.
+        let identities = members.mailboxes.iter().map(|m| self.domains().identity(m));
+        let planned: HashMap<_, _> = identities.zip(numbers.iter().copied()).collect();
+        for other in FinalRecipient::all(&envelope.recipients) {
+            let first = planned.get(&self.domains().identity(&other.mailbox));
+            let Some(&first) = first.filter(|first| **first != other.number) else {
+                continue;
+            };
+            plan.extend_to(first, other.number);
+            for node in &mut plan.paths {
+                if node.recipients.contains(&first) && !node.recipients.contains(&other.number) {
+                    node.recipients.push(other.number);
+                }
             }
         }
         envelope.plan = Some(plan);
