@@ -10,7 +10,7 @@ mod warnings;
 pub use draft::{Draft, DraftError, Scope};
 pub use expiry::expiring;
 pub use password::verifier;
-pub use warnings::{stored_warnings, warnings};
+pub use warnings::{answered_warnings, stored_warnings, warnings};
 
 use sealane_cluster_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
 use sealane_policy::{

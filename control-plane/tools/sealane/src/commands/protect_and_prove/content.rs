@@ -44,12 +44,13 @@ pub(crate) enum ContentCommand {
     /// Print a Protection document with the S/MIME keys of PKCS #12 files (.p12, .pfx).
     ///
     /// Each key signs for the addresses in its certificate. The output has the private keys in
-    /// clear. When it is applied, it replaces the whole Protection document of the domain.
+    /// clear. When it is applied, it replaces the whole Protection document of the domain,
+    /// including its rules for encryption. To add a user's key, run `sealane keys add` instead.
     ///
     /// If a file has a password, it is asked for on the terminal, or read from --password-file or
     /// the first line of standard input.
     ///
-    /// Example: sealane content import ann.p12 bob.p12 | sealane policy apply -f -
+    /// Example: sealane content import --default example.p12 >protection.yaml
     Import(import::ImportArgs),
 }
 

@@ -294,7 +294,7 @@ async fn rotate(
         }
         if args.no_wait {
             eprintln!(
-                "not published yet: {missing}. Nothing is signed with the new keys: run the same command again when it is"
+                "not published yet: {missing}. Nothing is signed with the new keys: run the same command again once DNS has them"
             );
             if json {
                 say!("{}", summary(&document));

@@ -3,7 +3,7 @@ use super::{current, files::Files, replay, wait};
 use crate::{Connection, Output, connect::call_error};
 use clap::Args;
 use sealane_admin_client::policy::{self, Draft, replay::Replay};
-use sealane_policy::{describe_change, unknown_submitters};
+use sealane_policy::{describe_change, document_key, unknown_submitters};
 use sealane_wire::v1;
 use serde_json::{Value, json};
 use std::{fmt::Display, io::Write};
@@ -62,9 +62,13 @@ pub(super) async fn run(
         None => Default::default(),
     };
     // The file may be only a part of the policy.
-    if !unknown_submitters(&documents, &[]).is_empty() {
-        let stored = current(connection).await?.documents;
+    let may_be_answered = warnings.iter().any(|text| text.starts_with("Protection/"));
+    if may_be_answered || !unknown_submitters(&documents, &[]).is_empty() {
+        let mut stored = current(connection).await?.documents;
         warnings.extend(unknown_submitters(&documents, &stored));
+        stored.retain(|document| !args.remove.contains(&document_key(document)));
+        let answered = policy::answered_warnings(&documents, stored);
+        warnings.retain(|text| !answered.contains(text));
     }
     let request = v1::PolicyApplyRequest {
         documents,

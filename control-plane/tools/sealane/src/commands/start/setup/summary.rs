@@ -96,7 +96,13 @@ impl SetupSummary {
                 "\n{restored}\nsealane doctor checks the DNS records of the restored domains.\n"
             );
         }
-        text += "\nPublish these DNS records:\n\n";
+        text += match self.tenant_steps {
+            Some(_) => {
+                "\nPublish these DNS records, but MX only in the last step below. Keep your present SPF record, and add\n\
+                 the relay to it:\n\n"
+            }
+            None => "\nPublish these DNS records:\n\n",
+        };
         text += &zone(&self.records);
         text += "\n";
         if self.stage == Stage::Running {

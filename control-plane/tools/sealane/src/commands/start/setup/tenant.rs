@@ -273,7 +273,7 @@ impl Tenant {
             .collect();
         format!(
             "\nMail for the tenant goes to {}. If the provider shows another MX record, correct the route in {POLICY}.\n\
-             Get a certificate from a public CA, and publish the records above except MX, and those of `sealane dkim records`.\n\
+             The relay's certificate must be from a public CA. Also publish the records of `sealane dkim records`.\n\
              {place}:\n{numbered}\nThen run: sealane doctor\n",
             self.host
         )
