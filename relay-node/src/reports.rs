@@ -19,7 +19,7 @@ mod task;
 mod upload;
 
 pub(crate) use dmarc_counter::DmarcCounter;
-pub(crate) use inbox::Inbox;
+pub(crate) use inbox::{Inbox, Reading};
 pub(crate) use sessions::Sessions;
 pub(crate) use task::{Context, run};
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! The records of TLS and DMARC reports, as relays and the state machine both handle them.
 use crate::v1::{self, ReportKind, unread_reports::Cause};
 use prost::Message;
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 /// The `listener` in the entry record of an outgoing report.
 pub const TLS_LISTENER: &str = "tls-report";
@@ -28,24 +31,36 @@ pub fn is_kept(day: u32, today: u32) -> bool {
     (today.saturating_sub(RETENTION_DAYS)..=today.saturating_add(1)).contains(&day)
 }
 
+/// Whether the lower-case `name` is `domain` or lies below it. A leading dot of `domain` does not count.
+pub fn is_within(name: &str, domain: &str) -> bool {
+    let labels = name.strip_suffix(domain.trim_start_matches('.'));
+    labels.is_some_and(|labels| labels.is_empty() || labels.ends_with('.'))
+}
+
 /// Returns the number of messages in `rows`.
 pub fn messages(rows: &[v1::DmarcRow]) -> u64 {
     (rows.iter()).fold(0, |sum, row| sum.saturating_add(row.messages))
 }
 
-/// Joins equal rows, and puts the busiest first. Rows beyond `max_bytes` lose their source and their
-/// identifiers, so that few remain of them and every sum stays right.
+/// Joins equal rows. Rows beyond `max_bytes` lose their source and their identifiers, so that few remain
+/// of them and every sum stays right. The busiest are kept, but first the failures of sources whose other
+/// mail passes: those are the domain's own servers, which a flood of forgeries must not hide.
 pub fn compact(rows: Vec<v1::DmarcRow>, max_bytes: usize) -> Vec<v1::DmarcRow> {
     let mut room = max_bytes;
-    let fitted = join(rows).into_iter().map(|row| {
-        match room.checked_sub(row.encoded_len() + ROW_OVERHEAD) {
-            Some(left) => {
-                room = left;
-                row
-            }
-            None => row.without_source(),
-        }
-    });
+    let mut rows = join(rows);
+    let passing = rows.iter().filter(|row| row.passes());
+    let genuine: BTreeSet<String> = passing.map(|row| row.source_ip.clone()).collect();
+    rows.sort_by_key(|row| row.passes() || !genuine.contains(&row.source_ip));
+    let fitted =
+        rows.into_iter().map(
+            |row| match room.checked_sub(row.encoded_len() + ROW_OVERHEAD) {
+                Some(left) => {
+                    room = left;
+                    row
+                }
+                None => row.without_source(),
+            },
+        );
     join(fitted)
 }
 
@@ -82,6 +97,14 @@ impl v1::DmarcRow {
 }
 
 impl v1::ReceivedDmarcReport {
+    /// Returns the domain in whose name the mail of `row` was sent, which may lie below that of the report.
+    pub fn author<'a>(&'a self, row: &'a v1::DmarcRow) -> &'a str {
+        match is_within(&row.header_from, &self.domain) {
+            true => &row.header_from,
+            false => &self.domain,
+        }
+    }
+
     /// Returns the day under which the report is shown: that of the middle of its period.
     pub fn day(&self) -> u32 {
         day_of(self.begin_s.midpoint(self.end_s).saturating_mul(1000))
@@ -148,5 +171,12 @@ mod tests {
         assert!(named.len() < 20 && rest.len() == 2, "{rows:?}");
         let passing: Vec<_> = rows.iter().filter(|r| r.passes()).cloned().collect();
         assert_eq!((messages(&rows), messages(&passing)), (501_500, 251_500));
+        let failure = v1::DmarcRow {
+            messages: 1,
+            is_spf_aligned: false,
+            ..row(2)
+        };
+        let flooded = (1..=1000).map(row).chain([failure.clone()]);
+        assert!(compact(flooded.collect(), 300).contains(&failure));
     }
 }

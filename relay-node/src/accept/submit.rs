@@ -240,8 +240,10 @@ impl Enqueue {
                 .await
         };
         self.withdraw_pieces(&settled);
-        if let Ok(durable) = &settled {
-            handover.accepted(&submission, durable, &mut self.sent);
+        if let Ok(durable) = &settled
+            && let Some(reading) = handover.accepted(&submission, durable, &mut self.sent)
+        {
+            Box::pin(reading.finish()).await;
         }
         self.outcome(settled)
     }
@@ -289,7 +291,10 @@ impl Enqueue {
                     if let Ok(durable) = &settled {
                         self.sent.push(&first);
                         self.sent.push(&rest);
-                        handover.accepted(&submission, durable, &mut self.sent);
+                        let reading = handover.accepted(&submission, durable, &mut self.sent);
+                        if let Some(reading) = reading {
+                            Box::pin(reading.finish()).await;
+                        }
                     }
                     return self.outcome(settled);
                 }

@@ -4,14 +4,16 @@ use sealane_client::Submission;
 use sealane_policy::PolicySnapshot;
 use sealane_reports::registered_domain;
 use sealane_smtp::xtext;
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::{DomainName, Mailbox, MessageId};
 use sealane_wire::v1::{self, ReportKind, unread_reports::Cause};
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 /// The number of unread messages, and their bytes. Further ones are delivered, but not read.
 const CHANNEL_CAPACITY: usize = 4096;
 const MAX_UNREAD_BYTES: usize = 32 << 20;
+/// How long the reply to a DMARC report waits for the report to be stored.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The length from which a name in an entry record may have been cut.
 const CUT_NAME_BYTES: usize = 190;
 
@@ -27,6 +29,7 @@ pub(crate) struct Inbox {
 /// A message to a report address.
 #[derive(Debug)]
 pub(crate) struct Arrival {
+    pub(super) message_id: MessageId,
     pub(super) kind: ReportKind,
     /// The domain of that address.
     pub(super) domain: String,
@@ -36,6 +39,19 @@ pub(crate) struct Arrival {
     pub(super) content: Result<Vec<Bytes>, Cause>,
     pub(super) policy: Arc<PolicySnapshot>,
     _bytes: Option<OwnedSemaphorePermit>,
+    /// Ends the wait of a [`Reading`] when it is dropped.
+    _done: oneshot::Sender<()>,
+}
+
+/// A DMARC report that is being read. Its sender gets 250 only afterwards, and so sends it again if this relay dies.
+#[derive(Debug)]
+pub(crate) struct Reading(oneshot::Receiver<()>);
+
+impl Reading {
+    /// Waits until the report has been stored or given up, but not so long that its sender would time out.
+    pub(crate) async fn finish(self) {
+        let _ = tokio::time::timeout(STORE_TIMEOUT, self.0).await;
+    }
 }
 
 /// The channel of incoming report messages.
@@ -54,10 +70,13 @@ impl Inbox {
 
     /// Queues an accepted message for parsing if it is addressed to a report address. `pieces` is its
     /// content, unless that was too large to be kept.
-    pub(crate) fn offer(&self, submission: &Submission, pieces: Option<&[Bytes]>) {
-        let Some(policy) = self.policy.borrow().clone() else {
-            return;
-        };
+    pub(crate) fn offer(
+        &self,
+        submission: &Submission,
+        pieces: Option<&[Bytes]>,
+    ) -> Option<Reading> {
+        let policy = self.policy.borrow().clone()?;
+        let mut reading = None;
         for kind in [ReportKind::Tls, ReportKind::Dmarc] {
             let Some(domain) = addressed_domain(&policy, &submission.envelope, kind) else {
                 continue;
@@ -70,7 +89,12 @@ impl Inbox {
             let size = u32::try_from(submission.size).unwrap_or(u32::MAX);
             let reserve = |_| self.bytes.clone().try_acquire_many_owned(size);
             let reserved = pieces.and_then(|p| reserve(p).map_err(|_| Cause::TooMany));
+            let (done, finished) = oneshot::channel();
+            if kind == ReportKind::Dmarc && reserved.is_ok() {
+                reading = Some(Reading(finished));
+            }
             let arrival = Arrival {
+                message_id: submission.id,
                 kind,
                 domain,
                 reporter,
@@ -81,11 +105,13 @@ impl Inbox {
                     .map(<[_]>::to_vec),
                 policy: policy.clone(),
                 _bytes: reserved.ok(),
+                _done: done,
             };
             if self.reports.try_send(arrival).is_err() {
                 tracing::warn!(message_id = %submission.id, "a report is not read, because too many wait");
             }
         }
+        reading
     }
 }
 

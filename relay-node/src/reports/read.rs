@@ -12,7 +12,7 @@ use sealane_wire::{
     reports::{MAX_RECEIVED_BYTES, compact},
     v1::{self, ReportKind, unread_reports::Cause},
 };
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 /// How often a report is offered to the control plane, and the pause between. That outlasts a failover.
 const MAX_ATTEMPTS: u32 = 12;
@@ -21,17 +21,37 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Reads and stores the reports that arrive, until their channel is closed.
 pub(crate) async fn keep(mut arrived: Arrived, store: &impl Store) {
     while let Some(arrival) = arrived.recv().await {
-        let domain = arrival.domain.clone();
-        let reading = pin!(blocking::run(move || match arrival.kind {
-            ReportKind::Tls => tls_requests(&arrival),
-            ReportKind::Dmarc => dmarc_requests(&arrival),
+        let arrival = Arc::new(arrival);
+        let (
+            shared,
+            Arrival {
+                domain,
+                reporter,
+                message_id,
+                ..
+            },
+        ) = (arrival.clone(), &*arrival);
+        let reading = pin!(blocking::run(move || match shared.kind {
+            ReportKind::Tls => tls_requests(&shared),
+            ReportKind::Dmarc => dmarc_requests(&shared),
         }));
         let Ok(Ok(requests)) = contain(Scope::Report, reading).await else {
             continue;
         };
         for request in requests {
-            if let Err(error) = add(store, request).await {
-                tracing::warn!(domain, error = %format!("{error:#}"), "report not kept");
+            let unread = request.dmarc.as_ref().and_then(|day| day.unread.first());
+            let cause = unread.map(|unread| unread.cause().as_str_name());
+            match (add(store, request).await, cause) {
+                (Err(error), _) => {
+                    tracing::warn!(domain, %message_id, error = %format!("{error:#}"), "report not kept");
+                }
+                (Ok(()), Some(cause)) => {
+                    tracing::info!(domain, reporter, %message_id, cause, "DMARC report not counted")
+                }
+                (Ok(()), None) if arrival.kind == ReportKind::Dmarc => {
+                    tracing::info!(domain, reporter, %message_id, "DMARC report received");
+                }
+                (Ok(()), None) => {}
             }
         }
     }
@@ -109,7 +129,6 @@ fn dmarc_requests(arrival: &Arrival) -> Vec<v1::AddTlsReportRequest> {
         };
         match owned {
             Ok((owner, mut report)) => {
-                tracing::info!(domain = report.domain, reporter, "DMARC report received");
                 report.rows = compact(report.rows, MAX_RECEIVED_BYTES);
                 owner.clone_into(&mut received.domain);
                 received.reports.push(report);

@@ -7,7 +7,11 @@ pub use summary::{Reporter, Summary, Tally, Unread};
 
 use crate::dns::stored;
 use sealane_cluster_admin::{CallError, Cluster};
-use sealane_wire::v1::{self, transport_client::TransportClient};
+use sealane_reports::registered_domain;
+use sealane_wire::{
+    reports::is_within,
+    v1::{self, transport_client::TransportClient},
+};
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 /// The reports about a period, as the cluster stores them.
@@ -18,6 +22,30 @@ pub struct Received {
     pub days: Vec<v1::ReceivedDmarcDay>,
     /// The host names and addresses from which the cluster sends mail.
     pub own_sources: BTreeSet<String>,
+}
+
+impl Received {
+    /// Keeps only what one reporter has sent. `name` may lie below the reporter's registered domain.
+    pub fn keep_reporter(&mut self, name: &str) {
+        let name = stored(name);
+        (self.days).retain(|day| day.reporter == registered_domain(&name));
+    }
+}
+
+/// Keeps only the mail in the name of `domain` and its subdomains.
+pub fn keep_domain(days: &mut Vec<v1::ReceivedDmarcDay>, domain: &str) {
+    let domain = stored(domain);
+    for day in &mut *days {
+        day.reports.retain_mut(|report| {
+            let is_whole = is_within(&report.domain, &domain);
+            let mut rows = std::mem::take(&mut report.rows);
+            rows.retain(|row| is_within(report.author(row), &domain));
+            report.rows = rows;
+            is_whole || !report.rows.is_empty()
+        });
+        day.unread.retain(|_| is_within(&day.domain, &domain));
+    }
+    days.retain(|day| !day.reports.is_empty() || !day.unread.is_empty());
 }
 
 /// Returns the reports about today and the `days` before it, for one domain or for all that the caller may
@@ -46,6 +74,9 @@ pub async fn fetch(
         all.extend(page.days);
         own_sources.extend(page.own_sources);
         if page.cursor.is_empty() {
+            if let Some(domain) = domain {
+                keep_domain(&mut all, domain);
+            }
             return Ok(Received {
                 period: page.today.saturating_sub(days)..=page.today,
                 days: all,

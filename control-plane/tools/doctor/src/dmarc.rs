@@ -59,6 +59,12 @@ pub async fn own_addresses(
             )),
         }
     }
+    if sources
+        .iter()
+        .all(|source| source.parse::<IpAddr>().is_ok())
+    {
+        unknown.push("No relay is running, so its mail is not recognised as ours.".to_owned());
+    }
     (addresses, unknown)
 }
 
@@ -98,7 +104,7 @@ pub async fn check(
             Ok(received) => {
                 let (own, unknown) = own_addresses(name_server, &received.own_sources).await;
                 all.extend(evaluate(&Summary::of(&received.days, &own)));
-                let help = "publish the address from which it sends";
+                let help = "a running relay's hostname must have the address from which it sends";
                 all.extend(unknown.into_iter().map(|text| warn(SUBJECT, text, help)));
             }
             Err(e) => all.push(warn(SUBJECT, format!("not checked: {e}"), "try again")),
@@ -129,16 +135,16 @@ fn evaluate(summary: &Summary) -> Vec<Finding> {
     if summary.own.failing == 0 {
         let passing = Count(summary.own.passing);
         let text = format!(
-            "in the last {DAYS} days, {passing} messages from our own addresses passed, and none failed"
+            "in the last {DAYS} days, {passing} messages from our own addresses passed, and no listed one failed"
         );
         return vec![ok(SUBJECT, text)];
     }
     let warning = |source: &Source| {
         let text = format!(
-            "{} messages of {} from our address {} failed in the last {DAYS} days (SPF: {}; DKIM: {}), according to {}",
-            Count(source.messages),
+            "mail of {} from our address {} failed in the last {DAYS} days (messages: {}; SPF: {}; DKIM: {}), according to {}",
             source.domain,
             source.label(),
+            Count(source.messages),
             source.spf,
             source.dkim,
             source.reporters_text(),

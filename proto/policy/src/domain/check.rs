@@ -49,7 +49,7 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
         local_part("tlsReports", &x.tls_reports)?;
     }
     if !x.dmarc_reports.is_empty() {
-        local_part("dmarcReports", &x.dmarc_reports)?;
+        dmarc_address(&x.dmarc_reports)?;
     }
     mta_sts::check(x)?;
     x.letters.as_deref().map_or(Ok(()), letters::check)?;
@@ -57,6 +57,18 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
         name_is_domain("trustedSealers", sealer)?;
     }
     x.route.as_ref().map_or(Ok(()), route::check)
+}
+
+/// Refuses what is rather a slip than a local part, because nobody would notice that no reports arrive.
+fn dmarc_address(text: &str) -> Result<(), FieldError> {
+    let is_plain = text
+        .bytes()
+        .all(|b| b.is_ascii_alphanumeric() || b"._+-".contains(&b));
+    if !is_plain || ["true", "false"].contains(&text) {
+        let why = format!("{text:?}: write what stands before the @, such as dmarc-reports");
+        return err("dmarcReports", why);
+    }
+    local_part("dmarcReports", text)
 }
 
 fn local_part(field: &str, text: &str) -> Result<(), FieldError> {

@@ -13,19 +13,29 @@ fn with_parents(domain: &str) -> impl Iterator<Item = &str> {
 impl ServedDomains {
     /// Whether this mailbox is the `tlsReports` or the `dmarcReports` address of a served domain.
     pub fn takes_reports(&self, mailbox: &Mailbox, kind: ReportKind) -> bool {
-        self.of(mailbox).is_some_and(|served| match kind {
-            ReportKind::Dmarc => served.is_dmarc_address(mailbox),
-            ReportKind::Tls => {
+        match kind {
+            ReportKind::Dmarc => self.lists_dmarc_address(mailbox).is_some(),
+            ReportKind::Tls => self.of(mailbox).is_some_and(|served| {
                 !served.tls_reports.is_empty() && served.tls_reports == local_part(mailbox)
-            }
+            }),
+        }
+    }
+
+    /// Returns whether the `dmarcReports` address to which `mailbox` leads is also a listed recipient, or `None` if it
+    /// leads to none.
+    fn lists_dmarc_address(&self, mailbox: &Mailbox) -> Option<bool> {
+        self.path(mailbox).find_map(|address| {
+            let served = self.of(&address)?;
+            served
+                .is_dmarc_address(&address)
+                .then(|| served.lists(&address))
         })
     }
 
     /// Whether this is a `dmarcReports` address that its document does not list as a recipient. It may
     /// have no mailbox, and reporters must not get a bounce every day for that.
     pub(crate) fn is_only_for_reports(&self, mailbox: &Mailbox) -> bool {
-        self.of(mailbox)
-            .is_some_and(|served| served.is_dmarc_address(mailbox) && !served.lists(mailbox))
+        self.lists_dmarc_address(mailbox) == Some(false)
     }
 
     /// Whether the mail for `mailbox` is counted in DMARC reports to its authors' domains.
@@ -89,6 +99,30 @@ mod tests {
             assert!(domains.takes_reports(&address, ReportKind::Dmarc));
             assert!(!domains.takes_reports(&address, ReportKind::Tls));
             assert_eq!(domains.is_only_for_reports(&address), is_only_for_reports);
+        }
+    }
+
+    #[test]
+    fn the_address_is_one_in_an_alias_domain_too() {
+        let policy = policy(
+            "kind: Domain\nname: a.example\ndmarcReports: d\n---\nkind: Domain\nname: b.example\naliasOf: a.example\n",
+        );
+        assert!(
+            policy
+                .domains()
+                .is_only_for_reports(&Mailbox::parse("d@b.example").unwrap())
+        );
+    }
+
+    #[test]
+    fn a_slip_is_no_address() {
+        for slip in ["true", "'mailto:dmarc'", "'a b'", "'*'"] {
+            let yaml = format!("kind: Domain\nname: a.example\ndmarcReports: {slip}\n");
+            let error = parse_yaml(&yaml, "t", &mut || [7; 16])
+                .err()
+                .unwrap()
+                .to_string();
+            assert!(error.contains("such as dmarc-reports"), "{error}");
         }
     }
 

@@ -121,6 +121,19 @@ impl Check for MailAuth {
             let why = Refusal::Authentication;
             return Err(Refused { reply, why });
         }
+        let is_for_reports = |to| {
+            envelope
+                .policy
+                .domains()
+                .takes_reports(to, ReportKind::Dmarc)
+        };
+        if report.facts.dmarc == "temperror"
+            && envelope.only_recipient().is_some_and(is_for_reports)
+        {
+            let text =
+                "A report counts only if it passes DMARC, and DNS does not answer: try again later";
+            return Err(Refused::new(Refusal::Authentication, 451, (4, 7, 26), text));
+        }
         message.results.sender = Some(report.facts);
         message.results.findings.extend(report.findings);
         Ok(Verdict::Accept)

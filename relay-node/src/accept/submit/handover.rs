@@ -4,7 +4,7 @@ use crate::{
     accept::crl_answers::RequestInbox,
     memory::body_cache::{BodyCache, Collected},
     queue::signing::SigningQueue,
-    reports::Inbox,
+    reports::{Inbox, Reading},
 };
 use sealane_client::{Content, DeliverClient, Durable, Submission};
 use sealane_wire::v1;
@@ -32,19 +32,25 @@ impl Handover {
     }
 
     /// Handles a message that has become durable: caches its body for a while and, if this relay
-    /// was granted the lease, starts its delivery.
+    /// was granted the lease, starts its delivery. The reply has to wait for the result, if there is one.
+    #[must_use]
     pub(crate) fn accepted(
         &self,
         submission: &Submission,
         durable: &Durable,
         body: &mut Collected,
-    ) {
-        self.reports.offer(submission, body.pieces());
+    ) -> Option<Reading> {
+        let reading = self.reports.offer(submission, body.pieces());
         // CRL requests are too small to be uploaded in pieces.
         if let Content::Inline(body) = &submission.content {
             self.requests.offer(submission, body);
         }
         self.kept.keep(durable.id(), body);
+        self.start_delivery(submission, durable);
+        reading
+    }
+
+    fn start_delivery(&self, submission: &Submission, durable: &Durable) {
         let Some(grant) = durable.grant() else {
             return;
         };

@@ -157,7 +157,7 @@ async fn set_clocks(cluster: &Cluster, seconds_ahead: i64) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_authenticated_dmarc_report_counts_and_doctor_names_our_failing_address()
 -> Result<()> {
-    let (cluster, nsd, _folder) = start(1, 1).await?;
+    let (mut cluster, nsd, _folder) = start(1, 1).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "dmarc@".to_owned(),
@@ -185,6 +185,9 @@ async fn only_an_authenticated_dmarc_report_counts_and_doctor_names_our_failing_
     ] {
         ensure!(send(&cluster, 0, author, "dmarc", &body).await? == 250);
     }
+    // A report that has got its 250 is stored.
+    cluster.kill("relay-node-1")?;
+    cluster.start("relay-node-1")?;
     let dns = nsd.address.to_string();
     wait::until("the sums", TIMEOUT, || async {
         let read = cluster

@@ -11,7 +11,7 @@ pub struct Source {
     pub name: String,
     /// Whether the cluster sends mail from this address.
     pub is_own: bool,
-    /// The domain whose DMARC record was applied.
+    /// The domain in From.
     pub domain: String,
     pub passes: bool,
     /// The results: "pass", "not aligned: esp.example", "softfail", "unsigned".
@@ -31,7 +31,7 @@ impl Source {
             .map(|ip: IpAddr| ip.to_canonical());
         let result = |is_aligned, first: Option<&v1::DmarcAuthResult>, absent: &str| match first {
             _ if is_aligned => "pass".to_owned(),
-            None if address.is_none() => "fail".to_owned(),
+            None if address.is_none() => "no pass".to_owned(),
             None => absent.to_owned(),
             Some(other) if other.result == "pass" => format!("not aligned: {}", other.domain),
             Some(other) if other.result.is_empty() || other.result == "none" => absent.to_owned(),

@@ -89,6 +89,8 @@ pub struct Summary {
     pub total: Tally,
     /// The part of `total` that came from our own addresses.
     pub own: Tally,
+    /// The failing messages whose source was not kept, and may have been ours.
+    pub unlisted: u64,
     /// The failing messages that receivers have rejected or quarantined.
     pub stopped: u64,
     /// The failing messages for which receivers made an exception, as for a mailing list.
@@ -116,10 +118,10 @@ impl Summary {
             for report in &day.reports {
                 summary.reporter(&day.reporter).reports += 1;
                 for row in &report.rows {
-                    let new = Source::of(&report.domain, row, own);
+                    let new = Source::of(report.author(row), row, own);
                     summary.add(day, row, new.is_own);
                     let key = (
-                        &report.domain,
+                        report.author(row),
                         new.address,
                         new.spf.clone(),
                         new.dkim.clone(),
@@ -152,6 +154,9 @@ impl Summary {
         self.reporter(&day.reporter).tally.add(row);
         if is_own {
             self.own.add(row);
+        }
+        if row.source_ip.is_empty() && !row.passes() {
+            add(&mut self.unlisted, row.messages);
         }
         match (row.disposition.as_str(), row.reason.as_str()) {
             _ if row.passes() => {}
@@ -194,6 +199,10 @@ impl Summary {
         }
         text += &match own {
             0 if !knows_relays => ".".to_owned(),
+            0 if self.unlisted > 0 => format!(
+                ". No listed source of them is ours, but the sources of {} were too many to keep.",
+                Count(self.unlisted)
+            ),
             0 => ". None of them came from our own relays.".to_owned(),
             _ => format!(". {} of them came from our own relays.", Count(own)),
         };
@@ -250,6 +259,33 @@ mod tests {
             }],
             ..Default::default()
         }
+    }
+
+    #[test]
+    fn mail_without_a_source_may_be_ours() {
+        let days = [day("x.example", 0, vec![row("", 9, ["", ""], false)])];
+        let effect = Summary::of(&days, &BTreeSet::new()).effect_of_reject(true);
+        assert!(
+            effect.ends_with("the sources of 9 were too many to keep."),
+            "{effect}"
+        );
+    }
+
+    #[test]
+    fn a_subdomain_is_told_apart_in_the_report_about_its_parent() {
+        let from = |name: &str| v1::DmarcRow {
+            header_from: name.into(),
+            ..row("192.0.2.7", 1, ["fail", ""], false)
+        };
+        let rows = ["shop.a.example", "a.example", "nota.example"].map(from);
+        let mut days = vec![day("x.example", 0, rows.into())];
+        let domains = |days: &[_]| {
+            let sources = Summary::of(days, &BTreeSet::new()).sources.into_iter();
+            Vec::from_iter(sources.map(|s| format!("{} {}", s.domain, s.messages)))
+        };
+        assert_eq!(domains(&days), ["a.example 2", "shop.a.example 1"]);
+        crate::dmarc::keep_domain(&mut days, "Shop.a.example");
+        assert_eq!(domains(&days), ["shop.a.example 1"]);
     }
 
     #[test]

@@ -5,10 +5,7 @@ use crate::{
 };
 use askama::Template;
 use axum::{Router, response::Response, routing::get};
-use sealane_admin_client::{
-    dmarc::{Summary, Tally, fetch},
-    dns::stored,
-};
+use sealane_admin_client::dmarc::{Summary, Tally, fetch};
 use sealane_cluster_admin::access::Ability;
 use sealane_doctor::{name_sources, own_addresses};
 use serde::Deserialize;
@@ -57,8 +54,9 @@ async fn show(visit: Visit, Query(filters): Query<Filters>) -> Result<Response, 
     let (period, _, days) = *chosen.unwrap_or(&PERIODS[0]);
     let domain = Some(filters.domain.trim()).filter(|name| !name.is_empty());
     let mut received = Box::pin(fetch(&visit.cluster, domain, days)).await?;
-    let reporter = stored(filters.reporter.trim());
-    (received.days).retain(|day| reporter.is_empty() || day.reporter == reporter);
+    if !filters.reporter.trim().is_empty() {
+        received.keep_reporter(filters.reporter.trim());
+    }
     let name_server = visit.dns_settings().name_server;
     let (mut own, mut notes) = Default::default();
     if !received.days.is_empty() {

@@ -84,7 +84,10 @@ pub(super) fn parse(
 }
 
 fn long_option(option: &str, values: &[String]) -> Result<Mode, String> {
-    let id = |text: &str| SpoolId::parse(text).ok_or_else(|| format!("{text:?} is no id of mailq"));
+    let id = |text: &str| {
+        SpoolId::parse(text.trim_end_matches('!'))
+            .ok_or_else(|| format!("{text:?} is no id of mailq"))
+    };
     let selection = |text: &str| match text {
         "refused" => Ok(Selection::Refused),
         _ => id(text).map(Selection::One),

@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use prost::Message;
 use sealane_records::{
-    reports::{MAX_RECEIVED_BYTES, RETENTION_DAYS, compact, day_of, is_kept},
+    reports::{MAX_RECEIVED_BYTES, RETENTION_DAYS, compact, day_of, is_kept, is_within},
     v1::{self, dmarc_reporters::Entry, unread_reports::Cause},
 };
 
@@ -154,6 +154,11 @@ fn take_slot(
     Ok(has_slot)
 }
 
+/// Whether one name is the other or lies below it. A subdomain without a DMARC record is in its parent's reports.
+fn are_related(a: &str, b: &str) -> bool {
+    is_within(a, b) || is_within(b, a)
+}
+
 /// Returns a page of the received DMARC reports, by day, about the domains for which `is_visible` holds.
 /// The cursor in the reply names no other domain.
 pub fn page(
@@ -175,7 +180,8 @@ pub fn page(
         names
             .and_then(|names| names.split_once('\0'))
             .is_some_and(|(domain, _)| {
-                (request.domain.is_empty() || request.domain == domain) && is_visible(domain)
+                (request.domain.is_empty() || are_related(&request.domain, domain))
+                    && is_visible(domain)
             })
     };
     let mut bytes = 0;

@@ -8,8 +8,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use sealane_admin_client::{
     Count,
-    dmarc::{Source, Summary, Tally, fetch},
-    dns::stored,
+    dmarc::{Source, Summary, Tally, fetch, keep_domain},
     tls::reports::date,
 };
 use sealane_doctor::{name_sources, own_addresses};
@@ -76,22 +75,18 @@ pub(crate) async fn run(
     if args.file.is_empty() {
         let cluster = connection.entries()?;
         let received = fetch(&cluster, args.domain.as_deref(), args.period as u32).await;
-        let received = received.map_err(call_error)?;
+        let mut received = received.map_err(call_error)?;
         (own, notes) = own_addresses(args.name_server, &received.own_sources).await;
+        if let Some(name) = &args.reporter {
+            received.keep_reporter(name);
+        }
         days = received.days;
-        let reporter = args.reporter.as_deref().map(stored);
-        days.retain(|day| reporter.as_ref().is_none_or(|name| *name == day.reporter));
     }
     for path in &args.file {
         read_file(path, &mut days).with_context(|| path.display().to_string())?;
     }
-    if let Some(domain) = args
-        .domain
-        .as_deref()
-        .map(stored)
-        .filter(|_| !args.file.is_empty())
-    {
-        days.retain(|day| format!(".{}", day.domain).ends_with(&format!(".{domain}")));
+    if let Some(domain) = &args.domain {
+        keep_domain(&mut days, domain);
     }
     let mut summary = Summary::of(&days, &own);
     let failing = summary.sources.partition_point(|source| !source.passes);
@@ -101,11 +96,12 @@ pub(crate) async fn run(
         tokio::join!(name(failing), name(passing));
     }
     let knows_relays = !own.is_empty() && notes.is_empty();
+    let is_filtered = args.domain.is_some() || args.reporter.is_some();
     for note in notes {
         eprintln!("warning: {note}");
     }
     print(output, &as_json(&summary), || {
-        as_text(&summary, knows_relays)
+        as_text(&summary, knows_relays, is_filtered)
     });
     Ok(())
 }
@@ -167,14 +163,17 @@ fn as_json(summary: &Summary) -> Value {
     });
     json!({
         "total": tally(summary.total), "own": tally(summary.own), "stopped": summary.stopped,
-        "excepted": summary.excepted, "days": Value::from_iter(days), "sources": Value::from_iter(sources),
+        "unlisted": summary.unlisted, "excepted": summary.excepted, "days": Value::from_iter(days), "sources": Value::from_iter(sources),
         "reporters": Value::from_iter(reporters), "unread": Value::from_iter(unread),
     })
 }
 
-fn as_text(summary: &Summary, knows_relays: bool) -> String {
+fn as_text(summary: &Summary, knows_relays: bool, is_filtered: bool) -> String {
     let mut parts = Vec::new();
-    if summary.reporters.is_empty() {
+    if summary.reporters.is_empty() && is_filtered {
+        let text = "No report matches. Check the spelling, or leave out the domain and --reporter to see all.";
+        parts.push(text.to_owned());
+    } else if summary.reporters.is_empty() {
         let text = "No reports. They come a day after a Domain's dmarcReports address is in the rua of its DMARC \
                     record, which `sealane dns records` prints.";
         parts.push(text.to_owned());
