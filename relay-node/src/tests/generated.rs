@@ -20,7 +20,7 @@ use std::ops::Range;
 const SEEDS: Range<u64> = 0..2000;
 /// Rare cases. In the first, the document that preferred encryption for a null sender is removed. In the
 /// others, the path of a copy tightens the plan of a mailbox that gets the message already.
-const RARE_SEEDS: [u64; 7] = [2100, 41_401, 60_318, 135_759, 154_433, 172_832, 180_560];
+const RARE_SEEDS: [u64; 6] = [2100, 60_318, 135_759, 154_433, 172_832, 180_560];
 const TEXT: &str = "The offer is 9000.";
 
 /// How a mailbox gets a message.

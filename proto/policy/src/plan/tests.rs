@@ -295,3 +295,47 @@ fn a_copy_that_is_resolved_late_gives_its_members_what_their_paths_are_owed() {
         (vec![], vec![2])
     );
 }
+
+#[test]
+fn a_second_copy_is_owed_what_a_later_group_owes_its_mailbox() {
+    let policy = law(
+        "recipients: { directory: corp }",
+        "require: board@law.example",
+    );
+    let recipient = |name: &str| v1::Recipient {
+        mailbox: format!("{name}@law.example"),
+        ..Default::default()
+    };
+    let mut envelope = v1::Envelope {
+        reverse_path: "kim@law.example".into(),
+        recipients: ["staff", "board", "bob"].map(recipient).into(),
+        ..Default::default()
+    };
+    envelope.flow.get_or_insert_default().copies = vec![0, 1, 2];
+    policy.plan_copies(&mut envelope);
+    for (number, group, names) in [(0, "staff", &["bob"][..]), (1, "board", &["ann", "bob"])] {
+        let named = |name: &str| mailbox(&format!("{name}@law.example"));
+        let listing = Listing {
+            mailboxes: names.iter().map(|name| named(name)).collect(),
+            groups: vec![named(group)],
+            ..Listing::default()
+        };
+        let question = crate::DirectoryQuestion {
+            directory: "corp".into(),
+            address: named(group).to_string(),
+        };
+        let mut answers = DirectoryAnswers::new();
+        answers.insert(question, DirectoryAnswer::Listed(listing.into()));
+        let taken = policy.admit_unverified(ListenerRole::Submission, &named(group));
+        let expanded = policy.expand_recipient(ListenerRole::Submission, &taken.unwrap(), &answers);
+        let Ok(Expansion::Done { mailboxes, paths }) = expanded else {
+            panic!("{expanded:?}");
+        };
+        let members = policy.members(&named(group), mailboxes, &paths);
+        policy
+            .resolve(&mut envelope, "app", number, members)
+            .unwrap();
+    }
+    assert_eq!(envelope.recipients[0].mailbox, "bob@law.example");
+    assert_eq!(envelope.plan.unwrap().encryption_required, [0, 1, 2]);
+}

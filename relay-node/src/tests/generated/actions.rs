@@ -114,12 +114,17 @@ impl Case {
             .iter()
             .flat_map(|a| self.before.paths(*a, true));
         // The sender's own recipients do not wait for the directory to say who else gets the message.
-        // A copy does, and then takes only the paths that still exist.
+        // Nor does a copy that is reached without a group. Others take only the paths that still exist then.
         let later = self.before.archive.iter();
         let later: Vec<_> = later.flat_map(|a| self.after.paths(*a, true)).collect();
+        let has_group = |path: &Vec<_>| path.iter().any(|a| self.before.members(*a).is_some());
+        let direct = copies.clone().filter(|path| !has_group(path));
+        let direct = Addresses::from_iter(direct.flat_map(|path| path.last().copied()));
         let is_known = |path: &Vec<_>| {
-            difference != Difference::NoDirectory
-                || (!requested.contains(path.last().unwrap()) && later.contains(path))
+            let mailbox = path.last().unwrap();
+            let has_left =
+                requested.contains(mailbox) || (direct.contains(mailbox) && has_group(path));
+            difference != Difference::NoDirectory || (!has_left && later.contains(path))
         };
         paths.extend(copies.filter(is_known));
         for (&mailbox, fate) in fates {

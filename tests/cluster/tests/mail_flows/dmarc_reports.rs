@@ -35,6 +35,13 @@ async fn start(nodes: usize, relays: usize) -> Result<(Cluster, Nsd, TempDir)> {
     let lines = format!("resolver:\n  nameservers: [\"{}\"]\n", nsd.address);
     let cluster = Cluster::builder().control_planes(nodes).relays(relays);
     let cluster = cluster.settings(|s| (s.relay_lines, s.clocks, s.shards) = (lines, true, 1));
+    let accepting = |n| {
+        (
+            format!("control-plane-{n}"),
+            "acceptClockJumpAfter: 1s\n".to_owned(),
+        )
+    };
+    let cluster = cluster.settings(|s| s.control_lines = (1..=nodes).map(accepting).collect());
     let cluster = cluster.start().await?;
     let key = tools::run(Command::new("openssl").args(["genrsa", "2048"]))?.stdout;
     let key = Value::from(String::from_utf8(key)?);
@@ -67,7 +74,7 @@ async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_
     let (mut cluster, _nsd, folder) = start(3, 2).await?;
     // Begin at noon, so that all mail is of one day.
     let to_noon = (43_200 - jiff::Timestamp::now().as_second()).rem_euclid(86_400);
-    set_clocks(&cluster, to_noon).await?;
+    set_clocks(&cluster, to_noon)?;
     let round = async |cluster: &Cluster| {
         for relay in 0..2 {
             for (author, code) in [
@@ -92,7 +99,7 @@ async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_
     restart(&mut cluster, &relays).await?;
     cluster.kill(&relays[0])?;
     cluster.start(&relays[0])?;
-    set_clocks(&cluster, to_noon + 14 * 3600).await?;
+    set_clocks(&cluster, to_noon + 14 * 3600)?;
 
     let reports = || -> Result<Vec<_>> {
         let all = cluster.sink.store().list()?.into_iter();
@@ -148,10 +155,9 @@ async fn restart(cluster: &mut Cluster, relays: &[String]) -> Result<()> {
     Ok(())
 }
 
-async fn set_clocks(cluster: &Cluster, seconds_ahead: i64) -> Result<()> {
+fn set_clocks(cluster: &Cluster, seconds_ahead: i64) -> Result<()> {
     let mut names = cluster.layout.names().into_iter();
-    names.try_for_each(|name| clocks::set(&cluster.layout.clock(&name), seconds_ahead))?;
-    cluster.wait_in_sync(TIMEOUT).await
+    names.try_for_each(|name| clocks::set(&cluster.layout.clock(&name), seconds_ahead))
 }
 
 #[tokio::test(flavor = "multi_thread")]
