@@ -15,8 +15,9 @@ use serde_json::Value;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// A retry schedule under which a deferred message gets no second attempt within a test.
 const NO_RETRY: &str = "[1h]";
-/// The number of failing messages. Probes use them up only after several minutes.
-const FAILING: usize = 12;
+/// The number of failing messages. Most must stay paused, although on a busy machine several are tried before the
+/// pause begins. Probes use them up only after several minutes.
+const FAILING: usize = 24;
 
 /// A message's listener, the argument of its MAIL command, and its recipient.
 #[derive(Clone, Copy)]
