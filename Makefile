@@ -106,7 +106,7 @@ SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-m
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3 python3-yaml \
-  skopeo docker-registry curl jq sudo lua5.1 lua-dkjson
+  skopeo docker-registry curl jq sudo lua5.1 lua-dkjson python3-aiosmtpd python3-dkim python3-dnspython
 
 BENCH := $(TARGET)/release/sealane-bench
 

@@ -3,6 +3,7 @@
 
     check              fails if no step of the test runs one of the commands
     print PAGE TEXT    prints the one example of docs/PAGE that contains TEXT
+    output PAGE TEXT   prints a regular expression for each line of the sample output that contains TEXT
     queries            prints the commands in running text that only read, one per line
     yaml               prints each YAML example as a line of JSON, with its `values` or its `object`
     merge FILE         merges the YAML example on standard input into a file of chart values
@@ -24,7 +25,7 @@ import yaml
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 CHART = ROOT / "charts/sealane"
-WHOLE_PAGE = re.compile(r"docs/(kubernetes.*|kubectl|conditions)\.md|charts/.*")
+WHOLE_PAGE = re.compile(r"docs/(kubernetes.*|kubectl|conditions|platform)\.md|charts/.*")
 TOKEN = re.compile(
     r"^ *```(?P<language>\w*)\n(?P<block>(?s:.*?))^ *```$|^(?P<level>#+) (?P<heading>.*)|`(?P<span>[^`]+)`",
     re.MULTILINE,
@@ -82,6 +83,15 @@ def find(page: str, text: str) -> str:
     return found.pop()
 
 
+def print_output(page: str, text: str) -> None:
+    """In a sample, "…" stands for any text, and a space for any number of spaces."""
+    tokens = TOKEN.finditer((ROOT / "docs" / page).read_text(encoding="utf-8"))
+    (sample,) = (token["block"] for token in tokens if token["language"] == "text" and text in token["block"])
+    for line in sample.splitlines():
+        words = (re.sub(r"[][\\.^$*+?(){}|]", r"\\\g<0>", word) for word in line.split())
+        print(" +".join(words).replace("…", ".*"))
+
+
 def as_values(part: Any) -> Any:
     """Returns the chart values for an example, which is a part of them, of a RelayCluster or of a RelayPolicy."""
     spec = {"documents": part} if isinstance(part, list) else part.get("spec", part)
@@ -133,6 +143,8 @@ def main() -> None:
             check()
         case ["print", page, text]:
             print(find(page, text))
+        case ["output", page, text]:
+            print_output(page, text)
         case ["queries"]:
             print(*sorted({example.text for example in examples() if example.kind == "query"}), sep="\n")
         case ["yaml"]:
