@@ -48,7 +48,7 @@
 #   make deb                      the same as a Debian package, and the package sealane-sendmail
 #   make test-deb                 install those packages on bare Debians, relay mail, grow to three machines, and
 #                                 switch a satellite from Postfix, as root; not part of the gate
-#   make test-recipes             follow the manual's recipes with that package on bare Debians, as root; TESTS=WORD runs
+#   make test-recipes             follow the manual's recipes with those packages on bare Debians, as root; TESTS=WORD runs
 #                                 some; not part of the gate
 #   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
 #                                 no Docker engine
@@ -284,7 +284,8 @@ test-deb: packages-dist
 test-recipes: packages-dist packages-test
 	@tests/scripts/install-packages procps
 	$(call release-of,$(PRODUCT))
-	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && tests/release/recipes/run "$$package" $(if $(TESTS),-k "$(TESTS)")
+	@package=$$(.ci/deb "$(PACKED)" "$(TARGET)/release/package") && .ci/deb-sendmail "$(TARGET)/release/package" >/dev/null && \
+	  tests/release/recipes/run "$$package" $(if $(TESTS),-k "$(TESTS)")
 
 test-archive: packages-dist
 	$(call release-of,$(LOCAL))

@@ -39,6 +39,11 @@ class Internet:
         folder = Path(tempfile.mkdtemp(dir=self._folder)) / "dns"
         self._name_server.enter_context(name_server(folder, "\n".join(["$TTL 1", *self._records, ""]), "0.0.0.0", 53))
 
+    def withdraw(self, name: str, kind: str) -> None:
+        """Removes the records of one type at a name, which ends with a dot."""
+        self._records = [line for line in self._records if line.split()[:2] != [name, kind]]
+        self.publish("")
+
     def text_record(self, name):
         """Returns the value of the TXT record that was published for a name, which ends with a dot."""
         (line,) = (line for line in self._records if line.split()[:2] == [name, "TXT"])

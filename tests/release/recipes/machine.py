@@ -9,20 +9,57 @@ import re
 import shutil
 import signal
 import subprocess
+import tempfile
+from collections.abc import Iterator
 
 from harness import process, wait
 
 BOOT = pathlib.Path(__file__).parents[1] / "debian/boot"
-ACCOUNTS = pathlib.Path(__file__).parents[3] / "control-plane/tools/sealane/systemd/sysusers.conf"
+REPOSITORY = pathlib.Path(__file__).parents[3]
+ACCOUNTS = REPOSITORY / "control-plane/tools/sealane/systemd/sysusers.conf"
 PROGRAMS = ("sealane", "control-plane", "relay-node")
 # `sealane` prints tables as it does on a terminal.
 ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "SEALANE_OUTPUT=table")
+STAND_IN = "Package: sealane\nVersion: 999\nArchitecture: all\nMaintainer: nobody\nDescription: a link to a dev build\n"
 _numbers = itertools.count(1)
 
 
 class Machine:
-    def __init__(self, init):
-        self._init = init
+    def __init__(self, address: str, gateway: str, root: str | None) -> None:
+        self.address = address
+        self._number = next(_numbers)
+        self._command = [BOOT, "machine", str(self._number), address, gateway]
+        self._environment = os.environ | ({"debian": str(_root(root))} if root else {})
+        self._child = self._init = None
+
+    def switch_on(self) -> None:
+        """Boots the machine, with the disk that it had when it was switched off."""
+        self._child = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, env=self._environment)
+
+        def find_init() -> int | None:
+            assert self._child.poll() is None, "the machine has not booted"
+            found = process.run("pgrep", "--parent", str(self._child.pid), "--exact", "systemd", check=False).stdout
+            return int(found) if found else None
+
+        self._init = wait.until("systemd to start", find_init)
+        wait.until("systemd to listen", self.path("/run/systemd/private").exists)
+        self.shell("systemctl is-system-running --wait", check=False)
+
+    def switch_off(self) -> None:
+        """Cuts the power, unless the machine is off already."""
+        if not self._init:
+            return
+        self.shell("journalctl --no-pager --lines 100 --unit 'sealane-*'", check=False)
+        # The kernel frees a network namespace late, and until then the machine would answer for its address.
+        process.run("ip", "link", "delete", f"machine{self._number}")
+        os.kill(self._init, signal.SIGKILL)
+        self._init = None
+        self._child.wait(wait.TIMEOUT_SECONDS)
+        process.run("ip", "neighbour", "flush", "dev", "site")
+
+    def disable(self, *units: str) -> None:
+        """Stops services for good that the root has only for other machines."""
+        self.shell(f"systemctl --quiet mask --now {' '.join(units)}")
 
     def path(self, name):
         """Returns the path by which the test reaches a file of the machine. Relative names begin in root's home."""
@@ -58,33 +95,44 @@ class Machine:
         self.shell("ldconfig && systemd-sysusers -", typed=ACCOUNTS.read_text())
         return {"./sealane_*.deb": ""}
 
+    def provide_sendmail(self, programs: pathlib.Path) -> None:
+        """Puts the package sealane-sendmail into root's home, after `provide`. It lies beside the package sealane.
+
+        For the programs of a folder it is built, and a stand-in for the package sealane satisfies its dependency.
+        """
+        if programs.is_file():
+            version = programs.name.split("_")[1]
+            shutil.copy(programs.with_name(f"sealane-sendmail_{version}_all.deb"), self.path("."))
+            return
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(process.run(REPOSITORY / ".ci/deb-sendmail", folder).stdout.strip(), self.path("."))
+        self.shell(
+            """cd "$(mktemp -d)"
+            install -D -m 644 /dev/stdin root/DEBIAN/control
+            mkdir -p root/usr/bin && ln -s /usr/local/bin/sealane root/usr/bin
+            dpkg-deb --build root && dpkg --install root.deb""",
+            typed=STAND_IN,
+        )
+
+
+def _root(name: str) -> pathlib.Path:
+    """Returns a root that tests/release/recipes/run has installed beside that of the bare server."""
+    return pathlib.Path(os.environ["debian"]).parents[1] / name / "root"
+
 
 @contextlib.contextmanager
-def machine(address, gateway):
-    """Boots a bare machine, whose name server is the gateway. It loses its power at the end of the context."""
-    number = next(_numbers)
-    child = subprocess.Popen([BOOT, "machine", str(number), address], stdin=subprocess.DEVNULL)
+def machine(address: str, gateway: str, root: str | None = None) -> Iterator[Machine]:
+    """Boots a machine, whose name server is the gateway. It loses its power at the end of the context.
 
-    def find_init():
-        assert child.poll() is None, "the machine has not booted"
-        found = process.run("pgrep", "--parent", str(child.pid), "--exact", "systemd", check=False).stdout
-        return found and int(found)
-
-    init = wait.until("systemd to start", find_init)
-    running = Machine(init)
+    It is a bare server, unless `root` names another root of tests/release/debian/root.
+    """
+    running = Machine(address, gateway, root)
     try:
-        wait.until("systemd to listen", running.path("/run/systemd/private").exists)
-        running.shell("systemctl is-system-running --wait", check=False)
-        # Only other tests need the Postfix of this root.
-        running.shell("systemctl stop postfix 'postfix@*' && systemctl --quiet mask postfix")
+        running.switch_on()
+        if not root:
+            running.disable("postfix", "postfix@-")
         # No mirror can be reached, and the root has the packages that the recipes install.
         running.path("/etc/apt/sources.list").write_text("")
-        running.shell(f"ip route add default via {gateway} && echo nameserver {gateway} >/etc/resolv.conf")
         yield running
     finally:
-        running.shell("journalctl --no-pager --lines 100 --unit 'sealane-*'", check=False)
-        # The kernel frees a network namespace late, and until then the machine would answer for its address.
-        process.run("ip", "link", "delete", f"machine{number}")
-        os.kill(init, signal.SIGKILL)
-        child.wait(wait.TIMEOUT_SECONDS)
-        process.run("ip", "neighbour", "flush", "dev", "site")
+        running.switch_off()
