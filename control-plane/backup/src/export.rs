@@ -117,14 +117,20 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
     }
 
     /// Returns the value that a backup has for a stored one. `table` is `None` for a body. A record with
-    /// secrets that cannot be decoded becomes empty.
-    pub fn convert(&self, table: Option<Table>, key: &[u8], value: Bytes) -> Bytes {
+    /// secrets that cannot be decoded becomes empty. `read_body` returns the body of a log entry.
+    pub fn convert(
+        &self,
+        table: Option<Table>,
+        key: &[u8],
+        value: Bytes,
+        read_body: &dyn Fn(u64) -> Option<Bytes>,
+    ) -> Bytes {
         let cipher = self.scope.cipher();
         let converted = match table {
             None => self.is_code(key).then(Vec::new),
             Some(Table::Policy) if !key.is_empty() => without_private_keys(&value, cipher),
             Some(Table::Cluster) if key == acme::KEY => without_acme_keys(&value, cipher),
-            Some(Table::Message) => self.message(key, &value),
+            Some(Table::Message) => self.message(key, &value, read_body),
             Some(Table::History) => self.history(key, &value),
             Some(Table::TraceKey) => Some(public_half(&value).unwrap_or_default()),
             Some(Table::Checkpoint) if checkpoints::is_record_key(key) => self.checkpoint(&value),
@@ -146,14 +152,29 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
         index.is_ok_and(|index| self.codes.borrow().contains(&index))
     }
 
-    fn message(&self, key: &[u8], value: &Bytes) -> Option<Vec<u8>> {
+    /// Adds the SHA-256 of the body, unless that is damaged: such a message fails the check of the backup.
+    fn message(
+        &self,
+        key: &[u8],
+        value: &Bytes,
+        read_body: &dyn Fn(u64) -> Option<Bytes>,
+    ) -> Option<Vec<u8>> {
         let mut m = v1::MessageRecord::decode(value.clone()).ok()?;
         if m.has_pickup_code() {
             let parts = m.body.drain(..).map(|part| part.log_index);
             self.codes.borrow_mut().extend(parts);
-            m.sha256 = Bytes::copy_from_slice(&sha256(b""));
-        } else {
-            self.sign_trace(key, m.entry.as_mut()?, m.envelope.as_ref()?)?;
+            (m.sha256, m.crc32c) = (Bytes::copy_from_slice(&sha256(b"")), None);
+            return Some(m.encode_to_vec());
+        }
+        if m.sha256.is_empty() {
+            let parts = m.body.iter().filter(|part| part.length > 0);
+            let pieces = parts.map(|part| read_body(part.log_index).ok_or(()));
+            let digest = m.body_check().digest_of(pieces);
+            m.sha256 = digest.ok().flatten().unwrap_or_default();
+        }
+        if let (Some(entry), Some(envelope)) = (&mut m.entry, &m.envelope) {
+            // Without a key the trace stays as it is.
+            let _ = self.sign_trace(key, entry, envelope);
         }
         Some(m.encode_to_vec())
     }

@@ -78,6 +78,7 @@ pub(crate) async fn run(
                             shard: group.id().0,
                             term,
                             full: groups.is_out_of_space(&group),
+                            takes_checksum: group.takes_checksum(),
                         });
                     }
                 }

@@ -1,10 +1,25 @@
-//! Streams a message's body to the relay that delivers it.
+//! Reads a message's body, and streams it to the relay that delivers it.
 use crate::raft::Group;
+use bytes::Bytes;
 use sealane_runtime::blocking::ItemSink;
 use sealane_state_machine::queries;
 use sealane_types::MessageId;
 use sealane_wire::v1;
 use tonic::Status;
+
+/// Reads the pieces of a message's body, each when it is asked for, which blocks. The caller verifies
+/// the body's checksum, or leaves that to its client.
+pub(crate) fn pieces<'a>(
+    group: &'a Group,
+    message: &'a v1::MessageRecord,
+) -> impl Iterator<Item = Result<Bytes, Status>> + 'a {
+    message.body.iter().map(|part| {
+        let stored = group.store().read_body(part.log_index);
+        stored
+            .map_err(|e| Status::data_loss(e.to_string()))?
+            .ok_or_else(|| Status::not_found("the message was finished while it was read"))
+    })
+}
 
 /// Sends the body to `relay`, provided that it holds a lease on the message under `epoch`. This
 /// function blocks.
@@ -25,11 +40,8 @@ pub(crate) fn send(
     {
         return Err(Status::failed_precondition("epoch: the lease is over"));
     }
-    for part in &message.record.body {
-        let stored = group.store().read_body(part.log_index);
-        let data = stored
-            .map_err(|e| Status::data_loss(e.to_string()))?
-            .ok_or_else(|| Status::data_loss(format!("body part {} is missing", part.log_index)))?;
+    for data in pieces(group, &message.record) {
+        let data = data?;
         if out.send(Ok(v1::BodyPiece { data })).is_err() {
             return Ok(());
         }

@@ -18,7 +18,7 @@ use sealane_mutants::mutant;
 use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
 use sealane_wire::{
-    FieldError, message_id,
+    BodyHasher, FieldError, message_id,
     v1::{
         self, command::Op, command_reply::Result as Answer, submit_outcome::Kind,
         submit_request::Frame,
@@ -211,7 +211,9 @@ impl SubmitStreams {
             let started = Instant::now();
             let raw = e.id.clone();
             let wanted = e.lease;
-            let checked = last_chunks(&e).and_then(|last| Ok((last, self.enqueue_op(e)?)));
+            let checked = verify_checksum(&e)
+                .and_then(|()| last_chunks(&e))
+                .and_then(|last| Ok((last, self.enqueue_op(e)?)));
             let outcome = match checked {
                 Ok((last, (id, mut op, body))) => {
                     let span = tracing::Span::current();
@@ -269,7 +271,9 @@ impl SubmitStreams {
                 "missing: every message has an entry record",
             ));
         }
-        if e.sha256.len() != 32 {
+        let shard = self.groups.group(id.shard().group());
+        let suffices = e.crc32c.is_some() && shard.is_some_and(|shard| shard.takes_checksum());
+        if e.sha256.len() != 32 && !(e.sha256.is_empty() && suffices) {
             return Err(FieldError::new("enqueue.sha256", "needs 32 bytes"));
         }
         if e.body.len() > CHUNK_SIZE {
@@ -290,6 +294,7 @@ impl SubmitStreams {
             trace: e.trace,
             size: e.size,
             sha256: e.sha256,
+            crc32c: e.crc32c,
             chunks: e.chunks,
             expires_at_ms: begins.saturating_add(lifetime).min(back),
             holder: String::new(),
@@ -400,6 +405,23 @@ fn bytes(frame: &Frame) -> usize {
     }
 }
 
+/// Verifies the checksum of a body that is wholly in this frame. A damaged one is then refused while its
+/// client can still send it again, instead of being found at its delivery.
+fn verify_checksum(e: &v1::Enqueue) -> Result<(), FieldError> {
+    if e.crc32c.is_none() || usize::try_from(e.chunks) != Ok(e.last_chunks.len()) {
+        return Ok(());
+    }
+    let mut hasher = BodyHasher::default();
+    for piece in e.last_chunks.iter().chain([&e.body]) {
+        hasher.update(piece);
+    }
+    if hasher.finish().crc32c != e.crc32c {
+        let why = "does not match the body: test the memory of the relay node and of this node";
+        return Err(FieldError::new("enqueue.crc32c", why));
+    }
+    Ok(())
+}
+
 /// Validates the final chunks that an enqueue frame carries, and gives them their sequence numbers.
 fn last_chunks(e: &v1::Enqueue) -> Result<Vec<v1::Chunk>, FieldError> {
     let came = u32::try_from(e.last_chunks.len()).unwrap_or(u32::MAX);
@@ -504,6 +526,26 @@ mod tests {
     fn where_there_is_no_space_a_message_whose_pieces_are_here_still_ends() {
         assert!(takes_space(&Bytes::from_static(b"mail, or a piece of it")));
         assert!(!takes_space(&Bytes::new()));
+    }
+
+    #[test]
+    fn a_body_that_was_damaged_on_its_way_is_refused_if_it_is_all_here() {
+        let enqueue = |body: &'static str, last: &[&'static str], chunks| v1::Enqueue {
+            crc32c: sealane_wire::BodyCheck::of(b"mail").crc32c,
+            body: body.into(),
+            last_chunks: last.iter().copied().map(Bytes::from).collect(),
+            chunks,
+            ..Default::default()
+        };
+        for (e, is_taken) in [
+            (enqueue("mail", &[], 0), true),
+            (enqueue("mall", &[], 0), false),
+            (enqueue("", &["ma", "il"], 2), true),
+            (enqueue("", &["ma", "ll"], 2), false),
+            (enqueue("", &["il"], 2), true),
+        ] {
+            assert_eq!(verify_checksum(&e).is_ok(), is_taken, "{e:?}");
+        }
     }
 
     #[test]

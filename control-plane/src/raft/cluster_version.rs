@@ -129,6 +129,11 @@ impl Group {
         }
     }
 
+    /// Returns whether a message may be queued here without its SHA-256.
+    pub(crate) fn takes_checksum(&self) -> bool {
+        (self.recorded_version()).is_ok_and(|version| version >= sealane_wire::gates::BODY_CHECKSUM)
+    }
+
     /// Records this build's cluster version in the log, once this node leads the group and all
     /// members support it. A later leader then need not ask a member that has since been lost.
     pub(crate) async fn record_cluster_version(&self) {

@@ -15,7 +15,6 @@ use sealane_state_machine::{
 use sealane_store::{GroupStore, Reader};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{self, dedupe_record::Fate, recipient_record::State};
-use sha2::{Digest, Sha256};
 use std::{collections::BTreeSet, io::Write};
 
 /// Size in bytes at which a frame of records is written.
@@ -105,7 +104,8 @@ struct GroupCopy<'a, W> {
 impl<W: Write> GroupCopy<'_, W> {
     /// Adds a stored record, or a body if `table` is `None`.
     fn put(&mut self, table: Option<Table>, key: Bytes, value: Bytes) -> Result<(), BackupError> {
-        let value = self.exporter.convert(table, &key, value);
+        let read_body = |index| self.store.read_body(index).ok().flatten();
+        let value = self.exporter.convert(table, &key, value, &read_body);
         let name = match table {
             Some(Table::Policy) if !key.is_empty() => Some(String::from_utf8_lossy(&key)),
             Some(Table::Cluster) if key == ACME_KEY => Some(ACME_NAME.into()),
@@ -318,13 +318,14 @@ impl<W: Write> GroupCopy<'_, W> {
 
     /// Returns whether a message's content can be read, and is what was accepted.
     fn has_content(&self, record: &v1::MessageRecord) -> bool {
-        let mut digest = Sha256::new();
-        for part in record.body.iter().filter(|part| part.length > 0) {
-            match self.store.read_body(part.log_index) {
-                Ok(Some(chunk)) => digest.update(&chunk),
-                _ => return false,
-            }
-        }
-        digest.finalize().as_slice() == record.sha256.as_ref()
+        let parts = record.body.iter().filter(|part| part.length > 0);
+        let pieces = parts.map(|part| {
+            self.store
+                .read_body(part.log_index)
+                .ok()
+                .flatten()
+                .ok_or(())
+        });
+        matches!(record.body_check().digest_of(pieces), Ok(Some(_)))
     }
 }

@@ -8,7 +8,6 @@ use sealane_store::{
 };
 use sealane_types::{MessageId, ShardId};
 use sealane_wire::v1::command::Op;
-use sha2::{Digest, Sha256};
 use std::{
     collections::BTreeMap,
     fs,
@@ -151,7 +150,7 @@ impl Node {
                 ..Default::default()
             }),
             size: body.len() as u64,
-            sha256: Sha256::digest(&body).to_vec().into(),
+            crc32c: sealane_wire::BodyCheck::of(body.as_bytes()).crc32c,
             expires_at_ms: 2 * NOW_MS,
             idempotency_key: key.map(Box::new),
             ..Default::default()

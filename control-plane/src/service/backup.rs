@@ -13,7 +13,7 @@ use crate::{
 };
 use sealane_backup::{BackupCipher, Exporter, Scope};
 use sealane_state_machine::{Table, evidence::restored_log_name};
-use sealane_store::{Export, SnapshotRecord, StoreError};
+use sealane_store::{Export, ReadBody, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
 use sealane_wire::{
     gates,
@@ -148,9 +148,9 @@ impl BackupRpc {
                 return;
             }
         };
-        let convert = |record: &mut SnapshotRecord| {
+        let convert = |record: &mut SnapshotRecord, read_body: &ReadBody<'_>| {
             let (table, value) = (Table::from_number(record.table), record.value.clone());
-            record.value = exporter.convert(table, &record.key, value);
+            record.value = exporter.convert(table, &record.key, value, read_body);
         };
         let left_out: Vec<Table> = Table::ALL
             .into_iter()

@@ -477,7 +477,7 @@ impl GroupStore {
     }
 }
 
-fn read_body(from: &dyn Reads, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+pub(crate) fn read_body(from: &dyn Reads, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
     from.body(key)?
         .map(|body| body.value(BODY, key))
         .transpose()

@@ -90,7 +90,7 @@ pub use group::GroupStore;
 pub use log::{Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRecord};
 pub use salvage::{Finding, Salvage, SalvagedCluster};
 pub use scrub::Scrub;
-pub use snapshot::{Export, SnapshotRecord, SnapshotStage, StagedSnapshot};
+pub use snapshot::{Export, ReadBody, SnapshotRecord, SnapshotStage, StagedSnapshot};
 pub use store::{NodeIdentity, Store};
 pub use syncer::{Drive, Flushed, Pump, PumpAction};
 pub use transaction::{ApplyTxn, Reader};

@@ -15,7 +15,7 @@ use crate::{
     engine::Range,
     error::StoreError,
     files::{Cursor, Files, OpenMode, VolumeFile},
-    group::GroupStore,
+    group::{GroupStore, read_body},
     layout::{
         BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, meta_key, put_bytes, sm_key,
         unframe,
@@ -27,6 +27,7 @@ use sealane_mutants::mutant;
 use sealane_state_machine::Table;
 use sha2::{Digest, Sha256};
 use std::{
+    cell::Cell,
     io::{BufReader, BufWriter, ErrorKind, Read, Write},
     sync::{
         Arc,
@@ -42,6 +43,9 @@ const PREFIX: &str = "snapshot-";
 /// Counter that gives each staged file of this process a unique name. Files of earlier processes
 /// are removed when the store opens.
 static NEXT_STAGING_NUMBER: AtomicU64 = AtomicU64::new(0);
+
+/// A function that returns the body of the log entry with an index.
+pub type ReadBody<'a> = dyn Fn(u64) -> Option<Bytes> + 'a;
 
 /// A row of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,17 +105,17 @@ impl GroupStore {
     ) -> Result<(), E> {
         self.export_without(
             &[],
-            |record| kept::replace_with_reference(record, applied),
+            |record, _| kept::replace_with_reference(record, applied),
             sink,
         )
     }
 
     /// Like [`Self::export`], but omits the tables in `left_out` and passes each record through
-    /// `change`.
+    /// `change`, which may read the bodies of the same snapshot.
     pub fn export_without<E: From<StoreError>>(
         &self,
         left_out: &[Table],
-        change: impl Fn(&mut SnapshotRecord),
+        change: impl Fn(&mut SnapshotRecord, &ReadBody<'_>),
         mut sink: impl FnMut(Export) -> Result<(), E>,
     ) -> Result<(), E> {
         let pinned = self.core.engine.pin();
@@ -127,13 +131,21 @@ impl GroupStore {
         sink(Export::Start(applied))?;
         let (mut count, mut digest) = (0u64, Sha256::new());
         let (mut batch, mut size) = (Vec::new(), 0usize);
+        let bytes_read = Cell::new(0);
+        // A body that cannot be read fails the export later, when the scan reaches it.
+        let read_body = |index| {
+            let body = read_body(pinned.as_ref(), &index_key(self.id(), index)).ok()??;
+            bytes_read.set(bytes_read.get() + body.len());
+            Some(body)
+        };
         let mut push = |record: Option<SnapshotRecord>| -> Result<(), E> {
             let flush = record.is_none();
             if let Some(mut r) = record {
                 // Count the size before `change` shrinks the record, so that batches stay frequent
                 // and a disconnected receiver is noticed soon.
                 size += r.key.len() + r.value.len();
-                change(&mut r);
+                change(&mut r, &read_body);
+                size += bytes_read.take();
                 count += 1;
                 batch.push(r);
             }

@@ -110,6 +110,8 @@ pub enum Mutant {
     AsksCoordinatorOnly = 43,
     /// Every tenant of a provider counts as the one that a Submitter names.
     AcceptsAnotherTenant = 44,
+    /// A body is delivered without verifying its checksum.
+    SkipsBodyCheck = 45,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

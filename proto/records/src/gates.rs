@@ -36,3 +36,5 @@ pub const LETTERS: u32 = 16;
 pub const RECOVERY_HOLDS: u32 = 18;
 /// A recipient records who has dropped its protection, or released it against the policy.
 pub const DECISIONS: u32 = 18;
+/// A message may be queued with a checksum alone. Every later leader of its shard can verify that.
+pub const BODY_CHECKSUM: u32 = 18;

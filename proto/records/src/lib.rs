@@ -20,6 +20,7 @@ pub mod v1 {
 }
 
 pub mod access;
+mod body_check;
 mod capacity;
 mod convert;
 mod daily_accounts;
@@ -48,6 +49,7 @@ mod traffic;
 mod verdict;
 pub mod versions;
 mod visibility;
+pub use body_check::{BodyCheck, BodyHasher};
 pub use convert::{FieldError, domain_of, message_id};
 pub use daily_accounts::AccountHolder;
 pub use handling::with_reason;

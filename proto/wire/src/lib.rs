@@ -21,8 +21,8 @@ pub mod v1 {
     tonic::include_proto!("sealane.v1");
 }
 
-pub use sealane_records::LetterObstacle;
 pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, gates, reports, versions};
+pub use sealane_records::{BodyCheck, BodyHasher, LetterObstacle};
 pub use sealane_records::{
     COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };

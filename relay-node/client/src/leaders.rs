@@ -54,7 +54,8 @@ impl View {
     /// Chooses the shard for the next message.
     ///
     /// Messages go to the node whose `turn` it is, except that every fourth goes to the next node,
-    /// so that not all clients wait for the same election when a leader dies. A node that has
+    /// so that not all clients wait for the same election when a leader dies. A lone message is
+    /// not diverted, so that it shares its entry's round with earlier results. A node that has
     /// nearly all in-flight messages is skipped. Otherwise every client would sooner or later send
     /// a message to an unresponsive leader and be stuck there.
     ///
@@ -68,9 +69,9 @@ impl View {
         waiting: &InFlight,
     ) -> Option<ShardId> {
         let nodes = self.by_node.len();
-        let apart = usize::from(message.is_multiple_of(DIVERT_ONE_IN));
-        let of = |at: usize| self.by_node.get(at.checked_rem(nodes)?);
         let total = waiting.total();
+        let apart = usize::from(total > 0 && message.is_multiple_of(DIVERT_ONE_IN));
+        let of = |at: usize| self.by_node.get(at.checked_rem(nodes)?);
         let crowded = |led: &[ShardId]| {
             let elsewhere = total.saturating_sub(waiting.on(led));
             elsewhere * MIN_ELSEWHERE_ONE_IN < total
@@ -112,6 +113,8 @@ pub(crate) struct Leader {
     pub(crate) term: u64,
     /// Whether the leader refuses new mail because it is out of disk space.
     pub(crate) full: bool,
+    /// Whether the shard takes a message without its SHA-256. That never ends, whoever leads it.
+    pub(crate) takes_checksum: bool,
     pub(crate) link: Link,
 }
 
@@ -208,6 +211,7 @@ impl Leaders {
                         Leader {
                             term: advertisement.term,
                             full: advertisement.full,
+                            takes_checksum: advertisement.takes_checksum,
                             link: c.link.clone(),
                         },
                     );
@@ -253,6 +257,7 @@ mod tests {
             shard: *shard,
             term: 1,
             full,
+            takes_checksum: true,
         });
         let claims = claims.collect();
         leaders.advertise(link, &v1::Leading { claims });
@@ -267,7 +272,9 @@ mod tests {
     fn every_fourth_message_goes_to_another_node() {
         let leaders = Leaders::default();
         let shard = |n| ShardId::new(n).expect("in range");
-        let chosen = |turn, message| leaders.view().choose(turn, message, &InFlight::default());
+        // The message in flight is on a shard that nobody leads, so no node is crowded.
+        let busy = waiting(&[(shard(9), 1)]);
+        let chosen = |turn, message| leaders.view().choose(turn, message, &busy);
         assert_eq!(chosen(3, 1), None);
         leads(&leaders, 1, &[1, 2]);
         assert_eq!(chosen(0, 1), Some(shard(1)));
@@ -276,6 +283,8 @@ mod tests {
         leads(&leaders, 2, &[3]);
         assert_eq!([1, 2, 3].map(|m| chosen(0, m)), [Some(shard(1)); 3]);
         assert_eq!(chosen(0, 4), Some(shard(3)));
+        let alone = leaders.view().choose(0, 4, &InFlight::default());
+        assert_eq!(alone, Some(shard(1)));
         assert_eq!(chosen(1, 8), Some(shard(1)));
         assert_eq!(chosen(1, 1), Some(shard(3)));
         let excluding = |nodes: &[u64], message| {

@@ -17,7 +17,7 @@ pub(crate) use replies::InFlight;
 use replies::ReplyRouter;
 use sealane_runtime::clock::Clock;
 use sealane_types::{CHUNK_SIZE, MessageId, NodeId, ShardId, TraceContext};
-use sealane_wire::v1;
+use sealane_wire::{BodyHasher, v1};
 use std::{
     collections::BTreeSet,
     sync::{
@@ -189,6 +189,15 @@ impl SubmitClient {
             .leaders
             .get(&shard)
             .map(|l| l.link.node)
+    }
+
+    /// Returns a hasher for the body of a message on `shard`. It computes the SHA-256 only until that
+    /// shard does without.
+    pub fn body_hasher(&self, shard: ShardId) -> BodyHasher {
+        match self.0.leaders.view().leaders.get(&shard) {
+            Some(leader) if leader.takes_checksum => BodyHasher::default(),
+            _ => BodyHasher::with_sha256(),
+        }
     }
 
     /// Enqueues one message, and tries to establish a definite outcome before `deadline`.

@@ -51,7 +51,7 @@ fn submission(id: MessageId) -> Submission {
         entry: v1::EntryRecord::default(),
         trace: TraceContext::default(),
         size: 4,
-        sha256: [0; 32],
+        check: Default::default(),
         content: Content::Inline(Bytes::from_static(b"body")),
         lease: false,
     }

@@ -17,7 +17,6 @@ use sealane_runtime::{
 use sealane_smtp::xtext;
 use sealane_types::{Mailbox, MessageId, TraceContext};
 use sealane_wire::v1;
-use sha2::{Digest, Sha256};
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -214,7 +213,7 @@ fn submission(
         },
         trace: TraceContext::default(),
         size: content.len() as u64,
-        sha256: Sha256::digest(&content).into(),
+        check: sealane_wire::BodyCheck::of(content.as_ref()),
         content: Content::Inline(content.into()),
         lease: false,
     }

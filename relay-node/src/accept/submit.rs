@@ -14,10 +14,9 @@ use bytes::Bytes;
 use sealane_client::{
     Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError,
 };
-use sealane_evidence::Sha256;
 use sealane_smtp::Durable;
 use sealane_types::{MessageId, Reply, ShardId, TraceContext};
-use sealane_wire::v1;
+use sealane_wire::{BodyCheck, BodyHasher, v1};
 use shard_choice::{SETTLE_TIMEOUT, ShardSearch, choose_id};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -93,10 +92,8 @@ pub(super) struct Enqueue {
     home: Option<ShardId>,
     /// The idempotency key, once the message is complete.
     key: Option<IdempotencyKey>,
-    /// The upload, once a piece has been sent ahead of the envelope.
-    upload: Option<Upload>,
-    /// The hash of the pieces that were sent ahead.
-    digest: Sha256,
+    /// The upload, once a piece has been sent ahead of the envelope, and the checksum of its pieces.
+    upload: Option<(Upload, BodyHasher)>,
     /// The pieces sent so far, kept so that this relay can deliver the message without fetching it.
     sent: Collected,
 }
@@ -119,7 +116,6 @@ impl Enqueue {
             queue,
             trace,
             upload: None,
-            digest: Sha256::default(),
         })
     }
 
@@ -153,8 +149,8 @@ impl Enqueue {
         if piece.is_empty() {
             return Ok(());
         }
-        if let Some(upload) = &mut self.upload {
-            self.digest.update(&piece);
+        if let Some((upload, hasher)) = &mut self.upload {
+            hasher.update(&piece);
             self.sent.push(&piece);
             let pushed = upload.push(piece, reservation, deadline).await;
             return pushed.map_err(|e| upload_failed(self.id, &e));
@@ -164,11 +160,12 @@ impl Enqueue {
         let mut search = ShardSearch::new(deadline, self.home);
         loop {
             let mut upload = client.begin_upload(self.id, self.trace.clone());
+            let mut hasher = client.body_hasher(self.id.shard());
+            hasher.update(&piece);
             match upload.push(piece.clone(), (), deadline).await {
                 Ok(()) => {
-                    self.digest.update(&piece);
                     self.sent.push(&piece);
-                    self.upload = Some(upload);
+                    self.upload = Some((upload, hasher));
                     return Ok(());
                 }
                 Err(UploadError::NotProposed(_)) => {
@@ -201,7 +198,7 @@ impl Enqueue {
             trace: self.trace.clone(),
             size: message.size,
             // `submit_rest` or `submit_at_once` fills in the remaining fields.
-            sha256: [0; 32],
+            check: BodyCheck::default(),
             content: Content::Inline(Bytes::new()),
             lease: false,
         };
@@ -218,18 +215,18 @@ impl Enqueue {
     async fn submit_rest(
         &mut self,
         mut submission: Submission,
-        mut upload: Upload,
+        (mut upload, mut hasher): (Upload, BodyHasher),
         last: Bytes,
     ) -> Result<Submitted, Refused> {
         let deadline = self.deadline();
         let Queue {
             client, handover, ..
         } = &*self.queue;
-        self.digest.update(&last);
+        hasher.update(&last);
         self.sent.push(&last);
         let content = upload.finish(last).await;
         submission.content = content.map_err(|e| upload_failed(self.id, &e))?;
-        submission.sha256 = self.digest.clone().finish();
+        submission.check = hasher.finish();
         submission.lease = self.sent.is_whole() && handover.wanted(&submission);
         let settled = if deadline.saturating_duration_since(Instant::now()) < SETTLE_TIMEOUT {
             Err(SubmitError::Transient("too late to be settled".into()))
@@ -267,10 +264,10 @@ impl Enqueue {
         let key = self.key.as_ref().map(IdempotencyKey::wire);
         let mut search = ShardSearch::new(deadline, key.and(self.home));
         loop {
-            let mut digest = Sha256::default();
-            digest.update(&first);
-            digest.update(&rest);
-            submission.sha256 = digest.finish();
+            let mut hasher = client.body_hasher(self.id.shard());
+            hasher.update(&first);
+            hasher.update(&rest);
+            submission.check = hasher.finish();
             submission.content = Content::at_once(first.clone(), rest.clone());
             let settled = client
                 .submit_with_key(submission.clone(), key, deadline)

@@ -10,7 +10,6 @@ use sealane_runtime::blocking;
 use sealane_types::{CHUNK_SIZE, MessageId, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail};
 use sealane_wording::{ComposedMail, Heading};
-use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
@@ -163,7 +162,7 @@ async fn queue(
         },
         trace: TraceContext::default(),
         size: body.len() as u64,
-        sha256: blocking::if_large(body.len(), || Sha256::digest(&body).into()),
+        check: blocking::if_large(body.len(), || sealane_wire::BodyCheck::of(&body)),
         content: submit.upload(id, body, until).await?,
         lease: false,
     };

@@ -1,5 +1,6 @@
 //! A lease from the control plane, validated and converted from its wire form. Delivery, certified
 //! delivery and pick-up all work on leases, and answer them with outcomes.
+mod body;
 mod clock;
 mod control;
 mod envelope;
@@ -17,7 +18,7 @@ use sealane_types::{
     DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext,
 };
 use sealane_wire::{
-    FieldError, message_id,
+    BodyCheck, FieldError, message_id,
     v1::{self, CertifiedMail},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -73,6 +74,8 @@ pub struct ContentFacts {
     /// The hashes of the content as it was accepted. `None` if the message has no signed trace, if
     /// this relay rewrote its content, or if the control plane is of an older version.
     pub(crate) relay_trace: Option<v1::RelayTrace>,
+    /// What the queue's copy must match. It is empty if the control plane is of an older version.
+    pub(crate) check: BodyCheck,
     /// The signed, encrypted or decrypted content that is sent instead of the queue's copy.
     pub(crate) made: Option<Arc<RewrittenContent>>,
 }
@@ -224,6 +227,10 @@ impl TryFrom<v1::Lease> for Lease {
                 long_lines: l.long_lines,
                 priority_in_header: l.priority_in_header,
                 relay_trace: l.relay_trace,
+                check: BodyCheck {
+                    crc32c: l.crc32c,
+                    sha256: l.sha256,
+                },
                 made: None,
             },
             plan: l.plan.map(Arc::from),

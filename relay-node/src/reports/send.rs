@@ -233,7 +233,7 @@ fn submission(
         },
         trace: TraceContext::default(),
         size: content.len() as u64,
-        sha256: Sha256::digest(&content).into(),
+        check: sealane_wire::BodyCheck::of(content.as_ref()),
         content: Content::Inline(content.into()),
         lease: false,
     }

@@ -14,7 +14,6 @@ use sealane_store::{
 };
 use sealane_types::GroupId;
 use sealane_wire::v1;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The events are checked only in some scans, because the whole log is decoded and a disagreement
@@ -106,7 +105,8 @@ impl GroupData {
     }
 
     fn body(&self, volume: &Volume, m: &v1::MessageRecord) -> Result<(), String> {
-        let mut digest = Sha256::new();
+        let check = m.body_check();
+        let mut hasher = check.hasher();
         for part in &m.body {
             let (key, record) = self
                 .bodies
@@ -114,9 +114,9 @@ impl GroupData {
                 .ok_or_else(|| format!("the body part {} is missing", part.log_index))?;
             let row = |key: &[u8]| get(&volume.live, inspect::ROWS, key);
             let bytes = volume.decoder.body(key, record, row);
-            digest.update(bytes.map_err(|e| e.to_string())?);
+            hasher.update(&bytes.map_err(|e| e.to_string())?);
         }
-        if digest.finalize().as_slice() == m.sha256.as_ref() {
+        if check.matches(&hasher.finish()) {
             Ok(())
         } else {
             Err("the body is another one".into())

@@ -293,6 +293,8 @@ impl Process {
             .ledger()
             .offer(raw, digest, mailboxes.clone());
         let total = body.len() as u64;
+        let mut hasher = self.submit.body_hasher(id.shard());
+        hasher.update(&body);
         let Ok(content) = self.submit.upload(id, body.into(), deadline).await else {
             // Only chunks were sent, so nothing was proposed that could be delivered.
             self.outside()
@@ -324,7 +326,7 @@ impl Process {
             },
             trace: TraceContext::default(),
             size: total,
-            sha256: digest,
+            check: hasher.finish(),
             content,
             lease: self.pick(0, 1) == 1,
         };

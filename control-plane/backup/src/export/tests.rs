@@ -33,7 +33,7 @@ fn backed_up<R: Message + Default>(table: Table, key: &[u8], record: &R) -> (R, 
     let row = Row {
         table: Some(table),
         key: key.to_vec().into(),
-        value: exporter.convert(Some(table), key, record.encode_to_vec().into()),
+        value: exporter.convert(Some(table), key, record.encode_to_vec().into(), &|_| None),
     };
     assert!(!has_secret(&row.value), "{table:?}");
     let [public, whole] =
@@ -124,16 +124,46 @@ fn no_kind_of_backup_has_the_content_of_a_mail_with_a_code() {
                 }],
                 ..Default::default()
             };
-            let record =
-                exporter.convert(Some(Table::Message), &[1; 16], mail.encode_to_vec().into());
+            let record = exporter.convert(
+                Some(Table::Message),
+                &[1; 16],
+                mail.encode_to_vec().into(),
+                &|_| None,
+            );
             assert_eq!(
                 v1::MessageRecord::decode(record).unwrap() == mail,
                 has_content
             );
-            let body = exporter.convert(None, &log_index.to_be_bytes(), SECRET.into());
+            let body = exporter.convert(None, &log_index.to_be_bytes(), SECRET.into(), &|_| None);
             assert_eq!(has_secret(&body), has_content);
         }
     }
+}
+
+#[test]
+fn a_message_gets_the_sha_256_of_its_body_unless_that_is_damaged() {
+    let (meta, both) = (
+        MemoryTables::default(),
+        sealane_records::BodyCheck::of(b"mail"),
+    );
+    let exporter = Exporter::new(Scope::Queue(None), &meta).unwrap();
+    let part = |log_index| v1::BodyPart {
+        log_index,
+        length: 2,
+    };
+    let mail = v1::MessageRecord {
+        body: vec![part(0), part(1)],
+        crc32c: both.crc32c,
+        ..Default::default()
+    };
+    let exported = |pieces: [&'static str; 2]| {
+        let read_body = |index| Some(pieces[usize::from(index == 1)].into());
+        let record = mail.encode_to_vec().into();
+        let record = exporter.convert(Some(Table::Message), &[1; 16], record, &read_body);
+        v1::MessageRecord::decode(record).unwrap().body_check()
+    };
+    assert_eq!(exported(["ma", "il"]), both);
+    assert_eq!(exported(["ma", "ll"]), both.fastest());
 }
 
 #[test]

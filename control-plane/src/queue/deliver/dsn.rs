@@ -12,7 +12,6 @@ use sealane_wire::{
     domain_of,
     v1::{self, Outcome},
 };
-use sha2::{Digest, Sha256};
 
 /// Maximum size of the original header that a DSN quotes, in bytes.
 const HEADER_LIMIT: usize = 64 << 10;
@@ -106,6 +105,7 @@ impl ResultRecorder {
         let lifetime_ms = policy.destinations().retry(&domain).lifetime_ms;
         let mut envelope = notification.envelope;
         policy.plan_own_mail(&mut envelope, Addressed::Named);
+        let check = sealane_wire::BodyCheck::of(&notification.body);
         let op = v1::EnqueueOp {
             id: Bytes::copy_from_slice(id.as_bytes()),
             envelope: Some(envelope),
@@ -120,7 +120,8 @@ impl ResultRecorder {
             }),
             trace: message.record.trace.clone(),
             size: notification.body.len() as u64,
-            sha256: Sha256::digest(&notification.body).to_vec().into(),
+            sha256: check.sha256,
+            crc32c: check.crc32c,
             idempotency_key: None,
             chunks: 0,
             expires_at_ms: now.saturating_add(lifetime_ms),

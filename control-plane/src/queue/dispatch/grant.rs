@@ -246,6 +246,7 @@ impl Grant {
 fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> v1::Lease {
     let Validity { since_ms, lease_ms } = validity;
     let m = offer.message;
+    let check = m.record.body_check().fastest();
     let envelope = m.record.envelope.unwrap_or_default();
     let entry = m.record.entry.unwrap_or_default();
     let own = INTERNAL_LISTENERS.contains(&entry.listener.as_str());
@@ -272,6 +273,8 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         destination: destination_domain(&offer.item.destination).to_owned(),
         recipients,
         size: m.record.size,
+        crc32c: check.crc32c,
+        sha256: check.sha256,
         trace: m.record.trace,
         accepted_at_ms: m.record.enqueued_at_ms,
         since_ms,

@@ -160,11 +160,17 @@ fn send(
     if emit(Frame::Size(message.size)).is_err() {
         return Ok(());
     }
-    for part in &message.body {
-        let stored = group.store().read_body(part.log_index);
-        let data = stored
-            .map_err(|e| Status::data_loss(e.to_string()))?
-            .ok_or_else(|| Status::not_found("the message was finished while it was read"))?;
+    let check = message.body_check().fastest();
+    let mut hasher = check.hasher();
+    for (data, remaining) in
+        crate::queue::body::pieces(group, message).zip((0..message.body.len()).rev())
+    {
+        let data = data?;
+        hasher.update(&data);
+        if remaining == 0 && !check.matches(&hasher.finish()) {
+            tracing::error!(shard = %group.id(), "the content of a message for pick-up does not match its checksum, and is not shown");
+            return Err(Status::data_loss("the content does not match its checksum"));
+        }
         if emit(Frame::Piece(v1::BodyPiece { data })).is_err() {
             break;
         }

@@ -73,12 +73,8 @@ fn send(
     mut cut: PartExtractor,
     out: &mut ItemSink<Result<v1::ContentPiece, Status>>,
 ) -> Result<(), Status> {
-    for part in &message.record.body {
-        let stored = group.store().read_body(part.log_index);
-        let piece = stored
-            .map_err(|e| Status::data_loss(e.to_string()))?
-            .ok_or_else(|| Status::not_found("the message was finished while it was read"))?;
-        let data = cut.take(piece);
+    for piece in crate::queue::body::pieces(group, &message.record) {
+        let data = cut.take(piece?);
         let wanted = data.is_empty() || out.send(Ok(v1::ContentPiece { data })).is_ok();
         if !wanted || cut.is_over() {
             break;

@@ -164,8 +164,14 @@ impl AdminRpc {
         let m = self.stored(&group, id, view)?;
         let mut explainer = self.dispatch.explainer(&group);
         let mut message = queued(&m, &mut explainer, view);
+        let mut sha256 = m.record.sha256.clone();
         if view.is_complete() {
             explainer.add_plans(&m, &mut message);
+            if sha256.is_empty() {
+                let pieces = crate::queue::body::pieces(&group, &m.record);
+                let digest = blocking::in_place(|| m.record.body_check().digest_of(pieces))?;
+                sha256 = digest.unwrap_or_default();
+            }
         }
         let open = message.recipients.iter().zip(&m.recipients);
         let open = open.filter(|(_, r)| is_open(r));
@@ -178,7 +184,7 @@ impl AdminRpc {
                 .min()
                 .unwrap_or(m.record.expires_at_ms),
             shard: id.shard().get(),
-            sha256: m.record.sha256.clone(),
+            sha256,
             hold: m.record.hold.clone(),
             message: Some(message),
         })

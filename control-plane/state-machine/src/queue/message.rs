@@ -169,6 +169,7 @@ fn store_message<T: WriteTables>(
         body,
         size: o.size,
         sha256: o.sha256,
+        crc32c: o.crc32c,
         enqueued_at_ms: s.latest,
         // Keep the lifetime that the leader intended, but count it from the group's time, in case
         // the leader's clock is behind.

@@ -63,6 +63,7 @@ fn records_are_encoded_as_ever() {
         body: vec![part()],
         size: 5,
         sha256: Bytes::from_static(&[0xab; 4]),
+        crc32c: None,
         enqueued_at_ms: 9,
         expires_at_ms: 10,
         open_recipients: 1,

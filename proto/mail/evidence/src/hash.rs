@@ -6,16 +6,16 @@ use std::fmt;
 /// SHA-256 of a stream. Unlike the crate `sha2`, it uses vector instructions on processors that have
 /// no SHA instructions.
 #[derive(Clone)]
-pub struct Sha256(Context);
+pub(crate) struct Sha256(Context);
 
 impl Sha256 {
     /// Hashes the next bytes.
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
     /// Returns the hash of all bytes.
-    pub fn finish(self) -> Hash {
+    pub(crate) fn finish(self) -> Hash {
         let mut hash = [0; 32];
         hash.copy_from_slice(self.0.finish().as_ref());
         hash

@@ -41,7 +41,7 @@ mod verify;
 pub mod witness;
 
 pub use cover::{Covered, Hasher};
-pub use hash::Sha256;
+use hash::Sha256;
 pub use key::{KeyError, Keys, PublicKey, SigningKey};
 pub use reseal::{MAX_FIELD_GROWTH, StoredField, reseal};
 pub use verify::{Hop, Status, Verdict, is_malformed, is_sent_copy, verify};

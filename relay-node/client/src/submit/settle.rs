@@ -51,8 +51,8 @@ pub struct Submission {
     pub trace: TraceContext,
     /// Size of the whole content in bytes, including trace fields.
     pub size: u64,
-    /// SHA-256 of the whole content.
-    pub sha256: [u8; 32],
+    /// What the whole content must match. See [`super::SubmitClient::body_hasher`].
+    pub check: sealane_wire::BodyCheck,
     /// The content, or the part of it that was not uploaded beforehand.
     pub content: Content,
     /// Whether to request a lease with the enqueue, because this relay can deliver at once.
@@ -491,7 +491,8 @@ fn enqueue_frame(s: Submission, key: Option<&v1::IdempotencyKey>) -> v1::Enqueue
         entry: Some(s.entry),
         trace: Some(s.trace.into()),
         size: s.size,
-        sha256: Bytes::copy_from_slice(&s.sha256),
+        sha256: s.check.sha256,
+        crc32c: s.check.crc32c,
         body,
         chunks: ahead.saturating_add(last),
         lease: s.lease,

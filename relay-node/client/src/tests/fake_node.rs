@@ -116,7 +116,7 @@ impl FakeNode {
             .map(|(shard, term)| v1::LeaderClaim {
                 shard: *shard,
                 term: *term,
-                full: false,
+                ..Default::default()
             })
             .collect();
         self.shared.leading.send_replace(v1::Leading { claims });

@@ -87,6 +87,7 @@ fn expected_lease(submission: &Submission) -> Option<v1::Lease> {
             })
             .collect(),
         size: submission.size,
+        crc32c: submission.check.crc32c,
         trace: Some(submission.trace.clone().into()),
         accepted_at_ms: submission.entry.accepted_at_ms,
         submitter: submission.entry.submitter.clone(),

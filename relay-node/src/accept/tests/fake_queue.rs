@@ -4,7 +4,6 @@ use sealane_wire::v1::{
     self, queue_server::Queue, submit_outcome::Kind, submit_reply::Frame as Reply,
     submit_request::Frame,
 };
-use sha2::{Digest, Sha256};
 use std::{
     ops::RangeInclusive,
     pin::Pin,
@@ -87,6 +86,8 @@ impl Queue for FakeQueue {
                     shard,
                     term: 1,
                     full,
+                    // The other shards are like those of an older cluster version.
+                    takes_checksum: shard % 2 == 0,
                 };
                 let claims = leads.clone().map(claim).collect();
                 let leading = reply(Reply::Leading(v1::Leading { claims }));
@@ -133,7 +134,12 @@ impl Queue for FakeQueue {
                         own.iter()
                             .for_each(|(_, _, data)| body.extend_from_slice(data));
                         body.extend(e.last_chunks.concat());
-                        assert_eq!(Sha256::digest(&body).to_vec(), e.sha256);
+                        let check = sealane_wire::BodyCheck::of(&body);
+                        assert_eq!(e.crc32c, check.crc32c);
+                        assert!(
+                            e.sha256 == check.sha256
+                                || (e.sha256.is_empty() && shard.get().is_multiple_of(2))
+                        );
                         assert_eq!(body.len() as u64, e.size);
                         let found = look_up(&kept, e.idempotency_key.as_deref(), &mut first_id);
                         let verdict = found.unwrap_or(verdict);

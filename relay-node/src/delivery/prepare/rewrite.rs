@@ -99,6 +99,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 .split(|b| *b == b'\n')
                 .any(|l| l.len() > MAX_LINE_BYTES + 1),
             relay_trace: None,
+            check: Default::default(),
             made: Some(Arc::new(RewrittenContent {
                 bytes: bytes.into_boxed_slice().into(),
                 _reservation: reservation,

@@ -213,7 +213,7 @@ impl Connection {
                 // Binary content is checked here, after re-encoding, because DATA requires CRLF
                 // line endings.
                 if lease.content.binary && !ends.clean(&out) {
-                    return Err(malformed(lease));
+                    return Err(pieces.malformed().await);
                 }
             }
             if last {
@@ -364,6 +364,7 @@ pub(crate) fn unavailable(lease: &Lease, why: &str) -> Ending {
 pub(crate) fn missing(lease: &Lease, error: &BodyError) -> Ending {
     match error {
         BodyError::Unavailable(why) => unavailable(lease, why),
+        BodyError::Damaged => Ending::Refused(HopFailure::own((4, 3, 0), error.to_string())),
         BodyError::NoMemory => {
             tracing::warn!(message_id = %lease.key.id, %error, "no memory for the content: the lease is returned");
             Ending::NoMemory
@@ -391,7 +392,7 @@ pub(crate) async fn fetch<C: ControlPlane>(lease: &Lease, control: &C) -> Result
     }
     let span = tracing::info_span!("delivery.fetch_body", message_id = %lease.key.id, size = lease.content.size);
     let context = telemetry::current_context(&span);
-    control.fetch_body(lease, context).instrument(span).await
+    lease.fetch(control, context).instrument(span).await
 }
 
 pub(crate) fn malformed(lease: &Lease) -> Ending {

@@ -56,7 +56,7 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
         };
         self.bytes += piece.len() as u64;
         if !lease.content.binary && !self.ends.clean(&piece) {
-            return Err(malformed(lease));
+            return Err(self.malformed().await);
         }
         if !self.content.clock.holds(options.lease_margin.0) {
             return Err(Ending::LeaseOver);
@@ -66,6 +66,19 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
         }
         let is_last = self.behind_trace.is_none() && self.bytes >= lease.content.size;
         Ok((piece, is_last))
+    }
+
+    /// Ends the attempt after a bare CR or LF. A flipped bit can cause one, and must not bounce the
+    /// message, so the rest is read first, for its checksum.
+    pub(crate) async fn malformed(&mut self) -> Ending {
+        loop {
+            match timeout(self.content.options.block_timeout.0, self.body.next()).await {
+                Ok(Some(Ok(_))) => {}
+                Ok(Some(Err(error))) => return missing(self.lease, &error),
+                Ok(None) => return malformed(self.lease),
+                Err(_) => return unavailable(self.lease, "no piece within the deadline"),
+            }
+        }
     }
 
     /// Verifies that the content was complete and well-formed, and commits the lease. Call this

@@ -271,6 +271,47 @@ async fn content_of_another_length_or_with_bare_line_ends_is_not_ended() {
 }
 
 #[tokio::test]
+async fn a_flipped_bit_is_neither_delivered_nor_bounced() {
+    const SOUND: &[u8] = b"Subject: a\r\n\r\nbody\r\n";
+    let (authority, certificate) = valid();
+    let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
+    let deliver = async |content: Vec<u8>, check: &sealane_wire::BodyCheck| {
+        let (front, rest) = content.leak().split_at(12);
+        let setup = Setup {
+            body: pieces(vec![front, rest]),
+            ..Setup::route_to(server.address, &authority.roots)
+        };
+        let mut lease = lease(&[BOB]);
+        (lease.content.size, lease.content.check) = (SOUND.len() as u64, check.clone());
+        setup.build().deliver(lease).await.remove(0)
+    };
+    let both = sealane_wire::BodyCheck::of(SOUND);
+    let old = sealane_wire::BodyCheck {
+        crc32c: None,
+        ..both.clone()
+    };
+    let checks = [both.fastest(), old];
+    // Among these are the line endings, in the first piece and in the last.
+    for (at, check) in (0..SOUND.len()).flat_map(|at| checks.iter().map(move |c| (at, c))) {
+        let mut damaged = SOUND.to_vec();
+        damaged[at] ^= 1;
+        let outcome = deliver(damaged, check).await;
+        assert_eq!(outcome.kind, OutcomeKind::Deferred, "byte {at}");
+        assert_eq!(
+            outcome.reply.text,
+            "the content does not match its checksum"
+        );
+    }
+    server.seen(|s| assert!(s.contents.iter().all(|c| !c.ends_with(b"\r\n.\r\n"))));
+    for check in &checks {
+        assert_eq!(
+            deliver(SOUND.to_vec(), check).await.kind,
+            OutcomeKind::Delivered
+        );
+    }
+}
+
+#[tokio::test]
 async fn content_that_breaks_off_is_never_ended_with_a_dot() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;

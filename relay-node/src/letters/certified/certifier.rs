@@ -103,7 +103,7 @@ pub(super) async fn read_start<C: ControlPlane>(
 ) -> anyhow::Result<Vec<u8>> {
     let wanted = usize::try_from(lease.content.size).map_or(max_bytes, |size| size.min(max_bytes));
     let is_whole = wanted as u64 == lease.content.size;
-    let mut pieces = control.fetch_body(lease, TraceContext::default()).await?;
+    let mut pieces = lease.fetch(control, TraceContext::default()).await?;
     let mut content = Vec::with_capacity(wanted);
     while let Some(piece) = pieces.next().await {
         content.extend_from_slice(&piece?);

@@ -10,7 +10,7 @@ use std::{future::Future, time::Duration};
 /// and so does a fake in the tests.
 pub trait ControlPlane: Send + Sync + 'static {
     /// Streams the content of a leased message in pieces of at most 1 MiB. Each piece is read on
-    /// demand.
+    /// demand. [`Lease::fetch`] also verifies it.
     fn fetch_body(
         &self,
         lease: &Lease,
@@ -55,6 +55,9 @@ pub enum BodyError {
     /// The queue did not return the content, for this reason.
     #[error("content not available: {0}")]
     Unavailable(String),
+    /// The content is not what was accepted.
+    #[error("the content does not match its checksum")]
+    Damaged,
 }
 
 /// The result of a request to renew a lease.

@@ -85,8 +85,8 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
-/// missing links, and M44 tenants.
-pub(super) const MUTANTS: [Mutant; 44] = [
+/// missing links, M44 tenants, and M45 damaged content.
+pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -449,6 +449,14 @@ pub(super) const MUTANTS: [Mutant; 44] = [
         caught_by: &[test(
             "sealane_policy",
             "submitter::tenant::tests::mail_must_prove_both_the_provider_and_the_tenant",
+        )],
+    },
+    Mutant {
+        name: "M45",
+        breaks: "a body that does not match its checksum is delivered",
+        caught_by: &[test(
+            "relay_node",
+            "delivery::tests::content::a_flipped_bit_is_neither_delivered_nor_bounced",
         )],
     },
 ];

@@ -135,6 +135,10 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
         "{header:?}"
     );
     ensure!(body == "second\r\n", "{body:?}");
+    // The queue has only a checksum, so the node computes this.
+    let sha256 = <sha2::Sha256 as sha2::Digest>::digest(header + &body);
+    let shown = queue(&["show", id]).await?;
+    ensure!(shown["sha256"] == format!("{sha256:x}"), "{shown}");
 
     let deleted = queue(&["delete", "--yes", "--destination", "one.example"]).await?;
     ensure!(number(&deleted["changed"]) == 2, "{deleted}");

@@ -8,7 +8,6 @@ use sealane_backup::{
     ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, REVOKED_API_KEYS_KEY, Table,
 };
 use sealane_wire::v1::{self, recipient_record::State};
-use sha2::{Digest, Sha256};
 use std::{
     io::{BufReader, IsTerminal, Write},
     sync::Arc,
@@ -154,13 +153,14 @@ fn shard(
     };
     let mut messages = archive.messages(n)?;
     while let Some(m) = messages.next(archive)? {
-        let mut digest = Sha256::new();
+        let check = m.record.body_check();
+        let mut hasher = check.hasher();
         for part in m.parts() {
             let chunk = archive.read_chunk(m.id, &part)?;
-            digest.update(&chunk);
+            hasher.update(&chunk);
             out.bytes += chunk.len() as u64;
         }
-        if digest.finalize().as_slice() != m.record.sha256.as_ref() {
+        if !check.matches(&hasher.finish()) {
             bail!("message {}: its body is not what was accepted", m.id);
         }
         let count =
