@@ -443,8 +443,12 @@ impl Dispatch {
             };
             let floor = self.index().search(id);
             let reader = group.store().reader();
-            let depth = queries::count(&reader).unwrap_or(0);
-            let oldest = queries::oldest(&reader, floor);
+            let depth = queries::count(&reader);
+            let oldest = match depth {
+                Ok(0) => Ok(None),
+                _ => queries::oldest(&reader, floor),
+            };
+            let depth = depth.unwrap_or(0);
             if let Ok(oldest) = oldest {
                 self.index().searched(id, oldest);
             }

@@ -165,6 +165,11 @@ impl Group {
         witnessed(&self.inner.raft().metrics().borrow_watched())
     }
 
+    /// Returns the index of the last entry in the local log. This is far cheaper than [`Self::view`].
+    pub(crate) fn last_log_index(&self) -> Option<u64> {
+        self.inner.raft().metrics().borrow_watched().last_log_index
+    }
+
     /// Members with their addresses.
     pub fn members(&self) -> BTreeMap<u64, String> {
         let m = self.inner.raft().metrics();

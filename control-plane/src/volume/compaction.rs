@@ -16,12 +16,15 @@ use sealane_state_machine::{
 };
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Interval between log purges. It is short, because a body that is purged before the next WAL
 /// checkpoint is written only once.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval for a group whose log has not grown for as long, so that an idle node does less.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Age at which an incomplete upload is dropped, in milliseconds. Relays time out a slow message
 /// sooner (see `ingress/pace.rs`).
@@ -38,6 +41,35 @@ const SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// what happened, and its message may still be queued.
 const PICKUP_MS: u64 = 14 * 24 * 3600 * 1000;
 
+/// When a group's log last grew, and when it was last offered for a purge.
+struct Activity {
+    last_index: Option<u64>,
+    grown_at: Instant,
+    visited_at: Instant,
+}
+
+impl Activity {
+    fn new(now: Instant) -> Self {
+        Self {
+            last_index: None,
+            grown_at: now,
+            visited_at: now,
+        }
+    }
+
+    /// Returns whether to visit the group now, and if so records that visit.
+    fn is_due(&mut self, last_index: Option<u64>, now: Instant) -> bool {
+        if std::mem::replace(&mut self.last_index, last_index) != last_index {
+            self.grown_at = now;
+        }
+        let is_due = now < self.grown_at + IDLE_INTERVAL || now >= self.visited_at + IDLE_INTERVAL;
+        if is_due {
+            self.visited_at = now;
+        }
+        is_due
+    }
+}
+
 /// Purges the logs and sweeps the groups that this node leads, until `stop`.
 pub(crate) async fn run(
     groups: Arc<Groups>,
@@ -46,19 +78,23 @@ pub(crate) async fn run(
     trace: TraceConfig,
     stop: CancellationToken,
 ) {
-    let mut next_sweep = tokio::time::Instant::now() + SWEEP_INTERVAL;
+    let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
+    let mut activity = BTreeMap::new();
     loop {
         tokio::select! {
             () = groups.metronome().sleep(POLL_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         for group in groups.iter() {
-            let now = tokio::time::Instant::now();
-            group.compact(groups.is_full(), now).await;
-            group.record_cluster_version().await;
+            let now = Instant::now();
+            let activity = activity.entry(group.id()).or_insert(Activity::new(now));
+            if activity.is_due(group.last_log_index(), now) || groups.is_full() {
+                group.compact(groups.is_full(), now).await;
+                group.record_cluster_version().await;
+            }
         }
-        if tokio::time::Instant::now() >= next_sweep {
-            next_sweep = tokio::time::Instant::now() + SWEEP_INTERVAL;
+        if Instant::now() >= next_sweep {
+            next_sweep = Instant::now() + SWEEP_INTERVAL;
             for group in groups
                 .iter()
                 .filter(|g| g.is_leader() && g.id() != GroupId::META)
@@ -209,5 +245,17 @@ mod tests {
         let limit = Duration::from_millis(1);
         assert!(!sweep(limit, pending::<u32>).await);
         assert!(sweep(limit, || ready(SWEEP_LIMIT - 1)).await);
+    }
+
+    #[test]
+    fn a_group_is_visited_at_every_poll_only_while_its_log_grows() {
+        let began = Instant::now();
+        let mut activity = Activity::new(began);
+        let mut visits = |polls: std::ops::Range<u32>, last_index| {
+            let is_due = |n: &u32| activity.is_due(Some(last_index), began + POLL_INTERVAL * *n);
+            polls.filter(is_due).collect::<Vec<_>>()
+        };
+        assert_eq!(visits(0..30, 1), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 19, 29]);
+        assert_eq!(visits(31..33, 2), [31, 32]);
     }
 }

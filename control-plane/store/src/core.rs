@@ -17,7 +17,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Instant,
 };
@@ -87,6 +87,8 @@ pub(crate) struct Core {
     pub(crate) ballast: Option<Ballast>,
     pub(crate) on_stall: OnStall,
     pub(crate) groups: Mutex<BTreeMap<GroupId, Arc<GroupShared>>>,
+    /// The bytes in the entry caches of all groups.
+    pub(crate) cached_bytes: Arc<AtomicUsize>,
 }
 
 impl std::fmt::Debug for Core {
@@ -209,11 +211,11 @@ pub(crate) struct GroupShared {
 }
 
 impl GroupShared {
-    pub(crate) fn new(id: GroupId) -> Self {
+    pub(crate) fn new(id: GroupId, recent: EntryCache) -> Self {
         Self {
             id,
             bodies: Mutex::new(()),
-            recent: Mutex::default(),
+            recent: Mutex::new(recent),
             sizes: Mutex::default(),
             clock: Mutex::default(),
         }

@@ -1,10 +1,20 @@
 //! A cache of the newest entries of a group's log, from which replication and apply read without
 //! going to the database.
 use crate::log::{StoredEntry, StoredPayload};
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
-/// Maximum size of the cached headers and bodies per group, in bytes.
-const MAX_CACHE_BYTES: usize = 4 << 20;
+/// The bytes of headers and bodies that each group may always cache.
+const GROUP_BYTES: usize = 4 << 20;
+/// A group may cache more while all groups together have less than this many bytes. It covers the large
+/// messages that a node has in flight, which a miss would read and decrypt again for each peer and for
+/// apply. A purge frees an entry as soon as all members have it.
+const NODE_BYTES: usize = 48 << 20;
 /// Estimated memory overhead per entry, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
@@ -57,6 +67,8 @@ impl LogSizes {
 pub(crate) struct EntryCache {
     entries: VecDeque<StoredEntry>,
     size: usize,
+    /// The sum of `size` over the caches of all groups.
+    node_size: Arc<AtomicUsize>,
 }
 
 pub(crate) fn cost(e: &StoredEntry) -> usize {
@@ -69,7 +81,15 @@ pub(crate) fn cost(e: &StoredEntry) -> usize {
 }
 
 impl EntryCache {
-    /// Caches newly appended entries, and evicts the oldest ones beyond `MAX_CACHE_BYTES`.
+    /// Creates an empty cache. All groups of a node must get the same `node_size`.
+    pub(crate) fn new(node_size: Arc<AtomicUsize>) -> Self {
+        Self {
+            node_size,
+            ..Self::default()
+        }
+    }
+
+    /// Caches newly appended entries, and evicts the oldest ones beyond the limits.
     pub(crate) fn push(&mut self, entries: Vec<StoredEntry>) {
         for e in entries {
             let follows = self
@@ -77,21 +97,29 @@ impl EntryCache {
                 .back()
                 .is_none_or(|last| last.position.index + 1 == e.position.index);
             if !follows {
-                self.entries.clear();
-                self.size = 0;
+                self.truncate_after(None);
             }
             self.size += cost(&e);
+            self.node_size.fetch_add(cost(&e), Ordering::Relaxed);
             self.entries.push_back(e);
         }
-        while self.size > MAX_CACHE_BYTES && self.entries.len() > 1 {
+        while self.size > GROUP_BYTES
+            && self.node_size.load(Ordering::Relaxed) > NODE_BYTES
+            && self.entries.len() > 1
+        {
             self.pop_front();
         }
     }
 
     fn pop_front(&mut self) {
         if let Some(e) = self.entries.pop_front() {
-            self.size -= cost(&e);
+            self.release(&e);
         }
+    }
+
+    fn release(&mut self, e: &StoredEntry) {
+        self.size -= cost(e);
+        self.node_size.fetch_sub(cost(e), Ordering::Relaxed);
     }
 
     /// Returns the entries `start..end`, limited to `max_bytes` but always including the first.
@@ -113,12 +141,9 @@ impl EntryCache {
 
     /// Drops the entries after `index`, or all if it is `None`.
     pub(crate) fn truncate_after(&mut self, index: Option<u64>) {
-        while let Some(e) = self.entries.back() {
-            if index.is_some_and(|i| e.position.index <= i) {
-                break;
-            }
-            self.size -= cost(e);
-            self.entries.pop_back();
+        let is_later = |e: &mut StoredEntry| index.is_none_or(|i| e.position.index > i);
+        while let Some(e) = self.entries.pop_back_if(is_later) {
+            self.release(&e);
         }
     }
 
@@ -197,13 +222,17 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_evicts_entries_beyond_its_size_limit() {
+    fn a_group_exceeds_its_own_limit_only_while_the_node_has_room() {
         let mut r = EntryCache::default();
-        for n in 0..20 {
-            r.push(vec![entry(n, 1 << 20)]);
-        }
-        assert!(r.size <= MAX_CACHE_BYTES);
-        assert_eq!(indexes(r.read(19, 20, usize::MAX)), [19]);
-        assert!(r.read(0, 20, usize::MAX).is_none());
+        let mut other = EntryCache::new(r.node_size.clone());
+        let large = |range: std::ops::Range<u64>| range.map(|n| entry(n, 1 << 20)).collect();
+        r.push(large(0..60));
+        other.push(large(0..20));
+        assert!((NODE_BYTES - GROUP_BYTES..=NODE_BYTES).contains(&r.size));
+        assert_eq!(indexes(other.read(17, 20, usize::MAX)), [17, 18, 19]);
+        assert!(other.read(16, 20, usize::MAX).is_none());
+        r.purge(59);
+        other.push(large(20..40));
+        assert_eq!(indexes(other.read(17, 18, usize::MAX)), [17]);
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     core::{Core, GroupShared, Options},
     encryption::{Keyring, SealedEngine},
     engine::Engine,
+    entry_cache::EntryCache,
     erasable::ErasableEngine,
     error::StoreError,
     files::{Directory, Files},
@@ -204,6 +205,7 @@ impl Store {
             erasable,
             sealed,
             erasure_work: AtomicU64::new(0),
+            cached_bytes: Arc::default(),
             syncer,
             hwm,
             files,
@@ -378,7 +380,10 @@ impl Store {
         let mut groups = self.core.groups.lock().expect("no panic while held");
         let shared = groups
             .entry(id)
-            .or_insert_with(|| Arc::new(GroupShared::new(id)))
+            .or_insert_with(|| {
+                let cache = EntryCache::new(self.core.cached_bytes.clone());
+                Arc::new(GroupShared::new(id, cache))
+            })
             .clone();
         GroupStore {
             core: self.core.clone(),
