@@ -30,6 +30,9 @@
 #                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual,
 #                                 ARGS="--against FOLDER" compares with another build, ARGS="--percent 20" is shorter,
 #                                 CASES=scale-out needs root, ENCRYPTION=0 leaves the volumes unencrypted
+#   make cost                     count the work for one message, in five minutes and without a release build: bytes hashed,
+#                                 encrypted and copied, allocations, calls and instructions; CASES="1m mx" counts some,
+#                                 ARGS="--against FOLDER" another build
 #   make sim SEEDS=200            simulate clusters under faults, then kill each node in turn; every seed runs twice;
 #                                 SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
@@ -98,6 +101,9 @@ TEST_PACKAGES += python3-grpcio libnss3-tools $(if $(shell command -v npm),,npm)
 TEST_PACKAGES += fonts-liberation fonts-dejavu-core
 # The tests of the API's clients install them with pip.
 TEST_PACKAGES += python3-venv
+# The counts of `make cost` have budgets in a test.
+COST_PACKAGES := valgrind nsd python3-dkim
+TEST_PACKAGES += $(COST_PACKAGES)
 # The test of the image reads it with skopeo.
 TEST_PACKAGES += skopeo
 
@@ -218,6 +224,12 @@ e2e-k8s:
 bench: packages-bench
 	$(RELEASE) $(LOCAL) --bin sealane-bench
 	@$(BENCH) $(CASES) $(if $(PEER),--peer $(PEER)) --report $(TARGET)/bench/report.json $(strip $(ARGS))
+
+.PHONY: cost
+cost: packages-dev
+	@tests/scripts/install-packages $(COST_PACKAGES)
+	$(BUILD) $(LOCAL) --bin sealane-bench
+	@$(TARGET)/debug/sealane-bench --cost $(CASES) --report $(TARGET)/cost/report.json $(strip $(ARGS))
 
 # Deterministic: what is printed for a seed is the same on every machine.
 sim: packages-dev

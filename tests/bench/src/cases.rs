@@ -123,6 +123,38 @@ const SUBMITTED: Case = Case {
     ..BASE
 };
 
+const SIGNED: Case = Case {
+    name: "16k-signed",
+    rules: Rules::Dkim,
+    peer: true,
+    ..SUBMITTED
+};
+
+const LARGE: Case = Case {
+    name: "1m",
+    size: 1 << 20,
+    connections: 20,
+    messages: 2_000,
+    ..BASE
+};
+
+const ONE_CONNECTION: Case = Case {
+    name: "1-connection",
+    connections: 1,
+    messages: 3_000,
+    ..BASE
+};
+
+/// Returns a case on what `sealane setup` installs: one replica, and one relay node.
+fn one_node(name: &'static str, case: Case) -> Case {
+    Case {
+        name,
+        nodes: 1,
+        relays: 1,
+        ..case
+    }
+}
+
 /// Returns a case of `scale-out`, with `count` limited processes and a load in proportion to them.
 fn limited(name: &'static str, tier: Tier, count: usize) -> Case {
     let (nodes, relays) = match tier {
@@ -164,13 +196,7 @@ pub(crate) fn all() -> Vec<Case> {
             messages: 6_000,
             ..BASE
         },
-        Case {
-            name: "1m",
-            size: 1 << 20,
-            connections: 20,
-            messages: 2_000,
-            ..BASE
-        },
+        LARGE,
         Case {
             name: "64k-waits",
             size: 64 << 10,
@@ -180,12 +206,7 @@ pub(crate) fn all() -> Vec<Case> {
             peer: false,
             ..BASE
         },
-        Case {
-            name: "1-connection",
-            connections: 1,
-            messages: 3_000,
-            ..BASE
-        },
+        ONE_CONNECTION,
         Case {
             name: "20-connections",
             connections: 20,
@@ -284,12 +305,7 @@ pub(crate) fn all() -> Vec<Case> {
             slow_host: true,
             ..SUBMITTED
         },
-        Case {
-            name: "16k-signed",
-            rules: Rules::Dkim,
-            peer: true,
-            ..SUBMITTED
-        },
+        SIGNED,
         Case {
             name: "16k-judged",
             rules: Rules::Content,
@@ -297,19 +313,11 @@ pub(crate) fn all() -> Vec<Case> {
         },
         with_keys("few-keys", 10, 2_000),
         with_keys("many-keys", 5_000, 100_000),
-        Case {
-            name: "1-node",
-            nodes: 1,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "1-node-16k",
-            size: 16 << 10,
-            nodes: 1,
-            peer: false,
-            ..BASE
-        },
+        one_node("1-node", BASE),
+        one_node("1-node-1m", LARGE),
+        one_node("1-node-1-connection", ONE_CONNECTION),
+        one_node("1-node-16k-signed", SIGNED),
+        one_node("1-node-mx", MX),
         limited("3-limited-nodes", Tier::ControlPlane, 3),
         limited("6-limited-nodes", Tier::ControlPlane, 6),
         limited("1-limited-relay", Tier::Relays, 1),
@@ -390,6 +398,15 @@ impl Case {
     /// Returns the case `base`, with which all others are compared.
     pub(crate) fn base() -> Self {
         BASE
+    }
+
+    /// Returns whether `next` can run after this case on the same cluster.
+    pub(crate) fn leaves_cluster_for(&self, next: &Self) -> bool {
+        let is_plain = |case: &Self| !(case.checked || case.api || case.hold);
+        let changes_nothing =
+            self.rules == Rules::Demo && self.documents == 0 && !self.submitted && !self.slow_host;
+        let size = |case: &Self| (case.nodes, case.relays, case.shards);
+        changes_nothing && is_plain(self) && is_plain(next) && size(self) == size(next)
     }
 
     /// Returns the number of processes in a tier.

@@ -16,6 +16,7 @@ mod backlog;
 mod cases;
 mod cgroup;
 mod connections;
+mod cost;
 mod dkim;
 mod erasure;
 mod failover;
@@ -61,6 +62,10 @@ struct Args {
     /// folder needs control-plane, relay-node and sealane.
     #[arg(long, value_name = "FOLDER")]
     against: Option<PathBuf>,
+    /// Count the work for one message under Valgrind, instead of measuring times. With --against, only
+    /// that build is counted.
+    #[arg(long, conflicts_with_all = ["peer", "smoke", "repeat", "profile"])]
+    cost: bool,
     /// Send this percentage of the usual number of messages, in the cases of the main table.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
     percent: u16,
@@ -145,6 +150,9 @@ fn main() -> Result<()> {
         );
         return Ok(());
     }
+    if args.cost {
+        return count(&args);
+    }
     let selected = cases::select(&args.cases)?;
     let mut report = Report::new(args.smoke);
     run_table(&args, &runnable(&args, selected.cases)?, &mut report)?;
@@ -204,6 +212,16 @@ fn main() -> Result<()> {
     Ok(())
 }
 
+/// Runs `make cost`. The profiles are saved beside the report.
+fn count(args: &Args) -> Result<()> {
+    let build = args.against.as_deref().map_or_else(own_build, build_in)?;
+    let folder = args.report.parent().context("folder of the report")?;
+    let report = cost::run(&args.cases, args.percent, &build, folder)?;
+    std::fs::write(&args.report, serde_json::to_vec_pretty(&report)?)?;
+    println!("{report}\nJSON: {}", args.report.display());
+    Ok(())
+}
+
 /// Scales the cases as the options say. Those that need a cgroup are skipped if none can be created,
 /// unless the user named them.
 fn runnable(args: &Args, mut cases: Vec<Case>) -> Result<Vec<Case>> {
@@ -233,6 +251,12 @@ fn build_in(folder: &Path) -> Result<PathBuf> {
     Ok(folder.canonicalize()?)
 }
 
+/// Returns the folder of the programs that were built with this one.
+fn own_build() -> Result<PathBuf> {
+    let program = std::env::current_exe()?;
+    build_in(program.parent().context("folder of this program")?)
+}
+
 /// The runs of one case, by system.
 #[derive(Debug, Clone, Default)]
 struct Runs {
@@ -244,8 +268,7 @@ struct Runs {
 /// Runs the cases of the main table. Whatever is compared runs in turn, so that changes in the
 /// machine's speed affect both sides: the systems, and the two cases of each half of `scale-out`.
 fn run_table(args: &Args, cases: &[Case], report: &mut Report) -> Result<()> {
-    let program = std::env::current_exe()?;
-    let own = build_in(program.parent().context("folder of this program")?)?;
+    let own = own_build()?;
     let other = args.against.as_deref().map(build_in).transpose()?;
     let rsa_period = Duration::from_millis(if args.smoke { 50 } else { 2000 });
     let rsa_period = rsa_period * u32::from(args.percent) / 100;

@@ -217,6 +217,22 @@ impl Testbed {
         self.main.block_on(self.settle(nodes.len(), false))
     }
 
+    /// Gives the cluster the policy and the keys of a case, and the sink its speed.
+    ///
+    /// # Errors
+    /// When the cluster refuses them.
+    pub(crate) fn install(&self, case: &Case, sender: &Sender) -> Result<()> {
+        self.extend_policy(case, sender)?;
+        if let Rules::Keys { users, learnt } = case.rules {
+            let keys = keys::install(self, users, learnt.max(case.messages));
+            self.main.block_on(keys)?;
+        }
+        if case.slow_host {
+            self.sink.slow_down();
+        }
+        Ok(())
+    }
+
     /// Applies the case's additions to the demo policy, such as served domains that get no mail.
     fn extend_policy(&self, case: &Case, sender: &Sender) -> Result<()> {
         let served = (0..case.documents)
@@ -295,6 +311,19 @@ impl Testbed {
             pids,
             metrics: metrics.map(|n| (n.name.clone(), n.metrics)).collect(),
         };
+        self.work(case, messages).measure(&self.main, &meter)
+    }
+
+    /// Sends a case's load, and waits until all is delivered. The nodes are asked nothing else.
+    ///
+    /// # Errors
+    /// When mail is lost or the run stops making progress.
+    pub(crate) fn send(&self, case: &Case, messages: Vec<Vec<u8>>) -> Result<()> {
+        let loads = runtime("load", 1)?;
+        self.work(case, messages).run(&self.main, &loads)
+    }
+
+    fn work<'a>(&'a self, case: &'a Case, messages: Vec<Vec<u8>>) -> Work<'a> {
         let targets = if case.api {
             let relays = self.cluster.layout.relays.iter();
             relays.filter_map(|relay| relay.https).collect()
@@ -303,8 +332,7 @@ impl Testbed {
         } else {
             self.targets(ListenerKind::Mx)
         };
-        let work = Work::new(case, messages, &self.sink, targets);
-        work.measure(&self.main, &meter)
+        Work::new(case, messages, &self.sink, targets)
     }
 
     pub(crate) fn targets(&self, kind: ListenerKind) -> Vec<SocketAddr> {
@@ -327,28 +355,36 @@ fn strict_submitter(case: &Case) -> String {
     )
 }
 
-/// Starts the cluster of a case from the programs in the folder `build`. CPU quotas apply only once
-/// it has settled.
-fn prepare(case: &Case, build: &Path, sender: &Sender) -> Result<Testbed> {
-    let mut bed = Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
+/// Starts the cluster of a case from the programs in the folder `build`, with `control_lines` added to the
+/// configuration of its control-plane nodes.
+///
+/// # Errors
+/// When it does not start.
+pub(crate) fn start(
+    case: &Case,
+    build: &Path,
+    sender: &Sender,
+    control_lines: &str,
+) -> Result<Testbed> {
+    Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
         let cluster = cluster.binaries(build.to_owned()).relays(case.relays);
         let cluster = if case.api { cluster.api() } else { cluster };
-        match sender.name_server() {
-            Some(address) => cluster.settings(|s| {
+        cluster.settings(|s| {
+            let names = (1..=case.nodes).map(|n| format!("control-plane-{n}"));
+            s.control_lines = names.map(|name| (name, control_lines.to_owned())).collect();
+            if let Some(address) = sender.name_server() {
                 s.relay_lines = format!("resolver: {{ nameservers: [\"{address}\"] }}\n");
                 s.sender_domains = true;
-            }),
-            None => cluster,
-        }
-    })?;
-    bed.extend_policy(case, sender)?;
-    if let Rules::Keys { users, learnt } = case.rules {
-        bed.main
-            .block_on(keys::install(&bed, users, learnt.max(case.messages)))?;
-    }
-    if case.slow_host {
-        bed.sink.slow_down();
-    }
+            }
+        })
+    })
+}
+
+/// Starts the cluster of a case, and makes it ready for the load. CPU quotas apply only once it has
+/// settled.
+fn prepare(case: &Case, build: &Path, sender: &Sender) -> Result<Testbed> {
+    let mut bed = start(case, build, sender, "")?;
+    bed.install(case, sender)?;
     for (name, pid) in bed.pids()? {
         if case.limited.is_some_and(|tier| tier.has(&name)) {
             bed.cgroups.push(Cgroup::limit(pid)?);
@@ -443,14 +479,18 @@ impl<'a> Work<'a> {
     pub(crate) fn measure(mut self, main: &Runtime, meter: &impl Meter) -> Result<Figures> {
         let loads = runtime("load", 1)?;
         let (before, own_before) = (main.block_on(meter.read())?, measure::threads()?);
+        self.run(main, &loads)?;
+        let (after, own_after) = (main.block_on(meter.read())?, measure::threads()?);
+        Ok(self.figures(&before, &after, &own_before, &own_after))
+    }
+
+    fn run(&mut self, main: &Runtime, loads: &Runtime) -> Result<()> {
         self.times.begin();
         let (case, targets) = (self.case.clone(), self.targets.clone());
         let (messages, table) = (std::mem::take(&mut self.messages), Arc::clone(&self.times));
         loads.block_on(async move { load::run(&case, messages, targets, table).await })?;
         self.sink.open();
-        main.block_on(self.delivered())?;
-        let (after, own_after) = (main.block_on(meter.read())?, measure::threads()?);
-        Ok(self.figures(&before, &after, &own_before, &own_after))
+        main.block_on(self.delivered())
     }
 
     async fn delivered(&self) -> Result<()> {
