@@ -14,7 +14,7 @@ use sealane_runtime::{
     reload::{CertificateMetrics, Live, POLL_INTERVAL},
 };
 use sealane_wire::v1;
-use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -41,6 +41,13 @@ pub(crate) fn initial_tls(
 
 fn canonical(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase()
+}
+
+/// Returns the number under which the relay of this name holds a lease. It survives a restart, so that
+/// the relay continues its order instead of waiting for the lease to expire. It is never 0.
+fn holder(name: &str) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = sealane_evidence::sha256(name.as_bytes());
+    u64::from_be_bytes([a, b, c, d, e, f, g, h]).max(1)
 }
 
 /// The certificate that the listeners present.
@@ -81,7 +88,7 @@ impl Driver {
             tls,
             metrics,
             announcement: v1::AcmeSync {
-                holder: rand::random::<NonZeroU64>().get(),
+                holder: holder(&config.name),
                 directory: acme.directory.clone(),
                 hostname: canonical(&config.hostname),
                 other_names: other_names.map(|name| canonical(name)).collect(),
@@ -96,7 +103,7 @@ impl Driver {
     /// Runs until it is dropped. Sets `is_fetched` once the control plane has answered.
     ///
     /// # Cancel safety
-    /// An order in progress is abandoned, and its lease expires.
+    /// An order in progress is abandoned. Its lease expires, unless this relay starts again.
     pub(crate) async fn run(
         mut self,
         mut policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
@@ -165,7 +172,9 @@ impl Driver {
         };
         let installed = self.install(&state, &keys);
         let holder = self.announcement.holder;
-        let own = state.order.filter(|order| order.holder == holder);
+        let own = state
+            .order
+            .filter(|order| order.holder == holder && policy.is_some());
         if let Some(order) = own.filter(|order| order.epoch != self.last_epoch) {
             self.last_epoch = order.epoch;
             let result = Box::pin(self.ca.order(&order, &keys, &self.cluster)).await;
