@@ -179,17 +179,22 @@ def switch(firm):
     firm.run("unix_listener")
     firm.run("postqueue")
     shutil.copy(internet.acme_server_ca, server.path("pebble.crt"))
+    # The only changes to the page's configuration: the real certificates come from public CAs.
+    shutil.copy(firm.cas, server.path("/etc/ssl"))
+    server.shell("echo trustedCas: /etc/ssl/cas.crt >>rspamd.yaml")
     firm.run("--sendmail", {"--acme": f"--acme --acme-directory {internet.acme_directory} --acme-ca pebble.crt"})
     assert not server.path("/usr/sbin/postfix").exists()
+    # A restart in the middle of the order must not delay the certificate.
+    server.shell("""echo '  trustedCas: /etc/ssl/cas.crt' >>/etc/sealane/sendmail.yaml
+        systemctl restart sealane-sendmail sealane-relay-node""")
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
+    wait.until("the relay to present it", lambda: has_certificate(firm))
+    assert "name: app\n" not in server.shell("sealane policy get")
 
-    shutil.copy(firm.cas, server.path("/etc/ssl"))
-    # The only change to the page's configuration: the real certificates come from public CAs.
-    server.shell("""echo trustedCas: /etc/ssl/cas.crt >>/etc/sealane/rspamd.yaml
-        echo '  trustedCas: /etc/ssl/cas.crt' >>/etc/sealane/sendmail.yaml
-        systemctl restart sealane-sendmail""")
-    firm.run("cat /etc/sealane/rspamd.yaml")
-    server.wait_until_ready()
+
+def has_certificate(firm):
+    with contextlib.suppress(OSError), firm.smtp(MAIL, 25):
+        return True
 
 
 def send_the_first_messages(firm):
@@ -198,8 +203,6 @@ def send_the_first_messages(firm):
     assert "550 5.7.1" in firm.run("GTUBE", check=False)
     wait.until("the refusal", lambda: firm.server.json("message list --state refused")["messages"])
     firm.run("message list\n")
-    assert not any(is_open(MAIL, port) for port in (25, 465, 587))
-    firm.run("nft delete")
 
 
 def users_keep_their_mail(firm):
@@ -357,7 +360,7 @@ def the_first_machine_is_lost(firm):
     for address in (MX2, MX3):
         firm.wait_for_mail_service(address)
         assert firm.send_in(ANN, f"Kept by {address}", to=address) == 250
-    firm.run("enable --now nftables")
+    assert "cluster with 3 copies" in firm.run("enable --now nftables")
     restore_dovecot(firm)
     assert not is_open(MAIL, 24)
     for address in (MX2, MX3):

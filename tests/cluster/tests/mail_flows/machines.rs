@@ -457,3 +457,35 @@ async fn too_few_nodes_for_the_replication_factor_are_reported_everywhere() -> R
     .await?;
     cluster.pass()
 }
+
+#[test]
+fn setup_checks_a_given_policy_and_settings_before_it_writes_anything() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, sealane) = (folder.path().join("root"), tools::folder()?.join("sealane"));
+    let setup = |policy: &str, settings: &str| {
+        fs::write(folder.path().join("policy.yaml"), policy)?;
+        fs::write(folder.path().join("settings.yaml"), settings)?;
+        let words = "setup --hostname mx.a.example --domain a.example --root root \
+                     --policy policy.yaml --relay-settings settings.yaml";
+        let mut command = Command::new(&sealane);
+        tools::run(command.current_dir(&folder).args(words.split(' ')))
+    };
+    let (policy, settings) = ("kind: Domain\nname: a.example\n", "maxMessageSize: 25MB\n");
+    for (policy, settings, cause) in [
+        ("kind: Domain\nnme: a.example\n", settings, "policy.yaml:2"),
+        (policy, "maxMesageSize: 25MB\n", "write maxMessageSize"),
+        (
+            policy,
+            "hostname: mx2.a.example\n",
+            "writes `hostname` itself",
+        ),
+    ] {
+        let refusal = format!("{:#}", setup(policy, settings).err().context(cause)?);
+        ensure!(refusal.contains(cause) && !root.exists(), "{refusal}");
+    }
+    setup(policy, settings)?;
+    ensure!(!root.join("etc/sealane/policy.yaml").exists());
+    let relay = fs::read_to_string(root.join("etc/sealane/relay-node.yaml"))?;
+    ensure!(relay.ends_with("\nmaxMessageSize: \"25MB\"\n"), "{relay}");
+    Ok(())
+}

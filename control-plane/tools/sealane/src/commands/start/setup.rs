@@ -11,6 +11,7 @@ mod providers;
 mod restore;
 mod sendmail;
 pub(crate) mod services;
+mod shared_settings;
 mod summary;
 mod tenant;
 mod volume_key;
@@ -21,6 +22,7 @@ pub(crate) use plan::{CONFIG, CONTEXTS, RELAY_CONFIG};
 use crate::{
     Connection, Output,
     commands::protect_and_prove::pki::{CertificateAndKey, Subject},
+    local_config,
     output::print,
     x509,
 };
@@ -29,10 +31,13 @@ use clap::Args;
 use files::{FileOutcome, FileSet, Files, Owner};
 use plan::{CA, FirstPolicy, Machine, PKI, POLICY, PORT};
 use rand::Rng;
+use sealane_admin_client::policy::Draft;
+use sealane_config::relay::RelayNodeConfig;
 use sealane_dns_records::{Purpose, Record};
 use sealane_runtime::{identity::Role, pem::PemFile};
 use sealane_types::DomainName;
 use sealane_wire::v1::{self, admin_client::AdminClient};
+use shared_settings::{Fields, SharedSettings};
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
@@ -65,6 +70,13 @@ pub(crate) struct SetupArgs {
     /// The first user or application that may send outgoing mail. Its password is generated.
     #[arg(long, value_name = "NAME", default_value = "app")]
     submitter: String,
+    /// Start with this policy file, instead of writing a first one. No mail is accepted before it is
+    /// in force, so use it on a machine to which your MX record already leads.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["route", "submitter", "restore", "microsoft_365", "google_workspace"])]
+    policy: Option<PathBuf>,
+    /// Add the fields in this file to the relay node's configuration, such as `checks` with its hooks.
+    #[arg(long, value_name = "FILE")]
+    relay_settings: Option<PathBuf>,
     /// Certificate chain for the SMTP listeners, with its key in --key. Default: a self-signed
     /// certificate.
     #[arg(long, value_name = "FILE")]
@@ -301,7 +313,8 @@ fn bootstrap_files(
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     if !args.restore.is_given() {
-        parts.push(policy.clone().part(random_text(PASSWORD_LEN)));
+        let first = || policy.clone().part(random_text(PASSWORD_LEN));
+        parts.extend(args.policy.is_none().then(first));
         parts.push(providers::file());
     }
     parts.push(plan::context(machine));
@@ -336,9 +349,11 @@ pub(crate) async fn run(
     let domains = domains.collect::<anyhow::Result<Vec<_>>>()?;
     args.route.as_deref().map(split_route).transpose()?;
     let tenant = args.tenant.settings(&domains, args.route.as_deref())?;
+    // A mistake in the file is reported before the machine is changed.
+    let own_policy = args.policy.as_deref().map(read_policy).transpose()?;
     let addresses = machine::addresses();
     let mut files = Files::below(&site.root)?;
-    let machine = Machine {
+    let mut machine = Machine {
         name: "1".to_owned(),
         pickup_url: tenant.is_some().then(|| format!("https://{hostname}")),
         hostname,
@@ -349,7 +364,18 @@ pub(crate) async fn run(
         encrypts: volume_key::is_wanted(&files, true),
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: args.acme.settings(&domains)?,
+        shared: SharedSettings::default(),
     };
+    if let Some(file) = &args.relay_settings {
+        machine.shared.relay_node = Fields::read(file)?;
+        let name = format!("{RELAY_CONFIG} with the fields of {}", file.display());
+        sealane_config::parse::<RelayNodeConfig>(
+            &machine.relay_node(),
+            &name,
+            |_| Ok(()),
+            |_| Ok(()),
+        )?;
+    }
     let first = first_policy(&args, &machine, domains, tenant);
     let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first)?;
     if args.restore.is_given() {
@@ -359,16 +385,25 @@ pub(crate) async fn run(
     prepare(&site, &machine).await?;
     let outcomes = files.write(parts, site.dry_run)?;
     let stage = start(&site, &outcomes).await?;
-    let mut restored = None;
+    // Its configuration may also be a copy from a lost machine.
+    let has_sendmail = files.exists(sealane_sendmail::CONFIG_PATH);
+    let (mut restored, mut replicas) = (None, 1);
     if stage == Stage::Running {
         services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
         if args.restore.is_given() {
             restored = Some(args.restore.run(&machine, &own_cluster()).await?);
         } else {
-            apply_policy().await?;
+            let status = own_status().await?;
+            replicas = status.replicas;
+            // Later changes must never be overwritten.
+            if status.policy_revision == 0 {
+                apply_policy(args.policy.as_deref().unwrap_or(Path::new(POLICY))).await?;
+            }
         }
         if args.sendmail {
             apply_file(sendmail::POLICY)?;
+        }
+        if has_sendmail {
             sendmail::restart()?;
         }
         if args.msmtp {
@@ -376,42 +411,45 @@ pub(crate) async fn run(
         }
         services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
     }
-    // The password in a file from an earlier run is not that of a restored policy.
+    // The password in a file from an earlier run is not that of another policy.
     let policy = std::fs::read_to_string(files.real(POLICY)).ok();
     let policy = policy
-        .filter(|_| !args.restore.is_given())
+        .filter(|_| !args.restore.is_given() && own_policy.is_none())
         .unwrap_or_default();
+    let documents = own_policy
+        .unwrap_or_else(|| [first.domain_documents(), plan::egress_documents(&policy)].concat());
     let summary = SetupSummary {
         outcomes,
         stage,
         dry_run: site.dry_run,
-        records: dns_records(&machine, &first, &policy),
+        records: dns_records(&machine, &first.domains, &documents),
         tenant_steps: (first.tenant.as_ref())
             .map(|tenant| tenant.steps(&machine.hostname, &policy)),
         restored,
+        replicas,
         login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
         sender: first
             .domains
             .first()
             .map_or(String::new(), |d| format!("postmaster@{d}")),
         is_self_signed: is_self_signed(&files.real(&format!("{}.crt", plan::PUBLIC))),
+        lacks_acme: local_config::read(&files.real(RELAY_CONFIG))
+            .is_ok_and(|relay: local_config::RelayConfig| relay.certificate.acme().is_none()),
         machine,
     };
-    let advice = if site.dry_run {
+    let advice = if site.dry_run || (args.restore.is_given() && !has_sendmail) {
         ""
     } else if args.msmtp && !args.sendmail {
         msmtp::ADVICE
     } else {
-        sendmail::advice(args.sendmail)
+        sendmail::advice(has_sendmail)
     };
     print(output, &summary.json(), || summary.text() + advice);
     Ok(())
 }
 
-/// Returns the records to publish. `policy` is the text of the policy file.
-fn dns_records(machine: &Machine, first: &FirstPolicy, policy: &str) -> Vec<Record> {
-    let mut documents = first.domain_documents();
-    documents.extend(plan::egress_documents(policy));
+/// Returns the records to publish for the `domains` of a policy.
+fn dns_records(machine: &Machine, domains: &[String], documents: &[v1::Document]) -> Vec<Record> {
     let host = sealane_dns_records::Host {
         name: machine.hostname.clone(),
         addresses: Some(public_addresses()),
@@ -419,7 +457,7 @@ fn dns_records(machine: &Machine, first: &FirstPolicy, policy: &str) -> Vec<Reco
         keys: Vec::new(),
     };
     let today = sealane_admin_client::dns::today();
-    let mut records = sealane_dns_records::records(&[host], &first.domains, &documents, today);
+    let mut records = sealane_dns_records::records(&[host], domains, documents, today);
     // The domain may have these already, and a second record would invalidate the first.
     records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));
     records
@@ -477,31 +515,39 @@ fn own_cluster() -> Connection {
     }
 }
 
-/// Applies the first policy, unless the cluster already has one, so that later changes are never
-/// overwritten.
-async fn apply_policy() -> anyhow::Result<()> {
+fn read_policy(file: &Path) -> anyhow::Result<Vec<v1::Document>> {
+    let name = file.display().to_string();
+    let text = std::fs::read(file).with_context(|| name.clone())?;
+    Ok(Draft::parse(&text, &name)?.into_documents(&[])?)
+}
+
+async fn own_status() -> anyhow::Result<v1::ClusterStatusReply> {
     let own = own_cluster();
     let status = own.first(|c| async move {
         AdminClient::new(c)
             .cluster_status(v1::ClusterStatusRequest {})
             .await
     });
-    if status.await?.policy_revision > 0 {
-        return Ok(());
-    }
+    status.await
+}
+
+/// Applies the first policy.
+async fn apply_policy(file: &Path) -> anyhow::Result<()> {
+    let own = own_cluster();
     // Both files make one change, so that any failure leaves the cluster without a policy, and setup
     // can be run again.
-    let read = |file: &str| std::fs::read(file).with_context(|| file.to_owned());
     let applying = async {
+        let providers = read_policy(Path::new(providers::POLICY))?;
         let request = v1::PolicyApplyRequest {
-            documents: providers::added_to(&read(POLICY)?, &read(providers::POLICY)?)?,
+            documents: providers::added_to(read_policy(file)?, providers),
             ..Default::default()
         };
         crate::commands::receive_and_send::policy::apply::send(&own, request).await
     };
     if let Err(error) = Box::pin(applying).await {
         bail!(
-            "{error:#}\nCorrect {POLICY} or {}, then run this command again",
+            "{error:#}\nCorrect {} or {}, then run this command again",
+            file.display(),
             providers::POLICY
         );
     }

@@ -2,7 +2,10 @@
 use super::{
     acme::AcmeSettings,
     files::Target,
+    full_name,
     plan::{self, CONFIG, CONTEXTS, PKI, PORT, RELAY_CONFIG},
+    public_pair,
+    shared_settings::SharedSettings,
 };
 use crate::{
     Connection, Output,
@@ -33,6 +36,14 @@ pub(crate) struct InviteArgs {
     /// it joins.
     #[arg(long, value_name = "IP")]
     address: Option<IpAddr>,
+    /// The new machine's name as a mail server. Default: that of this one. Without ACME, this
+    /// machine's certificate must cover it.
+    #[arg(long, value_name = "NAME")]
+    hostname: Option<String>,
+    /// Give the new machine the settings that you have added here, such as `checks` with its hooks,
+    /// but not those in `listeners`. The files and sockets that they name must exist there.
+    #[arg(long)]
+    with_settings: bool,
     /// The file to write, which must not exist yet; - is standard output. Default: NAME.invitation.
     #[arg(long, alias = "to", value_name = "FILE")]
     out: Option<PathBuf>,
@@ -69,6 +80,9 @@ pub(crate) struct Invitation {
     /// Whether the inviting machine encrypts its volume. The new one then does so too.
     #[serde(default)]
     pub(crate) encrypted: bool,
+    /// It is empty without `--with-settings`.
+    #[serde(default)]
+    pub(crate) shared: SharedSettings,
 }
 
 pub(crate) const VERSION: u32 = 1;
@@ -188,13 +202,20 @@ pub(crate) async fn run(
         .context("the new machine gets the hostname and the certificate of this one")?;
     let text = |path: &Path| fs::read_to_string(path).with_context(|| path.display().to_string());
     let acme = relay.certificate.acme().map(AcmeSettings::of).transpose()?;
-    let public = match relay.certificate.all().first() {
-        Some(shown) => Some(CertificateAndKey {
+    let hostname = (args
+        .hostname
+        .as_deref()
+        .map(|name| full_name("--hostname", name)))
+    .transpose()?;
+    let settings = SharedSettings::read()?;
+    let public = match (relay.certificate.all().first(), &hostname) {
+        (Some(shown), Some(name)) => Some(public_pair(&shown.certificate, Some(&shown.key), name)?),
+        (Some(shown), None) => Some(CertificateAndKey {
             certificate: text(&shown.certificate)?,
             key: text(&shown.key)?,
         }),
-        None if acme.is_some() => None,
-        None => bail!("relay-node.yaml: certificate: none"),
+        (None, _) if acme.is_some() => None,
+        (None, _) => bail!("relay-node.yaml: certificate: none"),
     };
     let nodes = connection.first(|c| async move {
         AdminClient::new(c)
@@ -205,7 +226,7 @@ pub(crate) async fn run(
     let issue = |name: String, role| authority.issue(&plan::subject(&name, role));
     let invitation = Invitation {
         version: VERSION,
-        hostname: relay.hostname,
+        hostname: hostname.unwrap_or(relay.hostname),
         address: args.address,
         control,
         ca: authority.pair.certificate.clone(),
@@ -222,6 +243,11 @@ pub(crate) async fn run(
         name: args.name.clone(),
         encrypted: local_config::read(Path::new(CONFIG))
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
+        shared: if args.with_settings {
+            settings.clone()
+        } else {
+            SharedSettings::default()
+        },
     };
     let status = connection.first(|c| async move {
         AdminClient::new(c)
@@ -239,6 +265,12 @@ pub(crate) async fn run(
         .out
         .unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
     write(&to, &serde_json::to_string_pretty(&invitation)?)?;
+    if !args.with_settings && !settings.names().is_empty() {
+        eprintln!(
+            "warning: the new machine will lack these settings of this one: {}. Add them there before it gets mail, or invite it with --with-settings",
+            settings.names().join(", ")
+        );
+    }
     let peer = args
         .address
         .map(|a| SocketAddr::from((a, PORT)).to_string());
@@ -363,6 +395,7 @@ mod tests {
             v6: false,
             acme: None,
             pickup_url: None,
+            shared: SharedSettings::default(),
         };
         let mut parts = Vec::from(machine.configurations());
         parts.push(plan::context(&machine));

@@ -104,6 +104,7 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
             .any(|a| a.is_ipv6() && is_public(a)),
         acme: invitation.acme.clone(),
         pickup_url: invitation.pickup_url.clone(),
+        shared: invitation.shared.clone(),
     };
     let programs = args.programs.as_deref();
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;

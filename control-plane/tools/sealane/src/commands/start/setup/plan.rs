@@ -2,6 +2,7 @@
 use super::{
     acme::AcmeSettings,
     files::{Contents, FileSet, Owner, Target},
+    shared_settings::SharedSettings,
     tenant::Tenant,
     volume_key,
 };
@@ -64,6 +65,8 @@ pub(crate) struct Machine {
     pub(crate) acme: Option<AcmeSettings>,
     /// The address of the pick-up pages, if the relay serves them.
     pub(crate) pickup_url: Option<String>,
+    /// The further settings, from the administrator or from another machine.
+    pub(crate) shared: SharedSettings,
 }
 
 /// Quotes text as a YAML scalar. Every JSON string is one.
@@ -130,10 +133,10 @@ impl Machine {
             quoted(&self.hostname),
             list(&self.peers),
             Self::identity(&name)
-        )
+        ) + &self.shared.control_plane.lines()
     }
 
-    fn relay_node(&self) -> String {
+    pub(super) fn relay_node(&self) -> String {
         let name = self.relay_name();
         let own = SocketAddr::from((self.address, PORT)).to_string();
         let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
@@ -159,7 +162,7 @@ impl Machine {
             self.wildcard_address(465),
             list(&control),
             Self::identity(&name)
-        )
+        ) + &self.shared.relay_node.lines()
     }
 
     pub(crate) fn configurations(&self) -> [FileSet; 2] {

@@ -1,6 +1,5 @@
 //! The cautious limits for the largest mailbox providers, with which a new cluster starts.
 use super::files::{FileSet, Target};
-use sealane_admin_client::policy::Draft;
 use sealane_policy::document_key;
 use sealane_wire::v1;
 use std::collections::BTreeSet;
@@ -13,14 +12,18 @@ pub(super) fn file() -> FileSet {
     FileSet::text(Target::open(POLICY), TEXT.to_owned())
 }
 
-/// Returns the documents of the user's `policy` file, and those of the `providers` file that it does
-/// not define itself.
-pub(super) fn added_to(policy: &[u8], providers: &[u8]) -> anyhow::Result<Vec<v1::Document>> {
-    let mut all = Draft::parse(policy, super::plan::POLICY)?.into_documents(&[])?;
-    let own: BTreeSet<_> = all.iter().map(document_key).collect();
-    let more = Draft::parse(providers, POLICY)?.into_documents(&[])?;
-    all.extend(more.into_iter().filter(|d| !own.contains(&document_key(d))));
-    Ok(all)
+/// Returns the user's `policy`, with those `providers` that it does not define itself.
+pub(super) fn added_to(
+    mut policy: Vec<v1::Document>,
+    providers: Vec<v1::Document>,
+) -> Vec<v1::Document> {
+    let own: BTreeSet<_> = policy.iter().map(document_key).collect();
+    policy.extend(
+        providers
+            .into_iter()
+            .filter(|d| !own.contains(&document_key(d))),
+    );
+    policy
 }
 
 #[cfg(test)]
@@ -70,12 +73,12 @@ mod tests {
     }
 
     #[test]
-    fn the_first_policy_has_both_files_or_neither() {
-        let policy = b"kind: Domain\nname: a.example\n";
-        let all = added_to(policy, TEXT.as_bytes()).unwrap();
+    fn the_first_policy_gets_the_providers_that_it_lacks() {
+        let parse = |text| parse_with_passwords(text, POLICY).unwrap().0;
+        let policy = parse("kind: Domain\nname: a.example\n");
+        let all = added_to(policy.clone(), parse(TEXT));
         let keys: Vec<String> = all.iter().map(document_key).collect();
         assert_eq!(keys[..2], ["Domain/a.example", "Destination/google"]);
-        assert_eq!(added_to(policy, policy).unwrap().len(), 1);
-        assert!(added_to(policy, b"kind: Nonsense\nname: a\n").is_err());
+        assert_eq!(added_to(policy.clone(), policy).len(), 1);
     }
 }

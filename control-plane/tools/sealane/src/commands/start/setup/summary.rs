@@ -16,6 +16,8 @@ pub(super) struct SetupSummary {
     pub(super) outcomes: Vec<(String, FileOutcome)>,
     pub(super) stage: Stage,
     pub(super) dry_run: bool,
+    /// The cluster's replication factor. Above one, this machine has returned to a cluster that has grown.
+    pub(super) replicas: u32,
     pub(super) records: Vec<Record>,
     /// What is left to do at the provider of a tenant.
     pub(super) tenant_steps: Option<String>,
@@ -25,6 +27,8 @@ pub(super) struct SetupSummary {
     pub(super) login: Option<(String, String)>,
     pub(super) sender: String,
     pub(super) is_self_signed: bool,
+    /// Whether the relay has a configuration without ACME, such as one that an earlier run wrote.
+    pub(super) lacks_acme: bool,
 }
 
 impl SetupSummary {
@@ -43,11 +47,6 @@ impl SetupSummary {
             value["restored"] = restored.clone();
         }
         value
-    }
-
-    fn differs(&self, file: &str) -> bool {
-        let mut outcomes = self.outcomes.iter();
-        outcomes.any(|(path, outcome)| path == file && *outcome == FileOutcome::Differs)
     }
 
     fn test(&self) -> String {
@@ -80,6 +79,12 @@ impl SetupSummary {
         if self.dry_run {
             return text;
         }
+        if self.replicas > 1 {
+            return format!(
+                "{text}\nSealane runs, in a cluster with {} copies of the mail that waits. sealane doctor checks it and its DNS records.",
+                self.replicas
+            );
+        }
         text += &match self.stage {
             Stage::Written => {
                 "\nNothing was started. The services start when the machine boots, if its image enables them:\n  systemctl \
@@ -108,10 +113,12 @@ impl SetupSummary {
         if self.stage == Stage::Running {
             text += &self.test();
         }
-        if self.machine.acme.is_some() && self.differs(RELAY_CONFIG) {
+        if self.machine.acme.is_some() && self.lacks_acme {
             text += &format!(
                 "\n{RELAY_CONFIG} was kept. docs/certificates.md shows the lines that it needs for ACME.\n"
             );
+        } else if self.machine.acme.is_some() && self.restored.is_some() {
+            text += "\nsealane certificate show tells whether the backup's certificate is still valid.\n";
         } else if self.machine.acme.is_some() {
             text += "\nThe CA issues the certificate once these names lead to port 443 of this machine. Until then it is \
                      self-signed.\nAfter you have published the records: sealane certificate renew, then sealane doctor\n";
