@@ -88,7 +88,7 @@ fn read_led(groups: &Groups, readings: &mut BTreeMap<GroupId, Reading>) -> Accou
         let id = shard.id();
         match read(&shard.store().reader(), before.get(&id), &mut sums) {
             Ok(reading) => readings.extend(reading.map(|reading| (id, reading))),
-            Err(e) => tracing::debug!(group = %id, error = %e, "the books are not read"),
+            Err(e) => tracing::debug!(group = %id, error = %e, "the daily accounts are not read"),
         }
     }
     sums

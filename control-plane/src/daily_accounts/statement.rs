@@ -68,7 +68,8 @@ pub(crate) fn add_up(
             State::Open | State::Closed => {}
             State::NotKept => {
                 let first = Day(shards.iter().map(|s| s.first_day).fold(0, u32::max));
-                let why = format!("day: there are no books for {day}, but from {first} on");
+                let why =
+                    format!("day: there are no daily accounts for {day}, but from {first} on");
                 return Err(Status::out_of_range(why));
             }
             State::Recounting => {
@@ -78,12 +79,12 @@ pub(crate) fn add_up(
             }
             State::Restoring => {
                 return Err(Status::failed_precondition(format!(
-                    "shard {number} is receiving the books of a backup: let `sealane restore` finish"
+                    "shard {number} is receiving the daily accounts of a backup: let `sealane restore` finish"
                 )));
             }
             State::NotBegun | State::Unspecified => {
                 return Err(Status::failed_precondition(format!(
-                    "shard {number} keeps no books yet: upgrade all control-plane nodes"
+                    "shard {number} keeps no daily accounts yet: upgrade all control-plane nodes"
                 )));
             }
         }
@@ -194,7 +195,7 @@ mod tests {
         for (state, expected) in [
             (State::NotKept, "from 1970-01-11 on"),
             (State::Recounting, "still counting"),
-            (State::Restoring, "books of a backup"),
+            (State::Restoring, "daily accounts of a backup"),
             (State::NotBegun, "upgrade all"),
         ] {
             let shards = [shard(State::Closed, &["app"]), shard(state, &[])];

@@ -173,7 +173,7 @@ impl fmt::Display for Report {
         if !self.encrypted {
             writeln!(
                 f,
-                "omitted: the history, the events, the books and the evidence; --passphrase-file includes them"
+                "omitted: the history, the events, the daily accounts and the evidence; --passphrase-file includes them"
             )?;
         }
         writeln!(

@@ -243,7 +243,8 @@ fn default_replicas() -> u32 {
 fn default_in_flight() -> ByteSize {
     ByteSize(128 << 20)
 }
-fn default_reserve() -> ByteSize {
+/// Returns the default of `diskReserve`.
+pub fn default_reserve() -> ByteSize {
     ByteSize(512 << 20)
 }
 /// Returns the total size of the memtables, which is the most that opening the database may have to

@@ -132,7 +132,11 @@ fn examples(page: &str) -> Vec<(usize, String)> {
 fn every_policy_document_of_the_manual_is_valid() {
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let mut seen = 0;
-    for entry in fs::read_dir(manual).unwrap() {
+    let folders = [manual.join("reference"), manual];
+    for entry in folders
+        .iter()
+        .flat_map(|folder| fs::read_dir(folder).unwrap())
+    {
         let file = entry.unwrap().path();
         if file.extension().is_none_or(|e| e != "md") {
             continue;

@@ -170,7 +170,7 @@ fn a_batch_that_is_deleted_while_it_is_pending_is_logged_and_leaves_no_position(
     assert_eq!((entries(&groups), positions(&groups)), (1, 0));
 }
 
-/// The figures in docs/growth.md, for eight shards that have mail in every round, and three nodes.
+/// The figures in docs/reference/sizes.md, for eight shards that have mail in every round, and three nodes.
 #[test]
 fn group_0_takes_as_much_space_for_a_round_as_the_manual_says() {
     const ROUNDS: u64 = 256;

@@ -53,6 +53,14 @@ pub fn spf_mechanism(address: &IpAddr) -> String {
     }
 }
 
+/// Whether a document sends all mail without a route of its own through a smart host.
+fn is_default_smart_host(document: &v1::Document) -> bool {
+    let Some(Kind::Destination(d)) = &document.kind else {
+        return false;
+    };
+    d.name == "*" && (d.route.iter()).any(|route| route.entries().any(|entry| !entry.mx))
+}
+
 /// The sources that the `egress` settings of a policy name.
 #[derive(Default)]
 pub(crate) struct Sources {
@@ -64,11 +72,16 @@ pub(crate) struct Sources {
     translated: BTreeSet<String>,
     /// Whether a proxy or a private address has no such name.
     has_unknown: bool,
+    /// Whether the default route leads to a smart host.
+    has_smart_host: bool,
 }
 
 impl Sources {
     pub(crate) fn new(documents: &[v1::Document]) -> Self {
-        let mut sources = Self::default();
+        let mut sources = Self {
+            has_smart_host: documents.iter().any(is_default_smart_host),
+            ..Self::default()
+        };
         let all = documents.iter().filter_map(egress_of);
         all.flat_map(with_overflow).for_each(|e| sources.add(e));
         sources
@@ -100,6 +113,8 @@ impl Sources {
         let terms: String = terms.map(|term| term + " ").collect();
         let note = if names.len() > MAX_DNS_TERMS {
             "SPF allows only 10 look-ups: replace the a: terms with ip4: and ip6:"
+        } else if self.has_smart_host {
+            "incomplete: your mail leaves through a smart host, so add the include: term of its provider"
         } else if self.has_unknown {
             "add the public address of each proxy and NAT, and all other servers that send your mail"
         } else {

@@ -98,7 +98,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     all.extend(jump);
     let policy = policy.ok();
     if let Some(policy) = &policy {
-        let renew = |what: String| warn("policy", what, "renew it: sealane policy apply");
+        let renew = |what: String| warn("policy", what, "renew it in the policy");
         all.extend(expiring(&policy.documents).into_iter().map(renew));
         all.extend(next_hops::check(policy));
         all.extend(Box::pin(certified::check(cluster, policy)).await);

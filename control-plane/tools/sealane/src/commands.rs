@@ -138,7 +138,7 @@ pub(crate) enum Command {
     /// cluster must never have had a policy or accepted a message, and needs at least as many
     /// shards as the backup. If a restore is interrupted, run it again to resume.
     ///
-    /// A backup made with --encrypt also gives back the audit trail, history, events, books and
+    /// A backup made with --encrypt also gives back the audit trail, history, events, daily accounts and
     /// evidence. Revocations, withdrawals and `message forget` since the backup must be repeated.
     ///
     /// Mail that was delivered after the backup was made is delivered again. To review the mail

@@ -12,6 +12,8 @@ use std::{
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ControlPlaneConfig {
     pub(crate) data_dir: PathBuf,
+    #[serde(default = "sealane_config::control::default_reserve")]
+    pub(crate) disk_reserve: sealane_config::ByteSize,
     pub(crate) identity: IdentityConfig,
     pub(crate) metrics_listen: Option<SocketAddr>,
     pub(crate) telemetry: Option<Telemetry>,

@@ -1,4 +1,4 @@
-//! The space that a typical message takes, from which docs/growth.md calculates its sizes, and the
+//! The space that a typical message takes, from which docs/reference/sizes.md calculates its sizes, and the
 //! measurements of a shard that `doctor` relies on.
 use crate::{
     cluster_version::CLUSTER_VERSION,

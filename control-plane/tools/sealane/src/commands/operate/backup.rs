@@ -56,7 +56,7 @@ pub(crate) enum BackupCommand {
     /// and the passwords for next hops.
     ///
     /// The policy's private keys, such as DKIM keys, are included only if you give a passphrase. With
-    /// --encrypt, the backup also has the audit trail, history, events, books and evidence.
+    /// --encrypt, the backup also has the audit trail, history, events, daily accounts and evidence.
     ///
     /// For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. Another provider than
     /// Amazon also needs AWS_ENDPOINT_URL, and a private CA needs AWS_CA_BUNDLE.
@@ -520,7 +520,9 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
     }
     let mut notes = String::new();
     if header.all_records {
-        notes.push_str("\nwith all records: audit trail, history, events, books and evidence");
+        notes.push_str(
+            "\nwith all records: audit trail, history, events, daily accounts and evidence",
+        );
     }
     if !found.sealed.is_empty() || found.has_sealed_rows {
         notes.push_str("\nprivate keys are sealed: restore it with its passphrase");

@@ -51,7 +51,7 @@ pub(crate) async fn run(
     let relay = configured::<local_config::RelayConfig>(&args.relay_node, &mut all);
     if let Some(control) = &control {
         all.extend(certificates::identity("control-plane", &control.identity));
-        all.extend(processes::volume(&control.data_dir));
+        all.extend(processes::volume(control));
         all.extend(processes::readiness("control-plane", control.metrics_listen).await);
         all.extend(telemetry::check(
             "control-plane",

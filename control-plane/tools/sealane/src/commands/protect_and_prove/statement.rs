@@ -175,11 +175,11 @@ fn describe(statement: &Statement) -> String {
         lines.push(format!("Only the mail of {}.", statement.only.join(", ")));
     }
     if let Some(from_ms) = statement.counted_from_ms {
-        lines.push(format!("The books began at {}.", date(from_ms)));
+        lines.push(format!("The daily accounts began at {}.", date(from_ms)));
     }
     for period in &statement.unknown {
         let caveat = sealane_evidence::statement::restore_caveat(*period);
-        lines.push(format!("The books were restored {caveat}."));
+        lines.push(format!("The daily accounts were restored {caveat}."));
     }
     if !statement.is_closed {
         let issued = date(statement.issued_ms);

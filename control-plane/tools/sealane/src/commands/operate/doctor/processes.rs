@@ -1,27 +1,28 @@
 //! Checks this machine's processes: free disk space, readiness and listening ports.
 use super::{Finding, fail, ok, warn};
-use crate::{commands::start::setup::services, local_config::Listeners};
+use crate::{
+    commands::start::setup::services,
+    local_config::{ControlPlaneConfig, Listeners},
+};
 use sealane_admin_client::text::size;
+use sealane_runtime::config::ByteSize;
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::Path,
     time::Duration,
 };
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-/// Free space, in bytes, below which a node is about to refuse new mail: the default `diskReserve`
-/// plus a quarter.
-const MIN_FREE_BYTES: u64 = 640 << 20;
 /// Timeout for connecting to a listener and reading its SMTP greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn volume(folder: &Path) -> Vec<Finding> {
-    let subject = "volume";
+pub(super) fn volume(config: &ControlPlaneConfig) -> Vec<Finding> {
+    let (subject, folder) = ("volume", &config.data_dir);
     let path = folder.display();
     vec![match nix::sys::statvfs::statvfs(folder) {
         Ok(found) => space(
             &path.to_string(),
             found.blocks_available() * found.fragment_size(),
+            config.disk_reserve,
         ),
         Err(e) => fail(
             subject,
@@ -31,12 +32,14 @@ pub(super) fn volume(folder: &Path) -> Vec<Finding> {
     }]
 }
 
-fn space(path: &str, free: u64) -> Finding {
+fn space(path: &str, free: u64, reserve: ByteSize) -> Finding {
+    // With a quarter more than its reserve, a node is about to refuse new mail.
+    let min_free = reserve.0.saturating_add(reserve.0 / 4);
     let text = format!("{path}: {} free", size(free));
     let help = "enlarge it: below `diskReserve` the node takes no new mail";
-    if free < MIN_FREE_BYTES {
+    if free < min_free {
         fail("volume", text, help)
-    } else if free < 4 * MIN_FREE_BYTES {
+    } else if free / 4 < min_free {
         warn("volume", text, help)
     } else {
         ok("volume", text)
@@ -125,9 +128,22 @@ mod tests {
 
     #[test]
     fn a_volume_that_fills_up_is_a_warning_before_it_is_a_failure() {
-        assert_eq!(space("/v", 100 << 30).severity, Severity::Ok);
-        assert_eq!(space("/v", 2 << 30).severity, Severity::Warn);
-        assert_eq!(space("/v", 100 << 20).severity, Severity::Fail);
+        assert_eq!(
+            space("/v", 100 << 30, ByteSize(512 << 20)).severity,
+            Severity::Ok
+        );
+        assert_eq!(
+            space("/v", 100 << 30, ByteSize(99 << 30)).severity,
+            Severity::Fail
+        );
+        assert_eq!(
+            space("/v", 2 << 30, ByteSize(512 << 20)).severity,
+            Severity::Warn
+        );
+        assert_eq!(
+            space("/v", 100 << 20, ByteSize(512 << 20)).severity,
+            Severity::Fail
+        );
     }
 
     #[tokio::test]
