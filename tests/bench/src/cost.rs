@@ -23,6 +23,8 @@ const DEFAULT_CASES: [&str; 5] = ["base", "1-connection", "1m", "16k-signed", "m
 const DIVISOR: usize = 200;
 /// More connections would keep the nodes so busy that their calls to each other time out.
 const MAX_CONNECTIONS: usize = 8;
+/// So would more bytes in flight, because Valgrind emulates the instructions for AES.
+const MAX_BYTES_IN_FLIGHT: usize = 1 << 20;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Three shards keep an idle node less busy than eight, and a message meets only one anyway.
 const SHARDS: u32 = 3;
@@ -88,11 +90,17 @@ pub(crate) struct Report {
 }
 
 /// Counts the cases with these `names` on the programs in the folder `build`. Each process's profile goes
-/// into `folder`.
+/// into `folder`. With `bytes_only`, all that Callgrind itself counts is 0.
 ///
 /// # Errors
 /// When a case is unknown, Valgrind is missing, or mail is lost.
-pub(crate) fn run(names: &[String], percent: u16, build: &Path, folder: &Path) -> Result<Report> {
+pub(crate) fn run(
+    names: &[String],
+    percent: u16,
+    bytes_only: bool,
+    build: &Path,
+    folder: &Path,
+) -> Result<Report> {
     let defaults = DEFAULT_CASES.map(str::to_owned);
     let names = if names.is_empty() { &defaults } else { names };
     let cases = names
@@ -106,7 +114,9 @@ pub(crate) fn run(names: &[String], percent: u16, build: &Path, folder: &Path) -
         let senders = sharing.iter().map(Sender::new);
         let senders = senders.collect::<Result<Vec<_>>>()?;
         let bed = run::start(&sharing[0], probe.programs(), &senders[0], RAFT)?;
-        bed.pids()?.into_values().try_for_each(Probe::instrument)?;
+        if !bytes_only {
+            bed.pids()?.into_values().try_for_each(Probe::instrument)?;
+        }
         for (case, sender) in sharing.iter().zip(&senders) {
             eprintln!("== {}", case.name);
             let row = count(&bed, &probe, case, sender, folder);
@@ -126,7 +136,8 @@ fn shortened(name: &str) -> Result<Case> {
     ensure!(case.limited.is_none(), "{name} is too slow to be counted");
     Ok(Case {
         messages: case.messages / DIVISOR,
-        connections: case.connections.min(MAX_CONNECTIONS),
+        connections: (case.connections.min(MAX_BYTES_IN_FLIGHT / case.size))
+            .clamp(1, MAX_CONNECTIONS),
         relays: 1,
         shards: case.shards.min(SHARDS),
         ..case

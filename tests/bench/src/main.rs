@@ -66,6 +66,9 @@ struct Args {
     /// that build is counted.
     #[arg(long, conflicts_with_all = ["peer", "smoke", "repeat", "profile"])]
     cost: bool,
+    /// With --cost: count only bytes and Raft entries, which slows the nodes down far less.
+    #[arg(long, requires = "cost")]
+    bytes_only: bool,
     /// Send this percentage of the usual number of messages, in the cases of the main table.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
     percent: u16,
@@ -216,7 +219,7 @@ fn main() -> Result<()> {
 fn count(args: &Args) -> Result<()> {
     let build = args.against.as_deref().map_or_else(own_build, build_in)?;
     let folder = args.report.parent().context("folder of the report")?;
-    let report = cost::run(&args.cases, args.percent, &build, folder)?;
+    let report = cost::run(&args.cases, args.percent, args.bytes_only, &build, folder)?;
     std::fs::write(&args.report, serde_json::to_vec_pretty(&report)?)?;
     println!("{report}\nJSON: {}", args.report.display());
     Ok(())
