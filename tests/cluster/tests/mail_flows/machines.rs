@@ -483,7 +483,10 @@ fn setup_checks_a_given_policy_and_settings_before_it_writes_anything() -> Resul
         let refusal = format!("{:#}", setup(policy, settings).err().context(cause)?);
         ensure!(refusal.contains(cause) && !root.exists(), "{refusal}");
     }
-    setup(policy, settings)?;
+    let dkim = "---\nkind: DkimKey\nname: a.example\nkeys: [{ selector: s, state: active }]\n";
+    let printed = setup(&format!("{policy}{dkim}"), settings)?.stdout;
+    // An empty key in a published record would revoke the real one.
+    ensure!(!String::from_utf8(printed)?.contains("_domainkey"));
     ensure!(!root.join("etc/sealane/policy.yaml").exists());
     let relay = fs::read_to_string(root.join("etc/sealane/relay-node.yaml"))?;
     ensure!(relay.ends_with("\nmaxMessageSize: \"25MB\"\n"), "{relay}");

@@ -460,6 +460,8 @@ fn dns_records(machine: &Machine, domains: &[String], documents: &[v1::Document]
     let mut records = sealane_dns_records::records(&[host], domains, documents, today);
     // The domain may have these already, and a second record would invalidate the first.
     records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));
+    // Only the cluster knows the public halves of DKIM keys.
+    records.retain(|r| r.purpose != Purpose::Dkim);
     records
 }
 
