@@ -314,6 +314,14 @@ pub(crate) fn all() -> Vec<Case> {
         with_keys("few-keys", 10, 2_000),
         with_keys("many-keys", 5_000, 100_000),
         one_node("1-node", BASE),
+        one_node(
+            "1-node-16k",
+            Case {
+                size: 16 << 10,
+                peer: false,
+                ..BASE
+            },
+        ),
         one_node("1-node-1m", LARGE),
         one_node("1-node-1-connection", ONE_CONNECTION),
         one_node("1-node-16k-signed", SIGNED),
