@@ -65,6 +65,8 @@ pub(super) async fn cluster() -> Result<Cluster> {
 pub(super) async fn start_and_convert(cluster: &mut Cluster) -> Result<()> {
     cluster.start(NODE)?;
     cluster.control_plane_ready(TIMEOUT).await?;
+    // To the node, the time since the fixture was written is one long downtime.
+    cluster.admin_json(&["cluster", "confirm-time"]).await?;
     cluster.start(RELAY)?;
     cluster.ready(RELAY, TIMEOUT).await?;
     cluster.wait_converted(NODE, TIMEOUT).await
