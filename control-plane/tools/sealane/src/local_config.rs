@@ -104,9 +104,12 @@ impl Certificates {
     }
 }
 
+/// Maximum size of a configuration file, in bytes.
+const MAX_FILE_BYTES: usize = 16 << 20;
+
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     let name = || path.display().to_string();
-    let bytes = std::fs::read(path).with_context(name)?;
+    let bytes = crate::input::read(path, MAX_FILE_BYTES)?;
     let text = sealane_yaml::text(&bytes).with_context(name)?;
     sealane_yaml::parse(&text).with_context(name)
 }

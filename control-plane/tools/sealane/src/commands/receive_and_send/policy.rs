@@ -2,7 +2,7 @@
 pub(crate) mod apply;
 mod edit;
 mod explain;
-mod files;
+pub(crate) mod files;
 mod history;
 mod owners;
 mod password;

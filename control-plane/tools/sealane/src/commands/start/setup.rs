@@ -6,6 +6,7 @@ pub(crate) mod invite;
 pub(crate) mod join;
 pub(crate) mod machine;
 mod msmtp;
+mod own_cluster;
 mod plan;
 mod providers;
 mod restore;
@@ -26,22 +27,21 @@ use crate::{
     output::print,
     x509,
 };
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::Args;
 use files::{FileOutcome, FileSet, Files, Owner};
-use plan::{CA, FirstPolicy, Machine, PKI, POLICY, PORT};
+use own_cluster::PolicyFile;
+use plan::{CA, FirstPolicy, Machine, PKI, POLICY};
 use rand::Rng;
-use sealane_admin_client::policy::Draft;
 use sealane_config::relay::RelayNodeConfig;
 use sealane_dns_records::{Purpose, Record};
 use sealane_runtime::{identity::Role, pem::PemFile};
 use sealane_types::DomainName;
-use sealane_wire::v1::{self, admin_client::AdminClient};
+use sealane_wire::v1;
 use shared_settings::{Fields, SharedSettings};
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 use summary::SetupSummary;
@@ -350,7 +350,7 @@ pub(crate) async fn run(
     args.route.as_deref().map(split_route).transpose()?;
     let tenant = args.tenant.settings(&domains, args.route.as_deref())?;
     // A mistake in the file is reported before the machine is changed.
-    let own_policy = args.policy.as_deref().map(read_policy).transpose()?;
+    let own_policy = args.policy.as_deref().map(PolicyFile::read).transpose()?;
     let addresses = machine::addresses();
     let mut files = Files::below(&site.root)?;
     let mut machine = Machine {
@@ -391,23 +391,30 @@ pub(crate) async fn run(
     if stage == Stage::Running {
         services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
         if args.restore.is_given() {
-            restored = Some(args.restore.run(&machine, &own_cluster()).await?);
+            restored = Some(
+                args.restore
+                    .run(&machine, &own_cluster::connection())
+                    .await?,
+            );
         } else {
-            let status = own_status().await?;
+            let status = own_cluster::status().await?;
             replicas = status.replicas;
             // Later changes must never be overwritten.
             if status.policy_revision == 0 {
-                apply_policy(args.policy.as_deref().unwrap_or(Path::new(POLICY))).await?;
+                match &own_policy {
+                    Some(policy) => policy.apply_first().await?,
+                    None => PolicyFile::read(Path::new(POLICY))?.apply_first().await?,
+                }
             }
         }
         if args.sendmail {
-            apply_file(sendmail::POLICY)?;
+            own_cluster::apply_file(sendmail::POLICY)?;
         }
         if has_sendmail {
             sendmail::restart()?;
         }
         if args.msmtp {
-            apply_file(msmtp::POLICY)?;
+            own_cluster::apply_file(msmtp::POLICY)?;
         }
         services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
     }
@@ -416,8 +423,10 @@ pub(crate) async fn run(
     let policy = policy
         .filter(|_| !args.restore.is_given() && own_policy.is_none())
         .unwrap_or_default();
-    let documents = own_policy
-        .unwrap_or_else(|| [first.domain_documents(), plan::egress_documents(&policy)].concat());
+    let documents = match own_policy {
+        Some(policy) => policy.documents,
+        None => [first.domain_documents(), plan::egress_documents(&policy)].concat(),
+    };
     let summary = SetupSummary {
         outcomes,
         stage,
@@ -504,74 +513,6 @@ async fn start(site: &InstallTarget, outcomes: &[(String, FileOutcome)]) -> anyh
         }
     }
     Ok(Stage::Running)
-}
-
-/// Returns the connection to this machine's control plane, with the identity that setup has issued.
-fn own_cluster() -> Connection {
-    Connection {
-        control: vec![format!("127.0.0.1:{PORT}")],
-        cert: Some(format!("{PKI}/admin.crt").into()),
-        key: Some(format!("{PKI}/admin.key").into()),
-        ca: Some(CA.into()),
-        ..Connection::default()
-    }
-}
-
-fn read_policy(file: &Path) -> anyhow::Result<Vec<v1::Document>> {
-    let name = file.display().to_string();
-    let text = std::fs::read(file).with_context(|| name.clone())?;
-    Ok(Draft::parse(&text, &name)?.into_documents(&[])?)
-}
-
-async fn own_status() -> anyhow::Result<v1::ClusterStatusReply> {
-    let own = own_cluster();
-    let status = own.first(|c| async move {
-        AdminClient::new(c)
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    });
-    status.await
-}
-
-/// Applies the first policy.
-async fn apply_policy(file: &Path) -> anyhow::Result<()> {
-    let own = own_cluster();
-    // Both files make one change, so that any failure leaves the cluster without a policy, and setup
-    // can be run again.
-    let applying = async {
-        let providers = read_policy(Path::new(providers::POLICY))?;
-        let request = v1::PolicyApplyRequest {
-            documents: providers::added_to(read_policy(file)?, providers),
-            ..Default::default()
-        };
-        crate::commands::receive_and_send::policy::apply::send(&own, request).await
-    };
-    if let Err(error) = Box::pin(applying).await {
-        bail!(
-            "{error:#}\nCorrect {} or {}, then run this command again",
-            file.display(),
-            providers::POLICY
-        );
-    }
-    Ok(())
-}
-
-/// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
-fn apply_file(file: &str) -> anyhow::Result<()> {
-    let me = std::env::current_exe().context("locating this program")?;
-    let flags = ["--control", &format!("127.0.0.1:{PORT}")].map(str::to_owned);
-    let done = Command::new(me)
-        .args(flags)
-        .args(["--cert", &format!("{PKI}/admin.crt")])
-        .args(["--key", &format!("{PKI}/admin.key"), "--ca", CA])
-        .args(["policy", "apply", "-f", file])
-        .output()
-        .context("applying the policy")?;
-    if !done.status.success() {
-        let error_text = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-        bail!("{error_text}\nCorrect {file}, then run this command again");
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! The policy files that a command is given.
+use crate::input;
 use anyhow::{Context, ensure};
 use clap::Args;
-use std::{fs, io::Read, path::Path};
+use std::{fs, path::Path};
 
+/// Maximum size of a policy file, in bytes. It leaves room for the largest policy with comments, or in UTF-16.
+const MAX_FILE_BYTES: usize = 8 * sealane_policy::MAX_POLICY;
 /// The endings of the files that are read in a folder.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
@@ -68,11 +71,6 @@ pub(super) fn names(folder: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// Reads a file, or standard input for "-".
-pub(super) fn read(file: &str) -> anyhow::Result<Vec<u8>> {
-    if file != "-" {
-        return fs::read(file).with_context(|| file.to_owned());
-    }
-    let mut text = Vec::new();
-    std::io::stdin().read_to_end(&mut text)?;
-    Ok(text)
+pub(crate) fn read(file: &str) -> anyhow::Result<Vec<u8>> {
+    input::read(Path::new(file), MAX_FILE_BYTES)
 }
