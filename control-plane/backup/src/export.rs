@@ -152,7 +152,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
         index.is_ok_and(|index| self.codes.borrow().contains(&index))
     }
 
-    /// Adds the SHA-256 of the body, unless that is damaged: such a message fails the check of the backup.
+    /// Adds the SHA-256 of the body, unless that is damaged.
     fn message(
         &self,
         key: &[u8],

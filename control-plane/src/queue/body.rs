@@ -5,7 +5,7 @@ use sealane_runtime::blocking::ItemSink;
 use sealane_state_machine::queries;
 use sealane_types::MessageId;
 use sealane_wire::v1;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Reads the pieces of a message's body, each when it is asked for, which blocks. The caller verifies
 /// the body's checksum, or leaves that to its client.
@@ -40,8 +40,12 @@ pub(crate) fn send(
     {
         return Err(Status::failed_precondition("epoch: the lease is over"));
     }
-    for data in pieces(group, &message.record) {
-        let data = data?;
+    for (data, part) in pieces(group, &message.record).zip(&message.record.body) {
+        let data = data.map_err(|e| match e.code() {
+            // A leased message is not finished.
+            Code::NotFound => Status::data_loss(format!("body part {} is missing", part.log_index)),
+            _ => e,
+        })?;
         if out.send(Ok(v1::BodyPiece { data })).is_err() {
             return Ok(());
         }

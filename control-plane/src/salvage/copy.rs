@@ -318,14 +318,14 @@ impl<W: Write> GroupCopy<'_, W> {
 
     /// Returns whether a message's content can be read, and is what was accepted.
     fn has_content(&self, record: &v1::MessageRecord) -> bool {
-        let parts = record.body.iter().filter(|part| part.length > 0);
-        let pieces = parts.map(|part| {
-            self.store
-                .read_body(part.log_index)
-                .ok()
-                .flatten()
-                .ok_or(())
-        });
-        matches!(record.body_check().digest_of(pieces), Ok(Some(_)))
+        let check = record.body_check();
+        let mut hasher = check.hasher();
+        for part in record.body.iter().filter(|part| part.length > 0) {
+            match self.store.read_body(part.log_index) {
+                Ok(Some(chunk)) => hasher.update(&chunk),
+                _ => return false,
+            }
+        }
+        check.matches(&hasher.finish())
     }
 }

@@ -2,6 +2,7 @@
 //! its attempts, next retry and expiry. A damaged backup is refused before anything is written.
 
 mod all_records;
+mod damaged_content;
 mod encrypted;
 mod fixture;
 mod format_1;

@@ -169,8 +169,9 @@ impl AdminRpc {
             explainer.add_plans(&m, &mut message);
             if sha256.is_empty() {
                 let pieces = crate::queue::body::pieces(&group, &m.record);
-                let digest = blocking::in_place(|| m.record.body_check().digest_of(pieces))?;
-                sha256 = digest.unwrap_or_default();
+                let digest = blocking::in_place(|| m.record.body_check().digest_of(pieces));
+                // The record is shown even if the body cannot be read.
+                sha256 = digest.ok().flatten().unwrap_or_default();
             }
         }
         let open = message.recipients.iter().zip(&m.recipients);

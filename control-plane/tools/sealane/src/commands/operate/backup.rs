@@ -14,23 +14,25 @@ use crate::{
     Connection, Output,
     commands::operate::backup::{
         keys::PassphraseFile,
-        summary::{BackupSummary, Progress, size},
+        summary::{BackupSummary, Damaged, Progress, size},
     },
     connect::leaders::{AttemptError, Nodes},
     output::{age, date, now_ms, print, table},
 };
-use anyhow::Context;
+use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::Subcommand;
 use data_encoding::HEXLOWER;
 use destination::{Destination, Spool, Truncation};
 use input_file::InputFile;
+use prost::Message;
 use s3::S3Url;
 use sealane_backup::{
     ACME_KEY, ACME_NAME, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at,
 };
 use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::shutdown;
+use sealane_types::MessageId;
 use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
 use serde_json::json;
 use std::{
@@ -165,6 +167,8 @@ struct GroupStats {
     bytes: u64,
     /// The policy documents whose private keys were omitted.
     without_keys: Vec<String>,
+    /// The messages to which the node gave no SHA-256, because their bodies are damaged.
+    damaged: Vec<MessageId>,
 }
 
 /// An export broke off, and the destination cannot discard what it has of that group.
@@ -345,7 +349,12 @@ impl<'a> BackupJob<'a> {
             if r.table == u32::from(Table::Cluster as u8) && r.key == ACME_KEY && is_omitted() {
                 group.without_keys.push(ACME_NAME.to_owned());
             }
-            group.messages += u64::from(r.table == u32::from(Table::Message as u8));
+            if r.table == u32::from(Table::Message as u8) {
+                group.messages += 1;
+                if v1::MessageRecord::decode(r.value.clone()).is_ok_and(|m| m.sha256.is_empty()) {
+                    group.damaged.extend(MessageId::from_slice(&r.key));
+                }
+            }
             group.bytes += (r.key.len() + r.value.len()) as u64;
         }
         let line = || {
@@ -422,10 +431,12 @@ fn print_result(output: Output, to: &Path, encrypted: bool, stored: &Stored) {
         .iter()
         .flat_map(|g| g.without_keys.iter().map(String::as_str))
         .collect();
+    let damaged = Damaged::of(groups.iter().map(|g| &g.damaged));
+    damaged.warn();
     let value = json!({
         "file": to.display().to_string(), "octets": bytes, "sha256": HEXLOWER.encode(&digest),
         "clusterId": header.cluster_id, "createdAt": date(header.created_at_ms), "messages": messages,
-        "withoutKeys": without, "encrypted": encrypted, "allRecords": header.all_records,
+        "withoutKeys": without, "encrypted": encrypted, "allRecords": header.all_records, "damaged": damaged.0,
         "groups": groups.iter().map(|g| json!({
             "group": g.position.group, "term": g.position.term, "index": g.position.index,
             "records": g.records, "messages": g.messages,
@@ -466,6 +477,12 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
     if passphrase.is_some() {
         keys::restore_keys(&mut found, passphrase, false)?;
         keys::cipher_of_rows(&found, passphrase, false)?;
+    }
+    if let Some(damaged) = found.damaged().description() {
+        bail!(
+            "{} is whole and can be restored, but {damaged}",
+            file.display()
+        );
     }
     let c = &found.catalog;
     let value = json!({

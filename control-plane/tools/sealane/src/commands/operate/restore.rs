@@ -130,6 +130,7 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
     let shards = status.groups.iter().map(|g| g.group).max().unwrap_or(0);
     check(header, &status, shards)?;
     check_versions(connection, &summary).await?;
+    summary.damaged().warn();
     if !args.yes {
         confirm(&summary, &status, &hold)?;
     }
@@ -158,7 +159,7 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
     };
     let begun = match cluster_step(connection, begin).await {
         Ok(begun) => begun,
-        Err(error) if header.all_records && lacks_all_records(connection).await => {
+        Err(error) if header.all_records && is_older(connection, gates::ALL_RECORDS).await => {
             let why =
                 "not restored: this backup has all records, and needs nodes of cluster version 14";
             return Err(error.context(why));
@@ -203,12 +204,10 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
     Ok(report.outcome(&ended, false))
 }
 
-/// Returns whether the nodes are too old for a backup with all records.
-async fn lacks_all_records(connection: &Connection) -> bool {
+/// Returns whether a node lacks this cluster version.
+async fn is_older(connection: &Connection, version: u32) -> bool {
     let nodes = connection.members().await.unwrap_or_default();
-    nodes
-        .iter()
-        .any(|node| node.cluster_version < gates::ALL_RECORDS)
+    nodes.iter().any(|node| node.cluster_version < version)
 }
 
 async fn abandon(connection: &Connection, output: Output) -> anyhow::Result<()> {
@@ -342,8 +341,13 @@ fn check(
     Ok(())
 }
 
-/// Fails if the nodes are too old for the ACME record or the revoked API keys of the backup.
+/// Fails if the nodes are too old for the ACME record, the revoked API keys or the damaged messages of the backup.
 async fn check_versions(connection: &Connection, summary: &BackupSummary) -> anyhow::Result<()> {
+    if let Some(damaged) = summary.damaged().description()
+        && is_older(connection, gates::BODY_CHECKSUM).await
+    {
+        bail!("not restored, because only cluster version 18 verifies what it delivers: {damaged}");
+    }
     if summary.acme.is_some() {
         // A node that does not know ACME would drop the key from the request, and report success.
         let state = connection.first(|c| async move {

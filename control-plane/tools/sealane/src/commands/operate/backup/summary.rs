@@ -2,11 +2,12 @@
 pub(crate) use sealane_admin_client::text::size;
 
 use crate::commands::operate::backup::input_file::InputFile;
-use anyhow::{Context, bail};
+use anyhow::Context;
 use bytes::Bytes;
 use sealane_backup::{
     ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, REVOKED_API_KEYS_KEY, Table,
 };
+use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
 use std::{
     io::{BufReader, IsTerminal, Write},
@@ -16,6 +17,8 @@ use std::{
 
 /// The minimum interval between updates of the progress line.
 const REFRESH: Duration = Duration::from_millis(200);
+/// Maximum number of damaged messages that a text names.
+const MAX_NAMED_MESSAGES: usize = 10;
 
 /// A progress line on standard error that is updated in place. It is shown only on a terminal.
 #[derive(Debug)]
@@ -62,6 +65,8 @@ pub(crate) struct Shard {
     /// When the oldest message was created, in milliseconds since the Unix epoch. 0 if there is
     /// none.
     pub(crate) oldest_ms: u64,
+    /// The messages whose bodies were already damaged in the queue.
+    pub(crate) damaged: Vec<MessageId>,
 }
 
 /// The summary of a verified backup.
@@ -94,6 +99,39 @@ impl BackupSummary {
     }
     pub(crate) fn bytes(&self) -> u64 {
         self.shards.iter().map(|s| s.bytes).sum()
+    }
+    pub(crate) fn damaged(&self) -> Damaged {
+        Damaged::of(self.shards.iter().map(|s| &s.damaged))
+    }
+}
+
+/// The ids of the messages whose bodies are not what was accepted, although the file is whole.
+pub(crate) struct Damaged(pub(crate) Vec<String>);
+
+impl Damaged {
+    pub(crate) fn of<'a>(shards: impl Iterator<Item = &'a Vec<MessageId>>) -> Self {
+        Self(shards.flatten().map(MessageId::to_string).collect())
+    }
+
+    /// Returns a sentence that names them, if there are any.
+    pub(crate) fn description(&self) -> Option<String> {
+        let named = self.0.chunks(MAX_NAMED_MESSAGES).next()?;
+        let more = match self.0.len() - named.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        Some(format!(
+            "the content of these messages was damaged in the queue: {}{more}",
+            named.join(", ")
+        ))
+    }
+
+    pub(crate) fn warn(&self) {
+        if let Some(description) = self.description() {
+            eprintln!(
+                "warning: {description}. They are not delivered. To tell their senders, run: sealane queue return ID"
+            );
+        }
     }
 }
 
@@ -161,7 +199,7 @@ fn shard(
             out.bytes += chunk.len() as u64;
         }
         if !check.matches(&hasher.finish()) {
-            bail!("message {}: its body is not what was accepted", m.id);
+            out.damaged.push(m.id);
         }
         let count =
             |state: State| m.recipients.iter().filter(|r| r.state() == state).count() as u64;

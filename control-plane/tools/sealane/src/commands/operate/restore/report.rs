@@ -87,7 +87,7 @@ impl Report<'_> {
             "messages": record.messages, "policyRevision": revision, "hold": record.hold,
             "endedAt": date(record.ended_at_ms), "restoredBefore": before,
             "withoutKeys": self.missing, "allRecords": trace_log.is_some(), "traceLog": trace_log,
-            "unknownFrom": date(self.backup_at_ms), "warning": repeat,
+            "unknownFrom": date(self.backup_at_ms), "warning": repeat, "damaged": self.summary.damaged().0,
         });
         let what = match before {
             true => format!(
