@@ -5,7 +5,7 @@ use clap::Args;
 use std::{fs, path::Path};
 
 /// Maximum size of a policy file, in bytes. It leaves room for the largest policy with comments, or in UTF-16.
-const MAX_FILE_BYTES: usize = 8 * sealane_policy::MAX_POLICY;
+const MAX_FILE_BYTES: usize = 4 * sealane_policy::MAX_POLICY;
 /// The endings of the files that are read in a folder.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
