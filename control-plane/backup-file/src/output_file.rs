@@ -143,7 +143,7 @@ impl TempPath {
             .truncate(true)
             .mode(0o600)
             .open(&self.path)
-            .map_err(naming(&self.path))
+            .map_err(naming(folder(&self.path)))
     }
 }
 

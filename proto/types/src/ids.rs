@@ -1,5 +1,5 @@
 //! Identifiers.
-use data_encoding::{Encoding, Specification};
+use data_encoding::{DecodeKind, Encoding, Specification};
 use std::{fmt, str::FromStr, sync::LazyLock};
 
 /// A Raft group: 0 is the metadata group, 1.. are queue shards.
@@ -113,9 +113,14 @@ impl fmt::Display for MessageId {
 impl FromStr for MessageId {
     type Err = IdError;
     fn from_str(s: &str) -> Result<Self, IdError> {
-        let bytes = BASE32
-            .decode(s.as_bytes())
-            .map_err(|_| IdError("needs 26 base32 characters"))?;
+        if s.len() != 26 {
+            return Err(IdError("needs 26 base32 characters"));
+        }
+        let bytes = BASE32.decode(s.as_bytes()).map_err(|e| match e.kind {
+            // The last character holds only three bits.
+            DecodeKind::Trailing => IdError("no id ends in this character"),
+            _ => IdError("needs digits, and letters other than i, l, o and u"),
+        })?;
         Self::from_slice(&bytes)
     }
 }
@@ -140,6 +145,17 @@ mod tests {
     #[test]
     fn shard_zero_is_no_message_id() {
         assert!(MessageId::from_slice(&[0; 16]).is_err());
-        assert!("short".parse::<MessageId>().is_err());
+    }
+
+    #[test]
+    fn a_mistyped_id_is_refused_with_the_cause() {
+        for (text, cause) in [
+            ("040t5nrcnc69bp3p2gmxpszk", "needs 26"),
+            ("040t5nrcnc69bp3p2gmxpszkh9", "ends in"),
+            ("o40t5nrcnc69bp3p2gmxpszkh8", "letters other than"),
+        ] {
+            let error = text.parse::<MessageId>().expect_err(text).to_string();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
     }
 }

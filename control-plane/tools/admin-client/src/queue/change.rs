@@ -86,7 +86,7 @@ pub fn outcome_text(action: Action) -> &'static str {
     match action {
         Action::Hold => "held",
         Action::Release => "released",
-        Action::Retry => "due now",
+        Action::Retry => "due now, unless it is held",
         Action::Delete => "deleted",
         Action::Extend => "extended",
         Action::Unprotect => "is protected only as the present policy asks",
