@@ -89,6 +89,8 @@ pub(super) async fn stop_each_node(
     nodes: &[String],
     ledger: &Arc<Ledger>,
 ) -> Result<()> {
+    // Reading all mail that has arrived so far can take longer than a step may.
+    ledger.judge(cluster.sink.store())?;
     let began = Instant::now();
     cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     for name in nodes {
