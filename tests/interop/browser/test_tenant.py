@@ -141,7 +141,9 @@ def test_a_recipient_that_only_a_submitter_is_refused_bounces(clinic):
 def test_a_loop_ends_in_its_first_round(clinic):
     bounce = clinic.send("MX", "joe@lab.example", "loop@clinic.example", arrives_at="joe@lab.example", author="joe@lab.example")
     assert b"5.4.6" in bounce and "outbound connector" in text_of(parsed(bounce))
-    assert len(clinic.cluster.messages("--to", "loop@clinic.example", "--state", "delivered")) == 1
+    # The bounce can arrive before the relay has reported the delivery that caused it.
+    rounds = wait.until("the record", lambda: clinic.cluster.messages("--to", "loop@clinic.example", "--state", "delivered"))
+    assert len(rounds) == 1
 
 
 def test_the_tenant_gets_no_field_that_it_would_trust_and_is_asked_for_its_recipients(clinic):

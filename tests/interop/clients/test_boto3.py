@@ -122,7 +122,7 @@ def test_a_retry_after_a_lost_response_sends_once(cluster, api, service):
 def test_a_message_is_found_by_the_name_of_its_author(cluster, api):
     to, author = address(), "Brontë Books <books@shop.example>"
     api.client("ses").send_email(Source=author, Destination={"ToAddresses": [to]}, Message=TEXTS)
-    (found,) = cluster.messages("--from", "bronte", f"--to=<{to}>")
+    (found,) = wait.until("the record", lambda: cluster.messages("--from", "bronte", f"--to=<{to}>"))
     assert found["author"] == author
 
 
