@@ -62,7 +62,7 @@
 #   make test-bare-debian         both tiers on a Debian that has only what the README names; as root; ARGS=--quick
 #   make qualify                  all that a release must pass, with both tiers; as root; skips the parts that have passed
 #                                 on this code; PARTS="sim chaos" selects, ARGS=--status only reports, ARGS=--again repeats
-#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests and qualify;
+#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests, mutants and qualify;
 #                                 those of target/debug need ROCKSDB_COMPILE=1, as CONTRIBUTING.md shows
 #   make manual                   the manual as a searchable site in target/manual; not part of the gate
 #   make reference                generate docs/reference from the code; `make test` checks that it is current
@@ -252,9 +252,9 @@ promises: packages-quick
 	SEALANE_SEEDS=$(or $(SEEDS),0..200000) tests/scripts/run -p relay-node --lib --no-capture tests::generated
 
 # The release build is looked at: it must hold no mutant.
-mutants: packages-quick $(if $(findstring --quick,$(ARGS)),,product)
+mutants: packages-quick $(if $(findstring --quick,$(ARGS))$(BINARIES),,product)
 	$(if $(findstring --quick,$(ARGS)),tests/scripts/quick build,$(BUILD) --bins --tests)
-	@$(TARGET)/debug/sealane-mutants $(strip $(ARGS))
+	@$(TARGET)/debug/sealane-mutants --product "$(PACKED)" $(strip $(ARGS))
 
 # What is installed and measured.
 RELEASE := cargo build --release --locked --workspace --exclude sealane-sim

@@ -13,6 +13,7 @@ mod catch;
 mod table;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -31,6 +32,9 @@ pub struct Cli {
     /// Run only these mutants, for example M1,M14.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// The folder of the programs that users install. They must contain no mutants.
+    #[arg(long, default_value = "target/release")]
+    product: PathBuf,
     /// Print the output of the tests.
     #[arg(long)]
     verbose: bool,
@@ -68,7 +72,7 @@ fn chosen(cli: &Cli) -> Result<Vec<(&'static Mutant, &'static Catcher)>> {
 pub async fn main(cli: Cli) -> Result<bool> {
     let work = chosen(&cli)?;
     let started = Instant::now();
-    let built = Built::make(cli.quick).await?;
+    let built = Built::make(cli.quick, &cli.product).await?;
     println!("built in {:.0} s", started.elapsed().as_secs_f64());
     let mut lines = Vec::new();
     let mut baselines: BTreeMap<String, bool> = BTreeMap::new();

@@ -91,8 +91,8 @@ fn ensure_unmarked(folder: &Path, names: &[&str]) -> Result<()> {
 
 impl Built {
     /// Builds the unit tests. Unless `quick` is set, also builds the simulation, and checks that no
-    /// other program contains mutants.
-    pub(super) async fn make(quick: bool) -> Result<Self> {
+    /// other program contains mutants, above all none in the folder `product`.
+    pub(super) async fn make(quick: bool, product: &Path) -> Result<Self> {
         ensure!(
             Path::new("Cargo.lock").is_file(),
             "to be run in the root of the clone (make mutants does)"
@@ -108,7 +108,7 @@ impl Built {
             return Ok(built);
         }
         ensure_unmarked(&normal, &BREAKABLE)?;
-        ensure_unmarked(&shared.join("release"), &PRODUCT)?;
+        ensure_unmarked(product, &PRODUCT)?;
         // Include a test target, so that libraries get the same features as in the first build and
         // are not recompiled.
         let mut cargo = Command::new("cargo");
