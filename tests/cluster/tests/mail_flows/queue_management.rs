@@ -142,7 +142,17 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
 
     let deleted = queue(&["delete", "--yes", "--destination", "one.example"]).await?;
     ensure!(number(&deleted["changed"]) == 2, "{deleted}");
-    queue(&["release", "--destination", "three.example"]).await?;
+
+    // A message's own hold outlasts that of its destination, and an empty reason ends neither.
+    let no_reason = queue(&[&held[..], &["--reason", " "]].concat()).await;
+    ensure!(no_reason.is_err(), "{no_reason:?}");
+    queue(&["hold", "--destination", "three.example", "--reason", "own"]).await?;
+    let release = ["release", "--destination", "three.example"];
+    let ended = queue(&[&release[..], &["--new"]].concat()).await?;
+    let counts = (number(&ended["destinations"]), number(&ended["changed"]));
+    ensure!(counts == (1, 0), "{ended}");
+    let released = queue(&release).await?;
+    ensure!(number(&released["changed"]) == 1, "{released}");
     cluster.drained(TIMEOUT).await?;
     let arrived = cluster.sink.store().list()?;
     let to: Vec<&String> = arrived

@@ -113,12 +113,26 @@ def test_an_action_on_a_selection_states_its_count_first(cluster, console, admin
             assert mail.send(client, sender, recipient, mail.message(sender, recipient, "Alert").as_bytes()) == 250
     wait.until("three deferrals", lambda: len(cluster.messages("--to", recipient, "--state=deferred")) == 3)
 
-    admin.open(f"{console.url}/queue")
-    admin.click("[name=destination][value='outage.example']")
-    admin.press("Hold")
+    def held():
+        return [one["id"] for one in cluster.json("queue", "list", "--to", recipient, "--reason=held")["messages"]]
+
+    def press_for_the_destination(label):
+        admin.open(f"{console.url}/queue")
+        admin.click("[name=destination][value='outage.example']")
+        admin.press(label)
+
+    press_for_the_destination("Hold")
     assert admin.text("h1") == "Hold 3 messages?"
     admin.review("console-queue-confirmation")
-    assert not cluster.messages("--to", recipient, "--state=held")
+    assert not held()
     admin.fill("reason", "Their server is down")
     admin.press("Hold 3 messages")
-    wait.until("three held messages", lambda: len(cluster.messages("--to", recipient, "--state=held")) == 3)
+    wait.until("three held messages", lambda: len(held()) == 3)
+
+    # Releasing the destination ends its own hold, and not that of a message.
+    kept = held()[0]
+    cluster.sealane("queue", "hold", kept, "--reason", "Suspect")
+    press_for_the_destination("Release")
+    admin.press("Release 2 messages")
+    assert "2 messages released" in admin.text("[role=status]")
+    wait.until("one held message", lambda: held() == [kept])

@@ -65,7 +65,7 @@ impl Order {
         }
     }
 
-    /// Whether the destinations themselves are held or released too, as by `sealane queue`.
+    /// Whether the destinations themselves are held or released, as by `sealane queue hold --new`.
     fn covers_later_mail(&self, visit: &Visit) -> bool {
         matches!(self.button.action, Action::Hold | Action::Release)
             && !self.destinations.is_empty()
@@ -135,11 +135,14 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
     }
     let mut gaps = v1::Gaps::default();
     for destination in &order.destinations {
-        let change = match held.iter().any(|d| d.destination == *destination) {
-            true => all_mail_for(destination),
-            false => order.change(destination, ""),
-        };
-        let selection = Box::pin(visit.cluster.select(&change)).await?;
+        let change = order.change(destination, "");
+        let mut selection = Box::pin(visit.cluster.select(&change)).await?;
+        if change.action == Action::Release && held.iter().any(|d| d.destination == *destination) {
+            // Only the destination's hold will end.
+            let held_individually: BTreeSet<MessageId> = selection.ids().copied().collect();
+            selection = Box::pin(visit.cluster.select(&all_mail_for(destination))).await?;
+            selection.retain(|id| !held_individually.contains(id));
+        }
         order.ids.extend(selection.ids().copied());
         if order.ids.len() > MAX_MESSAGES {
             let text = format!(
@@ -225,15 +228,18 @@ async fn change_all(
         return progress.apply(visit, &change, &selection).await;
     }
     for destination in &order.destinations {
-        if order.covers_later_mail(visit) && order.button.action == Action::Hold {
-            queue::hold_destination(cluster, destination, reason).await?;
-        } else if order.covers_later_mail(visit) {
-            let all = all_mail_for(destination);
-            let waiting = Box::pin(cluster.select(&all)).await?;
-            let released = queue::release_destination(cluster, destination).await?;
-            if !released.is_empty() {
+        if order.covers_later_mail(visit) {
+            let waiting = Box::pin(cluster.select(&all_mail_for(destination))).await?;
+            let is_hold = order.button.action == Action::Hold;
+            let changed = match is_hold {
+                true => queue::hold_destination(cluster, destination, reason).await?,
+                false => queue::release_destination(cluster, destination).await?,
+            };
+            // A hold on the destination covers its queued messages, whose own holds stay as they are.
+            if is_hold || !changed.is_empty() {
                 let confirmed = waiting.ids().filter(|id| order.ids.contains(*id));
                 progress.changed.extend(confirmed.map(MessageId::to_string));
+                continue;
             }
         }
         // Only a new selection knows which messages have other recipients that must be spared.

@@ -40,7 +40,7 @@ pub(crate) enum QueueCommand {
         /// The reason for the hold, which is shown with the messages and audited.
         #[arg(long)]
         reason: String,
-        /// Also hold mail that arrives later, until `queue release --destination`.
+        /// Also hold mail that arrives later, until `queue release --new`.
         #[arg(long, requires = "destination", conflicts_with = "submitter")]
         new: bool,
     },
@@ -53,6 +53,10 @@ pub(crate) enum QueueCommand {
         /// destinations that were held before or since then stay held.
         #[arg(long, conflicts_with_all = ["ids", "all"])]
         recovered: bool,
+        /// End only the hold that `hold --new` has put on the destination. Messages that are held
+        /// individually, as by a rule or a filter, stay held.
+        #[arg(long, requires = "destination", conflicts_with_all = ["ids", "all", "submitter", "recovered"])]
+        new: bool,
     },
     /// Retry deferred messages now, without waiting for their next scheduled attempt.
     ///
@@ -168,8 +172,13 @@ pub(crate) async fn run(
             new,
             ..change(Action::Hold, which)
         },
-        QueueCommand::Release { which, recovered } => change::Change {
+        QueueCommand::Release {
+            which,
             recovered,
+            new,
+        } => change::Change {
+            recovered,
+            new,
             ..change(Action::Release, which)
         },
         QueueCommand::Extend { which, time } => change::Change {

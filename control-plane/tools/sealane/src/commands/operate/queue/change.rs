@@ -21,7 +21,7 @@ pub(super) struct Change {
     pub(super) action: Action,
     pub(super) which: Selection,
     pub(super) reason: String,
-    /// Whether mail that arrives later is held too.
+    /// Whether the destination itself is held or released, instead of its queued messages.
     pub(super) new: bool,
     /// Whether to ask for confirmation.
     pub(super) confirm_first: bool,
@@ -54,7 +54,7 @@ impl Change {
             extend_for_ms: u64::try_from(self.extend_for.as_millis()).unwrap_or(u64::MAX),
         };
         let selection = if self.new {
-            // Holding the destination already covers its queued messages.
+            // A hold on the destination already covers its queued messages.
             admin::Selection::default()
         } else if all {
             cluster.select(&change).await?
@@ -92,10 +92,13 @@ impl Change {
         destination: &str,
     ) -> anyhow::Result<Vec<String>> {
         let entries = connection.entries()?;
-        let changed = if self.action == Action::Release {
-            queue::release_destination(&entries, destination).await
-        } else {
+        if self.action == Action::Hold && self.reason.trim().is_empty() {
+            bail!("--reason is empty: say why the mail is held");
+        }
+        let changed = if self.new {
             queue::hold_destination(&entries, destination, &self.reason).await
+        } else {
+            queue::release_destination(&entries, destination).await
         };
         changed.map_err(call_error)
     }
@@ -112,9 +115,12 @@ impl Change {
             ids.iter().map(|id| format!("{id}  {what}")).collect()
         };
         let mut lines = match (self.action, self.new) {
+            (Action::Release, true) if held.is_empty() => vec![format!(
+                "Nothing to do: {destination} is not held as a whole. `sealane queue summary` shows what is held."
+            )],
             (Action::Release, _) => each(held, "is not held any more"),
-            _ if self.new => vec![format!(
-                "All mail for {destination} is held, until: sealane queue release --destination {destination}"
+            (_, true) => vec![format!(
+                "All mail for {destination} is held, until: sealane queue release --destination {destination} --new"
             )],
             _ => Vec::new(),
         };
