@@ -318,6 +318,7 @@ impl AdminService for AdminRpc {
                 &cluster,
                 &self.groups.registry(),
                 &r.node,
+                &r.with,
             ))
             .await?;
         }

@@ -106,6 +106,10 @@ async fn replacing_the_wrong_node_is_refused_and_replacing_the_right_one_is_no_o
         .await;
     let refusal = format!("{:#}", again.err().context("it was replaced again")?);
     ensure!(refusal.contains("replaced already"), "{refusal}");
+    // Naming a spare is a new request, which here fails only for lack of that spare.
+    let onward = ["node", "replace", "control-plane-3", "--with", "absent"];
+    let refusal = cluster.admin_json(&onward).await.err().context("a spare")?;
+    ensure!(format!("{refusal:#}").contains("with: "), "{refusal:#}");
     cluster.pass()
 }
 

@@ -10,11 +10,12 @@ use tonic::Status;
 const STATUS_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Fails if replacing the node with this name or id would cost a group its majority in sync, or would repeat a
-/// replacement that has succeeded.
+/// replacement that has succeeded. A request that names another node as the `spare` repeats nothing.
 pub(super) async fn check(
     cluster: &Cluster,
     registry: &Registry,
     named: &str,
+    spare: &str,
 ) -> Result<(), Status> {
     let mut living = registry
         .nodes
@@ -27,7 +28,9 @@ pub(super) async fn check(
     let survey = cluster.settled_survey(STATUS_TIMEOUT).await;
     let answered = survey.answered();
     let predecessor = registry.nodes.get(&node.replaces);
-    if answered.contains(&node.id) && predecessor.is_some_and(|old| old.name == named) {
+    let is_repeated = predecessor.is_some_and(|old| old.name == named)
+        && ["", named, &node.id.to_string()].contains(&spare);
+    if is_repeated && answered.contains(&node.id) {
         return Err(Status::failed_precondition(format!(
             "node: {named} has been replaced already, and the new node of this name is running. \
              --force replaces that one too"
