@@ -18,11 +18,33 @@ type Correction = (&'static str, &'static str, &'static str);
 /// The corrections, each under the first cluster version that is tested and has them.
 const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18)];
 
-const CORRECTED_IN_18: &[Correction] = &[(
-    "backup",
-    ".software = ",
-    "It is the package version of the program that wrote the backup.",
-)];
+const CORRECTED_IN_18: &[Correction] = &[
+    (
+        "backup",
+        ".software = ",
+        "It is the package version of the program that wrote the backup.",
+    ),
+    (
+        "policy schema",
+        ".description = ",
+        "Descriptions are the text of the reference, and decide nothing about a document.",
+    ),
+    (
+        "import postfix",
+        "A bare CR, a NUL",
+        "A bare CR in a submission is repaired.",
+    ),
+    (
+        "import postfix",
+        ".note = \"Only the aliases of mx.example.org",
+        "For the machine's own name, the advice also offers an alias for root.",
+    ),
+    (
+        "import postfix",
+        "Postfix delivers its mail itself",
+        "The verdict repeats that advice.",
+    ),
+];
 
 const CORRECTED_IN_17: &[Correction] = &[
     (
@@ -37,17 +59,12 @@ const CORRECTED_IN_17: &[Correction] = &[
     ),
     (
         "policy schema",
-        ".description = ",
-        "Descriptions are the text of the reference, and decide nothing about a document.",
-    ),
-    (
-        "policy schema",
-        ".oneOf[8].required[3]",
+        ".oneOf[Directory].required[3]",
         "A Directory that is not an LDAP server needs no `schema`.",
     ),
     (
         "policy schema",
-        ".oneOf[8].required[4]",
+        ".oneOf[Directory].required[4]",
         "It needs no `base` either.",
     ),
     (
@@ -150,7 +167,8 @@ impl Outcome {
             Value::String(_) => "string",
             Value::Array(items) => {
                 for (n, item) in items.iter().enumerate() {
-                    self.add(&format!("{path}[]"), &format!("{indexed}[{n}]"), item);
+                    let index = schema_choice(path, item).map_or(n.to_string(), str::to_owned);
+                    self.add(&format!("{path}[]"), &format!("{indexed}[{index}]"), item);
                 }
                 "array"
             }
@@ -169,6 +187,15 @@ impl Outcome {
         if !value.is_array() && !value.is_object() {
             self.values.insert(format!("{indexed} = {value}"));
         }
+    }
+}
+
+/// Returns the name of an `item` of the array at `path`, if that lists a JSON Schema's choices, whose order means nothing.
+fn schema_choice<'a>(path: &str, item: &'a Value) -> Option<&'a str> {
+    match path.rsplit('.').next()? {
+        "enum" => item.as_str(),
+        "oneOf" => item["properties"]["kind"]["const"].as_str(),
+        _ => None,
     }
 }
 
@@ -312,4 +339,8 @@ fn a_field_may_be_added_but_no_steady_result_may_change() {
         let lost = lost_results([&before, &after], &run(code, json));
         assert_eq!(lost.is_empty(), is_kept, "{json}: {lost:?}");
     }
+    let choices = run(0, r#"{"enum": ["a", "b"]}"#);
+    let lost = |json| lost_results([&choices, &choices], &run(0, json)).len();
+    assert_eq!(lost(r#"{"enum": ["a", "new", "b"]}"#), 0);
+    assert_eq!(lost(r#"{"enum": ["a", "new"]}"#), 1);
 }
