@@ -127,6 +127,7 @@ def install(clinic):
             assert f" {line}\n" in printed, "the page and setup disagree on what to do at Microsoft"
 
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
+    clinic.run("keep: 400d")
     # The only change to the page's configuration: the real provider has its certificate from a public CA.
     shutil.copy(clinic.microsoft.ca, server.path("/etc/sealane/microsoft.crt"))
     server.shell("echo trustedCas: /etc/sealane/microsoft.crt >>/etc/sealane/relay-node.yaml")
@@ -232,6 +233,7 @@ def test_the_clinic_recipe_works_as_written(clinic):
     clinic.run("pki issue")
     clinic.server.shell("systemctl restart sealane-control-plane sealane-relay-node")
     clinic.server.wait_until_ready()
+    wait.until("the relay's report", lambda: "validation is" in clinic.server.shell("sealane doctor", check=False))
     report = clinic.run("sealane doctor")
     assert_healthy(report)
     assert "history.keep is 400d" in report
