@@ -80,6 +80,14 @@ class Machine:
         """Waits until `doctor` finds no fault in the processes, as after a restart."""
         wait.until("Sealane to be ready", lambda: not self.shell("sealane doctor --no-dns &>/dev/null || echo not yet"))
 
+    def wait_until_healthy(self):
+        """Waits until `doctor`, which learns of a repair a little later, warns only of the test's unsigned root zone."""
+
+        def problems():
+            return re.findall(r"^ *(?:warn|FAIL) +(\S+)", self.shell("sealane doctor", check=False), re.MULTILINE)
+
+        wait.until("doctor to find no fault", lambda: problems() == ["DNSSEC"])
+
     def provide(self, programs):
         """Puts a package into root's home. Returns what to replace in the `apt-get` command that installs it.
 

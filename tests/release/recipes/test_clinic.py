@@ -232,8 +232,7 @@ def test_the_clinic_recipe_works_as_written(clinic):
     assert "printers/inside" in clinic.run("queue summary")
     clinic.run("pki issue")
     clinic.server.shell("systemctl restart sealane-control-plane sealane-relay-node")
-    clinic.server.wait_until_ready()
-    wait.until("the relay's report", lambda: "validation is" in clinic.server.shell("sealane doctor", check=False))
+    clinic.server.wait_until_healthy()
     report = clinic.run("sealane doctor")
     assert_healthy(report)
     assert "history.keep is 400d" in report

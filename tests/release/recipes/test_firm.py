@@ -131,12 +131,7 @@ class Firm:
         self.server.path("/etc/cron.d/test").unlink()
 
     def wait_until_healthy(self):
-        """Waits until `doctor`, which learns of a repair a little later, warns only of the test's unsigned root zone."""
-
-        def problems():
-            return re.findall(r"^ *(?:warn|FAIL) +(\S+)", self.server.shell("sealane doctor", check=False), re.MULTILINE)
-
-        wait.until("doctor to find no fault", lambda: problems() == ["DNSSEC"])
+        self.server.wait_until_healthy()
         self.run("sealane doctor")
 
 
