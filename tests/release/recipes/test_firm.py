@@ -358,6 +358,7 @@ def the_first_machine_is_lost(firm):
     assert "cluster with 3 copies" in firm.run("enable --now nftables")
     restore_dovecot(firm)
     assert not is_open(MAIL, 24)
+    firm.run("queue retry")
     for address in (MX2, MX3):
         firm.arrived(ANN, f"Kept by {address}")
     assert_the_first_machine_works(firm, "rejoined")
