@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use nix::sys::signal::Signal;
 use serde_json::json;
 
 use crate::process::Running;
@@ -26,7 +27,7 @@ pub struct Pebble {
     pub server_ca: PathBuf,
     /// The root of the certificates that it issues.
     pub root: PathBuf,
-    _process: Running,
+    process: Running,
 }
 
 impl Pebble {
@@ -70,8 +71,13 @@ impl Pebble {
             directory,
             server_ca,
             root,
-            _process: process,
+            process,
         })
+    }
+
+    /// Sends a signal to the server, for example SIGSTOP or SIGCONT.
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The life of a certificate from Pebble: order, renewal, DNS records, backup and restore.
 use anyhow::{Context, Result, ensure};
 use data_encoding::{BASE64, HEXLOWER};
+use nix::sys::signal::Signal;
 use sealane_tests::cluster::{Cluster, http_get};
 use sealane_tests::nsd::{APEX, Nsd};
 use sealane_tests::pebble::{BLOCKED, Pebble, curl};
@@ -85,6 +86,35 @@ async fn serves(pebble: &Pebble, n: u8, port: u16, state: &Value) -> Result<()> 
     .await
 }
 
+/// Waits until the first relay has logged `text` more than `count` times.
+async fn logged(cluster: &Cluster, text: &str, count: usize) -> Result<()> {
+    wait::until(text, TIMEOUT, || async {
+        ensure!(cluster.log("relay-node-1").matches(text).count() > count);
+        Ok(())
+    })
+    .await
+}
+
+/// Lets the first relay begin a renewal. The control plane is down when that relay stores the
+/// challenges, and again when the CA asks the second relay for one.
+async fn renew_through_restarts(cluster: &mut Cluster, pebble: &Pebble) -> Result<()> {
+    let (ordering, answered) = ("ordering a certificate", "challenge answered");
+    let log = cluster.log("relay-node-1");
+    cluster.signal("relay-node-2", Signal::SIGSTOP)?;
+    pebble.signal(Signal::SIGSTOP);
+    cluster.admin_json(&["certificate", "renew"]).await?;
+    logged(cluster, ordering, log.matches(ordering).count()).await?;
+    cluster.kill("control-plane-1")?;
+    pebble.signal(Signal::SIGCONT);
+    logged(cluster, "the order waits for the control plane", 0).await?;
+    cluster.start("control-plane-1")?;
+
+    logged(cluster, answered, log.matches(answered).count()).await?;
+    cluster.kill("control-plane-1")?;
+    cluster.signal("relay-node-2", Signal::SIGCONT)?;
+    cluster.start("control-plane-1")
+}
+
 /// Publishes the output of `dns records`, and checks that `doctor` finds every record.
 async fn records_are_found(cluster: &Cluster, nsd: &Nsd, folder: &Path, key: &str) -> Result<()> {
     let none = "--relay-node=/nonexistent";
@@ -139,8 +169,8 @@ async fn restored(source: Cluster, folder: &Path) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_keeps_its_key_through_a_renewal_with_a_relay_down_and_a_restore()
--> Result<()> {
+async fn a_certificate_keeps_its_key_through_renewals_with_nodes_down_and_a_restore() -> Result<()>
+{
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     let zone = format!("{APEX}{HOSTS}{POLICY_HOST}. CNAME {}.\n", RELAYS[0]);
@@ -159,6 +189,10 @@ async fn a_certificate_keeps_its_key_through_a_renewal_with_a_relay_down_and_a_r
     let metrics = http_get(cluster.layout.relays[0].metrics, "/metrics").await?;
     let missing = "sealane_relay_acme_missing_names 2";
     ensure!(metrics.contains(missing), "{metrics}");
+
+    renew_through_restarts(&mut cluster, &pebble).await?;
+    let renewed = issued(&cluster, &[RELAYS[0], RELAYS[1], POLICY_HOST]).await?;
+    ensure!(renewed["certificate"] != first["certificate"], "{renewed}");
 
     cluster.kill("relay-node-2")?;
     cluster.admin_json(&["certificate", "renew"]).await?;

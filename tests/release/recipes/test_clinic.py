@@ -127,7 +127,6 @@ def install(clinic):
             assert f" {line}\n" in printed, "the page and setup disagree on what to do at Microsoft"
 
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
-    clinic.run("keep: 400d")
     # The only change to the page's configuration: the real provider has its certificate from a public CA.
     shutil.copy(clinic.microsoft.ca, server.path("/etc/sealane/microsoft.crt"))
     server.shell("echo trustedCas: /etc/sealane/microsoft.crt >>/etc/sealane/relay-node.yaml")

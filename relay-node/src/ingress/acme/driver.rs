@@ -1,6 +1,9 @@
 //! The task that follows the cluster's certificate, and runs the orders that are leased to this
 //! relay.
-use super::{AcmeMetrics, keys, order::Ca};
+use super::{
+    AcmeMetrics, keys,
+    order::{Ca, RETRY_PAUSE},
+};
 use crate::{
     config::{AcmeConfig, RelayNodeConfig},
     ingress::PublicTls,
@@ -21,8 +24,6 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-/// The pause before a failed call to the control plane is repeated.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a relay tries to store the result of an order. After that, the order counts as failed.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of MTA-STS policy hosts in an announcement. It exceeds what fits a certificate,

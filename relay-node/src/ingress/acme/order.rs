@@ -22,6 +22,7 @@ use sealane_runtime::{
 use sealane_wire::v1;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
 
 /// Timeout for a whole order. It ends before the lease of five minutes does.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(240);
@@ -36,6 +37,8 @@ const MAX_POLL_PAUSE: Duration = Duration::from_secs(4);
 const POLLING: RetryPolicy = RetryPolicy::new().timeout(RETRY_PERIOD);
 /// How often an order is placed under one lease, each time without the names that failed.
 const MAX_ROUNDS: usize = 4;
+/// The pause before a failed call to the control plane is repeated.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The configured CA.
 #[derive(Debug)]
@@ -175,7 +178,7 @@ impl Session<'_> {
             challenges: pending_challenges(&mut order, &mut rejected).await?,
         };
         if !challenges.challenges.is_empty() {
-            let published = self.cluster.publish(&challenges).await;
+            let published = self.publish(&challenges).await;
             published.context("storing the challenges")?;
         }
         request_validation(&mut order, &mut rejected).await?;
@@ -190,6 +193,24 @@ impl Session<'_> {
         let chain = chain.map_err(|error| self.blame(error, names))?;
         let verified = keys::verify_issued(self.keys, chain, names, world::now_ms());
         Ok(verified.context("the CA's certificate is refused")?)
+    }
+
+    /// Stores the challenges for all relays. It insists until the order times out, because a restart
+    /// of the control plane is over much sooner than the back-off after a failed order.
+    async fn publish(&self, challenges: &v1::AcmeChallenges) -> anyhow::Result<()> {
+        let mut is_logged = false;
+        while let Err(e) = self.cluster.publish(challenges).await {
+            // The lease has ended.
+            if e.downcast_ref().map(Status::code) == Some(Code::FailedPrecondition) {
+                return Err(e);
+            }
+            if !std::mem::replace(&mut is_logged, true) {
+                let error = format!("{e:#}");
+                tracing::warn!(error, "ACME: the order waits for the control plane");
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Classifies the error of a request that concerns all `names`.

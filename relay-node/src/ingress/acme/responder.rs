@@ -1,6 +1,6 @@
 //! Answers a TLS-ALPN-01 challenge (RFC 8737), whichever relay placed the order.
 use super::keys;
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::{ServerConfig, server::ClientHello, sign::SingleCertAndKey};
 use sealane_client::AcmeClient;
@@ -78,10 +78,17 @@ impl ChallengeResponder {
 
     /// Returns the TLS configuration that answers the pending challenge for `name`.
     ///
+    /// It waits for that challenge, because the control plane may be restarting, and a CA validates
+    /// only once. The caller sets the deadline.
+    ///
     /// # Cancel safety
     /// Cancel safe.
     pub(crate) async fn config(&self, name: &str) -> anyhow::Result<Arc<ServerConfig>> {
-        let challenge = self.challenge(name).await.context("no challenge")?;
+        let challenge = loop {
+            if let Some(challenge) = self.challenge(name).await {
+                break challenge;
+            }
+        };
         ensure!(challenge.digest.len() == DIGEST_BYTES, "malformed digest");
         let mut params = CertificateParams::new([name.to_owned()])?;
         params.custom_extensions = vec![CustomExtension::new_acme_identifier(&challenge.digest)];
