@@ -96,7 +96,7 @@ async fn logged(cluster: &Cluster, text: &str, count: usize) -> Result<()> {
 }
 
 /// Lets the first relay begin a renewal. The control plane is down when that relay stores the
-/// challenges, and again when the CA asks the second relay for one.
+/// challenges. It restarts again while the CA asks the second relay, which may or may not notice.
 async fn renew_through_restarts(cluster: &mut Cluster, pebble: &Pebble) -> Result<()> {
     let (ordering, answered) = ("ordering a certificate", "challenge answered");
     let log = cluster.log("relay-node-1");
