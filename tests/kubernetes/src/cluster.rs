@@ -314,6 +314,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Waits until all CRDs are Established.
+    ///
+    /// # Errors
+    /// When that takes more than a minute.
+    pub async fn wait_for_crds(&self) -> Result<()> {
+        // `kubectl wait` fails at once for a CRD that has no conditions yet.
+        wait::until("the CRDs are Established", Duration::from_secs(60), || {
+            self.kubectl(&["wait", "--for=condition=Established", "crd", "--all"])
+        })
+        .await?;
+        Ok(())
+    }
+
     /// Writes a file into this cluster's folder, and returns its path.
     ///
     /// # Errors

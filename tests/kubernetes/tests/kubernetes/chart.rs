@@ -300,15 +300,7 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
     for namespace in ["mail"] {
         cluster.namespace(namespace).await?;
     }
-    cluster
-        .kubectl(&[
-            "wait",
-            "--for=condition=Established",
-            "crd",
-            "--all",
-            "--timeout=60s",
-        ])
-        .await?;
+    cluster.wait_for_crds().await?;
     let documented = documented()?;
     for (name, file) in values()? {
         let file = file.display().to_string();

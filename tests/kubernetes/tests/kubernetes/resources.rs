@@ -459,15 +459,7 @@ async fn resources_explain_refuse_and_scale_as_promised() -> Result<()> {
         .kubectl(&["apply", "--server-side", "-f", &crds])
         .await?;
     ensure!(!printed_text.contains("Warning"), "{printed_text}");
-    cluster
-        .kubectl(&[
-            "wait",
-            "--for=condition=Established",
-            "crd",
-            "--all",
-            "--timeout=60s",
-        ])
-        .await?;
+    cluster.wait_for_crds().await?;
     cluster.namespace(NAMESPACE).await?;
     // A CRD becomes Established before the API server publishes its schema.
     wait::until("the schema is published", Duration::from_secs(60), || {
