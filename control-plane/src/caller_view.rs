@@ -67,18 +67,14 @@ impl CallerView {
     /// Whether a message may be visible, judging by its encoded record. This is much faster than
     /// decoding it.
     pub(crate) fn may_show(&self, record: &[u8]) -> bool {
-        self.names
-            .as_ref()
-            .is_none_or(|names| names.is_match(record))
+        self.names.as_ref().is_none_or(|names| names.is_match(record))
     }
 
     /// Whether a role that may read content may read that of this visible message. The link and the code
     /// for a letter would let the sender's team answer in place of the recipient.
     pub(crate) fn may_read(&self, envelope: &v1::Envelope) -> bool {
         let is_own = |r: &v1::Recipient| self.scope.covers_address(&r.mailbox);
-        !self.scope.is_limited()
-            || envelope.letter.is_none()
-            || envelope.recipients.iter().any(is_own)
+        !self.scope.is_limited() || envelope.letter.is_none() || envelope.recipients.iter().any(is_own)
     }
 
     /// Returns what is visible of a queued message, with its recipients numbered anew. For a limited
@@ -147,11 +143,7 @@ impl CallerView {
 
     /// Removes the hidden recipients from an envelope, and from the entry record all that may refer
     /// to them. Returns `None` if no recipient is visible.
-    fn narrow(
-        &self,
-        envelope: &mut v1::Envelope,
-        entry: Option<&mut v1::EntryRecord>,
-    ) -> Option<Recipients> {
+    fn narrow(&self, envelope: &mut v1::Envelope, entry: Option<&mut v1::EntryRecord>) -> Option<Recipients> {
         let visible = envelope.visible_recipients(&self.scope, entry.as_deref());
         if visible.is_empty() {
             return None;
@@ -160,14 +152,8 @@ impl CallerView {
         let has_others = envelope.requested_recipients().count() > visible.len();
         let numbered = (0u32..).zip(&envelope.recipients);
         let hidden = numbered.filter(|(number, _)| visible.binary_search(number).is_err());
-        let hidden = hidden
-            .map(|(_, r)| address_words(&r.mailbox).last().unwrap_or_default())
-            .collect();
-        let recipients = Recipients {
-            visible,
-            hidden,
-            is_sent_within,
-        };
+        let hidden = hidden.map(|(_, r)| address_words(&r.mailbox).last().unwrap_or_default()).collect();
+        let recipients = Recipients { visible, hidden, is_sent_within };
 
         recipients.retain(&mut envelope.recipients);
         // These refer to recipients by their stored numbers.
@@ -191,17 +177,11 @@ impl CallerView {
         }
         // The name of a Flow rule would reveal a copy.
         let flow = entry.flow.take().map(|flow| v1::FlowRecord {
-            original_sender: if is_sent_within {
-                flow.original_sender
-            } else {
-                String::new()
-            },
+            original_sender: if is_sent_within { flow.original_sender } else { String::new() },
             subject_prefix: flow.subject_prefix,
             ..Default::default()
         });
-        entry.flow = flow
-            .filter(|flow| *flow != v1::FlowRecord::default())
-            .map(Box::new);
+        entry.flow = flow.filter(|flow| *flow != v1::FlowRecord::default()).map(Box::new);
         if !is_sent_within {
             entry.user.clear();
             entry.labels = None;
@@ -263,10 +243,7 @@ fn remove_hashes(entry: Option<&mut v1::EntryRecord>) {
     if let Some(entry) = entry {
         entry.relay_trace = None;
         if let Some(facts) = &mut entry.backup {
-            **facts = v1::BackupFacts {
-                unknown: facts.unknown,
-                ..Default::default()
-            };
+            **facts = v1::BackupFacts { unknown: facts.unknown, ..Default::default() };
         }
         entry.manifest = None;
     }

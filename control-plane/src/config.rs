@@ -13,10 +13,7 @@ use sealane_runtime::{identity, public_files, reload::CertificateMetrics, teleme
 /// Checks that every file is usable. The key command is not run.
 pub fn check_files(config: &ControlPlaneConfig) -> Result<(), ConfigError> {
     if config.data_dir.is_file() {
-        let why = format!(
-            "{} is a file, and must be a folder",
-            config.data_dir.display()
-        );
+        let why = format!("{} is a file, and must be a folder", config.data_dir.display());
         return Err(ConfigError::field("dataDir", why));
     }
     if let Some(path) = &config.encryption.key_file {
@@ -24,10 +21,7 @@ pub fn check_files(config: &ControlPlaneConfig) -> Result<(), ConfigError> {
     }
     telemetry::filter(&config.telemetry)?;
     if let Some((_, files)) = config.trace.listener() {
-        blame(
-            "trace.certificate",
-            public_files::load(&files, CertificateMetrics::default()),
-        )?;
+        blame("trace.certificate", public_files::load(&files, CertificateMetrics::default()))?;
     }
     witnesses(&config.trace)?;
     timestamp_ca(&config.trace)?;
@@ -39,8 +33,7 @@ pub(crate) fn witnesses(trace: &TraceConfig) -> Result<Vec<Witness>, ConfigError
     let Some(path) = &trace.witnesses else {
         return Ok(Vec::new());
     };
-    let wrong =
-        |why: String| ConfigError::field("trace.witnesses", format!("{}: {why}", path.display()));
+    let wrong = |why: String| ConfigError::field("trace.witnesses", format!("{}: {why}", path.display()));
     let file = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
     let witnesses = witness::parse(&file).map_err(|e| wrong(e.to_string()))?;
     for Witness { url, .. } in &witnesses {
@@ -69,10 +62,7 @@ mod tests {
     #[test]
     fn the_ca_of_time_stamps_is_optional_and_is_a_file_or_its_text() {
         let read = |value: Option<&str>| {
-            timestamp_ca(&TraceConfig {
-                timestamp_ca: value.map(str::to_owned),
-                ..TraceConfig::default()
-            })
+            timestamp_ca(&TraceConfig { timestamp_ca: value.map(str::to_owned), ..TraceConfig::default() })
         };
         let pem = include_str!("../../proto/mail/content/src/tests/gpgsm/root.pem");
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -99,10 +89,7 @@ mod tests {
             loaded.unwrap_err().to_string()
         };
         let e = complaint(None);
-        assert!(
-            e.contains(": name: must not be empty") && e.contains("SEALANE_NAME"),
-            "{e}"
-        );
+        assert!(e.contains(": name: must not be empty") && e.contains("SEALANE_NAME"), "{e}");
         let e = complaint(Some(""));
         assert!(e.contains(": --name: must not be empty"), "{e}");
         let e = complaint(Some("control-plane-0"));

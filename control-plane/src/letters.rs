@@ -26,8 +26,8 @@ use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     domain_of, gates,
     v1::{
-        self, Letter, LetterMailKind, LetterStep, LetterStepKind, command::Op,
-        command_reply::Result as Answer, pickup_op::Step, recipient_record::State,
+        self, Letter, LetterMailKind, LetterStep, LetterStepKind, command::Op, command_reply::Result as Answer,
+        pickup_op::Step, recipient_record::State,
     },
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -94,10 +94,7 @@ impl<'a> Letters<'a> {
             let op = Op::AdvanceLetters(v1::AdvanceLettersOp {
                 message: self.raw_id(),
                 steps: (part.iter().cloned())
-                    .map(|(recipient, step)| v1::RecipientStep {
-                        recipient,
-                        step: Some(step),
-                    })
+                    .map(|(recipient, step)| v1::RecipientStep { recipient, step: Some(step) })
                     .collect(),
             });
             match self.proposer.propose(GroupId::META, op).await?.reply.result {
@@ -122,16 +119,10 @@ impl<'a> Letters<'a> {
     /// Copies letters into the queued message. If that fails, its next result brings them.
     pub(crate) async fn copy(self, letters: LetterMap) {
         let letters: Vec<_> = (letters.into_iter())
-            .map(|(recipient, letter)| v1::RecipientLetter {
-                recipient,
-                letter: Some(letter),
-            })
+            .map(|(recipient, letter)| v1::RecipientLetter { recipient, letter: Some(letter) })
             .collect();
         for part in letters.chunks(MAX_LETTERS_PER_ENTRY) {
-            let op = Op::CopyLetters(v1::CopyLettersOp {
-                message: self.raw_id(),
-                letters: part.to_vec(),
-            });
+            let op = Op::CopyLetters(v1::CopyLettersOp { message: self.raw_id(), letters: part.to_vec() });
             let copying = self.proposer.propose(self.id.shard().group(), op);
             if !matches!(tokio::time::timeout(COPY_TIMEOUT, copying).await, Ok(Ok(_))) {
                 tracing::debug!(message_id = %self.id, "a letter is not copied to its shard");
@@ -146,10 +137,7 @@ impl<'a> Letters<'a> {
         if let Some(letter) = letter {
             self.copy([(recipient, letter.clone())].into()).await;
         }
-        let retry = Op::Retry(v1::RetryOp {
-            ids: vec![self.raw_id()],
-            actor: "certified delivery".to_owned(),
-        });
+        let retry = Op::Retry(v1::RetryOp { ids: vec![self.raw_id()], actor: "certified delivery".to_owned() });
         if let Err(e) = self.proposer.propose(self.id.shard().group(), retry).await {
             tracing::debug!(message_id = %self.id, error = %e, "a certified message waits for its next attempt");
         }
@@ -172,17 +160,11 @@ impl<'a> Letters<'a> {
     }
 
     /// Returns the step that says whether a recipient or its destination is held.
-    pub(crate) fn hold_step(
-        self,
-        m: &StoredMessage,
-        recipient: u32,
-    ) -> Result<LetterStepKind, Status> {
-        Ok(
-            match is_held(m, recipient) || self.is_destination_held(mailbox(m, recipient))? {
-                true => LetterStepKind::Held,
-                false => LetterStepKind::Released,
-            },
-        )
+    pub(crate) fn hold_step(self, m: &StoredMessage, recipient: u32) -> Result<LetterStepKind, Status> {
+        Ok(match is_held(m, recipient) || self.is_destination_held(mailbox(m, recipient))? {
+            true => LetterStepKind::Held,
+            false => LetterStepKind::Released,
+        })
     }
 
     /// Returns the recipients whose copy of an open letter is wrong about their hold.
@@ -193,8 +175,7 @@ impl<'a> Letters<'a> {
         };
         let all = (0u32..).zip(&m.recipients);
         let stale = all.filter(|(n, r)| {
-            matches!(r.state(), State::Waiting | State::Held)
-                && r.letter().is_some_and(|l| is_stale(*n, l))
+            matches!(r.state(), State::Waiting | State::Held) && r.letter().is_some_and(|l| is_stale(*n, l))
         });
         stale.map(|(n, _)| n).collect()
     }
@@ -221,13 +202,8 @@ impl<'a> Letters<'a> {
     /// Before an acceptance, records a hold that the letter does not show: that of a destination, one
     /// after the deaths of relays, or one whose command was interrupted.
     pub(crate) async fn note_hold(self, recipient: u32) -> Result<(), Status> {
-        let found = blocking::in_place(|| {
-            certified::find(
-                &self.proposer.groups.meta().store().reader(),
-                self.id,
-                recipient,
-            )
-        });
+        let found =
+            blocking::in_place(|| certified::find(&self.proposer.groups.meta().store().reader(), self.id, recipient));
         let record = found.map_err(unreadable)?.unwrap_or_default();
         if !self.are_stored() || !certified::is_open(&record) || record.to_letter().is_held {
             return Ok(());
@@ -236,9 +212,7 @@ impl<'a> Letters<'a> {
         if self.message()?.is_some_and(|m| is_held(&m, recipient))
             || self.is_destination_held(&to.unwrap_or_default())?
         {
-            let held = self
-                .advance(&[(recipient, LetterStepKind::Held.into())])
-                .await?;
+            let held = self.advance(&[(recipient, LetterStepKind::Held.into())]).await?;
             // The attempt that follows the end of the hold records the release.
             self.wake(recipient, held.get(&recipient)).await;
         }
@@ -253,9 +227,7 @@ impl<'a> Letters<'a> {
         let mut steps = Vec::new();
         for (n, recipient) in (0u32..).zip(&recipients) {
             let mut failures = report.failures.iter();
-            let Some(failure) =
-                failures.find(|f| f.address.eq_ignore_ascii_case(&recipient.mailbox))
-            else {
+            let Some(failure) = failures.find(|f| f.address.eq_ignore_ascii_case(&recipient.mailbox)) else {
                 continue;
             };
             let step = LetterStep {
@@ -268,9 +240,7 @@ impl<'a> Letters<'a> {
                 !r.secret.is_empty() && sha256(&sha256(&r.secret)) == sha256(&report.record_hash)
             };
             if link.registration.is_some_and(is_proven)
-                && link
-                    .letter
-                    .is_some_and(|letter| self.is_news(&letter, &step))
+                && link.letter.is_some_and(|letter| self.is_news(&letter, &step))
             {
                 steps.push((n, step));
             }
@@ -290,8 +260,7 @@ impl<'a> Letters<'a> {
         };
         let groups = &self.proposer.groups;
         let now_ms = groups.clock().wall_ms();
-        let found =
-            blocking::in_place(|| pickup::preview(&groups.meta().store().reader(), &look, now_ms));
+        let found = blocking::in_place(|| pickup::preview(&groups.meta().store().reader(), &look, now_ms));
         Ok(found.map_err(unreadable)?.unwrap_or_default())
     }
 }

@@ -58,19 +58,11 @@ fn main() -> ExitCode {
         eprintln!("control-plane: {error}");
         return ExitCode::FAILURE;
     }
-    let Arguments {
-        config,
-        name,
-        zone,
-        check,
-        command,
-    } = Arguments::parse();
+    let Arguments { config, name, zone, check, command } = Arguments::parse();
     // clap cannot require an option that may come before or after the subcommand.
     let Some(config) = config else {
         let missing = "--config <CONFIG> is required, unless SEALANE_CONFIG is set";
-        Arguments::command()
-            .error(ErrorKind::MissingRequiredArgument, missing)
-            .exit()
+        Arguments::command().error(ErrorKind::MissingRequiredArgument, missing).exit()
     };
     let adjust = |c: &mut ControlPlaneConfig| {
         c.rename(name)?;
@@ -79,22 +71,16 @@ fn main() -> ExitCode {
     if check {
         return sealane_runtime::process::check("control-plane", &config, adjust, check_files);
     }
-    sealane_runtime::process::run(
-        "control-plane",
-        &config,
-        adjust,
-        check_files,
-        |config| async move {
-            match command {
-                None => Box::pin(node::run(config)).await,
-                Some(Command::Salvage(arguments)) => {
-                    let report = salvage::run(&config, &arguments).await?;
-                    Ok(write!(std::io::stdout(), "{report}")?)
-                }
-                Some(Command::ForceNewCluster(arguments)) => {
-                    Box::pin(survivor::run(&config, arguments, std::io::stdout())).await
-                }
+    sealane_runtime::process::run("control-plane", &config, adjust, check_files, |config| async move {
+        match command {
+            None => Box::pin(node::run(config)).await,
+            Some(Command::Salvage(arguments)) => {
+                let report = salvage::run(&config, &arguments).await?;
+                Ok(write!(std::io::stdout(), "{report}")?)
             }
-        },
-    )
+            Some(Command::ForceNewCluster(arguments)) => {
+                Box::pin(survivor::run(&config, arguments, std::io::stdout())).await
+            }
+        }
+    })
 }

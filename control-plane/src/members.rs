@@ -29,9 +29,6 @@ use sealane_wire::v1::cluster_client::ClusterClient;
 use tonic::transport::Channel;
 
 /// Creates a client for the `Cluster` service at `address`.
-pub(crate) fn cluster_client(
-    address: &str,
-    tls: &Identity,
-) -> anyhow::Result<ClusterClient<Channel>> {
+pub(crate) fn cluster_client(address: &str, tls: &Identity) -> anyhow::Result<ClusterClient<Channel>> {
     Ok(ClusterClient::new(grpc::channel(address, tls)?))
 }

@@ -129,9 +129,7 @@ impl Metrics {
     /// Sets the number of queued messages for a watched destination and the age of the oldest.
     /// `None` removes its series.
     pub(crate) fn watched(&self, destination: &str, waiting: Option<(u64, Duration)>) {
-        let label = DestinationLabel {
-            destination: destination.to_owned(),
-        };
+        let label = DestinationLabel { destination: destination.to_owned() };
         let Some((messages, oldest)) = waiting else {
             self.watched_messages.remove(&label);
             self.watched_oldest_seconds.remove(&label);
@@ -143,11 +141,7 @@ impl Metrics {
     }
 
     pub(crate) fn enqueue(&self, kind: Kind, took: Duration) {
-        self.enqueues
-            .get_or_create(&OutcomeLabel {
-                outcome: kind.as_str_name(),
-            })
-            .inc();
+        self.enqueues.get_or_create(&OutcomeLabel { outcome: kind.as_str_name() }).inc();
         self.enqueue_seconds.observe(took.as_secs_f64());
     }
     pub(crate) fn enqueue_repeated(&self) {
@@ -220,8 +214,7 @@ impl Metrics {
     /// Counts an answered quota request, and sets the number of destinations in use.
     pub(crate) fn quota_request(&self, destinations: usize) {
         self.quota_requests.inc();
-        self.quota_destinations
-            .set(i64::try_from(destinations).unwrap_or(i64::MAX));
+        self.quota_destinations.set(i64::try_from(destinations).unwrap_or(i64::MAX));
     }
     /// Sets whether this node is the quota coordinator.
     pub(crate) fn coordinator(&self, is_coordinator: bool) {
@@ -233,14 +226,10 @@ impl Metrics {
     /// does not lead it.
     pub(crate) fn shard(&self, shard: u32, led: Option<(u64, Duration)>) {
         let label = ShardLabel { shard };
-        self.leads
-            .get_or_create(&label)
-            .set(i64::from(led.is_some()));
+        self.leads.get_or_create(&label).set(i64::from(led.is_some()));
         match led {
             Some((depth, oldest)) => {
-                self.queue_depth
-                    .get_or_create(&label)
-                    .set(i64::try_from(depth).unwrap_or(i64::MAX));
+                self.queue_depth.get_or_create(&label).set(i64::try_from(depth).unwrap_or(i64::MAX));
                 self.queue_oldest_seconds
                     .get_or_create(&label)
                     .set(i64::try_from(oldest.as_secs()).unwrap_or(i64::MAX));

@@ -68,17 +68,10 @@ pub async fn run(config: ControlPlaneConfig) -> anyhow::Result<()> {
     result
 }
 
-async fn serve(
-    config: &ControlPlaneConfig,
-    identity: Identity,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+async fn serve(config: &ControlPlaneConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
     ports::check(config).await?;
     let data_dir = config.data_dir.clone();
-    let Some(keys) = stop
-        .run_until_cancelled(volume_keys(&config.encryption))
-        .await
-    else {
+    let Some(keys) = stop.run_until_cancelled(volume_keys(&config.encryption)).await else {
         return Ok(());
     };
     let options = store_options(config, keys?);
@@ -139,9 +132,7 @@ pub async fn serve_on(
     let tasks = Tasks::default();
     let log = Files::default();
     if let Some(address) = config.metrics_listen {
-        let http = TcpListener::bind(address)
-            .await
-            .with_context(|| format!("metricsListen: {address}"))?;
+        let http = TcpListener::bind(address).await.with_context(|| format!("metricsListen: {address}"))?;
         let read = log.clone();
         let files: http::Files = Arc::new(move |path| read.read(path));
         let serving = http::serve_with(http, registry, ready, why, files, last.clone());
@@ -156,17 +147,14 @@ pub async fn serve_on(
     };
     let node = membership.identity;
     let clock = Arc::new(clock_jumps::resume(&store)?);
-    let Some(checked_peers) = check_with_peers(config, &identity, &store, &node, &clock).await?
-    else {
+    let Some(checked_peers) = check_with_peers(config, &identity, &store, &node, &clock).await? else {
         peer_check::log_removed(config, &store, node.node_id);
         stop.cancelled().await;
         last.cancel();
         join(tasks).await;
         return Ok(());
     };
-    let listener = Listener::bind(config.listen)
-        .await
-        .with_context(|| format!("listen: {}", config.listen))?;
+    let listener = Listener::bind(config.listen).await.with_context(|| format!("listen: {}", config.listen))?;
     // This comes after every check that can end the start, because no older version can open the
     // volume afterwards.
     blocking::in_place(|| store.begin_encryption())
@@ -181,10 +169,7 @@ pub async fn serve_on(
         config: config.clone(),
         cluster_name: node.cluster_name.clone(),
         witnesses: crate::config::witnesses(&config.trace)?,
-        timestamper: Arc::new(Timestamper::new(
-            Authority::of(&config.trace)?,
-            config.trace.timestamp_interval(),
-        )),
+        timestamper: Arc::new(Timestamper::new(Authority::of(&config.trace)?, config.trace.timestamp_interval())),
         policy: PolicyView::new(groups.meta().store().clone())?,
         groups: groups.clone(),
         proposer: proposer.clone(),
@@ -237,8 +222,7 @@ async fn serve_log(
     let Some((address, certificate)) = config.trace.listener() else {
         return Ok(());
     };
-    let shown = public_files::load(&certificate, identity.figures().clone())
-        .context("trace.certificate")?;
+    let shown = public_files::load(&certificate, identity.figures().clone()).context("trace.certificate")?;
     let listener = Listener::bind(address).await;
     let listener = listener.with_context(|| format!("trace.listen: {address}"))?;
     let (renewing, stopped) = (shown.clone(), stop.clone());
@@ -247,10 +231,7 @@ async fn serve_log(
     });
     let log = log.clone();
     let files: PublicFiles = Arc::new(move |path| log.read_public(path));
-    tasks.spawn(
-        "log files",
-        public_files::serve(listener, shown, files, stop),
-    );
+    tasks.spawn("log files", public_files::serve(listener, shown, files, stop));
     Ok(())
 }
 

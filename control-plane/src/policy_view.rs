@@ -32,9 +32,7 @@ pub(crate) struct PolicyRevision {
 impl std::fmt::Debug for PolicyRevision {
     /// Omits the documents, because they may contain passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PolicyRevision")
-            .field("revision", &self.parsed.revision())
-            .finish_non_exhaustive()
+        f.debug_struct("PolicyRevision").field("revision", &self.parsed.revision()).finish_non_exhaustive()
     }
 }
 
@@ -50,18 +48,13 @@ impl PolicyRevision {
     /// Returns the document with this "Kind/name" key.
     pub(crate) fn document(&self, key: &str) -> Option<v1::Document> {
         let by_key = |(stored, _): &(Bytes, Bytes)| stored.as_ref().cmp(key.as_bytes());
-        let (_, document) = self
-            .stored
-            .get(self.stored.binary_search_by(by_key).ok()?)?;
+        let (_, document) = self.stored.get(self.stored.binary_search_by(by_key).ok()?)?;
         v1::Document::decode(document.clone()).ok()
     }
 
     /// Returns the whole revision as one Protobuf message.
     pub(crate) fn wire(&self) -> v1::PolicySet {
-        v1::PolicySet {
-            revision: self.parsed.revision(),
-            documents: self.documents().collect(),
-        }
+        v1::PolicySet { revision: self.parsed.revision(), documents: self.documents().collect() }
     }
 
     /// Iterates over the "Kind/name" key and the encoded size in bytes of each document.
@@ -163,11 +156,7 @@ impl PolicyView {
 
     /// Returns up to `limit` changes before revision `before`, newest first, and the oldest
     /// revision that can still be restored.
-    pub(crate) fn changes(
-        &self,
-        before: u64,
-        limit: u64,
-    ) -> anyhow::Result<v1::PolicyHistoryReply> {
+    pub(crate) fn changes(&self, before: u64, limit: u64) -> anyhow::Result<v1::PolicyHistoryReply> {
         let reader = self.store.reader();
         let now = self.current().parsed.revision();
         let history = queries::policy_history(&reader)?;
@@ -226,9 +215,8 @@ mod tests {
         serve(&store, 1, "a.example");
         let view = PolicyView::new(store.clone()).unwrap();
         let first = view.current();
-        let is_first = |now: &PolicyRevision| {
-            Arc::ptr_eq(&first.stored, &now.stored) && Arc::ptr_eq(&first.parsed, &now.parsed)
-        };
+        let is_first =
+            |now: &PolicyRevision| Arc::ptr_eq(&first.stored, &now.stored) && Arc::ptr_eq(&first.parsed, &now.parsed);
         assert!(is_first(&view.current()));
         assert!(is_first(&view.subscribe().borrow()));
         view.read_again();

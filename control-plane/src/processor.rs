@@ -28,11 +28,7 @@ pub fn check() -> Result<(), MissingInstructions> {
 fn judge(required: &[(&'static str, bool)]) -> Result<(), MissingInstructions> {
     let missing = required.iter().filter(|(_, is_present)| !is_present);
     let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
-    if missing.is_empty() {
-        Ok(())
-    } else {
-        Err(MissingInstructions(missing))
-    }
+    if missing.is_empty() { Ok(()) } else { Err(MissingInstructions(missing)) }
 }
 
 #[cfg(test)]

@@ -40,11 +40,7 @@ impl Registry {
         Ok(Self {
             revision: placement.revision,
             nodes: nodes.into_iter().map(|n| (n.id, n)).collect(),
-            placement: placement
-                .groups
-                .into_iter()
-                .map(|g| (GroupId(g.group), g.nodes))
-                .collect(),
+            placement: placement.groups.into_iter().map(|g| (GroupId(g.group), g.nodes)).collect(),
             reports: queries::group_reports(&reader)?,
             cluster: queries::cluster(&reader)?,
         })
@@ -67,9 +63,7 @@ impl Registry {
     }
 
     fn living_nodes(&self) -> u32 {
-        let living = |n: &&v1::NodeRecord| {
-            matches!(n.state(), State::Active | State::Spare | State::Leaving)
-        };
+        let living = |n: &&v1::NodeRecord| matches!(n.state(), State::Active | State::Spare | State::Leaving);
         let nodes = self.nodes.values().filter(living).count();
         u32::try_from(nodes).unwrap_or(u32::MAX)
     }
@@ -77,11 +71,7 @@ impl Registry {
     /// Returns whether there are fewer nodes than required replicas, so that no mail is accepted. A lost
     /// node counts, because it stays a voter until another takes its place.
     pub(crate) fn is_short(&self) -> bool {
-        let lost = self
-            .nodes
-            .values()
-            .filter(|n| n.state() == State::Lost)
-            .count();
+        let lost = self.nodes.values().filter(|n| n.state() == State::Lost).count();
         let lost = u32::try_from(lost).unwrap_or(u32::MAX);
         Some(self.living_nodes().saturating_add(lost)) < self.needed_replicas()
     }
@@ -96,9 +86,7 @@ impl Registry {
     }
 
     pub(crate) fn state(&self, node: u64) -> State {
-        self.nodes
-            .get(&node)
-            .map_or(State::Unspecified, v1::NodeRecord::state)
+        self.nodes.get(&node).map_or(State::Unspecified, v1::NodeRecord::state)
     }
 
     /// Returns whether a node is lost or removed. Its Raft requests are refused, because it may be
@@ -113,8 +101,7 @@ impl Registry {
         let placed = self.placement.get(&group).into_iter().flatten();
         let voters: BTreeSet<u64> = placed.copied().collect();
         let reads = |n: &&v1::NodeRecord| {
-            matches!(n.state(), State::Spare | State::Active | State::Leaving)
-                && !voters.contains(&n.id)
+            matches!(n.state(), State::Spare | State::Active | State::Leaving) && !voters.contains(&n.id)
         };
         let learners = if group == GroupId::META {
             self.nodes.values().filter(reads).map(|n| n.id).collect()
@@ -137,11 +124,7 @@ impl Registry {
     /// Returns the addresses of the nodes that may lead a shard, to which relays connect.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let may_lead = |n: &&v1::NodeRecord| matches!(n.state(), State::Active | State::Leaving);
-        self.nodes
-            .values()
-            .filter(may_lead)
-            .map(|n| n.address.clone())
-            .collect()
+        self.nodes.values().filter(may_lead).map(|n| n.address.clone()).collect()
     }
 
     /// Returns whether no node is leaving, and every group's reported voters match the current
@@ -164,14 +147,9 @@ impl Registry {
     /// than the report, the answer is `false`, because the leader may have died before reporting
     /// it.
     pub(crate) fn left_out(&self, group: GroupId, node: u64, membership: Option<u64>) -> bool {
-        let placed = self
-            .placement
-            .get(&group)
-            .is_some_and(|p| p.contains(&node));
+        let placed = self.placement.get(&group).is_some_and(|p| p.contains(&node));
         let reported = self.reports.get(&group).is_some_and(|r| {
-            !r.voters.contains(&node)
-                && !r.learners.contains(&node)
-                && membership <= Some(r.membership_index)
+            !r.voters.contains(&node) && !r.learners.contains(&node) && membership <= Some(r.membership_index)
         });
         reported && !placed
     }
@@ -180,21 +158,14 @@ impl Registry {
     /// node stays in the report until it is replaced.
     pub(crate) fn living(&self, group: GroupId) -> usize {
         let voters = self.reports.get(&group).map(|r| &r.voters);
-        voters
-            .into_iter()
-            .flatten()
-            .filter(|n| !self.refused(**n))
-            .count()
+        voters.into_iter().flatten().filter(|n| !self.refused(**n)).count()
     }
 
     /// Returns how many shards `node` holds and how many it leads, according to the leaders'
     /// reports.
     pub(crate) fn actual(&self, node: u64) -> (usize, usize) {
         let shards = || self.reports.iter().filter(|(g, _)| **g != GroupId::META);
-        (
-            shards().filter(|(_, r)| r.voters.contains(&node)).count(),
-            shards().filter(|(_, r)| r.leader == node).count(),
-        )
+        (shards().filter(|(_, r)| r.voters.contains(&node)).count(), shards().filter(|(_, r)| r.leader == node).count())
     }
 
     /// Returns how many shards `node` should hold and how many it should lead, according to the
@@ -227,43 +198,26 @@ pub(crate) mod tests {
 
     pub(crate) fn registry(nodes: &[(u64, State)], placement: &[(u32, &[u64])]) -> Registry {
         let record = |(id, state): &(u64, State)| {
-            let mut n = v1::NodeRecord {
-                id: *id,
-                name: format!("n{id}"),
-                address: format!("a{id}:1"),
-                ..Default::default()
-            };
+            let mut n =
+                v1::NodeRecord { id: *id, name: format!("n{id}"), address: format!("a{id}:1"), ..Default::default() };
             n.set_state(*state);
             (*id, n)
         };
         Registry {
             revision: 7,
             nodes: nodes.iter().map(record).collect(),
-            placement: placement
-                .iter()
-                .map(|(g, p)| (GroupId(*g), p.to_vec()))
-                .collect(),
+            placement: placement.iter().map(|(g, p)| (GroupId(*g), p.to_vec())).collect(),
             reports: BTreeMap::new(),
             cluster: None,
         }
     }
 
     fn report(revision: u64, voters: &[u64], leader: u64) -> v1::GroupReport {
-        v1::GroupReport {
-            revision,
-            leader,
-            voters: voters.to_vec(),
-            ..Default::default()
-        }
+        v1::GroupReport { revision, leader, voters: voters.to_vec(), ..Default::default() }
     }
 
-    const FOUR: [(u64, State); 5] = [
-        (1, State::Active),
-        (2, State::Active),
-        (3, State::Leaving),
-        (4, State::Spare),
-        (5, State::Removed),
-    ];
+    const FOUR: [(u64, State); 5] =
+        [(1, State::Active), (2, State::Active), (3, State::Leaving), (4, State::Spare), (5, State::Removed)];
 
     #[test]
     fn all_who_read_the_metadata_group_are_its_learners() {
@@ -319,10 +273,7 @@ pub(crate) mod tests {
     #[test]
     fn a_node_that_knows_a_later_membership_than_was_reported_is_not_left_out() {
         let mut r = registry(&FOUR, &[(1, &[1, 2])]);
-        let reported = v1::GroupReport {
-            membership_index: 50,
-            ..report(7, &[1, 2], 1)
-        };
+        let reported = v1::GroupReport { membership_index: 50, ..report(7, &[1, 2], 1) };
         r.reports.insert(GroupId(1), reported);
         assert!(r.left_out(GroupId(1), 3, None), "it was emptied");
         assert!(r.left_out(GroupId(1), 3, Some(50)));
@@ -335,10 +286,7 @@ pub(crate) mod tests {
     fn a_shortage_of_nodes_is_described_in_numbers() {
         let mut r = registry(&FOUR[..1], &[]);
         assert_eq!(r.shortage(), None, "nothing is known yet");
-        let mut cluster = v1::ClusterRecord {
-            replicas: 1,
-            ..Default::default()
-        };
+        let mut cluster = v1::ClusterRecord { replicas: 1, ..Default::default() };
         r.cluster = Some(cluster.clone());
         assert_eq!(r.shortage(), None);
         cluster.wanted_replicas = 3;
@@ -346,10 +294,7 @@ pub(crate) mod tests {
         let reported = r.shortage();
         assert_eq!(reported.as_deref(), Some("3 copies wanted, 1 node"));
         assert!(!r.is_short(), "one copy takes mail");
-        cluster = v1::ClusterRecord {
-            replicas: 3,
-            ..Default::default()
-        };
+        cluster = v1::ClusterRecord { replicas: 3, ..Default::default() };
         r.cluster = Some(cluster.clone());
         assert!(r.is_short());
         cluster.assured_replicas = 1;

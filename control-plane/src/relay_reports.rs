@@ -31,11 +31,7 @@ impl RelayReports {
     }
 
     /// Returns the valid reports of `relays`, in their order.
-    pub(crate) fn of(
-        &self,
-        relays: impl Iterator<Item = String>,
-        now: Instant,
-    ) -> Vec<v1::RelayReport> {
+    pub(crate) fn of(&self, relays: impl Iterator<Item = String>, now: Instant) -> Vec<v1::RelayReport> {
         let table = self.valid(now);
         let found = relays.filter_map(|relay| table.get(&relay));
         found.map(|(report, _)| report.clone()).collect()
@@ -56,10 +52,7 @@ mod tests {
     fn reports_are_bounded_in_number_and_age() {
         let (reports, start) = (RelayReports::default(), Instant::now());
         let put = |n: usize, now| {
-            let report = v1::RelayReport {
-                relay: n.to_string(),
-                ..Default::default()
-            };
+            let report = v1::RelayReport { relay: n.to_string(), ..Default::default() };
             reports.put(report, now);
         };
         let count = |now| {

@@ -48,10 +48,7 @@ pub struct Arguments {
 /// # Cancel safety
 /// Cancel safe: nothing is written before the last await.
 pub async fn run(config: &ControlPlaneConfig, arguments: &Arguments) -> anyhow::Result<Report> {
-    let options = node::store_options(
-        config,
-        crate::config::volume_keys(&config.encryption).await?,
-    );
+    let options = node::store_options(config, crate::config::volume_keys(&config.encryption).await?);
     blocking::in_place(|| salvage(&config.data_dir, options, arguments))
 }
 
@@ -62,9 +59,10 @@ fn salvage(volume: &Path, options: Options, arguments: &Arguments) -> anyhow::Re
         "--out: {} is inside dataDir, which must stay unchanged: name a file elsewhere",
         to.display()
     );
-    let keys = arguments.passphrase_file.as_deref().map(|file| {
-        derive_keys(file).with_context(|| format!("--passphrase-file: {}", file.display()))
-    });
+    let keys = arguments
+        .passphrase_file
+        .as_deref()
+        .map(|file| derive_keys(file).with_context(|| format!("--passphrase-file: {}", file.display())));
     let (encryption, cipher) = keys.transpose()?.unzip();
     let mut file = OutputFile::create(to, encryption)?;
     let salvage = Salvage::open(volume, options)
@@ -80,18 +78,14 @@ fn salvage(volume: &Path, options: Options, arguments: &Arguments) -> anyhow::Re
 fn is_within(file: &Path, directory: &Path) -> bool {
     let parent = std::path::absolute(file).ok();
     let parent = parent.and_then(|file| file.parent()?.canonicalize().ok());
-    parent
-        .zip(directory.canonicalize().ok())
-        .is_some_and(|(parent, directory)| parent.starts_with(directory))
+    parent.zip(directory.canonicalize().ok()).is_some_and(|(parent, directory)| parent.starts_with(directory))
 }
 
 /// Reads a passphrase file. Returns the encryption of the whole backup, and that of the private
 /// keys in it.
 fn derive_keys(file: &Path) -> anyhow::Result<(Encryption, BackupCipher)> {
     let mut content = Vec::new();
-    File::open(file)?
-        .take(MAX_PASSPHRASE_FILE_BYTES as u64)
-        .read_to_end(&mut content)?;
+    File::open(file)?.take(MAX_PASSPHRASE_FILE_BYTES as u64).read_to_end(&mut content)?;
     let passphrase = parse_passphrase(&content)?;
     let cipher = BackupCipher::new(passphrase, rand::random())?;
     Ok((Encryption::new(passphrase)?, cipher))
@@ -105,9 +99,7 @@ fn write_backup(
 ) -> anyhow::Result<()> {
     let cluster = &salvage.cluster;
     let scope = cipher.map_or(Scope::Queue(None), Scope::AllRecords);
-    let clock = salvage
-        .clock()
-        .and_then(|saved| v1::ClockState::decode(saved).ok());
+    let clock = salvage.clock().and_then(|saved| v1::ClockState::decode(saved).ok());
     let header = scope.describe(v1::BackupHeader {
         cluster_id: cluster.id.clone(),
         cluster_name: cluster.name.clone(),
@@ -124,8 +116,7 @@ fn write_backup(
     for position in 0..=cluster.shards {
         let id = GroupId(group_at(&header, position));
         // The copy of group 0 reports trace keys that cannot be read.
-        let exporter =
-            Exporter::new(scope, &meta).unwrap_or_else(|_| Exporter::unsigned(scope, &meta));
+        let exporter = Exporter::new(scope, &meta).unwrap_or_else(|_| Exporter::unsigned(scope, &meta));
         copy::group(id, &salvage.group(id), &exporter, &mut writer, report)?;
     }
     writer.finish()?;

@@ -165,12 +165,7 @@ impl SearchIndexes {
 
     /// Returns a shard's index, which knows of every change so far. It begins a new one if there is
     /// none, or if effects were missed, as they are when a snapshot is installed or a backup is restored.
-    fn follow<'a>(
-        &self,
-        slot: &'a mut Slot,
-        shard: ShardId,
-        group: &Group,
-    ) -> Result<&'a mut ShardIndex, TableError> {
+    fn follow<'a>(&self, slot: &'a mut Slot, shard: ShardId, group: &Group) -> Result<&'a mut ShardIndex, TableError> {
         let (feed, reader) = (group.effect_feed(), group.store().reader());
         let queued = queries::count(&reader)?;
         let shards = u64::from(self.groups.shards());

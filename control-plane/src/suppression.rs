@@ -49,10 +49,7 @@ mod tests {
             (" <Ann@B.Example.> ", "ann@b.example"),
             ("\"ann\"@b.example", "ann@b.example"),
             ("Ann+News@b.example", "ann+news@b.example"),
-            (
-                "O\u{308}@B\u{dc}cher.example",
-                "\u{f6}@xn--bcher-kva.example",
-            ),
+            ("O\u{308}@B\u{dc}cher.example", "\u{f6}@xn--bcher-kva.example"),
             ("\"Ann B\"@b.example", "\"ann b\"@b.example"),
             (r#""\"a\""@b.example"#, r#""\"a\""@b.example"#),
         ] {

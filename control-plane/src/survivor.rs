@@ -37,21 +37,14 @@ pub struct Arguments {
 ///
 /// # Cancel safety
 /// Cancel safe: nothing is changed before the last await.
-pub async fn run(
-    config: &ControlPlaneConfig,
-    arguments: Arguments,
-    mut out: impl Write,
-) -> anyhow::Result<()> {
+pub async fn run(config: &ControlPlaneConfig, arguments: Arguments, mut out: impl Write) -> anyhow::Result<()> {
     let volume = &config.data_dir;
     let unchanged = || format!("dataDir {} was not changed", volume.display());
     let tls = Identity::load(&config.identity).context("identity")?;
     let options = Options {
         // The failed call returns the error too, and an abort would hide it.
         on_fatal: Arc::new(|_| ()),
-        ..node::store_options(
-            config,
-            crate::config::volume_keys(&config.encryption).await?,
-        )
+        ..node::store_options(config, crate::config::volume_keys(&config.encryption).await?)
     };
     let plan = blocking::in_place(|| Plan::read(volume, options.clone(), &config.name));
     let plan = plan.with_context(unchanged)?;
@@ -80,7 +73,6 @@ pub async fn run(
         store.shutdown();
         rewritten
     });
-    let identity =
-        rewritten.context("the command did not finish: remove the cause, and run it again")?;
+    let identity = rewritten.context("the command did not finish: remove the cause, and run it again")?;
     Ok(report::write_done(out, &identity, &request)?)
 }

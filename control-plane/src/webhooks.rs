@@ -104,9 +104,7 @@ struct RunningSender {
 impl Supervisor {
     async fn reconcile(&mut self) -> Result<Activity, TableError> {
         let shards = self.groups.iter().filter(|g| g.id() != GroupId::META);
-        let led: Vec<(Group, u64)> = shards
-            .filter_map(|shard| shard.leads().map(|term| (shard, term)))
-            .collect();
+        let led: Vec<(Group, u64)> = shards.filter_map(|shard| shard.leads().map(|term| (shard, term))).collect();
         let orphans = blocking::in_place(|| {
             self.read_policy()?;
             self.update_gauges(&led)?;
@@ -122,10 +120,8 @@ impl Supervisor {
             self.start_senders(shard, *term);
         }
         for (shard, name) in orphans {
-            let op = Op::RemoveWebhookProgress(v1::RemoveWebhookProgressOp {
-                name,
-                policy_revision: self.policy_revision,
-            });
+            let op =
+                Op::RemoveWebhookProgress(v1::RemoveWebhookProgressOp { name, policy_revision: self.policy_revision });
             if !propose(&shard, op).await {
                 break;
             }
@@ -144,8 +140,7 @@ impl Supervisor {
         for webhook in configured {
             let name = webhook.document.name.clone();
             let unchanged = before.remove(&name).filter(|old| old.webhook == webhook);
-            let endpoint =
-                unchanged.unwrap_or_else(|| Arc::new(Endpoint::new(webhook, &self.hostname)));
+            let endpoint = unchanged.unwrap_or_else(|| Arc::new(Endpoint::new(webhook, &self.hostname)));
             self.metrics.webhooks.add(&name);
             self.endpoints.insert(name, endpoint);
         }
@@ -177,8 +172,7 @@ impl Supervisor {
         for (shard, _) in led {
             for (name, progress) in webhooks::all_progress(&shard.store().reader())? {
                 // A later revision means that our replica of group 0 has yet to learn of the webhook.
-                if progress.revision <= self.policy_revision && !self.endpoints.contains_key(&name)
-                {
+                if progress.revision <= self.policy_revision && !self.endpoints.contains_key(&name) {
                     orphans.push((shard.clone(), name));
                 }
             }
@@ -209,11 +203,7 @@ impl Supervisor {
                     endpoint: endpoint.clone(),
                     metrics: self.metrics.clone(),
                 };
-                RunningSender {
-                    endpoint: endpoint.clone(),
-                    task: tokio::spawn(sender.run(stop.clone())),
-                    stop,
-                }
+                RunningSender { endpoint: endpoint.clone(), task: tokio::spawn(sender.run(stop.clone())), stop }
             };
             let key = (shard.id(), name.clone());
             self.senders.entry(key).or_insert_with(start);

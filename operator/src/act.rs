@@ -46,23 +46,14 @@ pub(crate) async fn act(
     };
     if let Err(why) = perform_step(context, cluster, seen, &step).await? {
         let message = format!("{step}: {why}");
-        context
-            .events
-            .refused(cluster, step.reason(), STEP_REFUSED, message.clone())
-            .await;
+        context.events.refused(cluster, step.reason(), STEP_REFUSED, message.clone()).await;
         plan.step = None;
-        plan.waiting = Some(Waiting {
-            reason: reason::WAITING,
-            message,
-        });
+        plan.waiting = Some(Waiting { reason: reason::WAITING, message });
         return Ok(());
     }
     context.events.clear_refusal(cluster, STEP_REFUSED);
     context.metrics.step(step.reason());
-    context
-        .events
-        .completed(cluster, step.reason(), step.reason(), step.to_string())
-        .await;
+    context.events.completed(cluster, step.reason(), step.reason(), step.to_string()).await;
     Ok(())
 }
 
@@ -78,43 +69,28 @@ async fn perform_step(
         PlanStep::AddMember { name } => Ok(change(context, seen, Action::Add, name).await),
         PlanStep::RemoveMember { name } => Ok(change(context, seen, Action::Remove, name).await),
         PlanStep::RaiseCopies { copies } => Ok(raise_copies(context, seen, *copies).await),
-        PlanStep::RestartPod {
-            name,
-            uid,
-            works: true,
-        } => evict(context, cluster, name, uid).await,
+        PlanStep::RestartPod { name, uid, works: true } => evict(context, cluster, name, uid).await,
         PlanStep::RestartPod { name, uid, .. } => {
-            delete::<Pod>(context, cluster, name, Some(uid.clone()), None)
-                .await
-                .map(Ok)
+            delete::<Pod>(context, cluster, name, Some(uid.clone()), None).await.map(Ok)
         }
         PlanStep::DeleteVolume { name, uid } => {
-            delete::<PersistentVolumeClaim>(context, cluster, name, Some(uid.clone()), None)
-                .await
-                .map(Ok)
+            delete::<PersistentVolumeClaim>(context, cluster, name, Some(uid.clone()), None).await.map(Ok)
         }
         PlanStep::RecreateStatefulSet => {
             let Some(set) = &seen.stateful_set else {
                 return Ok(Ok(()));
             };
             let around = Some(PropagationPolicy::Orphan);
-            delete::<StatefulSet>(context, cluster, &set.name_any(), set.uid(), around)
-                .await
-                .map(Ok)
+            delete::<StatefulSet>(context, cluster, &set.name_any(), set.uid(), around).await.map(Ok)
         }
         // These steps were already done by applying the StatefulSet.
-        PlanStep::CreateControlPlane { .. }
-        | PlanStep::RaiseReplicas { .. }
-        | PlanStep::LowerReplicas { .. } => Ok(Ok(())),
+        PlanStep::CreateControlPlane { .. } | PlanStep::RaiseReplicas { .. } | PlanStep::LowerReplicas { .. } => {
+            Ok(Ok(()))
+        }
     }
 }
 
-async fn change(
-    context: &Context,
-    seen: &Observation,
-    action: Action,
-    name: &str,
-) -> Result<(), String> {
+async fn change(context: &Context, seen: &Observation, action: Action, name: &str) -> Result<(), String> {
     let Some(control) = &seen.control else {
         return Err(NO_ANSWER.to_owned());
     };
@@ -149,16 +125,11 @@ async fn evict(
         "metadata": { "name": name },
         "deleteOptions": { "preconditions": { "uid": uid } },
     });
-    let evicted: kube::Result<Value> = pods
-        .create_subresource("eviction", name, &PostParams::default(), &eviction)
-        .await;
+    let evicted: kube::Result<Value> =
+        pods.create_subresource("eviction", name, &PostParams::default(), &eviction).await;
     match evicted {
-        Err(kube::Error::Api(s)) if [EVICTION_BLOCKED, MULTIPLE_BUDGETS].contains(&s.code) => {
-            Ok(Err(s.message))
-        }
-        other => ignore_missing(other)
-            .map(Ok)
-            .map_err(Failure::api(format!("evict pod {name}"))),
+        Err(kube::Error::Api(s)) if [EVICTION_BLOCKED, MULTIPLE_BUDGETS].contains(&s.code) => Ok(Err(s.message)),
+        other => ignore_missing(other).map(Ok).map_err(Failure::api(format!("evict pod {name}"))),
     }
 }
 
@@ -170,19 +141,13 @@ async fn delete<K>(
     propagation_policy: Option<PropagationPolicy>,
 ) -> Result<(), Failure>
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned,
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
 {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<K> = Api::namespaced(context.client.clone(), &namespace);
     let this_one = DeleteParams {
         propagation_policy,
-        preconditions: Some(Preconditions {
-            uid,
-            resource_version: None,
-        }),
+        preconditions: Some(Preconditions { uid, resource_version: None }),
         ..DeleteParams::default()
     };
     let deleted = api.delete(name, &this_one).await;
@@ -197,19 +162,10 @@ pub(crate) async fn grow(context: &Context, cluster: &RelayCluster, plan: &mut P
     let mut failed = None;
     for g in &plan.grow {
         let patch = json!({ "spec": { "resources": { "requests": { "storage": g.storage } } } });
-        match api
-            .patch(&g.name, &PatchParams::default(), &Patch::Merge(&patch))
-            .await
-        {
+        match api.patch(&g.name, &PatchParams::default(), &Patch::Merge(&patch)).await {
             Ok(_) => {
-                let note = format!(
-                    "requested the expansion of volume {} to {}",
-                    g.name, g.storage
-                );
-                context
-                    .events
-                    .completed(cluster, "GrowVolume", "VolumeGrows", note)
-                    .await;
+                let note = format!("requested the expansion of volume {} to {}", g.name, g.storage);
+                context.events.completed(cluster, "GrowVolume", "VolumeGrows", note).await;
             }
             Err(kube::Error::Api(s)) if s.is_not_found() => {}
             Err(e) => {
@@ -226,10 +182,7 @@ pub(crate) async fn grow(context: &Context, cluster: &RelayCluster, plan: &mut P
     let note = format!(
         "{failure}. Volumes can be expanded if their StorageClass has allowVolumeExpansion: true, which may be set at any time if its driver supports it. Otherwise restore a backup into another RelayCluster with larger volumes"
     );
-    context
-        .events
-        .refused(cluster, "GrowVolume", GROWTH_REFUSED, note.clone())
-        .await;
+    context.events.refused(cluster, "GrowVolume", GROWTH_REFUSED, note.clone()).await;
     if failure.is_refusal() {
         plan.refused(note);
     }

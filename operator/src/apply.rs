@@ -7,8 +7,8 @@ use crate::{context::Context, events::CONTROLLER, failure::Failure};
 use kube::{
     Api, Resource, ResourceExt,
     api::{
-        ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions,
-        PropagationPolicy, TypeMeta,
+        ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, Preconditions, PropagationPolicy,
+        TypeMeta,
     },
     core::PartialObjectMeta,
 };
@@ -56,8 +56,7 @@ async fn list(
     kind: &ApiResource,
 ) -> Result<Vec<PartialObjectMeta<DynamicObject>>, Failure> {
     let n = valid.names();
-    let api: Api<PartialObjectMeta<DynamicObject>> =
-        Api::namespaced_with(context.client.clone(), n.namespace(), kind);
+    let api: Api<PartialObjectMeta<DynamicObject>> = Api::namespaced_with(context.client.clone(), n.namespace(), kind);
     let (key, value) = names::MANAGED_BY;
     let chosen = format!("{key}={value},{}={}", names::CLUSTER_LABEL, n.cluster());
     let found = api.list(&ListParams::default().labels(&chosen)).await;
@@ -72,14 +71,8 @@ fn is_owned(object: &impl Resource, valid: &ValidCluster) -> bool {
 
 /// Fails if an object of this name exists and is not ours. Applying would take it over, and it
 /// would later be deleted with the RelayCluster.
-async fn is_free(
-    context: &Context,
-    valid: &ValidCluster,
-    kind: &ApiResource,
-    name: &str,
-) -> Result<(), Failure> {
-    let api: Api<DynamicObject> =
-        Api::namespaced_with(context.client.clone(), valid.names().namespace(), kind);
+async fn is_free(context: &Context, valid: &ValidCluster, kind: &ApiResource, name: &str) -> Result<(), Failure> {
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), valid.names().namespace(), kind);
     let found = api.get_metadata_opt(name).await;
     let found = found.map_err(Failure::api(format!("read {} {name}", kind.kind)))?;
     if found.is_some_and(|o| !is_owned(&o, valid)) {
@@ -102,8 +95,7 @@ async fn put(
     kind: &ApiResource,
     object: &DynamicObject,
 ) -> Result<DynamicObject, Failure> {
-    let api: Api<DynamicObject> =
-        Api::namespaced_with(context.client.clone(), valid.names().namespace(), kind);
+    let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), valid.names().namespace(), kind);
     let name = object.name_any();
     let ours = PatchParams::apply(CONTROLLER).force();
     let applied = api.patch(&name, &ours, &Patch::Apply(object)).await;
@@ -119,8 +111,7 @@ async fn prune(
     wanted: impl Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     let n = valid.names();
-    let api: Api<PartialObjectMeta<DynamicObject>> =
-        Api::namespaced_with(context.client.clone(), n.namespace(), kind);
+    let api: Api<PartialObjectMeta<DynamicObject>> = Api::namespaced_with(context.client.clone(), n.namespace(), kind);
     for object in ours {
         let going = object.meta().deletion_timestamp.is_some();
         let name = object.name_any();
@@ -130,10 +121,7 @@ async fn prune(
         tracing::info!(kind = kind.kind, %name, namespace = n.namespace(), "deleted an object that is no longer needed");
         let this_one = DeleteParams {
             propagation_policy: Some(PropagationPolicy::Background),
-            preconditions: Some(Preconditions {
-                uid: object.uid(),
-                resource_version: None,
-            }),
+            preconditions: Some(Preconditions { uid: object.uid(), resource_version: None }),
             ..DeleteParams::default()
         };
         let deleted = api.delete(&name, &this_one).await;

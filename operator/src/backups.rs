@@ -19,12 +19,7 @@ pub(crate) fn in_use(cluster: &RelayCluster) -> bool {
 
 /// Sets `backup` and the condition BackupSucceeded in `status`, or removes them. A failed request
 /// is reported in the condition, and does not fail the pass.
-pub(crate) async fn report(
-    context: &Context,
-    cluster: &RelayCluster,
-    names: &Names,
-    status: &mut RelayClusterStatus,
-) {
+pub(crate) async fn report(context: &Context, cluster: &RelayCluster, names: &Names, status: &mut RelayClusterStatus) {
     if !in_use(cluster) {
         return;
     }
@@ -55,11 +50,7 @@ pub(crate) async fn report(
 
 /// Reads the Jobs and their pods. Returns `None` once backups are gone from the spec and the
 /// CronJob is deleted.
-async fn runs(
-    context: &Context,
-    cluster: &RelayCluster,
-    names: &Names,
-) -> Result<Option<JobRuns>, Failure> {
+async fn runs(context: &Context, cluster: &RelayCluster, names: &Names) -> Result<Option<JobRuns>, Failure> {
     if cluster.spec.backup.is_none() {
         let api: Api<CronJob> = Api::namespaced(context.client.clone(), names.namespace());
         let left = api.get_metadata_opt(&names.backup()).await;

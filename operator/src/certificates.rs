@@ -23,8 +23,8 @@ use sealane_crd::{Issuer, RelayCluster};
 use sealane_plan::{
     Names, ValidCluster,
     certs::{
-        self, AuthorityFacts, CertFacts, CertInput, CertPlan, CertState, IdentityFacts,
-        ServerCertFacts, Trust, Workload, WorkloadRole, workloads_of,
+        self, AuthorityFacts, CertFacts, CertInput, CertPlan, CertState, IdentityFacts, ServerCertFacts, Trust,
+        Workload, WorkloadRole, workloads_of,
     },
     names,
 };
@@ -61,11 +61,7 @@ impl Secrets {
     /// Returns the operator's certificate, private key and trusted CAs.
     pub(crate) fn operator(&self, names: &Names) -> Option<(&[u8], &[u8], &[u8])> {
         let secret = names.operator_identity();
-        Some((
-            self.value(&secret, CERTIFICATE)?,
-            self.value(&secret, KEY)?,
-            self.value(&secret, BUNDLE)?,
-        ))
+        Some((self.value(&secret, CERTIFICATE)?, self.value(&secret, KEY)?, self.value(&secret, BUNDLE)?))
     }
 }
 
@@ -82,24 +78,14 @@ pub(crate) async fn secrets(context: &Context, valid: &ValidCluster) -> Result<S
     let n = valid.names();
     let mut secrets = Secrets::default();
     let public = valid.spec().relay.certificate.secret_name.clone();
-    let own = [
-        n.ca(),
-        n.control_identity(),
-        n.relay_identity(),
-        n.operator_identity(),
-    ];
+    let own = [n.ca(), n.control_identity(), n.relay_identity(), n.operator_identity()];
     for name in own.into_iter().chain(public) {
         fetch(context, n, &mut secrets, name).await?;
     }
     Ok(secrets)
 }
 
-async fn fetch(
-    context: &Context,
-    names: &Names,
-    secrets: &mut Secrets,
-    name: String,
-) -> Result<(), Failure> {
+async fn fetch(context: &Context, names: &Names, secrets: &mut Secrets, name: String) -> Result<(), Failure> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), names.namespace());
     let found = api.get_opt(&name).await;
     if let Some(s) = found.map_err(Failure::api(format!("read Secret {name}")))? {
@@ -121,10 +107,7 @@ pub(crate) async fn ensure(
     let spec = valid.spec();
     let all = workloads_of(valid, ordinals);
     for w in &all {
-        if matches!(
-            w.role,
-            WorkloadRole::Backup | WorkloadRole::Admin | WorkloadRole::Console
-        ) {
+        if matches!(w.role, WorkloadRole::Backup | WorkloadRole::Admin | WorkloadRole::Console) {
             fetch(context, valid.names(), &mut secrets, w.secret.clone()).await?;
         }
     }
@@ -162,16 +145,11 @@ pub(crate) async fn ensure(
 fn known_cas(valid: &ValidCluster, secrets: &Secrets, all: &[Workload]) -> Vec<Certificate> {
     let ca = valid.names().ca();
     let own = [CERTIFICATE, certs::NEXT_CERTIFICATE, BUNDLE].map(|key| (ca.as_str(), key));
-    let others = all
-        .iter()
-        .flat_map(|w| [(w.secret.as_str(), BUNDLE), (w.issued.as_str(), BUNDLE)]);
+    let others = all.iter().flat_map(|w| [(w.secret.as_str(), BUNDLE), (w.issued.as_str(), BUNDLE)]);
     let mut found: Vec<Certificate> = Vec::new();
     for (secret, key) in own.into_iter().chain(others) {
         for c in read::certificates(secrets.text(secret, key)) {
-            if !found
-                .iter()
-                .any(|f| f.facts.fingerprint == c.facts.fingerprint)
-            {
+            if !found.iter().any(|f| f.facts.fingerprint == c.facts.fingerprint) {
                 found.push(c);
             }
         }
@@ -179,13 +157,7 @@ fn known_cas(valid: &ValidCluster, secrets: &Secrets, all: &[Workload]) -> Vec<C
     found
 }
 
-fn facts(
-    valid: &ValidCluster,
-    secrets: &Secrets,
-    all: &[Workload],
-    known_cas: &[Certificate],
-    now: u64,
-) -> CertInput {
+fn facts(valid: &ValidCluster, secrets: &Secrets, all: &[Workload], known_cas: &[Certificate], now: u64) -> CertInput {
     let s = &valid.spec().certificates;
     let ca = valid.names().ca();
     let pair = |certificate: &str, key: &str| {
@@ -204,12 +176,7 @@ fn facts(
             known_cas,
         ),
         bundle: bundle(&w.secret),
-        offered: read::leaf(
-            w,
-            secrets.text(&w.issued, CERTIFICATE),
-            secrets.text(&w.issued, KEY),
-            known_cas,
-        ),
+        offered: read::leaf(w, secrets.text(&w.issued, CERTIFICATE), secrets.text(&w.issued, KEY), known_cas),
         cert_manager_cas: bundle(&w.issued),
         workload: w.clone(),
     };
@@ -232,13 +199,9 @@ fn facts(
 /// Reads the trust annotation of the CA's Secret. Returns an empty list if it is missing or
 /// malformed.
 fn trusted(secrets: &Secrets, ca: &str) -> Vec<Trust> {
-    let annotations = secrets
-        .0
-        .get(ca)
-        .and_then(|s| s.metadata.annotations.as_ref());
+    let annotations = secrets.0.get(ca).and_then(|s| s.metadata.annotations.as_ref());
     let text = annotations.and_then(|a| a.get(certs::TRUST_ANNOTATION));
-    text.and_then(|t| serde_json::from_str(t).ok())
-        .unwrap_or_default()
+    text.and_then(|t| serde_json::from_str(t).ok()).unwrap_or_default()
 }
 
 fn public(valid: &ValidCluster, secrets: &Secrets) -> ServerCertFacts {
@@ -269,10 +232,7 @@ async fn write(
         if old.is_some_and(|o| draft::is_same(o, &wanted)) {
             continue;
         }
-        let post = PostParams {
-            field_manager: Some(crate::events::CONTROLLER.to_owned()),
-            ..PostParams::default()
-        };
+        let post = PostParams { field_manager: Some(crate::events::CONTROLLER.to_owned()), ..PostParams::default() };
         if let Some(old) = old.filter(|o| !o.labels().contains_key(names::CLUSTER_LABEL)) {
             return Err(Failure::NameTaken {
                 kind: "Secret".to_owned(),
@@ -292,10 +252,7 @@ async fn write(
     if !made.is_empty() {
         let all: Vec<&str> = made.iter().map(|(_, what)| what.as_str()).collect();
         let note = all.join(", ");
-        context
-            .events
-            .completed(cluster, "IssueCertificates", "CertificatesIssued", note)
-            .await;
+        context.events.completed(cluster, "IssueCertificates", "CertificatesIssued", note).await;
     }
     Ok(())
 }

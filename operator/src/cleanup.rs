@@ -60,10 +60,7 @@ pub(crate) async fn prepare(context: &Context, cluster: &RelayCluster) {
         Ok(()) => context.events.clear_refusal(cluster, REASON),
         Err(failure) => {
             let note = failure.to_string();
-            context
-                .events
-                .refused(cluster, "Reconcile", REASON, note)
-                .await;
+            context.events.refused(cluster, "Reconcile", REASON, note).await;
         }
     }
 }
@@ -84,9 +81,7 @@ async fn anchor_control_plane(context: &Context, cluster: &RelayCluster) -> Resu
         "metadata": { "name": name, "ownerReferences": owners },
     }));
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), names.namespace());
-    let anchor = api
-        .patch(&name, &PatchParams::apply(CONTROLLER).force(), &anchor)
-        .await;
+    let anchor = api.patch(&name, &PatchParams::apply(CONTROLLER).force(), &anchor).await;
     let anchor = anchor.map_err(Failure::api(format!("apply ConfigMap {name}")))?;
 
     let patch = json!({ "metadata": { "ownerReferences": [anchor.owner_ref(&())] } });
@@ -98,17 +93,12 @@ async fn anchor_control_plane(context: &Context, cluster: &RelayCluster) -> Resu
         ApiResource::erase::<NetworkPolicy>(&()),
     ] {
         let failure = || Failure::api(format!("add an owner to {}", kind.plural));
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(context.client.clone(), names.namespace(), &kind);
-        let all = api
-            .list_metadata(&ListParams::default().labels(&label))
-            .await;
+        let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), names.namespace(), &kind);
+        let all = api.list_metadata(&ListParams::default().labels(&label)).await;
         for object in all.map_err(failure())? {
             let has_owner = |uid: Option<String>| is_owned_by(&object, uid.as_deref());
             if has_owner(cluster.uid()) && !has_owner(anchor.uid()) {
-                let patched = api
-                    .patch(&object.name_any(), &events::as_operator(), &patch)
-                    .await;
+                let patched = api.patch(&object.name_any(), &events::as_operator(), &patch).await;
                 ignore_missing(patched).map_err(failure())?;
             }
         }
@@ -157,10 +147,7 @@ async fn is_namespace_terminating(context: &Context, names: &Names) -> bool {
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), names.namespace());
     let mut probe = ConfigMap::default();
     probe.metadata.generate_name = Some(anchor_name(names));
-    let dry_run = PostParams {
-        dry_run: true,
-        ..PostParams::default()
-    };
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
     let Err(kube::Error::Api(status)) = api.create(&dry_run, &probe).await else {
         return false;
     };
@@ -175,22 +162,14 @@ where
 {
     let left = relay_pods(context, &names_of(cluster)).await?.len();
     if left > 0 {
-        let note =
-            format!("waiting for {left} relay nodes to finish their sessions and deliveries");
-        context
-            .events
-            .waits(cluster, "Delete", "Draining", note)
-            .await;
+        let note = format!("waiting for {left} relay nodes to finish their sessions and deliveries");
+        context.events.waits(cluster, "Delete", "Draining", note).await;
     }
     Ok(left > 0)
 }
 
 async fn remove_finalizer(context: &Context, cluster: &impl Resource) -> Result<(), Failure> {
-    let others: Vec<&String> = cluster
-        .finalizers()
-        .iter()
-        .filter(|f| *f != FINALIZER)
-        .collect();
+    let others: Vec<&String> = cluster.finalizers().iter().filter(|f| *f != FINALIZER).collect();
     // The resource version is a precondition, so that other controllers' finalizers are not lost.
     let patch = Patch::Merge(json!({ "metadata": {
         "resourceVersion": cluster.resource_version(),
@@ -198,17 +177,12 @@ async fn remove_finalizer(context: &Context, cluster: &impl Resource) -> Result<
     } }));
     let names = names_of(cluster);
     let api: Api<RelayCluster> = Api::namespaced(context.client.clone(), names.namespace());
-    let patched = api
-        .patch(names.cluster(), &events::as_operator(), &patch)
-        .await;
+    let patched = api.patch(names.cluster(), &events::as_operator(), &patch).await;
     ignore_missing(patched).map_err(Failure::api("remove the finalizer"))
 }
 
 /// Runs a reconciliation pass for a RelayCluster that no longer exists.
-pub(crate) async fn deleted(
-    context: &Context,
-    cluster: &ClusterMeta,
-) -> Result<(Outcome, Action), Failure> {
+pub(crate) async fn deleted(context: &Context, cluster: &ClusterMeta) -> Result<(Outcome, Action), Failure> {
     let names = names_of(cluster);
     let all = [
         condition::READY,
@@ -224,9 +198,7 @@ pub(crate) async fn deleted(
         condition::CERTIFICATES_READY,
         condition::POLICY_SYNCED,
     ];
-    context
-        .metrics
-        .forget(names.namespace(), names.cluster(), &all);
+    context.metrics.forget(names.namespace(), names.cluster(), &all);
     match policies::of_cluster(context, names.namespace(), names.cluster()).await {
         Ok(all) => {
             for p in all {
@@ -259,20 +231,14 @@ pub(crate) async fn deleted(
 }
 
 fn names_of(cluster: &impl Resource) -> Names {
-    Names::new(
-        &cluster.namespace().unwrap_or_default(),
-        &cluster.name_any(),
-    )
+    Names::new(&cluster.namespace().unwrap_or_default(), &cluster.name_any())
 }
 
 fn anchor_name(names: &Names) -> String {
     format!("{}-shutdown-order", names.cluster())
 }
 
-async fn relay_deployment(
-    context: &Context,
-    names: &Names,
-) -> Result<Option<OwnerReference>, Failure> {
+async fn relay_deployment(context: &Context, names: &Names) -> Result<Option<OwnerReference>, Failure> {
     let api: Api<Deployment> = Api::namespaced(context.client.clone(), names.namespace());
     let found = api.get_metadata_opt(&names.relay()).await;
     let found = found.map_err(Failure::api("read the Deployment of relay nodes"))?;
@@ -281,8 +247,7 @@ async fn relay_deployment(
 
 /// Returns references to the relay pods that the control plane has to outlive.
 async fn relay_pods(context: &Context, names: &Names) -> Result<Vec<OwnerReference>, Failure> {
-    let pods: Vec<Pod> =
-        observe::list(context, names, names::RELAY, "list pods of relay nodes").await?;
+    let pods: Vec<Pod> = observe::list(context, names, names::RELAY, "list pods of relay nodes").await?;
     let now = Timestamp::now().as_second();
     let awaited = pods.iter().filter(|pod| !is_late(pod, now));
     Ok(awaited.filter_map(|pod| pod.owner_ref(&())).collect())

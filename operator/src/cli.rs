@@ -103,13 +103,8 @@ impl FromStr for LeaseName {
     type Err = String;
     fn from_str(s: &str) -> Result<Self, String> {
         match s.split_once('/') {
-            Some((namespace, name))
-                if !namespace.is_empty() && !name.is_empty() && !name.contains('/') =>
-            {
-                Ok(Self {
-                    namespace: namespace.to_owned(),
-                    name: name.to_owned(),
-                })
+            Some((namespace, name)) if !namespace.is_empty() && !name.is_empty() && !name.contains('/') => {
+                Ok(Self { namespace: namespace.to_owned(), name: name.to_owned() })
             }
             _ => Err("write it as NAMESPACE/NAME".to_owned()),
         }
@@ -125,11 +120,7 @@ mod tests {
     fn assert_documented(command: &clap::Command, path: &str) {
         assert!(command.get_about().is_some(), "{path} says nothing");
         for a in command.get_arguments() {
-            assert!(
-                a.get_help().is_some(),
-                "{path}: {} says nothing",
-                a.get_id()
-            );
+            assert!(a.get_help().is_some(), "{path}: {} says nothing", a.get_id());
         }
         for c in command.get_subcommands() {
             assert_documented(c, &format!("{path} {}", c.get_name()));
@@ -145,10 +136,7 @@ mod tests {
     #[test]
     fn a_lease_is_named_with_its_namespace() {
         let lease: LeaseName = "mail-system/operator".parse().unwrap();
-        assert_eq!(
-            (lease.namespace.as_str(), lease.name.as_str()),
-            ("mail-system", "operator")
-        );
+        assert_eq!((lease.namespace.as_str(), lease.name.as_str()), ("mail-system", "operator"));
         for wrong in ["operator", "/operator", "a/", "a/b/c"] {
             assert!(wrong.parse::<LeaseName>().is_err(), "{wrong}");
         }

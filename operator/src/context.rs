@@ -52,22 +52,14 @@ impl Context {
 
     /// Returns the revoked nodes of a cluster, which stay known from one pass to the next.
     pub(crate) fn revocations(&self, uid: String) -> Arc<Revocations> {
-        let mut all = self
-            .revocations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, known| {
-            Arc::strong_count(known) > 1 || !known.current().revocations.is_empty()
-        });
+        let mut all = self.revocations.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, known| Arc::strong_count(known) > 1 || !known.current().revocations.is_empty());
         all.entry(uid).or_default().clone()
     }
 
     /// Returns the optional APIs that the server has, from a cache that is at most a minute old.
     pub(crate) async fn apis(&self) -> Result<Apis, Failure> {
-        let known = *self
-            .known_apis
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let known = *self.known_apis.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, apis)) = known.filter(|(at, _)| at.elapsed() < API_CACHE_TTL) {
             return Ok(apis);
         }
@@ -75,10 +67,7 @@ impl Context {
             pod_monitor: self.has("monitoring.coreos.com/v1", "PodMonitor").await?,
             cert_manager: self.has("cert-manager.io/v1", "Certificate").await?,
         };
-        *self
-            .known_apis
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), apis));
+        *self.known_apis.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), apis));
         Ok(apis)
     }
 
@@ -95,8 +84,6 @@ impl Context {
 
 impl fmt::Debug for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Context")
-            .field("endpoint_override", &self.endpoint_override)
-            .finish_non_exhaustive()
+        f.debug_struct("Context").field("endpoint_override", &self.endpoint_override).finish_non_exhaustive()
     }
 }

@@ -11,12 +11,11 @@ use sealane_runtime::{
     identity::{Identity, IdentityConfig},
 };
 use sealane_wire::v1::{
-    self, admin_client::AdminClient, change_node_request::Action, pki_client::PkiClient,
-    policy_client::PolicyClient,
+    self, admin_client::AdminClient, change_node_request::Action, pki_client::PkiClient, policy_client::PolicyClient,
 };
 use std::{
-    collections::BTreeMap, fs::OpenOptions, future::Future, io::Write,
-    os::unix::fs::OpenOptionsExt, path::Path, time::Duration,
+    collections::BTreeMap, fs::OpenOptions, future::Future, io::Write, os::unix::fs::OpenOptionsExt, path::Path,
+    time::Duration,
 };
 use tonic::{Code, Status, transport::Channel};
 
@@ -80,8 +79,7 @@ impl ClusterReplies {
     /// Whether a status is that of a cluster unrelated to the one that has answered first.
     fn is_of_other_cluster(&self, status: &v1::ClusterStatusReply) -> bool {
         !self.answered.is_empty()
-            && !sealane_types::ClusterIncarnation::of(&self.cluster_id)
-                .is_related_to(&status.cluster_id)
+            && !sealane_types::ClusterIncarnation::of(&self.cluster_id).is_related_to(&status.cluster_id)
     }
 
     fn take(&mut self, nodes: v1::ListNodesReply, status: v1::ClusterStatusReply) {
@@ -93,25 +91,16 @@ impl ClusterReplies {
         }
         self.policy_revision = self.policy_revision.max(status.policy_revision);
         if !status.volume_key_fingerprint.is_empty() {
-            self.volume_keys
-                .insert(status.answered_by, status.volume_key_fingerprint);
+            self.volume_keys.insert(status.answered_by, status.volume_key_fingerprint);
         }
         for g in status.groups {
             let by_leader = g.leader != 0 && g.leader == status.answered_by;
             let rank = |g: &v1::GroupStatus, by_leader: bool| (g.term, by_leader, g.held);
-            let better = self
-                .groups
-                .get(&g.group)
-                .is_none_or(|old| rank(&g, by_leader) > rank(&old.status, old.by_leader));
+            let better =
+                self.groups.get(&g.group).is_none_or(|old| rank(&g, by_leader) > rank(&old.status, old.by_leader));
             if better {
                 let group = g.group;
-                self.groups.insert(
-                    group,
-                    GroupReply {
-                        status: g,
-                        by_leader,
-                    },
-                );
+                self.groups.insert(group, GroupReply { status: g, by_leader });
             }
         }
         if !self.answered.contains(&status.answered_by) {
@@ -131,36 +120,23 @@ impl ControlPlane {
     /// Creates a client. `addresses` are the known nodes as host:port, from which the others are
     /// discovered.
     pub(crate) fn new(identity: Identity, addresses: Vec<String>) -> Self {
-        Self {
-            identity,
-            addresses,
-        }
+        Self { identity, addresses }
     }
 
     /// Queries all nodes, including those that it discovers from the answers. Returns the merged
     /// answers, or `None` if no node answered, and each unreachable address with its error.
-    pub(crate) async fn query_control_plane(
-        &mut self,
-    ) -> (Option<ClusterReplies>, Vec<(String, String)>) {
+    pub(crate) async fn query_control_plane(&mut self) -> (Option<ClusterReplies>, Vec<(String, String)>) {
         self.learn_revoked_nodes().await;
         let mut all = ClusterReplies::default();
         let mut asked: Vec<String> = Vec::new();
         // The second round queries the nodes discovered in the first.
         for _ in 0..2 {
-            let round: Vec<String> = self
-                .addresses
-                .iter()
-                .filter(|a| !asked.contains(a))
-                .cloned()
-                .collect();
+            let round: Vec<String> = self.addresses.iter().filter(|a| !asked.contains(a)).cloned().collect();
             if round.is_empty() {
                 break;
             }
             asked.extend(round.iter().cloned());
-            for (address, answer) in round
-                .iter()
-                .zip(join_all(round.iter().map(|a| self.query_node(a))).await)
-            {
+            for (address, answer) in round.iter().zip(join_all(round.iter().map(|a| self.query_node(a))).await) {
                 match answer {
                     Ok((_, status)) if all.is_of_other_cluster(&status) => {
                         let (ours, other) = (&all.cluster_id, &status.cluster_id);
@@ -173,16 +149,14 @@ impl ControlPlane {
             }
             for n in &all.nodes.nodes {
                 let state = MemberState::parse(&n.state);
-                let member =
-                    n.node_id != 0 && !matches!(state, MemberState::Removed | MemberState::Lost);
+                let member = n.node_id != 0 && !matches!(state, MemberState::Removed | MemberState::Lost);
                 if member && !n.address.is_empty() && !self.addresses.contains(&n.address) {
                     self.addresses.push(n.address.clone());
                 }
             }
         }
         let unreachable = all.unreachable.clone();
-        self.addresses
-            .retain(|a| !unreachable.iter().any(|(s, _)| s == a));
+        self.addresses.retain(|a| !unreachable.iter().any(|(s, _)| s == a));
         ((!all.answered.is_empty()).then_some(all), unreachable)
     }
 
@@ -197,26 +171,15 @@ impl ControlPlane {
             })
         };
         let calls: Vec<_> = self.addresses.iter().map(ask).collect();
-        let replies: Vec<_> = join_all(calls)
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .collect();
+        let replies: Vec<_> = join_all(calls).await.into_iter().flatten().flatten().collect();
         self.identity.revocations().adopt(&replies);
     }
 
-    async fn query_node(
-        &self,
-        address: &str,
-    ) -> Result<(v1::ListNodesReply, v1::ClusterStatusReply), String> {
+    async fn query_node(&self, address: &str) -> Result<(v1::ListNodesReply, v1::ClusterStatusReply), String> {
         let channel = grpc::channel(address, &self.identity).map_err(|e| format!("{e:#}"))?;
         let mut admin = AdminClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES);
         let both = async {
-            let nodes = admin
-                .list_nodes(v1::ListNodesRequest {})
-                .await?
-                .into_inner();
+            let nodes = admin.list_nodes(v1::ListNodesRequest {}).await?.into_inner();
             let status = admin.cluster_status(v1::ClusterStatusRequest {}).await?;
             Ok::<_, Status>((nodes, status.into_inner()))
         };
@@ -230,12 +193,8 @@ impl ControlPlane {
     /// Adds or removes a member. Returns once the change is committed, before any replicas have
     /// moved.
     pub(crate) async fn change_node(&self, action: Action, node: &str) -> Result<u64, CallError> {
-        let request = v1::ChangeNodeRequest {
-            force: false,
-            action: action.into(),
-            node: node.to_owned(),
-            with: String::new(),
-        };
+        let request =
+            v1::ChangeNodeRequest { force: false, action: action.into(), node: node.to_owned(), with: String::new() };
         let reply = self
             .call_any_node(CHANGE_TIMEOUT, |channel| {
                 let request = request.clone();
@@ -256,10 +215,7 @@ impl ControlPlane {
     /// Fetches the current policy from the first node that answers.
     pub(crate) async fn policy(&self) -> Result<v1::PolicySet, CallError> {
         self.call_any_node(POLICY_FETCH_TIMEOUT, |channel| async move {
-            PolicyClient::new(channel)
-                .max_decoding_message_size(MAX_RESPONSE_BYTES)
-                .get(v1::PolicyGetRequest {})
-                .await
+            PolicyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES).get(v1::PolicyGetRequest {}).await
         })
         .await
     }
@@ -273,12 +229,7 @@ impl ControlPlane {
         let extra_timeout = sealane_policy::extra_timeout(sealane_policy::size(&request.documents));
         self.call_any_node(CHANGE_TIMEOUT + extra_timeout, |channel| {
             let request = request.clone();
-            async move {
-                PolicyClient::new(channel)
-                    .max_decoding_message_size(MAX_RESPONSE_BYTES)
-                    .apply(request)
-                    .await
-            }
+            async move { PolicyClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES).apply(request).await }
         })
         .await
     }
@@ -296,22 +247,14 @@ impl ControlPlane {
 
     /// Replaces or renews that record, and returns its new revision. Fails with
     /// [`CallError::Stale`] if it has changed since it was read.
-    pub(crate) async fn set_policy_owners(
-        &self,
-        owners: &v1::PolicyOwners,
-    ) -> Result<u64, CallError> {
-        let set =
-            |channel| async move { PolicyClient::new(channel).set_owners(owners.clone()).await };
+    pub(crate) async fn set_policy_owners(&self, owners: &v1::PolicyOwners) -> Result<u64, CallError> {
+        let set = |channel| async move { PolicyClient::new(channel).set_owners(owners.clone()).await };
         Ok(self.call_any_node(CHANGE_TIMEOUT, set).await?.revision)
     }
 
     /// Tries `call` on each node until one succeeds. Moves on after a timeout or a transient error,
     /// but not after a refusal.
-    async fn call_any_node<T, F>(
-        &self,
-        deadline: Duration,
-        call: impl Fn(Channel) -> F,
-    ) -> Result<T, CallError>
+    async fn call_any_node<T, F>(&self, deadline: Duration, call: impl Fn(Channel) -> F) -> Result<T, CallError>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
@@ -327,11 +270,9 @@ impl ControlPlane {
             match tokio::time::timeout(deadline, call(channel)).await {
                 Ok(Ok(r)) => return Ok(r.into_inner()),
                 Ok(Err(s)) => match s.code() {
-                    Code::Unavailable
-                    | Code::Unknown
-                    | Code::Internal
-                    | Code::Cancelled
-                    | Code::DeadlineExceeded => causes.push(format!("{address}: {}", cause(&s))),
+                    Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled | Code::DeadlineExceeded => {
+                        causes.push(format!("{address}: {}", cause(&s)))
+                    }
                     Code::Aborted => return Err(CallError::Stale(s.message().to_owned())),
                     _ => return Err(CallError::Refused(s.message().to_owned())),
                 },
@@ -373,11 +314,7 @@ pub(crate) fn identity(certificate: &[u8], key: &[u8], ca: &[u8]) -> anyhow::Res
 
 fn write_private(path: &Path, text: &[u8]) -> std::io::Result<()> {
     let mut options = OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
+    let mut file = options.write(true).create_new(true).mode(0o600).open(path)?;
     file.write_all(text)
 }
 
@@ -403,11 +340,7 @@ mod tests {
     }
 
     fn list(revision: u64, states: &[&str]) -> v1::ListNodesReply {
-        let node = |s: &&str| v1::NodeInfo {
-            state: (*s).to_owned(),
-            node_id: 1,
-            ..Default::default()
-        };
+        let node = |s: &&str| v1::NodeInfo { state: (*s).to_owned(), node_id: 1, ..Default::default() };
         v1::ListNodesReply {
             nodes: states.iter().map(node).collect(),
             registry_revision: revision,
@@ -424,10 +357,7 @@ mod tests {
         assert!(all.groups[&1].by_leader);
         all.take(list(4, &["active"]), status(3, 1, 3, 6));
         let g = &all.groups[&1];
-        assert!(
-            g.by_leader && g.status.leader == 1,
-            "a deposed leader is not heard"
-        );
+        assert!(g.by_leader && g.status.leader == 1, "a deposed leader is not heard");
         all.take(list(6, &["active"]), status(4, 1, 0, 8));
         assert!(!all.groups[&1].by_leader, "a newer term has no leader yet");
         assert_eq!(all.nodes.nodes.len(), 2);

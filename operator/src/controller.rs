@@ -104,12 +104,7 @@ fn cluster_of<K: Resource>(child: &K) -> Option<ObjectRef<ClusterMeta>> {
 
 fn children<K>(scope: &Scope, client: &Client) -> Requests
 where
-    K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
-        + Clone
-        + Debug
-        + DeserializeOwned
-        + Send
-        + 'static,
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
     let api: Api<PartialObjectMeta<K>> = scope.api(client);
     let config = watcher::Config::default().labels(names::CLUSTER_LABEL);
@@ -147,23 +142,15 @@ fn from_inventories(scope: &Scope, client: &Client, clusters: Store<ClusterMeta>
 
 /// Reconciles the clusters of one scope until `stop` is cancelled, and then finishes the running
 /// passes.
-pub(crate) fn clusters(
-    scope: &Scope,
-    context: Arc<Context>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
+pub(crate) fn clusters(scope: &Scope, context: Arc<Context>, stop: CancellationToken) -> BoxFuture<'static, ()> {
     let client = &context.client;
     let (reader, writer) = store();
     let (mut tombstones, stored) = (Tombstones::default(), reader.clone());
     let own = watcher(scope.api::<ClusterMeta>(client), watcher::Config::default())
         .default_backoff()
-        .map_ok(move |event| {
-            stream::iter(tombstones.rewrite(event, &stored)).map(Ok::<_, watcher::Error>)
-        })
+        .map_ok(move |event| stream::iter(tombstones.rewrite(event, &stored)).map(Ok::<_, watcher::Error>))
         .try_flatten();
-    let own = reflector(writer, own)
-        .applied_objects()
-        .predicate_filter(edit_hash, PredicateConfig::default());
+    let own = reflector(writer, own).applied_objects().predicate_filter(edit_hash, PredicateConfig::default());
     let queue = select_all([
         trigger_self::<ClusterMeta, _>(own, ()).boxed(),
         from_policies(scope, client),
@@ -182,29 +169,17 @@ pub(crate) fn clusters(
         context,
         reader,
         queue.take_until(stop.cancelled_owned()),
-        Config::default()
-            .debounce(DEBOUNCE)
-            .concurrency(CONCURRENCY),
+        Config::default().debounce(DEBOUNCE).concurrency(CONCURRENCY),
     );
     drain(passes, "RelayCluster")
 }
 
 /// Runs the controller that sets the status of RelayPolicies whose cluster does not exist. All
 /// other policies get their status from their cluster's pass.
-pub(crate) fn orphans(
-    scope: &Scope,
-    context: Arc<Context>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
+pub(crate) fn orphans(scope: &Scope, context: Arc<Context>, stop: CancellationToken) -> BoxFuture<'static, ()> {
     let (reader, writer) = store();
-    let own = watcher(
-        scope.api::<PolicyMeta>(&context.client),
-        watcher::Config::default(),
-    )
-    .default_backoff();
-    let own = reflector(writer, own)
-        .applied_objects()
-        .predicate_filter(policies::changed, PredicateConfig::default());
+    let own = watcher(scope.api::<PolicyMeta>(&context.client), watcher::Config::default()).default_backoff();
+    let own = reflector(writer, own).applied_objects().predicate_filter(policies::changed, PredicateConfig::default());
     let passes = applier(
         |policy: Arc<PolicyMeta>, context| Box::pin(policies::orphan(policy, context)),
         |policy: Arc<PolicyMeta>, error: &Failure, context: Arc<Context>| {
@@ -214,9 +189,7 @@ pub(crate) fn orphans(
         context,
         reader,
         trigger_self::<PolicyMeta, _>(own, ()).take_until(stop.cancelled_owned()),
-        Config::default()
-            .debounce(DEBOUNCE)
-            .concurrency(CONCURRENCY),
+        Config::default().debounce(DEBOUNCE).concurrency(CONCURRENCY),
     );
     drain(passes, "RelayPolicy")
 }

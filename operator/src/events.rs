@@ -19,10 +19,7 @@ const MAX_NOTE_BYTES: usize = 1000;
 
 /// Returns the parameters of a patch, other than an apply, with the operator as field manager.
 pub(crate) fn as_operator() -> PatchParams {
-    PatchParams {
-        field_manager: Some(CONTROLLER.to_owned()),
-        ..PatchParams::default()
-    }
+    PatchParams { field_manager: Some(CONTROLLER.to_owned()), ..PatchParams::default() }
 }
 
 /// The key for suppressing repeated Events, which frequent passes would otherwise publish every few
@@ -49,37 +46,19 @@ impl std::fmt::Debug for Events {
 impl Events {
     /// Creates a publisher. `instance` identifies this process, as in the Lease.
     pub(crate) fn new(client: Client, instance: &str) -> Self {
-        let reporter = Reporter {
-            controller: CONTROLLER.to_owned(),
-            instance: Some(instance.to_owned()),
-        };
-        Self {
-            client,
-            reporter,
-            last_notes: Mutex::default(),
-        }
+        let reporter = Reporter { controller: CONTROLLER.to_owned(), instance: Some(instance.to_owned()) };
+        Self { client, reporter, last_notes: Mutex::default() }
     }
 
     /// Publishes a Normal Event for a completed action. `action` is a verb, such as
     /// "IssueCertificates", and `reason` its result, such as "CertificatesIssued".
-    pub(crate) async fn completed<K>(
-        &self,
-        on: &K,
-        action: &str,
-        reason: &'static str,
-        note: String,
-    ) where
+    pub(crate) async fn completed<K>(&self, on: &K, action: &str, reason: &'static str, note: String)
+    where
         K: Resource<DynamicType = ()>,
     {
         let about = on.object_ref(&());
-        tracing::info!(
-            object = about.name,
-            namespace = about.namespace,
-            reason,
-            "{note}"
-        );
-        self.publish(about, EventType::Normal, action, reason, note)
-            .await;
+        tracing::info!(object = about.name, namespace = about.namespace, reason, "{note}");
+        self.publish(about, EventType::Normal, action, reason, note).await;
     }
 
     /// Publishes a Warning Event for something that could not be done, unless the last one for this
@@ -90,14 +69,8 @@ impl Events {
     {
         let about = on.object_ref(&());
         if self.is_new(&about, reason, &note) {
-            tracing::warn!(
-                object = about.name,
-                namespace = about.namespace,
-                reason,
-                "{note}"
-            );
-            self.publish(about, EventType::Warning, action, reason, note)
-                .await;
+            tracing::warn!(object = about.name, namespace = about.namespace, reason, "{note}");
+            self.publish(about, EventType::Warning, action, reason, note).await;
         }
     }
 
@@ -109,22 +82,13 @@ impl Events {
     {
         let about = on.object_ref(&());
         if self.is_new(&about, reason, &note) {
-            tracing::info!(
-                object = about.name,
-                namespace = about.namespace,
-                reason,
-                "{note}"
-            );
-            self.publish(about, EventType::Normal, action, reason, note)
-                .await;
+            tracing::info!(object = about.name, namespace = about.namespace, reason, "{note}");
+            self.publish(about, EventType::Normal, action, reason, note).await;
         }
     }
 
     fn is_new(&self, about: &ObjectReference, reason: &'static str, note: &str) -> bool {
-        let mut last_notes = self
-            .last_notes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_notes = self.last_notes.lock().unwrap_or_else(PoisonError::into_inner);
         let last = last_notes.insert(subject(about, reason), note.to_owned());
         last.as_deref() != Some(note)
     }
@@ -135,10 +99,7 @@ impl Events {
         K: Resource<DynamicType = ()>,
     {
         let subject = subject(&on.object_ref(&()), reason);
-        let mut last_notes = self
-            .last_notes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_notes = self.last_notes.lock().unwrap_or_else(PoisonError::into_inner);
         last_notes.remove(&subject);
     }
 
@@ -149,21 +110,11 @@ impl Events {
         K: Resource<DynamicType = ()>,
     {
         let uid = on.meta().uid.clone().unwrap_or_default();
-        let mut last_notes = self
-            .last_notes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_notes = self.last_notes.lock().unwrap_or_else(PoisonError::into_inner);
         last_notes.retain(|s, _| (s.uid == uid) == (s.reason == last));
     }
 
-    async fn publish(
-        &self,
-        about: ObjectReference,
-        type_: EventType,
-        action: &str,
-        reason: &str,
-        note: String,
-    ) {
+    async fn publish(&self, about: ObjectReference, type_: EventType, action: &str, reason: &str, note: String) {
         let event = Event {
             type_,
             reason: reason.to_owned(),
@@ -181,10 +132,7 @@ impl Events {
 }
 
 fn subject(about: &ObjectReference, reason: &'static str) -> Subject {
-    Subject {
-        uid: about.uid.clone().unwrap_or_default(),
-        reason,
-    }
+    Subject { uid: about.uid.clone().unwrap_or_default(), reason }
 }
 
 /// Truncates a note to `MAX_NOTE_BYTES` bytes, at a character boundary.
@@ -219,10 +167,8 @@ mod tests {
     async fn a_refusal_is_published_once_until_it_changes_or_ends() {
         let api = FakeApi::new();
         let events = Events::new(api.client(), "test");
-        let on: ConfigMap = serde_json::from_value(
-            json!({"metadata": {"name": "mail", "namespace": "a", "uid": "1"}}),
-        )
-        .unwrap();
+        let on: ConfigMap =
+            serde_json::from_value(json!({"metadata": {"name": "mail", "namespace": "a", "uid": "1"}})).unwrap();
         let refuse = |note: &str| events.refused(&on, "Validate", "Invalid", note.to_owned());
         refuse("no hostname").await;
         refuse("no hostname").await;

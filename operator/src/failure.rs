@@ -42,9 +42,7 @@ pub(crate) enum Failure {
         cluster: String,
     },
     /// A stored object does not match this operator's version of the CRD.
-    #[error(
-        "{kind} {name} cannot be read: {why}. Another version may have written it. Apply it again, or delete it"
-    )]
+    #[error("{kind} {name} cannot be read: {why}. Another version may have written it. Apply it again, or delete it")]
     Unreadable {
         /// The object's kind.
         kind: String,
@@ -57,9 +55,7 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Issue(#[from] IssueError),
     /// The whole pass timed out.
-    #[error(
-        "reconciliation took longer than {0:?}: the API server or the control plane answers too slowly"
-    )]
+    #[error("reconciliation took longer than {0:?}: the API server or the control plane answers too slowly")]
     TimedOut(Duration),
 }
 
@@ -84,9 +80,7 @@ impl Failure {
         match self {
             Self::Unreadable { .. } | Self::NameTaken { .. } => true,
             Self::Api { cause, .. } => match cause {
-                kube::Error::Api(s) => {
-                    s.is_invalid() || s.is_forbidden() || s.code == DENIED_BY_A_WEBHOOK
-                }
+                kube::Error::Api(s) => s.is_invalid() || s.is_forbidden() || s.code == DENIED_BY_A_WEBHOOK,
                 kube::Error::SerdeError(_) => true,
                 _ => false,
             },
@@ -112,9 +106,6 @@ mod tests {
     fn a_failure_names_the_operation_and_the_servers_message() {
         let refused = Status::failure("spec.replicas: must be positive", "Invalid").with_code(422);
         let f = Failure::api("apply StatefulSet mail-control")(kube::Error::Api(refused.boxed()));
-        assert_eq!(
-            f.to_string(),
-            "apply StatefulSet mail-control: spec.replicas: must be positive"
-        );
+        assert_eq!(f.to_string(), "apply StatefulSet mail-control: spec.replicas: must be positive");
     }
 }

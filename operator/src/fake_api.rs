@@ -45,13 +45,7 @@ impl FakeApi {
         let client = self.client();
         let events = Events::new(client.clone(), "test");
         let metrics = Metrics::register(&mut Registry::default());
-        Arc::new(Context::new(
-            client,
-            events,
-            metrics,
-            false,
-            Duration::from_secs(600),
-        ))
+        Arc::new(Context::new(client, events, metrics, false, Duration::from_secs(600)))
     }
 
     /// Makes all further requests fail with status 500, or stops doing so.
@@ -95,10 +89,7 @@ impl FakeApi {
     async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path().to_owned();
-        self.asked
-            .lock()
-            .unwrap()
-            .push(format!("{} {path}", parts.method));
+        self.asked.lock().unwrap().push(format!("{} {path}", parts.method));
         if self.down.load(Ordering::SeqCst) {
             return status(StatusCode::INTERNAL_SERVER_ERROR, "InternalError");
         }
@@ -111,9 +102,7 @@ impl FakeApi {
         let body = body.collect_bytes().await.unwrap();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match parts.method {
-            Method::GET if is_collection(&path) => {
-                self.list(&path, parts.uri.query().unwrap_or(""))
-            }
+            Method::GET if is_collection(&path) => self.list(&path, parts.uri.query().unwrap_or("")),
             Method::GET => match self.get(&path) {
                 Some(o) => ok(&o),
                 None if is_group(&path) => unknown_path(),
@@ -165,14 +154,9 @@ impl FakeApi {
         };
         let objects = self.objects.lock().unwrap();
         let below = format!("{path}/");
-        let items: Vec<&Value> = objects
-            .iter()
-            .filter(|(p, o)| p.starts_with(&below) && chosen(o))
-            .map(|(_, o)| o)
-            .collect();
-        ok(
-            &json!({ "kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items }),
-        )
+        let items: Vec<&Value> =
+            objects.iter().filter(|(p, o)| p.starts_with(&below) && chosen(o)).map(|(_, o)| o).collect();
+        ok(&json!({ "kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items }))
     }
 }
 
@@ -196,14 +180,8 @@ fn unknown_path() -> Response<Body> {
 }
 
 fn selector(query: &str) -> Vec<(String, String)> {
-    let all = query
-        .split('&')
-        .find_map(|p| p.strip_prefix("labelSelector="));
-    let plain = all
-        .unwrap_or_default()
-        .replace("%3D", "=")
-        .replace("%2C", ",")
-        .replace("%2F", "/");
+    let all = query.split('&').find_map(|p| p.strip_prefix("labelSelector="));
+    let plain = all.unwrap_or_default().replace("%3D", "=").replace("%2C", ",").replace("%2F", "/");
     plain
         .split(',')
         .filter_map(|p| p.split_once('='))

@@ -43,12 +43,7 @@ impl std::fmt::Debug for Leader {
 
 impl Leader {
     /// Creates a candidate. `identity` must be unique among all processes that ever run.
-    pub(crate) fn new(
-        client: Client,
-        lease: &LeaseName,
-        identity: String,
-        timing: LeaseTiming,
-    ) -> Self {
+    pub(crate) fn new(client: Client, lease: &LeaseName, identity: String, timing: LeaseTiming) -> Self {
         Self {
             api: Api::namespaced(client, &lease.namespace),
             name: lease.name.clone(),
@@ -103,10 +98,7 @@ impl Leader {
                 Err(_) => tracing::warn!(lease = %self.name, "the request for the lease timed out"),
             }
             if !self.election.leads(self.now()) {
-                return Lost {
-                    lease: self.name.clone(),
-                    deadline: self.election.timing().deadline,
-                };
+                return Lost { lease: self.name.clone(), deadline: self.election.timing().deadline };
             }
             let pause = self.election.timing().pause;
             sleep(pause.min(self.election.left(self.now()))).await;
@@ -120,20 +112,13 @@ impl Leader {
             let Some(mut lease) = self.api.get_opt(&self.name).await? else {
                 return Ok(());
             };
-            if self
-                .election
-                .decide(Some(&observed_lease(&lease)), self.now())
-                != LeaseAction::Renew
-            {
+            if self.election.decide(Some(&observed_lease(&lease)), self.now()) != LeaseAction::Renew {
                 return Ok(());
             }
             if let Some(spec) = &mut lease.spec {
                 spec.holder_identity = Some(String::new());
             }
-            let written = self
-                .api
-                .replace(&self.name, &PostParams::default(), &lease)
-                .await;
+            let written = self.api.replace(&self.name, &PostParams::default(), &lease).await;
             written.map(drop)
         };
         match timeout(ATTEMPT_TIMEOUT, free).await {
@@ -167,10 +152,7 @@ impl Leader {
             }
             (_, None) => {
                 let mut lease = Lease {
-                    metadata: ObjectMeta {
-                        name: Some(self.name.clone()),
-                        ..ObjectMeta::default()
-                    },
+                    metadata: ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() },
                     spec: None,
                 };
                 self.fill(&mut lease, true);
@@ -183,9 +165,7 @@ impl Leader {
                 Ok(identity)
             }
             // Another process wrote first. The next read shows which.
-            Err(kube::Error::Api(s)) if s.is_conflict() || s.is_already_exists() => {
-                Ok(String::new())
-            }
+            Err(kube::Error::Api(s)) if s.is_conflict() || s.is_already_exists() => Ok(String::new()),
             Err(e) => Err(e),
         }
     }

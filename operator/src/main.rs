@@ -55,11 +55,8 @@ fn main() -> ExitCode {
 }
 
 fn start(args: cli::RunArgs) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("operator")
-        .worker_threads(2)
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("operator").worker_threads(2).build()?;
     let result = runtime.block_on(Box::pin(run::run(args)));
     // Do not wait for running tasks: a process that has lost the Lease must stop at once.
     runtime.shutdown_background();

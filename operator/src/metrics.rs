@@ -100,9 +100,7 @@ impl Metrics {
     }
 
     pub(crate) fn control_plane_error(&self, call: &'static str) {
-        self.control_plane_errors
-            .get_or_create(&CallLabel { call })
-            .inc();
+        self.control_plane_errors.get_or_create(&CallLabel { call }).inc();
     }
 
     /// Exports one condition of a cluster. `status` is "True", "False" or "Unknown".
@@ -129,9 +127,5 @@ impl Metrics {
 }
 
 fn label(namespace: &str, name: &str, condition: &str) -> ConditionLabel {
-    ConditionLabel {
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        condition: condition.to_owned(),
-    }
+    ConditionLabel { namespace: namespace.to_owned(), name: name.to_owned(), condition: condition.to_owned() }
 }

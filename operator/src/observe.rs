@@ -57,28 +57,13 @@ pub(crate) async fn observe(
     let names = valid.names();
     let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), names.namespace());
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), names.namespace());
-    let stateful_set = sets
-        .get_opt(&names.control())
-        .await
-        .map_err(Failure::api("read the StatefulSet of the control plane"))?;
-    let deployment = deployments
-        .get_opt(&names.relay())
-        .await
-        .map_err(Failure::api("read the Deployment of relay nodes"))?;
-    let pods: Vec<Pod> = list(
-        context,
-        names,
-        names::CONTROL,
-        "list pods of the control plane",
-    )
-    .await?;
-    let volumes: Vec<PersistentVolumeClaim> = list(
-        context,
-        names,
-        names::CONTROL,
-        "list volumes of the control plane",
-    )
-    .await?;
+    let stateful_set =
+        sets.get_opt(&names.control()).await.map_err(Failure::api("read the StatefulSet of the control plane"))?;
+    let deployment =
+        deployments.get_opt(&names.relay()).await.map_err(Failure::api("read the Deployment of relay nodes"))?;
+    let pods: Vec<Pod> = list(context, names, names::CONTROL, "list pods of the control plane").await?;
+    let volumes: Vec<PersistentVolumeClaim> =
+        list(context, names, names::CONTROL, "list volumes of the control plane").await?;
     let secrets = certificates::secrets(context, valid).await?;
     let now = Timestamp::now();
     let pods = pods.iter().filter_map(|p| facts::pod(names, p, now));
@@ -90,8 +75,7 @@ pub(crate) async fn observe(
 
     let ordinals = pods.iter().map(|p| p.ordinal);
     let addresses = addresses(context, cluster, names, ordinals);
-    let (control, replies) =
-        query_control_plane(context, cluster, names, &secrets, addresses).await;
+    let (control, replies) = query_control_plane(context, cluster, names, &secrets, addresses).await;
     let relay_pods = match replies.as_ref().map(|r| r.policy_revision) {
         Some(0) => Some(list(context, names, names::RELAY, "list the relay pods").await?),
         _ => None,
@@ -104,21 +88,11 @@ pub(crate) async fn observe(
         cluster_id: status.cluster_id,
         stateful_set: set,
         pods,
-        volumes: volumes
-            .iter()
-            .filter_map(|v| facts::volume(names, v))
-            .collect(),
+        volumes: volumes.iter().filter_map(|v| facts::volume(names, v)).collect(),
         cluster: replies.as_ref().map(facts::cluster),
         relays: deployment.as_ref().map(facts::relays),
     };
-    Ok(Observation {
-        observed,
-        stateful_set,
-        secrets,
-        control,
-        replies,
-        relay_pods,
-    })
+    Ok(Observation { observed, stateful_set, secrets, control, replies, relay_pods })
 }
 
 /// Returns why a control-plane pod was not created, from the StatefulSet's Events. A StatefulSet
@@ -138,9 +112,7 @@ async fn creation_failure(
     let api: Api<Event> = Api::namespaced(context.client.clone(), names.namespace());
     let about = format!("regarding.uid={}", set.uid().unwrap_or_default());
     match api.list(&ListParams::default().fields(&about)).await {
-        Ok(events) => missing
-            .iter()
-            .find_map(|pod| facts::creation_failure(pod, &events.items)),
+        Ok(events) => missing.iter().find_map(|pod| facts::creation_failure(pod, &events.items)),
         Err(error) => {
             // The Events only improve a status message, so the pass can continue without them.
             tracing::warn!(%error, "cannot read the control plane's Events");
@@ -150,15 +122,10 @@ async fn creation_failure(
 }
 
 /// Extracts the StatefulSet's and the Deployment's facts from the objects that were just applied.
-pub(crate) fn workloads(
-    applied: &[DynamicObject],
-) -> Result<(Option<StatefulSetFacts>, Option<RelayFacts>), Failure> {
+pub(crate) fn workloads(applied: &[DynamicObject]) -> Result<(Option<StatefulSetFacts>, Option<RelayFacts>), Failure> {
     let set = one::<StatefulSet>(applied, names::CONTROL)?;
     let relays = one::<Deployment>(applied, names::RELAY)?;
-    Ok((
-        set.as_ref().map(facts::stateful_set),
-        relays.as_ref().map(facts::relays),
-    ))
+    Ok((set.as_ref().map(facts::stateful_set), relays.as_ref().map(facts::relays)))
 }
 
 /// Finds and parses the only object of kind `K` in the component `part`.
@@ -167,27 +134,15 @@ where
     K: Resource<DynamicType = ()> + DeserializeOwned,
 {
     let is = |o: &&DynamicObject| o.types.as_ref().is_some_and(|t| t.kind == K::kind(&()));
-    let in_part = |o: &&DynamicObject| {
-        o.labels()
-            .get(names::LABEL_COMPONENT)
-            .is_some_and(|c| c == part)
-    };
+    let in_part = |o: &&DynamicObject| o.labels().get(names::LABEL_COMPONENT).is_some_and(|c| c == part);
     let found = applied.iter().filter(in_part).find(is).cloned();
     let parsed = found.map(DynamicObject::try_parse).transpose();
-    parsed.map_err(|cause| Failure::Answer {
-        kind: K::kind(&()).into_owned(),
-        cause,
-    })
+    parsed.map_err(|cause| Failure::Answer { kind: K::kind(&()).into_owned(), cause })
 }
 
 /// Lists a component's objects by label, which includes those that the StatefulSet no longer
 /// manages.
-pub(crate) async fn list<K>(
-    context: &Context,
-    names: &Names,
-    part: &str,
-    doing: &str,
-) -> Result<Vec<K>, Failure>
+pub(crate) async fn list<K>(context: &Context, names: &Names, part: &str, doing: &str) -> Result<Vec<K>, Failure>
 where
     K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
         + Clone
@@ -196,8 +151,7 @@ where
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), names.namespace());
     let (cluster, component) = (names::CLUSTER_LABEL, names::LABEL_COMPONENT);
-    let chosen =
-        ListParams::default().labels(&format!("{cluster}={},{component}={part}", names.cluster()));
+    let chosen = ListParams::default().labels(&format!("{cluster}={},{component}={part}", names.cluster()));
     let found = api.list(&chosen).await.map_err(Failure::api(doing))?;
     Ok(found.items)
 }
@@ -234,10 +188,7 @@ fn addresses(
 ) -> Vec<String> {
     let overridden = cluster.annotations().get(ENDPOINTS);
     if let Some(overridden) = overridden.filter(|_| context.endpoint_override) {
-        let each = overridden
-            .split(',')
-            .map(str::trim)
-            .filter(|a| !a.is_empty());
+        let each = overridden.split(',').map(str::trim).filter(|a| !a.is_empty());
         return each.map(str::to_owned).collect();
     }
     let mut all: Vec<String> = ordinals.map(|n| names.control_address(n)).collect();
@@ -268,8 +219,7 @@ async fn query_control_plane(
             return (None, None);
         }
     };
-    let identity =
-        identity.with_revocations(context.revocations(cluster.uid().unwrap_or_default()));
+    let identity = identity.with_revocations(context.revocations(cluster.uid().unwrap_or_default()));
     let mut control = ControlPlane::new(identity, addresses);
     let (replies, unreachable) = control.query_control_plane().await;
     for (address, why) in &unreachable {
@@ -277,10 +227,7 @@ async fn query_control_plane(
         tracing::debug!(%address, %why, "a control-plane node did not answer");
     }
     if replies.is_none() && !unreachable.is_empty() {
-        let all: Vec<String> = unreachable
-            .iter()
-            .map(|(a, why)| format!("{a}: {why}"))
-            .collect();
+        let all: Vec<String> = unreachable.iter().map(|(a, why)| format!("{a}: {why}")).collect();
         tracing::info!(
             cluster = names.cluster(),
             namespace = names.namespace(),

@@ -14,9 +14,7 @@ use crate::{
     failure::Failure,
     status,
 };
-use k8s_openapi::{
-    api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp,
-};
+use k8s_openapi::{api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{
     Api, Resource, ResourceExt,
     core::DeserializeGuard,
@@ -91,21 +89,10 @@ pub(crate) fn marked<K: Resource>(event: Event<K>) -> Event<K> {
 /// Lists a cluster's RelayPolicies, except those being deleted. Fails if any policy in the
 /// namespace is unparsable: it could belong to this cluster, and a partial policy could send mail
 /// where it must not go.
-pub(crate) async fn of_cluster(
-    context: &Context,
-    namespace: &str,
-    cluster: &str,
-) -> Result<Vec<RelayPolicy>, Failure> {
-    let api: Api<DeserializeGuard<RelayPolicy>> =
-        Api::namespaced(context.client.clone(), namespace);
-    let all = api
-        .list(&Default::default())
-        .await
-        .map_err(Failure::api("list RelayPolicies"))?;
-    let stays = all
-        .items
-        .into_iter()
-        .filter(|p| p.meta().deletion_timestamp.is_none());
+pub(crate) async fn of_cluster(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<RelayPolicy>, Failure> {
+    let api: Api<DeserializeGuard<RelayPolicy>> = Api::namespaced(context.client.clone(), namespace);
+    let all = api.list(&Default::default()).await.map_err(Failure::api("list RelayPolicies"))?;
+    let stays = all.items.into_iter().filter(|p| p.meta().deletion_timestamp.is_none());
     let mut ours = Vec::new();
     for policy in stays {
         let policy = policy.0.map_err(Failure::unreadable::<RelayPolicy>)?;
@@ -127,15 +114,9 @@ pub(crate) async fn sync(
     is_restored: bool,
 ) -> Result<PolicyState, Failure> {
     let namespace = cluster.namespace().unwrap_or_default();
-    let Selection {
-        current: policies,
-        retired,
-        emptied,
-        incomplete,
-        has_release,
-    } = releases::select(context, cluster).await?;
-    let has_none =
-        policies.is_empty() && retired.is_empty() && emptied.is_empty() && incomplete.is_none();
+    let Selection { current: policies, retired, emptied, incomplete, has_release } =
+        releases::select(context, cluster).await?;
+    let has_none = policies.is_empty() && retired.is_empty() && emptied.is_empty() && incomplete.is_none();
     let extent = match has_none {
         true => Extent::Submitters,
         false => Extent::AllKinds,
@@ -146,13 +127,8 @@ pub(crate) async fn sync(
         }
         return Ok(PolicyState::NotManaged);
     }
-    let inputs: Vec<PolicyInput> = policies
-        .iter()
-        .map(|p| PolicyInput {
-            name: p.name_any(),
-            spec: p.spec.clone(),
-        })
-        .collect();
+    let inputs: Vec<PolicyInput> =
+        policies.iter().map(|p| PolicyInput { name: p.name_any(), spec: p.spec.clone() }).collect();
     let verifiers = verifiers(context, &namespace, &inputs).await?;
     let mut merged = policy::merge(&inputs, &verifiers);
     let is_blocked = incomplete.is_some() || merged.documents.is_none();
@@ -162,10 +138,7 @@ pub(crate) async fn sync(
     let state = match (incomplete, control, &merged.documents) {
         (Some(why), ..) => PolicyState::Pending { merged, why },
         (None, _, None) => PolicyState::Refused(merged),
-        (None, None, _) => PolicyState::Pending {
-            merged,
-            why: why_not.to_owned(),
-        },
+        (None, None, _) => PolicyState::Pending { merged, why: why_not.to_owned() },
         (None, Some(control), Some(wanted)) => {
             match apply_differences(context, cluster, control, &inputs, wanted, extent).await {
                 Ok(revision) => PolicyState::Live { merged, revision },
@@ -188,11 +161,7 @@ pub(crate) async fn sync(
 }
 
 /// Reads the Secret values that the documents refer to. A value that is not UTF-8 counts as absent.
-async fn verifiers(
-    context: &Context,
-    namespace: &str,
-    inputs: &[PolicyInput],
-) -> Result<Verifiers, Failure> {
+async fn verifiers(context: &Context, namespace: &str, inputs: &[PolicyInput]) -> Result<Verifiers, Failure> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let mut found = Verifiers::new();
     let mut last: Option<(String, Option<Secret>)> = None;
@@ -287,14 +256,8 @@ async fn apply(
         context.metrics.policy_applied();
         let changed = reply.created.len() + reply.updated.len();
         let removed = reply.removed.len();
-        let note = format!(
-            "policy revision {}: {changed} documents written, {removed} removed",
-            reply.revision
-        );
-        context
-            .events
-            .completed(cluster, "ApplyPolicy", "PolicyApplied", note)
-            .await;
+        let note = format!("policy revision {}: {changed} documents written, {removed} removed", reply.revision);
+        context.events.completed(cluster, "ApplyPolicy", "PolicyApplied", note).await;
     }
     Ok(reply.revision)
 }
@@ -308,17 +271,12 @@ async fn update_statuses(
 ) -> Result<(), Failure> {
     let merged = match state {
         PolicyState::NotManaged => return Ok(()),
-        PolicyState::Refused(m)
-        | PolicyState::Live { merged: m, .. }
-        | PolicyState::Pending { merged: m, .. } => m,
+        PolicyState::Refused(m) | PolicyState::Live { merged: m, .. } | PolicyState::Pending { merged: m, .. } => m,
     };
     match merged.refusal() {
         Some(why) => {
             let note = format!("the current policy stays in force: {why}");
-            context
-                .events
-                .refused(cluster, "ApplyPolicy", "PolicyRefused", note)
-                .await;
+            context.events.refused(cluster, "ApplyPolicy", "PolicyRefused", note).await;
         }
         None => context.events.clear_refusal(cluster, "PolicyRefused"),
     }
@@ -326,27 +284,17 @@ async fn update_statuses(
         let Some(p) = policies.iter().find(|p| p.name_any() == verdict.name) else {
             continue;
         };
-        let faults: Vec<String> = [verdict.invalid(), verdict.conflict()]
-            .into_iter()
-            .flatten()
-            .collect();
+        let faults: Vec<String> = [verdict.invalid(), verdict.conflict()].into_iter().flatten().collect();
         if faults.is_empty() {
             context.events.clear_refusal(p, "PolicyRefused");
         } else {
             let note = faults.join("; ");
-            context
-                .events
-                .refused(p, "ApplyPolicy", "PolicyRefused", note)
-                .await;
+            context.events.refused(p, "ApplyPolicy", "PolicyRefused", note).await;
         }
         let old = p.status.clone().unwrap_or_default();
         let new = RelayPolicyStatus {
             observed_generation: p.meta().generation,
-            conditions: status::conditions(
-                p,
-                &old.conditions,
-                &readiness::after_pass(p, verdict, state),
-            ),
+            conditions: status::conditions(p, &old.conditions, &readiness::after_pass(p, verdict, state)),
             revision: match state {
                 PolicyState::Live { revision, .. } => Some(*revision),
                 // Keep the old revision, which is still in effect.
@@ -361,10 +309,7 @@ async fn update_statuses(
 }
 
 /// Checks whether a RelayPolicy's cluster exists, and updates the policy's status if it does not.
-pub(crate) async fn orphan(
-    found: Arc<PolicyMeta>,
-    context: Arc<Context>,
-) -> Result<Action, Failure> {
+pub(crate) async fn orphan(found: Arc<PolicyMeta>, context: Arc<Context>) -> Result<Action, Failure> {
     let (namespace, name) = (found.namespace().unwrap_or_default(), found.name_any());
     let api: Api<RelayPolicy> = Api::namespaced(context.client.clone(), &namespace);
     let policy = api.get_opt(&name).await;
@@ -378,9 +323,7 @@ pub(crate) async fn orphan(
     if there.is_none_or(|c| c.metadata.deletion_timestamp.is_some()) {
         mark_orphaned(&context, &policy).await?;
     }
-    context
-        .backoff
-        .succeeded(&controller::key(&*found, "RelayPolicy"));
+    context.backoff.succeeded(&controller::key(&*found, "RelayPolicy"));
     Ok(Action::requeue(ORPHAN_CHECK_INTERVAL))
 }
 
@@ -392,11 +335,7 @@ pub(crate) async fn mark_orphaned(context: &Context, policy: &RelayPolicy) -> Re
 
 /// Records in a cluster's unapplied RelayPolicies that it is stalled. Helm would otherwise wait for
 /// them until its timeout, although the cluster has failed.
-pub(crate) async fn mark_stalled(
-    context: &Context,
-    cluster: &RelayCluster,
-    why: &str,
-) -> Result<(), Failure> {
+pub(crate) async fn mark_stalled(context: &Context, cluster: &RelayCluster, why: &str) -> Result<(), Failure> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let wanted = readiness::cluster_stalled(&name, why);
     for policy in of_cluster(context, &namespace, &name).await? {

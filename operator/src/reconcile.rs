@@ -43,24 +43,15 @@ const PASS_FAILED: &str = "PassFailed";
 const KEY_LOST: &str = "VolumeKeyLost";
 
 /// Runs one reconciliation pass, with a timeout, and records its outcome.
-pub(crate) async fn pass(
-    cluster: Arc<ClusterMeta>,
-    context: Arc<Context>,
-) -> Result<Action, Failure> {
+pub(crate) async fn pass(cluster: Arc<ClusterMeta>, context: Arc<Context>) -> Result<Action, Failure> {
     let begun = Instant::now();
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let span = tracing::info_span!(target: "sealane_operator", "pass", %namespace, %name);
-    let made = timeout(
-        PASS_TIMEOUT,
-        Box::pin(reconcile(&cluster, &context)).instrument(span),
-    )
-    .await;
+    let made = timeout(PASS_TIMEOUT, Box::pin(reconcile(&cluster, &context)).instrument(span)).await;
     match made.unwrap_or(Err(Failure::TimedOut(PASS_TIMEOUT))) {
         Ok((outcome, action)) => {
             context.metrics.pass(outcome, begun.elapsed());
-            context
-                .backoff
-                .succeeded(&controller::key(&*cluster, "RelayCluster"));
+            context.backoff.succeeded(&controller::key(&*cluster, "RelayCluster"));
             context.events.clear_refusal(&*cluster, PASS_FAILED);
             Ok(action)
         }
@@ -96,16 +87,9 @@ async fn reconcile(cluster: &ClusterMeta, context: &Context) -> Result<(Outcome,
 
 /// Handles an invalid spec, from which nothing is built. Where possible, a running cluster still
 /// gets its certificates renewed, its policy applied and its status updated.
-async fn refuse(
-    context: &Context,
-    cluster: &RelayCluster,
-    errors: &[SpecError],
-) -> Result<(Outcome, Action), Failure> {
+async fn refuse(context: &Context, cluster: &RelayCluster, errors: &[SpecError]) -> Result<(Outcome, Action), Failure> {
     let why = conditions::refusal(errors);
-    context
-        .events
-        .refused(cluster, "Validate", SPEC_REFUSED, why.clone())
-        .await;
+    context.events.refused(cluster, "Validate", SPEC_REFUSED, why.clone()).await;
     let runs = cluster.status.as_ref().is_some_and(|s| s.founded);
     if let Some(known) = observation_only(cluster, errors).filter(|_| runs) {
         return Box::pin(reconcile_cluster(context, cluster, &known, Some(why))).await;
@@ -127,12 +111,10 @@ async fn reconcile_cluster(
     let mut seen = observe::observe(context, cluster, valid).await?;
     let mut plan = plan(&seen.observed);
     let secrets = std::mem::take(&mut seen.secrets);
-    let (certificates, unwritten) =
-        certificates::ensure(context, cluster, valid, secrets, plan.ordinals).await?;
+    let (certificates, unwritten) = certificates::ensure(context, cluster, valid, secrets, plan.ordinals).await?;
     let key = volume_key::check(context, cluster, valid, &seen).await?;
     let wrong_key = key.as_ref().filter(|c| c.status == Some(false));
-    let is_idle =
-        halted.is_some() || paused || wrong_key.is_some() || seen.observed.is_foreign_cluster();
+    let is_idle = halted.is_some() || paused || wrong_key.is_some() || seen.observed.is_foreign_cluster();
     let changed = match unwritten {
         Some(failure) => Err(failure),
         None if is_idle => Ok(None),
@@ -175,15 +157,10 @@ async fn reconcile_cluster(
                 plan.refused(why.clone());
             }
             failed = failed.or(Some(failure));
-            PolicyState::Pending {
-                merged: Merged::default(),
-                why,
-            }
+            PolicyState::Pending { merged: Merged::default(), why }
         }
     };
-    let relays = changed
-        .as_ref()
-        .map_or(&seen.observed.relays, |c| &c.relays);
+    let relays = changed.as_ref().map_or(&seen.observed.relays, |c| &c.relays);
     let input = StatusInput {
         valid,
         observed: &seen.observed,
@@ -218,15 +195,9 @@ async fn sync_policies(
         });
     }
     let (control, why_not) = if seen.observed.is_foreign_cluster() {
-        (
-            None,
-            "the control plane belongs to a different cluster: see the condition Degraded",
-        )
+        (None, "the control plane belongs to a different cluster: see the condition Degraded")
     } else if blocks_policies(valid, seen.observed.relays.is_some()) {
-        (
-            None,
-            "policies are applied after the restore: see the RelayCluster's condition Restored",
-        )
+        (None, "policies are applied after the restore: see the RelayCluster's condition Restored")
     } else if valid.spec().paused {
         if let Some(control) = &seen.control {
             policies::update_owners(control, policies::Idle::Suspend).await;
@@ -291,8 +262,8 @@ async fn update_status(
     key: Option<DesiredCondition>,
 ) -> Result<(), Failure> {
     let mut new = status::of_cluster(cluster, seen);
-    new.console_identity = cluster.spec.console.is_some()
-        || (certificates::has_console_identity(cluster) && changed.is_none());
+    new.console_identity =
+        cluster.spec.console.is_some() || (certificates::has_console_identity(cluster) && changed.is_none());
     if let Some(Changed { restore, .. }) = changed {
         new.restore = restore.as_ref().map(|r| RestoreStatus { phase: r.phase });
         let restored = restore.as_ref().map(|r| r.condition.clone());
@@ -353,24 +324,15 @@ fn next(plan: &Plan, certs: &CertPlan, policy: &PolicyState) -> (Outcome, Action
     }
     let now = u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or(0);
     let due = Duration::from_secs(certs.recheck_at.saturating_sub(now));
-    (
-        Outcome::Settled,
-        Action::requeue(due.clamp(MIN_REQUEUE_DELAY, MAX_REQUEUE_DELAY)),
-    )
+    (Outcome::Settled, Action::requeue(due.clamp(MIN_REQUEUE_DELAY, MAX_REQUEUE_DELAY)))
 }
 
 /// Reports a failure that needs manual intervention, such as a rejected or forbidden request, as an
 /// Event and as the condition Degraded.
 async fn report_failure(context: &Context, cluster: &ClusterMeta, failure: &Failure) {
     let note = failure.to_string();
-    context
-        .events
-        .refused(cluster, "Reconcile", PASS_FAILED, note.clone())
-        .await;
-    let api: Api<RelayCluster> = Api::namespaced(
-        context.client.clone(),
-        &cluster.namespace().unwrap_or_default(),
-    );
+    context.events.refused(cluster, "Reconcile", PASS_FAILED, note.clone()).await;
+    let api: Api<RelayCluster> = Api::namespaced(context.client.clone(), &cluster.namespace().unwrap_or_default());
     // Read the resource again, so that the write keeps the rest of its current status.
     let written = match api.get_opt(&cluster.name_any()).await {
         // The pass has already written this failure into the status.

@@ -39,12 +39,10 @@ pub(crate) async fn advance(
     }
     let n = valid.names();
     if valid.active_restore().is_none() {
-        certificates::withdraw_privileged(context, valid, &n.restore(), &n.restore_identity())
-            .await?;
+        certificates::withdraw_privileged(context, valid, &n.restore(), &n.restore_identity()).await?;
     }
     let runs = observe::jobs(context, n, names::RESTORE).await?;
-    let is_settled =
-        plan.quorum == Quorum::Healthy && plan.step.is_none() && plan.waiting.is_none();
+    let is_settled = plan.quorum == Quorum::Healthy && plan.step.is_none() && plan.waiting.is_none();
     let replies = seen.replies.as_ref().filter(|_| plan.quorum.accepts_mail());
     let (progress, action) = restore::decide(&RestoreInput {
         cluster: valid,
@@ -61,11 +59,7 @@ pub(crate) async fn advance(
         now: Timestamp::now(),
     });
     if let Some(action) = action {
-        perform(
-            &Api::namespaced(context.client.clone(), n.namespace()),
-            action,
-        )
-        .await?;
+        perform(&Api::namespaced(context.client.clone(), n.namespace()), action).await?;
     }
     Ok(progress)
 }
@@ -73,19 +67,14 @@ pub(crate) async fn advance(
 async fn perform(api: &Api<Job>, action: JobAction<'_>) -> Result<(), Failure> {
     match action {
         JobAction::Create(job) => {
-            let post = PostParams {
-                field_manager: Some(CONTROLLER.to_owned()),
-                ..PostParams::default()
-            };
+            let post = PostParams { field_manager: Some(CONTROLLER.to_owned()), ..PostParams::default() };
             let created = api.create(&post, job).await.map(drop);
             created.map_err(Failure::api(format!("create Job {}", job.name_any())))
         }
         JobAction::Delete(job) => {
             let name = job.name_any();
-            let this_one = DeleteParams::foreground().preconditions(Preconditions {
-                uid: job.uid(),
-                resource_version: None,
-            });
+            let this_one =
+                DeleteParams::foreground().preconditions(Preconditions { uid: job.uid(), resource_version: None });
             let deleted = ignore_missing(api.delete(&name, &this_one).await);
             deleted.map_err(Failure::api(format!("delete Job {name}")))
         }

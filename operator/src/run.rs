@@ -46,9 +46,7 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<()> {
 }
 
 async fn serve(args: RunArgs, instance: &str, stop: CancellationToken) -> anyhow::Result<()> {
-    let config = Config::infer()
-        .await
-        .context("neither an in-cluster service account nor a kubeconfig can be used")?;
+    let config = Config::infer().await.context("neither an in-cluster service account nor a kubeconfig can be used")?;
     let client = client(config).context("the Kubernetes client configuration is invalid")?;
     let mut registry = Registry::default();
     let metrics = Metrics::register(&mut registry);
@@ -57,12 +55,7 @@ async fn serve(args: RunArgs, instance: &str, stop: CancellationToken) -> anyhow
         .with_context(|| format!("--metrics-listen {}", args.metrics_listen))?;
     let (ready_tx, ready) = watch::channel(false);
     let last = CancellationToken::new();
-    let probes = tokio::spawn(http::serve(
-        listener,
-        telemetry::publish(registry),
-        ready,
-        last.clone(),
-    ));
+    let probes = tokio::spawn(http::serve(listener, telemetry::publish(registry), ready, last.clone()));
     let events = Events::new(client.clone(), instance);
     let context = Arc::new(Context::new(
         client,
@@ -102,12 +95,7 @@ async fn act(
         controllers(args, context, stop).await;
         return Ok(());
     };
-    let mut leader = Leader::new(
-        context.client.clone(),
-        lease,
-        instance.to_owned(),
-        LeaseTiming::default(),
-    );
+    let mut leader = Leader::new(context.client.clone(), lease, instance.to_owned(), LeaseTiming::default());
     tokio::select! {
         () = leader.acquire(|| { ready.send_replace(true); }) => {}
         () = stop.cancelled() => return Ok(()),
@@ -157,9 +145,8 @@ async fn controllers(args: &RunArgs, context: Arc<Context>, stop: CancellationTo
 
 /// Returns a unique id for this process: the pod's name and a random suffix.
 fn instance() -> String {
-    let pod = std::env::var("POD_NAME")
-        .or_else(|_| std::env::var("HOSTNAME"))
-        .unwrap_or_else(|_| "operator".to_owned());
+    let pod =
+        std::env::var("POD_NAME").or_else(|_| std::env::var("HOSTNAME")).unwrap_or_else(|_| "operator".to_owned());
     format!("{pod}_{}", HEXLOWER.encode(&rand::random::<[u8; 4]>()))
 }
 
@@ -172,26 +159,18 @@ mod tests {
     #[tokio::test]
     async fn the_client_does_not_retry_status_429() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut config = Config::new(
-            format!("http://{}", listener.local_addr().unwrap())
-                .parse()
-                .unwrap(),
-        );
+        let mut config = Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
         config.root_cert = Some(Vec::new());
         tokio::spawn(async move {
             for status in ["429 Too Many Requests", "400 Bad Request"] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let _request = stream.read(&mut [0; 4096]).await.unwrap();
-                let answer =
-                    format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         });
         let asked = client(config).unwrap().apiserver_version().await;
         let failure = asked.unwrap_err();
-        assert!(
-            matches!(&failure, kube::Error::Api(s) if s.code == 429),
-            "{failure}"
-        );
+        assert!(matches!(&failure, kube::Error::Api(s) if s.code == 429), "{failure}");
     }
 }

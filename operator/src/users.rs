@@ -47,11 +47,7 @@ const CONCURRENCY: u16 = 4;
 type RequestMeta = PartialObjectMeta<CertificateSigningRequest>;
 
 /// Answers the requests for the clusters of one scope until `stop` is cancelled.
-pub(crate) fn requests(
-    scope: &Scope,
-    context: Arc<Context>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
+pub(crate) fn requests(scope: &Scope, context: Arc<Context>, stop: CancellationToken) -> BoxFuture<'static, ()> {
     let mut ours = watcher::Config::default().labels(CLUSTER_LABEL);
     if let Some(namespace) = &scope.0 {
         ours = ours.fields(&format!("spec.signerName={SIGNER_PREFIX}{namespace}"));
@@ -102,12 +98,7 @@ async fn answer(context: &Context, name: &str) -> Result<(), Failure> {
             let status = answered.status.get_or_insert_default();
             status.certificate = Some(ByteString(chain.into_bytes()));
             write(&api, "status", &answered).await?;
-            tracing::info!(
-                user,
-                cluster,
-                role = role.as_str(),
-                "issued a user's certificate"
-            );
+            tracing::info!(user, cluster, role = role.as_str(), "issued a user's certificate");
         }
         Err(refusal) => {
             // The API server does not let an approved request be denied.
@@ -147,8 +138,7 @@ async fn decide(
     let ca = secrets.get_opt(&names.ca()).await;
     let ca = ca.map_err(Failure::api("read the CA's Secret"))?;
     // A Secret that merely has the right name may be the CA of something else.
-    let ca =
-        ca.filter(|s| s.labels().get(CLUSTER_LABEL).map(String::as_str) == Some(names.cluster()));
+    let ca = ca.filter(|s| s.labels().get(CLUSTER_LABEL).map(String::as_str) == Some(names.cluster()));
     let signed = ca.ok_or(Refusal::NoAuthority);
     let signed = signed.and_then(|ca| sign(&ca, open, role, pkcs10));
     Ok(signed.map(|chain| (role, chain)))
@@ -167,12 +157,7 @@ async fn role_of(context: &Context, open: &OpenRequest<'_>) -> Result<Option<Use
     Ok(None)
 }
 
-fn sign(
-    ca: &Secret,
-    open: &OpenRequest<'_>,
-    role: UserRole,
-    pkcs10: &[u8],
-) -> Result<String, Refusal> {
+fn sign(ca: &Secret, open: &OpenRequest<'_>, role: UserRole, pkcs10: &[u8]) -> Result<String, Refusal> {
     let user = WorkloadId {
         cluster: open.names().trust_domain(),
         role: match role {
@@ -205,10 +190,7 @@ async fn write(
     subresource: &str,
     request: &CertificateSigningRequest,
 ) -> Result<CertificateSigningRequest, Failure> {
-    let post = PostParams {
-        field_manager: Some(CONTROLLER.to_owned()),
-        ..PostParams::default()
-    };
+    let post = PostParams { field_manager: Some(CONTROLLER.to_owned()), ..PostParams::default() };
     let name = request.name_any();
     let written = api.replace_subresource(subresource, &name, &post, request);
     let doing = format!("write the request's {subresource}");

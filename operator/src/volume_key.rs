@@ -44,19 +44,12 @@ pub(crate) async fn check(
         None => KeySecret::Missing,
         Some(Err(why)) => KeySecret::Malformed(why.to_string()),
         Some(Ok(keys)) => {
-            let needed = members
-                .iter()
-                .filter_map(|m| m.volume_key_fingerprint.clone());
+            let needed = members.iter().filter_map(|m| m.volume_key_fingerprint.clone());
             KeySecret::Opens(needed.filter(|f| keys.contains(f)).collect())
         }
     };
     let is_mounted = seen.stateful_set.iter().any(|set| mounts(set, &name));
-    Ok(volume_key::check(
-        valid.names(),
-        &secret,
-        is_mounted,
-        &members,
-    ))
+    Ok(volume_key::check(valid.names(), &secret, is_mounted, &members))
 }
 
 /// Creates the Secret if the cluster is new and needs it. Returns whether it did.
@@ -67,14 +60,10 @@ pub(crate) async fn create(
     seen: &Observation,
 ) -> Result<bool, Failure> {
     let observed = &seen.observed;
-    let is_new =
-        seen.stateful_set.is_none() && observed.volumes.is_empty() && !observed.bootstrapped;
+    let is_new = seen.stateful_set.is_none() && observed.volumes.is_empty() && !observed.bootstrapped;
     if !is_new
         || valid.has_own_volume_key()
-        || cluster
-            .annotations()
-            .get(ANNOTATION)
-            .is_some_and(|value| value == "off")
+        || cluster.annotations().get(ANNOTATION).is_some_and(|value| value == "off")
     {
         return Ok(false);
     }
@@ -86,10 +75,7 @@ pub(crate) async fn create(
         data: Some([(VOLUME_KEY_ENTRY.to_owned(), ByteString(key.into()))].into()),
         ..Secret::default()
     };
-    let post = PostParams {
-        field_manager: Some(CONTROLLER.to_owned()),
-        ..PostParams::default()
-    };
+    let post = PostParams { field_manager: Some(CONTROLLER.to_owned()), ..PostParams::default() };
     let created = api.create(&post, &secret).await;
     created.map_err(Failure::api(format!("write Secret {name}")))?;
     Ok(true)

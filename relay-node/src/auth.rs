@@ -13,8 +13,6 @@ pub(crate) mod throttle;
 mod tokens;
 
 /// Checks that `issuers` can serve as trust anchors for client certificates.
-pub(crate) fn check_client_ca(
-    issuers: &[rustls::pki_types::CertificateDer<'static>],
-) -> anyhow::Result<()> {
+pub(crate) fn check_client_ca(issuers: &[rustls::pki_types::CertificateDer<'static>]) -> anyhow::Result<()> {
     client_certificates::ClientCaVerifier::new(issuers).map(drop)
 }

@@ -12,11 +12,7 @@ use sealane_runtime::{
 use sealane_sasl::KeySet;
 use std::{fmt::Display, path::Path};
 
-pub(crate) fn in_file<T>(
-    field: &str,
-    path: &Path,
-    result: Result<T, impl Display>,
-) -> Result<T, ConfigError> {
+pub(crate) fn in_file<T>(field: &str, path: &Path, result: Result<T, impl Display>) -> Result<T, ConfigError> {
     result.map_err(|e| ConfigError::field(field, format!("{}: {e:#}", path.display())))
 }
 
@@ -33,10 +29,7 @@ pub(crate) fn roots(config: &RelayNodeConfig) -> Result<RootCertStore, ConfigErr
 }
 
 /// Returns the trust anchors for connections to the ACME CA.
-pub(crate) fn acme_roots(
-    acme: &AcmeConfig,
-    config: &RelayNodeConfig,
-) -> Result<Roots, ConfigError> {
+pub(crate) fn acme_roots(acme: &AcmeConfig, config: &RelayNodeConfig) -> Result<Roots, ConfigError> {
     let roots = Roots::from(roots(config)?);
     match &acme.ca {
         Some(path) => blame("certificate.acme.ca", roots.with_file(path)),
@@ -91,8 +84,5 @@ pub(crate) fn anchors(resolver: &ResolverConfig) -> Result<TrustAnchors, ConfigE
     };
     let text = in_file(FIELD, path, std::fs::read_to_string(path))?;
     let anchors = resolve::anchors(Some(&text));
-    blame(
-        FIELD,
-        anchors.map_err(|e| format!("{} {e}", path.display())),
-    )
+    blame(FIELD, anchors.map_err(|e| format!("{} {e}", path.display())))
 }

@@ -43,8 +43,7 @@ impl HealthReporter {
         let mut sent: Option<(v1::RelayReport, Instant)> = None;
         loop {
             let report = self.observe().await;
-            let is_known = (sent.as_ref())
-                .is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
+            let is_known = (sent.as_ref()).is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
             if !is_known && client.report(&report).await {
                 sent = Some((report, Instant::now()));
             }
@@ -60,15 +59,8 @@ impl HealthReporter {
             (_, Some(cause)) => (relay_report::Dnssec::Unavailable, cause),
         };
         let policy = self.policy.borrow().clone();
-        let failures = policy.map_or_else(Vec::new, |policy| {
-            self.acceptor.directories.failures(&policy)
-        });
-        let hooks = self
-            .acceptor
-            .inspector
-            .failures()
-            .into_iter()
-            .take(MAX_FAILURES);
+        let failures = policy.map_or_else(Vec::new, |policy| self.acceptor.directories.failures(&policy));
+        let hooks = self.acceptor.inspector.failures().into_iter().take(MAX_FAILURES);
         let hooks = hooks.map(|failure| v1::HookFailure {
             hook: bounded(&failure.hook),
             cause: bounded(&failure.cause),

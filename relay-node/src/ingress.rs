@@ -48,35 +48,18 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// Serves all listeners until `stop`. Connections that are between transactions then get 421, and
 /// the others may finish within the drain timeout.
-pub async fn run(
-    context: Arc<IngressContext>,
-    listeners: Vec<(Listener, TcpListener)>,
-    stop: CancellationToken,
-) {
+pub async fn run(context: Arc<IngressContext>, listeners: Vec<(Listener, TcpListener)>, stop: CancellationToken) {
     let connections = TaskTracker::new();
     let cut = CancellationToken::new();
     let mut accepting = tokio::task::JoinSet::new();
     for (kind, socket) in listeners {
-        let serving = listener::serve(
-            context.clone(),
-            kind,
-            socket,
-            connections.clone(),
-            stop.clone(),
-            cut.clone(),
-        );
+        let serving = listener::serve(context.clone(), kind, socket, connections.clone(), stop.clone(), cut.clone());
         accepting.spawn(serving);
     }
     while accepting.join_next().await.is_some() {}
     connections.close();
-    if timeout(context.drain_timeout, connections.wait())
-        .await
-        .is_err()
-    {
-        tracing::warn!(
-            sessions = connections.len(),
-            "drain timeout: open sessions are cut off"
-        );
+    if timeout(context.drain_timeout, connections.wait()).await.is_err() {
+        tracing::warn!(sessions = connections.len(), "drain timeout: open sessions are cut off");
         cut.cancel();
         connections.wait().await;
     }

@@ -31,11 +31,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let Arguments {
-        config,
-        name,
-        check,
-    } = Arguments::parse();
+    let Arguments { config, name, check } = Arguments::parse();
     let rename = |c: &mut RelayNodeConfig| c.rename(name);
     if check {
         return sealane_runtime::process::check("relay-node", &config, rename, check_files);

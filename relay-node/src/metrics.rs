@@ -123,47 +123,28 @@ sealane_runtime::metric_set! {
 
 impl IngressMetrics {
     pub(crate) fn accepted(&self, listener: &'static str, bytes: u64, took: Duration) {
-        self.accepted
-            .get_or_create(&ListenerLabel { listener })
-            .inc();
-        self.accepted_bytes
-            .get_or_create(&ListenerLabel { listener })
-            .inc_by(bytes);
+        self.accepted.get_or_create(&ListenerLabel { listener }).inc();
+        self.accepted_bytes.get_or_create(&ListenerLabel { listener }).inc_by(bytes);
         self.enqueue_seconds.observe(took.as_secs_f64());
     }
     pub(crate) fn refused(&self, listener: &'static str, why: Refusal) {
-        self.refused
-            .get_or_create(&RefusalLabel {
-                listener,
-                reason: why.as_str(),
-            })
-            .inc();
+        self.refused.get_or_create(&RefusalLabel { listener, reason: why.as_str() }).inc();
     }
     pub(crate) fn opened(&self, listener: &'static str) {
-        self.sessions
-            .get_or_create(&ListenerLabel { listener })
-            .inc();
-        self.open_sessions
-            .get_or_create(&ListenerLabel { listener })
-            .inc();
+        self.sessions.get_or_create(&ListenerLabel { listener }).inc();
+        self.open_sessions.get_or_create(&ListenerLabel { listener }).inc();
     }
     pub(crate) fn closed(&self, listener: &'static str) {
-        self.open_sessions
-            .get_or_create(&ListenerLabel { listener })
-            .dec();
+        self.open_sessions.get_or_create(&ListenerLabel { listener }).dec();
     }
     pub(crate) fn auth_failed(&self, listener: &'static str) {
-        self.auth_failures
-            .get_or_create(&ListenerLabel { listener })
-            .inc();
+        self.auth_failures.get_or_create(&ListenerLabel { listener }).inc();
     }
     /// Counts the result of a check. `check` is the name of a built-in verification or of a
     /// configured hook.
     pub(crate) fn checked(&self, check: &str, result: &'static str) {
         let check = check.to_owned();
-        self.checks
-            .get_or_create(&CheckLabel { check, result })
-            .inc();
+        self.checks.get_or_create(&CheckLabel { check, result }).inc();
     }
     pub(crate) fn unknown(&self) {
         self.unknown.inc();

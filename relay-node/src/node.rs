@@ -44,11 +44,7 @@ pub async fn run(config: RelayNodeConfig) -> anyhow::Result<()> {
     result
 }
 
-async fn serve(
-    config: &RelayNodeConfig,
-    identity: Identity,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
     // Bind and load first, so that a bad port or certificate fails before the relay connects.
     let listeners = Listeners::bind(config).await?;
     let mut registry = Registry::default();
@@ -65,43 +61,19 @@ async fn serve(
     let mut renewal = certificates.renew(config, identity, &cluster, &tasks)?;
 
     // Acceptance, delivery, and what they share.
-    let Services { delivery, channels } =
-        Services::start(config, &cluster, &certificates, &metrics, &tasks)?;
+    let Services { delivery, channels } = Services::start(config, &cluster, &certificates, &metrics, &tasks)?;
     let is_fetched = renewal.is_fetched.clone();
-    tasks.spawn(readiness::run(
-        cluster.clone(),
-        is_fetched,
-        set_ready,
-        stop.clone(),
-    ));
+    tasks.spawn(readiness::run(cluster.clone(), is_fetched, set_ready, stop.clone()));
 
     // The transports: SMTP, and the HTTPS port with the API and the pick-up pages.
     let (tls, acceptor) = (certificates.public, delivery.acceptor.clone());
-    let ingress = Arc::new(IngressContext::new(
-        config,
-        tls.clone(),
-        acceptor,
-        metrics.ingress,
-    )?);
-    tasks.spawn(
-        ingress
-            .tls_refusals()
-            .upload(cluster.transport, tasks.end()),
-    );
+    let ingress = Arc::new(IngressContext::new(config, tls.clone(), acceptor, metrics.ingress)?);
+    tasks.spawn(ingress.tls_refusals().upload(cluster.transport, tasks.end()));
     let api_requests = TaskTracker::new();
     if let Some(socket) = listeners.https {
-        let pickups = config
-            .pickup
-            .url
-            .as_ref()
-            .map(|_| (delivery.pickups.clone(), delivery.acceptor.clone()));
+        let pickups = config.pickup.url.as_ref().map(|_| (delivery.pickups.clone(), delivery.acceptor.clone()));
         let pages = web::router(cluster.policy, pickups);
-        let api = Api::new(
-            config,
-            ingress.clone(),
-            cluster.suppressions,
-            api_requests.clone(),
-        );
+        let api = Api::new(config, ingress.clone(), cluster.suppressions, api_requests.clone());
         let server = HttpsServer::new(config, tls, renewal.challenges, pages).with_api(api);
         tasks.spawn(server.serve(socket, tasks.tracker().clone(), stop.clone()));
     }

@@ -22,9 +22,7 @@ mod revocation_lists;
 mod tests;
 
 pub(crate) use finder::{DiscoveredKeys, KeyFinder};
-pub(crate) use plan::{
-    MessageFacts, OutboundMessage, Plan, ProtectionFailure, RecipientKeys, RewrittenContent,
-};
+pub(crate) use plan::{MessageFacts, OutboundMessage, Plan, ProtectionFailure, RecipientKeys, RewrittenContent};
 
 use crate::memory::{body_cache::BodyCache, budget::Reservation};
 use addressee::Addressee;
@@ -58,12 +56,7 @@ pub(crate) enum Lookup {
 
 impl Lookup {
     fn covers(self, encryption: Encryption) -> bool {
-        encryption
-            >= if self == Self::Required {
-                Encryption::Required
-            } else {
-                Encryption::Preferred
-            }
+        encryption >= if self == Self::Required { Encryption::Required } else { Encryption::Preferred }
     }
 }
 
@@ -129,20 +122,12 @@ impl Protector {
 
     /// Waits for a permit to rewrite a message of `bytes` bytes.
     pub(crate) async fn permit(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let permits = if bytes > MAX_CONCURRENT_BYTES {
-            MAX_CONCURRENT_REWRITES
-        } else {
-            1
-        };
+        let permits = if bytes > MAX_CONCURRENT_BYTES { MAX_CONCURRENT_REWRITES } else { 1 };
         // The semaphore is never closed.
         self.permits.acquire_many(permits).await.ok()
     }
 
-    fn keys(
-        &self,
-        policy: &PolicySnapshot,
-        rule: &ProtectionRule,
-    ) -> Result<Arc<Keys>, ProtectionFailure> {
+    fn keys(&self, policy: &PolicySnapshot, rule: &ProtectionRule) -> Result<Arc<Keys>, ProtectionFailure> {
         let domain = &rule.document().name;
         let keys = self.cache.of(policy.cache_key(), rule);
         keys.map_err(|e| Self::unusable(domain, &e))
@@ -191,21 +176,14 @@ impl Protector {
             return;
         };
         for recipient in &mut outbound.recipients {
-            let Some(Ok(own)) = policy
-                .decrypting_for(&recipient.mailbox, &recipient.owed)
-                .map(|rule| self.keys(policy, rule))
+            let Some(Ok(own)) =
+                policy.decrypting_for(&recipient.mailbox, &recipient.owed).map(|rule| self.keys(policy, rule))
             else {
                 continue;
             };
-            let chosen = keys
-                .choose(recipient, discovered, now)
-                .ok()
-                .map(|keys| keys.fingerprints());
+            let chosen = keys.choose(recipient, discovered, now).ok().map(|keys| keys.fingerprints());
             let names: Vec<_> = recipient.address.names().collect();
-            if own
-                .of_mailbox(&names, now)
-                .make_encryption_futile(chosen.as_deref())
-            {
+            if own.of_mailbox(&names, now).make_encryption_futile(chosen.as_deref()) {
                 recipient.owed.encryption = Encryption::Never;
                 recipient.stays_in_clear = Some(Omission::OwnMailbox);
             }
@@ -222,9 +200,7 @@ impl Protector {
         now: u64,
     ) -> BTreeSet<usize> {
         let keys = self.usable_keys(policy, outbound);
-        keys.map_or_else(BTreeSet::new, |keys| {
-            outbound.pickups(&keys, discovered, now)
-        })
+        keys.map_or_else(BTreeSet::new, |keys| outbound.pickups(&keys, discovered, now))
     }
 
     /// Whether a web page may show `outbound` to its recipients in place of the mail.
@@ -267,21 +243,10 @@ impl Protector {
     }
 
     /// Returns the numbers of the recipients of `outbound` whose required encryption has a key in the policy.
-    pub(crate) fn with_given_keys(
-        &self,
-        policy: &PolicySnapshot,
-        outbound: &OutboundMessage,
-        now: u64,
-    ) -> Vec<u32> {
+    pub(crate) fn with_given_keys(&self, policy: &PolicySnapshot, outbound: &OutboundMessage, now: u64) -> Vec<u32> {
         let keys = self.usable_keys(policy, outbound).unwrap_or_default();
-        let required = outbound
-            .recipients
-            .iter()
-            .filter(|r| r.owed.encryption == Encryption::Required);
-        required
-            .filter(|r| keys.has_key_of(r, now))
-            .map(|r| r.number)
-            .collect()
+        let required = outbound.recipients.iter().filter(|r| r.owed.encryption == Encryption::Required);
+        required.filter(|r| keys.has_key_of(r, now)).map(|r| r.number).collect()
     }
 
     /// Returns the keys of those documents of `outbound` that the policy still has.
@@ -292,11 +257,7 @@ impl Protector {
     ) -> Result<MessageKeys, ProtectionFailure> {
         let mut keys = MessageKeys::default();
         for domain in outbound.recipients.iter().flat_map(|r| &r.owed.documents) {
-            if let Some(rule) = policy
-                .protections()
-                .of(domain)
-                .filter(|_| !keys.0.contains_key(domain))
-            {
+            if let Some(rule) = policy.protections().of(domain).filter(|_| !keys.0.contains_key(domain)) {
                 keys.0.insert(domain.clone(), self.keys(policy, rule)?);
             }
         }
@@ -304,14 +265,8 @@ impl Protector {
     }
 
     /// Returns the keys for `outbound`, or `None` if [`Self::plan`] has none either.
-    fn usable_keys(
-        &self,
-        policy: &PolicySnapshot,
-        outbound: &OutboundMessage,
-    ) -> Option<MessageKeys> {
-        self.message_keys(policy, outbound)
-            .ok()
-            .filter(|keys| !keys.0.is_empty())
+    fn usable_keys(&self, policy: &PolicySnapshot, outbound: &OutboundMessage) -> Option<MessageKeys> {
+        self.message_keys(policy, outbound).ok().filter(|keys| !keys.0.is_empty())
     }
 
     /// Decides how a message is signed and encrypted for the recipients of `outbound`.
@@ -324,29 +279,19 @@ impl Protector {
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
         let (keys, signer) = (self.message_keys(policy, outbound)?, outbound.signer(facts));
-        let own = policy
-            .protections()
-            .of(signer)
-            .filter(|_| outbound.has_signers())
-            .map(|rule| self.keys(policy, rule));
+        let own =
+            policy.protections().of(signer).filter(|_| outbound.has_signers()).map(|rule| self.keys(policy, rule));
         let own = own.transpose()?;
         let mut plan = if keys.0.is_empty() && own.is_none() {
             outbound.plan_without_keys(facts)?
         } else {
             let unusable = |e| Self::unusable(signer.as_str(), &e);
             let author = facts.author(policy);
-            let signers = own
-                .as_ref()
-                .map(|own| own.signers(&author, now))
-                .transpose();
+            let signers = own.as_ref().map(|own| own.signers(&author, now)).transpose();
             let signers: Signers<'_> = signers.map_err(unusable)?.unwrap_or_default();
             let plan = outbound.plan(&keys, signers, facts, discovered, policy, now)?;
             let signature = signers.applied(plan.sign, now).map_err(unusable)?;
-            Plan {
-                signature,
-                author,
-                ..plan
-            }
+            Plan { signature, author, ..plan }
         };
         plan.signer = Some(signer.clone());
         plan.handling = outbound.handling(policy, &plan, &keys, facts, discovered, now);
@@ -361,11 +306,8 @@ impl Protector {
         message: &[u8],
         now: u64,
     ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
-        let Some(rule) = plan
-            .signer
-            .as_ref()
-            .and_then(|signer| policy.protections().of(signer))
-            .filter(|_| plan.sign.is_some())
+        let Some(rule) =
+            plan.signer.as_ref().and_then(|signer| policy.protections().of(signer)).filter(|_| plan.sign.is_some())
         else {
             return Ok(None);
         };
@@ -393,15 +335,11 @@ impl Protector {
             return Ok(signed);
         };
         // The signature, if there is one, has hidden the subject.
-        let format = sealane_content::Format {
-            hides_subject: plan.format.hides_subject && signed.is_none(),
-            ..plan.format
-        };
+        let format =
+            sealane_content::Format { hides_subject: plan.format.hides_subject && signed.is_none(), ..plan.format };
         // Free the unsigned message before encrypting, to limit memory use.
         let message = signed.unwrap_or(message);
         let encrypted = encryption.apply(format, &message);
-        encrypted
-            .map(Some)
-            .map_err(|e| Self::unusable(domain.as_str(), &e))
+        encrypted.map(Some).map_err(|e| Self::unusable(domain.as_str(), &e))
     }
 }

@@ -16,9 +16,7 @@ use crate::{
     queue::lease::{Deferral, Lease, RecipientOutcome},
 };
 use bytes::Bytes;
-use sealane_policy::{
-    DirectoryAnswer, DirectoryQuestion, Listing, PolicySnapshot, parse_with_passwords,
-};
+use sealane_policy::{DirectoryAnswer, DirectoryQuestion, Listing, PolicySnapshot, parse_with_passwords};
 use sealane_smtp::{MailParameters, RcptParameters, server::BodyOutcome};
 use sealane_types::{Mailbox, Reply, ReversePath};
 use sealane_wire::v1;
@@ -26,8 +24,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
 
 /// A directory that is down, unless a test gives its answers.
-const DIRECTORY: &str =
-    "kind: Directory\nname: corp\nurl: ldaps://127.0.0.1:1\nschema: openldap\nbase: dc=law\n---\n";
+const DIRECTORY: &str = "kind: Directory\nname: corp\nurl: ldaps://127.0.0.1:1\nschema: openldap\nbase: dc=law\n---\n";
 
 /// A certificate with its key, as PEM.
 struct Identity {
@@ -47,10 +44,7 @@ impl Identity {
         let name = |address: &&str| rcgen::SanType::Rfc822Name((*address).try_into().unwrap());
         parameters.subject_alt_names = addresses.iter().map(name).collect();
         parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
-        Self {
-            certificate: parameters.self_signed(&key).unwrap().pem(),
-            key: key.serialize_pem(),
-        }
+        Self { certificate: parameters.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
     }
 
     /// Returns the field `sign` of a Protection document.
@@ -123,10 +117,7 @@ impl Queued {
         };
         // A directory may have added the recipient.
         let recipients = &mut history.envelope.as_mut().unwrap().recipients;
-        recipients.resize(
-            recipients.len().max(number as usize + 1),
-            v1::Recipient::default(),
-        );
+        recipients.resize(recipients.len().max(number as usize + 1), v1::Recipient::default());
         sealane_evidence::statement::delivery("", "", "", "", &history, &[], &[])
     }
 }
@@ -152,12 +143,7 @@ impl Relay {
         let (policy, watched) = watch::channel(None);
         let (acceptor, queue) = accept::tests::acceptor(watched.clone(), configure).await;
         let acceptor = Arc::new(acceptor);
-        Self {
-            policy,
-            delivery: OfflineDelivery::new(acceptor.clone(), watched),
-            acceptor,
-            queue,
-        }
+        Self { policy, delivery: OfflineDelivery::new(acceptor.clone(), watched), acceptor, queue }
     }
 
     fn apply(&self, policy: &Arc<PolicySnapshot>) {
@@ -170,11 +156,7 @@ impl Relay {
     }
 
     fn apply_documents(&self, documents: Vec<v1::Document>) -> Arc<PolicySnapshot> {
-        let revision = self
-            .policy
-            .borrow()
-            .as_ref()
-            .map_or(1, |old| old.revision() + 1);
+        let revision = self.policy.borrow().as_ref().map_or(1, |old| old.revision() + 1);
         let policy = Arc::new(PolicySnapshot::new(revision, documents).unwrap());
         self.apply(&policy);
         policy
@@ -182,37 +164,18 @@ impl Relay {
 
     /// Lets the directory `corp` answer that `address` leads to these mailboxes.
     fn list(&self, address: &str, mailboxes: &[&str]) {
-        let question = DirectoryQuestion {
-            directory: "corp".into(),
-            address: address.into(),
-        };
+        let question = DirectoryQuestion { directory: "corp".into(), address: address.into() };
         let answer = DirectoryAnswer::Listed(Arc::new(Listing {
-            mailboxes: mailboxes
-                .iter()
-                .map(|m| Mailbox::parse(m).unwrap())
-                .collect(),
+            mailboxes: mailboxes.iter().map(|m| Mailbox::parse(m).unwrap()).collect(),
             ..Listing::default()
         }));
         let policy = self.policy.borrow().clone().unwrap();
-        self.acceptor
-            .directories
-            .assume(&policy, &question, &answer);
+        self.acceptor.directories.assume(&policy, &question, &answer);
     }
 
     /// Sends a message to `recipients`, each of which is an address and its ORCPT.
-    async fn send(
-        &self,
-        client: Arc<Client>,
-        sender: &str,
-        recipients: &[(String, &str)],
-        content: &str,
-    ) -> Replies {
-        let mut replies = Replies {
-            mail: None,
-            recipients: Vec::new(),
-            end: None,
-            queued: None,
-        };
+    async fn send(&self, client: Arc<Client>, sender: &str, recipients: &[(String, &str)], content: &str) -> Replies {
+        let mut replies = Replies { mail: None, recipients: Vec::new(), end: None, queued: None };
         let (acceptor, sender) = (self.acceptor.clone(), ReversePath::parse(sender).unwrap());
         let begun = Transaction::mail(acceptor, client, sender, MailParameters::default()).await;
         let mut transaction = match begun {
@@ -223,16 +186,9 @@ impl Relay {
             }
         };
         for (address, orcpt) in recipients {
-            let parameters = RcptParameters {
-                orcpt: (*orcpt).to_owned(),
-                ..Default::default()
-            };
-            let added = transaction
-                .rcpt(Mailbox::parse(address).unwrap(), &parameters)
-                .await;
-            replies
-                .recipients
-                .push(added.err().map(|r| r.refused.reply));
+            let parameters = RcptParameters { orcpt: (*orcpt).to_owned(), ..Default::default() };
+            let added = transaction.rcpt(Mailbox::parse(address).unwrap(), &parameters).await;
+            replies.recipients.push(added.err().map(|r| r.refused.reply));
         }
         if replies.recipients.iter().all(Option::is_some) {
             return replies;
@@ -273,15 +229,10 @@ impl Relay {
                 for outcome in outcomes {
                     let (number, before) = (outcome.number, count(&envelope));
                     if let Deferral::Replace(members) = outcome.deferral {
-                        policy
-                            .resolve(&mut envelope, submitter, number, *members)
-                            .unwrap();
+                        policy.resolve(&mut envelope, submitter, number, *members).unwrap();
                         due.extend([number].into_iter().chain(before..count(&envelope)));
                     } else {
-                        others.push((
-                            envelope.recipients[number as usize].mailbox.clone(),
-                            outcome,
-                        ));
+                        others.push((envelope.recipients[number as usize].mailbox.clone(), outcome));
                     }
                 }
             }

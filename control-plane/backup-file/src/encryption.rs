@@ -37,9 +37,7 @@ pub enum OpenError {
     )]
     WrongPassphrase,
     /// The header is malformed, or fails authentication.
-    #[error(
-        "is refused: its age header is damaged or cut off; take another backup, or another copy of this one"
-    )]
+    #[error("is refused: its age header is damaged or cut off; take another backup, or another copy of this one")]
     DamagedHeader,
     /// Deriving the key would take too much memory and time.
     #[error(
@@ -47,9 +45,7 @@ pub enum OpenError {
     )]
     ExcessiveWork(u8),
     /// The file has recipients instead of a passphrase.
-    #[error(
-        "is encrypted to an age key, not with a passphrase: decrypt it with `age --decrypt --identity KEY` first"
-    )]
+    #[error("is encrypted to an age key, not with a passphrase: decrypt it with `age --decrypt --identity KEY` first")]
     EncryptedToKey,
     /// The file is in the text encoding, which allows no random access.
     #[error("is an ASCII-armored age file: decrypt it with `age --decrypt` first")]
@@ -88,28 +84,20 @@ impl Encryption {
     /// Takes a passphrase as [`crate::parse_passphrase`] returns it.
     pub fn new(passphrase: &[u8]) -> Result<Self, PassphraseError> {
         let text = str::from_utf8(passphrase).map_err(|_| PassphraseError::NotText)?;
-        Ok(Self {
-            passphrase: text.into(),
-            work_factor: WORK_FACTOR,
-        })
+        Ok(Self { passphrase: text.into(), work_factor: WORK_FACTOR })
     }
 
     /// Sets the scrypt work factor (log2 of N) of new files. Tests lower it to save time.
     #[must_use]
     pub fn with_work_factor(self, work_factor: u8) -> Self {
-        Self {
-            work_factor,
-            ..self
-        }
+        Self { work_factor, ..self }
     }
 
     /// Writes an age header with a new random file key, and returns the writer for the plaintext.
     pub fn encrypt<W: Write>(&self, file: W) -> io::Result<StreamWriter<W>> {
         let mut recipient = scrypt::Recipient::new(self.passphrase.clone());
         recipient.set_work_factor(self.work_factor);
-        Encryptor::with_recipients(iter::once(&recipient as _))
-            .map_err(io::Error::other)?
-            .wrap_output(file)
+        Encryptor::with_recipients(iter::once(&recipient as _)).map_err(io::Error::other)?.wrap_output(file)
     }
 
     /// Opens an age file, which must be positioned at its start.
@@ -129,9 +117,7 @@ impl Encryption {
 /// Call this before [`Encryption::decrypt`], because the library reads a header of any length.
 pub fn is_encrypted(file: &mut (impl Read + Seek)) -> Result<bool, OpenError> {
     let mut start = Vec::new();
-    file.by_ref()
-        .take(MAX_HEADER_BYTES)
-        .read_to_end(&mut start)?;
+    file.by_ref().take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
     file.rewind()?;
     if start.starts_with(ARMOR_MAGIC) {
         return Err(OpenError::Armored);

@@ -34,10 +34,7 @@ impl OutputFile {
     pub fn create(to: &Path, encryption: Option<Encryption>) -> io::Result<Self> {
         let temp = TempPath::beside(to)?;
         if to.exists() {
-            let exists = format!(
-                "{} exists: name another file, or remove it first",
-                to.display()
-            );
+            let exists = format!("{} exists: name another file, or remove it first", to.display());
             return Err(io::Error::new(ErrorKind::AlreadyExists, exists));
         }
         let file = temp.create()?;
@@ -45,12 +42,7 @@ impl OutputFile {
             None => Sink::Plain(BufWriter::with_capacity(1 << 20, file)),
             Some(encryption) => Sink::Encrypted(encryption.encrypt(file)?, encryption),
         };
-        Ok(Self {
-            to: to.to_owned(),
-            temp,
-            sink,
-            written: 0,
-        })
+        Ok(Self { to: to.to_owned(), temp, sink, written: 0 })
     }
 
     /// Returns the length of the plaintext so far, in bytes.
@@ -72,9 +64,9 @@ impl OutputFile {
                 let new = encryption.encrypt(self.temp.create()?)?;
                 let mut old = std::mem::replace(stream, new).finish()?;
                 old.rewind()?;
-                let plaintext = encryption.decrypt(old).map_err(|error| {
-                    io::Error::other(format!("{} {error}", self.temp.path.display()))
-                })?;
+                let plaintext = encryption
+                    .decrypt(old)
+                    .map_err(|error| io::Error::other(format!("{} {error}", self.temp.path.display())))?;
                 io::copy(&mut plaintext.take(length), stream)?;
             }
         }
@@ -125,14 +117,9 @@ struct TempPath {
 impl TempPath {
     /// Chooses a name in the same directory as `to`, so that the file can be renamed atomically.
     fn beside(to: &Path) -> io::Result<Self> {
-        let name = to
-            .file_name()
-            .ok_or_else(|| io::Error::other("--out needs the name of a file"))?;
+        let name = to.file_name().ok_or_else(|| io::Error::other("--out needs the name of a file"))?;
         let hidden = format!(".{}.{}.part", name.to_string_lossy(), std::process::id());
-        Ok(Self {
-            path: folder(to).join(hidden),
-            renamed: false,
-        })
+        Ok(Self { path: folder(to).join(hidden), renamed: false })
     }
 
     fn create(&self) -> io::Result<File> {
@@ -161,7 +148,5 @@ fn naming(path: &Path) -> impl Fn(io::Error) -> io::Error {
 }
 
 fn folder(path: &Path) -> &Path {
-    path.parent()
-        .filter(|p| !p.as_os_str().is_empty())
-        .unwrap_or_else(|| Path::new("."))
+    path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }

@@ -10,9 +10,7 @@ pub enum PassphraseError {
     #[error("the first line must contain the passphrase")]
     Empty,
     /// The passphrase is binary, but the age format takes text.
-    #[error(
-        "the passphrase of an encrypted backup must be UTF-8 text; `openssl rand -base64 24` generates one"
-    )]
+    #[error("the passphrase of an encrypted backup must be UTF-8 text; `openssl rand -base64 24` generates one")]
     NotText,
 }
 

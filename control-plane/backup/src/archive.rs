@@ -50,20 +50,13 @@ impl Message {
 }
 
 fn inconsistent(group: u32, what: impl ToString) -> BackupError {
-    BackupError::Inconsistent {
-        group,
-        what: what.to_string(),
-    }
+    BackupError::Inconsistent { group, what: what.to_string() }
 }
 
 impl<F: Read + Seek> Archive<F> {
     /// Creates an archive over `file`, which must be the file that `catalog` was read from.
     pub fn new(file: F, catalog: Arc<Catalog>) -> Self {
-        Self {
-            file,
-            catalog,
-            cache: VecDeque::new(),
-        }
+        Self { file, catalog, cache: VecDeque::new() }
     }
 
     /// Returns the index of the backup's groups and frames.
@@ -73,10 +66,7 @@ impl<F: Read + Seek> Archive<F> {
 
     fn group(&self, group: u32) -> Result<&Group, BackupError> {
         let sort_key = usize::try_from(group).unwrap_or(usize::MAX);
-        self.catalog
-            .groups
-            .get(sort_key)
-            .ok_or_else(|| inconsistent(group, "is not in this backup"))
+        self.catalog.groups.get(sort_key).ok_or_else(|| inconsistent(group, "is not in this backup"))
     }
 
     /// Returns the payload of the RECORDS frame at file offset `at`, from the cache if possible.
@@ -97,12 +87,7 @@ impl<F: Read + Seek> Archive<F> {
 
     /// Starts a scan of one table of a group at the key `start`. If `table` is `None`, scans the
     /// bodies.
-    pub fn scan(
-        &self,
-        group: u32,
-        table: Option<Table>,
-        start: &[u8],
-    ) -> Result<Scan, BackupError> {
+    pub fn scan(&self, group: u32, table: Option<Table>, start: &[u8]) -> Result<Scan, BackupError> {
         Ok(Scan {
             group,
             table,
@@ -175,10 +160,7 @@ pub struct Scan {
 
 impl Scan {
     /// Returns the next record, or `None` at the end of the table.
-    pub fn next<F: Read + Seek>(
-        &mut self,
-        archive: &mut Archive<F>,
-    ) -> Result<Option<Row>, BackupError> {
+    pub fn next<F: Read + Seek>(&mut self, archive: &mut Archive<F>) -> Result<Option<Row>, BackupError> {
         while !self.ended {
             let row = rows::next(&mut self.rest).map_err(|what| inconsistent(self.group, what))?;
             let Some(row) = row else {
@@ -211,10 +193,7 @@ pub struct Messages {
 
 impl Messages {
     /// Returns the next message, or `None` at the end of the shard.
-    pub fn next<F: Read + Seek>(
-        &mut self,
-        archive: &mut Archive<F>,
-    ) -> Result<Option<Message>, BackupError> {
+    pub fn next<F: Read + Seek>(&mut self, archive: &mut Archive<F>) -> Result<Option<Message>, BackupError> {
         let Some(row) = self.rows.next(archive)? else {
             return match self.recipients.next(archive)? {
                 None => Ok(None),
@@ -234,21 +213,13 @@ impl Messages {
         for n in 0..recipient_count {
             let number = u16::try_from(n).unwrap_or(u16::MAX).to_be_bytes();
             let row = self.recipients.next(archive)?;
-            let is_expected = |r: &Row| {
-                (r.key.strip_prefix(id.as_bytes().as_slice())).is_some_and(|rest| rest == number)
-            };
-            let row = row.filter(is_expected).ok_or_else(|| {
-                inconsistent(
-                    self.shard,
-                    format!("recipient {n} of message {id} is missing"),
-                )
-            })?;
+            let is_expected =
+                |r: &Row| (r.key.strip_prefix(id.as_bytes().as_slice())).is_some_and(|rest| rest == number);
+            let row = row
+                .filter(is_expected)
+                .ok_or_else(|| inconsistent(self.shard, format!("recipient {n} of message {id} is missing")))?;
             recipients.push(decode(self.shard, &row)?);
         }
-        Ok(Some(Message {
-            id,
-            record,
-            recipients,
-        }))
+        Ok(Some(Message { id, record, recipients }))
     }
 }

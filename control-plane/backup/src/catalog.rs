@@ -57,11 +57,7 @@ impl Catalog {
     /// Reads and verifies all of `input`. Calls `progress` with the number of bytes read so far.
     pub fn read(input: &mut impl Read, mut progress: impl FnMut(u64)) -> Result<Self, BackupError> {
         let preamble = frame::read_preamble(input)?;
-        let mut verifier = Verifier {
-            at: preamble.len() as u64,
-            frames: 0,
-            digest: Sha256::new_with_prefix(preamble),
-        };
+        let mut verifier = Verifier { at: preamble.len() as u64, frames: 0, digest: Sha256::new_with_prefix(preamble) };
         let first = verifier.expect(input, FrameKind::Header, "its header is missing")?;
         let header = decode::<v1::BackupHeader>(&first)?;
         let mut groups = Vec::new();
@@ -79,19 +75,11 @@ impl Catalog {
                     }
                     progress(verifier.at);
                     groups.sort_by_key(|group: &Group| group.position.group);
-                    return Ok(Self {
-                        header,
-                        digest,
-                        bytes: verifier.at,
-                        groups,
-                    });
+                    return Ok(Self { header, digest, bytes: verifier.at, groups });
                 }
                 Some(f) => return Err(damaged(f.at, format!("unexpected {:?} frame", f.kind))),
                 None => {
-                    return Err(damaged(
-                        verifier.at,
-                        "its trailer is missing: it was cut off",
-                    ));
+                    return Err(damaged(verifier.at, "its trailer is missing: it was cut off"));
                 }
             }
         }
@@ -131,16 +119,9 @@ impl Verifier {
         Ok(Some(f))
     }
 
-    fn expect(
-        &mut self,
-        input: &mut impl Read,
-        kind: FrameKind,
-        missing: &str,
-    ) -> Result<Frame, BackupError> {
+    fn expect(&mut self, input: &mut impl Read, kind: FrameKind, missing: &str) -> Result<Frame, BackupError> {
         let at = self.at;
-        self.next(input)?
-            .filter(|f| f.kind == kind)
-            .ok_or_else(|| damaged(at, missing))
+        self.next(input)?.filter(|f| f.kind == kind).ok_or_else(|| damaged(at, missing))
     }
 
     fn trailer(&mut self, input: &mut impl Read, f: &Frame) -> Result<Digest, BackupError> {
@@ -166,24 +147,14 @@ impl Verifier {
         let position = decode::<v1::BackupGroup>(f)?;
         let expected = group_at(header, u32::try_from(number).unwrap_or(u32::MAX));
         if position.group != expected || position.group > header.shards {
-            return Err(damaged(
-                f.at,
-                format!("unexpected group {}", position.group),
-            ));
+            return Err(damaged(f.at, format!("unexpected group {}", position.group)));
         }
-        let mut group = Group {
-            position,
-            records: 0,
-            body_bytes: 0,
-            frames: Vec::new(),
-        };
+        let mut group = Group { position, records: 0, body_bytes: 0, frames: Vec::new() };
         let mut digest = Sha256::new();
         let mut last: Option<Row> = None;
         loop {
             let at = self.at;
-            let f = self
-                .next(input)?
-                .ok_or_else(|| damaged(at, "it ends within a group: it was cut off"))?;
+            let f = self.next(input)?.ok_or_else(|| damaged(at, "it ends within a group: it was cut off"))?;
             progress(self.at);
             match f.kind {
                 FrameKind::Records => {
@@ -206,11 +177,7 @@ impl Verifier {
 impl Group {
     /// Indexes a RECORDS frame and checks that its records are sorted. `last` is the last record of
     /// the previous frame. Returns the last record so far, for the next call.
-    fn index_frame(
-        &mut self,
-        f: &Frame,
-        mut last: Option<Row>,
-    ) -> Result<Option<Row>, BackupError> {
+    fn index_frame(&mut self, f: &Frame, mut last: Option<Row>) -> Result<Option<Row>, BackupError> {
         let mut payload = f.payload.clone();
         let mut first = None;
         while let Some(row) = rows::next(&mut payload).map_err(|what| damaged(f.at, what))? {

@@ -103,12 +103,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
 
     /// Creates a converter that signs nothing, for a volume whose trace keys are damaged.
     pub fn unsigned(scope: Scope<'a>, meta: &'a M) -> Self {
-        Self {
-            scope,
-            meta,
-            keys: TraceKeys::default(),
-            codes: RefCell::default(),
-        }
+        Self { scope, meta, keys: TraceKeys::default(), codes: RefCell::default() }
     }
 
     /// Returns the kind of backup.
@@ -153,12 +148,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
     }
 
     /// Adds the SHA-256 of the body, unless that is damaged.
-    fn message(
-        &self,
-        key: &[u8],
-        value: &Bytes,
-        read_body: &dyn Fn(u64) -> Option<Bytes>,
-    ) -> Option<Vec<u8>> {
+    fn message(&self, key: &[u8], value: &Bytes, read_body: &dyn Fn(u64) -> Option<Bytes>) -> Option<Vec<u8>> {
         let mut m = v1::MessageRecord::decode(value.clone()).ok()?;
         if m.has_pickup_code() {
             let parts = m.body.drain(..).map(|part| part.log_index);
@@ -188,12 +178,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
     }
 
     /// Returns `None` if there is no key to sign with. A message from an earlier backup keeps what it has.
-    fn sign_trace(
-        &self,
-        id: &[u8],
-        entry: &mut v1::EntryRecord,
-        envelope: &v1::Envelope,
-    ) -> Option<()> {
+    fn sign_trace(&self, id: &[u8], entry: &mut v1::EntryRecord, envelope: &v1::Envelope) -> Option<()> {
         let key = self.keys.numbered(entry.relay_trace.as_ref()?.key)?;
         let id = MessageId::from_slice(id).ok()?.to_string();
         field::back_up(self.keys.private(key)?, &id, entry, envelope);
@@ -212,10 +197,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
     fn sealed<R: Message + PartialEq>(&self, public: &R, whole: &R) -> Vec<u8> {
         let mut value = public.encode_to_vec();
         if public != whole {
-            value.extend(sealed_or_omitted(
-                &whole.encode_to_vec(),
-                self.scope.cipher(),
-            ));
+            value.extend(sealed_or_omitted(&whole.encode_to_vec(), self.scope.cipher()));
         }
         value
     }
@@ -265,11 +247,7 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
 
 fn public_half(value: &Bytes) -> Option<Vec<u8>> {
     let key = v1::TraceKeyRecord::decode(value.clone()).ok()?;
-    let public = v1::TraceKeyRecord {
-        public_key: evidence::public_key(&key)?.line(),
-        seed: Bytes::new(),
-        ..key
-    };
+    let public = v1::TraceKeyRecord { public_key: evidence::public_key(&key)?.line(), seed: Bytes::new(), ..key };
     Some(public.encode_to_vec())
 }
 

@@ -28,15 +28,7 @@ pub(crate) enum FrameKind {
 
 impl FrameKind {
     fn of(n: u8) -> Option<Self> {
-        [
-            Self::Header,
-            Self::Group,
-            Self::Records,
-            Self::End,
-            Self::Trailer,
-        ]
-        .into_iter()
-        .find(|k| *k as u8 == n)
+        [Self::Header, Self::Group, Self::Records, Self::End, Self::Trailer].into_iter().find(|k| *k as u8 == n)
     }
 }
 
@@ -52,17 +44,12 @@ pub(crate) struct Frame {
 }
 
 pub(crate) fn damaged(at: u64, what: impl Into<String>) -> BackupError {
-    BackupError::Damaged {
-        at,
-        what: what.into(),
-    }
+    BackupError::Damaged { at, what: what.into() }
 }
 
 /// Encodes a frame. Returns `None` if the payload is longer than [`MAX_FRAME_BYTES`].
 pub(crate) fn encode(kind: FrameKind, payload: &[u8]) -> Option<Vec<u8>> {
-    let length = u32::try_from(payload.len())
-        .ok()
-        .filter(|_| payload.len() <= MAX_FRAME_BYTES)?;
+    let length = u32::try_from(payload.len()).ok().filter(|_| payload.len() <= MAX_FRAME_BYTES)?;
     let mut out = Vec::with_capacity(HEADER_LEN + payload.len() + CRC_LEN);
     out.push(kind as u8);
     out.extend_from_slice(&length.to_be_bytes());
@@ -98,12 +85,7 @@ pub(crate) fn read(input: &mut impl Read, at: u64) -> Result<Option<Frame>, Back
     let kind = FrameKind::of(kind).ok_or_else(|| damaged(at, format!("a frame of kind {kind}")))?;
     let raw = Bytes::from(raw);
     let payload = raw.slice(HEADER_LEN..HEADER_LEN + payload);
-    Ok(Some(Frame {
-        at,
-        kind,
-        payload,
-        raw,
-    }))
+    Ok(Some(Frame { at, kind, payload, raw }))
 }
 
 /// Reads until `raw` holds `want` bytes or the input ends.
@@ -139,9 +121,7 @@ pub(crate) fn read_preamble(input: &mut impl Read) -> Result<[u8; 12], BackupErr
     if !raw.starts_with(MAGIC) {
         return Err(BackupError::NotABackup);
     }
-    let raw: [u8; 12] = raw
-        .try_into()
-        .map_err(|_| damaged(8, "it ends within its version"))?;
+    let raw: [u8; 12] = raw.try_into().map_err(|_| damaged(8, "it ends within its version"))?;
     match u32::from_be_bytes([raw[8], raw[9], raw[10], raw[11]]) {
         1 => Ok(raw),
         version if (LAST_OF_FORMAT_1 + 1..=CLUSTER_VERSION).contains(&version) => Ok(raw),

@@ -25,27 +25,13 @@ impl<'a, F> GroupTables<'a, F> {
 impl<F: Read + Seek> ReadTables for GroupTables<'_, F> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
         let end = [key, &[0]].concat();
-        Ok(self
-            .scan(table, key, &end, 1)?
-            .pop()
-            .map(|(_, value)| value))
+        Ok(self.scan(table, key, &end, 1)?.pop().map(|(_, value)| value))
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
-        let failed = |e: BackupError| TableError {
-            table,
-            reason: e.to_string(),
-        };
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+        let failed = |e: BackupError| TableError { table, reason: e.to_string() };
         let mut archive = self.archive.borrow_mut();
-        let mut scan = archive
-            .scan(self.group, Some(table), start)
-            .map_err(failed)?;
+        let mut scan = archive.scan(self.group, Some(table), start).map_err(failed)?;
         let mut rows = Vec::new();
         while rows.len() < limit
             && let Some(row) = scan.next(&mut archive).map_err(failed)?

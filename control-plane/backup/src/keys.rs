@@ -58,10 +58,7 @@ impl BackupCipher {
     /// Parses the output of [`Self::to_bytes`]. Returns `None` if the length is wrong.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (salt, secret) = bytes.split_first_chunk()?;
-        Some(Self {
-            salt: *salt,
-            secret: secret.try_into().ok()?,
-        })
+        Some(Self { salt: *salt, secret: secret.try_into().ok()? })
     }
 
     /// Returns what the header of a backup of all records has as `sealed_probe`.
@@ -83,14 +80,8 @@ impl BackupCipher {
             Some(PrivateKeys::Sealed(sealed)) => match cipher {
                 Some(cipher) => cipher.open(&sealed).map(Bytes::from),
                 None => {
-                    let suffix = v1::KeysOfDocument {
-                        sealed,
-                        left_out: false,
-                    };
-                    Some(
-                        row.value
-                            .slice(..row.value.len().checked_sub(suffix.encoded_len())?),
-                    )
+                    let suffix = v1::KeysOfDocument { sealed, left_out: false };
+                    Some(row.value.slice(..row.value.len().checked_sub(suffix.encoded_len())?))
                 }
             },
             _ => Some(row.value.clone()),
@@ -114,9 +105,7 @@ impl BackupCipher {
         let associated_data = Aad::empty();
         let mut ciphertext_and_tag = plaintext.to_vec();
         let cipher = self.cipher()?;
-        cipher
-            .seal_in_place_append_tag(nonce, associated_data, &mut ciphertext_and_tag)
-            .ok()?;
+        cipher.seal_in_place_append_tag(nonce, associated_data, &mut ciphertext_and_tag).ok()?;
         Some([&self.salt[..], &nonce_bytes, &ciphertext_and_tag].concat())
     }
 
@@ -128,9 +117,7 @@ impl BackupCipher {
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let associated_data = Aad::empty();
         let cipher = self.cipher()?;
-        let plaintext = cipher
-            .open_in_place(nonce, associated_data, &mut buffer)
-            .ok()?;
+        let plaintext = cipher.open_in_place(nonce, associated_data, &mut buffer).ok()?;
         Some(plaintext.to_vec())
     }
 }
@@ -163,10 +150,7 @@ pub(crate) fn without_acme_keys(stored: &[u8], seal: Option<&BackupCipher>) -> O
 /// Returns an encoded `KeysOfDocument`.
 pub(crate) fn sealed_or_omitted(stored: &[u8], seal: Option<&BackupCipher>) -> Vec<u8> {
     let sealed = seal.and_then(|seal| seal.seal(stored));
-    let keys = v1::KeysOfDocument {
-        left_out: sealed.is_none(),
-        sealed: sealed.unwrap_or_default().into(),
-    };
+    let keys = v1::KeysOfDocument { left_out: sealed.is_none(), sealed: sealed.unwrap_or_default().into() };
     keys.encode_to_vec()
 }
 
@@ -227,10 +211,7 @@ mod tests {
         v1::Document {
             kind: Some(Kind::DkimKey(v1::DkimKeyDocument {
                 name: "a.example".into(),
-                keys: vec![v1::DkimKey {
-                    private_key: private_key.into(),
-                    ..Default::default()
-                }],
+                keys: vec![v1::DkimKey { private_key: private_key.into(), ..Default::default() }],
                 ..Default::default()
             })),
         }
@@ -248,26 +229,18 @@ mod tests {
         let value: Bytes = without_private_keys(&stored, Some(&sent)).unwrap().into();
         assert!(has_secret(&stored) && !has_secret(&value));
         assert_eq!(v1::Document::decode(value.clone()).unwrap(), key(""));
-        let PrivateKeys::Sealed(sealed) = keys(&value) else {
-            panic!("{value:?}")
-        };
+        let PrivateKeys::Sealed(sealed) = keys(&value) else { panic!("{value:?}") };
         let all = [&sealed, &sealed];
         let both = Some(vec![key("SECRET"), key("SECRET")]);
         assert_eq!(decrypt_documents(&all, b"horse"), both);
         assert_eq!(decrypt_documents(&all, b"house"), None);
-        assert_eq!(
-            decrypt_documents(&[&Bytes::from_static(b"short")], b"horse"),
-            None
-        );
+        assert_eq!(decrypt_documents(&[&Bytes::from_static(b"short")], b"horse"), None);
     }
 
     #[test]
     fn acme_keys_are_sealed_or_omitted() {
         let record = v1::AcmeRecord {
-            keys: Some(v1::AcmeKeys {
-                account: "SECRET".into(),
-                certificate: "SECRET".into(),
-            }),
+            keys: Some(v1::AcmeKeys { account: "SECRET".into(), certificate: "SECRET".into() }),
             state: None,
         };
         let stored = record.encode_to_vec();
@@ -276,9 +249,7 @@ mod tests {
         let seal = BackupCipher::new(b"horse", [7; SALT_LEN]).unwrap();
         let value: Bytes = without_acme_keys(&stored, Some(&seal)).unwrap().into();
         assert!(!has_secret(&omitted) && !has_secret(&value));
-        let PrivateKeys::Sealed(sealed) = keys(&value) else {
-            panic!("{value:?}")
-        };
+        let PrivateKeys::Sealed(sealed) = keys(&value) else { panic!("{value:?}") };
         assert_eq!(decrypt_acme(&sealed, b"horse"), Some(record));
     }
 

@@ -42,8 +42,7 @@ pub use export::{Exporter, Scope};
 pub use frame::MAX_FRAME_BYTES;
 pub use group_tables::GroupTables;
 pub use keys::{
-    ACME_NAME, BackupCipher, PrivateKeys, SALT_LEN, decrypt_acme, decrypt_documents, keys,
-    without_private_keys,
+    ACME_NAME, BackupCipher, PrivateKeys, SALT_LEN, decrypt_acme, decrypt_documents, keys, without_private_keys,
 };
 pub use rows::Row;
 pub use sealane_state_machine::cluster::acme::KEY as ACME_KEY;
@@ -77,9 +76,7 @@ pub enum BackupError {
     #[error("this is no Sealane backup: it does not begin with SEALBKUP")]
     NotABackup,
     /// The file has an unsupported format version.
-    #[error(
-        "version {0} of the backup format is not known here: restore it with the software that made it"
-    )]
+    #[error("version {0} of the backup format is not known here: restore it with the software that made it")]
     Version(u32),
     /// The file is corrupt or truncated. No part of it may be used.
     #[error("the backup is damaged at byte {at}: {what}")]

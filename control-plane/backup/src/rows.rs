@@ -54,9 +54,7 @@ pub(crate) fn next(payload: &mut Bytes) -> Result<Option<Row>, String> {
         n => Some(Table::from_number(n).ok_or_else(|| format!("a record of table {n}"))?),
     };
     let mut field = || {
-        let length = payload
-            .try_get_u32()
-            .map_err(|_| "a record without length")?;
+        let length = payload.try_get_u32().map_err(|_| "a record without length")?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if length > payload.len() {
             return Err("a record longer than its frame");

@@ -32,21 +32,13 @@ fn digest_of(records: &Records) -> Vec<u8> {
 }
 
 fn group(writer: &mut Writer<Vec<u8>>, number: u32, records: &Records, per_frame: usize) {
-    let position = v1::BackupGroup {
-        group: number,
-        term: 2,
-        index: 300,
-    };
+    let position = v1::BackupGroup { group: number, term: 2, index: 300 };
     writer.group(&position).unwrap();
     for batch in records.chunks(per_frame) {
-        let batch = batch
-            .iter()
-            .map(|(t, k, v)| (*t, k.as_slice(), v.as_slice()));
+        let batch = batch.iter().map(|(t, k, v)| (*t, k.as_slice(), v.as_slice()));
         writer.records(batch).unwrap();
     }
-    writer
-        .end_group(records.len() as u64, &digest_of(records))
-        .unwrap();
+    writer.end_group(records.len() as u64, &digest_of(records)).unwrap();
 }
 
 fn write(groups: &[Records], per_frame: usize) -> Vec<u8> {
@@ -72,46 +64,26 @@ fn recipient_key(id: MessageId, n: u16) -> Vec<u8> {
 
 /// Returns the records of shard 1: two messages, of which the second has a body in two chunks.
 fn shard() -> Records {
-    let mailbox = |m: &str| v1::Recipient {
-        mailbox: m.into(),
-        ..Default::default()
-    };
+    let mailbox = |m: &str| v1::Recipient { mailbox: m.into(), ..Default::default() };
     let record = |parts: &[(u64, u32)], to: &[&str]| {
         let m = v1::MessageRecord {
-            envelope: Some(v1::Envelope {
-                recipients: to.iter().map(|m| mailbox(m)).collect(),
-                ..Default::default()
-            }),
+            envelope: Some(v1::Envelope { recipients: to.iter().map(|m| mailbox(m)).collect(), ..Default::default() }),
             body: parts
                 .iter()
-                .map(|(log_index, length)| v1::BodyPart {
-                    log_index: *log_index,
-                    length: *length,
-                })
+                .map(|(log_index, length)| v1::BodyPart { log_index: *log_index, length: *length })
                 .collect(),
             ..Default::default()
         };
         m.encode_to_vec()
     };
     let attempts = |attempts| {
-        let r = v1::RecipientRecord {
-            attempts,
-            ..Default::default()
-        };
+        let r = v1::RecipientRecord { attempts, ..Default::default() };
         r.encode_to_vec()
     };
     let body = |n: u64| n.to_be_bytes().to_vec();
     vec![
-        (
-            1,
-            id(1).as_bytes().to_vec(),
-            record(&[(3, 5)], &["a@b.example"]),
-        ),
-        (
-            1,
-            id(2).as_bytes().to_vec(),
-            record(&[(4, 2), (9, 3)], &["a@b.example", "c@d.example"]),
-        ),
+        (1, id(1).as_bytes().to_vec(), record(&[(3, 5)], &["a@b.example"])),
+        (1, id(2).as_bytes().to_vec(), record(&[(4, 2), (9, 3)], &["a@b.example", "c@d.example"])),
         (2, recipient_key(id(1), 0), attempts(7)),
         (2, recipient_key(id(2), 0), attempts(1)),
         (2, recipient_key(id(2), 1), attempts(2)),
@@ -133,10 +105,7 @@ fn messages(bytes: Vec<u8>) -> Result<Vec<(Message, Vec<Bytes>)>, BackupError> {
     let mut out = Vec::new();
     while let Some(m) = all.next(&mut archive)? {
         let parts = m.parts();
-        let body = parts
-            .iter()
-            .map(|p| archive.read_chunk(m.id, p))
-            .collect::<Result<_, _>>()?;
+        let body = parts.iter().map(|p| archive.read_chunk(m.id, p)).collect::<Result<_, _>>()?;
         out.push((m, body));
     }
     Ok(out)
@@ -147,16 +116,11 @@ fn messages_are_found_with_recipients_and_bodies_however_they_are_framed() {
     for per_frame in 1..12 {
         let bytes = write(&[Vec::new(), shard()], per_frame);
         let found = messages(bytes).unwrap();
-        let [(first, one), (second, two)] = &found[..] else {
-            panic!("{found:?}")
-        };
+        let [(first, one), (second, two)] = &found[..] else { panic!("{found:?}") };
         assert_eq!((first.id, second.id), (id(1), id(2)));
         let attempts = |m: &Message| m.recipients.iter().map(|r| r.attempts).collect::<Vec<_>>();
         assert_eq!((attempts(first), attempts(second)), (vec![7], vec![1, 2]));
-        assert_eq!(
-            (one.concat(), two.concat()),
-            (b"hello".to_vec(), b"world".to_vec())
-        );
+        assert_eq!((one.concat(), two.concat()), (b"hello".to_vec(), b"world".to_vec()));
     }
 }
 
@@ -168,10 +132,7 @@ fn one_flipped_byte_anywhere_is_refused() {
         for bits in [1, 0x80, 0xff] {
             let mut flipped = whole.clone();
             flipped[at] ^= bits;
-            assert!(
-                read(&flipped).is_err(),
-                "byte {at} ^ {bits:#x} was not noticed"
-            );
+            assert!(read(&flipped).is_err(), "byte {at} ^ {bits:#x} was not noticed");
         }
     }
 }
@@ -217,23 +178,13 @@ fn an_oversized_frame_a_wrong_magic_and_a_newer_version_are_refused() {
     let mut bytes = frame::preamble(0).to_vec();
     bytes.push(1);
     bytes.extend_from_slice(&u32::MAX.to_be_bytes());
-    assert!(matches!(
-        read(&bytes),
-        Err(BackupError::Damaged { at: 12, .. })
-    ));
-    assert_eq!(
-        read(b"PK\x03\x04 something else"),
-        Err(BackupError::NotABackup)
-    );
+    assert!(matches!(read(&bytes), Err(BackupError::Damaged { at: 12, .. })));
+    assert_eq!(read(b"PK\x03\x04 something else"), Err(BackupError::NotABackup));
     let mut newer = small();
     newer[11] = 2;
     assert_eq!(read(&newer), Err(BackupError::Version(2)));
     let ours = sealane_state_machine::cluster_version::CLUSTER_VERSION;
-    for (cluster_version, expected) in [
-        (8, Ok(1)),
-        (ours, Ok(ours)),
-        (ours + 1, Err(BackupError::Version(ours + 1))),
-    ] {
+    for (cluster_version, expected) in [(8, Ok(1)), (ours, Ok(ours)), (ours + 1, Err(BackupError::Version(ours + 1)))] {
         let read = frame::read_preamble(&mut &frame::preamble(cluster_version)[..]);
         assert_eq!(read.map(|raw| u32::from(raw[11])), expected);
     }
@@ -245,9 +196,7 @@ fn ending_a_group_requires_the_leaders_count_and_digest() {
     for (count, digest) in [(8, digest_of(&records)), (9, vec![0; 32])] {
         let mut writer = Writer::new(Vec::new(), &header(0)).unwrap();
         writer.group(&v1::BackupGroup::default()).unwrap();
-        let rows = records
-            .iter()
-            .map(|(t, k, v)| (*t, k.as_slice(), v.as_slice()));
+        let rows = records.iter().map(|(t, k, v)| (*t, k.as_slice(), v.as_slice()));
         writer.records(rows).unwrap();
         assert!(writer.end_group(count, &digest).is_err());
     }
@@ -258,15 +207,8 @@ fn an_interrupted_group_can_be_rewound_and_rewritten() {
     let mut writer = Writer::new(Vec::new(), &header(1)).unwrap();
     group(&mut writer, 0, &vec![(8, Vec::new(), vec![0; 8])], 2);
     let mark = writer.mark();
-    writer
-        .group(&v1::BackupGroup {
-            group: 1,
-            ..Default::default()
-        })
-        .unwrap();
-    writer
-        .records([(1, b"half".as_slice(), b"".as_slice())])
-        .unwrap();
+    writer.group(&v1::BackupGroup { group: 1, ..Default::default() }).unwrap();
+    writer.records([(1, b"half".as_slice(), b"".as_slice())]).unwrap();
     let out = writer.rewind(&mark);
     out.truncate(usize::try_from(mark.offset()).unwrap());
     group(&mut writer, 1, &shard(), 2);
@@ -276,14 +218,7 @@ fn an_interrupted_group_can_be_rewound_and_rewritten() {
 #[test]
 fn a_backup_without_all_its_groups_cannot_be_finished() {
     let mut writer = Writer::new(Vec::new(), &header(1)).unwrap();
-    assert!(
-        writer
-            .group(&v1::BackupGroup {
-                group: 1,
-                ..Default::default()
-            })
-            .is_err()
-    );
+    assert!(writer.group(&v1::BackupGroup { group: 1, ..Default::default() }).is_err());
     group(&mut writer, 0, &Vec::new(), 1);
     assert!(writer.finish().is_err());
 }
@@ -295,10 +230,7 @@ fn missing_records_are_reported_as_inconsistent() {
         let mut records = shard();
         records.remove(missing);
         let found = messages(write(&[Vec::new(), records], 3));
-        assert!(
-            matches!(found, Err(BackupError::Inconsistent { group: 1, .. })),
-            "{missing}: {found:?}"
-        );
+        assert!(matches!(found, Err(BackupError::Inconsistent { group: 1, .. })), "{missing}: {found:?}");
     }
 }
 
@@ -311,14 +243,9 @@ fn the_backup_format_matches_the_golden_bytes() {
 const GOLDEN: &str = "5345414c424b55500000000101000000130a03632d31120163200328053205302e312e30bc748a2f0200000005100218ac02e303e7cb030000000b08000000016b0000000176d394ad0d040000002800000000000000019de6f58beeac523cbf9dedcfc780cabf52ba43208684922bd1539f82279615ee825703a605000000280000000000000004a6d0710d15ec93e5e19057b18f8d9ff03bc298423541c8dd1a7095c8a6461029dc8b5b5f";
 
 fn records() -> impl Strategy<Value = Records> {
-    let row = (
-        0u8..10,
-        prop::collection::vec(any::<u8>(), 0..20),
-        prop::collection::vec(any::<u8>(), 0..200),
-    );
+    let row = (0u8..10, prop::collection::vec(any::<u8>(), 0..20), prop::collection::vec(any::<u8>(), 0..200));
     prop::collection::vec(row, 0..30).prop_map(|mut all| {
-        let sort_key =
-            |r: &(u8, Vec<u8>, Vec<u8>)| (if r.0 == 0 { u8::MAX } else { r.0 }, r.1.clone());
+        let sort_key = |r: &(u8, Vec<u8>, Vec<u8>)| (if r.0 == 0 { u8::MAX } else { r.0 }, r.1.clone());
         all.sort_by_key(sort_key);
         all.dedup_by_key(|r| sort_key(r));
         all

@@ -44,12 +44,7 @@ impl<W: Write> Writer<W> {
     pub fn new(out: W, header: &v1::BackupHeader) -> Result<Self, BackupError> {
         let mut writer = Self {
             out,
-            mark: RewindPoint {
-                at: 0,
-                frames: 0,
-                digest: Sha256::new(),
-                next: 0,
-            },
+            mark: RewindPoint { at: 0, frames: 0, digest: Sha256::new(), next: 0 },
             header: header.clone(),
             group: None,
         };
@@ -77,10 +72,7 @@ impl<W: Write> Writer<W> {
     pub fn group(&mut self, group: &v1::BackupGroup) -> Result<(), BackupError> {
         let is_next = group.group == group_at(&self.header, self.mark.next);
         if self.group.is_some() || !is_next || group.group > self.header.shards {
-            return Err(write_error(format!(
-                "group {} is not the next one",
-                group.group
-            )));
+            return Err(write_error(format!("group {} is not the next one", group.group)));
         }
         self.group = Some((0, Sha256::new()));
         self.frame(FrameKind::Group, &group.encode_to_vec())
@@ -96,8 +88,7 @@ impl<W: Write> Writer<W> {
         let mut payload = Vec::new();
         let mut number = 0;
         for (table, key, value) in records {
-            rows::encode(&mut payload, table, key, value)
-                .ok_or_else(|| write_error("a record of more than 4 GiB"))?;
+            rows::encode(&mut payload, table, key, value).ok_or_else(|| write_error("a record of more than 4 GiB"))?;
             number += 1;
         }
         let Some((count, digest)) = &mut self.group else {
@@ -148,10 +139,7 @@ impl<W: Write> Writer<W> {
     /// backup.
     pub fn finish(mut self) -> Result<(W, Digest), BackupError> {
         if self.group.is_some() || self.mark.next != self.header.shards.saturating_add(1) {
-            return Err(write_error(format!(
-                "{} groups are missing",
-                self.header.shards + 1 - self.mark.next
-            )));
+            return Err(write_error(format!("{} groups are missing", self.header.shards + 1 - self.mark.next)));
         }
         let digest: Digest = self.mark.digest.clone().finalize().into();
         let payload = [self.mark.frames.to_be_bytes().as_slice(), &digest].concat();

@@ -17,9 +17,7 @@ pub const RESTORE_POLICY: &str = "/sealane.v1.Backup/RestoreCluster";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sealane_runtime::identity::Role::{
-        self, Admin, Backup, Control, Helpdesk, Operator, Relay, Viewer,
-    };
+    use sealane_runtime::identity::Role::{self, Admin, Backup, Control, Helpdesk, Operator, Relay, Viewer};
 
     const ROLES: &[(&str, &[Role])] = TABLE.roles;
 
@@ -57,18 +55,8 @@ mod tests {
     /// may do everything that a viewer may.
     #[test]
     fn a_viewer_only_looks() {
-        const QUESTIONS: [&str; 7] = [
-            "Cluster",
-            "Find",
-            "Get",
-            "History",
-            "List",
-            "Show",
-            "Summarize",
-        ];
-        let looks = |method: &str| {
-            method == "OpenEvidence" || QUESTIONS.iter().any(|word| method.starts_with(word))
-        };
+        const QUESTIONS: [&str; 7] = ["Cluster", "Find", "Get", "History", "List", "Show", "Summarize"];
+        let looks = |method: &str| method == "OpenEvidence" || QUESTIONS.iter().any(|word| method.starts_with(word));
         for (path, roles) in ROLES {
             let method = path.rsplit('/').next().unwrap_or_default();
             if roles.contains(&Viewer) {
@@ -101,22 +89,15 @@ mod tests {
         let may: Vec<&str> = rules.map(|(path, _)| *path).collect();
         assert_eq!(
             may,
-            [
-                "/sealane.v1.Admin/ListNodes",
-                "/sealane.v1.Backup/Export",
-                "/sealane.v1.Pki/ListRevokedNodes"
-            ]
+            ["/sealane.v1.Admin/ListNodes", "/sealane.v1.Backup/Export", "/sealane.v1.Pki/ListRevokedNodes"]
         );
     }
 
     /// The Kubernetes operator manages nodes and policy, and has no access to mail.
     #[test]
     fn an_operator_reaches_nodes_and_policy_and_no_mail() {
-        let may: Vec<&str> = ROLES
-            .iter()
-            .filter(|(_, roles)| roles.contains(&Operator))
-            .map(|(path, _)| *path)
-            .collect();
+        let may: Vec<&str> =
+            ROLES.iter().filter(|(_, roles)| roles.contains(&Operator)).map(|(path, _)| *path).collect();
         assert_eq!(
             may,
             [

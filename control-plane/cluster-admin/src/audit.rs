@@ -20,22 +20,14 @@ impl Cluster {
                 let call = client.list_audit(v1::ListAuditRequest { group, after });
                 let page = within(NODE_TIMEOUT, call).await;
                 let page = page.map_err(|status| unreached_node(&node.address, &status));
-                let entries = page
-                    .map_err(|node| CallError::Unreachable(vec![node]))?
-                    .entries;
+                let entries = page.map_err(|node| CallError::Unreachable(vec![node]))?.entries;
                 let Some(last) = entries.last() else { break };
                 after = last.index;
-                records.extend(entries.into_iter().map(|entry| Record {
-                    group,
-                    entry: Some(entry),
-                }));
+                records.extend(entries.into_iter().map(|entry| Record { group, entry: Some(entry) }));
                 keep_latest(&mut records, limit);
             }
         }
-        Ok(v1::AuditTrail {
-            records,
-            gaps: Some(gaps),
-        })
+        Ok(v1::AuditTrail { records, gaps: Some(gaps) })
     }
 }
 

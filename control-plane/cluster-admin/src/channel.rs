@@ -50,16 +50,12 @@ impl NodeChannel {
             self.send(request).map(|response| {
                 let response = response?;
                 // Behind a load balancer, a new connection may lead to an older node.
-                let refuses_caller = matches!(
-                    code(response.headers()),
-                    Some(Code::Unauthenticated | Code::PermissionDenied)
-                );
+                let refuses_caller =
+                    matches!(code(response.headers()), Some(Code::Unauthenticated | Code::PermissionDenied));
                 if refuses_caller || response.headers().contains_key(NODE_KEY) {
                     return Ok(response);
                 }
-                Err(Status::unavailable(
-                    "the node that was asked runs an older version, which does not forward calls",
-                ))
+                Err(Status::unavailable("the node that was asked runs an older version, which does not forward calls"))
             })
         })
     }
@@ -136,10 +132,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_answer_of_an_older_node_is_not_taken_for_that_of_the_target() {
-        assert_eq!(
-            answered_by(new_node(&[1, 2]).through_to(2)).await.unwrap(),
-            2
-        );
+        assert_eq!(answered_by(new_node(&[1, 2]).through_to(2)).await.unwrap(), 2);
         let error = answered_by(old_node(1).through_to(2)).await.unwrap_err();
         assert_eq!(error.code(), Code::Unavailable);
         let viewer = answered_by(refusing(Code::PermissionDenied).through_to(2));
@@ -149,21 +142,11 @@ mod tests {
     #[tokio::test]
     async fn an_older_or_dead_peer_is_unavailable_and_a_revocation_is_final() {
         for (peer, code, text) in [
-            (
-                refusing(Code::PermissionDenied),
-                Code::Unavailable,
-                "node 2 runs an older version",
-            ),
-            (
-                dead(),
-                Code::Unavailable,
-                "node 1 cannot reach node 2: refused",
-            ),
+            (refusing(Code::PermissionDenied), Code::Unavailable, "node 2 runs an older version"),
+            (dead(), Code::Unavailable, "node 1 cannot reach node 2: refused"),
             (refusing(Code::Unauthenticated), Code::Unauthenticated, "no"),
         ] {
-            let error = answered_by(peer.forwarding(1, 2, |_| {}))
-                .await
-                .unwrap_err();
+            let error = answered_by(peer.forwarding(1, 2, |_| {})).await.unwrap_err();
             assert_eq!(error.code(), code);
             assert!(error.message().starts_with(text), "{error}");
         }

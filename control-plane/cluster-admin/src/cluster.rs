@@ -56,11 +56,7 @@ impl Cluster {
     }
 
     /// Makes `call` on all nodes at once, and waits up to `timeout` for them.
-    pub async fn ask_all<T, F>(
-        &self,
-        timeout: Duration,
-        call: impl Fn(NodeChannel) -> F,
-    ) -> Answers<T>
+    pub async fn ask_all<T, F>(&self, timeout: Duration, call: impl Fn(NodeChannel) -> F) -> Answers<T>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
@@ -124,10 +120,7 @@ where
 }
 
 pub(crate) fn is_transient(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled
-    )
+    matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled)
 }
 
 pub(crate) async fn within<T>(
@@ -141,10 +134,7 @@ pub(crate) async fn within<T>(
 }
 
 pub(crate) fn unreached_node(address: &str, status: &Status) -> v1::UnreachedNode {
-    v1::UnreachedNode {
-        address: address.to_owned(),
-        cause: cause(status),
-    }
+    v1::UnreachedNode { address: address.to_owned(), cause: cause(status) }
 }
 
 /// Returns the text of the innermost error, which tonic wraps in several layers.

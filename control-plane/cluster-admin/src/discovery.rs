@@ -70,9 +70,7 @@ async fn find(
     match first {
         Either::Left((Ok(channel), _)) | Either::Right((Ok(channel), _)) => Ok(channel),
         Either::Left((Err(theirs), direct)) => direct.await.map_err(|ours| theirs.unwrap_or(ours)),
-        Either::Right((Err(ours), forwarded)) => {
-            forwarded.await.map_err(|theirs| theirs.unwrap_or(ours))
-        }
+        Either::Right((Err(ours), forwarded)) => forwarded.await.map_err(|theirs| theirs.unwrap_or(ours)),
     }
 }
 
@@ -103,10 +101,7 @@ async fn probe(
     mut request: Request<v1::ClusterStatusRequest>,
 ) -> Result<NodeChannel, Option<Status>> {
     request.metadata_mut().insert(NODE_KEY, target.into());
-    match AdminClient::new(entry.clone())
-        .cluster_status(request)
-        .await
-    {
+    match AdminClient::new(entry.clone()).cluster_status(request).await {
         Ok(reply) if reply.metadata().contains_key(NODE_KEY) => Ok(entry.through_to(target)),
         // An older node does not forward, but it may be the target under another address.
         Ok(reply) if reply.get_ref().answered_by == target => Ok(entry),
@@ -127,18 +122,10 @@ mod tests {
         let never = || NodeChannel::from_fn(|_| async { unreachable!("needlessly dialled") });
         for (case, entries, direct) in [
             ("forwarded", vec![new_node(&[1, 2])], never()),
-            (
-                "by the second entry",
-                vec![hanging(), new_node(&[2, 3])],
-                never(),
-            ),
+            ("by the second entry", vec![hanging(), new_node(&[2, 3])], never()),
             ("an old entry is the target", vec![old_node(2)], never()),
             ("an old entry", vec![old_node(1)], old_node(2)),
-            (
-                "an old or cut-off target",
-                vec![new_node(&[1])],
-                old_node(2),
-            ),
+            ("an old or cut-off target", vec![new_node(&[1])], old_node(2)),
             ("an entry hangs", vec![hanging()], old_node(2)),
         ] {
             let found = answered_by(NodeChannel::discover(2, entries, direct)).await;
@@ -166,10 +153,7 @@ mod tests {
             let channel = shared.acting_for(&person.parse().unwrap());
             assert_eq!(answered_by(channel).await.unwrap(), 2);
         }
-        assert_eq!(
-            *named.lock().unwrap(),
-            ["admin/ann", "admin/ann", "viewer/bob"]
-        );
+        assert_eq!(*named.lock().unwrap(), ["admin/ann", "admin/ann", "viewer/bob"]);
     }
 
     #[tokio::test]

@@ -17,24 +17,17 @@ impl Cluster {
     pub async fn failing_routes(&self) -> Result<v1::FailingRoutes, CallError> {
         let mut survey = self.reach().await?;
         let (routes, examined) = merge_failing_routes(survey.ask_again(ask).await?);
-        Ok(v1::FailingRoutes {
-            routes,
-            gaps: Some(survey.gaps(&[], examined)),
-        })
+        Ok(v1::FailingRoutes { routes, gaps: Some(survey.gaps(&[], examined)) })
     }
 }
 
 async fn ask(channel: NodeChannel) -> Result<Response<v1::ListFailingRoutesReply>, Status> {
     let mut client = AdminClient::new(channel);
-    client
-        .list_failing_routes(v1::ListFailingRoutesRequest {})
-        .await
+    client.list_failing_routes(v1::ListFailingRoutesRequest {}).await
 }
 
 /// Returns the routes of all nodes, those with the most mail first, and the shards that they cover.
-pub fn merge_failing_routes(
-    replies: Vec<v1::ListFailingRoutesReply>,
-) -> (Vec<v1::FailingRoute>, BTreeSet<u32>) {
+pub fn merge_failing_routes(replies: Vec<v1::ListFailingRoutesReply>) -> (Vec<v1::FailingRoute>, BTreeSet<u32>) {
     let mut routes: BTreeMap<_, v1::FailingRoute> = BTreeMap::new();
     let mut examined = BTreeSet::new();
     for reply in replies {

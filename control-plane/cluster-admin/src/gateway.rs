@@ -63,16 +63,10 @@ impl Gateway {
         let gateway = Arc::new(self);
         let service = ClusterAdminServer::new(ClusterAdminRpc(gateway.clone()));
         let routes = gateway.local.clone().add_service(service).prepare();
-        Handler::new(tower::service_fn(move |request| {
-            gateway.clone().handle(routes.clone(), request)
-        }))
+        Handler::new(tower::service_fn(move |request| gateway.clone().handle(routes.clone(), request)))
     }
 
-    async fn handle(
-        self: Arc<Self>,
-        routes: Routes,
-        mut request: Request<Body>,
-    ) -> Result<Response<Body>, Infallible> {
+    async fn handle(self: Arc<Self>, routes: Routes, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
         request.extensions_mut().insert(OtherNodes(self.clone()));
         let Some(named) = request.headers().get(NODE_KEY).cloned() else {
             return routes.oneshot(request).await;
@@ -98,9 +92,9 @@ impl Gateway {
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         // Our list may lag behind the caller's, so a later attempt can succeed.
-        let address = (self.members)().remove(&target).ok_or_else(|| {
-            Status::unavailable(format!("node {} knows no member {target}", self.node_id))
-        })?;
+        let address = (self.members)()
+            .remove(&target)
+            .ok_or_else(|| Status::unavailable(format!("node {} knows no member {target}", self.node_id)))?;
         let path = request.uri().path();
         tracing::debug!(caller = %caller.workload, node_id = target, path, "forwarding a call");
         request.extensions_mut().clear();
@@ -153,9 +147,7 @@ impl Gateway {
 impl fmt::Debug for Gateway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut gateway = f.debug_struct("Gateway");
-        gateway
-            .field("node_id", &self.node_id)
-            .finish_non_exhaustive()
+        gateway.field("node_id", &self.node_id).finish_non_exhaustive()
     }
 }
 
@@ -171,14 +163,13 @@ fn target(own: u64, role: Role, headers: &HeaderMap) -> Result<Target, Status> {
             "{NODE_KEY}: give the id of one node, as `sealane node list` shows it"
         ))),
         Some(id) if id == own => Ok(Target::Local),
-        Some(id) if headers.contains_key(CALLER_KEY) => Err(Status::unavailable(format!(
-            "node {own} answers at the address of node {id}"
-        ))),
+        Some(id) if headers.contains_key(CALLER_KEY) => {
+            Err(Status::unavailable(format!("node {own} answers at the address of node {id}")))
+        }
         Some(id) if FORWARDED_ROLES.contains(&role) => Ok(Target::Peer(id)),
-        Some(_) => Err(Status::permission_denied(format!(
-            "{NODE_KEY}: calls of role {} are not forwarded",
-            role.as_str()
-        ))),
+        Some(_) => {
+            Err(Status::permission_denied(format!("{NODE_KEY}: calls of role {} are not forwarded", role.as_str())))
+        }
     }
 }
 

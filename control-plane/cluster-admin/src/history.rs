@@ -22,10 +22,7 @@ const MAX_PAGE_RESPONSE_BYTES: usize = 4 * MAX_RESPONSE_BYTES;
 impl Cluster {
     /// Looks up messages by queue id or Message-ID, or a refusal by its id. Asks all nodes, because a
     /// replica may lag.
-    pub async fn find_message(
-        &self,
-        request: &v1::MessageHistoryRequest,
-    ) -> Result<v1::FoundMessages, CallError> {
+    pub async fn find_message(&self, request: &v1::MessageHistoryRequest) -> Result<v1::FoundMessages, CallError> {
         let shard = match (request.id.as_str(), request.message_id.as_str()) {
             ("", "") => {
                 let status = Status::invalid_argument("id: give it, or message_id");
@@ -56,12 +53,7 @@ impl Cluster {
         }
         let mut messages: Vec<v1::MessageHistory> = newest.into_values().collect();
         messages.sort_by_key(received_ms);
-        Ok(v1::FoundMessages {
-            messages,
-            more,
-            refusal,
-            gaps: Some(survey.gaps(shard.as_slice(), searched)),
-        })
+        Ok(v1::FoundMessages { messages, more, refusal, gaps: Some(survey.gaps(shard.as_slice(), searched)) })
     }
 
     /// Returns the most recent evidence for a message, preferring an answer with an inclusion
@@ -72,11 +64,8 @@ impl Cluster {
         id: MessageId,
         recipient: &str,
     ) -> Result<(v1::OpenEvidenceReply, Vec<v1::UnreachedNode>), CallError> {
-        let request = v1::OpenEvidenceRequest {
-            id: id.to_string(),
-            recipient: recipient.to_owned(),
-            ..Default::default()
-        };
+        let request =
+            v1::OpenEvidenceRequest { id: id.to_string(), recipient: recipient.to_owned(), ..Default::default() };
         self.open_evidence_with(&request).await
     }
 
@@ -110,18 +99,12 @@ impl Cluster {
 
     /// Counts past deliveries by domain, host and result of certificate verification. Each shard is
     /// counted on exactly one node.
-    pub async fn summarize_tls(
-        &self,
-        request: &v1::TlsHistoryRequest,
-    ) -> Result<v1::TlsSummary, CallError> {
+    pub async fn summarize_tls(&self, request: &v1::TlsHistoryRequest) -> Result<v1::TlsSummary, CallError> {
         let survey = self.reach().await?;
         let mut by_node = BTreeMap::new();
         for (shard, node) in survey.shard_holders(&request.shards) {
             let asked = by_node.entry(node.address.clone());
-            asked
-                .or_insert((node.channel.clone(), Vec::new()))
-                .1
-                .push(shard);
+            asked.or_insert((node.channel.clone(), Vec::new())).1.push(shard);
         }
         let (mut counts, mut searched, mut more) = (BTreeMap::new(), Vec::new(), false);
         for (address, (channel, shards)) in by_node {
@@ -130,8 +113,7 @@ impl Cluster {
             let since_ms = request.since_ms;
             let call = client.summarize_tls(v1::TlsHistoryRequest { since_ms, shards });
             let reply = within(SCAN_TIMEOUT, call).await;
-            let reply =
-                reply.map_err(|s| CallError::Unreachable(vec![unreached_node(&address, &s)]))?;
+            let reply = reply.map_err(|s| CallError::Unreachable(vec![unreached_node(&address, &s)]))?;
             more |= reply.more;
             searched.extend(reply.shards);
             for d in reply.delivered {
@@ -180,10 +162,7 @@ mod tests {
 
     #[test]
     fn a_finished_history_wins_over_that_of_a_lagging_node() {
-        let history = |ended_at_ms| v1::MessageHistory {
-            ended_at_ms,
-            ..Default::default()
-        };
+        let history = |ended_at_ms| v1::MessageHistory { ended_at_ms, ..Default::default() };
         for order in [[history(0), history(9)], [history(9), history(0)]] {
             let mut best = BTreeMap::new();
             order.into_iter().for_each(|m| keep_newest(&mut best, m));

@@ -9,13 +9,8 @@ impl Cluster {
         let (mut all, mut page_token) = (Vec::new(), 0);
         loop {
             let page = self.ask_first(|channel| async move {
-                let request = v1::ListLearntKeysRequest {
-                    address: address.to_owned(),
-                    page_token,
-                };
-                LearntKeysClient::new(channel)
-                    .list_learnt_keys(request)
-                    .await
+                let request = v1::ListLearntKeysRequest { address: address.to_owned(), page_token };
+                LearntKeysClient::new(channel).list_learnt_keys(request).await
             });
             let page = match page.await {
                 // A cluster with an older node has learnt nothing, and that node knows no such call.
@@ -35,15 +30,11 @@ impl Cluster {
     }
 
     /// Blocks the learnt certificates of an address, and returns their number.
-    pub async fn block_learnt_keys(
-        &self,
-        request: &v1::BlockLearntKeysRequest,
-    ) -> Result<u32, CallError> {
-        let blocked = self.ask_first(|channel| async move {
-            LearntKeysClient::new(channel)
-                .block_learnt_keys(request.clone())
-                .await
-        });
+    pub async fn block_learnt_keys(&self, request: &v1::BlockLearntKeysRequest) -> Result<u32, CallError> {
+        let blocked =
+            self.ask_first(
+                |channel| async move { LearntKeysClient::new(channel).block_learnt_keys(request.clone()).await },
+            );
         Ok(blocked.await?.changed)
     }
 }

@@ -39,20 +39,13 @@ impl Cluster {
     pub async fn list_nodes(&self) -> Result<v1::NodeOverview, CallError> {
         let list = self.first_node_list().await?;
         let (list, reports) = tokio::join!(self.with_revisions(list), self.peer_reports());
-        let unreachable = list
-            .nodes
-            .iter()
-            .filter_map(|node| match reports.of(node)? {
-                Reachability::Reachable => None,
-                Reachability::Unreachable { since_ms } => Some(v1::UnreachableNode {
-                    node_id: node.node_id,
-                    since_ms: since_ms.unwrap_or(0),
-                }),
-            });
-        Ok(v1::NodeOverview {
-            unreachable: unreachable.collect(),
-            list: Some(list),
-        })
+        let unreachable = list.nodes.iter().filter_map(|node| match reports.of(node)? {
+            Reachability::Reachable => None,
+            Reachability::Unreachable { since_ms } => {
+                Some(v1::UnreachableNode { node_id: node.node_id, since_ms: since_ms.unwrap_or(0) })
+            }
+        });
+        Ok(v1::NodeOverview { unreachable: unreachable.collect(), list: Some(list) })
     }
 }
 

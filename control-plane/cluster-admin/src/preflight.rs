@@ -10,8 +10,7 @@ use tokio::{sync::OnceCell, time::timeout};
 use tonic::Status;
 
 /// Why a node of an earlier incarnation counts as unreached.
-pub(crate) const SUPERSEDED: &str =
-    "it belongs to the cluster as it was before force-new-cluster: stop this node";
+pub(crate) const SUPERSEDED: &str = "it belongs to the cluster as it was before force-new-cluster: stop this node";
 /// What to do if rebuilt machines have bootstrapped a second cluster.
 pub const TWO_CLUSTERS_ADVICE: &str = "Look at each with --control ADDRESS. If rebuilt machines have \
     bootstrapped one by mistake, stop them and empty their volumes: see docs/lone-survivor.md";
@@ -24,11 +23,8 @@ impl Cluster {
         let mut calls = Vec::new();
         for (_, channel) in &self.nodes {
             let mut client = PkiClient::new(channel.clone());
-            calls.push(timeout(TIMEOUT, async move {
-                client
-                    .list_revoked_nodes(v1::ListRevokedNodesRequest {})
-                    .await
-            }));
+            calls
+                .push(timeout(TIMEOUT, async move { client.list_revoked_nodes(v1::ListRevokedNodesRequest {}).await }));
         }
         let replies = join_all(calls).await.into_iter().flatten().flatten();
         revocations.adopt(&replies.map(tonic::Response::into_inner).collect::<Vec<_>>());

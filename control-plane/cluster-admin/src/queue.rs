@@ -24,9 +24,7 @@ impl Cluster {
         let survey = self.survey(NODE_TIMEOUT).await;
         let mut nodes = self.clone();
         if let Some(best) = survey.holders().get(&shard) {
-            nodes
-                .nodes
-                .sort_by_key(|(address, _)| *address != best.address);
+            nodes.nodes.sort_by_key(|(address, _)| *address != best.address);
         }
         let reply = nodes.ask_first(|channel| {
             let request = v1::ShowMessageRequest { id: id.to_owned() };

@@ -30,10 +30,7 @@ impl Cluster {
     pub async fn peer_reports(&self) -> PeerReports {
         let mut replies = self.ask_all(RESPONSE_TIMEOUT, ask).await.replies;
         // Another cluster has the same node ids. An older node names none.
-        let ours = replies
-            .first()
-            .map(|reply| reply.cluster_id.clone())
-            .unwrap_or_default();
+        let ours = replies.first().map(|reply| reply.cluster_id.clone()).unwrap_or_default();
         replies.retain(|reply| ours.is_empty() || [&ours[..], ""].contains(&&reply.cluster_id[..]));
         PeerReports(replies)
     }
@@ -48,10 +45,7 @@ impl PeerReports {
         };
         let mut links = BTreeSet::new();
         for reply in &self.0 {
-            let silent = reply
-                .peers
-                .iter()
-                .filter(|p| p.unreachable && is_reachable(p.node_id));
+            let silent = reply.peers.iter().filter(|p| p.unreachable && is_reachable(p.node_id));
             links.extend(silent.map(|peer| (reply.answered_by, peer.node_id)));
         }
         links.into_iter().collect()
@@ -120,11 +114,7 @@ mod tests {
             first_miss_ms,
             unreachable: false,
         };
-        v1::ListPeersReply {
-            answered_by: by,
-            peers: peers.iter().map(peer).collect(),
-            cluster_id: String::new(),
-        }
+        v1::ListPeersReply { answered_by: by, peers: peers.iter().map(peer).collect(), cluster_id: String::new() }
     }
 
     fn third(replies: &[v1::ListPeersReply]) -> Option<Reachability> {
@@ -138,11 +128,7 @@ mod tests {
     #[test]
     fn a_dead_node_is_unreachable_since_its_last_answer_to_any_node() {
         let restarted = reply(4, &[(3, 0, 90)]);
-        let all = [
-            reply(1, &[(3, 10, 15)]),
-            reply(2, &[(3, 12, 17)]),
-            restarted,
-        ];
+        let all = [reply(1, &[(3, 10, 15)]), reply(2, &[(3, 12, 17)]), restarted];
         assert_eq!(third(&all), since(12));
         assert_eq!(third(&all[2..]), since(90));
     }

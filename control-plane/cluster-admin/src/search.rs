@@ -18,10 +18,7 @@ type ShardOutcome<T> = (u32, String, Result<T, Status>);
 
 /// Returns the replies by shard, and adds the nodes that failed to the survey. A node that refuses
 /// only leaves a gap while another one answers, because an older node refuses what it does not know.
-fn replies<T>(
-    survey: &mut Survey,
-    outcomes: Vec<ShardOutcome<T>>,
-) -> Result<BTreeMap<u32, T>, CallError> {
+fn replies<T>(survey: &mut Survey, outcomes: Vec<ShardOutcome<T>>) -> Result<BTreeMap<u32, T>, CallError> {
     let (mut replies, mut refusal) = (BTreeMap::new(), None);
     for (shard, address, outcome) in outcomes {
         let status = match outcome {

@@ -53,10 +53,7 @@ impl ClusterAdmin for ClusterAdminRpc {
         }))
     }
 
-    async fn get_status(
-        &self,
-        request: Request<v1::ClusterStatusRequest>,
-    ) -> Reply<v1::StatusOverview> {
+    async fn get_status(&self, request: Request<v1::ClusterStatusRequest>) -> Reply<v1::StatusOverview> {
         let survey = self.parts(request)?.0.reach().await?;
         Ok(Response::new(v1::StatusOverview {
             status: survey.status(),
@@ -75,85 +72,56 @@ impl ClusterAdmin for ClusterAdminRpc {
         Ok(Response::new(cluster.list_queue(&request, limit).await?))
     }
 
-    async fn summarize_queue(
-        &self,
-        request: Request<v1::SummarizeQueueRequest>,
-    ) -> Reply<v1::QueueSummary> {
+    async fn summarize_queue(&self, request: Request<v1::SummarizeQueueRequest>) -> Reply<v1::QueueSummary> {
         let (cluster, request) = self.parts(request)?;
         let summary = cluster.summarize_queue_of(&request.submitter, or_default(request.limit));
         Ok(Response::new(summary.await?))
     }
 
-    async fn show_message(
-        &self,
-        request: Request<v1::ShowMessageRequest>,
-    ) -> Reply<v1::ShowMessageReply> {
+    async fn show_message(&self, request: Request<v1::ShowMessageRequest>) -> Reply<v1::ShowMessageReply> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.show_message(&request.id).await?))
     }
 
-    async fn read_message(
-        &self,
-        request: Request<v1::ReadMessageRequest>,
-    ) -> Reply<Self::ReadMessageStream> {
+    async fn read_message(&self, request: Request<v1::ReadMessageRequest>) -> Reply<Self::ReadMessageStream> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.read_message(&request).await?))
     }
 
-    async fn change_queue(
-        &self,
-        request: Request<v1::ChangeQueueRequest>,
-    ) -> Reply<Self::ChangeQueueStream> {
+    async fn change_queue(&self, request: Request<v1::ChangeQueueRequest>) -> Reply<Self::ChangeQueueStream> {
         let caller = Peer::of(request.extensions())?;
         let (role, scope) = (caller.workload.role, caller.scope().clone());
         let (cluster, request) = self.parts(request)?;
         let change = change(&request)?;
         access::check_action(role, &scope, change.action)?;
-        let selection = if request.ids.is_empty() {
-            cluster.select(&change).await?
-        } else {
-            Selection::of_ids(&request.ids)?
-        };
+        let selection =
+            if request.ids.is_empty() { cluster.select(&change).await? } else { Selection::of_ids(&request.ids)? };
         let batches = selection.batches().into_iter();
-        let first = v1::ChangeQueueReply {
-            batch: None,
-            selected: selection.ids().count() as u64,
-            gaps: Some(selection.gaps),
-        };
+        let first =
+            v1::ChangeQueueReply { batch: None, selected: selection.ids().count() as u64, gaps: Some(selection.gaps) };
         let state = (cluster, change, batches);
         let rest = stream::try_unfold(state, |(cluster, change, mut batches)| async move {
             let Some(batch) = batches.next() else {
                 return Ok(None);
             };
-            let reply = v1::ChangeQueueReply {
-                batch: Some(cluster.change(&change, &batch).await?),
-                ..Default::default()
-            };
+            let reply =
+                v1::ChangeQueueReply { batch: Some(cluster.change(&change, &batch).await?), ..Default::default() };
             Ok(Some((reply, (cluster, change, batches))))
         });
         Ok(Response::new(stream::iter([Ok(first)]).chain(rest).boxed()))
     }
 
-    async fn list_messages(
-        &self,
-        request: Request<v1::ListMessagesRequest>,
-    ) -> Reply<v1::MessagePage> {
+    async fn list_messages(&self, request: Request<v1::ListMessagesRequest>) -> Reply<v1::MessagePage> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.list_messages(&request).await?))
     }
 
-    async fn forget_address(
-        &self,
-        request: Request<v1::ForgetAddressRequest>,
-    ) -> Reply<v1::ForgottenRecords> {
+    async fn forget_address(&self, request: Request<v1::ForgetAddressRequest>) -> Reply<v1::ForgottenRecords> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.forget_address(&request).await?))
     }
 
-    async fn list_events(
-        &self,
-        request: Request<v1::ListEventsRequest>,
-    ) -> Reply<Self::ListEventsStream> {
+    async fn list_events(&self, request: Request<v1::ListEventsRequest>) -> Reply<Self::ListEventsStream> {
         let (cluster, request) = self.parts(request)?;
         let events = cluster.list_events(&request).await?;
         let batches = stream::try_unfold(events, |mut events| async move {
@@ -163,61 +131,38 @@ impl ClusterAdmin for ClusterAdminRpc {
         Ok(Response::new(batches.boxed()))
     }
 
-    async fn list_recent_events(
-        &self,
-        request: Request<v1::ListRecentEventsRequest>,
-    ) -> Reply<v1::RecentEvents> {
+    async fn list_recent_events(&self, request: Request<v1::ListRecentEventsRequest>) -> Reply<v1::RecentEvents> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.list_recent_events(&request).await?))
     }
 
-    async fn find_message(
-        &self,
-        request: Request<v1::MessageHistoryRequest>,
-    ) -> Reply<v1::FoundMessages> {
+    async fn find_message(&self, request: Request<v1::MessageHistoryRequest>) -> Reply<v1::FoundMessages> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.find_message(&request).await?))
     }
 
-    async fn open_evidence(
-        &self,
-        request: Request<v1::OpenEvidenceRequest>,
-    ) -> Reply<v1::OpenEvidenceReply> {
+    async fn open_evidence(&self, request: Request<v1::OpenEvidenceRequest>) -> Reply<v1::OpenEvidenceReply> {
         let (cluster, request) = self.parts(request)?;
         parse_id("id", &request.id)?;
         let (evidence, _unreached) = cluster.open_evidence_with(&request).await?;
         Ok(Response::new(evidence))
     }
 
-    async fn list_failing_routes(
-        &self,
-        request: Request<v1::ListFailingRoutesRequest>,
-    ) -> Reply<v1::FailingRoutes> {
-        Ok(Response::new(
-            self.parts(request)?.0.failing_routes().await?,
-        ))
+    async fn list_failing_routes(&self, request: Request<v1::ListFailingRoutesRequest>) -> Reply<v1::FailingRoutes> {
+        Ok(Response::new(self.parts(request)?.0.failing_routes().await?))
     }
 
-    async fn list_webhooks(
-        &self,
-        request: Request<v1::ListWebhooksRequest>,
-    ) -> Reply<v1::WebhookOverview> {
+    async fn list_webhooks(&self, request: Request<v1::ListWebhooksRequest>) -> Reply<v1::WebhookOverview> {
         let (cluster, _) = self.parts(request)?;
         Ok(Response::new(cluster.list_webhooks().await?))
     }
 
-    async fn summarize_tls(
-        &self,
-        request: Request<v1::TlsHistoryRequest>,
-    ) -> Reply<v1::TlsSummary> {
+    async fn summarize_tls(&self, request: Request<v1::TlsHistoryRequest>) -> Reply<v1::TlsSummary> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.summarize_tls(&request).await?))
     }
 
-    async fn summarize_traffic(
-        &self,
-        request: Request<v1::SummarizeTrafficRequest>,
-    ) -> Reply<v1::TrafficSummary> {
+    async fn summarize_traffic(&self, request: Request<v1::SummarizeTrafficRequest>) -> Reply<v1::TrafficSummary> {
         let (cluster, request) = self.parts(request)?;
         Ok(Response::new(cluster.summarize_traffic(&request).await?))
     }
@@ -273,13 +218,7 @@ mod tests {
     #[test]
     fn a_change_needs_an_action_and_exactly_one_selector() {
         for (action, ids, destination, all, expected) in [
-            (
-                Action::Delete,
-                0,
-                "Bank.Example.\n",
-                false,
-                Some("bank.example"),
-            ),
+            (Action::Delete, 0, "Bank.Example.\n", false, Some("bank.example")),
             (Action::Delete, 0, "", true, Some("")),
             (Action::Delete, 1, "", false, Some("")),
             (Action::Delete, 0, "", false, None),

@@ -88,20 +88,11 @@ impl Cluster {
     }
 }
 
-async fn ask(
-    address: String,
-    channel: NodeChannel,
-    timeout: Duration,
-) -> Result<SurveyedNode, v1::UnreachedNode> {
+async fn ask(address: String, channel: NodeChannel, timeout: Duration) -> Result<SurveyedNode, v1::UnreachedNode> {
     let mut client = AdminClient::new(channel.clone());
     let call = client.cluster_status(v1::ClusterStatusRequest {});
     match within(timeout, call).await {
-        Ok(status) => Ok(SurveyedNode {
-            address,
-            channel,
-            status,
-            received_ms: world::now_ms(),
-        }),
+        Ok(status) => Ok(SurveyedNode { address, channel, status, received_ms: world::now_ms() }),
         Err(status) => Err(unreached_node(&address, &status)),
     }
 }
@@ -122,11 +113,7 @@ impl Survey {
             return self.unreached.push(other);
         }
         let id = node.status.answered_by;
-        if self
-            .nodes
-            .iter()
-            .all(|known| known.status.answered_by != id)
-        {
+        if self.nodes.iter().all(|known| known.status.answered_by != id) {
             self.nodes.push(node);
         }
     }
@@ -138,10 +125,7 @@ impl Survey {
         for SurveyedNode { status, .. } in &self.nodes {
             for group in &status.groups {
                 let rank = (group.term, group.leader == status.answered_by, group.held);
-                if groups
-                    .get(&group.group)
-                    .is_none_or(|(best, _)| rank > *best)
-                {
+                if groups.get(&group.group).is_none_or(|(best, _)| rank > *best) {
                     groups.insert(group.group, (rank, group));
                 }
             }
@@ -160,15 +144,11 @@ impl Survey {
     /// Whether a group is between two leaders, and the nodes that it waits for are running.
     fn is_changing_leader(&self) -> bool {
         let answered = self.answered();
-        self.status()
-            .unwrap_or_default()
-            .groups
-            .iter()
-            .any(|group| {
-                let running = group.voters.iter().filter(|n| answered.contains(n));
-                (!group.quorum && running.count() * 2 > group.voters.len())
-                    || group.pending_voters().any(|n| answered.contains(&n))
-            })
+        self.status().unwrap_or_default().groups.iter().any(|group| {
+            let running = group.voters.iter().filter(|n| answered.contains(n));
+            (!group.quorum && running.count() * 2 > group.voters.len())
+                || group.pending_voters().any(|n| answered.contains(&n))
+        })
     }
 
     /// Returns the addresses of the nodes that refuse new mail because their volume is full.
@@ -180,13 +160,8 @@ impl Survey {
     /// Returns each node's address, and when its identity expires in Unix milliseconds. Older nodes are
     /// left out.
     pub fn identity_expiries(&self) -> Vec<(String, u64)> {
-        let known = self
-            .nodes
-            .iter()
-            .filter(|n| n.status.identity_expires_ms > 0);
-        known
-            .map(|n| (n.address.clone(), n.status.identity_expires_ms))
-            .collect()
+        let known = self.nodes.iter().filter(|n| n.status.identity_expires_ms > 0);
+        known.map(|n| (n.address.clone(), n.status.identity_expires_ms)).collect()
     }
 
     /// Returns a group that has a majority of running replicas in sync only together with `node`.
@@ -202,16 +177,9 @@ impl Survey {
     /// Describes each node whose key file would no longer open its volume.
     pub fn lost_keys(&self) -> Vec<String> {
         let describe = |node: &SurveyedNode| {
-            let (key, problem) = (
-                &node.status.volume_key_fingerprint,
-                &node.status.volume_key_problem,
-            );
-            (!problem.is_empty()).then(|| {
-                format!(
-                    "{} cannot start again without the key {key}: {problem}",
-                    node.address
-                )
-            })
+            let (key, problem) = (&node.status.volume_key_fingerprint, &node.status.volume_key_problem);
+            (!problem.is_empty())
+                .then(|| format!("{} cannot start again without the key {key}: {problem}", node.address))
         };
         self.nodes.iter().filter_map(describe).collect()
     }
@@ -232,10 +200,7 @@ impl Survey {
             for group in node.status.groups.iter().filter(|group| group.held) {
                 // Compare terms too, because a deposed leader may still claim to lead.
                 let rank = (group.leader == node.status.answered_by, group.term);
-                if best
-                    .get(&group.group)
-                    .is_none_or(|(known, _)| rank > *known)
-                {
+                if best.get(&group.group).is_none_or(|(known, _)| rank > *known) {
                     best.insert(group.group, (rank, node));
                 }
             }
@@ -259,18 +224,12 @@ impl Survey {
             missing.remove(&shard);
         }
         missing.retain(|group| is_wanted(*group, wanted));
-        v1::Gaps {
-            missing_shards: missing.into_iter().collect(),
-            unreached: self.unreached.clone(),
-        }
+        v1::Gaps { missing_shards: missing.into_iter().collect(), unreached: self.unreached.clone() }
     }
 
     /// Makes `call` once on each node that answered. Those that fail now count as unreached, and
     /// at least one must not.
-    pub(crate) async fn ask_again<T, F>(
-        &mut self,
-        call: impl Fn(NodeChannel) -> F,
-    ) -> Result<Vec<T>, CallError>
+    pub(crate) async fn ask_again<T, F>(&mut self, call: impl Fn(NodeChannel) -> F) -> Result<Vec<T>, CallError>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
@@ -304,26 +263,19 @@ mod tests {
             let mut status = status(id, &[(0, 1, 2)]);
             let (group, now) = (&mut status.groups[0], Instant::now());
             (group.voters, group.quorum) = (vec![1, 2, 3], now >= quorum_at);
-            group
-                .replicas
-                .extend((now < reply_at).then(|| v1::ReplicaStatus {
-                    node_id: 3,
-                    state: State::Pending.into(),
-                    lag: None,
-                }));
+            group.replicas.extend((now < reply_at).then(|| v1::ReplicaStatus {
+                node_id: 3,
+                state: State::Pending.into(),
+                lag: None,
+            }));
             ready(Ok(reply(&status)))
         })
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_report_waits_for_an_election_but_not_for_nodes_that_are_down() {
-        for (running, quorum, reply, waited) in [
-            (3, 0, 0, 0),
-            (3, 1, 2, 2),
-            (2, 1, 2, 1),
-            (1, 1, 2, 0),
-            (3, 60, 60, 3),
-        ] {
+        for (running, quorum, reply, waited) in [(3, 0, 0, 0), (3, 1, 2, 2), (2, 1, 2, 1), (1, 1, 2, 0), (3, 60, 60, 3)]
+        {
             let start = Instant::now();
             let at = |second| start + Duration::from_secs(second);
             let nodes = cluster((1..=running).map(|id| electing(id, at(quorum), at(reply))));
@@ -335,10 +287,7 @@ mod tests {
     #[test]
     fn the_newest_leader_of_a_shard_is_preferred_over_other_replicas() {
         let mut survey = Survey::default();
-        for status in [
-            status(1, &[(0, 1, 1), (1, 1, 4), (2, 3, 1)]),
-            status(2, &[(1, 2, 5), (2, 3, 1)]),
-        ] {
+        for status in [status(1, &[(0, 1, 1), (1, 1, 4), (2, 3, 1)]), status(2, &[(1, 2, 5), (2, 3, 1)])] {
             survey.add(SurveyedNode {
                 address: format!("a{}", status.answered_by),
                 channel: dead(),
@@ -351,9 +300,6 @@ mod tests {
         assert_eq!(best, [(1, "a2"), (2, "a1")]);
         assert_eq!(survey.gaps(&[], holders.into_keys()).missing_shards, [3]);
         let merged = survey.status().unwrap_or_default().groups;
-        assert_eq!(
-            merged.iter().map(|g| g.leader).collect::<Vec<_>>(),
-            [1, 2, 3, 0]
-        );
+        assert_eq!(merged.iter().map(|g| g.leader).collect::<Vec<_>>(), [1, 2, 3, 0]);
     }
 }

@@ -34,19 +34,9 @@ pub(crate) fn status(node: u64, replicas: &[(u32, u64, u64)]) -> v1::ClusterStat
     let group = |group| {
         let replica = replicas.iter().find(|(held, ..)| *held == group);
         let (_, leader, term) = replica.copied().unwrap_or_default();
-        v1::GroupStatus {
-            group,
-            leader,
-            term,
-            held: replica.is_some(),
-            ..Default::default()
-        }
+        v1::GroupStatus { group, leader, term, held: replica.is_some(), ..Default::default() }
     };
-    v1::ClusterStatusReply {
-        answered_by: node,
-        groups: (0..=3).map(group).collect(),
-        ..Default::default()
-    }
+    v1::ClusterStatusReply { answered_by: node, groups: (0..=3).map(group).collect(), ..Default::default() }
 }
 
 pub(crate) async fn answered_by(channel: NodeChannel) -> Result<u64, Status> {
@@ -63,11 +53,7 @@ pub(crate) fn old_node(id: u64) -> NodeChannel {
 /// A node that forwards to the nodes that it `reaches`.
 pub(crate) fn new_node(reaches: &'static [u64]) -> NodeChannel {
     NodeChannel::from_fn(move |request| {
-        let target: u64 = request.headers()[NODE_KEY]
-            .to_str()
-            .unwrap()
-            .parse()
-            .unwrap();
+        let target: u64 = request.headers()[NODE_KEY].to_str().unwrap().parse().unwrap();
         let mut response = if reaches.contains(&target) {
             reply(&status(target, &[]))
         } else {
@@ -92,11 +78,7 @@ pub(crate) fn hanging() -> NodeChannel {
 
 pub(crate) fn queued(shard: u32, at_ms: u64) -> v1::QueuedMessage {
     let id = MessageId::new(ShardId::new(shard).unwrap(), at_ms, Default::default());
-    v1::QueuedMessage {
-        id: id.to_string(),
-        accepted_at_ms: at_ms,
-        ..Default::default()
-    }
+    v1::QueuedMessage { id: id.to_string(), accepted_at_ms: at_ms, ..Default::default() }
 }
 
 /// A node that leads only the shard of the same number, which holds `messages`. It lists at most
@@ -108,11 +90,7 @@ pub(crate) fn leader(shard: u32, messages: Vec<v1::QueuedMessage>) -> NodeChanne
         async move {
             Ok(match request.uri().path().rsplit('/').next().unwrap() {
                 "ClusterStatus" => reply(&status(id, &[(shard, id, 1)])),
-                "SummarizeQueue" => reply(&v1::SummarizeQueueReply {
-                    waiting,
-                    shards,
-                    ..Default::default()
-                }),
+                "SummarizeQueue" => reply(&v1::SummarizeQueueReply { waiting, shards, ..Default::default() }),
                 "ListQueue" => {
                     let r: v1::ListQueueRequest = message(request).await;
                     let rest = messages.into_iter().filter(|m| m.id > r.page_token);

@@ -43,9 +43,7 @@ fn bucket_ms(minutes: u32) -> Result<u64, CallError> {
     if length == 0 {
         return Ok(TrafficBucket::INTERVAL_MS);
     }
-    if length.is_multiple_of(TrafficBucket::INTERVAL_MS)
-        && TrafficBucket::WINDOW_MS.is_multiple_of(length)
-    {
+    if length.is_multiple_of(TrafficBucket::INTERVAL_MS) && TrafficBucket::WINDOW_MS.is_multiple_of(length) {
         return Ok(length);
     }
     Err(CallError::Refused(Status::invalid_argument(
@@ -75,11 +73,7 @@ fn median_time(replies: &[v1::GetTrafficReply]) -> u64 {
 
 /// Adds the `stored` buckets up into a day of buckets of `bucket_ms`, the last of which contains
 /// `now_ms`. Stored buckets outside that day are ignored.
-fn last_day<'a>(
-    stored: impl Iterator<Item = &'a TrafficBucket>,
-    now_ms: u64,
-    bucket_ms: u64,
-) -> Vec<TrafficBucket> {
+fn last_day<'a>(stored: impl Iterator<Item = &'a TrafficBucket>, now_ms: u64, bucket_ms: u64) -> Vec<TrafficBucket> {
     let last = now_ms / bucket_ms;
     let first = last.saturating_sub(TrafficBucket::WINDOW_MS / bucket_ms - 1);
     let empty = (first..=last).map(|n| (n, TrafficBucket::empty(n * bucket_ms)));
@@ -107,10 +101,7 @@ mod tests {
     const NOW: u64 = 1000 * HOUR;
 
     fn accepted(start_ms: u64, recipients: u64) -> TrafficBucket {
-        TrafficBucket {
-            accepted: recipients,
-            ..TrafficBucket::empty(start_ms)
-        }
+        TrafficBucket { accepted: recipients, ..TrafficBucket::empty(start_ms) }
     }
 
     /// A node that knows no leader. Each of its `replicas` is a group, the applied index, and the
@@ -121,16 +112,10 @@ mod tests {
             applied_index,
             buckets: vec![accepted(NOW, recipients)],
         };
-        let traffic = v1::GetTrafficReply {
-            groups: replicas.iter().map(replica).collect(),
-            now_ms,
-        };
+        let traffic = v1::GetTrafficReply { groups: replicas.iter().map(replica).collect(), now_ms };
         NodeChannel::from_fn(move |request| {
-            let response = if request.uri().path().ends_with("/GetTraffic") {
-                reply(&traffic)
-            } else {
-                reply(&status(id, &[]))
-            };
+            let response =
+                if request.uri().path().ends_with("/GetTraffic") { reply(&traffic) } else { reply(&status(id, &[])) };
             ready(Ok(response))
         })
     }

@@ -14,10 +14,7 @@ impl Cluster {
             async move { client.list_webhooks(v1::ListWebhooksRequest {}).await }
         });
         let (webhooks, shards) = merge(&replies.await?);
-        Ok(v1::WebhookOverview {
-            webhooks,
-            gaps: Some(survey.gaps(&[], shards)),
-        })
+        Ok(v1::WebhookOverview { webhooks, gaps: Some(survey.gaps(&[], shards)) })
     }
 }
 
@@ -42,10 +39,7 @@ fn merge(replies: &[v1::ListWebhooksReply]) -> (Vec<v1::WebhookStatus>, Vec<u32>
         for state in states.filter(|state| state.name == webhook.name) {
             add(&mut sum, state);
         }
-        webhooks.push(v1::WebhookStatus {
-            webhook: Some(webhook.clone()),
-            state: Some(sum),
-        });
+        webhooks.push(v1::WebhookStatus { webhook: Some(webhook.clone()), state: Some(sum) });
     }
     (webhooks, shards.into_keys().collect())
 }
@@ -85,42 +79,24 @@ mod tests {
                 ..Default::default()
             }),
         };
-        v1::ShardWebhooks {
-            shard,
-            applied_index,
-            states: vec![state],
-        }
+        v1::ShardWebhooks { shard, applied_index, states: vec![state] }
     }
 
     #[test]
     fn each_shard_counts_once_and_the_newest_policy_names_the_webhooks() {
         let node = |policy_revision, names: &[&str], shards| {
-            let document = |name: &&str| v1::WebhookDocument {
-                name: (*name).to_owned(),
-                ..Default::default()
-            };
-            v1::ListWebhooksReply {
-                policy_revision,
-                webhooks: names.iter().map(document).collect(),
-                shards,
-            }
+            let document = |name: &&str| v1::WebhookDocument { name: (*name).to_owned(), ..Default::default() };
+            v1::ListWebhooksReply { policy_revision, webhooks: names.iter().map(document).collect(), shards }
         };
         let (webhooks, shards) = merge(&[
-            node(
-                4,
-                &["app", "new"],
-                vec![replica(1, 9, 20), replica(2, 3, 100)],
-            ),
+            node(4, &["app", "new"], vec![replica(1, 9, 20), replica(2, 3, 100)]),
             node(3, &["app"], vec![replica(1, 8, 10), replica(2, 4, 3)]),
         ]);
         assert_eq!(shards, [1, 2]);
         let states: Vec<_> = webhooks.into_iter().map(|w| w.state.unwrap()).collect();
         assert_eq!((states[0].backlog, states[0].oldest_age_ms), (23, 20));
         let totals = states[0].totals.as_ref().unwrap();
-        assert_eq!(
-            (totals.delivered, &*totals.last_failure),
-            (23, "failure 20")
-        );
+        assert_eq!((totals.delivered, &*totals.last_failure), (23, "failure 20"));
         assert_eq!((&*states[1].name, states[1].backlog), ("new", 0));
     }
 }

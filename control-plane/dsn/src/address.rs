@@ -4,8 +4,7 @@ use std::borrow::Cow;
 /// Formats an address for a header field, quoting a local part that is not a dot-atom (RFC 5322
 /// section 3.4.1). An envelope may hold such a local part unquoted.
 pub(crate) fn quoted(mailbox: &str) -> Cow<'_, str> {
-    let is_atext =
-        |b: u8| !b.is_ascii() || b.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&b);
+    let is_atext = |b: u8| !b.is_ascii() || b.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&b);
     let is_atom = |s: &str| !s.is_empty() && s.bytes().all(is_atext);
     match mailbox.rsplit_once('@') {
         Some((local, domain)) if !local.starts_with('"') && !local.split('.').all(is_atom) => {
@@ -38,11 +37,7 @@ pub(crate) fn ascii(mailbox: &str) -> Cow<'_, str> {
 
 /// Prefixes an address with its address type, as the recipient fields of RFC 3464 require.
 pub(crate) fn typed(mailbox: &str) -> String {
-    let kind = if mailbox.is_ascii() {
-        "rfc822"
-    } else {
-        "utf-8"
-    };
+    let kind = if mailbox.is_ascii() { "rfc822" } else { "utf-8" };
     format!("{kind}; {}", ascii(mailbox))
 }
 
@@ -85,15 +80,9 @@ mod tests {
     fn a_status_field_has_the_address_as_it_was_given() {
         for (given, expected) in [
             ("Bob@Far.Example", "rfc822; Bob@Far.Example"),
-            (
-                r#""a b\"(c;"@far.example"#,
-                r#"rfc822; "a b\"(c;"@far.example"#,
-            ),
+            (r#""a b\"(c;"@far.example"#, r#"rfc822; "a b\"(c;"@far.example"#),
             ("a,b;(c)..@far.example", "rfc822; a,b;(c)..@far.example"),
-            (
-                "j\u{fc}+\u{65e5}@far.example",
-                r"utf-8; j\x{FC}\x{2B}\x{65E5}@far.example",
-            ),
+            ("j\u{fc}+\u{65e5}@far.example", r"utf-8; j\x{FC}\x{2B}\x{65E5}@far.example"),
         ] {
             assert_eq!(typed(given), expected);
         }

@@ -28,8 +28,7 @@ pub(crate) struct Explanation {
 pub(crate) fn explanation(r: &Dsn<'_>) -> Explanation {
     let recipients = |form: fn(&str) -> String| -> Vec<(String, Event)> {
         let all = r.outcomes.iter();
-        all.map(|f| (form(&f.recipient.mailbox), event(f, r)))
-            .collect()
+        all.map(|f| (form(&f.recipient.mailbox), event(f, r))).collect()
     };
     let report = Report {
         host: r.reporting_mta,
@@ -52,26 +51,15 @@ pub(crate) fn explanation(r: &Dsn<'_>) -> Explanation {
         diagnostics: &diagnostics(r, MAX_QUOTED_RECIPIENTS),
         ..report
     };
-    let (mut from_field, mut subject_field, mut part) =
-        (String::new(), String::new(), String::new());
-    line(
-        &mut from_field,
-        &format!("From: Mail Delivery System <{daemon}>"),
-    );
-    line(
-        &mut subject_field,
-        &format!("Subject: {}", report.classic_subject()),
-    );
+    let (mut from_field, mut subject_field, mut part) = (String::new(), String::new(), String::new());
+    line(&mut from_field, &format!("From: Mail Delivery System <{daemon}>"));
+    line(&mut subject_field, &format!("Subject: {}", report.classic_subject()));
     line(&mut part, "Content-Type: text/plain; charset=us-ascii");
     line(&mut part, "");
     for text in report.classic_lines() {
         line(&mut part, &text);
     }
-    Explanation {
-        from_field,
-        subject_field,
-        part,
-    }
+    Explanation { from_field, subject_field, part }
 }
 
 /// Returns the lines for administrators about the first `limit` recipients.
@@ -100,23 +88,16 @@ fn event(f: &Outcome<'_>, r: &Dsn<'_>) -> Event {
     let origin = f.reply.map(|reply| reply.effective_origin());
     let problem = origin.map_or(Problem::NotTried, |origin| problem(status(f), origin));
     match f.end {
-        Disposition::Relayed if deliver_by(r).is_some_and(|by| by.at_ms > r.now_ms) => {
-            Event::RelayedInTime
-        }
+        Disposition::Relayed if deliver_by(r).is_some_and(|by| by.at_ms > r.now_ms) => Event::RelayedInTime,
         Disposition::Relayed => Event::Relayed,
-        Disposition::Delayed(until_ms) => Event::Delayed {
-            problem,
-            until: until_ms / 1000,
-        },
+        Disposition::Delayed(until_ms) => Event::Delayed { problem, until: until_ms / 1000 },
         Disposition::Refused => Event::Failed(problem),
         Disposition::Expired => Event::Expired {
             problem,
             attempts: f.attempts,
             since: r.record.enqueued_at_ms / 1000,
             waited: r.now_ms.saturating_sub(r.record.enqueued_at_ms) / 1000,
-            deliver_by: deliver_by(r)
-                .filter(|_| is_late(f, r))
-                .map(|by| by.at_ms / 1000),
+            deliver_by: deliver_by(r).filter(|_| is_late(f, r)).map(|by| by.at_ms / 1000),
         },
         Disposition::BouncedByAdmin => Event::Returned(problem),
     }

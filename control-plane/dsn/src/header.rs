@@ -27,11 +27,7 @@ pub(crate) fn part(out: &mut String, r: &Dsn<'_>) {
     let mut left = MAX_HEADER_BYTES;
     for field in fields {
         let readable = text(&field);
-        let quoted = if plain {
-            readable
-        } else {
-            encode(&readable).into()
-        };
+        let quoted = if plain { readable } else { encode(&readable).into() };
         // Skip a field that does not fit, but continue, because shorter ones may still fit.
         if let Some(rest) = left.checked_sub(quoted.len()) {
             left = rest;

@@ -48,10 +48,7 @@ pub enum Disposition {
 
 impl Disposition {
     fn is_failure(self) -> bool {
-        matches!(
-            self,
-            Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin
-        )
+        matches!(self, Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin)
     }
 }
 
@@ -122,10 +119,8 @@ pub struct BuiltDsn {
 
 /// Formats a Unix time in milliseconds as an RFC 5322 date in UTC (section 3.3).
 fn date(ms: u64) -> String {
-    let at = i64::try_from(ms)
-        .ok()
-        .and_then(|ms| Timestamp::from_millisecond(ms).ok())
-        .unwrap_or(Timestamp::UNIX_EPOCH);
+    let at =
+        i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::UNIX_EPOCH);
     at.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()
 }
 
@@ -179,18 +174,11 @@ pub fn build(r: &Dsn<'_>) -> BuiltDsn {
         }
     };
     body.extend_from_slice(format!("\r\n--{boundary}--\r\n").as_bytes());
-    let body_type = if body.is_ascii() {
-        v1::BodyType::BodyType7bit
-    } else {
-        v1::BodyType::BodyType8bitmime
-    };
+    let body_type = if body.is_ascii() { v1::BodyType::BodyType7bit } else { v1::BodyType::BodyType8bitmime };
     // The relay that delivers the bounce of an offer ends that offer, as it does for a remote host's.
     let has_failed = r.outcomes.iter().any(|o| o.end.is_failure());
-    let certified = if has_failed && r.is_about_own_offer() {
-        CertifiedMail::Answer
-    } else {
-        CertifiedMail::Unspecified
-    };
+    let certified =
+        if has_failed && r.is_about_own_offer() { CertifiedMail::Answer } else { CertifiedMail::Unspecified };
     BuiltDsn {
         envelope: v1::Envelope {
             reverse_path: String::new(),

@@ -22,10 +22,7 @@ pub(crate) fn part(out: &mut String, r: &Dsn<'_>) {
         // The DSN of a future-release message must state the release time (RFC 4865 section 5.1.2).
         let at = i64::try_from(at / 1000).ok();
         let at = at.and_then(|seconds| Timestamp::from_second(seconds).ok());
-        line(
-            out,
-            &format!("Future-Release-Request: until;{}", at.unwrap_or_default()),
-        );
+        line(out, &format!("Future-Release-Request: until;{}", at.unwrap_or_default()));
     }
     for f in r.outcomes {
         line(out, "");
@@ -54,10 +51,7 @@ fn recipient(out: &mut String, f: &Outcome<'_>, r: &Dsn<'_>) {
         let original = address::original(orcpt);
         line(out, &format!("Original-Recipient: {original}"));
     }
-    line(
-        out,
-        &format!("Final-Recipient: {}", address::typed(mailbox)),
-    );
+    line(out, &format!("Final-Recipient: {}", address::typed(mailbox)));
     let action = match f.end {
         Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin => "failed",
         Disposition::Relayed => "relayed",
@@ -70,20 +64,14 @@ fn recipient(out: &mut String, f: &Outcome<'_>, r: &Dsn<'_>) {
         _ => status(f),
     };
     line(out, &format!("Status: {status}"));
-    match f
-        .reply
-        .filter(|reply| reply.effective_origin() == Origin::Host)
-    {
+    match f.reply.filter(|reply| reply.effective_origin() == Origin::Host) {
         // Remote-MTA marks the Diagnostic-Code as the remote host's, so it is omitted for errors
         // that we generated (RFC 3464 section 2.3.6).
         Some(reply) => {
             if let Some(host) = host(reply) {
                 line(out, &format!("Remote-MTA: dns; {host}"));
             }
-            line(
-                out,
-                &format!("Diagnostic-Code: smtp; {}", format_reply(reply)),
-            );
+            line(out, &format!("Diagnostic-Code: smtp; {}", format_reply(reply)));
         }
         None => {
             let own = diagnostic(f);
@@ -162,11 +150,7 @@ fn format_reply(reply: &v1::Reply) -> String {
         code => code.to_string(),
     };
     let parts = [&code, &reply.enhanced, &reply.text];
-    let parts: Vec<&str> = parts
-        .iter()
-        .map(|p| p.as_str())
-        .filter(|p| !p.is_empty())
-        .collect();
+    let parts: Vec<&str> = parts.iter().map(|p| p.as_str()).filter(|p| !p.is_empty()).collect();
     parts.join(" ")
 }
 

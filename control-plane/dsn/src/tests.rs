@@ -14,11 +14,7 @@ const ACCEPTED: u64 = 1_700_000_000_000;
 const HEADER: &[u8] = b"Received: x\r\nSubject: hello\r\n\r\nsecret body\r\n";
 
 fn recipient(mailbox: &str) -> v1::Recipient {
-    v1::Recipient {
-        mailbox: mailbox.into(),
-        orcpt: String::new(),
-        ..Default::default()
-    }
+    v1::Recipient { mailbox: mailbox.into(), orcpt: String::new(), ..Default::default() }
 }
 
 fn reply(code: u32, enhanced: &str, text: &str, origin: Origin) -> v1::Reply {
@@ -32,11 +28,7 @@ fn reply(code: u32, enhanced: &str, text: &str, origin: Origin) -> v1::Reply {
     }
 }
 
-fn outcome<'a>(
-    recipient: &'a v1::Recipient,
-    reply: Option<&'a v1::Reply>,
-    end: Disposition,
-) -> Outcome<'a> {
+fn outcome<'a>(recipient: &'a v1::Recipient, reply: Option<&'a v1::Reply>, end: Disposition) -> Outcome<'a> {
     Outcome {
         recipient,
         reply,
@@ -86,35 +78,17 @@ fn report(outcomes: &[Outcome<'_>], header: &[u8]) -> String {
 #[test]
 fn report_is_as_in_the_golden_file() {
     let to = |name: &str| recipient(&format!("{name}@Far.example"));
-    let unknown = v1::Recipient {
-        orcpt: "rfc822;bob+2Bx@alias.example".into(),
-        ..to("Bob")
-    };
-    let (full, away, late, held, dropped) = (
-        to("full"),
-        to("away"),
-        to("late"),
-        to("held"),
-        to("dropped"),
-    );
+    let unknown = v1::Recipient { orcpt: "rfc822;bob+2Bx@alias.example".into(), ..to("Bob") };
+    let (full, away, late, held, dropped) = (to("full"), to("away"), to("late"), to("held"), to("dropped"));
     let no_user = "no such user\r\nInjected: yes";
     let no_user = reply(550, "5.1.1", no_user, Origin::Host);
     let is_full = reply(452, "4.2.2", "mailbox full", Origin::Host);
     let refused = reply(0, "4.4.1", "connection refused", Origin::Unreachable);
     let text = report(
         &[
-            Outcome {
-                last_attempt_ms: ACCEPTED + DAY,
-                ..outcome(&unknown, Some(&no_user), Disposition::Refused)
-            },
-            Outcome {
-                last_attempt_ms: ACCEPTED + 4 * DAY,
-                ..outcome(&full, Some(&is_full), Disposition::Expired)
-            },
-            Outcome {
-                attempts: 1,
-                ..outcome(&away, Some(&refused), Disposition::Expired)
-            },
+            Outcome { last_attempt_ms: ACCEPTED + DAY, ..outcome(&unknown, Some(&no_user), Disposition::Refused) },
+            Outcome { last_attempt_ms: ACCEPTED + 4 * DAY, ..outcome(&full, Some(&is_full), Disposition::Expired) },
+            Outcome { attempts: 1, ..outcome(&away, Some(&refused), Disposition::Expired) },
             outcome(&late, None, Disposition::Expired),
             outcome(&held, Some(&is_full), Disposition::BouncedByAdmin),
             outcome(&dropped, None, Disposition::BouncedByAdmin),
@@ -145,10 +119,7 @@ fn the_status_is_the_last_real_one() {
         let line = format!("\r\nStatus: {expected}\r\n");
         assert!(text.contains(&line), "{code} {enhanced} {end:?}: {text}");
     }
-    for (end, expected) in [
-        (Disposition::Expired, "4.4.7"),
-        (Disposition::BouncedByAdmin, "4.0.0"),
-    ] {
+    for (end, expected) in [(Disposition::Expired, "4.4.7"), (Disposition::BouncedByAdmin, "4.0.0")] {
         let text = report(&[outcome(&bob, None, end)], HEADER);
         assert!(text.contains(&format!("\r\nStatus: {expected}\r\n")));
     }
@@ -157,10 +128,7 @@ fn the_status_is_the_last_real_one() {
 #[test]
 fn a_unix_socket_is_not_named_as_a_host_in_dns() {
     let bob = recipient("bob@far.example");
-    let last = v1::Reply {
-        remote: "unix:/run/lmtp".into(),
-        ..reply(552, "5.2.2", "full", Origin::Host)
-    };
+    let last = v1::Reply { remote: "unix:/run/lmtp".into(), ..reply(552, "5.2.2", "full", Origin::Host) };
     let text = report(&[outcome(&bob, Some(&last), Disposition::Refused)], HEADER);
     assert!(text.contains("unix:/run/lmtp said: 552 5.2.2"), "{text}");
     assert!(!text.contains("Remote-MTA"), "{text}");
@@ -172,21 +140,9 @@ fn only_a_remote_reply_is_attributed_to_the_host() {
     let remote = "mx.far.example [192.0.2.7]:25";
     for (code, origin, expected) in [
         (450, Origin::Host, format!("{remote} said: 450 4.9.9 why")),
-        (
-            0,
-            Origin::Unreachable,
-            format!("could not reach {remote}: why"),
-        ),
-        (
-            0,
-            Origin::Broken,
-            format!("lost the connection to {remote}: why"),
-        ),
-        (
-            0,
-            Origin::Tls,
-            format!("no secure connection to {remote}: why"),
-        ),
+        (0, Origin::Unreachable, format!("could not reach {remote}: why")),
+        (0, Origin::Broken, format!("lost the connection to {remote}: why")),
+        (0, Origin::Tls, format!("no secure connection to {remote}: why")),
         (0, Origin::Relay, format!("not sent to {remote}: why")),
     ] {
         let last = reply(code, "4.9.9", "why", origin);
@@ -194,19 +150,12 @@ fn only_a_remote_reply_is_attributed_to_the_host() {
         assert!(text.contains(&format!("\r\n    {expected}\r\n")), "{text}");
         let its = text.contains("\r\nRemote-MTA: dns; mx.far.example\r\n");
         assert_eq!(its, origin == Origin::Host, "{text}");
-        let diagnostic = if its {
-            "smtp; 450 4.9.9 why".to_owned()
-        } else {
-            format!("X-Sealane; {expected}")
-        };
+        let diagnostic = if its { "smtp; 450 4.9.9 why".to_owned() } else { format!("X-Sealane; {expected}") };
         let line = format!("\r\nDiagnostic-Code: {diagnostic}\r\n");
         assert!(text.contains(&line), "{text}");
     }
     // A failure before any connection has no remote host to name.
-    let dns = v1::Reply {
-        remote: String::new(),
-        ..reply(0, "4.4.3", "DNS lookup failed", Origin::Unreachable)
-    };
+    let dns = v1::Reply { remote: String::new(), ..reply(0, "4.4.3", "DNS lookup failed", Origin::Unreachable) };
     let text = report(&[outcome(&bob, Some(&dns), Disposition::Expired)], HEADER);
     assert!(text.contains("\r\n    DNS lookup failed\r\n"), "{text}");
 }
@@ -228,31 +177,15 @@ fn a_header_keeps_its_text_in_7_bits() {
             "Subject: gr=C3=BC=C3=9Fe=20\r\n\tx\r\n\r\n--=",
         ),
         // A header in ISO 8859-1.
-        (
-            b"Subject: gr\xfc\xdfe\r\n\r\n",
-            encoded,
-            "Subject: gr=C3=BC=C3=9Fe\r\n",
-        ),
+        (b"Subject: gr\xfc\xdfe\r\n\r\n", encoded, "Subject: gr=C3=BC=C3=9Fe\r\n"),
         (long.as_bytes(), encoded, "xxx=\r\nxxx"),
         (long.as_bytes(), encoded, "\r\nSubject: a=3Db\r\n"),
         (&every, encoded, "\r\nSubject: hello\r\n"),
-        (
-            b"--=_x\r\nSubject: hello\r\n",
-            encoded,
-            "--=3D_x\r\nSubject: hello\r\n",
-        ),
+        (b"--=_x\r\nSubject: hello\r\n", encoded, "--=3D_x\r\nSubject: hello\r\n"),
         // A header whose last line is truncated.
-        (
-            b"Subject: hello\r\nTo: bo",
-            plain,
-            "Subject: hello\r\n\r\n--=",
-        ),
+        (b"Subject: hello\r\nTo: bo", plain, "Subject: hello\r\n\r\n--="),
         // A header that is too large to return in full.
-        (
-            huge.as_bytes(),
-            encoded,
-            "quoted-printable\r\n\r\nSubject: hello\r\n",
-        ),
+        (huge.as_bytes(), encoded, "quoted-printable\r\n\r\nSubject: hello\r\n"),
     ];
     for (header, kind, expected) in cases {
         let bob = recipient("bob@far.example");
@@ -271,11 +204,7 @@ fn the_largest_dsn_fits_a_log_entry() {
         ..reply(550, "5.999.999", &"t".repeat(512), Origin::Host)
     };
     // Local errors take more space than remote replies in the delivery-status fields.
-    let own = v1::Reply {
-        code: 0,
-        origin: Origin::Broken.into(),
-        ..last.clone()
-    };
+    let own = v1::Reply { code: 0, origin: Origin::Broken.into(), ..last.clone() };
     let all: Vec<v1::Recipient> = (0..MAX_RECIPIENTS)
         .map(|n| v1::Recipient {
             mailbox: format!("{n:0>308}@far.example"),
@@ -286,33 +215,18 @@ fn the_largest_dsn_fits_a_log_entry() {
     for last in [last, own] {
         let outcomes: Vec<Outcome<'_>> = all
             .iter()
-            .map(|r| Outcome {
-                last_attempt_ms: ACCEPTED,
-                ..outcome(r, Some(&last), Disposition::BouncedByAdmin)
-            })
+            .map(|r| Outcome { last_attempt_ms: ACCEPTED, ..outcome(r, Some(&last), Disposition::BouncedByAdmin) })
             .collect();
-        let header = [
-            b"Subject: \xff\r\n".to_vec(),
-            b"X: =======\r\n".repeat(9_000),
-        ]
-        .concat();
+        let header = [b"Subject: \xff\r\n".to_vec(), b"X: =======\r\n".repeat(9_000)].concat();
         let length = report(&outcomes, &header).len();
         assert!(length <= CHUNK_SIZE, "{length}");
     }
 }
 
 /// Builds a DSN to `sender`, and also returns its text.
-fn build_dsn(
-    sender: &str,
-    outcomes: &[Outcome<'_>],
-    original: Option<&[u8]>,
-) -> (v1::Envelope, Vec<u8>) {
+fn build_dsn(sender: &str, outcomes: &[Outcome<'_>], original: Option<&[u8]>) -> (v1::Envelope, Vec<u8>) {
     let record = v1::MessageRecord {
-        envelope: Some(v1::Envelope {
-            reverse_path: sender.into(),
-            require_tls: true,
-            ..Default::default()
-        }),
+        envelope: Some(v1::Envelope { reverse_path: sender.into(), require_tls: true, ..Default::default() }),
         enqueued_at_ms: ACCEPTED,
         ..Default::default()
     };
@@ -339,10 +253,7 @@ fn a_delay_says_what_is_the_matter_who_wants_it_so_and_until_when_it_is_tried() 
     let greeting = reply(554, "5.7.1", "not now", Origin::Host);
     let delayed = Disposition::Delayed(ACCEPTED + DAY);
     let outcomes = [
-        Outcome {
-            rule: "Destination/far.example",
-            ..outcome(&ann, Some(&no_tls), delayed)
-        },
+        Outcome { rule: "Destination/far.example", ..outcome(&ann, Some(&no_tls), delayed) },
         outcome(&bob, Some(&greeting), delayed),
     ];
     let (envelope, text) = build_dsn("alice@near.example", &outcomes, None);
@@ -354,29 +265,18 @@ fn a_delay_says_what_is_the_matter_who_wants_it_so_and_until_when_it_is_tried() 
 fn a_success_is_reported_where_the_next_host_does_not_do_it() {
     let bob = recipient("bob@far.example");
     let taken = reply(250, "2.0.0", "queued", Origin::Host);
-    let (_, text) = build_dsn(
-        "alice@near.example",
-        &[outcome(&bob, Some(&taken), Disposition::Relayed)],
-        None,
-    );
+    let (_, text) = build_dsn("alice@near.example", &[outcome(&bob, Some(&taken), Disposition::Relayed)], None);
     insta::assert_snapshot!(String::from_utf8(text).unwrap().replace("\r\n", "\n"));
 }
 
 #[test]
 fn a_non_ascii_sender_gets_a_dsn() {
     let bob = recipient("\u{7528}\u{6237}@far.example");
-    let (envelope, text) = build_dsn(
-        "j\u{fc}rgen@near.example",
-        &[outcome(&bob, None, Disposition::Expired)],
-        None,
-    );
+    let (envelope, text) = build_dsn("j\u{fc}rgen@near.example", &[outcome(&bob, None, Disposition::Expired)], None);
     assert!(envelope.smtputf8);
     assert_eq!(envelope.body_type(), v1::BodyType::BodyType8bitmime);
     let text = String::from_utf8(text).unwrap();
-    assert!(
-        text.contains("\r\nTo: <j\u{fc}rgen@near.example>\r\n"),
-        "{text}"
-    );
+    assert!(text.contains("\r\nTo: <j\u{fc}rgen@near.example>\r\n"), "{text}");
     let field = r"Final-Recipient: utf-8; \x{7528}\x{6237}@far.example";
     assert!(text.contains(field), "{text}");
 }
@@ -402,22 +302,14 @@ fn a_dsn_states_the_deliver_by_and_release_times() {
     let busy = reply(450, "4.2.0", "later", Origin::Host);
     for (end, notify, status) in [
         (Disposition::Expired, false, "Status: 5.4.7\r\n"),
-        (
-            Disposition::Delayed(ACCEPTED + 5 * DAY),
-            true,
-            "Status: 4.4.7\r\n",
-        ),
+        (Disposition::Delayed(ACCEPTED + 5 * DAY), true, "Status: 4.4.7\r\n"),
         // The message has expired, and the sender was already notified of the missed deadline.
         (Disposition::Expired, true, "Status: 4.2.0\r\n"),
     ] {
         let record = v1::MessageRecord {
             envelope: Some(v1::Envelope {
                 reverse_path: "alice@near.example".into(),
-                deliver_by: Some(v1::DeliverBy {
-                    at_ms: ACCEPTED + DAY,
-                    notify,
-                    trace: false,
-                }),
+                deliver_by: Some(v1::DeliverBy { at_ms: ACCEPTED + DAY, notify, trace: false }),
                 release_at_ms: ACCEPTED + 1000,
                 priority: 4,
                 ..Default::default()
@@ -497,8 +389,7 @@ fn python_reads_notices_of_failure_delay_and_success() {
         let mut process = piped.stdout(Stdio::piped()).spawn().unwrap();
         process.stdin.take().unwrap().write_all(&text).unwrap();
         let output = String::from_utf8(process.wait_with_output().unwrap().stdout).unwrap();
-        let expected =
-            format!("rfc822; ann@far.example|{fields}\nrfc822; bob@far.example|{fields}\n{last}\n");
+        let expected = format!("rfc822; ann@far.example|{fields}\nrfc822; bob@far.example|{fields}\n{last}\n");
         assert_eq!(output, expected);
     }
 }

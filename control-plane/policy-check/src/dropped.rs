@@ -18,45 +18,27 @@ pub fn dropped_keys<'a>(
     new: &[v1::Document],
     others: impl Iterator<Item = v1::Document>,
 ) -> Vec<String> {
-    let certificate =
-        |key: &v1::SmimeKey| SigningCertificate::from_pem(key.certificate_pem.as_bytes()).ok();
-    let kept_texts: HashSet<&str> = new
-        .iter()
-        .flat_map(smime_keys)
-        .map(|key| key.certificate_pem.as_str())
-        .collect();
+    let certificate = |key: &v1::SmimeKey| SigningCertificate::from_pem(key.certificate_pem.as_bytes()).ok();
+    let kept_texts: HashSet<&str> = new.iter().flat_map(smime_keys).map(|key| key.certificate_pem.as_str()).collect();
     let (mut others, mut kept) = (Some(others), HashSet::new());
     let (mut warnings, mut room) = (Vec::new(), MAX_NAMED);
     for document in old {
-        let missing = smime_keys(document).filter(|key| {
-            !key.key_pem.is_empty() && !kept_texts.contains(key.certificate_pem.as_str())
-        });
+        let missing = smime_keys(document)
+            .filter(|key| !key.key_pem.is_empty() && !kept_texts.contains(key.certificate_pem.as_str()));
         let mut missing: Vec<_> = missing.filter_map(certificate).collect();
         // All certificates of the policy are parsed only if one is missing.
         if let Some(others) = others.take_if(|_| !missing.is_empty()) {
             for staying in others.chain(new.iter().cloned()) {
-                kept.extend(
-                    smime_keys(&staying)
-                        .filter_map(certificate)
-                        .map(|own| own.fingerprint),
-                );
+                kept.extend(smime_keys(&staying).filter_map(certificate).map(|own| own.fingerprint));
             }
         }
         missing.retain(|own| !kept.contains(&own.fingerprint));
         let name = |own: SigningCertificate| {
-            own.addresses
-                .first()
-                .map_or("the domain".to_owned(), |address| {
-                    address.escape_debug().to_string()
-                })
+            own.addresses.first().map_or("the domain".to_owned(), |address| address.escape_debug().to_string())
         };
         let mut owners: BTreeSet<_> = missing.into_iter().map(name).collect();
         let key = document_key(document);
-        if has_openpgp_key(document)
-            && !new
-                .iter()
-                .any(|next| has_openpgp_key(next) && document_key(next) == key)
-        {
+        if has_openpgp_key(document) && !new.iter().any(|next| has_openpgp_key(next) && document_key(next) == key) {
             owners.insert("the domain (OpenPGP)".to_owned());
         }
         if owners.is_empty() || room == 0 {

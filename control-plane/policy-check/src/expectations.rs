@@ -34,11 +34,7 @@ impl Change<'_> {
     ///
     /// `halves` splits the change if it removes Submitters. A failure that only the removal
     /// causes is no reason, because access must be revocable at once.
-    pub fn check(
-        self,
-        now: u64,
-        halves: impl FnOnce() -> Option<Halves>,
-    ) -> Result<Vec<String>, String> {
+    pub fn check(self, now: u64, halves: impl FnOnce() -> Option<Halves>) -> Result<Vec<String>, String> {
         let count = self.after.trials().count();
         if count > MAX_CASES && count > self.before.trials().count() {
             return Err(format!(
@@ -47,9 +43,7 @@ impl Change<'_> {
         }
         let (old_keys, new_keys) = (PolicyKeys::at(now), PolicyKeys::at(now));
         let known = LazyCell::new(|| {
-            HashSet::<Vec<u8>>::from_iter(
-                self.before.trials().map(|trial| trial.case.encode_to_vec()),
-            )
+            HashSet::<Vec<u8>>::from_iter(self.before.trials().map(|trial| trial.case.encode_to_vec()))
         });
         let halves = LazyCell::new(halves);
         let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
@@ -59,14 +53,10 @@ impl Change<'_> {
             };
             let is_due_to_removal = |halves: &Halves| {
                 trial.run(&halves.rest, &new_keys).is_ok()
-                    && trial
-                        .run(&halves.removal, &old_keys)
-                        .is_err_and(|other| other == failure)
+                    && trial.run(&halves.removal, &old_keys).is_err_and(|other| other == failure)
             };
             // A case whose Submitter was missing has guarded nothing meanwhile, so it counts as new when that returns.
-            let has_submitter = |policy: &PolicySnapshot| {
-                policy.submitters().called(&trial.case.submitter).is_some()
-            };
+            let has_submitter = |policy: &PolicySnapshot| policy.submitters().called(&trial.case.submitter).is_some();
             let is_resumed = has_submitter(self.after) && !has_submitter(self.before);
             match known.contains(&trial.case.encode_to_vec()) && !is_resumed {
                 false if !self.is_rollback => refusals.push(format!("{trial}: {failure}")),
@@ -89,13 +79,7 @@ impl Change<'_> {
 
     /// Describes a case that holds before the change and fails after it.
     fn broken(self, trial: Trial<'_>, failure: Failure, old_keys: &PolicyKeys) -> String {
-        let Failure::Differs {
-            field,
-            expected,
-            found,
-            by,
-        } = failure
-        else {
+        let Failure::Differs { field, expected, found, by } = failure else {
             return format!("{trial}: holds now, but after this change it {failure}");
         };
         let was_by = trial.source(self.before, old_keys, field);
@@ -106,9 +90,7 @@ impl Change<'_> {
 /// Returns a warning for each case that does not hold at `now`, in seconds since 1970.
 pub fn failing_cases(policy: &PolicySnapshot, now: u64) -> Vec<String> {
     let keys = PolicyKeys::at(now);
-    let failing = policy
-        .trials()
-        .filter_map(|trial| Some(warning(trial, &trial.run(policy, &keys).err()?)));
+    let failing = policy.trials().filter_map(|trial| Some(warning(trial, &trial.run(policy, &keys).err()?)));
     limited(failing.collect(), MAX_WARNINGS)
 }
 
@@ -119,9 +101,7 @@ fn warning(trial: Trial<'_>, failure: &Failure) -> String {
 fn limited(mut texts: Vec<String>, max: usize) -> Vec<String> {
     let more = texts.len().saturating_sub(max);
     texts.truncate(max);
-    texts
-        .iter_mut()
-        .for_each(|text| text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES)));
+    texts.iter_mut().for_each(|text| text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES)));
     texts.extend((more > 0).then(|| format!("and {more} more cases fail")));
     texts
 }

@@ -1,8 +1,7 @@
 //! Reads the certificates and keys of Protection documents, for explanations. It needs no private key, because only
 //! relays get those.
 use sealane_content::{
-    DOMAIN_AUTHORITIES, Keyring, Recipients, SignerRule, SigningCertificate, Trust,
-    certificate_fingerprint,
+    DOMAIN_AUTHORITIES, Keyring, Recipients, SignerRule, SigningCertificate, Trust, certificate_fingerprint,
 };
 use sealane_policy::{KeyLookup, MailboxKeys, RecipientKeys};
 use sealane_records::v1::{ProtectionDocument, SmimeKey};
@@ -27,39 +26,26 @@ struct Parsed {
 impl PolicyKeys {
     /// Judges validity at `now`, in seconds since 1970.
     pub fn at(now: u64) -> Self {
-        Self {
-            now,
-            parsed: RefCell::default(),
-        }
+        Self { now, parsed: RefCell::default() }
     }
 
     fn of(&self, document: &ProtectionDocument) -> Rc<Parsed> {
         let mut all = self.parsed.borrow_mut();
-        all.entry(document.name.clone())
-            .or_insert_with(|| Rc::new(Parsed::new(document)))
-            .clone()
+        all.entry(document.name.clone()).or_insert_with(|| Rc::new(Parsed::new(document))).clone()
     }
 }
 
 impl Parsed {
     fn new(document: &ProtectionDocument) -> Self {
-        let certificate =
-            |key: &SmimeKey| SigningCertificate::from_pem(key.certificate_pem.as_bytes()).ok();
+        let certificate = |key: &SmimeKey| SigningCertificate::from_pem(key.certificate_pem.as_bytes()).ok();
         let mut users: HashMap<_, Vec<_>> = HashMap::new();
-        for own in document
-            .smime_users
-            .iter()
-            .filter_map(certificate)
-            .map(Rc::new)
-        {
+        for own in document.smime_users.iter().filter_map(certificate).map(Rc::new) {
             for address in &own.addresses {
                 users.entry(address.clone()).or_default().push(own.clone());
             }
         }
-        let mut certificates =
-            Recipients::from_pem(document.recipients_pem.as_bytes()).unwrap_or_default();
-        let lists =
-            Trust::new(SignerRule::Address).with_revocations(document.revocations_pem.as_bytes());
+        let mut certificates = Recipients::from_pem(document.recipients_pem.as_bytes()).unwrap_or_default();
+        let lists = Trust::new(SignerRule::Address).with_revocations(document.revocations_pem.as_bytes());
         certificates.revoke(&lists.unwrap_or_default());
         Self {
             certificates,
@@ -76,19 +62,11 @@ fn authorities(document: &ProtectionDocument) -> [String; 2] {
 
 impl KeyLookup for PolicyKeys {
     fn recipient(&self, document: &ProtectionDocument, names: &[String]) -> RecipientKeys {
-        let Parsed {
-            certificates,
-            keyring,
-            ..
-        } = &*self.of(document);
-        let smime = names
-            .iter()
-            .find_map(|name| certificates.find(name, self.now));
+        let Parsed { certificates, keyring, .. } = &*self.of(document);
+        let smime = names.iter().find_map(|name| certificates.find(name, self.now));
         let openpgp = names.iter().find_map(|name| keyring.find(name, self.now));
         RecipientKeys {
-            is_listed: names
-                .iter()
-                .any(|name| certificates.names(name) || keyring.names(name)),
+            is_listed: names.iter().any(|name| certificates.names(name) || keyring.names(name)),
             has_valid_smime: smime.is_some(),
             has_valid_openpgp: openpgp.is_some(),
             chosen: (smime.map(certificate_fingerprint).into_iter())
@@ -100,28 +78,14 @@ impl KeyLookup for PolicyKeys {
     fn decrypting(&self, document: &ProtectionDocument, names: &[String]) -> MailboxKeys {
         let parsed = self.of(document);
         let of = |names: &[String]| {
-            let own = names
-                .iter()
-                .filter_map(|name| parsed.users.get(name))
-                .flatten();
-            own.filter(|own| own.is_for_encryption)
-                .map(|own| own.fingerprint.clone())
-                .collect::<Vec<_>>()
+            let own = names.iter().filter_map(|name| parsed.users.get(name)).flatten();
+            own.filter(|own| own.is_for_encryption).map(|own| own.fingerprint.clone()).collect::<Vec<_>>()
         };
         let mut of_domain = of(&authorities(document));
-        of_domain.extend(
-            parsed
-                .default
-                .iter()
-                .filter(|own| own.is_for_encryption)
-                .map(|own| own.fingerprint.clone()),
-        );
+        of_domain.extend(parsed.default.iter().filter(|own| own.is_for_encryption).map(|own| own.fingerprint.clone()));
         // Only relays can read the OpenPGP key, so its fingerprint is not known.
         of_domain.extend(document.openpgp.iter().map(|_| Vec::new()));
-        MailboxKeys {
-            of_user: of(names),
-            of_domain,
-        }
+        MailboxKeys { of_user: of(names), of_domain }
     }
 
     /// Chooses as [`sealane_content::Identities::signer`] does.
@@ -129,21 +93,12 @@ impl KeyLookup for PolicyKeys {
         let parsed = self.of(document);
         let best = |names: &[String]| {
             names.iter().find_map(|name| {
-                let own = parsed
-                    .users
-                    .get(name)?
-                    .iter()
-                    .filter(|own| own.is_for_signing);
-                own.map(Rc::as_ref)
-                    .max_by_key(|own| own.check_signing(self.now).is_ok())
+                let own = parsed.users.get(name)?.iter().filter(|own| own.is_for_signing);
+                own.map(Rc::as_ref).max_by_key(|own| own.check_signing(self.now).is_ok())
             })
         };
-        let smime = best(names)
-            .or(parsed.default.as_ref())
-            .or_else(|| best(&authorities(document)));
-        smime
-            .map_or(Ok(()), |own| own.check_signing(self.now))
-            .map_err(|why| why.to_string())?;
+        let smime = best(names).or(parsed.default.as_ref()).or_else(|| best(&authorities(document)));
+        smime.map_or(Ok(()), |own| own.check_signing(self.now)).map_err(|why| why.to_string())?;
         Ok(smime.is_some() || document.openpgp.is_some())
     }
 }

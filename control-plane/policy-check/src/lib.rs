@@ -13,12 +13,8 @@ pub use dropped::dropped_keys;
 pub use expectations::{Change, Halves, failing_cases};
 pub use keys::PolicyKeys;
 
-use sealane_content::{
-    Identity, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, certified_addresses,
-};
-use sealane_policy::{
-    Document, FieldError, PolicySnapshot, SmimeEntry, smime_entries, user_key_name,
-};
+use sealane_content::{Identity, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, certified_addresses};
+use sealane_policy::{Document, FieldError, PolicySnapshot, SmimeEntry, smime_entries, user_key_name};
 use sealane_records::v1::{self, document::Kind};
 use sealane_runtime::pem;
 use std::{collections::BTreeMap, fmt::Display};
@@ -36,33 +32,19 @@ pub fn check(document: &v1::Document, stored: &[v1::Document], now: u64) -> Resu
             readable("tls.rootsPem", roots, pem::certificates)
         }
         Some(Kind::Directory(directory)) => check_directory(directory),
-        Some(Kind::Webhook(webhook)) => {
-            readable("tls.rootsPem", &webhook.roots_pem, pem::certificates)
-        }
+        Some(Kind::Webhook(webhook)) => readable("tls.rootsPem", &webhook.roots_pem, pem::certificates),
         Some(Kind::Content(content)) => check_trust(content),
         Some(Kind::Protection(protection)) => {
             check_own_keys(protection, now)?;
             let (certificates, keys) = (&protection.recipients_pem, &protection.recipient_keys);
             readable("encrypt.certificates", certificates, Recipients::from_pem)?;
             let trust = || Trust::new(SignerRule::Address);
-            readable(
-                "encrypt.revocationsPem",
-                &protection.revocations_pem,
-                |text| trust().with_revocations(text),
-            )?;
-            let roots = protection
-                .learning
-                .as_ref()
-                .map_or("", |learning| &learning.roots_pem);
-            readable("encrypt.learn.rootsPem", roots, |text| {
-                trust().with_roots(text)
-            })?;
+            readable("encrypt.revocationsPem", &protection.revocations_pem, |text| trust().with_revocations(text))?;
+            let roots = protection.learning.as_ref().map_or("", |learning| &learning.roots_pem);
+            readable("encrypt.learn.rootsPem", roots, |text| trust().with_roots(text))?;
             readable("encrypt.openpgpKeys", keys, Keyring::read)
         }
-        Some(Kind::UserKey(user)) => user
-            .smime
-            .iter()
-            .try_for_each(|key| check_user_key(key, &user.name)),
+        Some(Kind::UserKey(user)) => user.smime.iter().try_for_each(|key| check_user_key(key, &user.name)),
         _ => Ok(()),
     }
 }
@@ -88,12 +70,8 @@ pub fn warnings(document: &v1::Document) -> Vec<String> {
 /// Returns a warning for each copy that has to be encrypted, and for which the `documents` have no key
 /// that is valid at `now`.
 pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
-    let has_protection = documents
-        .iter()
-        .any(|d| matches!(d.kind, Some(Kind::Protection(_))));
-    let Some(Ok(policy)) =
-        has_protection.then(|| PolicySnapshot::new(0, documents.iter().cloned()))
-    else {
+    let has_protection = documents.iter().any(|d| matches!(d.kind, Some(Kind::Protection(_))));
+    let Some(Ok(policy)) = has_protection.then(|| PolicySnapshot::new(0, documents.iter().cloned())) else {
         return Vec::new();
     };
     let (mut keys, mut warnings) = (BTreeMap::new(), Vec::new());
@@ -102,14 +80,9 @@ pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
         let (certificates, keyring) = keys.entry(&protection.name).or_insert_with(|| {
             let certificates = Recipients::from_pem(protection.recipients_pem.as_bytes());
             let keyring = Keyring::read(protection.recipient_keys.as_bytes());
-            (
-                certificates.unwrap_or_default(),
-                keyring.unwrap_or_default(),
-            )
+            (certificates.unwrap_or_default(), keyring.unwrap_or_default())
         });
-        let has_key = |name: String| {
-            certificates.find(&name, now).is_some() || keyring.find(&name, now).is_some()
-        };
+        let has_key = |name: String| certificates.find(&name, now).is_some() || keyring.find(&name, now).is_some();
         if !policy.domains().canonical(&mailbox).names().any(has_key) {
             let (document, rule) = rule.key().split_once('/').unwrap_or_default();
             let result = match protection.pickup {
@@ -127,10 +100,9 @@ pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
 }
 
 fn check_directory(directory: &v1::DirectoryDocument) -> Result<(), FieldError> {
-    for (field, filter) in [
-        ("filters.recipients", &directory.recipient_filter),
-        ("filters.logins", &directory.login_filter),
-    ] {
+    for (field, filter) in
+        [("filters.recipients", &directory.recipient_filter), ("filters.logins", &directory.login_filter)]
+    {
         if !filter.is_empty() && ldap3::parse_filter(filter).is_err() {
             let why = "is not an LDAP filter (RFC 4515), such as (&(objectClass=person)(ou=staff))";
             return Err(error(field, why));
@@ -141,15 +113,9 @@ fn check_directory(directory: &v1::DirectoryDocument) -> Result<(), FieldError> 
 
 fn check_trust(content: &v1::ContentDocument) -> Result<(), FieldError> {
     let trust = || Trust::new(SignerRule::Address);
-    readable("trust.rootsPem", &content.roots_pem, |text| {
-        trust().with_roots(text)
-    })?;
-    readable("trust.revocationsPem", &content.revocations_pem, |text| {
-        trust().with_revocations(text)
-    })?;
-    readable("trust.openpgpKeys", &content.openpgp_keys, |text| {
-        trust().with_keys(text)
-    })
+    readable("trust.rootsPem", &content.roots_pem, |text| trust().with_roots(text))?;
+    readable("trust.revocationsPem", &content.revocations_pem, |text| trust().with_revocations(text))?;
+    readable("trust.openpgpKeys", &content.openpgp_keys, |text| trust().with_keys(text))
 }
 
 fn check_own_keys(protection: &v1::ProtectionDocument, now: u64) -> Result<(), FieldError> {
@@ -164,8 +130,7 @@ fn check_own_keys(protection: &v1::ProtectionDocument, now: u64) -> Result<(), F
         Some(openpgp) => {
             let key = OpenpgpKey::read(openpgp.key.as_bytes());
             let key = key.map_err(|why| error("sign.openpgp", why))?;
-            key.check_signing(now)
-                .map_err(|why| error("sign.openpgp", why))?;
+            key.check_signing(now).map_err(|why| error("sign.openpgp", why))?;
             may_decrypt |= key.can_decrypt();
         }
         None => {}
@@ -208,19 +173,11 @@ fn check_user_key(key: &v1::SmimeKey, address: &str) -> Result<(), FieldError> {
     let certificates = key.certificate_pem.as_bytes();
     let addresses = match key.key_pem.as_bytes() {
         [] => certified_addresses(certificates),
-        private => {
-            Identity::from_pem(certificates, private).map(|identity| identity.addresses().to_vec())
-        }
+        private => Identity::from_pem(certificates, private).map(|identity| identity.addresses().to_vec()),
     };
     let addresses = addresses.map_err(|why| error("smime", why))?;
-    if !addresses
-        .iter()
-        .any(|own| user_key_name(own).as_deref() == Some(address))
-    {
-        let why = format!(
-            "is not for {address}, so it would never be used: it names {:?}",
-            addresses.join(", ")
-        );
+    if !addresses.iter().any(|own| user_key_name(own).as_deref() == Some(address)) {
+        let why = format!("is not for {address}, so it would never be used: it names {:?}", addresses.join(", "));
         return Err(error("smime.certificate", why));
     }
     Ok(())
@@ -235,16 +192,11 @@ fn readable<T, E: Display>(
     if text.trim().is_empty() {
         return Ok(());
     }
-    parse(text.as_bytes())
-        .map(drop)
-        .map_err(|why| error(field, why))
+    parse(text.as_bytes()).map(drop).map_err(|why| error(field, why))
 }
 
 fn error(field: &str, reason: impl Display) -> FieldError {
-    FieldError {
-        field: field.to_owned(),
-        reason: reason.to_string(),
-    }
+    FieldError { field: field.to_owned(), reason: reason.to_string() }
 }
 
 #[cfg(test)]

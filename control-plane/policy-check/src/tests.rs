@@ -22,19 +22,13 @@ fn certificate(address: &str, key: &KeyPair) -> String {
 }
 
 fn entry(certificates: &str, key: &KeyPair) -> String {
-    format!(
-        "{{certificate: {certificates:?}, key: {:?}}}",
-        key.serialize_pem()
-    )
+    format!("{{certificate: {certificates:?}, key: {:?}}}", key.serialize_pem())
 }
 
 #[test]
 fn certificates_are_taken_in_any_order_and_keys_may_be_left_out() {
     let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
-    let (ann, issuer) = (
-        certificate("Ann@law.example", &key),
-        certificate("ca@ca.example", &other),
-    );
+    let (ann, issuer) = (certificate("Ann@law.example", &key), certificate("ca@ca.example", &other));
     for chain in [format!("{ann}{issuer}"), format!("{issuer}{ann}")] {
         for entry in [entry(&chain, &key), format!("{{certificate: {chain:?}}}")] {
             for smime in [format!("[{entry}]"), entry] {
@@ -59,40 +53,14 @@ fn what_relays_could_not_use_is_refused_unless_it_is_stored() {
     let destination = "kind: Destination\nname: a.example";
     for (bad, start) in [
         (sign(&mismatched), "sign.smime: the key belongs to none"),
-        (
-            sign(&format!("[{good}, {mismatched}]")),
-            "sign.smime: user 2: the key belongs to none",
-        ),
-        (
-            sign(&format!("[{foreign}]")),
-            "sign.smime.certificate: user 1: names no address in law.example",
-        ),
-        (
-            protection(&format!("decrypt: true\nsign: {{smime: {signer}}}")),
-            "decrypt: ",
-        ),
-        (
-            protection("sign: {openpgp: {key: '-----BEGIN PGP PRIVATE KEY BLOCK-----'}}"),
-            "sign.openpgp: ",
-        ),
-        (
-            encrypt(&format!("certificates: {DAMAGED:?}")),
-            "encrypt.certificates: ",
-        ),
-        (
-            encrypt("openpgpKeys: '-----BEGIN PGP PUBLIC KEY BLOCK-----'"),
-            "encrypt.openpgpKeys: ",
-        ),
-        (
-            document(&format!("{content}\ntrust: {{rootsPem: {DAMAGED:?}}}")),
-            "trust.rootsPem: ",
-        ),
-        (
-            document(&format!(
-                "{destination}\ntls: {{level: secure, rootsPem: {DAMAGED:?}}}"
-            )),
-            "tls.rootsPem: line 1: ",
-        ),
+        (sign(&format!("[{good}, {mismatched}]")), "sign.smime: user 2: the key belongs to none"),
+        (sign(&format!("[{foreign}]")), "sign.smime.certificate: user 1: names no address in law.example"),
+        (protection(&format!("decrypt: true\nsign: {{smime: {signer}}}")), "decrypt: "),
+        (protection("sign: {openpgp: {key: '-----BEGIN PGP PRIVATE KEY BLOCK-----'}}"), "sign.openpgp: "),
+        (encrypt(&format!("certificates: {DAMAGED:?}")), "encrypt.certificates: "),
+        (encrypt("openpgpKeys: '-----BEGIN PGP PUBLIC KEY BLOCK-----'"), "encrypt.openpgpKeys: "),
+        (document(&format!("{content}\ntrust: {{rootsPem: {DAMAGED:?}}}")), "trust.rootsPem: "),
+        (document(&format!("{destination}\ntls: {{level: secure, rootsPem: {DAMAGED:?}}}")), "tls.rootsPem: line 1: "),
     ] {
         let why = check(&bad, &[], 0).unwrap_err().to_string();
         assert!(why.starts_with(start), "{start}: {why}");
@@ -121,14 +89,10 @@ fn the_filters_and_the_roots_of_a_directory_must_be_readable() {
     for (more, field) in [
         ("filters: { logins: '(&(ou=a)(!(cn=b*)))' }", None),
         ("filters: { logins: '(ou)' }", Some("filters.logins")),
-        (
-            "filters: { recipients: '((ou=a))' }",
-            Some("filters.recipients"),
-        ),
+        ("filters: { recipients: '((ou=a))' }", Some("filters.recipients")),
         ("tls: { rootsPem: /etc/ssl/ca.pem }", Some("tls.rootsPem")),
     ] {
-        let (documents, _) =
-            sealane_policy::parse_with_passwords(format!("{head}{more}"), "t").unwrap();
+        let (documents, _) = sealane_policy::parse_with_passwords(format!("{head}{more}"), "t").unwrap();
         let error = check(&documents[0], &[], 0).err();
         assert_eq!(error.map(|e| e.field).as_deref(), field, "{more}");
     }
@@ -140,17 +104,9 @@ fn an_archive_without_a_key_is_named_although_others_have_one() {
         "kind: Flow\nname: f\nrules: [{ name: r, listener: submission, copyTo: [ann@b.example, vault@b.example] }]",
     );
     let ann = certificate("ann@b.example", &KeyPair::generate().unwrap());
-    for (more, result) in [
-        ("", "are held"),
-        (", otherwise: pickup", "links for pick-up"),
-    ] {
-        let all = protection(&format!(
-            "encrypt: {{ require: '*', certificates: {ann:?}{more} }}"
-        ));
+    for (more, result) in [("", "are held"), (", otherwise: pickup", "links for pick-up")] {
+        let all = protection(&format!("encrypt: {{ require: '*', certificates: {ann:?}{more} }}"));
         let warnings = copy_warnings(&[flow.clone(), all], 1_800_000_000);
-        assert!(
-            matches!(&warnings[..], [one] if one.contains("for vault@") && one.ends_with(result)),
-            "{warnings:?}"
-        );
+        assert!(matches!(&warnings[..], [one] if one.contains("for vault@") && one.ends_with(result)), "{warnings:?}");
     }
 }

@@ -3,9 +3,7 @@
 use crate::{Attachment, Statement};
 use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
 use sealane_content::{Manifest, as_sent};
-use sealane_evidence::{
-    Covered, Hasher, certified::Finding, field, hex, is_malformed, is_sent_copy,
-};
+use sealane_evidence::{Covered, Hasher, certified::Finding, field, hex, is_malformed, is_sent_copy};
 use sealane_message::{Field, Header};
 use std::borrow::Cow;
 
@@ -69,26 +67,16 @@ pub fn compare(statement: &Statement, file: &[u8]) -> Result<Comparison, CopyErr
     let (without_bcc, with_added_fields) = edits.unwrap_or_default();
 
     let (id, keys) = (statement.message.get("id"), statement.trace_keys());
-    if !(body && edits.is_some())
-        && wholes(&header, file).any(|copy| is_sent_copy(&copy, id, &keys))
-    {
-        return Ok(Comparison {
-            header: true,
-            body: true,
-            is_as_sent: true,
-            ..Default::default()
-        });
+    if !(body && edits.is_some()) && wholes(&header, file).any(|copy| is_sent_copy(&copy, id, &keys)) {
+        return Ok(Comparison { header: true, body: true, is_as_sent: true, ..Default::default() });
     }
 
     let own = Manifest::of(&copy);
-    let mut files: Vec<_> = (own.attachments.into_iter())
-        .map(|file| (file.name, hex(&file.sha256)))
-        .collect();
+    let mut files: Vec<_> = (own.attachments.into_iter()).map(|file| (file.name, hex(&file.sha256))).collect();
     let mut attachments = Vec::new();
     for recorded in statement.attachments() {
         let mut candidates = files.iter();
-        let at =
-            candidates.position(|(name, hash)| *name == recorded.name && *hash == recorded.sha256);
+        let at = candidates.position(|(name, hash)| *name == recorded.name && *hash == recorded.sha256);
         let found = at.map(|at| files.remove(at));
         attachments.push((recorded, found.is_some()));
     }
@@ -137,10 +125,7 @@ pub fn compare_receipt(receipt: &Finding, file: &[u8]) -> Option<ReceiptMatch> {
         }
     }
     let is_as_sent = wholes(&header, file).any(|copy| receipt.is_sent_as(&copy));
-    is_as_sent.then(|| ReceiptMatch {
-        is_as_sent,
-        ..Default::default()
-    })
+    is_as_sent.then(|| ReceiptMatch { is_as_sent, ..Default::default() })
 }
 
 /// Returns the message with each of its [`bodies`].
@@ -187,11 +172,7 @@ fn unquoted(body: &[u8]) -> Vec<u8> {
 
 /// Tries the header with each combination of the edits that a relay makes to a submission. Returns
 /// whether Bcc had to be removed and whether fields had to be added, or `None` if none matches.
-fn header_match(
-    statement: &Statement,
-    header: &Header<'_>,
-    signed: &Covered,
-) -> Option<(bool, bool)> {
+fn header_match(statement: &Statement, header: &Header<'_>, signed: &Covered) -> Option<(bool, bool)> {
     // The relay reads its clock for the Date field just before it does for the trace field.
     let [now, earlier] = [0, 1].map(|seconds| added_fields(statement, header, seconds));
     for added in [String::new(), now, earlier] {
@@ -208,9 +189,7 @@ fn header_match(
 /// seconds before the time in the trace field.
 fn added_fields(statement: &Statement, header: &Header<'_>, earlier: i64) -> String {
     let date = || {
-        let at: i64 = field::tag(statement.message.get("relay-trace"), "t")?
-            .parse()
-            .ok()?;
+        let at: i64 = field::tag(statement.message.get("relay-trace"), "t")?.parse().ok()?;
         let at = Timestamp::from_second(at.checked_sub(earlier)?).ok()?;
         rfc2822::to_string(&at.to_zoned(TimeZone::UTC)).ok()
     };

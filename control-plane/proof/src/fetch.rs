@@ -25,9 +25,7 @@ pub enum FetchError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// The cluster has no history of the message.
-    #[error(
-        "{0} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"
-    )]
+    #[error("{0} is not known: it was never accepted, or its history has expired (history.keep, history.messages)")]
     Unknown(MessageId),
     /// The message has no such recipient. Nothing tells whether it had one that was forgotten.
     #[error("{0} was no recipient of the message, or has been forgotten since")]
@@ -42,20 +40,11 @@ pub enum FetchError {
 ///
 /// # Cancel safety
 /// Cancel safe: nothing is changed.
-pub async fn fetch(
-    cluster: &Cluster,
-    id: MessageId,
-    recipient: &str,
-    decryption: bool,
-) -> Result<Fetched, FetchError> {
+pub async fn fetch(cluster: &Cluster, id: MessageId, recipient: &str, decryption: bool) -> Result<Fetched, FetchError> {
     let without_dot = recipient.strip_suffix('.').filter(|r| r.contains('@'));
     let recipient = without_dot.unwrap_or(recipient);
-    let request = v1::OpenEvidenceRequest {
-        id: id.to_string(),
-        recipient: recipient.to_owned(),
-        page: true,
-        decryption,
-    };
+    let request =
+        v1::OpenEvidenceRequest { id: id.to_string(), recipient: recipient.to_owned(), page: true, decryption };
     let (reply, unreached) = cluster.open_evidence_with(&request).await?;
     if reply.delivery.is_empty() {
         return Err(FetchError::Unknown(id));
@@ -68,12 +57,7 @@ pub async fn fetch(
     if verified.statement.recipients.is_empty() {
         return Err(FetchError::NotARecipient(recipient.to_owned()));
     }
-    Ok(Fetched {
-        html,
-        verified,
-        is_timestamp_pending: reply.pending_timestamps > 0,
-        unreached,
-    })
+    Ok(Fetched { html, verified, is_timestamp_pending: reply.pending_timestamps > 0, unreached })
 }
 
 /// Makes a page from the signed statement alone.

@@ -19,10 +19,7 @@ pub(crate) struct File {
 
 impl File {
     pub(crate) fn new(name: &str, content: &[u8]) -> Self {
-        Self {
-            name: name.to_owned(),
-            base64: BASE64.encode(content),
-        }
+        Self { name: name.to_owned(), base64: BASE64.encode(content) }
     }
 }
 

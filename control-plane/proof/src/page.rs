@@ -64,9 +64,7 @@ impl Page {
     /// Lays out a statement and its signature, for a page that is not signed itself.
     fn new(text: &str, statement: &Statement, signature: &[u8], key: &PublicKey) -> Self {
         let attachments = statement.attachments();
-        let recipient = |section: &Section| Recipient {
-            rows: rows::of_recipient(section, Vec::new()),
-        };
+        let recipient = |section: &Section| Recipient { rows: rows::of_recipient(section, Vec::new()) };
         Self {
             title: title(statement, &[]),
             server: statement.message.get("server").to_owned(),

@@ -15,9 +15,7 @@ impl Section {
 
     /// Whether the message was kept for this recipient to pick up, and not sent by mail.
     pub fn is_pickup(&self) -> bool {
-        self.get("protection") == PICKUP_PROTECTION
-            || self.get("letter-kind") == "pick-up"
-            || self.has("letter-opened")
+        self.get("protection") == PICKUP_PROTECTION || self.get("letter-kind") == "pick-up" || self.has("letter-opened")
     }
 
     /// Whether there is a line with this name.
@@ -29,9 +27,7 @@ impl Section {
     /// attempts only look for an answer, and their reply is out of date with the next step.
     pub fn has_attempt(&self) -> bool {
         let is_due = self.get("letter-state") == "accepted" && !self.is_pickup();
-        !self.has("step")
-            || self.has("taken-by")
-            || (is_due && !self.get("reply").starts_with("4.7.0 "))
+        !self.has("step") || self.has("taken-by") || (is_due && !self.get("reply").starts_with("4.7.0 "))
     }
 
     /// Returns the values of all lines with this name.
@@ -98,11 +94,7 @@ impl Statement {
         let parse = |line: &str| {
             let (sha256, rest) = line.split_once(' ')?;
             let (size, name) = rest.split_once(' ')?;
-            Some(Attachment {
-                name: name.to_owned(),
-                size: size.parse().ok()?,
-                sha256: sha256.to_owned(),
-            })
+            Some(Attachment { name: name.to_owned(), size: size.parse().ok()?, sha256: sha256.to_owned() })
         };
         let all = self.message.all("attachment");
         all.into_iter().filter_map(parse).collect()

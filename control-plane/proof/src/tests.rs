@@ -15,12 +15,7 @@ use sealane_evidence::{Keys, SigningKey, note, outcome::Stamped};
 use sealane_wire::v1::{self, recipient_record::State};
 
 fn page_with(statement: &str, outcomes: &[Stamped], receipts: &[Receipt]) -> String {
-    let contents = Contents {
-        statement,
-        outcomes,
-        receipts,
-        now: NOW,
-    };
+    let contents = Contents { statement, outcomes, receipts, now: NOW };
     write(&contents, &key())
 }
 
@@ -43,20 +38,11 @@ fn the_title_claims_only_what_is_true_of_all_recipients() {
     use State::{Delivered, Expired, Failed, Waiting};
     for (states, title) in [
         (&[Delivered, Delivered][..], "Proof of delivery"),
-        (
-            &[Delivered, Waiting][..],
-            "Proof of delivery to some recipients",
-        ),
-        (
-            &[Failed, Waiting][..],
-            "Proof of submission: not delivered yet",
-        ),
+        (&[Delivered, Waiting][..], "Proof of delivery to some recipients"),
+        (&[Failed, Waiting][..], "Proof of submission: not delivered yet"),
         (&[Failed, Expired][..], "Proof of failed delivery"),
     ] {
-        assert!(
-            page(states).contains(&format!("<h1>{title}</h1>")),
-            "{title}"
-        );
+        assert!(page(states).contains(&format!("<h1>{title}</h1>")), "{title}");
     }
     let deleted = statement(MESSAGE, &[Waiting]).replace("waiting", "deleted");
     let deleted = page_with(&deleted, &[], &[]);
@@ -107,10 +93,7 @@ fn a_certified_message_shows_its_answer() {
         }
         let answers = verify(page.as_bytes(), None).unwrap().answers;
         assert_eq!(answers[0].outcome.word(), outcome);
-        assert_eq!(
-            files::read_text(&page, "receipt-1.json"),
-            Some(receipt.file)
-        );
+        assert_eq!(files::read_text(&page, "receipt-1.json"), Some(receipt.file));
     }
 }
 
@@ -119,10 +102,7 @@ fn an_unverified_certificate_does_not_read_as_a_failed_delivery() {
     let statement = statement(MESSAGE, &[State::Delivered]);
     let statement = format!("{statement}verification: failed:expired\n");
     let page = page_with(&statement, &[], &[]);
-    assert!(
-        page.contains("<td>not confirmed: its certificate"),
-        "{page}"
-    );
+    assert!(page.contains("<td>not confirmed: its certificate"), "{page}");
 }
 
 #[test]
@@ -146,11 +126,7 @@ fn every_changed_byte_of_a_page_is_noticed() {
     let mut changed = page.clone();
     for (at, byte) in page.iter().enumerate() {
         changed[at] = byte ^ 1;
-        assert_eq!(
-            verify(&changed, None).err(),
-            Some(VerifyError::Changed),
-            "byte {at}"
-        );
+        assert_eq!(verify(&changed, None).err(), Some(VerifyError::Changed), "byte {at}");
         changed[at] = *byte;
     }
 }
@@ -181,27 +157,17 @@ fn added_markup_and_a_missing_signature_are_noticed() {
 #[test]
 fn a_page_that_a_forger_has_signed_again_is_not_trusted() {
     let forger = SigningKey::new("mail.example/trace", &[9; 32]).unwrap();
-    let contents = Contents {
-        statement: &statement(MESSAGE, &[State::Delivered]),
-        outcomes: &[],
-        receipts: &[],
-        now: NOW,
-    };
+    let contents =
+        Contents { statement: &statement(MESSAGE, &[State::Delivered]), outcomes: &[], receipts: &[], now: NOW };
     let forged = write(&contents, &forger);
-    assert_eq!(
-        error(&forged),
-        VerifyError::UntrustedKey(forger.public().id())
-    );
+    assert_eq!(error(&forged), VerifyError::UntrustedKey(forger.public().id()));
     assert!(Folder::new().run(CHECK_PAGE, &forged).is_none());
 }
 
 #[test]
 fn a_page_as_people_save_it_verifies_or_says_what_to_do() {
     let page = page(&[State::Delivered]);
-    for saved in [
-        format!("\u{feff}{}\r\n", page.replace('\n', "\r\n")),
-        page.trim_end().to_owned(),
-    ] {
+    for saved in [format!("\u{feff}{}\r\n", page.replace('\n', "\r\n")), page.trim_end().to_owned()] {
         let verified = verify(saved.as_bytes(), Some(&trusted())).unwrap();
         assert!(verified.is_whole && verified.is_restored);
     }
@@ -218,10 +184,7 @@ fn a_page_as_people_save_it_verifies_or_says_what_to_do() {
 fn the_key_holder_cannot_attach_a_time_stamp_to_another_outcome() {
     let folder = Folder::new();
     let failed = folder.stamp(State::Failed);
-    let rewritten = Stamped {
-        text: failed.text.replace("failed", "delivered"),
-        ..failed.clone()
-    };
+    let rewritten = Stamped { text: failed.text.replace("failed", "delivered"), ..failed.clone() };
     let delivered = statement(MESSAGE, &[State::Delivered]);
     let other_body = statement(&MESSAGE.replace("Hello", "Bye"), &[State::Failed]);
     for (statement, outcome, expected) in [
@@ -279,10 +242,7 @@ fn the_reply_the_tls_and_the_protection_must_be_those_that_were_stamped() {
         ("smime signed", "smime encrypted"),
     ] {
         let page = page_with(&statement.replace(old, new), &stamps, &[]);
-        assert!(
-            matches!(error(&page), VerifyError::FalseTimestamp(_)),
-            "{new}"
-        );
+        assert!(matches!(error(&page), VerifyError::FalseTimestamp(_)), "{new}");
     }
 }
 
@@ -294,27 +254,17 @@ fn copies_do_not_count_and_the_page_names_the_alias() {
         ([Waiting, Delivered], "", "submission: not delivered yet"),
         ([Delivered, Failed], "", "delivery"),
         ([Failed, Delivered], "Sales+x@a.example", "failed delivery"),
-        (
-            [Failed, Delivered],
-            "r1@b.example",
-            "delivery (of a copy only)",
-        ),
+        ([Failed, Delivered], "r1@b.example", "delivery (of a copy only)"),
     ] {
         let mut m = history(MESSAGE, &states);
         let envelope = m.envelope.as_mut().unwrap();
         envelope.flow.get_or_insert_default().copies = vec![1];
         envelope.recipients[0].orcpt = "rfc822;sales+2Bx@a.example".into();
         let page = page_with(&statement_of(&m, only), &[], &[]);
-        assert!(
-            page.contains(&format!("<h1>Proof of {title}</h1>")),
-            "{page}"
-        );
+        assert!(page.contains(&format!("<h1>Proof of {title}</h1>")), "{page}");
         let alias = "<th>Address that the sender gave</th><td>sales+x@a.example</td>";
         assert_eq!(page.contains(alias), only != "r1@b.example");
-        assert_eq!(
-            page.contains("<th>Copy</th>"),
-            page.contains("r1@b.example")
-        );
+        assert_eq!(page.contains("<th>Copy</th>"), page.contains("r1@b.example"));
     }
 }
 
@@ -327,14 +277,8 @@ fn the_commands_of_the_page_and_the_manual_check_it_with_openssl() {
     let printed = folder.run(CHECK_PAGE, &page).unwrap();
     assert_eq!(printed, "Signature Verified Successfully\n");
     let printed = folder.run(CHECK_TIME, &page).unwrap();
-    assert!(
-        printed.starts_with("Verification: OK\nTime stamp: "),
-        "{printed}"
-    );
-    assert!(
-        printed.contains("\nto: r0@b.example\nstate: delivered\n"),
-        "{printed}"
-    );
+    assert!(printed.starts_with("Verification: OK\nTime stamp: "), "{printed}");
+    assert!(printed.contains("\nto: r0@b.example\nstate: delivered\n"), "{printed}");
 
     let of_another_authority = stamped_page(&Folder::new());
     assert!(folder.run(CHECK_PAGE, &of_another_authority).is_some());
@@ -348,9 +292,7 @@ fn the_commands_of_the_page_and_the_manual_check_it_with_openssl() {
 fn earlier_page(statement: &str, signature: &[u8]) -> String {
     let link = |name: &str, bytes: &[u8]| {
         let bytes = BASE64.encode(bytes);
-        format!(
-            "<a download=\"{name}\" href=\"data:application/octet-stream;base64,{bytes}\">{name}</a>"
-        )
+        format!("<a download=\"{name}\" href=\"data:application/octet-stream;base64,{bytes}\">{name}</a>")
     };
     format!(
         "<h1>Proof of delivery</h1>\n<table>\n<tr><th>To</th><td>eve@e.example</td></tr>\n</table>\n\

@@ -10,24 +10,9 @@ const MAX_OUTCOMES: usize = 100;
 const MAX_RECEIPTS: usize = 100;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The lines on which an outcome has to agree with the statement.
-const MESSAGE_FACTS: [&str; 7] = [
-    "id",
-    "message-id",
-    "from",
-    "subject",
-    "attachment",
-    "attachments",
-    "accepted",
-];
-const RECIPIENT_FACTS: [&str; 7] = [
-    "to",
-    "state",
-    "at",
-    "taken-by",
-    "protection",
-    "verification",
-    "certificate-sha256",
-];
+const MESSAGE_FACTS: [&str; 7] = ["id", "message-id", "from", "subject", "attachment", "attachments", "accepted"];
+const RECIPIENT_FACTS: [&str; 7] =
+    ["to", "state", "at", "taken-by", "protection", "verification", "certificate-sha256"];
 
 /// What a valid page establishes.
 #[derive(Debug, Clone)]
@@ -84,8 +69,7 @@ pub enum VerifyError {
 /// A byte order mark, CRLF line ends and empty lines at the end are tolerated, because they cannot
 /// change what a browser shows.
 pub fn verify(file: &[u8], trusted: Option<&Keys>) -> Result<Verified, VerifyError> {
-    let is_exact =
-        !file.starts_with(BYTE_ORDER_MARK) && !file.contains(&b'\r') && file.ends_with(b"-->\n");
+    let is_exact = !file.starts_with(BYTE_ORDER_MARK) && !file.contains(&b'\r') && file.ends_with(b"-->\n");
     let file = file.strip_prefix(BYTE_ORDER_MARK).unwrap_or(file);
     let page = String::from_utf8_lossy(file).replace("\r\n", "\n");
     let signed = files::split_signature(&page);
@@ -116,14 +100,7 @@ pub fn verify(file: &[u8], trusted: Option<&Keys>) -> Result<Verified, VerifyErr
         .map_while(|number| files::read_text(&page, &files::of_receipt(number)))
         .filter_map(|receipt| CertifiedAnswer::from_receipt(&receipt))
         .collect();
-    Ok(Verified {
-        is_whole,
-        is_restored: is_whole && !is_exact,
-        answers,
-        key,
-        statement,
-        outcomes,
-    })
+    Ok(Verified { is_whole, is_restored: is_whole && !is_exact, answers, key, statement, outcomes })
 }
 
 /// Parses a line of a key file.
@@ -150,10 +127,8 @@ fn statement(page: &str, key: &PublicKey) -> Option<Statement> {
     let signature = files::read(page, files::STATEMENT_SIGNATURE)?;
     // The key signs other texts too, such as offers, which also have `from` and `to` lines.
     let is_statement = text.starts_with("sealane-delivery/v1\n");
-    (is_statement && key.verify(text.as_bytes(), &signature)).then(|| Statement {
-        signer: key.line(),
-        ..Statement::parse(&text)
-    })
+    (is_statement && key.verify(text.as_bytes(), &signature))
+        .then(|| Statement { signer: key.line(), ..Statement::parse(&text) })
 }
 
 /// Verifies the outcome in the files `names`. The error is the reason for people.
@@ -185,14 +160,11 @@ fn outcome(
 
 /// Returns the index of the recipient of whom `statement` says the same as `outcome`.
 fn recipient_of(outcome: &Statement, statement: &Statement) -> Option<usize> {
-    let agree = |a: &Section, b: &Section, names: &[&str]| {
-        names.iter().all(|name| a.all(name) == b.all(name))
-    };
+    let agree = |a: &Section, b: &Section, names: &[&str]| names.iter().all(|name| a.all(name) == b.all(name));
     // A cluster that was restored without its key cannot write the trace field again.
     let trace = statement.message.get("relay-trace");
-    let is_same_hash = |name: &str| {
-        trace.is_empty() || field::tag(trace, name).unwrap_or_default() == outcome.message.get(name)
-    };
+    let is_same_hash =
+        |name: &str| trace.is_empty() || field::tag(trace, name).unwrap_or_default() == outcome.message.get(name);
     let [stamped] = outcome.recipients.as_slice() else {
         return None;
     };
@@ -224,7 +196,5 @@ fn has_same_reply(stamped: &Section, stated: &Section) -> bool {
     };
     let (logged, shown) = (stamped.get("reply"), stated.get("reply"));
     stated.all("reply").len() <= 1
-        && (logged == shown
-            || lacks_text(shown, logged)
-            || (shown.contains('@') && lacks_text(logged, shown)))
+        && (logged == shown || lacks_text(shown, logged) || (shown.contains('@') && lacks_text(logged, shown)))
 }

@@ -25,10 +25,7 @@ pub(crate) struct Lease {
 
 /// The placeholder for a lease that was assigned or reserved, but is not yet committed to the log.
 /// It never expires.
-pub(crate) const UNCOMMITTED_LEASE: Lease = Lease {
-    epoch: 0,
-    until_ms: u64::MAX,
-};
+pub(crate) const UNCOMMITTED_LEASE: Lease = Lease { epoch: 0, until_ms: u64::MAX };
 
 /// How a lease was counted when it began, so that its end can undo exactly that.
 #[derive(Debug, Clone, Copy)]
@@ -43,12 +40,7 @@ pub(crate) struct Charge {
 
 impl Charge {
     pub(crate) fn new(keys: PauseKeys, class: Class) -> Self {
-        Self {
-            keys,
-            pauses: 0,
-            class,
-            stall: None,
-        }
+        Self { keys, pauses: 0, class, stall: None }
     }
 
     /// Returns the targets that count the lease.

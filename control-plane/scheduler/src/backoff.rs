@@ -40,10 +40,7 @@ impl Backoff {
         match o {
             Outcome::Refused if now_ms < self.until_ms => None,
             Outcome::Refused => {
-                let pause = FIRST_PAUSE_MS
-                    .checked_shl(self.refusals.min(20))
-                    .unwrap_or(MAX_PAUSE_MS)
-                    .min(MAX_PAUSE_MS);
+                let pause = FIRST_PAUSE_MS.checked_shl(self.refusals.min(20)).unwrap_or(MAX_PAUSE_MS).min(MAX_PAUSE_MS);
                 // Jitter scales the pause to between 80 % and 120 %.
                 let pause = pause * (800 + u64::from(jitter.min(999)) * 400 / 1000) / 1000;
                 self.refusals = self.refusals.saturating_add(1);
@@ -95,11 +92,7 @@ impl Backoff {
     /// `None` if there is no state worth keeping.
     pub(crate) fn remembered_until(&self) -> Option<u64> {
         let clear = self.refusals == 0 && self.ceiling.is_none();
-        (!clear).then(|| {
-            self.until_ms
-                .max(self.next_reduction_ms)
-                .saturating_add(IDLE_RETENTION_MS)
-        })
+        (!clear).then(|| self.until_ms.max(self.next_reduction_ms).saturating_add(IDLE_RETENTION_MS))
     }
 
     pub(crate) fn held_until(&self) -> Option<u64> {

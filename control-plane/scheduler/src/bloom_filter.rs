@@ -62,8 +62,7 @@ impl BloomFilter {
 /// A non-cryptographic, case-insensitive hash. Deliberate collisions can only make a search slower.
 fn hash(field: u8, bytes: &[u8]) -> u64 {
     bytes.iter().fold(u64::from(field) << 8, |hash, byte| {
-        let mixed =
-            (hash ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (hash ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         mixed ^ (mixed >> 29)
     })
 }
@@ -92,11 +91,7 @@ mod tests {
             let own = own.with_recipient(&format!("customer{n}@d{}.example", n % 100));
             own.with_message_id(&format!("{n}@shop.example"))
         };
-        for wanted in [
-            none.with_recipient("4321@"),
-            none.with_sender("ann@"),
-            none.with_message_id("1@x"),
-        ] {
+        for wanted in [none.with_recipient("4321@"), none.with_sender("ann@"), none.with_message_id("1@x")] {
             let read = (0..10_000).filter(|n| of(*n).may_have(&wanted)).count();
             assert!(read < 200, "{read} for {wanted:?}");
         }

@@ -17,11 +17,7 @@ pub struct Limit {
 
 impl Limit {
     /// The limits of a route or a destination that has none.
-    pub const NONE: Self = Self {
-        leases: u32::MAX,
-        first: u32::MAX,
-        rated: false,
-    };
+    pub const NONE: Self = Self { leases: u32::MAX, first: u32::MAX, rated: false };
 }
 
 /// The source of per-destination limits and of the rules for choosing a relay. The answers may change

@@ -1,9 +1,6 @@
 //! The next hops that several destinations share: the providers of the policy, with the domains that
 //! relays have found to be hosted by them, and the routes that have had mail.
-use crate::{
-    SenderKey, destination::Limit, limiter::Limiter, names::Name, scheduler::LastError,
-    turns::Turns,
-};
+use crate::{SenderKey, destination::Limit, limiter::Limiter, names::Name, scheduler::LastError, turns::Turns};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt::Debug,
@@ -111,13 +108,8 @@ impl Hops {
     fn add(&mut self, name: &str, kind: HopKind) -> HopId {
         self.last_id += 1;
         self.ids.insert(name.into(), self.last_id);
-        let hop = Hop {
-            name: name.into(),
-            kind,
-            limiter: Limiter::default(),
-            turns: Turns::default(),
-            last_error: None,
-        };
+        let hop =
+            Hop { name: name.into(), kind, limiter: Limiter::default(), turns: Turns::default(), last_error: None };
         self.all.insert(self.last_id, hop);
         self.last_id
     }
@@ -149,22 +141,16 @@ impl Hops {
 
     /// Replaces the set of providers, and returns those that were removed. It keeps the findings
     /// that name a remaining provider, for domains that satisfy `is_eligible`.
-    pub(crate) fn replace_providers(
-        &mut self,
-        names: &BTreeSet<&str>,
-        is_eligible: impl Fn(&str) -> bool,
-    ) -> Vec<Hop> {
-        let removed =
-            self.remove_if(|_, hop| hop.kind == HopKind::Provider && !names.contains(&*hop.name));
+    pub(crate) fn replace_providers(&mut self, names: &BTreeSet<&str>, is_eligible: impl Fn(&str) -> bool) -> Vec<Hop> {
+        let removed = self.remove_if(|_, hop| hop.kind == HopKind::Provider && !names.contains(&*hop.name));
         for &name in names {
             if self.named(name).is_none() {
                 self.add(name, HopKind::Provider);
             }
         }
         let all = &self.all;
-        self.findings.retain(|domain, finding| {
-            finding.provider.is_some_and(|id| all.contains_key(&id)) && is_eligible(domain)
-        });
+        self.findings
+            .retain(|domain, finding| finding.provider.is_some_and(|id| all.contains_key(&id)) && is_eligible(domain));
         removed
     }
 
@@ -181,10 +167,7 @@ impl Hops {
             self.findings.retain(|domain, _| has_mail(domain));
             self.kept = self.findings.len();
         }
-        let finding = Finding {
-            provider,
-            at_ms: now_ms,
-        };
+        let finding = Finding { provider, at_ms: now_ms };
         self.findings.insert(domain.into(), finding);
     }
 }
@@ -202,9 +185,6 @@ mod tests {
             providers.learn(&format!("d{n}"), id, 0, |domain| domain == "d7");
         }
         assert_eq!(providers.findings.len(), 2);
-        assert_eq!(
-            (providers.provider_of("d7"), providers.provider_of("d8")),
-            (id, None)
-        );
+        assert_eq!((providers.provider_of("d7"), providers.provider_of("d8")), (id, None));
     }
 }

@@ -1,7 +1,5 @@
 //! Storage for the queued items, with one timer per item.
-use crate::{
-    blocks::Blocks, bloom_filter::BloomFilter, destination::Ticket, mail::Traits, names::Name,
-};
+use crate::{blocks::Blocks, bloom_filter::BloomFilter, destination::Ticket, mail::Traits, names::Name};
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -43,9 +41,7 @@ impl Item {
     fn timer(&self) -> u64 {
         match self.state {
             ItemState::Waiting => self.due_ms.min(self.expires_ms),
-            ItemState::Ready | ItemState::Parked | ItemState::Held | ItemState::Free => {
-                self.expires_ms
-            }
+            ItemState::Ready | ItemState::Parked | ItemState::Held | ItemState::Free => self.expires_ms,
         }
     }
 }
@@ -75,11 +71,7 @@ impl Items {
     /// Adds an item. The message must not already have one for the same destination.
     pub(crate) fn add(&mut self, item: Item) {
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot {
-                item,
-                generation: 0,
-                next: NONE,
-            });
+            self.slots.push(Slot { item, generation: 0, next: NONE });
             u32::try_from(self.slots.len() - 1).unwrap_or(NONE)
         });
         let shard = self.shards.entry(item.id.shard()).or_default();

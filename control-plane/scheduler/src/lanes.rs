@@ -98,10 +98,7 @@ impl Lanes {
             Some((priority, _)) if *priority > 0 => Some(Class::Urgent),
             Some(_) => Some(Class::Normal),
         };
-        Due {
-            other,
-            bulk: self.0.contains_key(&BULK_PRIORITY),
-        }
+        Due { other, bulk: self.0.contains_key(&BULK_PRIORITY) }
     }
 
     /// Removes and returns the tickets of these senders.
@@ -109,12 +106,7 @@ impl Lanes {
         let mut tickets = Vec::new();
         for lane in self.0.values_mut() {
             lane.turn.retain(|sender| !senders.contains(sender));
-            tickets.extend(
-                senders
-                    .iter()
-                    .filter_map(|s| lane.senders.remove(s))
-                    .flatten(),
-            );
+            tickets.extend(senders.iter().filter_map(|s| lane.senders.remove(s)).flatten());
         }
         self.0.retain(|_, lane| !lane.turn.is_empty());
         tickets
@@ -129,11 +121,7 @@ impl Lanes {
 }
 
 impl Lane {
-    fn pop(
-        &mut self,
-        live: impl Fn(Ticket) -> bool,
-        served: impl Fn(Name) -> bool,
-    ) -> Option<Ticket> {
+    fn pop(&mut self, live: impl Fn(Ticket) -> bool, served: impl Fn(Name) -> bool) -> Option<Ticket> {
         for _ in 0..self.turn.len() {
             let sender = self.turn.pop_front()?;
             let Some(queue) = self.senders.get_mut(&sender) else {

@@ -55,11 +55,9 @@ pub use active_leases::ExpiredLease;
 pub use bloom_filter::BloomFilter;
 pub use destination::{Limit, Limits};
 pub use hops::{HopKind, Route, Routing};
-pub use mail::{
-    Mail, SenderKey, TlsDemand, Traits, destination_domain, destination_via, split_destination,
-};
+pub use mail::{Mail, SenderKey, TlsDemand, Traits, destination_domain, destination_via, split_destination};
 pub use retry::retry_at;
 pub use scheduler::{
-    Assignment, Attempt, BlockReason, Busy, Candidates, HopBlock, HopFault, LastError, NewItem,
-    PauseScope, QueueCounts, Scheduler, TokenDemand, Verdict, WaitState, WorkItem,
+    Assignment, Attempt, BlockReason, Busy, Candidates, HopBlock, HopFault, LastError, NewItem, PauseScope,
+    QueueCounts, Scheduler, TokenDemand, Verdict, WaitState, WorkItem,
 };

@@ -91,8 +91,7 @@ impl Limiter {
         if self.refuses() {
             // The probe is one message of any class. It does not wait for older attempts, because one
             // of those may hang for minutes.
-            let is_probing = self.in_flight > 0
-                && (self.probed_ms).is_some_and(|at| now_ms < at + PROBE_TIMEOUT_MS);
+            let is_probing = self.in_flight > 0 && (self.probed_ms).is_some_and(|at| now_ms < at + PROBE_TIMEOUT_MS);
             return match is_probing {
                 true => 0,
                 false => allowed.min(limit.leases.saturating_sub(self.in_flight)),
@@ -101,9 +100,7 @@ impl Limiter {
         if self.is_stalled() {
             // One attempt at a time finds out whether the host has begun to answer.
             let is_probing = self.in_flight > self.stalled;
-            return allowed
-                .saturating_sub(self.in_flight)
-                .min(u32::from(!is_probing));
+            return allowed.saturating_sub(self.in_flight).min(u32::from(!is_probing));
         }
         let counted = match class {
             Class::Bulk => self.in_flight,
@@ -113,13 +110,7 @@ impl Limiter {
     }
 
     /// Checks whether the limits allow a delivery of `class` to start now, while `due` mail waits.
-    pub(crate) fn may_begin(
-        &mut self,
-        class: Class,
-        due: Due,
-        limit: Limit,
-        now_ms: u64,
-    ) -> Result<(), Blocked> {
+    pub(crate) fn may_begin(&mut self, class: Class, due: Due, limit: Limit, now_ms: u64) -> Result<(), Blocked> {
         if self.room(class, limit, now_ms) == 0 {
             return Err(match self.backoff.held_until() {
                 Some(until) if until > now_ms => Blocked::Until(until),
@@ -181,13 +172,7 @@ impl Limiter {
     }
 
     /// Records the outcome of an attempt. If that starts a pause, returns when the pause ends.
-    pub(crate) fn note(
-        &mut self,
-        outcome: Outcome,
-        limit: Limit,
-        now_ms: u64,
-        jitter: u32,
-    ) -> Option<u64> {
+    pub(crate) fn note(&mut self, outcome: Outcome, limit: Limit, now_ms: u64, jitter: u32) -> Option<u64> {
         self.answers = outcome != Outcome::Refused;
         let until = self.backoff.note(outcome, limit.leases, now_ms, jitter);
         if until.is_some() {

@@ -79,10 +79,7 @@ pub struct SenderKey {
 impl SenderKey {
     /// Returns the key for a submitter's mail that any relay may get.
     pub fn of_submitter(name: &str) -> Self {
-        Self {
-            submitter: name.to_owned(),
-            ..Self::default()
-        }
+        Self { submitter: name.to_owned(), ..Self::default() }
     }
 }
 

@@ -15,11 +15,7 @@ pub(crate) struct Names<T: ToOwned + ?Sized = str> {
 
 impl<T: ToOwned + ?Sized> Default for Names<T> {
     fn default() -> Self {
-        Self {
-            by_value: HashMap::new(),
-            entries: Vec::new(),
-            free: Vec::new(),
-        }
+        Self { by_value: HashMap::new(), entries: Vec::new(), free: Vec::new() }
     }
 }
 
@@ -72,8 +68,7 @@ where
     /// Returns the ids of the values for which `is_wanted` is true, in ascending order.
     pub(crate) fn matching(&self, is_wanted: impl Fn(&T) -> bool) -> impl Iterator<Item = Name> {
         let entries = (0..).zip(&self.entries);
-        let wanted =
-            entries.filter(move |(_, (value, count))| *count > 0 && is_wanted(value.borrow()));
+        let wanted = entries.filter(move |(_, (value, count))| *count > 0 && is_wanted(value.borrow()));
         wanted.map(|(name, _)| name)
     }
 

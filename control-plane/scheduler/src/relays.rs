@@ -22,10 +22,7 @@ impl Relays {
     /// Sets the number of additional leases that a relay can take, and registers the relay if it is
     /// new.
     pub(crate) fn set(&mut self, name: &str, credits: u32) {
-        let known = self
-            .names
-            .find(name)
-            .filter(|n| self.credits.contains_key(n));
+        let known = self.names.find(name).filter(|n| self.credits.contains_key(n));
         let n = known.unwrap_or_else(|| self.names.take(name));
         self.credits.insert(n, credits);
     }
@@ -120,9 +117,6 @@ impl Relays {
             let able = self.credits.iter().filter(|(w, _)| able(w));
             able.max_by_key(|(_, c)| **c).map(|(w, _)| *w)
         };
-        Some(prefer)
-            .filter(able)
-            .or_else(|| last.filter(able))
-            .or_else(richest)
+        Some(prefer).filter(able).or_else(|| last.filter(able)).or_else(richest)
     }
 }

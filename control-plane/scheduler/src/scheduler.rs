@@ -186,11 +186,7 @@ impl Scheduler {
             priority: new.priority,
             bloom_filter: new.bloom_filter,
             uneven: new.uneven,
-            state: if new.held {
-                ItemState::Held
-            } else {
-                ItemState::Waiting
-            },
+            state: if new.held { ItemState::Held } else { ItemState::Waiting },
         });
     }
 
@@ -275,10 +271,7 @@ impl Scheduler {
             hop = self.assign_hop(name);
             self.names.again(name);
         }
-        (self.destinations.entry(name)).or_insert_with(|| Destination {
-            hop,
-            ..Destination::default()
-        })
+        (self.destinations.entry(name)).or_insert_with(|| Destination { hop, ..Destination::default() })
     }
 
     // ---- Leases
@@ -286,11 +279,7 @@ impl Scheduler {
     /// Records a committed lease. It counts against the destination's concurrency limit until the
     /// message is removed.
     pub fn leased(&mut self, id: MessageId, destination: &str, epoch: u64, until_ms: u64) {
-        let mail = Mail {
-            destination,
-            sender: &SenderKey::default(),
-            traits: Traits::default(),
-        };
+        let mail = Mail { destination, sender: &SenderKey::default(), traits: Traits::default() };
         self.leased_for(mail, id, epoch, until_ms);
     }
 
@@ -468,11 +457,7 @@ impl Scheduler {
     /// Returns the numbers of interned destinations, senders and relays.
     #[cfg(test)]
     pub(crate) fn remembered(&self) -> (usize, usize, usize) {
-        (
-            self.names.len(),
-            self.senders.len(),
-            self.relays.names.len(),
-        )
+        (self.names.len(), self.senders.len(), self.relays.names.len())
     }
 
     #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tests of the scheduler's rules, and of its invariants under random operations.
 use crate::{
-    Assignment, Attempt, BloomFilter, LastError, Limit, Limits, Mail, NewItem, PauseScope, Route,
-    Routing, Scheduler, SenderKey, Traits, Verdict, backoff::Outcome,
+    Assignment, Attempt, BloomFilter, LastError, Limit, Limits, Mail, NewItem, PauseScope, Route, Routing, Scheduler,
+    SenderKey, Traits, Verdict, backoff::Outcome,
 };
 use sealane_types::{MessageId, ShardId};
 use std::{collections::BTreeMap, sync::Arc};
@@ -42,11 +42,7 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
 }
 
 fn to(destination: &str) -> Mail<'_> {
-    Mail {
-        destination,
-        sender: key(""),
-        traits: Traits::default(),
-    }
+    Mail { destination, sender: key(""), traits: Traits::default() }
 }
 
 fn refused(scope: PauseScope) -> Verdict {
@@ -56,23 +52,14 @@ fn refused(scope: PauseScope) -> Verdict {
 impl Scheduler {
     /// Ends the uncommitted lease of message `n` with this verdict, which a host of the provider "p" gave.
     fn finish(&mut self, n: u64, verdict: Verdict, now_ms: u64, limits: &impl Limits) {
-        let attempt = Attempt {
-            id: id(n),
-            epoch: 1,
-            verdict,
-            provider: Some("p"),
-        };
+        let attempt = Attempt { id: id(n), epoch: 1, verdict, provider: Some("p") };
         self.report(attempt, now_ms, 500, limits);
         self.remove(id(n));
     }
 }
 
 fn static_route(host: &str, limit: Limit) -> Route {
-    Route {
-        first_host: host.to_owned(),
-        limit,
-        is_static: true,
-    }
+    Route { first_host: host.to_owned(), limit, is_static: true }
 }
 
 /// The host of each routed destination, and the limit of every host.
@@ -95,18 +82,11 @@ fn routes(hosts: &[(&'static str, &'static str)], limit: Limit) -> Arc<dyn Routi
 }
 
 fn free_slots(n: u32) -> impl Fn(&str) -> Limit {
-    move |_: &str| Limit {
-        leases: n,
-        first: n,
-        rated: false,
-    }
+    move |_: &str| Limit { leases: n, first: n, rated: false }
 }
 
 fn taken(a: Vec<Assignment>) -> Vec<u64> {
-    a.into_iter()
-        .flat_map(|a| a.items)
-        .map(|i| i.id.time_ms())
-        .collect()
+    a.into_iter().flat_map(|a| a.items).map(|i| i.id.time_ms()).collect()
 }
 
 fn with_relay(credits: u32) -> Scheduler {

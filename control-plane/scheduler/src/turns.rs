@@ -140,10 +140,7 @@ impl<T: Copy + Eq + Hash> Turns<T> {
             (true, false) => Some(Class::Normal),
             (true, true) => None,
         };
-        Due {
-            other,
-            bulk: !self.bulk.is_empty(),
-        }
+        Due { other, bulk: !self.bulk.is_empty() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

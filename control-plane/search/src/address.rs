@@ -72,10 +72,7 @@ impl Address {
         let text = inner.unwrap_or(text);
         match Mailbox::parse(text) {
             Ok(mailbox) if mailbox.domain().is_some() => Ok(Self(canonical(text))),
-            _ => Err(FieldError::new(
-                "address",
-                "give one whole address, such as ann@example.org",
-            )),
+            _ => Err(FieldError::new("address", "give one whole address, such as ann@example.org")),
         }
     }
 
@@ -104,8 +101,7 @@ impl Person for Address {
     }
 
     fn is_recipient(&self, recipient: &v1::Recipient) -> bool {
-        self.has_address(&recipient.mailbox)
-            || original(recipient).is_some_and(|address| self.has_address(&address))
+        self.has_address(&recipient.mailbox) || original(recipient).is_some_and(|address| self.has_address(&address))
     }
 
     fn is_named_in(&self, text: &str) -> bool {
@@ -127,11 +123,7 @@ mod tests {
     fn only_the_whole_address_is_a_party_however_it_is_spelt() {
         let address = Address::parse(" <Ann@Bücher.example.> ").unwrap();
         let is_party = |mailbox: &str, orcpt: &str| {
-            address.is_recipient(&v1::Recipient {
-                mailbox: mailbox.into(),
-                orcpt: orcpt.into(),
-                ..Default::default()
-            })
+            address.is_recipient(&v1::Recipient { mailbox: mailbox.into(), orcpt: orcpt.into(), ..Default::default() })
         };
         assert!(is_party("ANN@xn--bcher-kva.example", ""));
         assert!(is_party("\"ann\"@xn--bcher-kva.example", ""));

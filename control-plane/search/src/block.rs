@@ -58,10 +58,7 @@ impl Block {
                     column.insert(row, if has_text { text.as_str() } else { "" });
                 }
                 let attributes = *attributes;
-                let new = Row {
-                    attributes,
-                    has_text,
-                };
+                let new = Row { attributes, has_text };
                 self.rows.insert(row, new);
             }
         }
@@ -69,8 +66,7 @@ impl Block {
 
     fn has_other_text(&self, row: usize, document: &Document) -> bool {
         let mut texts = self.columns.iter().zip(&document.texts);
-        self.rows[row].has_text
-            && texts.any(|(column, text)| column.text_of(row) != text.as_bytes())
+        self.rows[row].has_text && texts.any(|(column, text)| column.text_of(row) != text.as_bytes())
     }
 
     pub(crate) fn remove(&mut self, id: MessageId) {
@@ -94,10 +90,8 @@ impl Block {
         }
         let middle = self.rows.len() / 2;
         let first = self.rows[middle].attributes.id;
-        let newer = Self {
-            rows: self.rows.split_off(middle),
-            columns: self.columns.each_mut().map(|c| c.split_off(middle)),
-        };
+        let newer =
+            Self { rows: self.rows.split_off(middle), columns: self.columns.each_mut().map(|c| c.split_off(middle)) };
         self.shrink_to_fit();
         Some((first, newer))
     }
@@ -110,12 +104,7 @@ impl Block {
     /// Returns the ids in `range` that have one of the `states` and may match all `terms`, newest
     /// first. A term that excludes the last of the rows moves to the front, because it will probably
     /// do the same in the next block.
-    pub(crate) fn candidates(
-        &self,
-        range: &Range<MessageId>,
-        states: States,
-        terms: &mut [&Term],
-    ) -> Vec<MessageId> {
+    pub(crate) fn candidates(&self, range: &Range<MessageId>, states: States, terms: &mut [&Term]) -> Vec<MessageId> {
         let position = |id| self.rows.partition_point(|row| row.attributes.id < id);
         let mut rows: Vec<usize> = (position(range.start)..position(range.end)).collect();
         rows.retain(|row| self.rows[*row].attributes.states.intersects(states));

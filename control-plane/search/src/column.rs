@@ -46,10 +46,7 @@ impl Column {
 
     pub(crate) fn split_off(&mut self, row: usize) -> Self {
         let start = self.bytes_of(0..row);
-        Self {
-            text: self.text.split_off(start),
-            lengths: self.lengths.split_off(row),
-        }
+        Self { text: self.text.split_off(start), lengths: self.lengths.split_off(row) }
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {
@@ -59,13 +56,7 @@ impl Column {
 
     /// Begins to look for a substring. Returns `None` if no row has it.
     pub(crate) fn scan<'a>(&'a self, finder: &'a Finder<'static>) -> Option<Scan<'a>> {
-        Some(Scan {
-            column: self,
-            finder,
-            row: 0,
-            start: 0,
-            hit: finder.find(&self.text)?,
-        })
+        Some(Scan { column: self, finder, row: 0, start: 0, hit: finder.find(&self.text)? })
     }
 }
 

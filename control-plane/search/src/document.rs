@@ -100,11 +100,7 @@ impl Document {
             push(origin, &fold(&letter.submitter));
         }
         for (number, recipient, _) in record.recipients() {
-            let field = if envelope.is_copy(number) {
-                Field::Copies
-            } else {
-                Field::Recipients
-            };
+            let field = if envelope.is_copy(number) { Field::Copies } else { Field::Recipients };
             push_recipient(&mut texts[field as usize], recipient);
         }
         let subject = &mut texts[Field::Subject as usize];

@@ -40,22 +40,11 @@ impl<'a, V: Fn(v1::Event) -> Option<v1::Event>> EventScan<'a, V> {
     /// Prepares a scan for up to `limit` matches. `view` returns what the caller may see of an
     /// event. It is applied before the query, so that a filter cannot probe for a hidden recipient.
     pub fn new(query: &'a EventQuery, view: V, limit: usize) -> Self {
-        Self {
-            query,
-            view,
-            limit: limit.max(1),
-            examined: 0,
-            bytes: 0,
-            found: v1::ShardEvents::default(),
-        }
+        Self { query, view, limit: limit.max(1), examined: 0, bytes: 0, found: v1::ShardEvents::default() }
     }
 
     /// Returns the matches after `position`, or from the oldest event that is kept.
-    pub fn oldest_first(
-        mut self,
-        t: &impl ReadTables,
-        position: Option<u64>,
-    ) -> Result<v1::ShardEvents, ScanError> {
+    pub fn oldest_first(mut self, t: &impl ReadTables, position: Option<u64>) -> Result<v1::ShardEvents, ScanError> {
         let last = events::range(t)?.ok_or(ScanError::NoLog)?.last;
         let start = match position {
             Some(position) if position > last => return Err(ScanError::Ahead),
@@ -89,11 +78,7 @@ impl<'a, V: Fn(v1::Event) -> Option<v1::Event>> EventScan<'a, V> {
 
     /// Returns the matches before `position`, or from the newest event. Expired events are no error
     /// here, because the scan simply ends at the oldest one that is kept.
-    pub fn newest_first(
-        mut self,
-        t: &impl ReadTables,
-        position: Option<u64>,
-    ) -> Result<v1::ShardEvents, ScanError> {
+    pub fn newest_first(mut self, t: &impl ReadTables, position: Option<u64>) -> Result<v1::ShardEvents, ScanError> {
         let last = events::range(t)?.ok_or(ScanError::NoLog)?.last;
         let oldest = events::position_at(t, self.query.since_ms)?;
         let start = position.map_or(last, |position| position.min(last));
@@ -123,9 +108,7 @@ impl<'a, V: Fn(v1::Event) -> Option<v1::Event>> EventScan<'a, V> {
     }
 
     fn is_full(&self) -> bool {
-        self.found.events.len() >= self.limit
-            || self.examined >= MAX_EXAMINED
-            || self.bytes >= FULL_BYTES
+        self.found.events.len() >= self.limit || self.examined >= MAX_EXAMINED || self.bytes >= FULL_BYTES
     }
 }
 

@@ -103,11 +103,7 @@ impl ShardIndex {
 
     /// Reads pending records, newest first, while `has_time`. Returns whether none is left for
     /// which there is memory.
-    pub fn catch_up(
-        &mut self,
-        t: &impl ReadTables,
-        has_time: &impl Fn() -> bool,
-    ) -> Result<bool, TableError> {
+    pub fn catch_up(&mut self, t: &impl ReadTables, has_time: &impl Fn() -> bool) -> Result<bool, TableError> {
         loop {
             let unfollowed = self.next_to_follow();
             match self.next_to_read() {
@@ -130,11 +126,7 @@ impl ShardIndex {
     }
 
     /// Begins to follow the newest queued messages of `range`, which ends at `followed_from`.
-    fn follow_older(
-        &mut self,
-        t: &impl ReadTables,
-        range: &Range<MessageId>,
-    ) -> Result<(), TableError> {
+    fn follow_older(&mut self, t: &impl ReadTables, range: &Range<MessageId>) -> Result<(), TableError> {
         let (ids, start) = mail_records::newest_queued_ids(t, range)?;
         self.add_queued(ids);
         self.followed_from = start;
@@ -284,9 +276,7 @@ impl ShardIndex {
     fn limit_memory(&mut self) {
         let mut bytes: usize = self.blocks.values().map(Block::bytes).sum();
         let max_bytes = self.max_bytes;
-        self.eviction.take_if(|evicted| {
-            bytes < evicted.kept_bytes / 4 * 3 || max_bytes / 5 * 4 > evicted.max_bytes
-        });
+        self.eviction.take_if(|evicted| bytes < evicted.kept_bytes / 4 * 3 || max_bytes / 5 * 4 > evicted.max_bytes);
         while bytes > self.max_bytes
             && let Some((_, oldest)) = self.blocks.pop_first()
         {
@@ -304,11 +294,7 @@ impl ShardIndex {
             }
             // A search may have brought older records back since the previous eviction.
             let previous = self.eviction.map(|evicted| evicted.newest_id);
-            self.eviction = newest.max(previous).map(|newest_id| Eviction {
-                newest_id,
-                kept_bytes: bytes,
-                max_bytes,
-            });
+            self.eviction = newest.max(previous).map(|newest_id| Eviction { newest_id, kept_bytes: bytes, max_bytes });
         }
     }
 

@@ -38,11 +38,8 @@ impl Query {
     /// Validates a filter. The error names the field, and says what it takes. The caller's `scope`
     /// narrows the candidates down, but only a [`View`](crate::View) hides anything.
     pub fn new(filter: &v1::MessageFilter, scope: &AccessScope) -> Result<Self, FieldError> {
-        let recipients: &[Field] = if scope.is_limited() {
-            &[Field::Recipients]
-        } else {
-            &[Field::Recipients, Field::Copies]
-        };
+        let recipients: &[Field] =
+            if scope.is_limited() { &[Field::Recipients] } else { &[Field::Recipients, Field::Copies] };
         let sender = address_terms(&[Field::Senders], given("from", &filter.from)?);
         let recipient = address_terms(recipients, given("to", &filter.to)?);
         let subject = given("subject", &filter.subject)?.map(subject_term);
@@ -52,10 +49,7 @@ impl Query {
         let addresses = [&[Field::Senders][..], recipients].concat();
         let words = text_terms(&addresses, text, filter.today_ms);
         let conditions = [client.transpose()?, login, subject].into_iter().flatten();
-        let terms = conditions
-            .chain(sender)
-            .chain(recipient.clone())
-            .chain(words.clone());
+        let terms = conditions.chain(sender).chain(recipient.clone()).chain(words.clone());
         Ok(Self {
             terms: terms.chain(scope_term(scope)).collect(),
             recipient,
@@ -87,9 +81,7 @@ pub(crate) fn given<'a>(field: &'static str, text: &'a str) -> Result<Option<&'a
 }
 
 fn states(filter: &v1::MessageFilter) -> Result<States, FieldError> {
-    let known = filter
-        .states()
-        .filter(|state| MailState::ALL.contains(state));
+    let known = filter.states().filter(|state| MailState::ALL.contains(state));
     if known.count() < filter.states.len() {
         return Err(FieldError::new("states", "unknown to this version"));
     }
@@ -102,9 +94,7 @@ fn states(filter: &v1::MessageFilter) -> Result<States, FieldError> {
 /// Returns the terms of a condition on a sender or a recipient.
 pub(crate) fn address_terms(fields: &[Field], text: Option<&str>) -> Vec<Term> {
     let patterns = text.into_iter().flat_map(typed::patterns);
-    patterns
-        .map(|pattern| address_term(fields, pattern))
-        .collect()
+    patterns.map(|pattern| address_term(fields, pattern)).collect()
 }
 
 fn address_term(fields: &[Field], pattern: Pattern<'_>) -> Term {
@@ -156,10 +146,7 @@ fn login_term(name: &str) -> Term {
 
 fn client_term(text: &str) -> Result<Term, FieldError> {
     let client = network(text).map_err(|why| FieldError::new("client", why))?;
-    Ok(Term {
-        client: Some(client),
-        ..Term::default()
-    })
+    Ok(Term { client: Some(client), ..Term::default() })
 }
 
 /// Parses a network, or an address, which may stand in brackets as in a Received field.
@@ -169,11 +156,7 @@ fn network(text: &str) -> Result<Network, String> {
     }
     let address = text.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     let single = address.and_then(|address| {
-        let prefix = if address.to_canonical().is_ipv4() {
-            32
-        } else {
-            128
-        };
+        let prefix = if address.to_canonical().is_ipv4() { 32 } else { 128 };
         Network::around(address, prefix)
     });
     single.ok_or_else(|| format!("{text:?} is no IP address: write 192.0.2.1 or 192.0.2.0/24"))
@@ -214,9 +197,7 @@ fn word_term(word: &Word<'_>, pattern: Pattern<'_>, today_ms: u64) -> Term {
         id: bare.parse().ok(),
         message_id: (!message_id.is_empty()).then(|| hash(&message_id)),
         client: network(bare).ok(),
-        period: day(bare, today_ms)
-            .filter(|_| word.phrase.is_none())
-            .unwrap_or_default(),
+        period: day(bare, today_ms).filter(|_| word.phrase.is_none()).unwrap_or_default(),
         ..term
     }
 }
@@ -237,10 +218,7 @@ fn scope_term(scope: &AccessScope) -> Option<Term> {
     for domain in scope.domains() {
         let at = if domain.starts_with('.') { "" } else { "@" };
         let suffix = format!("{at}{domain}");
-        term.or_ends_with(
-            &[Field::Senders, Field::Recipients, Field::LetterOrigin],
-            &suffix,
-        );
+        term.or_ends_with(&[Field::Senders, Field::Recipients, Field::LetterOrigin], &suffix);
     }
     for name in scope.submitters() {
         term.or_equals(&[Field::Logins, Field::LetterOrigin], &fold(name));

@@ -32,11 +32,7 @@ pub(crate) struct Outcome {
 
 impl Record {
     /// Reads a record. Returns `None` if there is none, or if nothing of it is visible.
-    pub(crate) fn read(
-        t: &impl ReadTables,
-        id: MessageId,
-        view: &impl View,
-    ) -> Result<Option<Self>, TableError> {
+    pub(crate) fn read(t: &impl ReadTables, id: MessageId, view: &impl View) -> Result<Option<Self>, TableError> {
         if let Some(message) = mail_records::message(t, id)? {
             return Ok(view.message(message).map(|m| Self::of_message(id, m)));
         }

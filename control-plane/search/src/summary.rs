@@ -25,8 +25,8 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
     for (number, recipient, outcome) in record.recipients() {
         let mut addresses = String::new();
         push_recipient(&mut addresses, recipient);
-        let is_selected = is_wanted(outcome.state)
-            && (query.recipient.iter()).all(|term| term.matches_recipient(&addresses));
+        let is_selected =
+            is_wanted(outcome.state) && (query.recipient.iter()).all(|term| term.matches_recipient(&addresses));
         let is_mentioned = (query.words.iter()).any(|word| word.matches_recipient(&addresses));
         let rank = (!is_selected, !is_mentioned, outcome.state, number);
         ranked.push((rank, is_selected, recipient, outcome));
@@ -84,22 +84,12 @@ fn reception(record: &Record, numbers: impl Iterator<Item = u32>) -> v1::Recepti
         result: check.result.clone(),
         ..Default::default()
     };
-    let copies = (0..)
-        .zip(numbers)
-        .filter(|(_, number)| record.envelope.is_copy(*number));
+    let copies = (0..).zip(numbers).filter(|(_, number)| record.envelope.is_copy(*number));
     v1::Reception {
         listener: entry.listener.clone(),
         helo: entry.helo.clone(),
-        tls_version: entry
-            .tls
-            .as_ref()
-            .map(|tls| tls.version.clone())
-            .unwrap_or_default(),
-        original_sender: entry
-            .flow
-            .as_ref()
-            .map(|flow| flow.original_sender.clone())
-            .unwrap_or_default(),
+        tls_version: entry.tls.as_ref().map(|tls| tls.version.clone()).unwrap_or_default(),
+        original_sender: entry.flow.as_ref().map(|flow| flow.original_sender.clone()).unwrap_or_default(),
         checks: entry.checks.iter().map(result).collect(),
         copies: copies.map(|(index, _)| index).collect(),
         access_rules: entry.access_rules.clone(),

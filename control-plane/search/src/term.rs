@@ -56,8 +56,8 @@ impl Term {
 
     /// Whether the term matches the delimited addresses of one recipient.
     pub(crate) fn matches_recipient(&self, addresses: &str) -> bool {
-        self.texts.iter().any(|(field, finder)| {
-            *field == Field::Recipients && finder.find(addresses.as_bytes()).is_some()
-        })
+        self.texts
+            .iter()
+            .any(|(field, finder)| *field == Field::Recipients && finder.find(addresses.as_bytes()).is_some())
     }
 }

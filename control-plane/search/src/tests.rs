@@ -20,15 +20,8 @@ fn id(n: u64) -> MessageId {
 }
 
 fn envelope(from: &str, to: &[&str]) -> v1::Envelope {
-    let recipient = |mailbox: &&str| v1::Recipient {
-        mailbox: (*mailbox).to_owned(),
-        ..Default::default()
-    };
-    v1::Envelope {
-        reverse_path: from.to_owned(),
-        recipients: to.iter().map(recipient).collect(),
-        ..Default::default()
-    }
+    let recipient = |mailbox: &&str| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() };
+    v1::Envelope { reverse_path: from.to_owned(), recipients: to.iter().map(recipient).collect(), ..Default::default() }
 }
 
 /// The tables of a shard, and an index that is told of every change.
@@ -45,20 +38,12 @@ impl Shard {
 
     fn with_memory(max_bytes: usize) -> Self {
         let tables = MemoryTables::default();
-        Self {
-            index: ShardIndex::new(&tables, shard_id(), max_bytes).unwrap(),
-            tables,
-            log_index: 0,
-        }
+        Self { index: ShardIndex::new(&tables, shard_id(), max_bytes).unwrap(), tables, log_index: 0 }
     }
 
     fn commit(&mut self, op: Op) {
         self.log_index += 1;
-        let command = v1::Command {
-            now_ms: 1_000_000 + self.log_index,
-            settled: 0,
-            op: Some(op),
-        };
+        let command = v1::Command { now_ms: 1_000_000 + self.log_index, settled: 0, op: Some(op) };
         let (header, mut effects) = (command.encode_to_vec(), Vec::new());
         let (group, index) = (shard_id().group(), self.log_index);
         apply(&mut self.tables, group, index, &header, 0, &mut effects).unwrap();
@@ -66,13 +51,7 @@ impl Shard {
     }
 
     /// Enqueues message `n`, and records these outcomes of a first attempt for its first recipients.
-    fn accept(
-        &mut self,
-        n: u64,
-        envelope: v1::Envelope,
-        entry: v1::EntryRecord,
-        outcomes: &[Outcome],
-    ) {
+    fn accept(&mut self, n: u64, envelope: v1::Envelope, entry: v1::EntryRecord, outcomes: &[Outcome]) {
         self.commit(Op::Enqueue(v1::EnqueueOp {
             id: id(n).as_bytes().to_vec().into(),
             envelope: Some(envelope),
@@ -100,11 +79,7 @@ impl Shard {
             id: id(n).as_bytes().to_vec().into(),
             envelope: Some(envelope),
             entry: Some(entry),
-            reply: Some(v1::Reply {
-                code: 550,
-                text: "No".into(),
-                ..Default::default()
-            }),
+            reply: Some(v1::Reply { code: 550, text: "No".into(), ..Default::default() }),
             reason: "access".into(),
         };
         self.commit(Op::RecordRefusals(v1::RecordRefusalsOp {

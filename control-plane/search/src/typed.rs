@@ -4,9 +4,8 @@ use crate::spelling::is_quote;
 
 /// What mail programs write before a colon: in a reply or a forward, and as the label of a field.
 const MARKS: [&str; 28] = [
-    "re", "fw", "fwd", "aw", "wg", "antw", "antwort", "sv", "vs", "vb", "tr", "r", "i", "rv",
-    "res", "enc", "odp", "pd", "回复", "答复", "转发", "from", "to", "cc", "subject", "von", "an",
-    "betreff",
+    "re", "fw", "fwd", "aw", "wg", "antw", "antwort", "sv", "vs", "vb", "tr", "r", "i", "rv", "res", "enc", "odp",
+    "pd", "回复", "答复", "转发", "from", "to", "cc", "subject", "von", "an", "betreff",
 ];
 /// Maximum number of marks and tags that are taken from the front of a subject.
 const MAX_LEADS: usize = 8;
@@ -38,12 +37,7 @@ pub(crate) fn patterns(text: &str) -> Vec<Pattern<'_>> {
                 Some((parts, end)) if is_domain(end) => (parts, Some(Pattern::Ending(end))),
                 _ => (word, None),
             };
-            all.extend(
-                parts
-                    .split('*')
-                    .filter(|part| !part.is_empty())
-                    .map(Pattern::Part),
-            );
+            all.extend(parts.split('*').filter(|part| !part.is_empty()).map(Pattern::Part));
             all.extend(ending);
         }
     }
@@ -141,12 +135,7 @@ fn behind_mark(text: &str) -> Option<&str> {
 fn behind_tag(text: &str) -> Option<&str> {
     let rest = match text.strip_prefix('[') {
         Some(tag) => tag.split_once(']')?.1,
-        None => {
-            text.strip_prefix("**")?
-                .trim_start_matches('*')
-                .split_once('*')?
-                .1
-        }
+        None => text.strip_prefix("**")?.trim_start_matches('*').split_once('*')?.1,
     };
     Some(rest.trim_start_matches(['*', ':', ' ']))
 }
@@ -162,9 +151,7 @@ pub(crate) enum SubjectReading {
 
 /// Returns the subject as it was typed, and then without each of the marks and tags in front of it.
 pub(crate) fn subject_readings(text: &str) -> Vec<SubjectReading> {
-    let mut rest = Some(bare(text))
-        .filter(|rest| !rest.is_empty())
-        .unwrap_or(text);
+    let mut rest = Some(bare(text)).filter(|rest| !rest.is_empty()).unwrap_or(text);
     let mut readings = vec![SubjectReading::Part(rest.to_owned())];
     let mut tags = String::new();
     for _ in 0..MAX_LEADS {

@@ -15,16 +15,9 @@ impl CallerView {
         }
         let mut event = event.without_decryption()?;
         let mail = event.mail.as_mut()?;
-        let given_sender = if mail.original_sender.is_empty() {
-            &mail.sender
-        } else {
-            &mail.original_sender
-        };
+        let given_sender = if mail.original_sender.is_empty() { &mail.sender } else { &mail.original_sender };
         let is_sent_within = self.scope.covers_origin(&mail.submitter, given_sender)
-            || mail
-                .letter
-                .as_ref()
-                .is_some_and(|letter| letter.is_sent_within(&self.scope));
+            || mail.letter.as_ref().is_some_and(|letter| letter.is_sent_within(&self.scope));
         narrow_letter_mail(mail.letter.as_deref_mut(), is_sent_within);
         if !is_sent_within {
             event.recipients.retain(|to| self.scope.covers_address(to));
@@ -69,10 +62,7 @@ mod tests {
                 ..Default::default()
             }),
             recipients: vec!["bob@b.example".into(), "ann@A.example".into()],
-            reply: Some(v1::Reply {
-                text: reply.into(),
-                ..Default::default()
-            }),
+            reply: Some(v1::Reply { text: reply.into(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -100,14 +90,8 @@ mod tests {
 
     #[test]
     fn a_team_sees_no_copy_no_forgotten_event_and_no_mail_of_others() {
-        let copy = v1::Event {
-            copies: true,
-            ..event("app", "app@a.example", "")
-        };
-        let foreign = v1::Event {
-            recipients: vec!["bob@b.example".into()],
-            ..event("app", "app@b.example", "")
-        };
+        let copy = v1::Event { copies: true, ..event("app", "app@a.example", "") };
+        let foreign = v1::Event { recipients: vec!["bob@b.example".into()], ..event("app", "app@b.example", "") };
         let mut decrypted = event("app", "app@a.example", "");
         decrypted.reply.as_mut().unwrap().is_secret = true;
         for hidden in [copy, decrypted, foreign, v1::Event::default()] {

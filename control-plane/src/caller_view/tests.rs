@@ -17,10 +17,7 @@ pub(crate) fn message(submitter: &str, sender: &str) -> StoredMessage {
     };
     let held = v1::RecipientRecord {
         state: State::Held.into(),
-        last_reply: Some(v1::Reply {
-            text: "mailbox of <Bob@B.example> is full".into(),
-            ..Default::default()
-        }),
+        last_reply: Some(v1::Reply { text: "mailbox of <Bob@B.example> is full".into(), ..Default::default() }),
         ..Default::default()
     };
     let to = ["bob@b.example", "ann@A.example", "archive@a.example"];
@@ -30,10 +27,7 @@ pub(crate) fn message(submitter: &str, sender: &str) -> StoredMessage {
             envelope: Some(v1::Envelope {
                 reverse_path: sender.into(),
                 recipients: to.map(recipient).into(),
-                flow: Some(Box::new(v1::FlowDelivery {
-                    copies: vec![2],
-                    ..Default::default()
-                })),
+                flow: Some(Box::new(v1::FlowDelivery { copies: vec![2], ..Default::default() })),
                 ..Default::default()
             }),
             entry: Some(v1::EntryRecord {
@@ -41,10 +35,7 @@ pub(crate) fn message(submitter: &str, sender: &str) -> StoredMessage {
                 rule: "Domain/b.example".into(),
                 access_rules: vec!["b.example/partners".into()],
                 relay_trace: Some(v1::RelayTrace::default()),
-                flow: Some(Box::new(v1::FlowRecord {
-                    rules: vec!["legal/archive".into()],
-                    ..Default::default()
-                })),
+                flow: Some(Box::new(v1::FlowRecord { rules: vec!["legal/archive".into()], ..Default::default() })),
                 ..Default::default()
             }),
             sha256: Bytes::from_static(b"hash"),
@@ -95,19 +86,15 @@ fn a_reply_that_names_a_hidden_recipient_is_withheld_whatever_the_punctuation() 
 #[test]
 fn of_sent_mail_all_recipients_are_visible_but_the_copies() {
     let shown = team_a().queued(message("app", "boss@a.example")).unwrap();
-    assert_eq!(
-        mailboxes(shown.record.envelope.as_ref()),
-        ["bob@b.example", "ann@A.example"]
-    );
+    assert_eq!(mailboxes(shown.record.envelope.as_ref()), ["bob@b.example", "ann@A.example"]);
     assert!(!format!("{shown:?}").contains("archive"));
 }
 
 #[test]
 fn a_rewritten_sender_belongs_to_the_team_that_gave_the_original() {
-    for (given, rewritten, visible) in [
-        ("app@a.example", "noreply@b.example", 2),
-        ("app@b.example", "noreply@a.example", 1),
-    ] {
+    for (given, rewritten, visible) in
+        [("app@a.example", "noreply@b.example", 2), ("app@b.example", "noreply@a.example", 1)]
+    {
         let mut stored = message("app", rewritten);
         let entry = stored.record.entry.as_mut().unwrap();
         entry.flow.as_mut().unwrap().original_sender = given.into();
@@ -172,20 +159,14 @@ fn a_viewer_sees_the_stored_record_and_a_helpdesk_all_but_its_hashes() {
 #[test]
 fn a_refusal_shows_only_the_own_recipients_and_a_refused_sender_counts_for_nothing() {
     let seen = |submitter: &str, to: &[&str]| {
-        let recipient = |mailbox: &&str| v1::Recipient {
-            mailbox: (*mailbox).to_owned(),
-            ..Default::default()
-        };
+        let recipient = |mailbox: &&str| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() };
         let refusal = v1::RefusalRecord {
             envelope: Some(v1::Envelope {
                 reverse_path: "boss@a.example".into(),
                 recipients: to.iter().map(recipient).collect(),
                 ..Default::default()
             }),
-            entry: Some(v1::EntryRecord {
-                submitter: submitter.into(),
-                ..Default::default()
-            }),
+            entry: Some(v1::EntryRecord { submitter: submitter.into(), ..Default::default() }),
             ..Default::default()
         };
         let scope = AccessScope::new(["a.example"], ["billing"]).unwrap();
@@ -201,11 +182,7 @@ fn a_refusal_shows_only_the_own_recipients_and_a_refused_sender_counts_for_nothi
 }
 
 pub(super) fn letter_mail(submitter: &str, sender: &str) -> Box<v1::LetterMail> {
-    Box::new(v1::LetterMail {
-        submitter: submitter.into(),
-        sender: sender.into(),
-        ..Default::default()
-    })
+    Box::new(v1::LetterMail { submitter: submitter.into(), sender: sender.into(), ..Default::default() })
 }
 
 #[test]
@@ -237,13 +214,7 @@ fn a_from_field_shows_a_team_nothing_more() {
 fn only_the_team_that_sent_a_message_sees_the_addresses_in_its_header() {
     for (sender, is_shown) in [("app@a.example", true), ("app@b.example", false)] {
         let mut m = message("app", sender);
-        let labels = m
-            .record
-            .entry
-            .as_mut()
-            .unwrap()
-            .labels
-            .insert(Box::default());
+        let labels = m.record.entry.as_mut().unwrap().labels.insert(Box::default());
         labels.to.push("bob@b.example".into());
         let seen = team_a().queued(m).unwrap().record.entry.unwrap();
         assert_eq!(seen.labels.is_some(), is_shown);
@@ -261,11 +232,7 @@ fn a_team_sees_only_the_letters_of_its_recipients() {
     let steps = [v1::LetterMailKind::Offer, v1::LetterMailKind::Receipt].map(step);
     let letters = (0..3).map(|recipient| v1::RecipientLetter {
         recipient,
-        letter: Some(v1::Letter {
-            changed_at_ms: recipient.into(),
-            steps: steps.to_vec(),
-            ..Default::default()
-        }),
+        letter: Some(v1::Letter { changed_at_ms: recipient.into(), steps: steps.to_vec(), ..Default::default() }),
     });
     let history = v1::MessageHistory {
         envelope: m.record.envelope,
@@ -275,9 +242,6 @@ fn a_team_sees_only_the_letters_of_its_recipients() {
     };
     let seen = team_a().history(history).unwrap();
     let letter = seen.letter(0).unwrap();
-    assert_eq!(
-        (seen.letters.len(), letter.changed_at_ms, letter.steps.len()),
-        (1, 1, 1)
-    );
+    assert_eq!((seen.letters.len(), letter.changed_at_ms, letter.steps.len()), (1, 1, 1));
     assert_eq!(letter.steps[0].reply.as_ref().unwrap().text, WITHHELD);
 }

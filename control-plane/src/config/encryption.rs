@@ -15,9 +15,7 @@ const KEY_COMMAND: &str = "encryption.keyCommand";
 ///
 /// # Cancel safety
 /// Cancel safe: a command that is still running is killed.
-pub(crate) async fn volume_keys(
-    config: &EncryptionConfig,
-) -> Result<Option<WrappingKeys>, ConfigError> {
+pub(crate) async fn volume_keys(config: &EncryptionConfig) -> Result<Option<WrappingKeys>, ConfigError> {
     if let Some(path) = &config.key_file {
         return blocking::in_place(|| read_file(path)).map(Some);
     }
@@ -57,9 +55,7 @@ fn buffer() -> Zeroizing<Vec<u8>> {
 
 fn check_length(text: &[u8]) -> Result<(), String> {
     if text.len() > MAX_TEXT_BYTES {
-        return Err(format!(
-            "gives more than {MAX_TEXT_BYTES} bytes, which is no list of keys"
-        ));
+        return Err(format!("gives more than {MAX_TEXT_BYTES} bytes, which is no list of keys"));
     }
     Ok(())
 }
@@ -91,17 +87,12 @@ async fn run(program: &str, arguments: &[String]) -> Result<WrappingKeys, String
         .map_err(|e| format!("{e}; give the program and each argument as one item of the list"))?;
     let output = child.stdout.take().expect("the output is piped");
     let mut text = buffer();
-    let read = output
-        .take(MAX_TEXT_BYTES as u64 + 1)
-        .read_to_end(&mut text)
-        .await;
+    let read = output.take(MAX_TEXT_BYTES as u64 + 1).read_to_end(&mut text).await;
     read.map_err(|e| e.to_string())?;
     check_length(&text)?;
     let status = child.wait().await.map_err(|e| e.to_string())?;
     if !status.success() {
-        return Err(format!(
-            "failed with {status}: run it as this node's user to see why"
-        ));
+        return Err(format!("failed with {status}: run it as this node's user to see why"));
     }
     WrappingKeys::parse(&text).map_err(|e| e.to_string())
 }
@@ -121,21 +112,12 @@ mod tests {
     #[tokio::test]
     async fn a_file_and_a_command_give_the_same_key() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let config = EncryptionConfig {
-            key_file: Some(file.path().to_owned()),
-            ..EncryptionConfig::default()
-        };
+        let config = EncryptionConfig { key_file: Some(file.path().to_owned()), ..EncryptionConfig::default() };
         let empty = read_file(file.path()).map(drop).unwrap_err().to_string();
-        assert!(
-            empty.contains("encryption.keyFile") && empty.contains("no key"),
-            "{empty}"
-        );
+        assert!(empty.contains("encryption.keyFile") && empty.contains("no key"), "{empty}");
         std::fs::write(&file, "0".repeat(64) + "\r\n").unwrap();
         let command = shell("printf %064d 0");
-        let (read, printed) = (
-            volume_keys(&config).await.unwrap(),
-            volume_keys(&command).await.unwrap(),
-        );
+        let (read, printed) = (volume_keys(&config).await.unwrap(), volume_keys(&command).await.unwrap());
         assert_eq!(read.unwrap().fingerprint(), printed.unwrap().fingerprint());
     }
 
@@ -148,14 +130,8 @@ mod tests {
             ("printf %064d $$", "printed another key"),
         ] {
             let error = volume_keys(&shell(script)).await.unwrap_err().to_string();
-            assert!(
-                error.contains(KEY_COMMAND) && error.contains(cause),
-                "{error}"
-            );
-            assert!(
-                !error.contains("hunter2") && !error.contains("0000"),
-                "{error}"
-            );
+            assert!(error.contains(KEY_COMMAND) && error.contains(cause), "{error}");
+            assert!(!error.contains("hunter2") && !error.contains("0000"), "{error}");
         }
     }
 
@@ -167,9 +143,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_command_that_hangs_times_out() {
-        let error = volume_keys(&shell("exec tail -f /dev/null"))
-            .await
-            .unwrap_err();
+        let error = volume_keys(&shell("exec tail -f /dev/null")).await.unwrap_err();
         assert!(error.to_string().contains("within 30s"), "{error}");
     }
 }

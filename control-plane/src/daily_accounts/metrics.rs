@@ -37,11 +37,7 @@ fn of_submitters(day: v1::ShardDay) -> Accounts {
 }
 
 /// Reads a shard's open day. Adds its waiting mail to `sums`, and what has happened since `before`.
-fn read(
-    shard: &impl ReadTables,
-    before: Option<&Reading>,
-    sums: &mut Accounts,
-) -> Result<Option<Reading>, TableError> {
+fn read(shard: &impl ReadTables, before: Option<&Reading>, sums: &mut Accounts) -> Result<Option<Reading>, TableError> {
     let Some(day) = daily_accounts::open_day(shard)? else {
         return Ok(None);
     };
@@ -95,12 +91,7 @@ fn read_led(groups: &Groups, readings: &mut BTreeMap<GroupId, Reading>) -> Accou
 }
 
 /// Keeps the metrics of the submitters in the policy up to date, until `stop`.
-pub(crate) async fn run(
-    groups: Arc<Groups>,
-    policy: PolicyView,
-    metrics: Arc<Metrics>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(groups: Arc<Groups>, policy: PolicyView, metrics: Arc<Metrics>, stop: CancellationToken) {
     let keep = async {
         let mut readings = BTreeMap::new();
         let mut published: BTreeSet<String> = BTreeSet::new();
@@ -137,24 +128,16 @@ mod tests {
     const MIDNIGHT: u64 = 100 * 86_400_000;
 
     fn commit(shard: &mut MemoryTables, index: u8, now_ms: u64, op: Op) {
-        let command = v1::Command {
-            now_ms,
-            settled: 0,
-            op: Some(op),
-        };
+        let command = v1::Command { now_ms, settled: 0, op: Some(op) };
         let (header, mut effects) = (command.encode_to_vec(), Vec::new());
-        sealane_state_machine::apply(shard, GroupId(1), index.into(), &header, 5, &mut effects)
-            .unwrap();
+        sealane_state_machine::apply(shard, GroupId(1), index.into(), &header, 5, &mut effects).unwrap();
     }
 
     fn submit(shard: &mut MemoryTables, index: u8, now_ms: u64) {
         let id = MessageId::new(ShardId::new(1).unwrap(), now_ms, [index; 9]);
         let op = v1::EnqueueOp {
             id: id.as_bytes().to_vec().into(),
-            envelope: Some(v1::Envelope {
-                recipients: vec![v1::Recipient::default()],
-                ..Default::default()
-            }),
+            envelope: Some(v1::Envelope { recipients: vec![v1::Recipient::default()], ..Default::default() }),
             entry: Some(v1::EntryRecord {
                 peer: "192.0.2.1:4000".into(),
                 submitter: "app".into(),
@@ -170,12 +153,7 @@ mod tests {
     fn a_leader_counts_what_happens_after_its_first_reading_also_across_midnight() {
         let mut shard = MemoryTables::default();
         let version = v1::RecordClusterVersionOp { version: 8 };
-        commit(
-            &mut shard,
-            1,
-            MIDNIGHT - 9,
-            Op::RecordClusterVersion(version),
-        );
+        commit(&mut shard, 1, MIDNIGHT - 9, Op::RecordClusterVersion(version));
         submit(&mut shard, 2, MIDNIGHT - 8);
         let mut reading = None;
         let mut poll = |shard: &MemoryTables| {

@@ -26,9 +26,7 @@ pub(crate) fn submitters(
     } else {
         let accounts = shards.iter().flat_map(|shard| &shard.accounts);
         let holders = accounts.map(|held| AccountHolder::from_key(&held.holder));
-        holders
-            .filter_map(|holder| holder.submitter().map(str::to_owned))
-            .collect()
+        holders.filter_map(|holder| holder.submitter().map(str::to_owned)).collect()
     };
     let names = respell(chosen.submitters(), &known);
     let is_own = |name: &String| scope.submitters().any(|own| own == name.as_str());
@@ -57,10 +55,7 @@ fn respell<'a>(names: impl Iterator<Item = &'a str>, known: &BTreeSet<String>) -
 }
 
 /// Completes `statement` with the sums of `shards`, or fails if one of them lacks the day.
-pub(crate) fn add_up(
-    mut statement: Statement,
-    shards: &[v1::ShardDay],
-) -> Result<Statement, Status> {
+pub(crate) fn add_up(mut statement: Statement, shards: &[v1::ShardDay]) -> Result<Statement, Status> {
     let day = statement.day;
     for shard in shards {
         let number = shard.shard;
@@ -68,8 +63,7 @@ pub(crate) fn add_up(
             State::Open | State::Closed => {}
             State::NotKept => {
                 let first = Day(shards.iter().map(|s| s.first_day).fold(0, u32::max));
-                let why =
-                    format!("day: there are no daily accounts for {day}, but from {first} on");
+                let why = format!("day: there are no daily accounts for {day}, but from {first} on");
                 return Err(Status::out_of_range(why));
             }
             State::Recounting => {
@@ -100,13 +94,7 @@ pub(crate) fn add_up(
     statement.is_closed = shards.iter().all(|shard| shard.state() == State::Closed);
     let opened_ms = shards.iter().map(|shard| shard.opened_at_ms).max();
     statement.counted_from_ms = opened_ms.filter(|at_ms| Day::of(*at_ms) == day);
-    statement.unknown = joined(
-        shards
-            .iter()
-            .flat_map(|shard| &shard.unknown)
-            .copied()
-            .collect(),
-    );
+    statement.unknown = joined(shards.iter().flat_map(|shard| &shard.unknown).copied().collect());
     Ok(statement)
 }
 
@@ -134,10 +122,7 @@ mod tests {
     fn shard(state: State, holders: &[&'static str]) -> v1::ShardDay {
         let held = |holder: &&'static str| v1::HeldAccount {
             holder: Bytes::from_static(holder.as_bytes()),
-            account: Some(v1::BookAccount {
-                accepted: 1,
-                ..Default::default()
-            }),
+            account: Some(v1::BookAccount { accepted: 1, ..Default::default() }),
         };
         v1::ShardDay {
             shard: 1,
@@ -150,11 +135,7 @@ mod tests {
     }
 
     fn head(day: u32, only: &[&str]) -> Statement {
-        Statement {
-            day: Day(day),
-            only: only.iter().map(ToString::to_string).collect(),
-            ..Default::default()
-        }
+        Statement { day: Day(day), only: only.iter().map(ToString::to_string).collect(), ..Default::default() }
     }
 
     fn accepted(statement: &Statement) -> Vec<(Option<&str>, u64)> {
@@ -164,15 +145,9 @@ mod tests {
 
     #[test]
     fn the_shards_are_added_up_and_the_day_is_open_while_it_is_in_one_of_them() {
-        let shards = [
-            shard(State::Closed, &["\x01", "app"]),
-            shard(State::Open, &["app", "shop"]),
-        ];
+        let shards = [shard(State::Closed, &["\x01", "app"]), shard(State::Open, &["app", "shop"])];
         let all = add_up(head(10, &[]), &shards).unwrap();
-        assert_eq!(
-            accepted(&all),
-            [(Some("app"), 2), (Some("shop"), 1), (None, 1)]
-        );
+        assert_eq!(accepted(&all), [(Some("app"), 2), (Some("shop"), 1), (None, 1)]);
         assert!(!all.is_closed && all.counted_from_ms.is_some());
         let own = add_up(head(11, &["app"]), &shards[..1]).unwrap();
         assert_eq!(accepted(&own), [(Some("app"), 1)]);
@@ -182,10 +157,8 @@ mod tests {
     #[test]
     fn the_unknown_periods_of_all_shards_become_one_for_each_restore() {
         let period = |(from_ms, until_ms)| v1::UnknownPeriod { from_ms, until_ms };
-        let shards = [[(2, 6), (20, 30)], [(1, 5), (21, 29)]].map(|periods| v1::ShardDay {
-            unknown: periods.map(period).into(),
-            ..shard(State::Closed, &[])
-        });
+        let shards = [[(2, 6), (20, 30)], [(1, 5), (21, 29)]]
+            .map(|periods| v1::ShardDay { unknown: periods.map(period).into(), ..shard(State::Closed, &[]) });
         let statement = add_up(head(10, &[]), &shards).unwrap();
         assert_eq!(statement.unknown, [(1, 6), (20, 30)].map(period));
     }

@@ -39,12 +39,7 @@ pub(crate) struct LocalCoordinator {
 }
 
 impl LocalCoordinator {
-    pub(crate) fn new(
-        groups: Arc<Groups>,
-        policy: PolicyView,
-        metrics: Arc<Metrics>,
-        identity: Identity,
-    ) -> Self {
+    pub(crate) fn new(groups: Arc<Groups>, policy: PolicyView, metrics: Arc<Metrics>, identity: Identity) -> Self {
         Self {
             groups,
             policy,
@@ -58,20 +53,16 @@ impl LocalCoordinator {
 
     /// Answers a quota request. If another node leads group 0, the request is passed on to it or
     /// redirected, as it asks.
-    pub(crate) async fn answer(
-        &self,
-        mut request: v1::ShareRequest,
-    ) -> Result<v1::ShareReply, Status> {
+    pub(crate) async fn answer(&self, mut request: v1::ShareRequest) -> Result<v1::ShareReply, Status> {
         let here = self.grant_quotas(&request)?;
         if here.dealer_address.is_empty() || !std::mem::take(&mut request.forward) {
             return Ok(here);
         }
         let mut client = QueueClient::new(self.channel_to(&here.dealer_address)?);
         match tokio::time::timeout(FORWARD_TIMEOUT, client.deal_shares(request)).await {
-            Ok(Ok(reply)) if reply.get_ref().dealer => Ok(v1::ShareReply {
-                dealer_address: here.dealer_address,
-                ..reply.into_inner()
-            }),
+            Ok(Ok(reply)) if reply.get_ref().dealer => {
+                Ok(v1::ShareReply { dealer_address: here.dealer_address, ..reply.into_inner() })
+            }
             _ => {
                 *self.leader.lock().expect("no panic while held") = None;
                 Ok(here)
@@ -102,10 +93,7 @@ impl LocalCoordinator {
                 messages_per_minute: l.messages_per_minute,
             }
         };
-        let asks = request.needs.iter().map(|n| QuotaRequest {
-            destination: &n.destination,
-            need: n.need(),
-        });
+        let asks = request.needs.iter().map(|n| QuotaRequest { destination: &n.destination, need: n.need() });
         // The session alone names the holder, so that it is the same through whichever node it asks.
         let holder = format!("{:016x}", request.session);
         let mut last = self.coordinator.lock().expect("no panic while held");
@@ -143,10 +131,7 @@ impl LocalCoordinator {
 
     /// Returns the coordinator for the current term, replacing `last` if that is from an earlier
     /// one. Returns `None` if this node does not lead group 0.
-    fn current<'a>(
-        &self,
-        last: &'a mut Option<(u64, Coordinator)>,
-    ) -> Option<&'a mut (u64, Coordinator)> {
+    fn current<'a>(&self, last: &'a mut Option<(u64, Coordinator)>) -> Option<&'a mut (u64, Coordinator)> {
         let meta = self.groups.meta();
         // Keep `last` while the quorum is unconfirmed: this leader may continue in the same term,
         // in which no other node granted quotas.
@@ -169,11 +154,7 @@ impl LocalCoordinator {
         let meta = self.groups.meta();
         let leader = meta.view().leader.filter(|n| *n != self.groups.node_id());
         let address = leader.and_then(|n| meta.members().remove(&n));
-        v1::ShareReply {
-            dealer: false,
-            dealer_address: address.unwrap_or_default(),
-            ..v1::ShareReply::default()
-        }
+        v1::ShareReply { dealer: false, dealer_address: address.unwrap_or_default(), ..v1::ShareReply::default() }
     }
 
     fn now_ms(&self) -> u64 {
@@ -183,9 +164,7 @@ impl LocalCoordinator {
 
 fn check(request: &v1::ShareRequest) -> Result<(), Status> {
     if request.needs.len() > MAX_DESTINATIONS {
-        return Err(Status::invalid_argument(format!(
-            "needs: more than {MAX_DESTINATIONS}"
-        )));
+        return Err(Status::invalid_argument(format!("needs: more than {MAX_DESTINATIONS}")));
     }
     for need in &request.needs {
         let name = &need.destination;

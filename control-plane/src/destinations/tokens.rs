@@ -24,41 +24,22 @@ pub(crate) struct TokenClient {
 
 impl TokenClient {
     pub(crate) fn new(local: Arc<LocalCoordinator>) -> Self {
-        Self {
-            local,
-            session: rand::random(),
-            sequence: 0,
-        }
+        Self { local, session: rand::random(), sequence: 0 }
     }
 
     /// Requests the `wanted` tokens, and returns how many were granted for each destination.
     pub(crate) async fn ask(&mut self, wanted: Vec<Tokens>) -> anyhow::Result<Vec<Tokens>> {
         self.sequence += 1;
         let needs = wanted.iter().map(|w| {
-            let tokens = TokenCounts {
-                leases: w.count,
-                ..TokenCounts::default()
-            };
-            let need = Need {
-                tokens,
-                ..Need::default()
-            };
+            let tokens = TokenCounts { leases: w.count, ..TokenCounts::default() };
+            let need = Need { tokens, ..Need::default() };
             v1::ShareNeed::of(&w.destination, need)
         });
-        let request = v1::ShareRequest {
-            session: self.session,
-            sequence: self.sequence,
-            needs: needs.collect(),
-            forward: true,
-        };
+        let request =
+            v1::ShareRequest { session: self.session, sequence: self.sequence, needs: needs.collect(), forward: true };
         let reply = self.local.answer(request).await?;
         anyhow::ensure!(reply.dealer, "no leader of group 0 has answered");
         let granted = wanted.into_iter().zip(reply.shares);
-        Ok(granted
-            .map(|(w, share)| Tokens {
-                count: share.lease_tokens,
-                ..w
-            })
-            .collect())
+        Ok(granted.map(|(w, share)| Tokens { count: share.lease_tokens, ..w }).collect())
     }
 }

@@ -68,10 +68,8 @@ fn carried_out(committed: Committed) -> anyhow::Result<()> {
 async fn report_deleted(groups: &Groups, proposer: &Proposer, shard: &Group) -> anyhow::Result<()> {
     let op = blocking::in_place(|| {
         let meta = groups.meta().store().reader();
-        let op = v1::ForgetTraceBatchesOp {
-            shard: shard.id().0,
-            before: evidence::first_kept(&shard.store().reader())?,
-        };
+        let op =
+            v1::ForgetTraceBatchesOp { shard: shard.id().0, before: evidence::first_kept(&shard.store().reader())? };
         let is_news = op.before > evidence::forgotten_before(&meta, op.shard)?;
         anyhow::Ok(is_news.then_some(Op::ForgetTraceBatches(op)))
     });

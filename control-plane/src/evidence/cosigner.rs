@@ -63,10 +63,7 @@ impl Cosigner {
             match stop.run_until_cancelled(self.cosign()).await {
                 Some(Ok(Some((size, why)))) if refused != Some(size) => {
                     refused = Some(size);
-                    tracing::error!(
-                        size,
-                        "the head of the log is not signed by this node: {why}"
-                    );
+                    tracing::error!(size, "the head of the log is not signed by this node: {why}");
                 }
                 Some(Ok(_)) | None => {}
                 Some(Err(e)) => {
@@ -120,10 +117,7 @@ impl Cosigner {
         };
         let mut own = match self.store.cosigner()? {
             Some(record) => v1::CosignerRecord::decode(record)?,
-            None => v1::CosignerRecord {
-                seed: rand::random::<[u8; 32]>().to_vec().into(),
-                ..Default::default()
-            },
+            None => v1::CosignerRecord { seed: rand::random::<[u8; 32]>().to_vec().into(), ..Default::default() },
         };
         let key = SigningKey::cosigner(&self.name, &own.seed)?;
         let id = Some(key.public().id());
@@ -134,10 +128,7 @@ impl Cosigner {
         let seconds = self.groups.clock().confirmed_ms()? / 1000;
         let head = Head::parse(&published.text).context("the head of the log cannot be read")?;
         let seen = <[u8; 32]>::try_from(&own.root[..]).ok();
-        let seen = seen.map(|root| VerifiedHead {
-            size: own.size,
-            root,
-        });
+        let seen = seen.map(|root| VerifiedHead { size: own.size, root });
         let mut tree = Tree::new(|level, n| evidence::node(&state, level, n));
         let seen = match check(&head, seen, &mut tree)? {
             Ok(seen) => seen,

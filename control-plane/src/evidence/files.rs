@@ -72,10 +72,7 @@ fn read(meta: &impl ReadTables, path: &str) -> Result<Option<Vec<u8>>, TableErro
     if level == "entries" {
         return entries(meta, size, first, width);
     }
-    let level = level
-        .parse::<u8>()
-        .ok()
-        .filter(|level| *level < 64 / HEIGHT);
+    let level = level.parse::<u8>().ok().filter(|level| *level < 64 / HEIGHT);
     match level.map(|level| level * HEIGHT) {
         Some(level) if first + width <= size >> level => {
             let hashes = (first..first + width).map(|n| evidence::node(meta, level, n));
@@ -86,22 +83,11 @@ fn read(meta: &impl ReadTables, path: &str) -> Result<Option<Vec<u8>>, TableErro
     }
 }
 
-fn entries(
-    meta: &impl ReadTables,
-    size: u64,
-    first: u64,
-    width: u64,
-) -> Result<Option<Vec<u8>>, TableError> {
+fn entries(meta: &impl ReadTables, size: u64, first: u64, width: u64) -> Result<Option<Vec<u8>>, TableError> {
     let mut bundle = Vec::new();
     for n in first..first + width {
-        let entry = if n < size {
-            evidence::entry(meta, n)?
-        } else {
-            None
-        };
-        let Some((entry, length)) =
-            entry.and_then(|e| Some((e.clone(), u16::try_from(e.len()).ok()?)))
-        else {
+        let entry = if n < size { evidence::entry(meta, n)? } else { None };
+        let Some((entry, length)) = entry.and_then(|e| Some((e.clone(), u16::try_from(e.len()).ok()?))) else {
             return Ok(None);
         };
         bundle.extend_from_slice(&length.to_be_bytes());
@@ -114,10 +100,7 @@ fn entries(
 /// "x001/x234/067", and a partial one like "067.p/12".
 fn parse_tile_path(tile: &str) -> Option<(u64, u64)> {
     let (number, width) = match tile.split_once(".p/") {
-        Some((number, width)) => (
-            number,
-            width.parse().ok().filter(|w| (1..WIDTH).contains(w))?,
-        ),
+        Some((number, width)) => (number, width.parse().ok().filter(|w| (1..WIDTH).contains(w))?),
         None => (tile, WIDTH),
     };
     let mut parts = number.split('/').rev();
@@ -165,34 +148,19 @@ mod tests {
     fn log(entries: u64) -> MemoryTables {
         let mut tables = MemoryTables::default();
         let mut apply = |index, op| {
-            let command = v1::Command {
-                now_ms: 1,
-                op: Some(op),
-                ..Default::default()
-            };
+            let command = v1::Command { now_ms: 1, op: Some(op), ..Default::default() };
             let (group, header) = (GroupId::META, command.encode_to_vec());
-            sealane_state_machine::apply(&mut tables, group, index, &header, 0, &mut Vec::new())
-                .unwrap();
+            sealane_state_machine::apply(&mut tables, group, index, &header, 0, &mut Vec::new()).unwrap();
         };
-        let key = v1::MakeTraceKeyOp {
-            name: "mail.example/trace".into(),
-            seed: vec![4; 32].into(),
-            ..Default::default()
-        };
+        let key =
+            v1::MakeTraceKeyOp { name: "mail.example/trace".into(), seed: vec![4; 32].into(), ..Default::default() };
         apply(1, Op::MakeTraceKey(key));
         for n in 1..=entries {
-            let batch = v1::LogTraceBatchOp {
-                shard: 1,
-                batch: n,
-                root: vec![1; 32].into(),
-                records: 1,
-                ..Default::default()
-            };
+            let batch =
+                v1::LogTraceBatchOp { shard: 1, batch: n, root: vec![1; 32].into(), records: 1, ..Default::default() };
             apply(n + 1, Op::LogTraceBatch(batch));
         }
-        let publish = v1::PublishCheckpointOp {
-            origin: "mail.example/trace".into(),
-        };
+        let publish = v1::PublishCheckpointOp { origin: "mail.example/trace".into() };
         apply(entries + 2, Op::PublishCheckpoint(publish));
         tables
     }
@@ -238,9 +206,6 @@ mod tests {
         ] {
             assert_eq!(read(&tables, path).unwrap(), None, "{path}");
         }
-        assert_eq!(
-            parse_tile_path("x001/x234/067"),
-            Some((1_234_067 * 256, 256))
-        );
+        assert_eq!(parse_tile_path("x001/x234/067"), Some((1_234_067 * 256, 256)));
     }
 }

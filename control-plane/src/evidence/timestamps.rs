@@ -41,11 +41,7 @@ pub(crate) struct Timestamper {
 
 impl Timestamper {
     pub(crate) fn new(authority: Option<Authority>, interval: Duration) -> Self {
-        Self {
-            authority,
-            interval,
-            error: watch::Sender::new(String::new()),
-        }
+        Self { authority, interval, error: watch::Sender::new(String::new()) }
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -68,12 +64,7 @@ impl Timestamper {
     }
 
     /// Has checkpoints stamped until `stop`.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        groups: Arc<Groups>,
-        proposer: Proposer,
-        stop: CancellationToken,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, groups: Arc<Groups>, proposer: Proposer, stop: CancellationToken) {
         if let Some(authority) = &self.authority {
             let following = self.follow(authority, &groups, &proposer);
             stop.run_until_cancelled(Box::pin(following)).await;
@@ -125,11 +116,7 @@ fn unstamped(groups: &Groups) -> anyhow::Result<Option<(u64, String)>> {
 }
 
 /// Gets and stores a time stamp of the newest checkpoint. Returns whether it needed one.
-async fn stamp_newest(
-    authority: &Authority,
-    groups: &Groups,
-    proposer: &Proposer,
-) -> anyhow::Result<bool> {
+async fn stamp_newest(authority: &Authority, groups: &Groups, proposer: &Proposer) -> anyhow::Result<bool> {
     let Some((size, text)) = blocking::in_place(|| unstamped(groups))? else {
         return Ok(false);
     };

@@ -26,23 +26,13 @@ const PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(300);
 
 /// Runs one task per witness, until `stop`.
-pub(crate) async fn run(
-    witnesses: Vec<Witness>,
-    groups: Arc<Groups>,
-    proposer: Proposer,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(witnesses: Vec<Witness>, groups: Arc<Groups>, proposer: Proposer, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
     for witness in witnesses {
         match Client::new(&witness.url) {
             Ok(client) => {
-                let asked = WitnessFollower {
-                    witness,
-                    client,
-                    groups: groups.clone(),
-                    proposer: proposer.clone(),
-                    knows: 0,
-                };
+                let asked =
+                    WitnessFollower { witness, client, groups: groups.clone(), proposer: proposer.clone(), knows: 0 };
                 tasks.spawn(stop.clone().run_until_cancelled_owned(asked.follow()));
             }
             // This should not happen, because the URL was validated with the configuration.
@@ -96,11 +86,7 @@ impl WitnessFollower {
             match answer(status, &body, &question.text, &self.witness.key) {
                 Answer::Signed(signature) => {
                     self.knows = question.head.size;
-                    let op = Op::Cosign(v1::CosignOp {
-                        size: question.head.size,
-                        signature,
-                        node_key: String::new(),
-                    });
+                    let op = Op::Cosign(v1::CosignOp { size: question.head.size, signature, node_key: String::new() });
                     self.proposer.propose(GroupId::META, op).await?;
                     return Ok(());
                 }
@@ -140,10 +126,6 @@ impl WitnessFollower {
         let mut tree = Tree::new(|level, n| evidence::node(&state, level, n));
         let path = tree.consistency(self.knows, head.size)?;
         let signed = signer::published(&state, &published)?;
-        Ok(Some(CheckpointRequest {
-            body: request(self.knows, &path, &signed),
-            text: published.text,
-            head,
-        }))
+        Ok(Some(CheckpointRequest { body: request(self.knows, &path, &signed), text: published.text, head }))
     }
 }

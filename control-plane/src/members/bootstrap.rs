@@ -46,38 +46,20 @@ pub(crate) struct Membership {
 }
 
 /// Reads the node's identity from the volume, or obtains one by bootstrapping or joining a cluster.
-pub(crate) async fn identity(
-    config: &ControlPlaneConfig,
-    tls: &Identity,
-    store: &Store,
-) -> anyhow::Result<Membership> {
+pub(crate) async fn identity(config: &ControlPlaneConfig, tls: &Identity, store: &Store) -> anyhow::Result<Membership> {
     if let Some(identity) = store.identity()? {
         check_volume(store, &config.name, identity.node_id)
             .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
         let is_bootstrap_node = identity.node_id == BOOTSTRAP_NODE_ID;
-        return Ok(Membership {
-            identity,
-            is_bootstrap_node,
-        });
+        return Ok(Membership { identity, is_bootstrap_node });
     }
     let mut fresh = [0; 16];
     rand::rng().fill_bytes(&mut fresh);
     let incarnation = store.incarnation(fresh)?;
-    let candidate = Routes::new(ClusterServer::new(Candidate {
-        incarnation,
-        founds: config.cluster.bootstrap,
-    }));
-    let listener = Listener::bind(config.listen)
-        .await
-        .with_context(|| format!("listen: {}", config.listen))?;
+    let candidate = Routes::new(ClusterServer::new(Candidate { incarnation, founds: config.cluster.bootstrap }));
+    let listener = Listener::bind(config.listen).await.with_context(|| format!("listen: {}", config.listen))?;
     let over = CancellationToken::new();
-    let server = grpc::serve(
-        listener,
-        candidate,
-        access::TABLE,
-        tls.clone(),
-        over.clone(),
-    );
+    let server = grpc::serve(listener, candidate, access::TABLE, tls.clone(), over.clone());
     tokio::pin!(server);
     let identity = tokio::select! {
         identity = bootstrap_or_join(config, tls, store, incarnation) => identity?,
@@ -105,10 +87,7 @@ pub(crate) fn check_volume(store: &Store, name: &str, node_id: u64) -> anyhow::R
 /// or copied. A volume whose registry does not list its own node yet is accepted, because it has
 /// only just joined.
 pub(crate) fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyhow::Result<()> {
-    let owner = registry
-        .nodes
-        .get(&node_id)
-        .map_or(name, |n| n.name.as_str());
+    let owner = registry.nodes.get(&node_id).map_or(name, |n| n.name.as_str());
     anyhow::ensure!(
         owner == name,
         "this is the volume of {owner} (node {node_id}), not of {name}. Give each of them its own. If that of {name} is \
@@ -144,15 +123,9 @@ async fn bootstrap_or_join(
                     super::clock_jumps::inherit(store, clock)?;
                     store.set_identity(&identity)?;
                     tracing::info!(node_id = identity.node_id, cluster = %identity.cluster_id, "joined the cluster");
-                    return Ok(Membership {
-                        identity,
-                        is_bootstrap_node: false,
-                    });
+                    return Ok(Membership { identity, is_bootstrap_node: false });
                 }
-                Ok(Answer::NoMember {
-                    incarnation,
-                    founds,
-                }) => {
+                Ok(Answer::NoMember { incarnation, founds }) => {
                     let another = non_members.insert(incarnation);
                     anyhow::ensure!(
                         !(another && founds && config.cluster.bootstrap),
@@ -181,10 +154,7 @@ async fn bootstrap_or_join(
             };
             store.set_identity(&identity)?;
             tracing::info!(cluster = %identity.cluster_id, shards = identity.shards, "founded the cluster");
-            return Ok(Membership {
-                identity,
-                is_bootstrap_node: true,
-            });
+            return Ok(Membership { identity, is_bootstrap_node: true });
         }
         round = round.saturating_add(1);
         tokio::time::sleep(PAUSE).await;
@@ -199,11 +169,8 @@ pub(crate) async fn initialize_cluster(
     proposer: &Proposer,
     identity: &NodeIdentity,
 ) -> anyhow::Result<()> {
-    groups
-        .initialize(&config.advertised(), &config.name)
-        .await?;
-    let recorded =
-        sealane_state_machine::queries::cluster(&groups.meta().store().reader())?.is_some();
+    groups.initialize(&config.advertised(), &config.name).await?;
+    let recorded = sealane_state_machine::queries::cluster(&groups.meta().store().reader())?.is_some();
     if recorded {
         return Ok(());
     }
@@ -221,10 +188,7 @@ pub(crate) async fn initialize_cluster(
             ..Default::default()
         }),
     });
-    proposer
-        .propose(GroupId::META, op)
-        .await
-        .map_err(|s| anyhow::anyhow!("bootstrap: {}", s.message()))?;
+    proposer.propose(GroupId::META, op).await.map_err(|s| anyhow::anyhow!("bootstrap: {}", s.message()))?;
     Ok(())
 }
 
@@ -270,10 +234,7 @@ async fn ask(
     incarnation: &[u8; 16],
 ) -> anyhow::Result<Answer> {
     if !who.member {
-        return Ok(Answer::NoMember {
-            incarnation: who.incarnation,
-            founds: who.founds,
-        });
+        return Ok(Answer::NoMember { incarnation: who.incarnation, founds: who.founds });
     }
     let request = v1::JoinRequest {
         name: config.name.clone(),
@@ -282,9 +243,7 @@ async fn ask(
         zone: config.zone.as_str().to_owned(),
     };
     let mut client = cluster_client(address, tls).context("address")?;
-    let reply = within(client.join(request))
-        .await
-        .map_err(|e| NotYet(format!("{e:#}")))?;
+    let reply = within(client.join(request)).await.map_err(|e| NotYet(format!("{e:#}")))?;
     Ok(Answer::Joined(NodeIdentity {
         cluster_id: reply.cluster_id,
         cluster_name: tls.workload().cluster.clone(),
@@ -294,15 +253,9 @@ async fn ask(
     }))
 }
 
-async fn within<T>(
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-) -> anyhow::Result<T> {
-    let reply = tokio::time::timeout(PEER_TIMEOUT, call)
-        .await
-        .context("no answer in time")?;
-    reply
-        .map(tonic::Response::into_inner)
-        .map_err(|s| anyhow::anyhow!("{}: {}", s.code(), s.message()))
+async fn within<T>(call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>) -> anyhow::Result<T> {
+    let reply = tokio::time::timeout(PEER_TIMEOUT, call).await.context("no answer in time")?;
+    reply.map(tonic::Response::into_inner).map_err(|s| anyhow::anyhow!("{}: {}", s.code(), s.message()))
 }
 
 /// The `Cluster` service of a node that is not a member yet. It answers only `Identify`.
@@ -317,20 +270,14 @@ impl ClusterService for Candidate {
     async fn join(&self, _: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
         Err(Status::unavailable("this node is no member yet"))
     }
-    async fn identify(
-        &self,
-        _: Request<v1::IdentifyRequest>,
-    ) -> Result<Response<v1::IdentifyReply>, Status> {
+    async fn identify(&self, _: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyReply>, Status> {
         Ok(Response::new(v1::IdentifyReply {
             incarnation: Bytes::copy_from_slice(&self.incarnation),
             founds: self.founds,
             ..v1::IdentifyReply::default()
         }))
     }
-    async fn forward(
-        &self,
-        _: Request<v1::ForwardRequest>,
-    ) -> Result<Response<v1::ForwardReply>, Status> {
+    async fn forward(&self, _: Request<v1::ForwardRequest>) -> Result<Response<v1::ForwardReply>, Status> {
         Err(Status::unavailable("this node is no member yet"))
     }
 }
@@ -343,12 +290,8 @@ mod tests {
 
     #[test]
     fn a_node_does_not_join_through_a_superseded_peer() {
-        let mut replies = ["c", "", "c~2.1", "c"].map(|id| {
-            Ok(v1::IdentifyReply {
-                cluster_id: id.into(),
-                ..Default::default()
-            })
-        });
+        let mut replies =
+            ["c", "", "c~2.1", "c"].map(|id| Ok(v1::IdentifyReply { cluster_id: id.into(), ..Default::default() }));
         reject_superseded(&mut replies);
         assert_eq!(replies.map(|r| r.is_ok()), [false, true, true, false]);
     }

@@ -33,11 +33,7 @@ pub(super) fn inherit(store: &Store, member: Option<v1::ClockState>) -> Result<(
 
 /// Audits a jump, and then follows it. The audit needs a quorum, so a node that is cut off accepts
 /// no time on its own.
-pub(crate) async fn accept(
-    proposer: &Proposer,
-    jump: v1::ClockJump,
-    actor: String,
-) -> Result<(), Status> {
+pub(crate) async fn accept(proposer: &Proposer, jump: v1::ClockJump, actor: String) -> Result<(), Status> {
     let (from, to) = (date(jump.from_ms), date(jump.to_ms));
     let op = Op::Audit(v1::AuditOp {
         actor,

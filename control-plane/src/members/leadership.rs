@@ -39,9 +39,7 @@ impl LeaderAdvertisements {
         self.0.send_if_modified(|old| {
             let changed = old.claims != advertisements;
             if changed {
-                *old = Arc::new(v1::Leading {
-                    claims: advertisements,
-                });
+                *old = Arc::new(v1::Leading { claims: advertisements });
             }
             changed
         });
@@ -98,21 +96,14 @@ pub(crate) async fn run(
 
 /// Hands over every group in which a voter has better links than this node. Of the other groups, at
 /// most one goes to the voter that the placement prefers.
-async fn transfer(
-    groups: &Groups,
-    since: &BTreeMap<GroupId, (u64, tokio::time::Instant)>,
-    standings: &Standings,
-) {
+async fn transfer(groups: &Groups, since: &BTreeMap<GroupId, (u64, tokio::time::Instant)>, standings: &Standings) {
     let (me, mut may_balance) = (groups.node_id(), true);
     for (id, (_, at)) in since {
         let Some(group) = groups.group(*id).filter(|_| at.elapsed() >= MIN_TENURE) else {
             continue;
         };
         let view = group.view();
-        let of = Electorate {
-            group: *id,
-            voters: &view.voters,
-        };
+        let of = Electorate { group: *id, voters: &view.voters };
         let mut better = standings.better_than(of, me).into_iter();
         if let Some(to) = better.find(|node| view.is_available(*node))
             && !mutant!(LeadsUnreached)
@@ -134,8 +125,7 @@ async fn transfer(
 /// Returns the preferred leader if it is another node that votes, responds and has nearly caught
 /// up.
 fn successor(me: u64, preferred: Option<u64>, view: &GroupView) -> Option<u64> {
-    let successor = preferred
-        .filter(|n| view.uniform && view.successors_of(me).any(|successor| successor == *n))?;
+    let successor = preferred.filter(|n| view.uniform && view.successors_of(me).any(|successor| successor == *n))?;
     let lag = view.last_log.saturating_sub(*view.matched.get(&successor)?);
     (lag <= MAX_TRANSFER_LAG).then_some(successor)
 }

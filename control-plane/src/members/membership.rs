@@ -60,17 +60,10 @@ enum Task {
 }
 
 /// Reconciles the membership of the groups that this node leads, until `stop`.
-pub(crate) async fn run(
-    groups: Arc<Groups>,
-    reachability: Arc<Reachability>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(groups: Arc<Groups>, reachability: Arc<Reachability>, stop: CancellationToken) {
     loop {
-        let pause = if reconcile(&groups, &reachability.standings()).await {
-            BUSY_POLL_INTERVAL
-        } else {
-            POLL_INTERVAL
-        };
+        let pause =
+            if reconcile(&groups, &reachability.standings()).await { BUSY_POLL_INTERVAL } else { POLL_INTERVAL };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = stop.cancelled() => return,
@@ -82,17 +75,10 @@ pub(crate) async fn run(
 async fn reconcile(groups: &Groups, standings: &Standings) -> bool {
     let registry = groups.registry();
     for group in groups.iter() {
-        let known = registry
-            .reports
-            .get(&group.id())
-            .map(|r| r.membership_index);
+        let known = registry.reports.get(&group.id()).map(|r| r.membership_index);
         let view = group.view();
-        let of = Electorate {
-            group: group.id(),
-            voters: &view.voters,
-        };
-        group
-            .may_elect(view.membership >= known && !standings.should_abstain(of, groups.node_id()));
+        let of = Electorate { group: group.id(), voters: &view.voters };
+        group.may_elect(view.membership >= known && !standings.should_abstain(of, groups.node_id()));
     }
     if registry.placement.is_empty() || registry.refused(groups.node_id()) {
         return false;
@@ -133,9 +119,7 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
     };
     let successors = || -> Vec<u64> {
         let successors = view.successors_of(me);
-        successors
-            .filter(|n| wanted.voters.contains(n) && caught_up(n))
-            .collect()
+        successors.filter(|n| wanted.voters.contains(n) && caught_up(n)).collect()
     };
     let missing = || wanted.voters.difference(&view.voters).copied();
     let learner = |n: &u64| view.learners.contains(n);
@@ -143,13 +127,7 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
     let is_ready = |n: &u64| learner(n) && caught_up(n) && view.is_available(*n);
     let ready: Vec<u64> = missing().filter(is_ready).collect();
     if !ready.is_empty() {
-        let candidates = promotion::Candidates {
-            leader: me,
-            ready: &ready,
-            wanted: &wanted.voters,
-            zones,
-            view,
-        };
+        let candidates = promotion::Candidates { leader: me, ready: &ready, wanted: &wanted.voters, zones, view };
         if let Some(replacement) = candidates.replacement() {
             return Task::Take(MembershipStep::Promote(replacement));
         }
@@ -164,18 +142,12 @@ fn next(me: u64, wanted: &Wanted, zones: &Zones, view: &GroupView) -> Task {
         return Task::Copying;
     }
     let new = missing().chain(wanted.learners.iter().copied());
-    if let Some(node) = new
-        .into_iter()
-        .find(|n| !learner(n) && !view.voters.contains(n))
-    {
+    if let Some(node) = new.into_iter().find(|n| !learner(n) && !view.voters.contains(n)) {
         return Task::Take(MembershipStep::AddLearner(node));
     }
     if missing().next().is_none()
-        && let Some(node) = view
-            .voters
-            .difference(&wanted.voters)
-            .copied()
-            .find(|n| *n != me && keeps_majority_without(*n, view))
+        && let Some(node) =
+            view.voters.difference(&wanted.voters).copied().find(|n| *n != me && keeps_majority_without(*n, view))
     {
         return Task::Take(MembershipStep::RemoveVoter(node));
     }
@@ -269,10 +241,7 @@ mod tests {
     }
 
     fn wanted(voters: &[u64], learners: &[u64]) -> Wanted {
-        Wanted {
-            voters: voters.iter().copied().collect(),
-            learners: learners.iter().copied().collect(),
-        }
+        Wanted { voters: voters.iter().copied().collect(), learners: learners.iter().copied().collect() }
     }
 
     fn promote(node: u64, instead_of: Option<u64>) -> Task {
@@ -288,125 +257,64 @@ mod tests {
     #[test]
     fn a_new_node_is_learner_first_and_voter_once_caught_up() {
         let want = wanted(&[1, 5, 9], &[]);
-        assert_eq!(
-            next(1, &want, &view(&[1], &[], &[])),
-            Task::Take(MembershipStep::AddLearner(5))
-        );
-        assert_eq!(
-            next(1, &want, &view(&[1], &[5], &[(5, 100)])),
-            Task::Copying
-        );
-        assert_eq!(
-            next(1, &want, &view(&[1], &[5], &[(5, 990)])),
-            promote(5, None)
-        );
+        assert_eq!(next(1, &want, &view(&[1], &[], &[])), Task::Take(MembershipStep::AddLearner(5)));
+        assert_eq!(next(1, &want, &view(&[1], &[5], &[(5, 100)])), Task::Copying);
+        assert_eq!(next(1, &want, &view(&[1], &[5], &[(5, 990)])), promote(5, None));
         assert_eq!(next(1, &want, &view(&[1, 5, 9], &[], &[])), Task::Nothing);
     }
 
     #[test]
     fn a_learner_that_does_not_answer_keeps_nobody_waiting() {
         let want = wanted(&[1, 5, 9], &[]);
-        assert_eq!(
-            next(1, &want, &view(&[1], &[5], &[])),
-            Task::Take(MembershipStep::AddLearner(9))
-        );
-        assert_eq!(
-            next(1, &want, &view(&[1], &[5, 9], &[(9, 1000)])),
-            promote(9, None)
-        );
-        assert_eq!(
-            next(1, &want, &view(&[1, 9], &[5], &[(9, 1000)])),
-            Task::Nothing
-        );
+        assert_eq!(next(1, &want, &view(&[1], &[5], &[])), Task::Take(MembershipStep::AddLearner(9)));
+        assert_eq!(next(1, &want, &view(&[1], &[5, 9], &[(9, 1000)])), promote(9, None));
+        assert_eq!(next(1, &want, &view(&[1, 9], &[5], &[(9, 1000)])), Task::Nothing);
     }
 
     #[test]
     fn a_new_volume_replaces_the_lost_one() {
         let want = wanted(&[1, 4, 120], &[]);
         let before = [1, 3, 4];
-        assert_eq!(
-            next(1, &want, &view(&before, &[], &[])),
-            Task::Take(MembershipStep::AddLearner(120))
-        );
-        assert_eq!(
-            next(1, &want, &view(&before, &[120], &[(120, 1000)])),
-            promote(120, Some(3))
-        );
+        assert_eq!(next(1, &want, &view(&before, &[], &[])), Task::Take(MembershipStep::AddLearner(120)));
+        assert_eq!(next(1, &want, &view(&before, &[120], &[(120, 1000)])), promote(120, Some(3)));
     }
 
     #[test]
     fn a_promotion_keeps_those_that_live() {
         let want = wanted(&[1, 4, 5], &[]);
-        let mut now = view(
-            &[1, 2, 3],
-            &[4, 5],
-            &[(2, 1000), (3, 900), (4, 1000), (5, 100)],
-        );
+        let mut now = view(&[1, 2, 3], &[4, 5], &[(2, 1000), (3, 900), (4, 1000), (5, 100)]);
         now.responsive = BTreeSet::from([2, 4, 5]);
         assert_eq!(next(1, &want, &now), promote(4, Some(3)));
         now.responsive = BTreeSet::from([2, 5]);
         assert_eq!(next(1, &want, &now), Task::Copying, "it died since");
         now.responsive = BTreeSet::from([2]);
-        assert_eq!(
-            next(1, &want, &now),
-            Task::Nothing,
-            "nobody waits for the dead"
-        );
+        assert_eq!(next(1, &want, &now), Task::Nothing, "nobody waits for the dead");
     }
 
     /// Returns the view of a group in which all members answer, but some are not in sync.
     fn with_lagging(voters: &[u64], learners: &[u64], lagging: &[u64]) -> GroupView {
         let matched: Vec<_> = voters.iter().chain(learners).map(|n| (*n, 990)).collect();
-        let replica = |node: &u64| v1::ReplicaStatus {
-            node_id: *node,
-            state: State::Lagging.into(),
-            lag: Some(10),
-        };
-        GroupView {
-            replicas: lagging.iter().map(replica).collect(),
-            ..view(voters, learners, &matched)
-        }
+        let replica = |node: &u64| v1::ReplicaStatus { node_id: *node, state: State::Lagging.into(), lag: Some(10) };
+        GroupView { replicas: lagging.iter().map(replica).collect(), ..view(voters, learners, &matched) }
     }
 
     #[test]
     fn no_step_costs_a_group_its_majority_in_sync() {
         let step = |want: &[u64], view| next(1, &wanted(want, &[]), &view);
         let five = [1, 2, 3, 4, 5];
-        assert_eq!(
-            step(&[1, 2, 3], with_lagging(&five, &[], &[2, 3])),
-            Task::Nothing
-        );
-        assert_eq!(
-            step(&[1, 2, 3], with_lagging(&five, &[], &[2, 5])),
-            Task::Take(MembershipStep::RemoveVoter(5))
-        );
-        assert_eq!(
-            step(&[1, 2, 4], with_lagging(&[1, 2, 3], &[4], &[2, 4])),
-            Task::Nothing
-        );
-        assert_eq!(
-            step(&[1, 4, 5], with_lagging(&[1, 2, 3], &[4], &[3])),
-            promote(4, Some(3))
-        );
-        assert_eq!(
-            step(&[2, 3, 4], with_lagging(&[1, 2, 3], &[4], &[2])),
-            Task::HandOver(vec![3])
-        );
+        assert_eq!(step(&[1, 2, 3], with_lagging(&five, &[], &[2, 3])), Task::Nothing);
+        assert_eq!(step(&[1, 2, 3], with_lagging(&five, &[], &[2, 5])), Task::Take(MembershipStep::RemoveVoter(5)));
+        assert_eq!(step(&[1, 2, 4], with_lagging(&[1, 2, 3], &[4], &[2, 4])), Task::Nothing);
+        assert_eq!(step(&[1, 4, 5], with_lagging(&[1, 2, 3], &[4], &[3])), promote(4, Some(3)));
+        assert_eq!(step(&[2, 3, 4], with_lagging(&[1, 2, 3], &[4], &[2])), Task::HandOver(vec![3]));
     }
 
     #[test]
     fn a_leader_that_is_not_wanted_hands_over_before_it_is_removed() {
         let want = wanted(&[2, 3, 4], &[]);
         let now = view(&[1, 2, 3], &[4], &[(2, 500), (3, 1000), (4, 1000)]);
-        assert_eq!(
-            next(1, &want, &now),
-            Task::HandOver(vec![3]),
-            "to one that has everything"
-        );
-        assert_eq!(
-            next(3, &want, &view(&[1, 2, 3], &[4], &[(4, 1000)])),
-            promote(4, Some(1))
-        );
+        assert_eq!(next(1, &want, &now), Task::HandOver(vec![3]), "to one that has everything");
+        assert_eq!(next(3, &want, &view(&[1, 2, 3], &[4], &[(4, 1000)])), promote(4, Some(1)));
     }
 
     #[test]
@@ -414,45 +322,26 @@ mod tests {
         let want = wanted(&[2], &[]);
         let caught = [(2, 1000)];
         assert_eq!(next(1, &want, &view(&[1], &[2], &caught)), promote(2, None));
-        assert_eq!(
-            next(1, &want, &view(&[1, 2], &[], &caught)),
-            Task::HandOver(vec![2])
-        );
-        assert_eq!(
-            next(2, &want, &view(&[1, 2], &[], &[])),
-            Task::Take(MembershipStep::RemoveVoter(1))
-        );
+        assert_eq!(next(1, &want, &view(&[1, 2], &[], &caught)), Task::HandOver(vec![2]));
+        assert_eq!(next(2, &want, &view(&[1, 2], &[], &[])), Task::Take(MembershipStep::RemoveVoter(1)));
     }
 
     #[test]
     fn what_a_dead_leader_began_is_finished() {
         let mut half = view(&[1, 2, 3, 4], &[], &[]);
         half.uniform = false;
-        assert_eq!(
-            next(1, &wanted(&[1, 2, 3], &[]), &half),
-            Task::Take(MembershipStep::Finish)
-        );
+        assert_eq!(next(1, &wanted(&[1, 2, 3], &[]), &half), Task::Take(MembershipStep::Finish));
     }
 
     #[test]
     fn nodes_that_only_read_are_learners_and_removed_ones_go() {
         let want = wanted(&[1, 2, 3], &[4]);
         let now = view(&[1, 2, 3], &[], &[]);
-        assert_eq!(
-            next(1, &want, &now),
-            Task::Take(MembershipStep::AddLearner(4))
-        );
+        assert_eq!(next(1, &want, &now), Task::Take(MembershipStep::AddLearner(4)));
         let now = view(&[1, 2, 3], &[4, 5], &[(4, 1000), (5, 1000)]);
-        assert_eq!(
-            next(1, &want, &now),
-            Task::Take(MembershipStep::RemoveLearner(5))
-        );
+        assert_eq!(next(1, &want, &now), Task::Take(MembershipStep::RemoveLearner(5)));
         assert_eq!(next(1, &want, &view(&[1, 2, 3], &[4], &[])), Task::Nothing);
-        assert_eq!(
-            next(1, &Wanted::default(), &now),
-            Task::Nothing,
-            "no placement is known yet"
-        );
+        assert_eq!(next(1, &Wanted::default(), &now), Task::Nothing, "no placement is known yet");
         assert_eq!(want.learners, BTreeSet::from([4]));
     }
 }

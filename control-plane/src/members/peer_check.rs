@@ -151,11 +151,7 @@ pub(crate) async fn run(
     has_relay: impl Fn() -> bool,
     stop: CancellationToken,
 ) {
-    let Results {
-        checked_peers,
-        reachability,
-        metrics,
-    } = results;
+    let Results { checked_peers, reachability, metrics } = results;
     let (clock, began) = (groups.shared_clock(), tokio::time::Instant::now());
     loop {
         // Ask more often until a peer has answered and the clock has been compared.
@@ -175,23 +171,12 @@ pub(crate) async fn run(
         }
         let known = groups.registry();
         let me = groups.node_id();
-        let others = known
-            .nodes
-            .values()
-            .filter(|n| n.id != me && !known.refused(n.id));
+        let others = known.nodes.values().filter(|n| n.id != me && !known.refused(n.id));
         let members: BTreeSet<u64> = others.clone().map(|n| n.id).collect();
         let mut addresses: BTreeSet<String> = others.map(|n| n.address.clone()).collect();
         addresses.extend(config.cluster.peers.iter().cloned());
         blocking::in_place(|| remember(&groups));
-        let asked = ask(
-            addresses,
-            &tls,
-            groups.cluster_id(),
-            me,
-            &clock,
-            PEER_TIMEOUT,
-        )
-        .await;
+        let asked = ask(addresses, &tls, groups.cluster_id(), me, &clock, PEER_TIMEOUT).await;
         if let Some(successor) = &asked.successor {
             retire(&store, successor);
         }
@@ -230,11 +215,7 @@ pub(crate) async fn run(
 fn own_links(groups: &Groups, peers: Vec<u64>, has_relay: bool) -> v1::NodeLinks {
     let meta = groups.meta().view();
     let follows = meta.leader_contact && meta.leader.is_some_and(|node| peers.contains(&node));
-    v1::NodeLinks {
-        has_coordinator: meta.quorum || follows,
-        peers,
-        has_relay,
-    }
+    v1::NodeLinks { has_coordinator: meta.quorum || follows, peers, has_relay }
 }
 
 /// Persists, for each group that this node leads, how far the other members' logs are durable and
@@ -284,10 +265,7 @@ async fn ask(
 ) -> PeerCheck {
     let mut questions = JoinSet::new();
     for address in addresses {
-        let request = v1::IdentifyRequest {
-            node_id,
-            cluster_id: cluster_id.to_owned(),
-        };
+        let request = v1::IdentifyRequest { node_id, cluster_id: cluster_id.to_owned() };
         let (tls, cluster_id, clock) = (tls.clone(), cluster_id.to_owned(), clock.clone());
         questions.spawn(async move {
             let mut client = cluster_client(&address, &tls).ok()?;
@@ -298,10 +276,7 @@ async fn ask(
             }
             if reply.node_id != node_id && reply.now_ms > 0 {
                 clock.record_reading(reply.node_id, reply.now_ms, (asked, clock.steady_ms()));
-                let of_older_node = v1::ClockState {
-                    now_ms: reply.now_ms,
-                    ..Default::default()
-                };
+                let of_older_node = v1::ClockState { now_ms: reply.now_ms, ..Default::default() };
                 clock.follow_peer(reply.clock.as_ref().unwrap_or(&of_older_node));
             }
             Some(reply)
@@ -320,9 +295,7 @@ async fn ask(
                 Some((GroupId(one.group), codec::position(&last)))
             });
             peer_check.durable.insert(reply.node_id, durable.collect());
-            peer_check
-                .links
-                .extend(reply.links.map(|links| (reply.node_id, links)));
+            peer_check.links.extend(reply.links.map(|links| (reply.node_id, links)));
         }
     };
     let _not_all = tokio::time::timeout(limit, all).await;
@@ -351,11 +324,7 @@ mod tests {
     #[test]
     fn a_new_leader_keeps_what_was_known_of_nodes_that_are_down() {
         let known = |of: &[(u64, u64)]| -> BTreeMap<u64, LogPosition> {
-            let at = |index| LogPosition {
-                term: 1,
-                node: 1,
-                index,
-            };
+            let at = |index| LogPosition { term: 1, node: 1, index };
             of.iter().map(|(node, index)| (*node, at(*index))).collect()
         };
         let before = known(&[(2, 40), (3, 50), (4, 60)]);

@@ -34,10 +34,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// refuses an empty command. A node with cluster version 1 omits it.
 pub(crate) const VERSION_HEADER: &str = "sealane-level";
 
-async fn version_of(
-    client: &mut ClusterClient<Channel>,
-    nothing: v1::ForwardRequest,
-) -> anyhow::Result<u32> {
+async fn version_of(client: &mut ClusterClient<Channel>, nothing: v1::ForwardRequest) -> anyhow::Result<u32> {
     match tokio::time::timeout(FORWARD_TIMEOUT, client.forward(nothing)).await? {
         Err(refusal) if refusal.code() == Code::InvalidArgument => Ok(version_in(&refusal)),
         Err(other) => Err(other.into()),
@@ -47,9 +44,7 @@ async fn version_of(
 
 pub(crate) fn version_in(refusal: &Status) -> u32 {
     let header = refusal.metadata().get(VERSION_HEADER);
-    header
-        .and_then(|version| version.to_str().ok()?.parse().ok())
-        .unwrap_or(1)
+    header.and_then(|version| version.to_str().ok()?.parse().ok()).unwrap_or(1)
 }
 
 fn older_leader(node: u64, group: GroupId) -> Status {
@@ -60,11 +55,7 @@ fn older_leader(node: u64, group: GroupId) -> Status {
 
 impl Proposer {
     pub(crate) fn new(groups: Arc<Groups>, identity: Identity) -> Self {
-        Self {
-            groups,
-            identity,
-            leaders: Arc::default(),
-        }
+        Self { groups, identity, leaders: Arc::default() }
     }
 
     fn leaders(&self) -> MutexGuard<'_, BTreeMap<String, ClusterClient<Channel>>> {
@@ -73,23 +64,11 @@ impl Proposer {
 
     /// Proposes `op` to `group`, locally or at its leader, and retries during an election. `op`
     /// must be idempotent, because it may be committed twice.
-    pub(crate) async fn propose(
-        &self,
-        group: GroupId,
-        op: v1::command::Op,
-    ) -> Result<Committed, Status> {
-        let local = self
-            .groups
-            .group(group)
-            .ok_or_else(|| Status::invalid_argument("group: unknown"))?;
+    pub(crate) async fn propose(&self, group: GroupId, op: v1::command::Op) -> Result<Committed, Status> {
+        let local = self.groups.group(group).ok_or_else(|| Status::invalid_argument("group: unknown"))?;
         // Encode once and share the bytes between attempts, since the command may be a large
         // policy.
-        let command: Bytes = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        }
-        .encode_to_vec()
-        .into();
+        let command: Bytes = v1::Command { op: Some(op), ..Default::default() }.encode_to_vec().into();
         let mut last = String::from("no leader known");
         for _ in 0..MAX_ATTEMPTS {
             match local.propose_encoded(&command).await {
@@ -119,9 +98,7 @@ impl Proposer {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        Err(Status::unavailable(format!(
-            "group {group} has no reachable leader: {last}"
-        )))
+        Err(Status::unavailable(format!("group {group} has no reachable leader: {last}")))
     }
 
     /// Returns the nodes that may lead `group`, most likely first. `named` is the leader according
@@ -141,12 +118,7 @@ impl Proposer {
 
     /// Returns `None` if `node` does not lead. After any failure, the next call connects anew, because
     /// the connection may have died without notice.
-    async fn forward(
-        &self,
-        group: &Group,
-        node: u64,
-        command: Bytes,
-    ) -> anyhow::Result<Option<Committed>> {
+    async fn forward(&self, group: &Group, node: u64, command: Bytes) -> anyhow::Result<Option<Committed>> {
         let known = self.groups.registry();
         let registered = known.nodes.get(&node).map(|n| n.address.clone());
         let address = registered
@@ -154,9 +126,7 @@ impl Proposer {
             .ok_or_else(|| anyhow::anyhow!("leader {node} has no address"))?;
         let kept = self.leaders().get(&address).cloned();
         let client = kept.map_or_else(|| cluster_client(&address, &self.identity), Ok)?;
-        let forwarded = self
-            .forward_with(client.clone(), group, node, command)
-            .await;
+        let forwarded = self.forward_with(client.clone(), group, node, command).await;
         let mut leaders = self.leaders();
         match forwarded {
             Ok(_) => leaders.insert(address, client),
@@ -190,15 +160,10 @@ impl Proposer {
         }
         let request = request(command);
         let deadline = FORWARD_TIMEOUT + sealane_policy::extra_timeout(request.command.len());
-        let reply = tokio::time::timeout(deadline, client.forward(request))
-            .await??
-            .into_inner();
+        let reply = tokio::time::timeout(deadline, client.forward(request)).await??.into_inner();
         if reply.not_leader {
             return Ok(None);
         }
-        Ok(Some(Committed {
-            index: reply.log_index,
-            reply: v1::CommandReply::decode(reply.response)?,
-        }))
+        Ok(Some(Committed { index: reply.log_index, reply: v1::CommandReply::decode(reply.response)? }))
     }
 }

@@ -57,11 +57,7 @@ impl QuorumWatch {
             let lost_for = now.saturating_sub(self.lost_at.take()?);
             return Some(Change::Restored { lost_for });
         };
-        let grace = if self.started {
-            self.grace
-        } else {
-            self.grace.max(STARTUP_GRACE)
-        };
+        let grace = if self.started { self.grace } else { self.grace.max(STARTUP_GRACE) };
         if self.lost_at.is_some() || now.saturating_sub(earliest) < grace {
             return None;
         }
@@ -85,11 +81,7 @@ fn led_groups(groups: &Groups) -> Vec<(GroupId, bool)> {
 pub(crate) async fn run(groups: Arc<Groups>, election_max: Duration, stop: CancellationToken) {
     let mut watch = QuorumWatch::new(election_max);
     let began = tokio::time::Instant::now();
-    while (stop
-        .run_until_cancelled(tokio::time::sleep(POLL_INTERVAL))
-        .await)
-        .is_some()
-    {
+    while (stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await).is_some() {
         match watch.observe(&led_groups(&groups), began.elapsed()) {
             Some(Change::Lost(ids)) => {
                 let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();

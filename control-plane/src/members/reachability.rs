@@ -62,12 +62,7 @@ struct Peers(BTreeMap<u64, Peer>);
 impl Peers {
     /// Records which of the `members` have `answered` in the round that ended `now`. Nodes that
     /// are no longer members are forgotten.
-    fn record(
-        &mut self,
-        members: &BTreeSet<u64>,
-        answered: &BTreeSet<u64>,
-        now: Now,
-    ) -> Vec<(u64, Change)> {
+    fn record(&mut self, members: &BTreeSet<u64>, answered: &BTreeSet<u64>, now: Now) -> Vec<(u64, Change)> {
         self.0.retain(|id, _| members.contains(id));
         let mut changes = Vec::new();
         for &id in members {
@@ -81,11 +76,7 @@ impl Peers {
                 }
                 *peer = Peer {
                     last_answer_ms: now.wall_ms,
-                    called_ms: if peer.answers() {
-                        peer.called_ms
-                    } else {
-                        now.steady_ms
-                    },
+                    called_ms: if peer.answers() { peer.called_ms } else { now.steady_ms },
                     ..Peer::default()
                 };
             } else {
@@ -105,8 +96,7 @@ impl Peers {
 
     /// Returns the peers that answer this node, and whose calls arrive.
     fn linked(&self, now: Now) -> Vec<u64> {
-        let is_linked =
-            |peer: &Peer| peer.answers() && peer.has_called_within(MAX_CALL_SILENCE_MS, now);
+        let is_linked = |peer: &Peer| peer.answers() && peer.has_called_within(MAX_CALL_SILENCE_MS, now);
         let linked = self.0.iter().filter(|(_, peer)| is_linked(peer));
         linked.map(|(id, _)| *id).collect()
     }
@@ -133,16 +123,9 @@ pub(crate) struct Reachability {
 
 impl Reachability {
     /// Records a round of the peer check, and logs the peers that became unreachable or came back.
-    pub(super) fn record(
-        &self,
-        registry: &Registry,
-        members: &BTreeSet<u64>,
-        answered: &BTreeSet<u64>,
-        now: Now,
-    ) {
+    pub(super) fn record(&self, registry: &Registry, members: &BTreeSet<u64>, answered: &BTreeSet<u64>, now: Now) {
         let mut changes = Vec::new();
-        self.peers
-            .send_modify(|peers| changes = peers.record(members, answered, now));
+        self.peers.send_modify(|peers| changes = peers.record(members, answered, now));
         for (node_id, change) in changes {
             let Some(v1::NodeRecord { name, address, .. }) = registry.nodes.get(&node_id) else {
                 continue;
@@ -175,8 +158,7 @@ impl Reachability {
     }
 
     pub(super) fn record_links(&self, round: Round) {
-        self.standings
-            .send_modify(|standings| standings.push(round));
+        self.standings.send_modify(|standings| standings.push(round));
     }
 
     pub(super) fn standings(&self) -> Standings {
@@ -190,8 +172,7 @@ impl Reachability {
 
     /// Returns whether the node `me` may be about to lose its leadership for lack of a link.
     pub(super) fn is_in_doubt(&self, me: u64, now: Now) -> bool {
-        let is_overdue =
-            |peer: &Peer| peer.answers() && !peer.has_called_within(CALL_OVERDUE_MS, now);
+        let is_overdue = |peer: &Peer| peer.answers() && !peer.has_called_within(CALL_OVERDUE_MS, now);
         let has_overdue_peer = self.peers.borrow().0.values().any(is_overdue);
         has_overdue_peer || self.standings.borrow().lacks_what_a_peer_has(me)
     }
@@ -222,10 +203,7 @@ mod tests {
     const EPOCH_MS: u64 = 1_000_000;
 
     fn at(second: u64) -> Now {
-        Now {
-            wall_ms: EPOCH_MS + second * 1000,
-            steady_ms: second * 1000,
-        }
+        Now { wall_ms: EPOCH_MS + second * 1000, steady_ms: second * 1000 }
     }
 
     /// Records a round in which nodes 2 and 3 were asked.

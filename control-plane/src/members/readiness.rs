@@ -20,8 +20,7 @@ impl Debounce {
         if is_ready {
             self.last_ready = Some(now);
         }
-        self.last_ready
-            .is_some_and(|at| now - at < Self::MAX_INTERRUPTION)
+        self.last_ready.is_some_and(|at| now - at < Self::MAX_INTERRUPTION)
     }
 }
 
@@ -37,11 +36,7 @@ impl CaughtUpGroups {
     const CAUGHT_UP: u64 = 500;
 
     fn note(&mut self, id: GroupId, behind: Option<u64>) -> bool {
-        let allowed = if self.0.contains(&id) {
-            Self::LOST
-        } else {
-            Self::CAUGHT_UP
-        };
+        let allowed = if self.0.contains(&id) { Self::LOST } else { Self::CAUGHT_UP };
         let current = behind.is_some_and(|n| n <= allowed);
         if current {
             self.0.insert(id);
@@ -60,8 +55,7 @@ impl CaughtUpGroups {
 /// replicas elsewhere.
 fn is_ready(groups: &Groups, current: &mut CaughtUpGroups) -> bool {
     let (me, registry) = (groups.node_id(), groups.registry());
-    let full =
-        |voters: usize| voters >= usize::try_from(groups.needed_replicas()).unwrap_or(usize::MAX);
+    let full = |voters: usize| voters >= usize::try_from(groups.needed_replicas()).unwrap_or(usize::MAX);
     if groups.removed() || registry.state(me) == State::Unspecified {
         return false;
     }
@@ -116,11 +110,8 @@ pub(crate) async fn keep(
         let now = debounce.note(is_ready(&groups, &mut current), Instant::now());
         if ready.send_if_modified(|r| std::mem::replace(r, now) != now) {
             tracing::info!(ready = now, "readiness changed");
-            let status = if now {
-                tonic_health::ServingStatus::Serving
-            } else {
-                tonic_health::ServingStatus::NotServing
-            };
+            let status =
+                if now { tonic_health::ServingStatus::Serving } else { tonic_health::ServingStatus::NotServing };
             health.set_service_status("", status).await;
         }
         tokio::select! {
@@ -129,9 +120,7 @@ pub(crate) async fn keep(
         }
     }
     ready.send_replace(false);
-    health
-        .set_service_status("", tonic_health::ServingStatus::NotServing)
-        .await;
+    health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
 }
 
 #[cfg(test)]

@@ -66,10 +66,7 @@ async fn may_delete(groups: &Groups, proposer: &Proposer, id: GroupId) -> bool {
     if !is_obsolete(groups, id) {
         return false;
     }
-    let op = Op::ForgetReplica(v1::ForgetReplicaOp {
-        group: id.0,
-        node: groups.node_id(),
-    });
+    let op = Op::ForgetReplica(v1::ForgetReplicaOp { group: id.0, node: groups.node_id() });
     let asked = tokio::time::timeout(DEADLINE, proposer.propose(GroupId::META, op)).await;
     let Ok(Ok(committed)) = asked else {
         return false;

@@ -28,10 +28,7 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
             let Some(report) = new_report(groups.node_id(), &group, &registry) else {
                 continue;
             };
-            let op = Op::GroupReport(v1::GroupReportOp {
-                group: group.id().0,
-                report: Some(report),
-            });
+            let op = Op::GroupReport(v1::GroupReportOp { group: group.id().0, report: Some(report) });
             let proposal = proposer.propose(GroupId::META, op);
             match tokio::time::timeout(DEADLINE, proposal).await {
                 Ok(Ok(_)) => {}
@@ -51,16 +48,8 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
 fn new_report(me: u64, group: &Group, registry: &Registry) -> Option<v1::GroupReport> {
     let view = group.view();
     let membership_index = view.membership.filter(|_| view.uniform && view.committed)?;
-    let mut others = view
-        .voters
-        .iter()
-        .chain(&view.learners)
-        .filter(|n| **n != me);
-    let everywhere = others.all(|n| {
-        view.matched
-            .get(n)
-            .is_some_and(|at| *at >= membership_index)
-    });
+    let mut others = view.voters.iter().chain(&view.learners).filter(|n| **n != me);
+    let everywhere = others.all(|n| view.matched.get(n).is_some_and(|at| *at >= membership_index));
     let known = registry.reports.get(&group.id());
     let order = (view.term, membership_index, registry.revision, everywhere);
     if known.is_some_and(|k| (k.term, k.membership_index, k.revision, k.everywhere) >= order) {

@@ -66,18 +66,16 @@ impl Standings {
     /// Returns whether a peer has a relay or the coordinator, and `node` has not.
     pub(super) fn lacks_what_a_peer_has(&self, node: u64) -> bool {
         self.links(node).is_some_and(|own| {
-            self.latest.values().any(|peer| {
-                (peer.has_relay && !own.has_relay) || (peer.has_coordinator && !own.has_coordinator)
-            })
+            self.latest
+                .values()
+                .any(|peer| (peer.has_relay && !own.has_relay) || (peer.has_coordinator && !own.has_coordinator))
         })
     }
 
     /// Returns whether the latest round gives a reason not to move leadership from `leader` to `node`.
     pub(super) fn is_worse(&self, of: Electorate<'_>, node: u64, leader: u64) -> bool {
         let standing = |node| of.standing(&self.latest, node);
-        standing(node)
-            .zip(standing(leader))
-            .is_some_and(|(node, leader)| node < leader)
+        standing(node).zip(standing(leader)).is_some_and(|(node, leader)| node < leader)
     }
 
     /// Returns the voters that outrank `node`, the best first.
@@ -110,11 +108,7 @@ mod tests {
     use super::*;
 
     fn links(peers: &[u64], has_relay: bool, has_coordinator: bool) -> NodeLinks {
-        NodeLinks {
-            peers: peers.to_vec(),
-            has_relay,
-            has_coordinator,
-        }
+        NodeLinks { peers: peers.to_vec(), has_relay, has_coordinator }
     }
 
     /// Returns who outranks node 1 of three in `group`, and whether it abstains, after two such rounds.
@@ -123,24 +117,14 @@ mod tests {
         let (group, voters) = (GroupId(group), &BTreeSet::from([1, 2, 3]));
         let of = Electorate { group, voters };
         standings.push((1..).zip(nodes.iter().cloned()).collect());
-        assert!(
-            standings.better_than(of, 1).is_empty(),
-            "one round is no proof"
-        );
+        assert!(standings.better_than(of, 1).is_empty(), "one round is no proof");
         standings.push((1..).zip(nodes.iter().cloned()).collect());
-        (
-            standings.better_than(of, 1),
-            standings.should_abstain(of, 1),
-        )
+        (standings.better_than(of, 1), standings.should_abstain(of, 1))
     }
 
     #[test]
     fn a_node_that_no_majority_can_call_hands_over_and_does_not_stand() {
-        let nodes = [
-            links(&[], true, true),
-            links(&[3], false, false),
-            links(&[2], true, false),
-        ];
+        let nodes = [links(&[], true, true), links(&[3], false, false), links(&[2], true, false)];
         assert_eq!(judged(0, &nodes), (vec![3, 2], true));
     }
 
@@ -152,21 +136,13 @@ mod tests {
 
     #[test]
     fn a_node_without_a_relay_hands_over_but_stands_if_the_others_need_its_vote() {
-        let nodes = [
-            links(&[2, 3], false, true),
-            links(&[1], true, true),
-            links(&[1], true, true),
-        ];
+        let nodes = [links(&[2, 3], false, true), links(&[1], true, true), links(&[1], true, true)];
         assert_eq!(judged(1, &nodes), (vec![2, 3], false));
     }
 
     #[test]
     fn a_shard_is_led_by_a_node_that_reaches_the_leader_of_group_0() {
-        let nodes = [
-            links(&[2], true, false),
-            links(&[1, 3], true, true),
-            links(&[2], true, true),
-        ];
+        let nodes = [links(&[2], true, false), links(&[1, 3], true, true), links(&[2], true, true)];
         assert_eq!(judged(1, &nodes), (vec![2, 3], true));
         assert_eq!(judged(0, &nodes), (vec![], false));
     }

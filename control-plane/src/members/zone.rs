@@ -16,8 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Records `zone` whenever the registry has another one for this node, until `stop`.
 pub(crate) async fn run(zone: Zone, proposer: Proposer, stop: CancellationToken) {
-    stop.run_until_cancelled(reconcile(zone.as_str(), &proposer))
-        .await;
+    stop.run_until_cancelled(reconcile(zone.as_str(), &proposer)).await;
 }
 
 async fn reconcile(zone: &str, proposer: &Proposer) {
@@ -30,10 +29,7 @@ async fn reconcile(zone: &str, proposer: &Proposer) {
         if recorded.is_none_or(|n| n.zone == zone) || registry.refused(node) {
             continue;
         }
-        let op = Op::SetZone(v1::SetZoneOp {
-            node,
-            zone: zone.to_owned(),
-        });
+        let op = Op::SetZone(v1::SetZoneOp { node, zone: zone.to_owned() });
         let proposal = tokio::time::timeout(DEADLINE, proposer.propose(GroupId::META, op));
         let error = match proposal.await {
             Ok(Ok(committed)) => match committed.reply.result {

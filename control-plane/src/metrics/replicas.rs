@@ -30,15 +30,10 @@ sealane_runtime::metric_set! {
 impl ReplicaMetrics {
     /// Sets a group's series. Without a quorum it removes them, because another node may lead.
     fn set(&self, status: &v1::GroupStatus) {
-        let label = GroupLabel {
-            group: status.group,
-        };
+        let label = GroupLabel { group: status.group };
         let out_of_sync = status.voters_out_of_sync().count();
         let tolerated = status.redundancy().tolerated_failures();
-        for (family, value) in [
-            (&self.out_of_sync, Some(out_of_sync)),
-            (&self.tolerated_failures, tolerated),
-        ] {
+        for (family, value) in [(&self.out_of_sync, Some(out_of_sync)), (&self.tolerated_failures, tolerated)] {
             if let Some(value) = value.filter(|_| status.quorum) {
                 let value = i64::try_from(value).unwrap_or(i64::MAX);
                 family.get_or_create(&label).set(value);

@@ -7,9 +7,7 @@ use crate::{
     daily_accounts,
     destinations::tokens::TokenClient,
     evidence::{Cosigner, batches, outcomes, witnesses},
-    members::{
-        clock_jumps::ClockWatch, leadership, membership, peer_check, quorum, reclaim, report, zone,
-    },
+    members::{clock_jumps::ClockWatch, leadership, membership, peer_check, quorum, reclaim, report, zone},
     metrics::replicas,
     policy_view::expiry,
     suppression::feed::Feeder,
@@ -19,13 +17,7 @@ use crate::{
 use tokio_util::sync::CancellationToken;
 
 /// Spawns all background tasks. They end when `stop` is cancelled.
-pub(super) fn start(
-    tasks: &Tasks,
-    common: NodeHandles,
-    mail: MailPath,
-    changes: Changes,
-    stop: &CancellationToken,
-) {
+pub(super) fn start(tasks: &Tasks, common: NodeHandles, mail: MailPath, changes: Changes, stop: &CancellationToken) {
     keep_members(tasks, &common, &mail, stop);
     keep_volume(tasks, &common, stop);
     let expiry = expiry::run(
@@ -59,20 +51,12 @@ pub(super) fn start(
     );
     tasks.spawn("submitter metrics", submitter_metrics);
     tasks.spawn("search index", common.search.clone().run(stop.clone()));
-    let MailPath {
-        dispatch,
-        recorder,
-        coordinator,
-        ..
-    } = mail;
+    let MailPath { dispatch, recorder, coordinator, .. } = mail;
     let tokens = TokenClient::new(coordinator.clone());
     let stop = || stop.clone();
     tasks.spawn("quota coordinator", coordinator.follow_leadership(stop()));
     tasks.spawn("tokens", dispatch.clone().supply_tokens(tokens, stop()));
-    tasks.spawn(
-        "watched destinations",
-        dispatch.clone().count_watched(stop()),
-    );
+    tasks.spawn("watched destinations", dispatch.clone().count_watched(stop()));
     tasks.spawn("watchdog", dispatch.clone().watch(recorder.clone(), stop()));
     tasks.spawn("delay notices", recorder.clone().send_delay_dsns(stop()));
     let Changes { effects, missed } = changes;
@@ -84,17 +68,9 @@ fn keep_members(tasks: &Tasks, common: &NodeHandles, mail: &MailPath, stop: &Can
     let (groups, proposer) = (|| common.groups.clone(), || common.proposer.clone());
     let stop = || stop.clone();
     let (reachability, dispatch) = (|| common.reachability.clone(), mail.dispatch.clone());
-    let leading = leadership::run(
-        groups(),
-        mail.advertisements.clone(),
-        reachability(),
-        stop(),
-    );
+    let leading = leadership::run(groups(), mail.advertisements.clone(), reachability(), stop());
     tasks.spawn("leadership", leading);
-    tasks.spawn(
-        "membership",
-        membership::run(groups(), reachability(), stop()),
-    );
+    tasks.spawn("membership", membership::run(groups(), reachability(), stop()));
     tasks.spawn("report", report::run(groups(), proposer(), stop()));
     let configured = common.config.zone.clone();
     tasks.spawn("zone", zone::run(configured, proposer(), stop()));
@@ -142,38 +118,16 @@ fn keep_members(tasks: &Tasks, common: &NodeHandles, mail: &MailPath, stop: &Can
 }
 
 fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
-    let NodeHandles {
-        config,
-        groups,
-        store,
-        metrics,
-        ..
-    } = common;
+    let NodeHandles { config, groups, store, metrics, .. } = common;
     let (history, trace) = (config.history.clone(), config.trace.clone());
     let compaction = compaction::run(groups.clone(), history, config.events, trace, stop.clone());
     tasks.spawn("compaction", compaction);
     let space = disk::Space::new(config.disk_reserve.0, config.disk_ballast.0);
-    let disk = disk::run(
-        groups.clone(),
-        store.clone(),
-        space,
-        metrics.clone(),
-        stop.clone(),
-    );
+    let disk = disk::run(groups.clone(), store.clone(), space, metrics.clone(), stop.clone());
     tasks.spawn("disk", disk);
-    let scrub = scrub::run(
-        store.clone(),
-        config.scrub.clone(),
-        metrics.clone(),
-        stop.clone(),
-    );
+    let scrub = scrub::run(store.clone(), config.scrub.clone(), metrics.clone(), stop.clone());
     tasks.spawn("scrub", scrub);
-    let volume = erasure::Volume {
-        groups: groups.clone(),
-        store: store.clone(),
-        space,
-        metrics: metrics.clone(),
-    };
+    let volume = erasure::Volume { groups: groups.clone(), store: store.clone(), space, metrics: metrics.clone() };
     let erasure = erasure::run(volume.clone(), config.erase_data_within(), stop.clone());
     tasks.spawn("erasure", erasure);
     let secrets = policy_secrets::run(groups.clone(), config.erase_secrets_within(), stop.clone());

@@ -14,14 +14,12 @@ use crate::{
         admin::AdminRpc,
         backup::BackupRpc,
         cluster::{
-            ClusterRpc, acme::AcmeRpc, capacity::CapacityRpc, clock::ClockRpc,
-            encryption::EncryptionRpc, pki::PkiRpc, relay_health::RelayHealthRpc,
-            throttle::ThrottleRpc, transport::TransportRpc,
+            ClusterRpc, acme::AcmeRpc, capacity::CapacityRpc, clock::ClockRpc, encryption::EncryptionRpc, pki::PkiRpc,
+            relay_health::RelayHealthRpc, throttle::ThrottleRpc, transport::TransportRpc,
         },
         evidence::EvidenceRpc,
         history::{
-            HistoryRpc, daily_accounts::BooksRpc, events::EventLogRpc, search::SearchRpc,
-            webhooks::WebhooksRpc,
+            HistoryRpc, daily_accounts::BooksRpc, events::EventLogRpc, search::SearchRpc, webhooks::WebhooksRpc,
         },
         large_request::LargeRequestRouter,
         letters::{certified::CertifiedRpc, pickup::PickupRpc},
@@ -33,15 +31,13 @@ use sealane_cluster_admin::{Gateway, access};
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
-    acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer,
-    capacity_server::CapacityServer, certified_server::CertifiedServer, clock_server::ClockServer,
-    cluster_server::ClusterServer, encryption_server::EncryptionServer,
-    event_log_server::EventLogServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, learnt_keys_server::LearntKeysServer,
-    pickup_server::PickupServer, pki_server::PkiServer, policy_server::PolicyServer,
-    queue_server::QueueServer, relay_health_server::RelayHealthServer, search_server::SearchServer,
-    suppressions_server::SuppressionsServer, throttle_server::ThrottleServer,
-    transport_server::TransportServer, webhooks_server::WebhooksServer,
+    acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer, capacity_server::CapacityServer,
+    certified_server::CertifiedServer, clock_server::ClockServer, cluster_server::ClusterServer,
+    encryption_server::EncryptionServer, event_log_server::EventLogServer, evidence_server::EvidenceServer,
+    history_server::HistoryServer, learnt_keys_server::LearntKeysServer, pickup_server::PickupServer,
+    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
+    relay_health_server::RelayHealthServer, search_server::SearchServer, suppressions_server::SuppressionsServer,
+    throttle_server::ThrottleServer, transport_server::TransportServer, webhooks_server::WebhooksServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -101,9 +97,7 @@ fn with_reflection(routes: Routes) -> Routes {
             .register_encoded_file_descriptor_set(sealane_wire::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    routes
-        .add_service(described().build_v1().expect(VALID))
-        .add_service(described().build_v1alpha().expect(VALID))
+    routes.add_service(described().build_v1().expect(VALID)).add_service(described().build_v1alpha().expect(VALID))
 }
 
 /// Builds the routes of Sealane's services that answer from this node's state.
@@ -133,9 +127,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         common.closing.clone(),
     ))
     .max_encoding_message_size(MAX_EXPORTED);
-    let history = HistoryServer::new(HistoryRpc {
-        groups: groups.clone(),
-    });
+    let history = HistoryServer::new(HistoryRpc { groups: groups.clone() });
     let evidence = EvidenceServer::new(EvidenceRpc::new(
         groups.clone(),
         proposer.clone(),
@@ -143,25 +135,16 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         &common.witnesses,
         common.timestamper.clone(),
     ));
-    let certified = CertifiedServer::new(CertifiedRpc {
-        groups: groups.clone(),
-        proposer: proposer.clone(),
-    });
+    let certified = CertifiedServer::new(CertifiedRpc { groups: groups.clone(), proposer: proposer.clone() });
     let applying = PolicyServer::new(PolicyRpc {
         view: policy.clone(),
         dispatch: mail.dispatch.clone(),
         proposer: proposer.clone(),
     });
     let relay_reports = std::sync::Arc::new(RelayReports::default());
-    let relay_health = RelayHealthServer::new(RelayHealthRpc {
-        reports: relay_reports.clone(),
-        dispatch: mail.dispatch.clone(),
-    });
-    let raft = RaftTransport::server(
-        groups.clone(),
-        common.checked_peers.clone(),
-        config.disk_reserve.0,
-    );
+    let relay_health =
+        RelayHealthServer::new(RelayHealthRpc { reports: relay_reports.clone(), dispatch: mail.dispatch.clone() });
+    let raft = RaftTransport::server(groups.clone(), common.checked_peers.clone(), config.disk_reserve.0);
     Routes::new(raft)
         .add_service(cluster.max_decoding_message_size(raft::MAX_MESSAGE))
         .add_service(TransportServer::new(TransportRpc {
@@ -182,30 +165,17 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             groups: groups.clone(),
             node: config.name.clone(),
         }))
-        .add_service(CapacityServer::new(CapacityRpc::new(
-            groups.clone(),
-            common.store.clone(),
-            config,
-        )))
-        .add_service(ClockServer::new(ClockRpc {
-            proposer: proposer.clone(),
-        }))
+        .add_service(CapacityServer::new(CapacityRpc::new(groups.clone(), common.store.clone(), config)))
+        .add_service(ClockServer::new(ClockRpc { proposer: proposer.clone() }))
         .add_service(relay_health.max_decoding_message_size(MAX_RELAY_REPORT))
-        .add_service(AcmeServer::new(AcmeRpc {
-            proposer: proposer.clone(),
-        }))
+        .add_service(AcmeServer::new(AcmeRpc { proposer: proposer.clone() }))
         .add_service(BooksServer::new(BooksRpc {
             groups: groups.clone(),
             identity: common.identity.clone(),
             cluster_name: common.cluster_name.clone(),
         }))
-        .add_service(PickupServer::new(PickupRpc {
-            groups: groups.clone(),
-            proposer: proposer.clone(),
-        }))
-        .add_service(PkiServer::new(PkiRpc {
-            proposer: proposer.clone(),
-        }))
+        .add_service(PickupServer::new(PickupRpc { groups: groups.clone(), proposer: proposer.clone() }))
+        .add_service(PkiServer::new(PkiRpc { proposer: proposer.clone() }))
         .add_service(SearchServer::new(SearchRpc {
             policy: policy.clone(),
             groups: groups.clone(),
@@ -213,21 +183,14 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             indexes: common.search.clone(),
             history: config.history.clone(),
         }))
-        .add_service(LearntKeysServer::new(LearntKeysRpc {
-            proposer: proposer.clone(),
-        }))
+        .add_service(LearntKeysServer::new(LearntKeysRpc { proposer: proposer.clone() }))
         .add_service(SuppressionsServer::new(SuppressionsRpc {
             groups: groups.clone(),
             proposer: proposer.clone(),
             policy: policy.clone(),
         }))
-        .add_service(EventLogServer::new(EventLogRpc {
-            groups: groups.clone(),
-        }))
-        .add_service(ThrottleServer::new(ThrottleRpc {
-            groups: groups.clone(),
-            proposer: proposer.clone(),
-        }))
+        .add_service(EventLogServer::new(EventLogRpc { groups: groups.clone() }))
+        .add_service(ThrottleServer::new(ThrottleRpc { groups: groups.clone(), proposer: proposer.clone() }))
         .add_service(
             QueueServer::new(queue(common, mail))
                 .max_decoding_message_size(MAX_MESSAGE)
@@ -267,12 +230,7 @@ fn queue(common: &NodeHandles, mail: &MailPath) -> QueueRpc {
             lease,
             admission,
         ),
-        deliver: DeliverStreams::new(
-            groups.clone(),
-            mail.dispatch.clone(),
-            lease,
-            mail.recorder.clone(),
-        ),
+        deliver: DeliverStreams::new(groups.clone(), mail.dispatch.clone(), lease, mail.recorder.clone()),
         coordinator: mail.coordinator.clone(),
     }
 }

@@ -19,11 +19,7 @@ fn lock(names: &Mutex<Names>) -> MutexGuard<'_, Names> {
 }
 
 impl Tasks {
-    pub(super) fn spawn(
-        &self,
-        name: &'static str,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub(super) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let running = self.running.clone();
         lock(&running).insert(name);
         self.tracker.spawn(async move {

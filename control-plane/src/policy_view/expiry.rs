@@ -28,10 +28,7 @@ pub(crate) async fn run(
             logged.clear();
             next = Instant::now() + DAY;
         }
-        let (revision, now) = (
-            revisions.borrow_and_update().clone(),
-            clock.wall_ms() / 1000,
-        );
+        let (revision, now) = (revisions.borrow_and_update().clone(), clock.wall_ms() / 1000);
         if let Ok(found) = blocking::run(move || expiring(&revision, now)).await {
             metrics.expiring(found.len());
             if groups.group(GroupId::META).is_some_and(|g| g.is_leader()) {

@@ -17,9 +17,8 @@ impl NeededVersion {
         for (key, document) in documents {
             let newest = DOCUMENT.newest(document.as_ref());
             // Only the control plane acts on these kinds.
-            let is_for_relays = !["Webhook/", "Expectation/"]
-                .iter()
-                .any(|kind| key.as_ref().starts_with(kind.as_bytes()));
+            let is_for_relays =
+                !["Webhook/", "Expectation/"].iter().any(|kind| key.as_ref().starts_with(kind.as_bytes()));
             if newest.version > needed.version && is_for_relays {
                 needed = Self {
                     version: newest.version,
@@ -33,8 +32,7 @@ impl NeededVersion {
     /// Explains why a relay of the cluster version `relay` must not act on the documents, if so.
     pub(crate) fn objection(&self, relay: u32) -> Option<String> {
         let Self { version, field } = self;
-        (relay < *version)
-            .then(|| format!("{field} needs cluster version {version}, and the relay has {relay}"))
+        (relay < *version).then(|| format!("{field} needs cluster version {version}, and the relay has {relay}"))
     }
 }
 
@@ -49,10 +47,7 @@ mod tests {
         let hook = "kind: Webhook\nname: hook\nurl: https://a.example/\n---\n";
         for (domain, expected) in [
             ("name: a.example", None),
-            (
-                "name: a.example\naliasOf: b.example",
-                Some("a.example: aliasOf"),
-            ),
+            ("name: a.example\naliasOf: b.example", Some("a.example: aliasOf")),
             ("name: .a.example", Some(".a.example: name")),
         ] {
             let yaml = format!("{hook}kind: Domain\n{domain}\n");
@@ -62,9 +57,7 @@ mod tests {
                 (key.into_bytes(), document.encode_to_vec())
             });
             let needed = NeededVersion::of(encoded);
-            let expected = expected.map(|field| {
-                format!("Domain/{field} needs cluster version 6, and the relay has 5")
-            });
+            let expected = expected.map(|field| format!("Domain/{field} needs cluster version 6, and the relay has 5"));
             assert_eq!((needed.objection(5), needed.objection(6)), (expected, None));
         }
     }

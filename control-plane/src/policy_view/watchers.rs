@@ -29,11 +29,7 @@ impl Watchers {
         let (streams, revision) = known.watchers.entry(name.clone()).or_default();
         (*streams, *revision) = (*streams + 1, 0);
         drop(known);
-        Watched {
-            stream,
-            name,
-            all: self.clone(),
-        }
+        Watched { stream, name, all: self.clone() }
     }
 
     /// Records that a watcher has confirmed `revision` as being in force.
@@ -46,10 +42,7 @@ impl Watchers {
     /// Returns the revision that a watcher has confirmed, or 0 if it watches another node or has
     /// not confirmed any.
     pub(crate) fn revision(&self, name: &str) -> u64 {
-        self.known()
-            .watchers
-            .get(name)
-            .map_or(0, |(_, confirm)| *confirm)
+        self.known().watchers.get(name).map_or(0, |(_, confirm)| *confirm)
     }
 }
 

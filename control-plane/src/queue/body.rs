@@ -33,11 +33,7 @@ pub(crate) fn send(
     let message = queries::message(&group.store().reader(), id)
         .map_err(|e| Status::internal(e.to_string()))?
         .ok_or_else(|| Status::not_found("message is finished"))?;
-    if !message
-        .recipients
-        .iter()
-        .any(|x| x.epoch == epoch && x.holder == relay)
-    {
+    if !message.recipients.iter().any(|x| x.epoch == epoch && x.holder == relay) {
         return Err(Status::failed_precondition("epoch: the lease is over"));
     }
     for (data, part) in pieces(group, &message.record).zip(&message.record.body) {

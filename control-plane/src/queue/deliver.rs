@@ -75,13 +75,7 @@ impl DeliverStreams {
         lease: Duration,
         recorder: Arc<ResultRecorder>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            groups,
-            dispatch,
-            lease,
-            recorder,
-            sessions: AtomicU64::new(1),
-        })
+        Arc::new(Self { groups, dispatch, lease, recorder, sessions: AtomicU64::new(1) })
     }
 
     /// Serves one stream until the relay ends it.
@@ -137,10 +131,7 @@ impl Session {
                 next = frames.message() => next,
             };
             match next {
-                Ok(Some(v1::DeliverRequest {
-                    frame: Some(frame),
-                    sent_ms,
-                })) => self.take(frame, sent_ms).await,
+                Ok(Some(v1::DeliverRequest { frame: Some(frame), sent_ms })) => self.take(frame, sent_ms).await,
                 // After a keepalive timeout the server closes the connection with NO_ERROR, so a
                 // network cut ends here and not in the next arm.
                 Ok(_) => break StreamEnd::Closed,
@@ -148,9 +139,7 @@ impl Session {
             }
         };
         tracing::info!(relay = %self.relay, ?end, "delivery stream closed");
-        self.streams
-            .dispatch
-            .stream_ended(&self.relay, self.number, end);
+        self.streams.dispatch.stream_ended(&self.relay, self.number, end);
         self.streams.dispatch.left(&self.relay, self.number);
     }
 

@@ -189,12 +189,7 @@ impl Dispatch {
         let policy = self.0.policy.current().parsed;
         let longest = |destination: &str, attempts: u32| match attempts {
             0 => 0,
-            n => retry_at(
-                &policy.destinations().retry(destination).delays_ms,
-                n,
-                0,
-                999,
-            ),
+            n => retry_at(&policy.destinations().retry(destination).delays_ms, n, 0, 999),
         };
         read(&TimeContext {
             now: self.now(),
@@ -225,13 +220,7 @@ impl Dispatch {
 
     pub(crate) fn joined(&self, name: &str, session: u64, version: u32, events: Events) {
         self.learn_version(name, session, version);
-        let relay = Relay {
-            session,
-            events,
-            since_ms: self.now().wall_ms,
-            clock_sample: None,
-            displaced: Vec::new(),
-        };
+        let relay = Relay { session, events, since_ms: self.now().wall_ms, clock_sample: None, displaced: Vec::new() };
         let relays = self.index().joined(name, relay);
         self.0.metrics.relays(relays);
         if self.incarnations().running(name) > 1 {
@@ -253,8 +242,7 @@ impl Dispatch {
     pub(crate) fn clock_sample(&self, name: &str, session: u64, sent_ms: u64) {
         if sent_ms > 0 {
             let received = self.steady_ms();
-            self.index()
-                .clock_sample(name, session, (sent_ms, received));
+            self.index().clock_sample(name, session, (sent_ms, received));
         }
     }
 
@@ -280,27 +268,16 @@ impl Dispatch {
     /// `true`, the caller proposes the enqueue with a lease, and must call [`Self::unreserve`]
     /// unless the relay is told of that lease. Bulk mail gets no reservation, so that it leaves
     /// credit for other mail.
-    pub(crate) fn reserve(
-        &self,
-        id: MessageId,
-        envelope: &v1::Envelope,
-        submitter: &str,
-        relay: &str,
-    ) -> bool {
+    pub(crate) fn reserve(&self, id: MessageId, envelope: &v1::Envelope, submitter: &str, relay: &str) -> bool {
         let Some(destination) = routing::only_destination(envelope) else {
             return false;
         };
         let rules = self.rules();
         let sender = &SenderKey::of_submitter(submitter);
-        if rules.policy.submitters().is_bulk(submitter) || !rules.suits(relay, &destination, sender)
-        {
+        if rules.policy.submitters().is_bulk(submitter) || !rules.suits(relay, &destination, sender) {
             return false;
         }
-        let mail = Mail {
-            destination: &destination,
-            sender,
-            traits: routing::traits(envelope, submitter),
-        };
+        let mail = Mail { destination: &destination, sender, traits: routing::traits(envelope, submitter) };
         // The lease could go to one relay of a name, and use up the credit of the other.
         let mut index = self.index();
         !index.has_namesakes(relay) && index.reserve(id, mail, relay, self.steady_ms(), &rules)
@@ -454,9 +431,7 @@ impl Dispatch {
             }
             let oldest = oldest.ok().flatten();
             let age = oldest.map_or(0, |at| now.saturating_sub(at.time_ms()));
-            self.0
-                .metrics
-                .shard(id.0, Some((depth, Duration::from_millis(age))));
+            self.0.metrics.shard(id.0, Some((depth, Duration::from_millis(age))));
         }
     }
 
@@ -522,11 +497,7 @@ impl Dispatch {
             let Some(group) = self.0.groups.group(batch.group) else {
                 continue;
             };
-            let grant = Grant {
-                dispatch: self.clone(),
-                group,
-                batch,
-            };
+            let grant = Grant { dispatch: self.clone(), group, batch };
             tokio::spawn(grant.run());
         }
         if more {

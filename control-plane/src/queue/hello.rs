@@ -20,17 +20,12 @@ pub(super) fn hello(groups: &Groups) -> v1::ServerHello {
         takes_idempotency_keys: true,
         keeps_subjects: false,
         recovered_at_ms: recovered_at_ms(groups),
-        shortage: registry
-            .shortage()
-            .filter(|_| registry.is_short())
-            .unwrap_or_default(),
+        shortage: registry.shortage().filter(|_| registry.is_short()).unwrap_or_default(),
     }
 }
 
 fn recovered_at_ms(groups: &Groups) -> u64 {
-    let restore = queries::restore(&groups.meta().store().reader())
-        .ok()
-        .flatten();
+    let restore = queries::restore(&groups.meta().store().reader()).ok().flatten();
     let restore = restore.filter(|restore| restore.state() == State::Restored);
     let began_ms = ClusterIncarnation::of(groups.cluster_id()).began_ms();
     began_ms.max(restore.map_or(0, |restore| restore.ended_at_ms))

@@ -80,9 +80,7 @@ async fn run(group: Group, mut items: mpsc::Receiver<Item>) {
 }
 
 /// Splits one message's results into parts of at most [`MAX_RECIPIENTS_PER_ENTRY`] recipients.
-pub(super) fn parts(
-    mut results: Vec<v1::RecipientResult>,
-) -> impl Iterator<Item = Vec<v1::RecipientResult>> {
+pub(super) fn parts(mut results: Vec<v1::RecipientResult>) -> impl Iterator<Item = Vec<v1::RecipientResult>> {
     std::iter::from_fn(move || {
         let later = results.split_off(results.len().min(MAX_RECIPIENTS_PER_ENTRY));
         let part = std::mem::replace(&mut results, later);
@@ -126,11 +124,7 @@ async fn settle(group: &Group, batch: Vec<Item>) {
                 tracing::error!(group = %group.id(), "unexpected reply of the state machine to a batch of results");
                 return;
             };
-            let accepted: HashSet<_> = counted
-                .accepted
-                .into_iter()
-                .map(|l| (l.id, l.epoch))
-                .collect();
+            let accepted: HashSet<_> = counted.accepted.into_iter().map(|l| (l.id, l.epoch)).collect();
             for (key, done) in askers {
                 let _ = done.send(accepted.contains(&key));
             }
@@ -175,10 +169,7 @@ mod tests {
     fn outcomes(recipients: u32) -> impl Iterator<Item = Item> {
         let results = (0..recipients).map(longest).collect();
         parts(results).map(|results| Item {
-            op: v1::ResultsOp {
-                results,
-                ..v1::ResultsOp::default()
-            },
+            op: v1::ResultsOp { results, ..v1::ResultsOp::default() },
             done: oneshot::channel().0,
         })
     }
@@ -192,10 +183,7 @@ mod tests {
             assert_eq!(entries.iter().map(Vec::len).sum::<usize>(), all);
             for entry in entries {
                 let bytes: usize = entry.iter().map(|i| i.op.encoded_len()).sum();
-                assert!(
-                    bytes <= MAX_ENTRY_BYTES,
-                    "{bytes} for {recipients} recipients"
-                );
+                assert!(bytes <= MAX_ENTRY_BYTES, "{bytes} for {recipients} recipients");
             }
         }
         // Small results still share one entry.

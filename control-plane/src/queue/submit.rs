@@ -19,10 +19,7 @@ use sealane_runtime::telemetry;
 use sealane_types::{CHUNK_SIZE, MessageId};
 use sealane_wire::{
     BodyHasher, FieldError, message_id,
-    v1::{
-        self, command::Op, command_reply::Result as Answer, submit_outcome::Kind,
-        submit_request::Frame,
-    },
+    v1::{self, command::Op, command_reply::Result as Answer, submit_outcome::Kind, submit_request::Frame},
 };
 use std::{
     sync::{
@@ -83,9 +80,7 @@ impl SubmitStreams {
         lease: Duration,
         admission: Admission,
     ) -> Arc<Self> {
-        let budget = Arc::new(Semaphore::new(
-            (admission.in_flight / UNIT).min(Semaphore::MAX_PERMITS),
-        ));
+        let budget = Arc::new(Semaphore::new((admission.in_flight / UNIT).min(Semaphore::MAX_PERMITS)));
         Arc::new(Self {
             groups,
             policy,
@@ -101,10 +96,7 @@ impl SubmitStreams {
     }
 
     fn hello(&self) -> v1::ServerHello {
-        v1::ServerHello {
-            keeps_subjects: self.keeps_subjects,
-            ..hello(&self.groups)
-        }
+        v1::ServerHello { keeps_subjects: self.keeps_subjects, ..hello(&self.groups) }
     }
 
     /// Serves one stream until the relay, which has the cluster version `version`, ends it.
@@ -183,8 +175,7 @@ impl SubmitStreams {
     async fn enqueue(&self, relay: &str, version: u32, mut e: v1::Enqueue) -> v1::SubmitOutcome {
         let outdated = self.policy.current().needed.objection(version);
         let objection = self.policy.absence().map(Into::into).or(outdated);
-        if let Some(why) = objection.or_else(|| self.admit_key(relay, &mut e).err().map(Into::into))
-        {
+        if let Some(why) = objection.or_else(|| self.admit_key(relay, &mut e).err().map(Into::into)) {
             self.metrics.enqueue(Kind::Unavailable, Duration::ZERO);
             return outcome(e.id, Kind::Unavailable, why);
         }
@@ -211,9 +202,8 @@ impl SubmitStreams {
             let started = Instant::now();
             let raw = e.id.clone();
             let wanted = e.lease;
-            let checked = verify_checksum(&e)
-                .and_then(|()| last_chunks(&e))
-                .and_then(|last| Ok((last, self.enqueue_op(e)?)));
+            let checked =
+                verify_checksum(&e).and_then(|()| last_chunks(&e)).and_then(|last| Ok((last, self.enqueue_op(e)?)));
             let outcome = match checked {
                 Ok((last, (id, mut op, body))) => {
                     let span = tracing::Span::current();
@@ -261,15 +251,10 @@ impl SubmitStreams {
 
     fn enqueue_op(&self, e: v1::Enqueue) -> Result<(MessageId, v1::EnqueueOp, Bytes), FieldError> {
         let id = message_id("enqueue.id", &e.id)?;
-        let envelope = e
-            .envelope
-            .ok_or_else(|| FieldError::new("enqueue.envelope", "missing"))?;
+        let envelope = e.envelope.ok_or_else(|| FieldError::new("enqueue.envelope", "missing"))?;
         envelope.validate()?;
         if e.entry.is_none() {
-            return Err(FieldError::new(
-                "enqueue.entry",
-                "missing: every message has an entry record",
-            ));
+            return Err(FieldError::new("enqueue.entry", "missing: every message has an entry record"));
         }
         let shard = self.groups.group(id.shard().group());
         let suffices = e.crc32c.is_some() && shard.is_some_and(|shard| shard.takes_checksum());
@@ -277,10 +262,7 @@ impl SubmitStreams {
             return Err(FieldError::new("enqueue.sha256", "needs 32 bytes"));
         }
         if e.body.len() > CHUNK_SIZE {
-            return Err(FieldError::new(
-                "enqueue.body",
-                "above 1 MiB: send it in chunks",
-            ));
+            return Err(FieldError::new("enqueue.body", "above 1 MiB: send it in chunks"));
         }
         let lifetime = lifetime_ms(&self.policy, &envelope);
         // The lifetime counts from the release time of held-back mail, but ends no later than a
@@ -313,18 +295,12 @@ impl SubmitStreams {
             let seq = c.seq;
             let mut o = match message_id("chunk.id", &c.id) {
                 Err(e) => outcome(c.id, Kind::Rejected, e.to_string()),
-                Ok(_) if c.data.is_empty() || c.data.len() > CHUNK_SIZE => outcome(
-                    c.id,
-                    Kind::Rejected,
-                    "chunk.data: needs 1 byte to 1 MiB".into(),
-                ),
+                Ok(_) if c.data.is_empty() || c.data.len() > CHUNK_SIZE => {
+                    outcome(c.id, Kind::Rejected, "chunk.data: needs 1 byte to 1 MiB".into())
+                }
                 Ok(id) => {
                     let length = u32::try_from(c.data.len()).unwrap_or(u32::MAX);
-                    let op = Op::Chunk(v1::BodyChunkOp {
-                        id: c.id,
-                        seq,
-                        length,
-                    });
+                    let op = Op::Chunk(v1::BodyChunkOp { id: c.id, seq, length });
                     self.propose(id, op, c.data).await
                 }
             };
@@ -337,10 +313,7 @@ impl SubmitStreams {
 
     async fn abort(&self, a: v1::Abort) -> v1::SubmitOutcome {
         match message_id("abort.id", &a.id) {
-            Ok(id) => {
-                self.propose(id, Op::Abort(v1::AbortOp { id: a.id }), Bytes::new())
-                    .await
-            }
+            Ok(id) => self.propose(id, Op::Abort(v1::AbortOp { id: a.id }), Bytes::new()).await,
             Err(e) => outcome(a.id, Kind::Rejected, e.to_string()),
         }
     }
@@ -348,11 +321,7 @@ impl SubmitStreams {
     async fn propose(&self, id: MessageId, op: Op, body: Bytes) -> v1::SubmitOutcome {
         let raw = Bytes::copy_from_slice(id.as_bytes());
         let Some(group) = self.groups.group(id.shard().group()) else {
-            return outcome(
-                raw,
-                Kind::Rejected,
-                format!("id: shard {} does not exist", id.shard()),
-            );
+            return outcome(raw, Kind::Rejected, format!("id: shard {} does not exist", id.shard()));
         };
         // An abort resolves an earlier proposal, so it skips the checks for shutdown and
         // leadership.
@@ -386,9 +355,7 @@ impl SubmitStreams {
                 o.leader_hint = leader.unwrap_or(0);
                 o
             }
-            Ok(Err(ProposeError::Unavailable(why) | ProposeError::Older(why))) => {
-                outcome(raw, Kind::Unavailable, why)
-            }
+            Ok(Err(ProposeError::Unavailable(why) | ProposeError::Older(why))) => outcome(raw, Kind::Unavailable, why),
             Ok(Err(e @ ProposeError::TooLong(..))) => outcome(raw, Kind::Rejected, e.to_string()),
             Ok(Err(ProposeError::Unknown(why))) => outcome(raw, unknown(), why),
             Err(_) => outcome(raw, unknown(), "no commit within the deadline".into()),
@@ -430,21 +397,14 @@ fn last_chunks(e: &v1::Enqueue) -> Result<Vec<v1::Chunk>, FieldError> {
         return Err(FieldError::new("enqueue.last_chunks", why));
     }
     let numbered = e.last_chunks.iter().zip(e.chunks - came..);
-    let piece = |(data, seq): (&Bytes, u32)| v1::Chunk {
-        id: e.id.clone(),
-        seq,
-        data: data.clone(),
-        trace: e.trace.clone(),
-    };
+    let piece =
+        |(data, seq): (&Bytes, u32)| v1::Chunk { id: e.id.clone(), seq, data: data.clone(), trace: e.trace.clone() };
     Ok(numbered.map(piece).collect())
 }
 
 /// Combines the outcomes of an enqueue and its chunks into one reply. If a failed chunk made the
 /// shard reject the message, the relay gets the chunk's failure instead, which may be temporary.
-fn combine_outcomes(
-    pieces: Vec<v1::SubmitOutcome>,
-    message: v1::SubmitOutcome,
-) -> v1::SubmitOutcome {
+fn combine_outcomes(pieces: Vec<v1::SubmitOutcome>, message: v1::SubmitOutcome) -> v1::SubmitOutcome {
     match pieces.into_iter().find(|p| p.kind() != Kind::ChunkDurable) {
         Some(cause) if message.kind() == Kind::Rejected => v1::SubmitOutcome { seq: 0, ..cause },
         _ => message,
@@ -460,10 +420,7 @@ fn takes_space(body: &Bytes) -> bool {
 /// Returns the longest queue lifetime among the recipients' destinations and their links for pick-up, in milliseconds.
 fn lifetime_ms(policy: &PolicyView, envelope: &v1::Envelope) -> u64 {
     let policy = policy.current().parsed;
-    let lifetimes = envelope
-        .recipients
-        .iter()
-        .map(|r| policy.destinations().retry(&r.domain()).lifetime_ms);
+    let lifetimes = envelope.recipients.iter().map(|r| policy.destinations().retry(&r.domain()).lifetime_ms);
     envelope.pickup_lifetime_ms(lifetimes.max().unwrap_or(0))
 }
 
@@ -496,25 +453,16 @@ fn answer(id: Bytes, committed: Committed, lease: Duration) -> v1::SubmitOutcome
             lease_ms: u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
             ..outcome(id, Kind::Durable, String::new())
         },
-        Some(Answer::RepeatedId(first_id)) => v1::SubmitOutcome {
-            first_id,
-            ..outcome(id, Kind::Repeated, String::new())
-        },
+        Some(Answer::RepeatedId(first_id)) => {
+            v1::SubmitOutcome { first_id, ..outcome(id, Kind::Repeated, String::new()) }
+        }
         Some(Answer::KeyConflict(_)) => outcome(id, Kind::KeyConflict, String::new()),
         Some(Answer::KeyUnused(_)) => outcome(id, Kind::KeyUnused, String::new()),
         Some(Answer::Chunk(_)) => outcome(id, Kind::ChunkDurable, String::new()),
-        Some(Answer::Aborted(_)) if mutant!(AcksWithdrawnEnqueue) => {
-            outcome(id, Kind::Durable, String::new())
-        }
+        Some(Answer::Aborted(_)) if mutant!(AcksWithdrawnEnqueue) => outcome(id, Kind::Durable, String::new()),
         Some(Answer::Aborted(_)) => outcome(id, Kind::Aborted, String::new()),
-        Some(Answer::Refused(r)) => {
-            outcome(id, Kind::Rejected, format!("{}: {}", r.field, r.reason))
-        }
-        _ => outcome(
-            id,
-            Kind::Rejected,
-            "unexpected answer of the state machine".into(),
-        ),
+        Some(Answer::Refused(r)) => outcome(id, Kind::Rejected, format!("{}: {}", r.field, r.reason)),
+        _ => outcome(id, Kind::Rejected, "unexpected answer of the state machine".into()),
     }
 }
 
@@ -551,11 +499,7 @@ mod tests {
     #[test]
     fn the_pieces_of_an_enqueue_are_the_last_ones_and_few() {
         let numbers = |chunks, came| {
-            let e = v1::Enqueue {
-                chunks,
-                last_chunks: vec![Bytes::from_static(b"piece"); came],
-                ..Default::default()
-            };
+            let e = v1::Enqueue { chunks, last_chunks: vec![Bytes::from_static(b"piece"); came], ..Default::default() };
             let pieces = last_chunks(&e).ok()?;
             Some(pieces.iter().map(|piece| piece.seq).collect::<Vec<_>>())
         };
@@ -577,15 +521,9 @@ mod tests {
             (StorageFull, Durable, Durable),
             (StorageFull, Unknown, Unknown),
         ] {
-            let reply = |kind, seq| v1::SubmitOutcome {
-                seq,
-                ..outcome(Bytes::new(), kind, String::new())
-            };
+            let reply = |kind, seq| v1::SubmitOutcome { seq, ..outcome(Bytes::new(), kind, String::new()) };
             let pieces = vec![reply(ChunkDurable, 2), reply(piece, 3)];
-            assert_eq!(
-                combine_outcomes(pieces, reply(message, 0)),
-                reply(expected, 0)
-            );
+            assert_eq!(combine_outcomes(pieces, reply(message, 0)), reply(expected, 0));
         }
     }
 }

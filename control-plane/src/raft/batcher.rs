@@ -58,9 +58,7 @@ struct Waiting {
 /// A guard that a proposer holds until its proposal is committed. Dropping it lets the next batch
 /// go.
 #[derive(Debug)]
-pub(super) struct InFlight(
-    #[allow(dead_code, reason = "its drop is the signal")] oneshot::Sender<()>,
-);
+pub(super) struct InFlight(#[allow(dead_code, reason = "its drop is the signal")] oneshot::Sender<()>);
 
 /// A handle to the proposal batcher of one group.
 #[derive(Clone)]
@@ -75,10 +73,7 @@ impl std::fmt::Debug for ProposalBatcher {
 impl ProposalBatcher {
     /// Spawns the batcher. `propose` appends one proposal to the log of the group's current Raft
     /// instance, and `timeout` limits how long a batch waits for the previous one.
-    pub(super) fn new<F>(
-        timeout: Duration,
-        propose: impl Fn(Proposal, Responder) -> F + Send + 'static,
-    ) -> Self
+    pub(super) fn new<F>(timeout: Duration, propose: impl Fn(Proposal, Responder) -> F + Send + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -88,19 +83,9 @@ impl ProposalBatcher {
     }
 
     /// Queues a proposal. Returns `None` if the group has stopped.
-    pub(super) async fn enter(
-        &self,
-        proposal: Proposal,
-        urgency: Urgency,
-        responder: Responder,
-    ) -> Option<InFlight> {
+    pub(super) async fn enter(&self, proposal: Proposal, urgency: Urgency, responder: Responder) -> Option<InFlight> {
         let (under_way, settled) = oneshot::channel();
-        let waiting = Waiting {
-            proposal,
-            urgency,
-            responder,
-            settled,
-        };
+        let waiting = Waiting { proposal, urgency, responder, settled };
         self.0.send(waiting).await.ok()?;
         Some(InFlight(under_way))
     }
@@ -140,11 +125,7 @@ async fn run<F: Future<Output = ()>>(
 }
 
 /// Adds proposals to `batch` until one of them is urgent, the batch is full, or it is `deadline`.
-async fn gather_until_urgent(
-    gathered: &mut mpsc::Receiver<Waiting>,
-    batch: &mut Vec<Waiting>,
-    deadline: Instant,
-) {
+async fn gather_until_urgent(gathered: &mut mpsc::Receiver<Waiting>, batch: &mut Vec<Waiting>, deadline: Instant) {
     while batch.iter().all(|w| w.urgency == Urgency::Deferrable) && Instant::now() < deadline {
         let room = MAX_QUEUED_PROPOSALS - batch.len();
         let added = tokio::time::timeout_at(deadline, gathered.recv_many(batch, room)).await;
@@ -181,16 +162,8 @@ mod tests {
         enter_with(batcher, header, 0, Urgency::Immediate).await
     }
 
-    async fn enter_with(
-        batcher: &ProposalBatcher,
-        header: &'static str,
-        bytes: usize,
-        urgency: Urgency,
-    ) -> InFlight {
-        let proposal = Proposal {
-            header: header.into(),
-            body: vec![0; bytes].into(),
-        };
+    async fn enter_with(batcher: &ProposalBatcher, header: &'static str, bytes: usize, urgency: Urgency) -> InFlight {
+        let proposal = Proposal { header: header.into(), body: vec![0; bytes].into() };
         let (responder, _answer) = Responder::complete_only();
         let under_way = batcher.enter(proposal, urgency, responder).await;
         under_way.expect("the gate is open")
@@ -246,12 +219,8 @@ mod tests {
             (CROWDED_BATCH, 0, ms(8), ms(8)),
             (CROWDED_BATCH, 0, ms(500), MAX_PAUSE),
         ] {
-            let found =
-                rest_after(&batcher(Duration::from_secs(3600)), proposals, bytes, took).await;
-            assert!(
-                (rest..=rest + ms(1)).contains(&found),
-                "{found:?} for {rest:?}"
-            );
+            let found = rest_after(&batcher(Duration::from_secs(3600)), proposals, bytes, took).await;
+            assert!((rest..=rest + ms(1)).contains(&found), "{found:?} for {rest:?}");
         }
     }
 

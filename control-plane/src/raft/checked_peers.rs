@@ -32,11 +32,7 @@ pub(crate) struct CheckedPeers {
 impl CheckedPeers {
     /// Creates the set from the peers that were checked at startup.
     pub(crate) fn new(peers: Option<BTreeSet<u64>>) -> Self {
-        Self {
-            peers: watch::Sender::new(peers),
-            waiting: Mutex::default(),
-            wanted: Notify::new(),
-        }
+        Self { peers: watch::Sender::new(peers), waiting: Mutex::default(), wanted: Notify::new() }
     }
 
     /// Returns whether the volume has been checked against `peer`, or needs no check.
@@ -46,8 +42,7 @@ impl CheckedPeers {
 
     /// Records that the volume has been checked against `peer`.
     pub(crate) fn add(&self, peer: u64) {
-        self.peers
-            .send_if_modified(|peers| peers.as_mut().is_some_and(|all| all.insert(peer)));
+        self.peers.send_if_modified(|peers| peers.as_mut().is_some_and(|all| all.insert(peer)));
     }
 
     /// Returns whether the volume needs checking but no peer has answered yet.
@@ -71,16 +66,9 @@ impl CheckedPeers {
         };
         self.wanted.notify_one();
         let mut peers = self.peers.subscribe();
-        let checked = tokio::time::timeout_at(
-            since + UNREACHABLE,
-            peers.wait_for(|peers| is_here(peers, peer)),
-        )
-        .await;
+        let checked = tokio::time::timeout_at(since + UNREACHABLE, peers.wait_for(|peers| is_here(peers, peer))).await;
         if checked.is_err() && !self.has(peer) {
-            tracing::warn!(
-                peer,
-                "answering a peer although this node's volume could not be checked against it"
-            );
+            tracing::warn!(peer, "answering a peer although this node's volume could not be checked against it");
             self.add(peer);
         }
     }

@@ -28,19 +28,12 @@ impl PeerVersions {
     /// so it reads as 0.
     pub(super) fn note(&self, peer: u64, reported: u32) {
         let version = reported.max(1);
-        let before = self
-            .0
-            .lock()
-            .expect("no panic while held")
-            .insert(peer, version);
+        let before = self.0.lock().expect("no panic while held").insert(peer, version);
         if before == Some(version) {
             return;
         }
         if version < CLUSTER_VERSION {
-            tracing::warn!(
-                peer,
-                "a peer runs an older version: what it does not know waits for its upgrade"
-            );
+            tracing::warn!(peer, "a peer runs an older version: what it does not know waits for its upgrade");
         } else if before.is_some() {
             tracing::info!(peer, "a peer now supports this node's cluster version");
         }
@@ -82,14 +75,8 @@ pub(super) fn check(id: GroupId, store: &GroupStore) -> anyhow::Result<()> {
 fn refusal(older: &[String], silent: &[String]) -> Option<String> {
     let (nodes, why) = match (older, silent) {
         ([], []) => return None,
-        ([], silent) => (
-            silent,
-            "has not said yet which version it runs: start it, or remove it from the cluster",
-        ),
-        (older, _) => (
-            older,
-            "runs an older version, which does not know this: upgrade it first",
-        ),
+        ([], silent) => (silent, "has not said yet which version it runs: start it, or remove it from the cluster"),
+        (older, _) => (older, "runs an older version, which does not know this: upgrade it first"),
     };
     Some(format!("{} {why}", nodes.join(", ")))
 }
@@ -98,8 +85,7 @@ impl super::Groups {
     /// Returns the cluster version that the log of group 0 has reached, or 0 if that is not known here.
     pub(crate) fn recorded_version(&self) -> u32 {
         let meta = self.group(GroupId::META);
-        meta.and_then(|meta| meta.recorded_version().ok())
-            .unwrap_or(0)
+        meta.and_then(|meta| meta.recorded_version().ok()).unwrap_or(0)
     }
 }
 
@@ -143,9 +129,7 @@ impl Group {
         {
             return;
         }
-        let record = v1::RecordClusterVersionOp {
-            version: CLUSTER_VERSION,
-        };
+        let record = v1::RecordClusterVersionOp { version: CLUSTER_VERSION };
         let written = self.propose(Op::RecordClusterVersion(record), Bytes::new());
         if let Ok(Ok(_)) = tokio::time::timeout(RECORD_TIMEOUT, written).await {
             tracing::info!(group = %self.id(), level = CLUSTER_VERSION, "all members support this node's cluster version");
@@ -209,13 +193,9 @@ mod tests {
         assert_eq!(refusal(&[], &[]), None);
         let nodes = [two, three];
         let why = refusal(&nodes[..1], &nodes[1..]);
-        let reported =
-            "node 2 (b) runs an older version, which does not know this: upgrade it first";
+        let reported = "node 2 (b) runs an older version, which does not know this: upgrade it first";
         assert_eq!(why.as_deref(), Some(reported));
         let why = refusal(&[], &nodes).unwrap_or_default();
-        assert!(
-            why.starts_with("node 2 (b), node 3 (c) has not said"),
-            "{why}"
-        );
+        assert!(why.starts_with("node 2 (b), node 3 (c) has not said"), "{why}");
     }
 }

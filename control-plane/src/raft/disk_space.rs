@@ -61,9 +61,7 @@ impl Volumes {
     }
 
     fn full_peers(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.full_peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.full_peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records whether a peer's volume is full, which it reports in every append reply.
@@ -106,10 +104,7 @@ impl Groups {
 impl Group {
     /// Returns whether the leader with this `view` has a follower that is full and not in sync.
     pub(crate) fn has_stalled_follower(&self, view: &GroupView) -> bool {
-        self.volumes
-            .full_peers()
-            .iter()
-            .any(|peer| view.is_out_of_sync(*peer))
+        self.volumes.full_peers().iter().any(|peer| view.is_out_of_sync(*peer))
     }
 
     /// Returns the full peers that the leader with this `view` can do without. Group 0 spares none,
@@ -137,12 +132,7 @@ mod tests {
 
     #[test]
     fn a_full_follower_stores_only_the_content_that_its_group_needs() {
-        let at = |index| {
-            Some(v1::LogId {
-                index,
-                ..Default::default()
-            })
-        };
+        let at = |index| Some(v1::LogId { index, ..Default::default() });
         for (state, body, index, expected) in [
             (State::NoSpace, "", 5, [true, true, true]),
             (State::NoSpace, "mail", 11, [true, false, false]),
@@ -150,39 +140,24 @@ mod tests {
             (State::InSync, "bounce", 11, [true, true, true]),
         ] {
             let request = v1::AppendRequest {
-                entries: vec![v1::LogEntry {
-                    id: at(index),
-                    body: body.into(),
-                    ..Default::default()
-                }],
+                entries: vec![v1::LogEntry { id: at(index), body: body.into(), ..Default::default() }],
                 leader_commit: at(10),
                 replica_state: state.into(),
                 ..Default::default()
             };
             let spaces = [FreeSpace::Enough, FreeSpace::Reserve, FreeSpace::Exhausted];
-            assert_eq!(
-                spaces.map(|space| space.admits(&request)),
-                expected,
-                "{request:?}"
-            );
+            assert_eq!(spaces.map(|space| space.admits(&request)), expected, "{request:?}");
         }
     }
 
     #[test]
     fn new_mail_needs_a_majority_with_room() {
-        let mut view = GroupView {
-            voters: [1, 2, 3].into(),
-            responsive: [2, 3].into(),
-            ..GroupView::default()
-        };
+        let mut view = GroupView { voters: [1, 2, 3].into(), responsive: [2, 3].into(), ..GroupView::default() };
         assert!(!lacks_space(&view, 1, &[3].into()), "two have room");
         assert!(lacks_space(&view, 1, &[2, 3].into()), "the leader alone");
         assert!(!lacks_space(&view, 1, &[4, 5].into()), "of other groups");
         view.responsive.remove(&2);
-        assert!(
-            lacks_space(&view, 1, &[3].into()),
-            "all would be written there"
-        );
+        assert!(lacks_space(&view, 1, &[3].into()), "all would be written there");
         assert!(!lacks_space(&view, 1, &[7].into()), "it is away, not full");
     }
 }

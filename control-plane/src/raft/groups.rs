@@ -82,18 +82,15 @@ impl RaftGroup {
             let group = group.clone();
             Self {
                 id,
-                batcher: ProposalBatcher::new(
-                    batcher::BATCH_TIMEOUT,
-                    move |proposal, responder| {
-                        let raft = group.upgrade().map(|g| g.raft());
-                        async move {
-                            if let Some(raft) = raft {
-                                // A stopped Raft drops the responder, which tells the proposer.
-                                let _ = raft.client_write_ff(proposal, Some(responder)).await;
-                            }
+                batcher: ProposalBatcher::new(batcher::BATCH_TIMEOUT, move |proposal, responder| {
+                    let raft = group.upgrade().map(|g| g.raft());
+                    async move {
+                        if let Some(raft) = raft {
+                            // A stopped Raft drops the responder, which tells the proposer.
+                            let _ = raft.client_write_ff(proposal, Some(responder)).await;
                         }
-                    },
-                ),
+                    }
+                }),
                 instance: RwLock::new(instance),
                 store,
                 retention,
@@ -107,18 +104,12 @@ impl RaftGroup {
     /// Records that this node has just heard from a valid leader.
     pub(super) fn note_leader(&self) {
         let now = tokio::time::Instant::now();
-        *self
-            .leader_contact
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 
     /// Returns whether this node has heard from a leader within the last `silence`.
     pub(super) fn leader_contact_within(&self, silence: Duration) -> bool {
-        let leader_contact = self
-            .leader_contact
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let leader_contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
         leader_contact.is_some_and(|at| at.elapsed() < silence)
     }
 
@@ -179,10 +170,7 @@ impl Groups {
             cluster_version::check(id, &group_store)?;
             let (retention, sync) = (Arc::default(), Arc::default());
             let instance = factory.start(id, &group_store, &retention, &sync).await?;
-            groups.insert(
-                id,
-                RaftGroup::new(id, instance, group_store, retention, sync),
-            );
+            groups.insert(id, RaftGroup::new(id, instance, group_store, retention, sync));
         }
         let registry = Registry::read(&store.group(GroupId::META))?;
         crate::revocations::enforce(&store.group(GroupId::META), &config.identity)?;
@@ -195,28 +183,17 @@ impl Groups {
             metronome,
         });
         for id in all.groups.keys() {
-            tokio::spawn(ticker::run(
-                Arc::downgrade(&all),
-                *id,
-                metronome,
-                all.config.heartbeat,
-            ));
+            tokio::spawn(ticker::run(Arc::downgrade(&all), *id, metronome, all.config.heartbeat));
         }
         Ok(all)
     }
 
     /// Makes this node the first and only voter of every group that was never initialized.
     pub async fn initialize(&self, address: &str, name: &str) -> anyhow::Result<()> {
-        let me = super::types::Peer {
-            address: address.to_owned(),
-            name: name.to_owned(),
-        };
+        let me = super::types::Peer { address: address.to_owned(), name: name.to_owned() };
         for group in self.groups.values() {
             if !group.raft().is_initialized().await? {
-                group
-                    .raft()
-                    .initialize(BTreeMap::from([(self.config.node_id, me.clone())]))
-                    .await?;
+                group.raft().initialize(BTreeMap::from([(self.config.node_id, me.clone())])).await?;
             }
         }
         Ok(())
@@ -304,11 +281,7 @@ impl Groups {
 
     /// Stops this node's replica of a group, and deletes its data if `may` then resolves to true.
     /// Restarts the group's Raft instance in either case, and returns whether the data was deleted.
-    pub(crate) async fn forget(
-        &self,
-        id: GroupId,
-        may: impl Future<Output = bool>,
-    ) -> anyhow::Result<bool> {
+    pub(crate) async fn forget(&self, id: GroupId, may: impl Future<Output = bool>) -> anyhow::Result<bool> {
         let Some(group) = self.groups.get(&id) else {
             return Ok(false);
         };
@@ -318,14 +291,8 @@ impl Groups {
             blocking::in_place(|| group.store.forget())?;
             group.retention.forget();
         }
-        let new = self
-            .factory
-            .start(id, &group.store, &group.retention, &group.sync)
-            .await?;
-        *group
-            .instance
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = new;
+        let new = self.factory.start(id, &group.store, &group.retention, &group.sync).await?;
+        *group.instance.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok(yes)
     }
 

@@ -69,11 +69,7 @@ impl InstanceFactory {
         Ok(Self {
             node_id: config.node_id,
             config: Arc::new(raft.validate()?),
-            connections: Connections::new(
-                config.cluster_id.clone(),
-                config.node_id,
-                config.identity.clone(),
-            ),
+            connections: Connections::new(config.cluster_id.clone(), config.node_id, config.identity.clone()),
             effects,
             missed,
         })
@@ -110,22 +106,12 @@ impl InstanceFactory {
         let raft = Raft::new(
             self.node_id,
             self.config.clone(),
-            NetworkFactory::new(
-                self.connections.clone(),
-                id,
-                store.clone(),
-                retention.clone(),
-                sync.clone(),
-            ),
+            NetworkFactory::new(self.connections.clone(), id, store.clone(), retention.clone(), sync.clone()),
             LogStore::new(store.clone()),
             machine,
         )
         .await?;
-        Ok(Instance {
-            raft,
-            feed,
-            retired,
-        })
+        Ok(Instance { raft, feed, retired })
     }
 }
 

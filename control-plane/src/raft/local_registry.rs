@@ -63,7 +63,6 @@ impl Groups {
         };
         let (me, registry) = (self.config.node_id, self.registry());
         let reported = registry.reports.get(&id);
-        group.view().voters.contains(&me)
-            && (group.is_leader() || reported.is_none_or(|r| r.voters.contains(&me)))
+        group.view().voters.contains(&me) && (group.is_leader() || reported.is_none_or(|r| r.voters.contains(&me)))
     }
 }

@@ -44,12 +44,7 @@ impl LogStore {
     }
 
     fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        self.store
-            .read_entries(start, end, limit)
-            .map_err(io_error)?
-            .into_iter()
-            .map(codec::entry)
-            .collect()
+        self.store.read_entries(start, end, limit).map_err(io_error)?.into_iter().map(codec::entry).collect()
     }
 }
 
@@ -80,20 +75,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.store.read_vote().map_err(io_error)?.map(codec::vote))
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         self.read(start, end, READ_LIMIT)
     }
 
     /// Streams the entries in pages, so that applying them never holds more than one page of bodies
     /// in memory.
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -125,10 +113,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let state = self.store.log_state().map_err(io_error)?;
         let purged = state.purged.map(codec::log_id);
-        Ok(LogState {
-            last_log_id: state.last.map(codec::log_id).or(purged),
-            last_purged_log_id: purged,
-        })
+        Ok(LogState { last_log_id: state.last.map(codec::log_id).or(purged), last_purged_log_id: purged })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -138,22 +123,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (tx, rx) = oneshot::channel();
         let done = Box::new(move |r| drop(tx.send(r)));
-        self.store
-            .save_vote(codec::vote_record(vote), done)
-            .map_err(io_error)?;
+        self.store.save_vote(codec::vote_record(vote), done).map_err(io_error)?;
         match rx.await {
             Ok(r) => r.map_err(io_error),
-            Err(_) => Err(io::Error::other(
-                "the syncer stopped before the vote was durable",
-            )),
+            Err(_) => Err(io::Error::other("the syncer stopped before the vote was durable")),
         }
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<TypeConfig>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -164,14 +141,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             codec::stored_entry(e)
         });
         let entries = entries.collect();
-        let done =
-            Box::new(move |r: Result<(), StoreError>| callback.io_completed(r.map_err(io_error)));
+        let done = Box::new(move |r: Result<(), StoreError>| callback.io_completed(r.map_err(io_error)));
         let append = || self.store.append(entries, done);
-        let appended = if long {
-            blocking::in_place(append)
-        } else {
-            append()
-        };
+        let appended = if long { blocking::in_place(append) } else { append() };
         appended.map_err(io_error)
     }
 

@@ -25,9 +25,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, v2::RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-        StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -99,9 +98,7 @@ impl Connections {
     /// transfer holds it.
     fn turn(&self, address: &str) -> Option<OwnedSemaphorePermit> {
         let mut all = self.copying.lock().expect("no panic while held");
-        let turn = all
-            .entry(address.to_owned())
-            .or_insert_with(|| Arc::new(Semaphore::new(1)));
+        let turn = all.entry(address.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1)));
         turn.clone().try_acquire_owned().ok()
     }
 
@@ -116,11 +113,7 @@ impl Connections {
         Ok(channel)
     }
 
-    fn client(
-        &self,
-        address: &str,
-        lane: Lane,
-    ) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
+    fn client(&self, address: &str, lane: Lane) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
         Ok(RaftClient::new(self.channel(address, lane)?)
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE))
@@ -145,13 +138,7 @@ impl NetworkFactory {
         retention: Arc<Retention>,
         sync: Arc<ReplicaSync>,
     ) -> Self {
-        Self {
-            connections,
-            group,
-            store,
-            retention,
-            sync,
-        }
+        Self { connections, group, store, retention, sync }
     }
 
     fn network(&self, target: u64, node: &Peer, lane: Lane) -> Network {
@@ -222,20 +209,12 @@ fn status_error(s: tonic::Status) -> RPCError<TypeConfig> {
     }
 }
 
-fn append_request(
-    to: &v1::RaftAddress,
-    sync: &ReplicaSync,
-    r: &AppendEntriesRequest<TypeConfig>,
-) -> v1::AppendRequest {
+fn append_request(to: &v1::RaftAddress, sync: &ReplicaSync, r: &AppendEntriesRequest<TypeConfig>) -> v1::AppendRequest {
     v1::AppendRequest {
         address: Some(to.clone()),
         vote: Some(codec::wire_vote(&r.vote)),
         prev: r.prev_log_id.as_ref().map(codec::wire_log_id),
-        entries: r
-            .entries
-            .iter()
-            .map(|e: &Entry| codec::wire_entry(e))
-            .collect(),
+        entries: r.entries.iter().map(|e: &Entry| codec::wire_entry(e)).collect(),
         leader_commit: r.leader_commit.as_ref().map(codec::wire_log_id),
         replica_state: sync.state_of(to.to).into(),
     }
@@ -256,9 +235,9 @@ fn append_result(r: v1::AppendReply) -> AppendOutcome {
             Some(at) => Ok(Err(StreamAppendError::Conflict(at))),
             None => Err(rpc_error("conflict without position")),
         },
-        Ok(Kind::HigherVote) => Ok(Err(StreamAppendError::HigherVote(
-            codec::vote_from_wire(r.vote).map_err(rpc_error)?,
-        ))),
+        Ok(Kind::HigherVote) => {
+            Ok(Err(StreamAppendError::HigherVote(codec::vote_from_wire(r.vote).map_err(rpc_error)?)))
+        }
         _ => Err(rpc_error("append reply of unknown kind")),
     }
 }
@@ -274,9 +253,7 @@ impl Network {
     }
 
     fn client(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
-        self.connections
-            .client(&self.address, self.lane)
-            .map_err(RPCError::Unreachable)
+        self.connections.client(&self.address, self.lane).map_err(RPCError::Unreachable)
     }
 
     /// Opens an append stream, and backs off after a failure. openraft retries at once, because its
@@ -330,8 +307,7 @@ impl Network {
         self.connections.peer_versions.note(peer, reply.level);
         self.retention.note_applied(peer, reply.applied);
         let result = append_result(reply)?;
-        if mutant!(IgnoresReturnedReplica) && result.is_ok() && self.retention.is_left_behind(peer)
-        {
+        if mutant!(IgnoresReturnedReplica) && result.is_ok() && self.retention.is_left_behind(peer) {
             return Err(rpc_error("it lags more than the log is kept for"));
         }
         Ok(result)
@@ -360,11 +336,7 @@ impl Network {
 
 fn vote_reply(r: v1::VoteReply) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
     let vote: Vote = codec::vote_from_wire(r.vote).map_err(rpc_error)?;
-    Ok(VoteResponse::new(
-        vote,
-        r.last_log.as_ref().map(codec::log_id_from_wire),
-        r.granted,
-    ))
+    Ok(VoteResponse::new(vote, r.last_log.as_ref().map(codec::log_id_from_wire), r.granted))
 }
 
 impl RaftNetworkV2<TypeConfig> for Network {
@@ -380,9 +352,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         let call = async {
             let mut replies = client.append(stream::iter([request])).await?.into_inner();
             let reply = replies.message().await?;
-            reply
-                .map(tonic::Response::new)
-                .ok_or_else(|| tonic::Status::unavailable("stream ended without an answer"))
+            reply.map(tonic::Response::new).ok_or_else(|| tonic::Status::unavailable("stream ended without an answer"))
         };
         let reply = Self::within(option.hard_ttl().max(SHORT_DEADLINE), call).await?;
         Ok(append_result(reply)?.into())
@@ -425,13 +395,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = self.vote_request(rpc);
         let mut client = self.client()?;
-        vote_reply(
-            Self::within(
-                option.hard_ttl().max(SHORT_DEADLINE),
-                client.pre_vote(request),
-            )
-            .await?,
-        )
+        vote_reply(Self::within(option.hard_ttl().max(SHORT_DEADLINE), client.pre_vote(request)).await?)
     }
 
     async fn full_snapshot(
@@ -458,8 +422,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         self.retention.copying(self.to.to, last);
         let sent = self.send_snapshot(vote, snapshot, cancel).await;
         if sent.is_err() {
-            self.retention
-                .snapshot_failed(self.to.to, tokio::time::Instant::now());
+            self.retention.snapshot_failed(self.to.to, tokio::time::Instant::now());
         }
         sent
     }
@@ -476,18 +439,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             last_log: req.last_log_id().map(codec::wire_log_id),
         };
         let mut client = self.client()?;
-        let reply = Self::within(
-            option.hard_ttl().max(SHORT_DEADLINE),
-            client.transfer_leader(request),
-        )
-        .await?;
+        let reply = Self::within(option.hard_ttl().max(SHORT_DEADLINE), client.transfer_leader(request)).await?;
         if reply.accepted {
             return Ok(Ok(()));
         }
         let actual = codec::vote_from_wire(reply.vote).map_err(rpc_error)?;
-        Ok(Err(TransferLeaderError::VoteChanged {
-            expected: *req.from_leader(),
-            actual,
-        }))
+        Ok(Err(TransferLeaderError::VoteChanged { expected: *req.from_leader(), actual }))
     }
 }

@@ -41,8 +41,7 @@ impl Group {
         let needed = if full { u64::MAX } else { limit };
         let old = retention.settled().max(beyond);
         let upto = old.min(v.applied).min(needed);
-        let urgent =
-            full || v.purged < retention.expired() || self.inner.store.is_long(v.purged, upto);
+        let urgent = full || v.purged < retention.expired() || self.inner.store.is_long(v.purged, upto);
         let worth = if urgent { 1 } else { PURGE_AT_LEAST };
         if upto.saturating_sub(v.purged) < worth {
             return;

@@ -46,11 +46,7 @@ impl Observations {
         let due = self.due.min(view.last_log);
         // A follower that lacks purged entries needs a snapshot. The leader may purge what its
         // followers have before its own sync ends.
-        let due = if view.leader == Some(*node) {
-            due
-        } else {
-            due.max(view.purged)
-        };
+        let due = if view.leader == Some(*node) { due } else { due.max(view.purged) };
         let state = if view.voters.iter().eq([node]) {
             // A sole voter has every committed entry, however slow its disk is.
             State::InSync
@@ -184,17 +180,9 @@ mod tests {
             last_log: 100,
             ..GroupView::default()
         };
-        let observed = Observations {
-            due: 80,
-            is_new: true,
-            answering: [1, 2, 3].into(),
-            ..Observations::default()
-        };
+        let observed = Observations { due: 80, is_new: true, answering: [1, 2, 3].into(), ..Observations::default() };
         assert_eq!(observed.state(&1, &view), State::InSync);
-        assert_eq!(
-            [2, 3, 4].map(|n| observed.state(&n, &view)),
-            [State::Pending; 3]
-        );
+        assert_eq!([2, 3, 4].map(|n| observed.state(&n, &view)), [State::Pending; 3]);
     }
 
     #[test]
@@ -202,13 +190,7 @@ mod tests {
         let (sync, start) = (ReplicaSync::default(), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         for (second, term) in [(0, 1), (1, 2), (2, 2)] {
-            sync.record(
-                GroupView {
-                    term,
-                    ..GroupView::default()
-                },
-                at(second),
-            );
+            sync.record(GroupView { term, ..GroupView::default() }, at(second));
         }
         assert_eq!(sync.age_of(2, at(5)), Duration::from_secs(4));
         assert_eq!(sync.age_of(3, at(5)), Duration::ZERO);
@@ -218,10 +200,7 @@ mod tests {
     fn an_entry_is_due_five_seconds_after_it_was_appended() {
         let (sync, start) = (ReplicaSync::default(), Instant::now());
         for second in 0..100 {
-            let view = GroupView {
-                last_log: 1000 + second,
-                ..GroupView::default()
-            };
+            let view = GroupView { last_log: 1000 + second, ..GroupView::default() };
             sync.record(view, start + Duration::from_secs(second));
             assert_eq!(sync.due(), 1000 + second.saturating_sub(5));
         }

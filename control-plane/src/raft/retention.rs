@@ -93,12 +93,7 @@ impl Retention {
     ///
     /// A member that is catching up is not left behind: after a long snapshot it must replay what
     /// happened meanwhile, and another snapshot would take just as long.
-    pub(super) fn leave_behind(
-        &self,
-        matched: &BTreeMap<u64, u64>,
-        applied: u64,
-        now: Instant,
-    ) -> Vec<u64> {
+    pub(super) fn leave_behind(&self, matched: &BTreeMap<u64, u64>, applied: u64, now: Instant) -> Vec<u64> {
         let beyond = self.beyond.load(Ordering::Relaxed);
         let copied = self.copied(matched);
         let is_late = |(to, at): &(&u64, &u64)| **at < beyond && !copied.contains_key(to);
@@ -131,9 +126,7 @@ impl Retention {
     }
 
     fn snapshots(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
-        self.snapshots
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the snapshots in progress, after dropping those that their receivers have reached.
@@ -178,12 +171,7 @@ impl Retention {
     pub(super) fn snapshot_failed(&self, to: u64, now: Instant) {
         self.applied().remove(&to);
         self.snapshots().remove(&to);
-        let member = LaggingMember {
-            at: 0,
-            least: 0,
-            since: now,
-            left_behind: true,
-        };
+        let member = LaggingMember { at: 0, least: 0, since: now, left_behind: true };
         self.late().insert(to, member);
     }
 
@@ -270,25 +258,13 @@ mod tests {
         assert_eq!(limit(100), 100);
         left(&retention, &[(2, 990), (3, 300)], begin + CATCH_UP_TIMEOUT);
         assert_eq!(limit(300), 300, "what it has may go");
-        left(
-            &retention,
-            &[(2, 990), (3, 300)],
-            begin + CATCH_UP_TIMEOUT * 2,
-        );
+        left(&retention, &[(2, 990), (3, 300)], begin + CATCH_UP_TIMEOUT * 2);
         assert_eq!(limit(300), u64::MAX);
         // After its snapshot, the member continues from the snapshot's index.
         retention.copying(3, 500);
-        left(
-            &retention,
-            &[(2, 990), (3, 300)],
-            begin + CATCH_UP_TIMEOUT * 9,
-        );
+        left(&retention, &[(2, 990), (3, 300)], begin + CATCH_UP_TIMEOUT * 9);
         assert_eq!(limit(300), 500);
-        left(
-            &retention,
-            &[(2, 990), (3, 500)],
-            begin + CATCH_UP_TIMEOUT * 10,
-        );
+        left(&retention, &[(2, 990), (3, 500)], begin + CATCH_UP_TIMEOUT * 10);
         assert_eq!(limit(500), 500);
     }
 
@@ -309,11 +285,7 @@ mod tests {
         assert_eq!(retention.leave_behind(&matched(1899), 2000, later), [3]);
         // The member is within the retention limits again.
         let later = later + CATCH_UP_TIMEOUT;
-        assert!(
-            retention
-                .leave_behind(&matched(5000), 6000, later)
-                .is_empty()
-        );
+        assert!(retention.leave_behind(&matched(5000), 6000, later).is_empty());
         assert!(!retention.is_left_behind(3));
     }
 

@@ -85,16 +85,7 @@ impl StateMachine {
         retired: Arc<Mutex<bool>>,
     ) -> io::Result<Self> {
         let applied = store.applied().map_err(io_error)?;
-        Ok(Self {
-            group,
-            store,
-            applied,
-            effects,
-            missed,
-            feed: Arc::default(),
-            retention,
-            retired,
-        })
+        Ok(Self { group, store, applied, effects, missed, feed: Arc::default(), retention, retired })
     }
 
     fn publish(&self, effects: Vec<Effect>) {
@@ -102,11 +93,7 @@ impl StateMachine {
             return;
         };
         if !effects.is_empty() {
-            let batch = EffectBatch {
-                group: self.group,
-                applied: last.index,
-                effects,
-            };
+            let batch = EffectBatch { group: self.group, applied: last.index, effects };
             if self.effects.try_send(batch).is_err() {
                 self.missed();
             }
@@ -114,8 +101,7 @@ impl StateMachine {
     }
 
     fn missed(&self) {
-        self.missed
-            .send_modify(|all| *all.entry(self.group).or_default() += 1);
+        self.missed.send_modify(|all| *all.entry(self.group).or_default() += 1);
     }
 
     /// Applies a run of entries in one write batch. Returns their replies, in order, and their
@@ -175,10 +161,7 @@ impl StateMachine {
         };
         // The state is pinned only when the snapshot is sent, so what is sent may be newer than
         // this position.
-        Ok(Some(Pinned {
-            meta,
-            snapshot: SnapshotData::Outgoing(self.store.clone()),
-        }))
+        Ok(Some(Pinned { meta, snapshot: SnapshotData::Outgoing(self.store.clone()) }))
     }
 }
 
@@ -187,10 +170,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok((
-            self.applied.last.map(codec::log_id),
-            codec::stored_membership(&self.applied)?,
-        ))
+        Ok((self.applied.last.map(codec::log_id), codec::stored_membership(&self.applied)?))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -245,15 +225,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder(self.current_snapshot())
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: SnapshotData,
-    ) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
         let SnapshotData::Incoming(staged) = snapshot else {
-            return Err(io::Error::other(
-                "a snapshot of this node was offered to itself",
-            ));
+            return Err(io::Error::other("a snapshot of this node was offered to itself"));
         };
         let applied = Applied {
             last: meta.last_log_id.as_ref().map(codec::position),
@@ -265,9 +239,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if *retired {
                 return Err(stopped());
             }
-            self.store
-                .install(staged, applied.clone())
-                .map_err(io_error)
+            self.store.install(staged, applied.clone()).map_err(io_error)
         })?;
         self.applied = applied;
         // A snapshot may have changed anything, so make the consumers reload the group.

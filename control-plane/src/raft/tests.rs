@@ -74,12 +74,8 @@ impl FakeMember {
     /// Creates the member, and a channel with the log index of each snapshot that it receives.
     fn new() -> (Self, mpsc::UnboundedReceiver<u64>) {
         let (snapshots, taken) = mpsc::unbounded_channel();
-        let member = Self {
-            level: Arc::default(),
-            log: Arc::default(),
-            snapshots,
-            heartbeat: watch::Sender::default(),
-        };
+        let member =
+            Self { level: Arc::default(), log: Arc::default(), snapshots, heartbeat: watch::Sender::default() };
         (member, taken)
     }
 }
@@ -114,8 +110,7 @@ impl Received {
 
 #[tonic::async_trait]
 impl Raft for FakeMember {
-    type AppendStream =
-        Pin<Box<dyn futures_util::Stream<Item = Result<v1::AppendReply, Status>> + Send>>;
+    type AppendStream = Pin<Box<dyn futures_util::Stream<Item = Result<v1::AppendReply, Status>> + Send>>;
 
     async fn append(
         &self,
@@ -161,10 +156,7 @@ impl Raft for FakeMember {
         Err(Status::unimplemented("it has none"))
     }
 
-    async fn pre_vote(
-        &self,
-        _: Request<v1::VoteRequest>,
-    ) -> Result<Response<v1::VoteReply>, Status> {
+    async fn pre_vote(&self, _: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {
         Err(Status::unimplemented("it has none"))
     }
 
@@ -178,22 +170,14 @@ impl Raft for FakeMember {
 
 /// Serves the fake member on a local port, and returns its address.
 async fn serve(member: FakeMember, identity: Identity) -> String {
-    let listener = Listener::bind("127.0.0.1:0".parse().unwrap())
-        .await
-        .unwrap();
+    let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let Listener::Tcp(tcp) = &listener else {
         panic!("this world is the system's");
     };
     let address = tcp.local_addr().unwrap().to_string();
     let routes = tonic::service::Routes::new(RaftServer::new(member));
     let never = CancellationToken::new();
-    tokio::spawn(grpc::serve(
-        listener,
-        routes,
-        access::TABLE,
-        identity,
-        never,
-    ));
+    tokio::spawn(grpc::serve(listener, routes, access::TABLE, identity, never));
     address
 }
 
@@ -223,17 +207,12 @@ async fn start_groups(store: &Store, identity: &Identity) -> Arc<Groups> {
         keep_bytes: 1 << 30,
         clock: Arc::new(Clock::new(LIMIT)),
     };
-    Groups::start(config, store, effects, watch::Sender::default())
-        .await
-        .unwrap()
+    Groups::start(config, store, effects, watch::Sender::default()).await.unwrap()
 }
 
 /// Starts node 1 as the only voter and leader of its groups.
 async fn leader(folder: &Path, identity: &Identity) -> (Arc<Groups>, Store) {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(|_| ()), ..Options::default() };
     let store = Store::open(&folder.join("volume"), options).unwrap();
     let groups = start_groups(&store, identity).await;
     let group = groups.group(GroupId(1)).unwrap();
@@ -309,8 +288,7 @@ async fn heartbeats_share_a_stream_and_say_what_is_committed() {
     group.add_learner(2, &address, "member").await.unwrap();
     answered(&group).await;
     let last = group.view().last_log;
-    let received =
-        heartbeat.wait_for(|(in_stream, committed)| *in_stream > 1 && *committed == last);
+    let received = heartbeat.wait_for(|(in_stream, committed)| *in_stream > 1 && *committed == last);
     timeout(LIMIT, received).await.unwrap().unwrap();
     groups.shutdown(Duration::ZERO).await;
 }
@@ -374,10 +352,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
     answered(&group).await;
     let why = steer(&group).await.unwrap();
     assert!(why.contains("runs an older version"), "{why}");
-    let sweep = v1::SweepOp {
-        history_messages: 9,
-        ..Default::default()
-    };
+    let sweep = v1::SweepOp { history_messages: 9, ..Default::default() };
     // A sweep is still accepted, reduced to the fields that the older member knows.
     let swept = group.propose(Op::Sweep(sweep), Bytes::new()).await;
     group.record_cluster_version().await;
@@ -393,10 +368,7 @@ async fn a_leader_writes_nothing_that_a_member_of_an_older_version_does_not_know
         }
     };
     timeout(LIMIT, understood).await.unwrap();
-    let death = v1::ReleaseOp {
-        holder_died: true,
-        ..Default::default()
-    };
+    let death = v1::ReleaseOp { holder_died: true, ..Default::default() };
     let released = group.propose(Op::Release(death), Bytes::new()).await;
     assert!(released.is_ok(), "{released:?}");
     assert_eq!(reached(&group.store().reader()).unwrap(), 2);

@@ -21,12 +21,7 @@ fn max_silence(heartbeat: Duration) -> Duration {
 
 /// Records the state of a group's replicas, sends its heartbeats and switches its ticks, until the
 /// groups are dropped.
-pub(super) async fn run(
-    groups: Weak<Groups>,
-    id: GroupId,
-    metronome: Metronome,
-    heartbeat: Duration,
-) {
+pub(super) async fn run(groups: Weak<Groups>, id: GroupId, metronome: Metronome, heartbeat: Duration) {
     loop {
         metronome.sleep(heartbeat).await;
         let Some(group) = groups.upgrade().and_then(|groups| groups.group(id)) else {

@@ -2,8 +2,7 @@
 //!
 //! Cluster, group, sender and target of every request are checked before openraft sees it.
 use super::{
-    checked_peers::CheckedPeers, codec, groups::Groups, network::MAX_MESSAGE,
-    state_machine::SnapshotData, types::*,
+    checked_peers::CheckedPeers, codec, groups::Groups, network::MAX_MESSAGE, state_machine::SnapshotData, types::*,
 };
 use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
@@ -38,32 +37,18 @@ pub struct RaftTransport {
 
 impl RaftTransport {
     /// Creates the tonic server for the service.
-    pub(crate) fn server(
-        groups: Arc<Groups>,
-        checked_peers: Arc<CheckedPeers>,
-        reserve: u64,
-    ) -> RaftServer<Self> {
-        RaftServer::new(Self {
-            groups,
-            checked_peers,
-            reserve,
-            copying: Arc::new(Semaphore::new(1)),
-        })
-        .max_decoding_message_size(MAX_MESSAGE)
-        .max_encoding_message_size(MAX_MESSAGE)
+    pub(crate) fn server(groups: Arc<Groups>, checked_peers: Arc<CheckedPeers>, reserve: u64) -> RaftServer<Self> {
+        RaftServer::new(Self { groups, checked_peers, reserve, copying: Arc::new(Semaphore::new(1)) })
+            .max_decoding_message_size(MAX_MESSAGE)
+            .max_encoding_message_size(MAX_MESSAGE)
     }
 
     /// Validates a request's cluster, sender and target, and returns its group. Waits until the
     /// volume has been checked against the sender (see `CheckedPeers`).
-    async fn group(
-        &self,
-        address: Option<&v1::RaftAddress>,
-    ) -> Result<&super::groups::RaftGroup, Status> {
+    async fn group(&self, address: Option<&v1::RaftAddress>) -> Result<&super::groups::RaftGroup, Status> {
         let a = address.ok_or_else(|| Status::invalid_argument("address: missing"))?;
         if a.cluster_id != self.groups.cluster_id() {
-            return Err(Status::permission_denied(
-                "address.cluster_id: another cluster",
-            ));
+            return Err(Status::permission_denied("address.cluster_id: another cluster"));
         }
         if a.to != self.groups.node_id() {
             return Err(Status::permission_denied(format!(
@@ -85,9 +70,9 @@ impl RaftTransport {
             return Err(Status::permission_denied("this node was removed"));
         }
         self.checked_peers.with(a.from).await;
-        self.groups.raft_group(GroupId(a.group)).ok_or_else(|| {
-            Status::failed_precondition(format!("address.group: no group {}", a.group))
-        })
+        self.groups
+            .raft_group(GroupId(a.group))
+            .ok_or_else(|| Status::failed_precondition(format!("address.group: no group {}", a.group)))
     }
 
     /// Like `group`, but also checks that this node may vote.
@@ -97,24 +82,13 @@ impl RaftTransport {
     /// own former log: it had acknowledged those entries, although its log no longer shows them.
     async fn voter(&self, request: &v1::VoteRequest) -> Result<&super::groups::RaftGroup, Status> {
         let group = self.group(request.address.as_ref()).await?;
-        let membership = self
-            .groups
-            .group(group.id)
-            .and_then(|g| g.view().membership);
-        if self
-            .groups
-            .registry()
-            .left_out(group.id, self.groups.node_id(), membership)
-        {
-            return Err(Status::failed_precondition(
-                "address.to: no member of this group",
-            ));
+        let membership = self.groups.group(group.id).and_then(|g| g.view().membership);
+        if self.groups.registry().left_out(group.id, self.groups.node_id(), membership) {
+            return Err(Status::failed_precondition("address.to: no member of this group"));
         }
         let had = blocking::in_place(|| group.store.emptied());
         if behind(request, had.map_err(|e| Status::internal(e.to_string()))?) {
-            return Err(Status::failed_precondition(
-                "last_log: less than this replica had before it was emptied",
-            ));
+            return Err(Status::failed_precondition("last_log: less than this replica had before it was emptied"));
         }
         Ok(group)
     }
@@ -137,11 +111,7 @@ async fn spare(left: u64, reserve: u64) -> Result<(), Status> {
     if left >= reserve {
         return Ok(());
     }
-    tracing::warn!(
-        left,
-        reserve,
-        "no space for the copy of a shard: give the volume more"
-    );
+    tracing::warn!(left, reserve, "no space for the copy of a shard: give the volume more");
     tokio::time::sleep(SNAPSHOT_WAIT).await;
     Err(Status::resource_exhausted("no space for the snapshot"))
 }
@@ -158,20 +128,12 @@ fn append_request(r: v1::AppendRequest) -> std::io::Result<AppendEntriesRequest<
     Ok(AppendEntriesRequest {
         vote: codec::vote_from_wire(r.vote)?,
         prev_log_id: r.prev.as_ref().map(codec::log_id_from_wire),
-        entries: r
-            .entries
-            .into_iter()
-            .map(codec::entry_from_wire)
-            .collect::<std::io::Result<_>>()?,
+        entries: r.entries.into_iter().map(codec::entry_from_wire).collect::<std::io::Result<_>>()?,
         leader_commit: r.leader_commit.as_ref().map(codec::log_id_from_wire),
     })
 }
 
-fn append_reply(
-    r: openraft::raft::StreamAppendResult<TypeConfig>,
-    full: bool,
-    applied: u64,
-) -> v1::AppendReply {
+fn append_reply(r: openraft::raft::StreamAppendResult<TypeConfig>, full: bool, applied: u64) -> v1::AppendReply {
     use v1::append_reply::Kind;
     let (kind, matched, vote) = match r {
         Ok(matched) => (Kind::Success, matched, None),
@@ -206,8 +168,7 @@ fn vote_reply(r: &openraft::raft::VoteResponse<TypeConfig>) -> v1::VoteReply {
 
 #[tonic::async_trait]
 impl RaftService for RaftTransport {
-    type AppendStream =
-        Pin<Box<dyn futures_util::Stream<Item = Result<v1::AppendReply, Status>> + Send>>;
+    type AppendStream = Pin<Box<dyn futures_util::Stream<Item = Result<v1::AppendReply, Status>> + Send>>;
 
     async fn append(
         &self,
@@ -228,9 +189,7 @@ impl RaftService for RaftTransport {
             move |frame: &v1::AppendRequest| {
                 // Entries may have been under way for long, and a deposed leader may still send.
                 if frame.entries.is_empty()
-                    && frame
-                        .vote
-                        .is_some_and(|v| v.term >= metrics.borrow_watched().current_term)
+                    && frame.vote.is_some_and(|v| v.term >= metrics.borrow_watched().current_term)
                 {
                     sync.note_report(frame.replica_state(), Instant::now());
                 }
@@ -249,10 +208,7 @@ impl RaftService for RaftTransport {
                     .filter(|f| f.address == address && !groups.registry().refused(from))
                     .and_then(|f| append_request(f).ok());
                 if request.is_none() {
-                    tracing::warn!(
-                        from,
-                        "append frame refused: malformed, for another group or of a removed node"
-                    );
+                    tracing::warn!(from, "append frame refused: malformed, for another group or of a removed node");
                 }
                 std::future::ready(Some(request))
             })
@@ -268,37 +224,22 @@ impl RaftService for RaftTransport {
                 group.note_leader();
             }
             let applied = metrics.borrow_watched().last_applied.map_or(0, |l| l.index);
-            r.map(|r| append_reply(r, groups.is_full(), applied))
-                .map_err(stopped)
+            r.map(|r| append_reply(r, groups.is_full(), applied)).map_err(stopped)
         });
         Ok(Response::new(Box::pin(output)))
     }
 
-    async fn vote(
-        &self,
-        request: Request<v1::VoteRequest>,
-    ) -> Result<Response<v1::VoteReply>, Status> {
+    async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {
         let r = request.into_inner();
         let group = self.voter(&r).await?;
-        let reply = group
-            .raft()
-            .vote(vote_request(r).map_err(bad)?)
-            .await
-            .map_err(stopped)?;
+        let reply = group.raft().vote(vote_request(r).map_err(bad)?).await.map_err(stopped)?;
         Ok(Response::new(vote_reply(&reply)))
     }
 
-    async fn pre_vote(
-        &self,
-        request: Request<v1::VoteRequest>,
-    ) -> Result<Response<v1::VoteReply>, Status> {
+    async fn pre_vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {
         let r = request.into_inner();
         let group = self.voter(&r).await?;
-        let reply = group
-            .raft()
-            .pre_vote(vote_request(r).map_err(bad)?)
-            .await
-            .map_err(stopped)?;
+        let reply = group.raft().pre_vote(vote_request(r).map_err(bad)?).await.map_err(stopped)?;
         Ok(Response::new(vote_reply(&reply)))
     }
 
@@ -308,19 +249,11 @@ impl RaftService for RaftTransport {
     ) -> Result<Response<v1::SnapshotReply>, Status> {
         use v1::snapshot_frame::Frame;
         let mut frames = request.into_inner();
-        let Some(v1::SnapshotFrame {
-            frame: Some(Frame::Header(header)),
-        }) = frames.message().await?
-        else {
-            return Err(Status::invalid_argument(
-                "frame: the first must be a header",
-            ));
+        let Some(v1::SnapshotFrame { frame: Some(Frame::Header(header)) }) = frames.message().await? else {
+            return Err(Status::invalid_argument("frame: the first must be a header"));
         };
         if !matches!(header.format, 1 | 2) {
-            return Err(Status::failed_precondition(format!(
-                "header.format: {} is not known",
-                header.format
-            )));
+            return Err(Status::failed_precondition(format!("header.format: {} is not known", header.format)));
         }
         let group = self.group(header.address.as_ref()).await?;
         // The metadata group does not wait for its turn: it is small, and all other groups depend
@@ -332,8 +265,7 @@ impl RaftService for RaftTransport {
             Some(turn.map_err(|_| Status::resource_exhausted("another shard is copied"))?)
         };
         let vote = codec::vote_from_wire(header.vote).map_err(bad)?;
-        let membership =
-            codec::membership_from_wire(header.membership.unwrap_or_default()).map_err(bad)?;
+        let membership = codec::membership_from_wire(header.membership.unwrap_or_default()).map_err(bad)?;
         let meta = SnapshotMeta {
             last_log_id: header.last_applied.as_ref().map(codec::log_id_from_wire),
             last_membership: StoredMembership::new(
@@ -344,8 +276,8 @@ impl RaftService for RaftTransport {
         // Take the Raft handle before staging reads the replica's applied index. If the replica is
         // emptied in between, this instance is retired and installs nothing.
         let raft = group.raft();
-        let mut stage: SnapshotStage = blocking::in_place(|| group.store.stage_snapshot())
-            .map_err(|e| Status::internal(e.to_string()))?;
+        let mut stage: SnapshotStage =
+            blocking::in_place(|| group.store.stage_snapshot()).map_err(|e| Status::internal(e.to_string()))?;
         // Relax the reserve on a nearly full volume, because the snapshot replaces the current data
         // and may be what frees space. New mail must leave a fixed part, or the snapshots of a growing
         // queue would use up the reserve by halves.
@@ -359,29 +291,19 @@ impl RaftService for RaftTransport {
                             .records
                             .into_iter()
                             .map(|r| {
-                                let table = u8::try_from(r.table)
-                                    .map_err(|_| "records.table: out of range".to_owned())?;
-                                Ok(sealane_store::SnapshotRecord {
-                                    table,
-                                    key: r.key,
-                                    value: r.value,
-                                })
+                                let table =
+                                    u8::try_from(r.table).map_err(|_| "records.table: out of range".to_owned())?;
+                                Ok(sealane_store::SnapshotRecord { table, key: r.key, value: r.value })
                             })
                             .collect::<Result<Vec<_>, String>>()?;
-                        stage
-                            .write(&records, batch.crc32c)
-                            .map_err(|e| e.to_string())?;
+                        stage.write(&records, batch.crc32c).map_err(|e| e.to_string())?;
                         Ok::<_, String>(stage)
                     })
                     .await
                     .map_err(|e| Status::internal(e.to_string()))?
                     .map_err(Status::data_loss)?;
                     let left = left(&stage)?;
-                    let reserve = if stage.has_bodies() {
-                        with_mail
-                    } else {
-                        relaxed
-                    };
+                    let reserve = if stage.has_bodies() { with_mail } else { relaxed };
                     spare(left, reserve).await?;
                 }
                 Some(Frame::End(end)) => {
@@ -400,13 +322,8 @@ impl RaftService for RaftTransport {
             meta,
             snapshot: SnapshotData::Incoming(staged),
         };
-        let reply = raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .map_err(stopped)?;
-        Ok(Response::new(v1::SnapshotReply {
-            vote: Some(codec::wire_vote(&reply.vote)),
-        }))
+        let reply = raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        Ok(Response::new(v1::SnapshotReply { vote: Some(codec::wire_vote(&reply.vote)) }))
     }
 
     async fn transfer_leader(
@@ -416,21 +333,10 @@ impl RaftService for RaftTransport {
         let r = request.into_inner();
         let group = self.group(r.address.as_ref()).await?;
         let from = codec::vote_from_wire(r.from).map_err(bad)?;
-        let request = TransferLeaderRequest::new(
-            from,
-            r.to,
-            r.last_log.as_ref().map(codec::log_id_from_wire),
-        );
-        let result = group
-            .raft()
-            .handle_transfer_leader(request)
-            .await
-            .map_err(stopped)?;
+        let request = TransferLeaderRequest::new(from, r.to, r.last_log.as_ref().map(codec::log_id_from_wire));
+        let result = group.raft().handle_transfer_leader(request).await.map_err(stopped)?;
         let vote = group.raft().metrics().borrow_watched().vote;
-        Ok(Response::new(v1::TransferLeaderReply {
-            vote: Some(codec::wire_vote(&vote)),
-            accepted: result.is_ok(),
-        }))
+        Ok(Response::new(v1::TransferLeaderReply { vote: Some(codec::wire_vote(&vote)), accepted: result.is_ok() }))
     }
 }
 
@@ -441,18 +347,10 @@ mod tests {
     #[test]
     fn a_candidate_lacks_what_an_emptied_replica_had() {
         let candidate = |last: Option<(u64, u64)>| v1::VoteRequest {
-            last_log: last.map(|(term, index)| v1::LogId {
-                term,
-                node: 1,
-                index,
-            }),
+            last_log: last.map(|(term, index)| v1::LogId { term, node: 1, index }),
             ..Default::default()
         };
-        let had = Some(LogPosition {
-            term: 3,
-            node: 2,
-            index: 50,
-        });
+        let had = Some(LogPosition { term: 3, node: 2, index: 50 });
         assert!(behind(&candidate(None), had));
         assert!(behind(&candidate(Some((2, 900))), had));
         assert!(!behind(&candidate(Some((4, 10))), had));

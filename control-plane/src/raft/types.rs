@@ -14,12 +14,7 @@ pub(crate) struct Proposal {
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "Proposal({} + {} bytes)",
-            self.header.len(),
-            self.body.len()
-        )
+        write!(f, "Proposal({} + {} bytes)", self.header.len(), self.body.len())
     }
 }
 

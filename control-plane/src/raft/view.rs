@@ -94,33 +94,24 @@ impl Group {
         let index = |l: &Option<LogId>| l.map_or(0, |l| l.index);
         let answered_within = |silence: Duration| -> BTreeSet<u64> {
             let answers = m.heartbeat.iter().flatten();
-            answers
-                .filter(|(_, at)| at.is_some_and(|at| at.elapsed() < silence))
-                .map(|(node, _)| *node)
-                .collect()
+            answers.filter(|(_, at)| at.is_some_and(|at| at.elapsed() < silence)).map(|(node, _)| *node).collect()
         };
         let mut view = GroupView {
             leader: m.current_leader,
             term: m.current_term,
-            leader_contact: self
-                .inner
-                .leader_contact_within(self.election_max * LOST_LEADER_TIMEOUTS),
+            leader_contact: self.inner.leader_contact_within(self.election_max * LOST_LEADER_TIMEOUTS),
             quorum: m.state == ServerState::Leader
                 && (membership.voter_ids().count() == 1
-                    || m.last_quorum_acked
-                        .is_some_and(|at| at.elapsed() < self.election_max)),
+                    || m.last_quorum_acked.is_some_and(|at| at.elapsed() < self.election_max)),
             last_log: m.last_log_index.unwrap_or(0),
             applied: index(&m.last_applied),
-            behind: m
-                .cluster_committed
-                .map(|c| c.index.saturating_sub(index(&m.last_applied))),
+            behind: m.cluster_committed.map(|c| c.index.saturating_sub(index(&m.last_applied))),
             purged: index(&m.purged),
             voters: membership.voter_ids().collect(),
             learners: membership.learner_ids().collect(),
             uniform: membership.get_joint_config().len() <= 1,
             membership: m.membership_config.log_id().as_ref().map(|l| l.index),
-            committed: m.membership_config.log_id().as_ref().map(|l| l.index)
-                <= m.last_applied.map(|l| l.index),
+            committed: m.membership_config.log_id().as_ref().map(|l| l.index) <= m.last_applied.map(|l| l.index),
             matched: m
                 .replication
                 .iter()
@@ -136,11 +127,7 @@ impl Group {
             answering.insert(self.node_id);
             let observed = Observations {
                 due: self.inner.sync.due(),
-                is_new: self
-                    .inner
-                    .sync
-                    .age_of(view.term, tokio::time::Instant::now())
-                    < max_silence,
+                is_new: self.inner.sync.age_of(view.term, tokio::time::Instant::now()) < max_silence,
                 answering,
                 copying: self.inner.retention.snapshot_receivers(),
                 spared: self.spared_members(&view),
@@ -174,11 +161,7 @@ impl Group {
     pub fn members(&self) -> BTreeMap<u64, String> {
         let m = self.inner.raft().metrics();
         let m = m.borrow_watched();
-        m.membership_config
-            .membership()
-            .nodes()
-            .map(|(id, p)| (*id, p.address.clone()))
-            .collect()
+        m.membership_config.membership().nodes().map(|(id, p)| (*id, p.address.clone())).collect()
     }
 
     /// A voter other than this node that answers and holds (nearly) all of the log.
@@ -186,10 +169,7 @@ impl Group {
         let v = self.view();
         v.matched
             .iter()
-            .filter(|(n, _)| {
-                v.successors_of(self.node_id)
-                    .any(|successor| successor == **n)
-            })
+            .filter(|(n, _)| v.successors_of(self.node_id).any(|successor| successor == **n))
             .max_by_key(|(_, at)| **at)
             .map(|(n, _)| *n)
     }
@@ -222,9 +202,7 @@ impl Group {
     fn leads_within(&self, silence: Duration) -> Option<u64> {
         let m = self.inner.raft().metrics();
         let m = m.borrow_watched();
-        let caught_up = m
-            .last_applied
-            .is_some_and(|l| l.leader_id.term == m.current_term);
+        let caught_up = m.last_applied.is_some_and(|l| l.leader_id.term == m.current_term);
         let alone = m.membership_config.membership().voter_ids().count() == 1;
         let fresh = alone || m.last_quorum_acked.is_some_and(|at| at.elapsed() < silence);
         (m.state == ServerState::Leader && caught_up && fresh).then_some(m.current_term)
@@ -257,11 +235,7 @@ mod tests {
 
     #[test]
     fn a_leader_without_a_quorum_still_reports_durable_positions() {
-        let at = |index| LogPosition {
-            term: 3,
-            node: 1,
-            index,
-        };
+        let at = |index| LogPosition { term: 3, node: 1, index };
         let id = |index| Some(codec::log_id(at(index)));
         let mut m = RaftMetrics::<TypeConfig>::new_initial(1);
         m.state = ServerState::Leader;

@@ -4,11 +4,7 @@ use sealane_wire::v1::{self, node_record::State, zone_spread::State as Spread};
 use std::collections::BTreeMap;
 
 fn verdict(state: Spread, description: String, advice: impl Into<String>) -> v1::ZoneSpread {
-    v1::ZoneSpread {
-        state: state.into(),
-        description,
-        advice: advice.into(),
-    }
+    v1::ZoneSpread { state: state.into(), description, advice: advice.into() }
 }
 
 impl Registry {
@@ -29,9 +25,7 @@ impl Registry {
             let text = format!("some active nodes have no zone: {without_zone}");
             return verdict(Spread::Incomplete, text, "give every node a zone");
         }
-        let counts = by_zone
-            .iter()
-            .map(|(zone, nodes)| format!("{} in {zone}", nodes.len()));
+        let counts = by_zone.iter().map(|(zone, nodes)| format!("{} in {zone}", nodes.len()));
         let layout = format!("active nodes: {}", counts.collect::<Vec<_>>().join(", "));
         let zones = self.zones();
         let mut placed = self.placement.values();

@@ -57,26 +57,15 @@ pub(super) fn group(
         term: applied.map_or(0, |last| last.term),
         index: applied.map_or(0, |last| last.index),
     })?;
-    let mut copy = GroupCopy {
-        id,
-        store,
-        tables: &store.reader(),
-        exporter,
-        writer,
-        frame: Vec::new(),
-        frame_bytes: 0,
-        report,
-    };
+    let mut copy =
+        GroupCopy { id, store, tables: &store.reader(), exporter, writer, frame: Vec::new(), frame_bytes: 0, report };
     let mail = match id {
         GroupId::META => SavedMail::default(),
         _ => copy.mail()?,
     };
     let mut tables = Table::ALL;
     tables.sort_unstable();
-    for table in tables
-        .into_iter()
-        .filter(|table| exporter.scope().holds(*table))
-    {
+    for table in tables.into_iter().filter(|table| exporter.scope().holds(*table)) {
         copy.table(table, &mail)?;
     }
     for index in &mail.bodies {
@@ -114,8 +103,7 @@ impl<W: Write> GroupCopy<'_, W> {
         let omitted = name.filter(|_| sealane_backup::keys(&value) == PrivateKeys::Omitted);
         self.report.without_keys.extend(omitted.map(String::from));
         self.frame_bytes += key.len() + value.len();
-        self.frame
-            .push((table.map_or(BODY, |table| table as u8), key, value));
+        self.frame.push((table.map_or(BODY, |table| table as u8), key, value));
         if self.frame_bytes >= FRAME_BYTES {
             self.flush()?;
         }
@@ -174,23 +162,19 @@ impl<W: Write> GroupCopy<'_, W> {
                     .and_then(|id| MessageId::from_slice(id).ok())
                     .is_some_and(|id| key.len() == 16 || mail.has(id) || copy.has_history(id))
                     .then_some(value),
-                Table::Notice => MessageId::from_slice(&key)
-                    .is_ok_and(|id| mail.has(id))
-                    .then_some(value),
+                Table::Notice => MessageId::from_slice(&key).is_ok_and(|id| mail.has(id)).then_some(value),
                 Table::Account => v1::BookAccount::decode(value).ok().map(|mut account| {
                     mail.waiting.correct(&key, &mut account);
                     account.encode_to_vec().into()
                 }),
-                Table::Clock if key.is_empty() => {
-                    v1::ClockRecord::decode(value).ok().map(|mut clock| {
-                        if let Some(books) = &mut clock.books
-                            && let Some(account) = &mut books.account
-                        {
-                            mail.waiting.correct(&books.holder, account);
-                        }
-                        clock.encode_to_vec().into()
-                    })
-                }
+                Table::Clock if key.is_empty() => v1::ClockRecord::decode(value).ok().map(|mut clock| {
+                    if let Some(books) = &mut clock.books
+                        && let Some(account) = &mut books.account
+                    {
+                        mail.waiting.correct(&books.holder, account);
+                    }
+                    clock.encode_to_vec().into()
+                }),
                 _ => Some(value),
             };
             value.map_or(Ok(()), |value| copy.put(Some(table), key, value))

@@ -75,8 +75,7 @@ impl Report {
 
     /// Returns whether changes are lost whose nature is unknown.
     fn may_be_stale(&self) -> bool {
-        let concerns_mail =
-            |(_, table): &(GroupId, Table)| table.handling().backup == InBackup::Always;
+        let concerns_mail = |(_, table): &(GroupId, Table)| table.handling().backup == InBackup::Always;
         self.findings.iter().any(Finding::may_be_stale) || self.unreadable.iter().any(concerns_mail)
     }
 
@@ -86,23 +85,14 @@ impl Report {
         }
         if self.unnamed > 0 {
             let count = self.unnamed;
-            writeln!(
-                f,
-                "lost: queued messages of which no record is left: {count}"
-            )?;
+            writeln!(f, "lost: queued messages of which no record is left: {count}")?;
         }
         for group in &self.absent {
-            writeln!(
-                f,
-                "lost: all of group {group}, because this volume has no replica of it"
-            )?;
+            writeln!(f, "lost: all of group {group}, because this volume has no replica of it")?;
         }
         let none_known = self.lost.is_empty() && self.unnamed == 0 && self.absent.is_empty();
         if none_known && !self.may_be_stale() {
-            writeln!(
-                f,
-                "complete: all queued mail on this volume is in the backup"
-            )?;
+            writeln!(f, "complete: all queued mail on this volume is in the backup")?;
         }
         Ok(())
     }
@@ -124,10 +114,7 @@ impl Report {
             )?;
         }
         for id in &self.in_delivery {
-            writeln!(
-                f,
-                "stale: message {id} was being delivered, and may arrive twice"
-            )?;
+            writeln!(f, "stale: message {id} was being delivered, and may arrive twice")?;
         }
         Ok(())
     }
@@ -136,11 +123,8 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.file.display();
-        let (protection, option) = if self.encrypted {
-            ("encrypted", " --passphrase-file FILE")
-        } else {
-            ("not encrypted", "")
-        };
+        let (protection, option) =
+            if self.encrypted { ("encrypted", " --passphrase-file FILE") } else { ("not encrypted", "") };
         writeln!(
             f,
             "saved: {} messages and {} policy documents in {file}, which is {protection}",
@@ -150,25 +134,16 @@ impl fmt::Display for Report {
             writeln!(f, "damage: {finding}")?;
         }
         for (group, table) in &self.unreadable {
-            writeln!(
-                f,
-                "damage: a part of table {table:?} of group {group} cannot be read"
-            )?;
+            writeln!(f, "damage: a part of table {table:?} of group {group} cannot be read")?;
         }
         for table in &self.left_out {
-            writeln!(
-                f,
-                "damage: table {table:?} of group 0 is left out, because it needs rows that cannot be read"
-            )?;
+            writeln!(f, "damage: table {table:?} of group 0 is left out, because it needs rows that cannot be read")?;
         }
         self.write_losses(f)?;
         self.write_doubts(f)?;
         if !self.without_keys.is_empty() {
             let documents = self.without_keys.join(", ");
-            writeln!(
-                f,
-                "omitted: the private keys of {documents}; --passphrase-file includes them"
-            )?;
+            writeln!(f, "omitted: the private keys of {documents}; --passphrase-file includes them")?;
         }
         if !self.encrypted {
             writeln!(

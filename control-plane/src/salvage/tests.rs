@@ -3,9 +3,7 @@ use super::*;
 use bytes::Bytes;
 use prost::Message;
 use sealane_backup::{Archive, Catalog};
-use sealane_store::{
-    Applied, LogPosition, NodeIdentity, Store, StoredEntry, StoredPayload, WrappingKeys,
-};
+use sealane_store::{Applied, LogPosition, NodeIdentity, Store, StoredEntry, StoredPayload, WrappingKeys};
 use sealane_types::{MessageId, ShardId};
 use sealane_wire::v1::command::Op;
 use std::{
@@ -23,10 +21,7 @@ const WAL: &str = "db/wal/00000000000000000000.log";
 const IN_CHANGE_LIST: usize = 10;
 
 fn options() -> Options {
-    Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    }
+    Options { on_fatal: Arc::new(|_| ()), ..Options::default() }
 }
 
 fn id(n: u8) -> MessageId {
@@ -55,19 +50,10 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path(), options).unwrap();
         store.begin_encryption().unwrap();
-        let identity = NodeIdentity {
-            cluster_id: "id".into(),
-            cluster_name: "name".into(),
-            node_id: 1,
-            shards: 1,
-            replicas: 1,
-        };
+        let identity =
+            NodeIdentity { cluster_id: "id".into(), cluster_name: "name".into(), node_id: 1, shards: 1, replicas: 1 };
         store.set_identity(&identity).unwrap();
-        let mut node = Self {
-            store,
-            dir,
-            last: [0; 2],
-        };
+        let mut node = Self { store, dir, last: [0; 2] };
         let init = v1::InitClusterOp {
             cluster_id: identity.cluster_id,
             cluster_name: identity.cluster_name,
@@ -84,19 +70,11 @@ impl Node {
     fn log(&mut self, group: GroupId, op: Op, body: &str) -> usize {
         self.apply_last(group);
         let offset = fs::read(self.dir.path().join(WAL)).unwrap().len();
-        let command = v1::Command {
-            now_ms: NOW_MS,
-            settled: 0,
-            op: Some(op),
-        };
+        let command = v1::Command { now_ms: NOW_MS, settled: 0, op: Some(op) };
         let last = &mut self.last[group.0 as usize];
         *last += 1;
         let entry = StoredEntry {
-            position: LogPosition {
-                term: 1,
-                node: 1,
-                index: *last,
-            },
+            position: LogPosition { term: 1, node: 1, index: *last },
             payload: StoredPayload::Command {
                 header: command.encode_to_vec().into(),
                 body: Bytes::copy_from_slice(body.as_bytes()),
@@ -114,20 +92,9 @@ impl Node {
         for entry in group.read_entries(last, last + 1, 0).unwrap() {
             let mut tables = group.transaction();
             if let StoredPayload::Command { header, body } = &entry.payload {
-                sealane_state_machine::apply(
-                    &mut tables,
-                    id,
-                    last,
-                    header,
-                    body.len(),
-                    &mut Vec::new(),
-                )
-                .unwrap();
+                sealane_state_machine::apply(&mut tables, id, last, header, body.len(), &mut Vec::new()).unwrap();
             }
-            tables.set_applied(Applied {
-                last: Some(entry.position),
-                ..Applied::default()
-            });
+            tables.set_applied(Applied { last: Some(entry.position), ..Applied::default() });
             tables.commit().unwrap();
         }
     }
@@ -138,10 +105,7 @@ impl Node {
 
     fn enqueue_with(&mut self, n: u8, key: Option<v1::IdempotencyKey>) -> usize {
         let body = content(n);
-        let recipient = v1::Recipient {
-            mailbox: format!("r{n}@b.example"),
-            ..Default::default()
-        };
+        let recipient = v1::Recipient { mailbox: format!("r{n}@b.example"), ..Default::default() };
         let op = v1::EnqueueOp {
             id: id(n).as_bytes().to_vec().into(),
             envelope: Some(v1::Envelope {
@@ -179,10 +143,8 @@ impl Node {
 #[test]
 fn revocations_and_held_destinations_are_saved() {
     let node = Node::start();
-    let rows = [
-        (sealane_state_machine::Table::Hold, &b"b.example"[..]),
-        (sealane_state_machine::Table::Revocation, b""),
-    ];
+    let rows =
+        [(sealane_state_machine::Table::Hold, &b"b.example"[..]), (sealane_state_machine::Table::Revocation, b"")];
     let group = node.store.group(GroupId::META);
     let mut tables = group.transaction();
     for (table, key) in rows {
@@ -238,9 +200,7 @@ impl Volume {
         let dirs = ["", "db", "db/wal"].map(|dir| fs::read_dir(self.0.path().join(dir)));
         let paths = dirs.into_iter().flatten().flatten();
         let paths = paths.map(|entry| entry.unwrap().path());
-        paths
-            .map(|path| (path.clone(), fs::read(path).unwrap_or_default()))
-            .collect()
+        paths.map(|path| (path.clone(), fs::read(path).unwrap_or_default())).collect()
     }
 
     fn flip(&self, file: impl AsRef<Path>, offset: usize) {
@@ -291,9 +251,7 @@ fn lines<'a>(report: &'a str, keyword: &str) -> Vec<&'a str> {
 
 fn lost_content(n: u8) -> String {
     let id = id(n);
-    format!(
-        "lost: message {id} from <s@a.example> to <r{n}@b.example>: its content is damaged or missing"
-    )
+    format!("lost: message {id} from <s@a.example> to <r{n}@b.example>: its content is damaged or missing")
 }
 
 #[test]
@@ -337,10 +295,7 @@ fn a_damaged_body_costs_only_its_message_which_is_named() {
 fn the_idempotency_key_of_a_lost_message_is_left_out() {
     let mut node = Node::start();
     for n in 1..=3 {
-        let key = v1::IdempotencyKey {
-            digest: vec![n; 16].into(),
-            ..Default::default()
-        };
+        let key = v1::IdempotencyKey { digest: vec![n; 16].into(), ..Default::default() };
         node.enqueue_with(n, Some(key));
     }
     let volume = node.kill();
@@ -368,19 +323,14 @@ fn a_message_whose_rows_were_in_a_lost_record_is_rebuilt_from_its_log_entry() {
     let (saved, report) = volume.salvage();
     assert_eq!(saved, [1, 3, 4]);
     assert_eq!(lines(&report, "lost:"), [lost_content(2)]);
-    assert!(
-        report.contains("1 lacks its log entries 2 to 2"),
-        "{report}"
-    );
+    assert!(report.contains("1 lacks its log entries 2 to 2"), "{report}");
     assert_eq!(lines(&report, "stale:").len(), 1, "{report}");
 }
 
 #[test]
 fn an_encrypted_volume_is_salvaged_with_its_key_and_no_other() {
     let with_key = |digit: &str| Options {
-        keys: Some(
-            WrappingKeys::parse(format!("{digit}123456789abcdef").repeat(4).as_bytes()).unwrap(),
-        ),
+        keys: Some(WrappingKeys::parse(format!("{digit}123456789abcdef").repeat(4).as_bytes()).unwrap()),
         ..options()
     };
     let mut node = Node::start_with(with_key("0"));
@@ -428,10 +378,7 @@ fn a_wal_that_ends_before_the_high_water_mark_is_not_called_complete() {
     wal.unwrap().set_len(records[1] as u64).unwrap();
     let (saved, report) = volume.salvage();
     assert_eq!(saved, [1]);
-    assert!(
-        report.contains("1 lacks its log entries 2 to 3"),
-        "{report}"
-    );
+    assert!(report.contains("1 lacks its log entries 2 to 3"), "{report}");
     assert!(lines(&report, "complete:").is_empty(), "{report}");
 }
 

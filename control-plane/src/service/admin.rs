@@ -18,9 +18,7 @@ use sealane_runtime::{blocking, grpc::Peer};
 use sealane_state_machine::queries;
 use sealane_store::Store;
 use sealane_types::{AccessScope, GroupId};
-use sealane_wire::v1::{
-    self, admin_server::Admin as AdminService, command::Op, command_reply::Result as Answer,
-};
+use sealane_wire::v1::{self, admin_server::Admin as AdminService, command::Op, command_reply::Result as Answer};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
@@ -53,12 +51,7 @@ pub(super) fn storage(e: impl std::fmt::Display) -> Status {
 impl AdminRpc {
     /// Returns the status of a group. The size and age of its queue are left out unless `scope` is
     /// all mail.
-    fn group_status(
-        &self,
-        group: &Group,
-        registry: &Registry,
-        scope: &AccessScope,
-    ) -> Result<v1::GroupStatus, Status> {
+    fn group_status(&self, group: &Group, registry: &Registry, scope: &AccessScope) -> Result<v1::GroupStatus, Status> {
         let v = group.view();
         let wanted = registry.placement.get(&group.id()).cloned();
         let held = self.groups.holds(group.id()) || group.id() == GroupId::META;
@@ -104,10 +97,7 @@ impl AdminRpc {
         let fingerprint = self.store.encryption()?.fingerprint;
         let file = self.key_file.as_ref();
         let problem = file.and_then(|file| check_key_file(file, &fingerprint).err());
-        Some((
-            fingerprint,
-            problem.map(|e| e.to_string()).unwrap_or_default(),
-        ))
+        Some((fingerprint, problem.map(|e| e.to_string()).unwrap_or_default()))
     }
 
     /// Returns a group, or an error if it does not exist or this node holds no replica of it.
@@ -115,9 +105,7 @@ impl AdminRpc {
         let group = self.groups.group(id);
         let group = group.ok_or_else(|| Status::not_found(format!("shard {id} does not exist")))?;
         if id != GroupId::META && !self.groups.holds(id) {
-            return Err(Status::unavailable(format!(
-                "this node does not hold shard {id}"
-            )));
+            return Err(Status::unavailable(format!("this node does not hold shard {id}")));
         }
         Ok(group)
     }
@@ -136,10 +124,7 @@ impl AdminService for AdminRpc {
         let caller = Peer::of(request.extensions())?;
         let registry = self.groups.registry();
         let groups = blocking::in_place(|| {
-            self.groups
-                .iter()
-                .map(|g| self.group_status(&g, &registry, caller.scope()))
-                .collect::<Result<_, _>>()
+            self.groups.iter().map(|g| self.group_status(&g, &registry, caller.scope())).collect::<Result<_, _>>()
         })?;
         let (restore, key) = blocking::in_place(|| {
             let meta = self.groups.meta().store().reader();
@@ -172,10 +157,7 @@ impl AdminService for AdminRpc {
         replication_factor::want(self, request).await
     }
 
-    async fn list_nodes(
-        &self,
-        _: Request<v1::ListNodesRequest>,
-    ) -> Result<Response<v1::ListNodesReply>, Status> {
+    async fn list_nodes(&self, _: Request<v1::ListNodesRequest>) -> Result<Response<v1::ListNodesReply>, Status> {
         use v1::node_info::Kind;
         let registry = self.groups.registry();
         let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
@@ -228,10 +210,7 @@ impl AdminService for AdminRpc {
         }))
     }
 
-    async fn list_peers(
-        &self,
-        _: Request<v1::ListPeersRequest>,
-    ) -> Result<Response<v1::ListPeersReply>, Status> {
+    async fn list_peers(&self, _: Request<v1::ListPeersRequest>) -> Result<Response<v1::ListPeersReply>, Status> {
         let peers = self.reachability.refreshed().await;
         Ok(Response::new(v1::ListPeersReply {
             answered_by: self.groups.node_id(),
@@ -248,10 +227,7 @@ impl AdminService for AdminRpc {
         Ok(Response::new(reply))
     }
 
-    async fn list_queue(
-        &self,
-        request: Request<v1::ListQueueRequest>,
-    ) -> Result<Response<v1::ListQueueReply>, Status> {
+    async fn list_queue(&self, request: Request<v1::ListQueueRequest>) -> Result<Response<v1::ListQueueReply>, Status> {
         let view = CallerView::of(&request)?;
         blocking::in_place(|| self.list(request.get_ref(), &view)).map(Response::new)
     }
@@ -269,8 +245,7 @@ impl AdminService for AdminRpc {
         request: Request<v1::SummarizeQueueRequest>,
     ) -> Result<Response<v1::SummarizeQueueReply>, Status> {
         let view = CallerView::of(&request)?;
-        self.summarize(request.into_inner(), &view)
-            .map(Response::new)
+        self.summarize(request.into_inner(), &view).map(Response::new)
     }
 
     async fn change_messages(
@@ -314,13 +289,7 @@ impl AdminService for AdminRpc {
         }
         if r.action() == Asked::Replace && !r.force {
             let cluster = OtherNodes::of(&extensions)?;
-            Box::pin(replacement::check(
-                &cluster,
-                &self.groups.registry(),
-                &r.node,
-                &r.with,
-            ))
-            .await?;
+            Box::pin(replacement::check(&cluster, &self.groups.registry(), &r.node, &r.with)).await?;
         }
         let action = match r.action() {
             Asked::Add => Decided::Add,
@@ -330,12 +299,7 @@ impl AdminService for AdminRpc {
                 return Err(Status::invalid_argument("action: ADD, REMOVE or REPLACE"));
             }
         };
-        let op = Op::ChangeNode(v1::ChangeNodeOp {
-            action: action.into(),
-            node: r.node,
-            with: r.with,
-            actor,
-        });
+        let op = Op::ChangeNode(v1::ChangeNodeOp { action: action.into(), node: r.node, with: r.with, actor });
         let committed = self.proposer.propose(GroupId::META, op).await?;
         // Wait until the change is applied locally, so that the caller's next request to this node
         // sees it.
@@ -348,18 +312,12 @@ impl AdminService for AdminRpc {
         self.groups.refresh_registry();
         match committed.reply.result {
             Some(Answer::Node(n)) => Ok(Response::new(v1::ChangeNodeReply { node_id: n.node_id })),
-            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!(
-                "{}: {}",
-                r.field, r.reason
-            ))),
+            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
 
-    async fn list_audit(
-        &self,
-        request: Request<v1::ListAuditRequest>,
-    ) -> Result<Response<v1::ListAuditReply>, Status> {
+    async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Result<Response<v1::ListAuditReply>, Status> {
         let r = request.into_inner();
         let group = self.held(GroupId(r.group))?;
         let found = blocking::in_place(|| queries::audit(&group.store().reader(), r.after));
@@ -371,9 +329,7 @@ impl AdminService for AdminRpc {
             action: record.action,
             detail: shown(record.detail),
         });
-        Ok(Response::new(v1::ListAuditReply {
-            entries: entries.collect(),
-        }))
+        Ok(Response::new(v1::ListAuditReply { entries: entries.collect() }))
     }
 }
 

@@ -63,28 +63,14 @@ pub(super) fn refusal(r: &v1::Refused) -> Status {
 }
 
 impl BackupRpc {
-    pub(crate) fn new(
-        groups: Arc<Groups>,
-        proposer: Proposer,
-        cluster_name: String,
-        closing: Arc<AtomicBool>,
-    ) -> Self {
-        Self {
-            groups,
-            proposer,
-            cluster_name,
-            exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
-            closing,
-        }
+    pub(crate) fn new(groups: Arc<Groups>, proposer: Proposer, cluster_name: String, closing: Arc<AtomicBool>) -> Self {
+        Self { groups, proposer, cluster_name, exports: Arc::new(Semaphore::new(MAX_EXPORTS)), closing }
     }
 
     /// Validates a group number from a request, and returns this node's handle to that group.
     pub(super) fn local(&self, group: u32) -> Result<Option<Group>, Status> {
         if group > self.groups.shards() {
-            return Err(Status::invalid_argument(format!(
-                "group: there are 0 to {}",
-                self.groups.shards()
-            )));
+            return Err(Status::invalid_argument(format!("group: there are 0 to {}", self.groups.shards())));
         }
         Ok(self.groups.group(GroupId(group)))
     }
@@ -114,11 +100,7 @@ impl BackupRpc {
 
     /// Commits an audit record to group 0.
     async fn audit(&self, actor: String, action: &str, detail: String) -> Result<(), Status> {
-        let op = Op::Audit(v1::AuditOp {
-            actor,
-            action: action.to_owned(),
-            detail,
-        });
+        let op = Op::Audit(v1::AuditOp { actor, action: action.to_owned(), detail });
         let committed = self.proposer.propose(GroupId::META, op).await?;
         match committed.reply.result {
             Some(Answer::Audited(_)) => Ok(()),
@@ -128,17 +110,11 @@ impl BackupRpc {
 
     /// Sends a group's state to `tx`. Blocks until everything is sent, or the client has
     /// disconnected or timed out.
-    fn send(
-        &self,
-        group: &Group,
-        scope: Scope<'_>,
-        tx: &mpsc::Sender<Result<v1::ExportFrame, Status>>,
-    ) {
+    fn send(&self, group: &Group, scope: Scope<'_>, tx: &mpsc::Sender<Result<v1::ExportFrame, Status>>) {
         let runtime = Handle::current();
         let put = |item| {
             let sent = runtime.block_on(timeout(SEND_TIMEOUT, tx.send(item)));
-            sent.map_err(|_| ExportError::TooSlow)?
-                .map_err(|_| ExportError::ReaderGone)
+            sent.map_err(|_| ExportError::TooSlow)?.map_err(|_| ExportError::ReaderGone)
         };
         let meta = self.groups.meta().store().reader();
         let exporter = match Exporter::new(scope, &meta) {
@@ -152,10 +128,7 @@ impl BackupRpc {
             let (table, value) = (Table::from_number(record.table), record.value.clone());
             record.value = exporter.convert(table, &record.key, value, read_body);
         };
-        let left_out: Vec<Table> = Table::ALL
-            .into_iter()
-            .filter(|t| !scope.holds(*t))
-            .collect();
+        let left_out: Vec<Table> = Table::ALL.into_iter().filter(|t| !scope.holds(*t)).collect();
         let done = group.store().export_without(&left_out, convert, |part| {
             let frame = match part {
                 Export::Start(applied) => Frame::Start(v1::ExportStart {
@@ -195,10 +168,7 @@ enum ExportError {
 /// Builds a redirect to `leader`, with its address if this node knows it.
 pub(super) fn elsewhere(group: Option<&Group>, leader: Option<u64>) -> v1::AskElsewhere {
     let address = |group: &Group| group.members().get(&leader?).cloned();
-    v1::AskElsewhere {
-        leader: leader.unwrap_or(0),
-        address: group.and_then(address).unwrap_or_default(),
-    }
+    v1::AskElsewhere { leader: leader.unwrap_or(0), address: group.and_then(address).unwrap_or_default() }
 }
 
 /// Returns the group's leader as far as this node knows, unless that is this node.
@@ -211,16 +181,9 @@ impl BackupService for BackupRpc {
     type ExportStream = Out<v1::ExportFrame>;
     type RestoreShardStream = Out<v1::RestoreReply>;
 
-    async fn export(
-        &self,
-        request: Request<v1::ExportRequest>,
-    ) -> Result<Response<Self::ExportStream>, Status> {
+    async fn export(&self, request: Request<v1::ExportRequest>) -> Result<Response<Self::ExportStream>, Status> {
         let actor = actor(&request);
-        let v1::ExportRequest {
-            group: number,
-            seal,
-            all_records,
-        } = request.into_inner();
+        let v1::ExportRequest { group: number, seal, all_records } = request.into_inner();
         let sealed = all_records || !seal.is_empty();
         let seal = BackupCipher::from_bytes(&seal);
         if sealed && seal.is_none() {
@@ -239,12 +202,12 @@ impl BackupService for BackupRpc {
             return redirect(Some(&group), other_leader(&self.groups, &group));
         }
         restore::check_finished(&self.groups.meta(), "a backup would be incomplete")?;
-        let permit: OwnedSemaphorePermit =
-            self.exports.clone().try_acquire_owned().map_err(|_| {
-                Status::unavailable(format!("{MAX_EXPORTS} exports run on this node"))
-            })?;
-        self.audit(actor, "backup.export", format!("group {number}"))
-            .await?;
+        let permit: OwnedSemaphorePermit = self
+            .exports
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| Status::unavailable(format!("{MAX_EXPORTS} exports run on this node")))?;
+        self.audit(actor, "backup.export", format!("group {number}")).await?;
         match timeout(EXPORT_START_TIMEOUT, group.confirm_leading()).await {
             Ok(Ok(())) => {}
             Ok(Err(ProposeError::NotLeader { leader })) => return redirect(Some(&group), leader),
@@ -272,8 +235,7 @@ impl BackupService for BackupRpc {
     ) -> Result<Response<v1::RestoreClusterReply>, Status> {
         let actor = actor(&request);
         let r = request.into_inner();
-        sealane_policy::check_size([], &r.documents, &[])
-            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        sealane_policy::check_size([], &r.documents, &[]).map_err(|e| Status::invalid_argument(e.to_string()))?;
         for (n, document) in r.documents.iter().enumerate() {
             sealane_policy::Document::check(document)
                 .map_err(|e| Status::invalid_argument(format!("documents[{n}]: {e}")))?;
@@ -300,9 +262,7 @@ impl BackupService for BackupRpc {
         });
         let committed = self.proposer.propose(GroupId::META, op).await?;
         match committed.reply.result {
-            Some(Answer::Restore(record)) => Ok(Response::new(v1::RestoreClusterReply {
-                record: Some(*record),
-            })),
+            Some(Answer::Restore(record)) => Ok(Response::new(v1::RestoreClusterReply { record: Some(*record) })),
             Some(Answer::Refused(r)) => Err(refusal(&r)),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }

@@ -52,10 +52,7 @@ impl ClusterRpc {
         }
         let mut client = cluster_client(&old.address, &self.proposer.identity).ok()?;
         let asked = client.identify(v1::IdentifyRequest::default());
-        let who = tokio::time::timeout(LIVENESS_TIMEOUT, asked)
-            .await
-            .ok()?
-            .ok()?;
+        let who = tokio::time::timeout(LIVENESS_TIMEOUT, asked).await.ok()?.ok()?;
         let who = who.into_inner();
         let is_old = who.member && who.node_id == old.id && who.cluster_id == groups.cluster_id();
         is_old.then_some(old.id)
@@ -68,20 +65,14 @@ fn durable(groups: &Groups, node: u64) -> Vec<v1::DurableLog> {
     let of = |g: Group| {
         let all = [g.witnessed(), g.store().read_witnessed().ok()];
         let known = all.iter().flatten().filter_map(|of| of.get(&node));
-        Some(v1::DurableLog {
-            group: g.id().0,
-            last: Some(codec::wire_position(known.max()?)),
-        })
+        Some(v1::DurableLog { group: g.id().0, last: Some(codec::wire_position(known.max()?)) })
     };
     groups.iter().filter_map(of).collect()
 }
 
 #[tonic::async_trait]
 impl ClusterService for ClusterRpc {
-    async fn join(
-        &self,
-        request: Request<v1::JoinRequest>,
-    ) -> Result<Response<v1::JoinReply>, Status> {
+    async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
         let r = request.into_inner();
         if r.incarnation.len() != 16 {
             return Err(Status::invalid_argument("incarnation: needs 16 bytes"));
@@ -109,17 +100,14 @@ impl ClusterService for ClusterRpc {
                 shards: n.shards,
                 replicas: n.replicas,
             })),
-            Some(v1::command_reply::Result::Refused(r)) => Err(Status::failed_precondition(
-                format!("{}: {}", r.field, r.reason),
-            )),
+            Some(v1::command_reply::Result::Refused(r)) => {
+                Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason)))
+            }
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
 
-    async fn identify(
-        &self,
-        request: Request<v1::IdentifyRequest>,
-    ) -> Result<Response<v1::IdentifyReply>, Status> {
+    async fn identify(&self, request: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyReply>, Status> {
         let groups = &self.proposer.groups;
         let asked = request.into_inner();
         if ClusterIncarnation::of(groups.cluster_id()).supersedes(&asked.cluster_id) {
@@ -146,11 +134,7 @@ impl ClusterService for ClusterRpc {
             node_id: groups.node_id(),
             member: true,
             removed: ours && groups.registry().refused(asked.node_id),
-            durable: if ours {
-                durable(groups, asked.node_id)
-            } else {
-                Vec::new()
-            },
+            durable: if ours { durable(groups, asked.node_id) } else { Vec::new() },
             now_ms: sealane_runtime::world::now_ms(),
             clock: Some(groups.clock().state()),
             links: self.reachability.links(groups.node_id()),
@@ -158,18 +142,13 @@ impl ClusterService for ClusterRpc {
         }))
     }
 
-    async fn forward(
-        &self,
-        request: Request<v1::ForwardRequest>,
-    ) -> Result<Response<v1::ForwardReply>, Status> {
+    async fn forward(&self, request: Request<v1::ForwardRequest>) -> Result<Response<v1::ForwardReply>, Status> {
         let r = request.into_inner();
         let groups = &self.proposer.groups;
         if r.cluster_id != groups.cluster_id() {
             return Err(Status::permission_denied("cluster_id: another cluster"));
         }
-        let group = groups
-            .group(GroupId(r.group))
-            .ok_or_else(|| Status::invalid_argument("group: unknown"))?;
+        let group = groups.group(GroupId(r.group)).ok_or_else(|| Status::invalid_argument("group: unknown"))?;
         // Decode only to validate, and drop the result at once. A policy is slow to decode and
         // takes much memory.
         blocking::in_place(|| v1::Command::decode(r.command.clone()))
@@ -182,10 +161,9 @@ impl ClusterService for ClusterRpc {
                 log_index: c.index,
                 not_leader: false,
             })),
-            Err(ProposeError::NotLeader { .. }) => Ok(Response::new(v1::ForwardReply {
-                not_leader: true,
-                ..Default::default()
-            })),
+            Err(ProposeError::NotLeader { .. }) => {
+                Ok(Response::new(v1::ForwardReply { not_leader: true, ..Default::default() }))
+            }
             Err(e @ ProposeError::Older(..)) => Err(Status::failed_precondition(e.to_string())),
             Err(e) => Err(Status::unavailable(e.to_string())),
         }
@@ -208,10 +186,7 @@ mod tests {
 
     #[test]
     fn the_refusal_of_an_empty_command_carries_the_cluster_version() {
-        assert_eq!(
-            version_in(&no_command()),
-            sealane_state_machine::cluster_version::CLUSTER_VERSION
-        );
+        assert_eq!(version_in(&no_command()), sealane_state_machine::cluster_version::CLUSTER_VERSION);
         let of_version_1 = Status::invalid_argument("command.op: missing");
         assert_eq!(version_in(&of_version_1), 1);
     }

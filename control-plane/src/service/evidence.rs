@@ -9,9 +9,7 @@ use crate::{
     raft::{Group, Groups},
 };
 use bytes::Bytes;
-use sealane_evidence::{
-    PublicKey, SigningKey, checkpoint::Head, field, note, record, statement, witness::Witness,
-};
+use sealane_evidence::{PublicKey, SigningKey, checkpoint::Head, field, note, record, statement, witness::Witness};
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::{
     ReadTables, TableError,
@@ -20,9 +18,7 @@ use sealane_state_machine::{
     history, letters, queries,
 };
 use sealane_types::{ClusterIncarnation, GroupId, MessageId};
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, evidence_server::Evidence,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, evidence_server::Evidence};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
@@ -55,9 +51,7 @@ fn unreadable(e: TableError) -> Status {
 /// incomplete ones.
 pub(crate) fn check_complete(group: &impl ReadTables) -> Result<(), Status> {
     match restore::awaits_rows(group).map_err(unreadable)? {
-        true => Err(Status::unavailable(
-            "the records of a backup are being restored",
-        )),
+        true => Err(Status::unavailable("the records of a backup are being restored")),
         false => Ok(()),
     }
 }
@@ -92,21 +86,14 @@ impl EvidenceRpc {
             Some(rows) if incarnation.is_first() => rows.trace_log,
             _ => incarnation.trace_log(&self.cluster_name),
         };
-        Ok(v1::MakeTraceKeyOp {
-            name,
-            seed: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()),
-            ..Default::default()
-        })
+        Ok(v1::MakeTraceKeyOp { name, seed: Bytes::copy_from_slice(&rand::random::<[u8; 32]>()), ..Default::default() })
     }
 
     /// Replaces the active key with a new one. The command names the key to replace, so a repeated
     /// proposal rotates only once.
     async fn rotate(&self, actor: String) -> Result<v1::RotateTraceKeyReply, Status> {
         check_complete(&self.groups.meta().store().reader())?;
-        let new = v1::MakeTraceKeyOp {
-            actor,
-            ..self.new_key()?
-        };
+        let new = v1::MakeTraceKeyOp { actor, ..self.new_key()? };
         let mut before = self.newest()?;
         for _ in 0..MAX_ROTATION_ATTEMPTS {
             let key = before.as_ref().and_then(public);
@@ -127,9 +114,7 @@ impl EvidenceRpc {
                 _ => return Err(Status::internal("unexpected answer of the state machine")),
             }
         }
-        Err(Status::aborted(
-            "others replace the key at the same time: see sealane trace keys",
-        ))
+        Err(Status::aborted("others replace the key at the same time: see sealane trace keys"))
     }
 
     async fn make_key(&self) -> Result<v1::TraceKeyRecord, Status> {
@@ -181,25 +166,14 @@ impl EvidenceRpc {
         let id_text = id.to_string();
         let now = self.groups.clock().confirmed_ms()? / 1000;
         let (server, gaps) = (&self.cluster_name, self.groups.clock().gaps());
-        let jumps = restore::caveats(&meta, gaps.jumps())
-            .map_err(unreadable)?
-            .clock_jumps;
+        let jumps = restore::caveats(&meta, gaps.jumps()).map_err(unreadable)?.clock_jumps;
         let mut stated = m.clone();
         if !request.decryption {
             stated.hide_decryption();
         }
         let earlier_keys = earlier_keys(&meta, &entry).map_err(unreadable)?;
-        let delivery = |field: &str| {
-            statement::delivery(
-                &id_text,
-                server,
-                field,
-                recipient,
-                &stated,
-                &jumps,
-                &earlier_keys,
-            )
-        };
+        let delivery =
+            |field: &str| statement::delivery(&id_text, server, field, recipient, &stated, &jumps, &earlier_keys);
         if !view.is_complete() {
             // The record names every recipient, and the field has hashes of the content.
             if let Some(key) = signer::newest(&meta).map_err(unreadable)? {
@@ -208,12 +182,7 @@ impl EvidenceRpc {
                 reply.key = key.public().line();
                 if request.page {
                     // Outcomes and receipts have such hashes too.
-                    let contents = sealane_proof::Contents {
-                        statement: &text,
-                        outcomes: &[],
-                        receipts: &[],
-                        now,
-                    };
+                    let contents = sealane_proof::Contents { statement: &text, outcomes: &[], receipts: &[], now };
                     reply.page = sealane_proof::write(&contents, &key);
                 }
             }
@@ -251,17 +220,11 @@ impl EvidenceRpc {
 
 /// Returns the keys that may have signed a copy of a message, apart from the newest: that of its acceptance,
 /// and the next ones.
-fn earlier_keys(
-    meta: &impl ReadTables,
-    entry: &v1::EntryRecord,
-) -> Result<Vec<PublicKey>, TableError> {
+fn earlier_keys(meta: &impl ReadTables, entry: &v1::EntryRecord) -> Result<Vec<PublicKey>, TableError> {
     let number = entry.relay_trace.as_ref().map(|trace| trace.key);
     let mut keys = evidence::keys(meta)?;
     keys.pop();
-    let since = keys
-        .iter()
-        .filter_map(public)
-        .skip_while(|key| Some(key.number()) != number);
+    let since = keys.iter().filter_map(public).skip_while(|key| Some(key.number()) != number);
     Ok(since.take(MAX_EARLIER_KEYS).collect())
 }
 
@@ -274,10 +237,7 @@ fn trace(
 ) -> Result<Option<(String, String)>, TableError> {
     let number = entry.relay_trace.as_ref().map(|trace| trace.key);
     let with_public = |stored| Some((public(&stored)?, stored));
-    let mut keys = evidence::keys(meta)?
-        .into_iter()
-        .rev()
-        .filter_map(with_public);
+    let mut keys = evidence::keys(meta)?.into_iter().rev().filter_map(with_public);
     let Some((public, stored)) = keys.find(|(key, _)| Some(key.number()) == number) else {
         return Ok(None);
     };
@@ -288,8 +248,7 @@ fn trace(
             Some((record, field.unwrap_or_default()))
         }
         // The key came from a backup, which has stored what it signed.
-        Err(_) => field::restored(&public, id, entry)
-            .map(|field| (record::restored(id, entry, envelope), field)),
+        Err(_) => field::restored(&public, id, entry).map(|field| (record::restored(id, entry, envelope), field)),
     })
 }
 
@@ -315,19 +274,12 @@ fn prove(
         }
     };
     let bytes = |path: Vec<[u8; 32]>| path.iter().map(|h| Bytes::copy_from_slice(h)).collect();
-    Ok(Some(v1::TraceProof {
-        to_log: bytes(files::inclusion(meta, index, size)?),
-        checkpoint,
-        ..proof
-    }))
+    Ok(Some(v1::TraceProof { to_log: bytes(files::inclusion(meta, index, size)?), checkpoint, ..proof }))
 }
 
 #[tonic::async_trait]
 impl Evidence for EvidenceRpc {
-    async fn signing_key(
-        &self,
-        _: Request<v1::SigningKeyRequest>,
-    ) -> Result<Response<v1::TraceKeyRecord>, Status> {
+    async fn signing_key(&self, _: Request<v1::SigningKeyRequest>) -> Result<Response<v1::TraceKeyRecord>, Status> {
         let key = match self.newest()? {
             Some(key) => key,
             None => self.make_key().await?,
@@ -345,10 +297,7 @@ impl Evidence for EvidenceRpc {
         })
         .map_err(unreadable)?;
         let keys = keys.iter().filter_map(public);
-        Ok(Response::new(v1::ListTraceKeysReply {
-            keys: keys.map(|key| key.line()).collect(),
-            cosigners,
-        }))
+        Ok(Response::new(v1::ListTraceKeysReply { keys: keys.map(|key| key.line()).collect(), cosigners }))
     }
 
     async fn rotate_trace_key(
@@ -367,8 +316,7 @@ impl Evidence for EvidenceRpc {
         let view = CallerView::of(&request)?;
         let request = request.into_inner();
         if request.decryption && view.scope.is_limited() {
-            let why =
-                "decryption: only a role without limits may learn what became of encrypted content";
+            let why = "decryption: only a role without limits may learn what became of encrypted content";
             return Err(Status::permission_denied(why));
         }
         let id = request.id.parse::<MessageId>();

@@ -45,11 +45,7 @@ impl HistoryRpc {
             let applied_index = group.view().applied;
             let buckets = traffic::buckets(&group.store().reader())
                 .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
-            groups.extend(buckets.map(|buckets| v1::GroupTraffic {
-                group: group.id().0,
-                applied_index,
-                buckets,
-            }));
+            groups.extend(buckets.map(|buckets| v1::GroupTraffic { group: group.id().0, applied_index, buckets }));
         }
         let now_ms = self.groups.clock().wall_ms();
         Ok(v1::GetTrafficReply { groups, now_ms })
@@ -95,8 +91,7 @@ impl HistoryRpc {
             reply.shards.push(shard.0);
             let meta = self.groups.meta().store().reader();
             for m in &mut found {
-                letters::add_to_history(&meta, m, self.groups.clock().wall_ms())
-                    .map_err(storage)?;
+                letters::add_to_history(&meta, m, self.groups.clock().wall_ms()).map_err(storage)?;
             }
             let found: Vec<_> = found.into_iter().filter_map(|m| view.history(m)).collect();
             reply.more |= more && !(found.is_empty() && view.scope.is_limited());
@@ -109,12 +104,9 @@ impl HistoryRpc {
                     let end = self.groups.clock().gaps().expiry(&queued.record);
                     // A caller with limits sees a part of the recipients, and learns nothing of the others.
                     let visible = view.queued(queued);
-                    let ends = visible.iter().flat_map(|queued| {
-                        queued
-                            .recipients
-                            .iter()
-                            .map(|r| queued.record.steered_expiry(r, end))
-                    });
+                    let ends = visible
+                        .iter()
+                        .flat_map(|queued| queued.recipients.iter().map(|r| queued.record.steered_expiry(r, end)));
                     m.expires_at_ms = ends.fold(end, u64::max);
                 }
                 bytes += prost::Message::encoded_len(&m);
@@ -133,10 +125,7 @@ impl HistoryRpc {
 
 #[tonic::async_trait]
 impl HistoryService for HistoryRpc {
-    async fn get_traffic(
-        &self,
-        _: Request<v1::GetTrafficRequest>,
-    ) -> Result<Response<v1::GetTrafficReply>, Status> {
+    async fn get_traffic(&self, _: Request<v1::GetTrafficRequest>) -> Result<Response<v1::GetTrafficReply>, Status> {
         blocking::in_place(|| self.traffic()).map(Response::new)
     }
 
@@ -149,10 +138,7 @@ impl HistoryService for HistoryRpc {
         let id = match (r.id.as_str(), r.message_id.as_str()) {
             ("", "") => return Err(Status::invalid_argument("id: give it, or message_id")),
             ("", _) => None,
-            (id, _) => Some(
-                id.parse::<MessageId>()
-                    .map_err(|e| Status::invalid_argument(format!("id: {e}")))?,
-            ),
+            (id, _) => Some(id.parse::<MessageId>().map_err(|e| Status::invalid_argument(format!("id: {e}")))?),
         };
         blocking::in_place(|| self.find(id, &r.message_id, &view)).map(Response::new)
     }
@@ -163,7 +149,6 @@ impl HistoryService for HistoryRpc {
     ) -> Result<Response<v1::TlsHistoryReply>, Status> {
         let (history, r) = (self.clone(), request.into_inner());
         let read = blocking::run(move || history.deliveries(&r)).await;
-        read.map_err(|e| Status::internal(e.to_string()))?
-            .map(Response::new)
+        read.map_err(|e| Status::internal(e.to_string()))?.map(Response::new)
     }
 }

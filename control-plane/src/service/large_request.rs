@@ -93,17 +93,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_request_is_for_one_method_only() {
-        let mut service = LargeRequestRouter {
-            method: "/s/Apply",
-            long: Named("long"),
-            usual: Named("usual"),
-        };
-        for (path, expected) in [
-            ("/s/Apply", "long"),
-            ("/s/Watch", "usual"),
-            ("/s/Apply/", "usual"),
-            ("/s/apply", "usual"),
-        ] {
+        let mut service = LargeRequestRouter { method: "/s/Apply", long: Named("long"), usual: Named("usual") };
+        for (path, expected) in
+            [("/s/Apply", "long"), ("/s/Watch", "usual"), ("/s/Apply/", "usual"), ("/s/apply", "usual")]
+        {
             let request = Request::builder().uri(path).body(()).unwrap();
             assert_eq!(service.call(request).await, Ok(expected), "{path}");
         }

@@ -18,8 +18,8 @@ use crate::{
 };
 use readers::{role, sets, shown};
 use sealane_policy::{
-    audit_summary, check_unique_api_keys, compare, complete_address_secrets, describe,
-    document_key, keep_api_keys, keep_passwords, lists_api_keys,
+    audit_summary, check_unique_api_keys, compare, complete_address_secrets, describe, document_key, keep_api_keys,
+    keep_passwords, lists_api_keys,
 };
 use sealane_runtime::{
     blocking,
@@ -28,9 +28,7 @@ use sealane_runtime::{
 };
 use sealane_state_machine::policy::STALE_CHECK;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, command_reply::Result as Answer, policy_server::Policy as PolicyService,
-};
+use sealane_wire::v1::{self, command_reply::Result as Answer, policy_server::Policy as PolicyService};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -56,10 +54,7 @@ pub(crate) struct PolicyRpc {
 impl PolicyService for PolicyRpc {
     type WatchStream = readers::Sets;
 
-    async fn watch(
-        &self,
-        request: Request<v1::PolicyWatchRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<v1::PolicyWatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (reader, version) = (role(&request), relay_version(&request));
         let r = request.into_inner();
         let stream = sets(&self.view, &r, reader, version);
@@ -72,27 +67,18 @@ impl PolicyService for PolicyRpc {
         Ok(Response::new(Box::pin(stream)))
     }
 
-    async fn get(
-        &self,
-        request: Request<v1::PolicyGetRequest>,
-    ) -> Result<Response<v1::PolicySet>, Status> {
+    async fn get(&self, request: Request<v1::PolicyGetRequest>) -> Result<Response<v1::PolicySet>, Status> {
         let policy = self.view.current().wire();
         Ok(Response::new(shown(policy, role(&request))))
     }
 
-    async fn apply(
-        &self,
-        request: Request<v1::PolicyApplyRequest>,
-    ) -> Result<Response<v1::PolicyApplyReply>, Status> {
+    async fn apply(&self, request: Request<v1::PolicyApplyRequest>) -> Result<Response<v1::PolicyApplyReply>, Status> {
         let actor = actor(&request);
         let reply = self.change(request.into_inner(), actor, "").await?;
         Ok(Response::new(reply))
     }
 
-    async fn get_owners(
-        &self,
-        _: Request<v1::PolicyOwnersRequest>,
-    ) -> Result<Response<v1::PolicyOwners>, Status> {
+    async fn get_owners(&self, _: Request<v1::PolicyOwnersRequest>) -> Result<Response<v1::PolicyOwners>, Status> {
         self.current_owners().map(Response::new)
     }
 
@@ -104,10 +90,7 @@ impl PolicyService for PolicyRpc {
         Ok(Response::new(v1::PolicySetOwnersReply { revision }))
     }
 
-    async fn confirm(
-        &self,
-        request: Request<v1::PolicyConfirmation>,
-    ) -> Result<Response<v1::PolicyConfirmed>, Status> {
+    async fn confirm(&self, request: Request<v1::PolicyConfirmation>) -> Result<Response<v1::PolicyConfirmed>, Status> {
         let r = request.into_inner();
         self.view.watchers.confirm(&r.watcher, r.revision);
         Ok(Response::new(v1::PolicyConfirmed {}))
@@ -178,17 +161,13 @@ impl PolicyRpc {
             let current = view.borrow_and_update().clone();
             let revision = current.parsed.revision();
             // The stored documents that the request replaces.
-            let old: Vec<v1::Document> = current
-                .documents()
-                .filter(|d| named.contains(&document_key(d)))
-                .collect();
+            let old: Vec<v1::Document> = current.documents().filter(|d| named.contains(&document_key(d))).collect();
             blocking::in_place(|| check(&r.documents, &old))?;
             let mut documents = r.documents.clone();
             if keeps_api_keys {
                 keep_api_keys(&mut documents, &old);
             }
-            let kept = keep_passwords(&mut documents, &old)
-                .map_err(|e| Status::invalid_argument(e.to_string()))?;
+            let kept = keep_passwords(&mut documents, &old).map_err(|e| Status::invalid_argument(e.to_string()))?;
             let kept = complete_address_secrets(&mut documents, &old, rand::random) || kept;
             let (documents, keys_kept) = dkim_keys::complete(documents, old.clone()).await?;
             let has_api_keys = documents.iter().any(lists_api_keys);
@@ -200,13 +179,9 @@ impl PolicyRpc {
             self.check_owners(&actor, &documents, &old, &r.remove)?;
             blocking::in_place(|| self.check_relays(&documents, &old))?;
             let mut warnings = blocking::in_place(|| self.warnings(&current, &documents, &old))?;
-            warnings.extend(blocking::in_place(|| {
-                dropped_keys(&current, &documents, &old, &r.remove)
-            }));
+            warnings.extend(blocking::in_place(|| dropped_keys(&current, &documents, &old, &r.remove)));
             let is_rollback = !reason.is_empty();
-            match blocking::in_place(|| {
-                expectations::check(&current, &documents, &r.remove, is_rollback)
-            }) {
+            match blocking::in_place(|| expectations::check(&current, &documents, &r.remove, is_rollback)) {
                 Ok(failing) => warnings.extend(failing),
                 Err(refusal) => {
                     // The change before this one may have removed the case, and not be loaded yet.
@@ -248,8 +223,7 @@ impl PolicyRpc {
                         let reply = with_changes(*p, changes, revision);
                         return Ok(v1::PolicyApplyReply { warnings, ..reply });
                     }
-                    Some(Answer::Refused(why))
-                        if (why.revision_conflict && ours) || why.field == STALE_CHECK => {}
+                    Some(Answer::Refused(why)) if (why.revision_conflict && ours) || why.field == STALE_CHECK => {}
                     Some(Answer::Refused(why)) => return Err(refusal(&why)),
                     _ => return Err(Status::internal("unexpected answer of the state machine")),
                 }
@@ -281,10 +255,7 @@ fn dropped_keys(
 ) -> Vec<String> {
     let named: BTreeSet<String> = documents.iter().map(document_key).collect();
     let removed: BTreeSet<&String> = remove.iter().filter(|key| !named.contains(*key)).collect();
-    let leaving: Vec<_> = removed
-        .iter()
-        .filter_map(|key| current.document(key))
-        .collect();
+    let leaving: Vec<_> = removed.iter().filter_map(|key| current.document(key)).collect();
     let others = current.documents().filter(|d| {
         let key = document_key(d);
         !named.contains(&key) && !removed.contains(&key)
@@ -311,11 +282,7 @@ fn check_api_keys(
 
 fn refusal(why: &v1::Refused) -> Status {
     let text = format!("{}: {}", why.field, why.reason);
-    if why.revision_conflict {
-        Status::aborted(text)
-    } else {
-        Status::invalid_argument(text)
-    }
+    if why.revision_conflict { Status::aborted(text) } else { Status::invalid_argument(text) }
 }
 
 /// Describes the differences between `documents` and the `old` documents that they replace.
@@ -332,19 +299,11 @@ fn updates(documents: &[v1::Document], old: &[v1::Document]) -> v1::PolicyApplyR
 
 /// Adds `changes` to the state machine's reply, provided that the commit directly followed revision
 /// `of`, against which they were computed.
-fn with_changes(
-    committed: v1::PolicyApplyReply,
-    changes: v1::PolicyApplyReply,
-    of: u64,
-) -> v1::PolicyApplyReply {
+fn with_changes(committed: v1::PolicyApplyReply, changes: v1::PolicyApplyReply, of: u64) -> v1::PolicyApplyReply {
     if committed.revision != of + 1 {
         return committed;
     }
-    v1::PolicyApplyReply {
-        changes: changes.changes,
-        more_updated: changes.more_updated,
-        ..committed
-    }
+    v1::PolicyApplyReply { changes: changes.changes, more_updated: changes.more_updated, ..committed }
 }
 
 /// Computes the reply of a dry run: what `apply` would change.
@@ -356,10 +315,7 @@ fn preview(current: &PolicyRevision, r: &v1::PolicyApplyRequest) -> v1::PolicyAp
         named.contains(&key) || r.remove.contains(&key)
     };
     let old: Vec<v1::Document> = current.documents().filter(touched).collect();
-    v1::PolicyApplyReply {
-        revision: current.parsed.revision(),
-        ..compare(&old, &r.documents)
-    }
+    v1::PolicyApplyReply { revision: current.parsed.revision(), ..compare(&old, &r.documents) }
 }
 
 #[cfg(test)]
@@ -372,19 +328,12 @@ mod tests {
         let destination = |connections| v1::Document {
             kind: Some(Kind::Destination(v1::DestinationDocument {
                 name: "*".into(),
-                limits: Some(v1::Limits {
-                    connections,
-                    messages_per_connection: 1,
-                    ..Default::default()
-                }),
+                limits: Some(v1::Limits { connections, messages_per_connection: 1, ..Default::default() }),
                 ..Default::default()
             })),
         };
         let list_changes = |revision, of| {
-            let committed = v1::PolicyApplyReply {
-                revision,
-                ..Default::default()
-            };
+            let committed = v1::PolicyApplyReply { revision, ..Default::default() };
             let changes = updates(&[destination(2)], &[destination(1)]);
             with_changes(committed, changes, of).changes.len()
         };

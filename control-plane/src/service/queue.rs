@@ -58,10 +58,7 @@ impl QueueService for QueueRpc {
         request: Request<Streaming<v1::SubmitRequest>>,
     ) -> Result<Response<Self::SubmitStream>, Status> {
         let (relay, version) = (relay_name(&request)?, relay_version(&request));
-        let replies = self
-            .submit
-            .clone()
-            .serve(relay, version, request.into_inner());
+        let replies = self.submit.clone().serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(replies))))
     }
 
@@ -70,17 +67,11 @@ impl QueueService for QueueRpc {
         request: Request<Streaming<v1::DeliverRequest>>,
     ) -> Result<Response<Self::DeliverStream>, Status> {
         let (relay, version) = (relay_name(&request)?, relay_version(&request));
-        let events = self
-            .deliver
-            .clone()
-            .serve(relay, version, request.into_inner());
+        let events = self.deliver.clone().serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(events))))
     }
 
-    async fn deal_shares(
-        &self,
-        request: Request<v1::ShareRequest>,
-    ) -> Result<Response<v1::ShareReply>, Status> {
+    async fn deal_shares(&self, request: Request<v1::ShareRequest>) -> Result<Response<v1::ShareReply>, Status> {
         let reply = self.coordinator.answer(request.into_inner()).await;
         reply.map(Response::new)
     }
@@ -92,10 +83,7 @@ impl QueueService for QueueRpc {
         let relay = relay_name(&request)?;
         let r = request.into_inner();
         let id = message_id("id", &r.id).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let group = self
-            .groups
-            .group(id.shard().group())
-            .ok_or_else(|| Status::not_found("id: unknown shard"))?;
+        let group = self.groups.group(id.shard().group()).ok_or_else(|| Status::not_found("id: unknown shard"))?;
         let (rx, _) = blocking::produce(2, move |out| {
             if let Err(refused) = body::send(&group, id, r.epoch, &relay, out) {
                 let _ = out.send(Err(refused));

@@ -16,8 +16,7 @@ use sealane_runtime::blocking;
 use sealane_state_machine::history::events;
 use sealane_types::{GroupId, classifier::Bounce};
 use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason,
-    suppression_op::Change,
+    self, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason, suppression_op::Change,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -72,10 +71,9 @@ impl Feeder {
             let is_led = |g: &Group| g.id() != GroupId::META && g.leads().is_some();
             let led: Vec<Group> = self.groups.iter().filter(is_led).collect();
             for shard in led {
-                let own = progress.entry(shard.id()).or_insert_with(|| Progress {
-                    position: 0,
-                    committed_at: Instant::now(),
-                });
+                let own = progress
+                    .entry(shard.id())
+                    .or_insert_with(|| Progress { position: 0, committed_at: Instant::now() });
                 let turn = timeout(TURN_TIMEOUT, Box::pin(self.turn(&shard, own))).await;
                 if let Err(e) = turn.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                     tracing::warn!(group = %shard.id(), error = %format!("{e:#}"), "bounces and complaints are not in the suppression lists yet");
@@ -123,9 +121,7 @@ impl Feeder {
         let position = blocking::in_place(|| {
             let tables = shard.store().reader();
             let range = events::range(&tables)?;
-            range
-                .map(|_| events::position_at(&tables, since_ms))
-                .transpose()
+            range.map(|_| events::position_at(&tables, since_ms)).transpose()
         })?;
         match position {
             Some(_) => move_consumer(shard, position).await,
@@ -144,10 +140,7 @@ impl Feeder {
         }
         for batch in fed.chunks(v1::Suppression::MAX_BATCH) {
             let op = Op::Suppression(v1::SuppressionOp {
-                change: Some(Change::Feed(v1::SuppressionFeed {
-                    shard: shard.id().0,
-                    entries: batch.to_vec(),
-                })),
+                change: Some(Change::Feed(v1::SuppressionFeed { shard: shard.id().0, entries: batch.to_vec() })),
                 actor: String::new(),
             });
             let committed = self.proposer.propose(GroupId::META, op).await?;
@@ -157,10 +150,7 @@ impl Feeder {
             if done.dropped > 0 {
                 let dropped = &self.metrics.suppressions_dropped;
                 dropped.inc_by(u64::from(done.dropped));
-                tracing::error!(
-                    addresses = done.dropped,
-                    "a suppression list is full: remove old entries from it"
-                );
+                tracing::error!(addresses = done.dropped, "a suppression list is full: remove old entries from it");
             }
         }
         if page.missed > 0 {
@@ -203,23 +193,16 @@ fn entries(event: &v1::Event, policy: &PolicySnapshot) -> Vec<v1::FedSuppression
         (Kind::Bounced, Some(reply)) => {
             let code = (reply.code != 0).then(|| reply.code.to_string());
             let code = code.unwrap_or_default();
-            (
-                Reason::Bounce,
-                format!("{code} {} {}", reply.enhanced, reply.text),
-            )
+            (Reason::Bounce, format!("{code} {} {}", reply.enhanced, reply.text))
         }
         _ => return Vec::new(),
     };
     let numbered = (0..).zip(&event.recipients);
-    let meant = numbered.filter(|(_, address)| {
-        reason == Reason::Complaint || event.bounce_of(address) == Bounce::Suppress
-    });
+    let meant =
+        numbered.filter(|(_, address)| reason == Reason::Complaint || event.bounce_of(address) == Bounce::Suppress);
     let entry = |(recipient, address): (u32, &String)| {
         Some(v1::FedSuppression {
-            position: Some(v1::FeedPosition {
-                sequence: event.sequence,
-                recipient,
-            }),
+            position: Some(v1::FeedPosition { sequence: event.sequence, recipient }),
             entry: Some(v1::Suppression {
                 submitter: submitter.to_owned(),
                 address: canonical(address)?,
@@ -241,17 +224,9 @@ mod tests {
     fn bounce(enhanced: &str, text: &str) -> v1::Event {
         v1::Event {
             kind: Kind::Bounced.into(),
-            mail: Some(v1::EventMail {
-                submitter: "shop".into(),
-                ..Default::default()
-            }),
+            mail: Some(v1::EventMail { submitter: "shop".into(), ..Default::default() }),
             recipients: vec!["Ann@b.example".into(), "bob@b.example".into()],
-            reply: Some(v1::Reply {
-                code: 550,
-                enhanced: enhanced.into(),
-                text: text.into(),
-                ..Default::default()
-            }),
+            reply: Some(v1::Reply { code: 550, enhanced: enhanced.into(), text: text.into(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -270,8 +245,7 @@ mod tests {
         let documents = sealane_policy::parse_with_passwords(yaml, "t").unwrap().0;
         let all = entries(event, &PolicySnapshot::new(1, documents).unwrap());
         let all = all.into_iter().filter_map(|fed| fed.entry);
-        all.map(|e| format!("{} {} {}", e.address, e.reason().name(), e.detail))
-            .collect()
+        all.map(|e| format!("{} {} {}", e.address, e.reason().name(), e.detail)).collect()
     }
 
     #[test]
@@ -314,12 +288,8 @@ mod tests {
 
     #[test]
     fn a_complaint_lists_its_recipient() {
-        let complaint = v1::Event {
-            kind: Kind::Complained.into(),
-            reason: "abuse".into(),
-            reply: None,
-            ..bounce("", "")
-        };
+        let complaint =
+            v1::Event { kind: Kind::Complained.into(), reason: "abuse".into(), reply: None, ..bounce("", "") };
         assert_eq!(listed(&complaint)[0], "ann@b.example complaint abuse");
     }
 
@@ -327,12 +297,7 @@ mod tests {
     fn no_other_event_lists_anybody() {
         let changes: [fn(&mut v1::Event); 7] = [
             |e| e.reply = at_rcpt("5.7.1", "User unknown").reply,
-            |e| {
-                e.reply
-                    .as_mut()
-                    .unwrap()
-                    .set_origin(v1::reply::Origin::Relay)
-            },
+            |e| e.reply.as_mut().unwrap().set_origin(v1::reply::Origin::Relay),
             |e| e.mail.as_mut().unwrap().submitter = "bank".into(),
             |e| e.expired = true,
             |e| e.copies = true,

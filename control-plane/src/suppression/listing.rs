@@ -38,19 +38,13 @@ impl Listing {
         }
         let after = match request.page_token.as_str() {
             "" => Default::default(),
-            token => parse_token(token)
-                .ok_or_else(|| FieldError::new("page_token", "is not from a previous page"))?,
+            token => parse_token(token).ok_or_else(|| FieldError::new("page_token", "is not from a previous page"))?,
         };
         let limit = match request.limit {
             0 => DEFAULT_LIMIT,
             limit => MAX_LIMIT.min(limit as usize),
         };
-        Ok(Self {
-            request,
-            address,
-            limit,
-            after,
-        })
+        Ok(Self { request, address, limit, after })
     }
 
     /// Returns the page, from the lists that are in `scope`.
@@ -95,9 +89,7 @@ impl Listing {
     ) -> Result<Vec<v1::Suppression>, TableError> {
         match self.address.as_deref() {
             None => suppressions::entries(tables, submitter, after, SCAN_ENTRIES),
-            Some(address) if address > after => {
-                suppressions::entry(tables, submitter, address).map(Vec::from_iter)
-            }
+            Some(address) if address > after => suppressions::entry(tables, submitter, address).map(Vec::from_iter),
             Some(_) => Ok(Vec::new()),
         }
     }
@@ -151,8 +143,7 @@ mod tests {
             ..Default::default()
         };
         let (mut tables, header) = (MemoryTables::default(), command.encode_to_vec());
-        sealane_state_machine::apply(&mut tables, GroupId::META, 1, &header, 0, &mut Vec::new())
-            .unwrap();
+        sealane_state_machine::apply(&mut tables, GroupId::META, 1, &header, 0, &mut Vec::new()).unwrap();
         tables
     }
 
@@ -175,10 +166,7 @@ mod tests {
 
     #[test]
     fn pages_cover_every_entry_once_and_the_last_has_no_token() {
-        assert_eq!(
-            pages(&AccessScope::UNLIMITED, |r| r.limit = 2),
-            "bank:a bank:b|bank:c shop:a|shop:b shop:c"
-        );
+        assert_eq!(pages(&AccessScope::UNLIMITED, |r| r.limit = 2), "bank:a bank:b|bank:c shop:a|shop:b shop:c");
     }
 
     #[test]
@@ -190,10 +178,7 @@ mod tests {
         assert_eq!(of_c, "bank:c|shop:c");
         let complaints = pages(&all, |r| r.push_reasons(Reason::Complaint));
         assert_eq!(complaints, "bank:b shop:b");
-        assert_eq!(
-            pages(&all, |r| (r.since_ms, r.until_ms) = (2, 3)),
-            complaints
-        );
+        assert_eq!(pages(&all, |r| (r.since_ms, r.until_ms) = (2, 3)), complaints);
     }
 
     #[test]

@@ -63,9 +63,7 @@ pub(crate) fn event(
         event.late = true;
         event.reply.clone_from(&failure.reply);
         if let Some(reply) = &mut event.reply {
-            policy
-                .destinations()
-                .classify_late_bounce(&sealane_wire::domain_of(recipient), reply);
+            policy.destinations().classify_late_bounce(&sealane_wire::domain_of(recipient), reply);
         }
     } else if COMPLAINTS.contains(&report.feedback_type.as_str()) {
         // Providers often redact the address (RFC 6590), and there is only one that it can be.
@@ -105,10 +103,7 @@ mod tests {
     use super::*;
 
     fn message(recipients: &[&str], state: State) -> v1::MessageHistory {
-        let recipient = |mailbox: &&str| v1::Recipient {
-            mailbox: (*mailbox).to_owned(),
-            ..Default::default()
-        };
+        let recipient = |mailbox: &&str| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() };
         v1::MessageHistory {
             envelope: Some(v1::Envelope {
                 recipients: recipients.iter().map(recipient).collect(),
@@ -134,19 +129,13 @@ mod tests {
     fn dsn(address: &str) -> v1::Feedback {
         v1::Feedback {
             record_hash: vec![7; 32].into(),
-            failures: vec![v1::FailedRecipient {
-                address: address.into(),
-                reply: Some(v1::Reply::default()),
-            }],
+            failures: vec![v1::FailedRecipient { address: address.into(), reply: Some(v1::Reply::default()) }],
             ..Default::default()
         }
     }
 
     fn feedback(feedback_type: &str) -> v1::Feedback {
-        v1::Feedback {
-            feedback_type: feedback_type.into(),
-            ..dsn("redacted@b.example")
-        }
+        v1::Feedback { feedback_type: feedback_type.into(), ..dsn("redacted@b.example") }
     }
 
     fn event(report: &v1::Feedback, message: &v1::MessageHistory) -> Result<v1::Event, Unproven> {
@@ -172,10 +161,7 @@ mod tests {
     #[test]
     fn the_id_alone_proves_nothing() {
         let mut delivered = message(&["ann@b.example"], State::Delivered);
-        let with_hash = |hash: Vec<u8>| v1::Feedback {
-            record_hash: hash.into(),
-            ..feedback("abuse")
-        };
+        let with_hash = |hash: Vec<u8>| v1::Feedback { record_hash: hash.into(), ..feedback("abuse") };
         for hash in [vec![], vec![7; 31], vec![8; 32]] {
             assert!(is_ignored(&with_hash(hash), &delivered));
         }
@@ -190,10 +176,8 @@ mod tests {
         let mut two = message(&["ann@b.example", "eve@b.example"], State::Delivered);
         assert!(is_ignored(&dsn("ann@b.example"), &two));
         assert!(is_ignored(&feedback("abuse"), &two));
-        two.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery {
-            copies: vec![1],
-            ..Default::default()
-        }));
+        two.envelope.as_mut().unwrap().flow =
+            Some(Box::new(v1::FlowDelivery { copies: vec![1], ..Default::default() }));
         assert!(event(&dsn("ann@b.example"), &two).is_ok());
         assert!(is_ignored(&dsn("eve@b.example"), &two));
     }

@@ -38,10 +38,7 @@ impl Plan {
     /// Reads the volume of the node `name`, and changes no file.
     pub(super) fn read(volume: &Path, options: Options, name: &str) -> anyhow::Result<Self> {
         let (view, identity) = Salvage::open_intact(volume, options)?;
-        let (registry, me) = (
-            Registry::read(&view.group(GroupId::META))?,
-            identity.node_id,
-        );
+        let (registry, me) = (Registry::read(&view.group(GroupId::META))?, identity.node_id);
         belongs_to(name, me, &registry)?;
         (registry.nodes.get(&me)).context("this node never finished joining: use another one")?;
         ensure!(
@@ -71,11 +68,6 @@ impl Plan {
         }
         let nodes = registry.nodes.values();
         let others = nodes.filter(|node| node.id != me && !registry.refused(node.id));
-        Ok(Self {
-            identity,
-            others: others.cloned().collect(),
-            replicas,
-            missing,
-        })
+        Ok(Self { identity, others: others.cloned().collect(), replicas, missing })
     }
 }

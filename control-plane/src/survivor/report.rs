@@ -20,10 +20,7 @@ impl fmt::Display for Plan {
                 _ => writeln!(f)?,
             }
             if !replica.is_voter {
-                writeln!(
-                    f,
-                    "stale: this node did not vote in group {group}, so its replica may be far behind"
-                )?;
+                writeln!(f, "stale: this node did not vote in group {group}, so its replica may be far behind")?;
             }
         }
         for shard in &self.missing {
@@ -60,11 +57,7 @@ pub(super) fn audit_detail(plan: &Plan, new: &NodeIdentity, request: &Request) -
 }
 
 /// Writes the lines that follow a successful change.
-pub(super) fn write_done(
-    mut out: impl io::Write,
-    new: &NodeIdentity,
-    request: &Request,
-) -> io::Result<()> {
+pub(super) fn write_done(mut out: impl io::Write, new: &NodeIdentity, request: &Request) -> io::Result<()> {
     let id = &new.cluster_id;
     let log = ClusterIncarnation::of(id).trace_log(&new.cluster_name);
     writeln!(

@@ -28,11 +28,7 @@ pub(super) struct Request {
 }
 
 /// Begins the new incarnation, and returns the node's identity in it once that is durable.
-pub(super) fn rewrite(
-    store: &Store,
-    plan: &Plan,
-    request: &Request,
-) -> anyhow::Result<NodeIdentity> {
+pub(super) fn rewrite(store: &Store, plan: &Plan, request: &Request) -> anyhow::Result<NodeIdentity> {
     store.begin_succession()?;
     let old = &plan.identity;
     let meta = store.group(GroupId::META);
@@ -50,11 +46,7 @@ pub(super) fn rewrite(
     }
 
     let successor = ClusterIncarnation::of(&old.cluster_id).successor(request.now_ms);
-    let identity = NodeIdentity {
-        cluster_id: successor.to_string(),
-        replicas: 1,
-        ..old.clone()
-    };
+    let identity = NodeIdentity { cluster_id: successor.to_string(), replicas: 1, ..old.clone() };
     let mut registry = Registry::read(&meta)?;
     let records = registry.cluster.zip(registry.nodes.remove(&old.node_id));
     let (mut cluster, mut survivor) = records.context("group 0 does not know this node")?;
@@ -98,8 +90,7 @@ fn hold_all(shard: &GroupStore, reason: &str) -> anyhow::Result<()> {
 /// Returns a position at least half a step beyond the end of every log.
 fn start_of_logs(plan: &Plan) -> LogPosition {
     let ends = plan.replicas.iter().map(|replica| replica.last);
-    let beyond =
-        |used: Option<u64>, step: u64| (used.unwrap_or(0) + step / 2).next_multiple_of(step);
+    let beyond = |used: Option<u64>, step: u64| (used.unwrap_or(0) + step / 2).next_multiple_of(step);
     LogPosition {
         term: beyond(ends.clone().map(|end| end.term).max(), TERM_STEP),
         node: plan.identity.node_id,
@@ -109,13 +100,7 @@ fn start_of_logs(plan: &Plan) -> LogPosition {
 
 fn sole_voter(node: &v1::NodeRecord) -> v1::Membership {
     v1::Membership {
-        configs: vec![v1::VoterSet {
-            voters: vec![node.id],
-        }],
-        members: vec![v1::Member {
-            id: node.id,
-            address: node.address.clone(),
-            name: node.name.clone(),
-        }],
+        configs: vec![v1::VoterSet { voters: vec![node.id] }],
+        members: vec![v1::Member { id: node.id, address: node.address.clone(), name: node.name.clone() }],
     }
 }

@@ -22,10 +22,7 @@ const BODY: &[u8] = b"the content of a message";
 const WAL: &str = "db/wal/00000000000000000000.log";
 
 fn options() -> Options {
-    Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    }
+    Options { on_fatal: Arc::new(|_| ()), ..Options::default() }
 }
 
 fn id() -> MessageId {
@@ -33,12 +30,7 @@ fn id() -> MessageId {
 }
 
 fn encode(op: Op) -> Vec<u8> {
-    v1::Command {
-        now_ms: 1000,
-        op: Some(op),
-        ..Default::default()
-    }
-    .encode_to_vec()
+    v1::Command { now_ms: 1000, op: Some(op), ..Default::default() }.encode_to_vec()
 }
 
 /// Appends and syncs an entry, and does not apply it.
@@ -46,15 +38,8 @@ fn append(store: &Store, group: GroupId, op: Op, body: &'static [u8]) {
     let group = store.group(group);
     let index = group.log_state().unwrap().last.map_or(1, |p| p.index + 1);
     let entry = StoredEntry {
-        position: LogPosition {
-            term: 1,
-            node: 1,
-            index,
-        },
-        payload: StoredPayload::Command {
-            header: encode(op).into(),
-            body: Bytes::from_static(body),
-        },
+        position: LogPosition { term: 1, node: 1, index },
+        payload: StoredPayload::Command { header: encode(op).into(), body: Bytes::from_static(body) },
     };
     let (tx, rx) = mpsc::channel();
     let synced = Box::new(move |result| tx.send(result).unwrap());
@@ -70,21 +55,13 @@ impl Volume {
     fn with(more: Vec<Op>) -> Self {
         let volume = Self(tempfile::tempdir().unwrap());
         let store = volume.open();
-        let identity = NodeIdentity {
-            cluster_id: "c".into(),
-            cluster_name: "mail".into(),
-            node_id: 1,
-            shards: 2,
-            replicas: 3,
-        };
+        let identity =
+            NodeIdentity { cluster_id: "c".into(), cluster_name: "mail".into(), node_id: 1, shards: 2, replicas: 3 };
         store.set_identity(&identity).unwrap();
         let enqueue = v1::EnqueueOp {
             id: id().as_bytes().to_vec().into(),
             envelope: Some(v1::Envelope {
-                recipients: vec![v1::Recipient {
-                    mailbox: "r@b.example".into(),
-                    ..Default::default()
-                }],
+                recipients: vec![v1::Recipient { mailbox: "r@b.example".into(), ..Default::default() }],
                 ..Default::default()
             }),
             size: BODY.len() as u64,
@@ -98,11 +75,7 @@ impl Volume {
             cluster_name: identity.cluster_name,
             shards: identity.shards,
             replicas: identity.replicas,
-            first: Some(v1::NodeRecord {
-                id: 1,
-                name: "n1".into(),
-                ..Default::default()
-            }),
+            first: Some(v1::NodeRecord { id: 1, name: "n1".into(), ..Default::default() }),
         });
         let join = Op::AllocateNode(v1::AllocateNodeOp {
             name: "n2".into(),
@@ -201,10 +174,7 @@ fn after_an_interruption_the_node_refuses_to_start_until_the_command_has_run_aga
     let trail = queries::audit(&store.group(META).reader(), 0).unwrap();
     let actions: Vec<_> = trail.iter().map(|(_, r)| r.action.as_str()).collect();
     assert_eq!(actions, ["init", "join", "cluster.force-new"]);
-    assert_eq!(
-        trail[2].1.detail,
-        "node 1 continues c as c~2.5, removed nodes [2], lost shards [2]"
-    );
+    assert_eq!(trail[2].1.detail, "node 1 continues c as c~2.5, removed nodes [2], lost shards [2]");
 }
 
 #[test]
@@ -215,9 +185,7 @@ fn a_damaged_or_superseded_volume_is_refused_but_a_torn_tail_is_not() {
         let refusal = volume.plan().unwrap_err().to_string();
         assert!(refusal.contains(expected), "{refusal}");
     };
-    refuses("damaged", |v| {
-        fs::write(v.0.path().join("DAMAGED"), "").unwrap()
-    });
+    refuses("damaged", |v| fs::write(v.0.path().join("DAMAGED"), "").unwrap());
     refuses("SUPERSEDED", |v| v.open().mark_superseded("c~2.1").unwrap());
     refuses("damaged", |v| v.change_wal(|bytes| damage_body(bytes)));
     // A start would not notice this, because it reads no body from RocksDB.
@@ -233,10 +201,7 @@ fn a_damaged_or_superseded_volume_is_refused_but_a_torn_tail_is_not() {
 
     let volume = Volume::with(Vec::new());
     volume.change_wal(|bytes| bytes.extend([7; 100]));
-    assert_eq!(
-        queries::count(&volume.force(None).group(SHARD).reader()).unwrap(),
-        1
-    );
+    assert_eq!(queries::count(&volume.force(None).group(SHARD).reader()).unwrap(), 1);
 }
 
 fn damage_body(file: &mut [u8]) {
@@ -258,25 +223,14 @@ fn batch(batch: u64) -> Op {
 #[test]
 fn the_old_trace_log_ends_at_its_last_cosigned_checkpoint() {
     const OLD: &str = "mail/trace";
-    let key = Op::MakeTraceKey(v1::MakeTraceKeyOp {
-        name: OLD.into(),
-        seed: vec![1; 32].into(),
-        ..Default::default()
-    });
+    let key = Op::MakeTraceKey(v1::MakeTraceKeyOp { name: OLD.into(), seed: vec![1; 32].into(), ..Default::default() });
     let publish = || Op::PublishCheckpoint(v1::PublishCheckpointOp { origin: OLD.into() });
     let cosigned = Op::Cosign(v1::CosignOp {
         size: 1,
         signature: cosign("", &SigningKey::cosigner("n2", &[2; 32]).unwrap(), 1),
         ..Default::default()
     });
-    let volume = Volume::with(vec![
-        key,
-        batch(1),
-        publish(),
-        cosigned,
-        batch(2),
-        publish(),
-    ]);
+    let volume = Volume::with(vec![key, batch(1), publish(), cosigned, batch(2), publish()]);
     let store = volume.force(None);
     let meta = store.group(META).reader();
     for (size, name) in [(1, OLD), (2, "mail/trace/2.5")] {
@@ -290,20 +244,10 @@ fn the_old_trace_log_ends_at_its_last_cosigned_checkpoint() {
 fn group_0_does_not_skip_the_next_bounces_and_batches_of_a_shard_that_is_behind() {
     let bounce = |sequence, address: &str| {
         let fed = v1::FedSuppression {
-            position: Some(v1::FeedPosition {
-                sequence,
-                recipient: 0,
-            }),
-            entry: Some(v1::Suppression {
-                submitter: "app".into(),
-                address: address.into(),
-                ..Default::default()
-            }),
+            position: Some(v1::FeedPosition { sequence, recipient: 0 }),
+            entry: Some(v1::Suppression { submitter: "app".into(), address: address.into(), ..Default::default() }),
         };
-        let feed = v1::SuppressionFeed {
-            shard: MISSING_SHARD,
-            entries: vec![fed],
-        };
+        let feed = v1::SuppressionFeed { shard: MISSING_SHARD, entries: vec![fed] };
         Op::Suppression(v1::SuppressionOp {
             change: Some(v1::suppression_op::Change::Feed(feed)),
             ..Default::default()

@@ -50,11 +50,7 @@ struct Activity {
 
 impl Activity {
     fn new(now: Instant) -> Self {
-        Self {
-            last_index: None,
-            grown_at: now,
-            visited_at: now,
-        }
+        Self { last_index: None, grown_at: now, visited_at: now }
     }
 
     /// Returns whether to visit the group now, and if so records that visit.
@@ -95,10 +91,7 @@ pub(crate) async fn run(
         }
         if Instant::now() >= next_sweep {
             next_sweep = Instant::now() + SWEEP_INTERVAL;
-            for group in groups
-                .iter()
-                .filter(|g| g.is_leader() && g.id() != GroupId::META)
-            {
+            for group in groups.iter().filter(|g| g.is_leader() && g.id() != GroupId::META) {
                 let mut op = cut_offs(
                     |age_ms| groups.clock().cut_off_ms(age_ms),
                     &history,
@@ -152,10 +145,7 @@ async fn forget_certified(groups: &Groups, trace: &TraceConfig) {
         return;
     }
     let op = Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms });
-    if tokio::time::timeout(SWEEP_TIMEOUT, forget(meta.clone(), op))
-        .await
-        .is_err()
-    {
+    if tokio::time::timeout(SWEEP_TIMEOUT, forget(meta.clone(), op)).await.is_err() {
         tracing::debug!("old certified deliveries not forgotten yet, will retry");
     }
 }
@@ -219,10 +209,7 @@ mod tests {
 
     #[test]
     fn the_shards_share_what_is_remembered_and_a_full_volume_remembers_little() {
-        let history = HistoryConfig {
-            messages: 80_000,
-            ..HistoryConfig::default()
-        };
+        let history = HistoryConfig { messages: 80_000, ..HistoryConfig::default() };
         let week = 7 * 24 * 3_600_000;
         let cut_off = |age_ms| u64::saturating_sub(week + 5, age_ms);
         for (full, messages) in [(false, 10_000), (true, 1_000)] {
@@ -231,10 +218,8 @@ mod tests {
             assert_eq!(op.trace_before_ms, 0, "as the history");
         }
         for (retention, before) in [(2 * week, 1), (week, 5)] {
-            let trace = TraceConfig {
-                retention: Some(ConfigSpan(Duration::from_millis(retention))),
-                ..TraceConfig::default()
-            };
+            let trace =
+                TraceConfig { retention: Some(ConfigSpan(Duration::from_millis(retention))), ..TraceConfig::default() };
             let op = cut_offs(cut_off, &history, &trace, 8, true);
             assert_eq!(op.trace_before_ms, before);
         }

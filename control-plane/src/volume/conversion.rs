@@ -75,15 +75,11 @@ async fn convert(volume: &Volume, mut conversion: Conversion, rate: u64) -> anyh
     loop {
         let room = blocking::in_place(|| volume.room())?;
         let outcome;
-        (outcome, conversion) =
-            blocking::run(move || (conversion.finish(room), conversion)).await?;
+        (outcome, conversion) = blocking::run(move || (conversion.finish(room), conversion)).await?;
         let Some(cause) = obstacle(outcome) else {
             return Ok(());
         };
-        tracing::warn!(
-            cause,
-            "the unconverted copies are not erased yet, will retry"
-        );
+        tracing::warn!(cause, "the unconverted copies are not erased yet, will retry");
         sleep(RETRY_INTERVAL).await;
     }
 }

@@ -41,10 +41,7 @@ impl Space {
         // is not used for new mail.
         let reserve = reserve.max(ballast.saturating_add(ballast / 4));
         let left = if ballast == 0 { LEFT } else { ballast / 2 };
-        Self {
-            reserve,
-            left: left.min(reserve / 4),
-        }
+        Self { reserve, left: left.min(reserve / 4) }
     }
 
     /// Returns the free space at which a full node accepts new mail again.
@@ -55,11 +52,7 @@ impl Space {
     /// Returns whether the volume is too full for new mail, with hysteresis on the previous answer
     /// `was`. A deleted ballast must fit again first, because the next start may need it.
     fn is_full(self, was: bool, free: u64, missing_ballast: u64) -> bool {
-        free < if was {
-            self.enough().saturating_add(missing_ballast)
-        } else {
-            self.reserve
-        }
+        free < if was { self.enough().saturating_add(missing_ballast) } else { self.reserve }
     }
 
     /// Returns the bytes of new mail that fit before the node refuses any. A deleted ballast will be
@@ -106,12 +99,7 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
                 true => FreeSpace::Exhausted,
             });
             if full != was {
-                tracing::warn!(
-                    free,
-                    reserve = space.reserve,
-                    full,
-                    "free space on the volume crossed the reserve"
-                );
+                tracing::warn!(free, reserve = space.reserve, full, "free space on the volume crossed the reserve");
                 metrics.disk_full(full);
             }
             // Delete the ballast only after the volume is marked as full, so that new mail cannot
@@ -180,10 +168,7 @@ fn tidy_once(store: &Store, space: Space, full: bool, reclaim: bool) -> Result<(
 mod tests {
     use super::*;
 
-    const SPACE: Space = Space {
-        reserve: 400,
-        left: 100,
-    };
+    const SPACE: Space = Space { reserve: 400, left: 100 };
 
     #[test]
     fn a_full_volume_accepts_mail_again_only_a_quarter_above_the_reserve() {
@@ -207,11 +192,7 @@ mod tests {
     fn what_the_database_takes_for_a_while_never_makes_the_volume_full() {
         assert_eq!(SPACE.room(false, 499), 0);
         assert_eq!(SPACE.room(false, 700), 200);
-        assert_eq!(
-            SPACE.room(true, 399),
-            299,
-            "there is no mail to keep it for"
-        );
+        assert_eq!(SPACE.room(true, 399), 299, "there is no mail to keep it for");
         assert_eq!(SPACE.room(true, 99), 0);
     }
 

@@ -77,14 +77,10 @@ fn applied_index(group: &Group) -> u64 {
 
 /// Erases what has been deleted so far, and returns whether that includes its log entries.
 async fn round(volume: &Volume, within: Duration) -> bool {
-    let applied: Vec<_> = (volume.groups.iter())
-        .map(|group| (group.clone(), applied_index(&group)))
-        .collect();
+    let applied: Vec<_> = (volume.groups.iter()).map(|group| (group.clone(), applied_index(&group))).collect();
     sleep(within / 6).await;
 
-    applied
-        .iter()
-        .for_each(|(group, index)| group.expire(*index));
+    applied.iter().for_each(|(group, index)| group.expire(*index));
     // A replica that was emptied in the meantime has applied less.
     let is_purged = || {
         let mut views = applied.iter().map(|(group, index)| (group.view(), *index));
@@ -104,9 +100,7 @@ async fn round(volume: &Volume, within: Duration) -> bool {
     if purged {
         tracing::info!("deleted data was erased from the volume's files");
     } else {
-        tracing::warn!(
-            "old log entries are not erased yet, because a member still needs them to catch up"
-        );
+        tracing::warn!("old log entries are not erased yet, because a member still needs them to catch up");
     }
     purged
 }

@@ -53,10 +53,7 @@ async fn erase(meta: &Group, through: u64) -> anyhow::Result<()> {
     if blocking::in_place(|| secrets::is_any_removed(&meta.store().reader(), through))? {
         let op = Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through });
         timeout(COMMIT_TIMEOUT, meta.propose(op, Bytes::new())).await??;
-        tracing::info!(
-            revision = through,
-            "removed keys and passwords were erased from the policy history"
-        );
+        tracing::info!(revision = through, "removed keys and passwords were erased from the policy history");
     }
     Ok(())
 }

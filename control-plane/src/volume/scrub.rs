@@ -12,12 +12,7 @@ use tokio_util::sync::CancellationToken;
 const STARTUP_DELAY: Duration = Duration::from_secs(60);
 
 /// Scrubs the volume at the configured interval, until `stop`.
-pub(crate) async fn run(
-    store: Arc<Store>,
-    config: ScrubConfig,
-    metrics: Arc<Metrics>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(store: Arc<Store>, config: ScrubConfig, metrics: Arc<Metrics>, stop: CancellationToken) {
     let mut next = Instant::now() + STARTUP_DELAY.min(config.every.0);
     loop {
         tokio::select! {

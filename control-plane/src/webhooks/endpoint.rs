@@ -36,18 +36,10 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub(crate) fn new(webhook: Webhook, hostname: &str) -> Self {
-        let (roots, identity) = (
-            &webhook.document.roots_pem,
-            &webhook.document.server_identity,
-        );
+        let (roots, identity) = (&webhook.document.roots_pem, &webhook.document.server_identity);
         let trust = ServerTrust::of_document(roots, identity.as_ref(), &Roots::public());
         let https = https::Client::new(trust.client_config());
-        Self {
-            webhook,
-            https,
-            hostname: hostname.to_owned(),
-            paused_until: Mutex::new(Instant::now()),
-        }
+        Self { webhook, https, hostname: hostname.to_owned(), paused_until: Mutex::new(Instant::now()) }
     }
 
     /// Whether the endpoint has asked that no request be sent now.
@@ -56,9 +48,7 @@ impl Endpoint {
     }
 
     fn paused_until(&self) -> MutexGuard<'_, Instant> {
-        self.paused_until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.paused_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Posts an event once, signed at `now_ms`.
@@ -68,9 +58,7 @@ impl Endpoint {
     pub(crate) async fn post(&self, id: &str, event: &v1::Event, now_ms: u64) -> Outcome {
         match timeout(REQUEST_TIMEOUT, self.request(id, event, now_ms)).await {
             Ok(Ok(status)) => Outcome::of_status(status),
-            Ok(Err(e)) => {
-                Outcome::Unavailable(sanitize(e.to_string().as_bytes(), MAX_FAILURE_BYTES))
-            }
+            Ok(Err(e)) => Outcome::Unavailable(sanitize(e.to_string().as_bytes(), MAX_FAILURE_BYTES)),
             Err(_) => Outcome::Unavailable(format!("no answer within {REQUEST_TIMEOUT:?}")),
         }
     }
@@ -82,8 +70,7 @@ impl Endpoint {
         let Some(key) = webhook_key(&document.secret) else {
             anyhow::bail!("it was restored without its secret: apply the document again");
         };
-        let signed =
-            sealane_webhook::Request::new(document, &key, id, event, &self.hostname, now_ms);
+        let signed = sealane_webhook::Request::new(document, &key, id, event, &self.hostname, now_ms);
         let mut request = Request::post(url.target.as_str()).header(HOST, &url.authority);
         for (name, value) in signed.fields {
             request = request.header(name, value);
@@ -92,11 +79,7 @@ impl Endpoint {
         let server = Server {
             host: &url.host,
             port: url.port,
-            route: if url.has_tls {
-                Route::Configured
-            } else {
-                Route::ConfiguredPlain
-            },
+            route: if url.has_tls { Route::Configured } else { Route::ConfiguredPlain },
         };
         let response = self.https.send(server, request, MAX_RESPONSE_BYTES).await?;
         let status = response.status().as_u16();
@@ -165,12 +148,8 @@ mod tests {
     #[tokio::test]
     async fn retry_after_pauses_the_endpoint() {
         for (seconds, is_paused) in [(3600, true), (0, false)] {
-            let head =
-                format!("HTTP/1.1 429 X\r\nRetry-After: {seconds}\r\nContent-Length: 0\r\n\r\n");
-            assert_eq!(
-                outcome_of(&head).await,
-                (Outcome::of_status(429), is_paused)
-            );
+            let head = format!("HTTP/1.1 429 X\r\nRetry-After: {seconds}\r\nContent-Length: 0\r\n\r\n");
+            assert_eq!(outcome_of(&head).await, (Outcome::of_status(429), is_paused));
         }
     }
 

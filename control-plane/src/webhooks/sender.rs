@@ -93,11 +93,7 @@ impl Sender {
             times.extend(event.map(|event| (*sequence, event.at_ms)));
         }
         let outbox = Outbox::resume(progress, &times, self.now());
-        Ok(Some(SenderState {
-            outbox,
-            committed,
-            log_loss_at: Instant::now(),
-        }))
+        Ok(Some(SenderState { outbox, committed, log_loss_at: Instant::now() }))
     }
 
     /// Sends events while this node leads the shard in its term.
@@ -220,10 +216,7 @@ impl Sender {
 
     fn now(&self) -> Now {
         let now = self.groups.clock().now();
-        Now {
-            wall_ms: now.wall_ms,
-            steady_ms: now.steady_ms,
-        }
+        Now { wall_ms: now.wall_ms, steady_ms: now.steady_ms }
     }
 }
 

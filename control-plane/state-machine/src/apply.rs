@@ -39,11 +39,7 @@ pub fn apply(
     let (answer, keeps_body) = match v1::Command::decode(header) {
         Err(e) => (refused("command", e), false),
         Ok(v1::Command { op: None, .. }) => (refused("command.op", "missing or unknown"), false),
-        Ok(v1::Command {
-            now_ms,
-            settled,
-            op: Some(op),
-        }) => {
+        Ok(v1::Command { now_ms, settled, op: Some(op) }) => {
             if settled > 0 {
                 effects.push(Effect::Settled(settled));
             }
@@ -63,11 +59,7 @@ pub fn apply(
                 tables,
                 group,
                 index,
-                now: if mutant!(RetriesByFastClock) {
-                    latest
-                } else {
-                    now_ms.min(latest)
-                },
+                now: if mutant!(RetriesByFastClock) { latest } else { now_ms.min(latest) },
                 latest,
                 bytes: header.len(),
                 body_len,
@@ -93,9 +85,7 @@ pub fn apply(
     if body_len > 0 && !keeps_body {
         tables.release_body(index);
     }
-    Ok(v1::CommandReply {
-        result: Some(answer),
-    })
+    Ok(v1::CommandReply { result: Some(answer) })
 }
 
 /// Writes the clock record, unless it is still the one that was `stored` before the entry.
@@ -130,11 +120,7 @@ const JUMP_MS: u64 = 3_600_000;
 fn advance_clock(record: &mut v1::ClockRecord, group: GroupId, stamp: u64, witness: u64) {
     let before = record.now_ms;
     let unquestioned = group == GroupId::META || before == 0;
-    let stamp = if before == 0 {
-        stamp.max(witness)
-    } else {
-        stamp
-    };
+    let stamp = if before == 0 { stamp.max(witness) } else { stamp };
     if unquestioned || stamp <= before.saturating_add(JUMP_MS) {
         record.now_ms = before.max(stamp);
         record.claimed_ms = 0;
@@ -232,18 +218,13 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::CopyLetters(o) if !meta => without_body(copies::copy(s, o)?),
         Op::RecordRefusals(o) if !meta => without_body(refusals::record(s, o)?),
         Op::RecordEvent(o) if !meta => without_body(reported::record(s, o)?),
-        Op::ForgetRecords(o) if !meta || o.group_zero.is_some() => {
-            without_body(forget::forget(s, o)?)
-        }
+        Op::ForgetRecords(o) if !meta || o.group_zero.is_some() => without_body(forget::forget(s, o)?),
         Op::SweepEvents(o) if !meta => without_body(events::sweep(s, o)?),
         Op::MoveEventConsumer(o) if !meta => without_body(events::move_consumer(s, &o)?),
         Op::ForgetEvents(o) if !meta => without_body(events::forget(s, &o)?),
         Op::Release(o) if !meta => without_body(leases::release(s, o)?),
         Op::Restore(o) if !meta => restore::shard::apply(s, o),
         Op::Sweep(o) if !meta => without_body(sweep::sweep(s, o)?),
-        _ => without_body(refused(
-            "command.op",
-            format!("does not belong to group {group}"),
-        )),
+        _ => without_body(refused("command.op", format!("does not belong to group {group}"))),
     }
 }

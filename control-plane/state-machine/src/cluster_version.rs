@@ -53,10 +53,10 @@ pub fn reached(t: &impl ReadTables) -> Result<u32, TableError> {
     let Some(value) = t.get(Table::Clock, CLUSTER_VERSION_KEY)? else {
         return Ok(1);
     };
-    let value = value.as_ref().try_into().map_err(|_| TableError {
-        table: Table::Clock,
-        reason: "the level needs 4 bytes".to_owned(),
-    })?;
+    let value = value
+        .as_ref()
+        .try_into()
+        .map_err(|_| TableError { table: Table::Clock, reason: "the level needs 4 bytes".to_owned() })?;
     Ok(u32::from_be_bytes(value))
 }
 

@@ -55,8 +55,5 @@ fn hash(table: Table, bytes: Option<&[u8]>) -> Result<Hash, TableError> {
 }
 
 pub(crate) fn broken(table: Table) -> TableError {
-    TableError {
-        table,
-        reason: "a row of evidence is missing or has another length".to_owned(),
-    }
+    TableError { table, reason: "a row of evidence is missing or has another length".to_owned() }
 }

@@ -83,11 +83,7 @@ fn step_key(id: MessageId, recipient: u32, byte: u8) -> [u8; 19] {
 /// Returns the step slot for attempt number `attempts`. After the first `FIRST` attempts, the slots
 /// form a ring of size `LAST`.
 fn byte(attempts: u32) -> u8 {
-    let slot = if attempts <= FIRST {
-        attempts
-    } else {
-        FIRST + 1 + (attempts - FIRST - 1) % LAST
-    };
+    let slot = if attempts <= FIRST { attempts } else { FIRST + 1 + (attempts - FIRST - 1) % LAST };
     u8::try_from(slot).unwrap_or(u8::MAX)
 }
 
@@ -98,23 +94,11 @@ fn is_open(state: State) -> bool {
 /// Adds recipient number `n` to a recent part with the same outcome, or starts a new part.
 fn add(parts: &mut Vec<v1::MessageHistoryPart>, n: u32, r: &v1::RecipientRecord) {
     let due_ms = if is_open(r.state()) { r.due_ms } else { 0 };
-    let (reply, tls) = if parts.len() < MAX_DETAILED_PARTS {
-        (&r.last_reply, &r.last_tls)
-    } else {
-        (&None, &None)
-    };
+    let (reply, tls) = if parts.len() < MAX_DETAILED_PARTS { (&r.last_reply, &r.last_tls) } else { (&None, &None) };
     let mut reply = Cow::Borrowed(reply);
-    let has_key = |reply: &v1::Reply| {
-        reply
-            .handling
-            .as_ref()
-            .is_some_and(|h| h.encryption.is_some())
-    };
+    let has_key = |reply: &v1::Reply| reply.handling.as_ref().is_some_and(|h| h.encryption.is_some());
     if parts.len() >= MAX_PARTS_WITH_KEYS && Option::as_ref(&reply).is_some_and(has_key) {
-        let handling = reply
-            .to_mut()
-            .iter_mut()
-            .flat_map(|reply| &mut reply.handling);
+        let handling = reply.to_mut().iter_mut().flat_map(|reply| &mut reply.handling);
         for key in handling.flat_map(|handling| &mut handling.encryption) {
             key.fingerprint.clear();
         }
@@ -153,11 +137,7 @@ fn parts(recipients: &[v1::RecipientRecord]) -> Vec<v1::MessageHistoryPart> {
 }
 
 /// Adds a message to the index by Message-ID.
-pub(crate) fn list<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn list<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     let hash = hash_of(m);
     if hash != 0 {
         let key = index_key(BY_MESSAGE_ID, hash, id);
@@ -166,11 +146,7 @@ pub(crate) fn list<T: WriteTables>(
 }
 
 /// Removes an aborted message from the index by Message-ID, since it counts as never accepted.
-pub(crate) fn unlist<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn unlist<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     let hash = hash_of(m);
     if hash != 0 {
         let key = index_key(BY_MESSAGE_ID, hash, id);
@@ -268,8 +244,7 @@ pub(crate) fn sweep<T: WriteTables>(
     }
     let before_ms = before_ms.min(s.latest);
     let finished = s.clock.finished;
-    let cursor: v1::MessageHistoryCursor =
-        get(s.tables, Table::HistoryIndex, CURSOR)?.unwrap_or_default();
+    let cursor: v1::MessageHistoryCursor = get(s.tables, Table::HistoryIndex, CURSOR)?.unwrap_or_default();
     // Resume at the cursor to skip tombstones. New rows never precede it, because they are keyed by
     // log index.
     let first = [BY_END];
@@ -310,10 +285,7 @@ pub(crate) fn swept_index(t: &impl ReadTables) -> Result<u64, TableError> {
 /// Extracts the message id from a key of the history index.
 fn id_of(key: &[u8]) -> Result<MessageId, TableError> {
     let id = key.get(9..).unwrap_or_default();
-    MessageId::from_slice(id).map_err(|e| TableError {
-        table: Table::HistoryIndex,
-        reason: e.to_string(),
-    })
+    MessageId::from_slice(id).map_err(|e| TableError { table: Table::HistoryIndex, reason: e.to_string() })
 }
 
 /// Deletes a message's history rows, and subtracts their number from the budget `room`. Returns
@@ -390,10 +362,7 @@ pub(crate) fn finished_keys(t: &impl ReadTables) -> Result<(Vec<u8>, Vec<u8>), T
 
 /// Deletes the `MessageHistory` that [`sweep`] retained for a message. Does nothing if the sweep
 /// has not reached the message yet.
-pub(crate) fn delete_retained<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<(), TableError> {
+pub(crate) fn delete_retained<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId) -> Result<(), TableError> {
     let Some(m) = get::<v1::MessageHistory>(s.tables, Table::History, id.as_bytes())? else {
         return Ok(());
     };
@@ -405,11 +374,7 @@ pub(crate) fn delete_retained<T: WriteTables>(
 
 /// Returns whether a finished message is still in the history, and not only retained for its trace
 /// record.
-pub(crate) fn is_listed(
-    t: &impl ReadTables,
-    id: MessageId,
-    m: &v1::MessageHistory,
-) -> Result<bool, TableError> {
+pub(crate) fn is_listed(t: &impl ReadTables, id: MessageId, m: &v1::MessageHistory) -> Result<bool, TableError> {
     let end = index_key(BY_END, m.log_index, id);
     Ok(t.get(Table::HistoryIndex, &end)?.is_some())
 }

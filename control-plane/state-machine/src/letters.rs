@@ -16,10 +16,7 @@ use crate::{
 };
 use sealane_records::{
     gates,
-    v1::{
-        self, Letter, LetterStep, LetterStepKind as Kind, command_reply::Result as Answer,
-        recipient_record::State,
-    },
+    v1::{self, Letter, LetterStep, LetterStepKind as Kind, command_reply::Result as Answer, recipient_record::State},
 };
 use sealane_types::MessageId;
 
@@ -32,10 +29,7 @@ pub(crate) fn are_stored(t: &impl ReadTables) -> Result<bool, TableError> {
 }
 
 /// Returns the letter of a recipient with this certified delivery and this link to the message.
-pub(crate) fn of(
-    delivery: Option<&v1::CertifiedRecord>,
-    link: Option<&v1::PickupRecord>,
-) -> Option<Letter> {
+pub(crate) fn of(delivery: Option<&v1::CertifiedRecord>, link: Option<&v1::PickupRecord>) -> Option<Letter> {
     let stored = link.and_then(|link| link.letter.as_deref());
     if let Some(letter) = stored.or_else(|| delivery?.letter.as_deref()) {
         return Some(letter.clone());
@@ -44,19 +38,13 @@ pub(crate) fn of(
     // What `message forget` leaves of a link does not show whether it was opened.
     let is_whole = |r: &v1::PickupRegistration| !r.mailbox.is_empty();
     match link.filter(|link| link.registration.as_ref().is_some_and(is_whole)) {
-        Some(link) if offered.as_ref().is_none_or(|l| l.accepted_at_ms > 0) => {
-            Some(link.derive_letter(offered))
-        }
+        Some(link) if offered.as_ref().is_none_or(|l| l.accepted_at_ms > 0) => Some(link.derive_letter(offered)),
         _ => offered,
     }
 }
 
 /// Returns the letter of a recipient as of its last step. It may be overdue.
-pub fn find(
-    t: &impl ReadTables,
-    id: MessageId,
-    recipient: u32,
-) -> Result<Option<Letter>, TableError> {
+pub fn find(t: &impl ReadTables, id: MessageId, recipient: u32) -> Result<Option<Letter>, TableError> {
     let delivery = certified::find(t, id, recipient)?;
     let link = pickup::message_link(t, id, recipient)?;
     Ok(of(delivery.as_ref(), link.as_ref()))
@@ -72,10 +60,7 @@ pub(crate) fn advance<T: WriteTables>(
         Err(e) => return Ok(refused("message", e)),
     };
     let needs_recipient = |step: &LetterStep| {
-        matches!(
-            step.kind(),
-            Kind::Opened | Kind::AcceptanceWaits | Kind::Accepted | Kind::Refused
-        )
+        matches!(step.kind(), Kind::Opened | Kind::AcceptanceWaits | Kind::Accepted | Kind::Refused)
     };
     if o.steps.iter().flat_map(|r| &r.step).any(needs_recipient) {
         return Ok(refused("steps", "only the recipient answers or opens"));
@@ -119,10 +104,7 @@ pub(crate) fn take<T: WriteTables>(
 
 /// Returns the step of a letter whose fate is not known from `backup_at_ms` on.
 pub(crate) fn restored(backup_at_ms: u64) -> LetterStep {
-    LetterStep {
-        backup_at_ms,
-        ..Kind::Restored.into()
-    }
+    LetterStep { backup_at_ms, ..Kind::Restored.into() }
 }
 
 /// Returns the time of the first backup whose lost cluster may have had this message, and so may have
@@ -134,11 +116,7 @@ pub(crate) fn unknown_since(t: &impl ReadTables, id: MessageId) -> Result<Option
 }
 
 /// Fills `m.letters` as of `now_ms`, from group 0 or else from the copies in the replies.
-pub fn add_to_history(
-    meta: &impl ReadTables,
-    m: &mut v1::MessageHistory,
-    now_ms: u64,
-) -> Result<(), TableError> {
+pub fn add_to_history(meta: &impl ReadTables, m: &mut v1::MessageHistory, now_ms: u64) -> Result<(), TableError> {
     let (Ok(id), Some(envelope)) = (MessageId::from_slice(&m.id), &m.envelope) else {
         return Ok(());
     };
@@ -177,10 +155,7 @@ pub fn add_to_history(
 }
 
 fn has_result(part: &v1::MessageHistoryPart) -> bool {
-    matches!(
-        part.state(),
-        State::Delivered | State::Failed | State::Expired
-    )
+    matches!(part.state(), State::Delivered | State::Failed | State::Expired)
 }
 
 fn is_final(part: &v1::MessageHistoryPart, copy: &Letter) -> bool {

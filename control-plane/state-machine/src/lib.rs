@@ -56,11 +56,9 @@ mod tests;
 pub use apply::apply;
 pub use history::tls::Deliveries;
 pub use queue::{
-    fates::DEDUPE_WINDOW_MS, notices::MIN_DELAY_DSN_AGE_MS, replan::envelope_digest,
-    steer::DELETED_BY_ADMINISTRATOR,
+    fates::DEDUPE_WINDOW_MS, notices::MIN_DELAY_DSN_AGE_MS, replan::envelope_digest, steer::DELETED_BY_ADMINISTRATOR,
 };
 pub use step::Effect;
 pub use tables::{
-    Erased, Handling, InBackup, MemoryTables, OnForget, PersonalKey, ReadTables, Table, TableError,
-    WriteTables,
+    Erased, Handling, InBackup, MemoryTables, OnForget, PersonalKey, ReadTables, Table, TableError, WriteTables,
 };

@@ -25,16 +25,8 @@ const LONG: usize = 8 << 20;
 
 /// Describes documents for an audit record: by `names`, or by their count if the command is very
 /// large.
-pub(crate) fn named<T>(
-    s: &ApplyContext<'_, T>,
-    keys: &[String],
-    names: impl FnOnce() -> String,
-) -> String {
-    if s.bytes > LONG {
-        format!("{} documents", keys.len())
-    } else {
-        names()
-    }
+pub(crate) fn named<T>(s: &ApplyContext<'_, T>, keys: &[String], names: impl FnOnce() -> String) -> String {
+    if s.bytes > LONG { format!("{} documents", keys.len()) } else { names() }
 }
 
 /// Returns the key of a document, "Kind/name", or `None` if its kind is missing or unknown.
@@ -77,10 +69,7 @@ pub(crate) fn apply_policy<T: WriteTables>(
     if o.expected_revision != 0 && o.expected_revision != current {
         return Ok(Answer::Refused(v1::Refused {
             field: "expected_revision".into(),
-            reason: format!(
-                "the policy is at revision {current}, not {}",
-                o.expected_revision
-            ),
+            reason: format!("the policy is at revision {current}, not {}", o.expected_revision),
             revision_conflict: true,
         }));
     }
@@ -88,22 +77,15 @@ pub(crate) fn apply_policy<T: WriteTables>(
     for (n, d) in o.documents.iter().enumerate() {
         match document_key(d) {
             None => {
-                return Ok(refused(
-                    &format!("documents[{n}].kind"),
-                    "missing or unknown",
-                ));
+                return Ok(refused(&format!("documents[{n}].kind"), "missing or unknown"));
             }
             Some(k) if !seen.insert(k.clone()) => {
-                return Ok(refused(
-                    &format!("documents[{n}]"),
-                    format!("{k} is named twice"),
-                ));
+                return Ok(refused(&format!("documents[{n}]"), format!("{k} is named twice")));
             }
             Some(_) => {}
         }
     }
-    if o.note.as_ref().is_some_and(|note| note.of != current) && has_expectations(s.tables, &seen)?
-    {
+    if o.note.as_ref().is_some_and(|note| note.of != current) && has_expectations(s.tables, &seen)? {
         return Ok(Answer::Refused(v1::Refused {
             field: STALE_CHECK.into(),
             reason: format!("the Expectations were not checked against revision {current}"),
@@ -139,20 +121,15 @@ pub(crate) fn apply_policy<T: WriteTables>(
             reply.removed.push(key);
         }
     }
-    let mut changed =
-        !(reply.created.is_empty() && reply.updated.is_empty() && reply.removed.is_empty());
+    let mut changed = !(reply.created.is_empty() && reply.updated.is_empty() && reply.removed.is_empty());
     if let Some(revocation) = o.revocation {
         changed |= revoked_api_keys::change(s, revocation)?;
         reply.is_revocation_recorded = true;
     }
     reply.revision = if changed { current + 1 } else { current };
     if changed {
-        s.tables
-            .put(Table::Policy, b"", &reply.revision.to_be_bytes());
-        let origin = v1::WebhookOrigin {
-            revision: reply.revision,
-            at_ms: s.now,
-        };
+        s.tables.put(Table::Policy, b"", &reply.revision.to_be_bytes());
+        let origin = v1::WebhookOrigin { revision: reply.revision, at_ms: s.now };
         webhooks::record_origins(s.tables, origin, &reply.created, &reply.removed);
         let describe = |keys: &[String]| named(s, keys, || format!("{keys:?}"));
         let mut what = format!(

@@ -14,9 +14,7 @@ pub(crate) mod capacity;
 mod policy_history;
 pub use capacity::capacity;
 pub(crate) use policy_history::{change_key, replaced_key};
-pub use policy_history::{
-    is_replaced_key, policy_before, policy_changes, policy_history, replaced_submitters,
-};
+pub use policy_history::{is_replaced_key, policy_before, policy_changes, policy_history, replaced_submitters};
 
 /// Row limit for queries that read a whole table.
 const ALL: usize = 1_000_000;
@@ -57,11 +55,7 @@ fn with_recipients(
     record: v1::MessageRecord,
 ) -> Result<Option<StoredMessage>, TableError> {
     match recipients(t, id, recipient_count(&record)) {
-        Ok(recipients) => Ok(Some(StoredMessage {
-            id,
-            record,
-            recipients,
-        })),
+        Ok(recipients) => Ok(Some(StoredMessage { id, record, recipients })),
         Err(_) if t.get(Table::Message, id.as_bytes())?.is_none() => Ok(None),
         Err(e) => Err(e),
     }
@@ -141,32 +135,23 @@ pub fn page_of(
     let ids = &ids[ids.partition_point(|id| Some(*id) <= after)..];
     let (now, later) = ids.split_at(many.min(ids.len()));
     let found = now.iter().filter_map(|id| message(t, *id).transpose());
-    Ok(Page {
-        messages: found.collect::<Result<_, _>>()?,
-        next: now.last().copied().filter(|_| !later.is_empty()),
-    })
+    Ok(Page { messages: found.collect::<Result<_, _>>()?, next: now.last().copied().filter(|_| !later.is_empty()) })
 }
 
 /// Returns the smallest key after that of the message `after`, or the empty key for `None`.
 fn behind(after: Option<MessageId>) -> Vec<u8> {
-    after
-        .map(|id| [id.as_bytes().as_slice(), &[0]].concat())
-        .unwrap_or_default()
+    after.map(|id| [id.as_bytes().as_slice(), &[0]].concat()).unwrap_or_default()
 }
 
 fn id_of(key: &[u8]) -> Result<MessageId, TableError> {
-    MessageId::from_slice(key).map_err(|e| TableError {
-        table: Table::Message,
-        reason: e.to_string(),
-    })
+    MessageId::from_slice(key).map_err(|e| TableError { table: Table::Message, reason: e.to_string() })
 }
 
 /// Returns whether the message has an unsettled recipient in `domain`.
 fn has_open(m: &StoredMessage, domain: &str) -> bool {
     let envelope = m.record.envelope.iter().flat_map(|e| &e.recipients);
     envelope.zip(&m.recipients).any(|(given, r)| {
-        matches!(r.state(), State::Waiting | State::Leased | State::Held)
-            && given.domain().eq_ignore_ascii_case(domain)
+        matches!(r.state(), State::Waiting | State::Leased | State::Held) && given.domain().eq_ignore_ascii_case(domain)
     })
 }
 
@@ -177,15 +162,10 @@ pub fn count(t: &impl ReadTables) -> Result<u64, TableError> {
 
 /// Returns the oldest queued message, by the time in its id. A caller that knows that no message
 /// precedes `floor` passes it, so that the scan skips the tombstones before it.
-pub fn oldest(
-    t: &impl ReadTables,
-    floor: Option<MessageId>,
-) -> Result<Option<MessageId>, TableError> {
+pub fn oldest(t: &impl ReadTables, floor: Option<MessageId>) -> Result<Option<MessageId>, TableError> {
     let start = floor.as_ref().map_or(&[][..], |id| id.as_bytes());
     let first = t.scan(Table::Message, start, b"", 1)?;
-    Ok(first
-        .first()
-        .and_then(|(key, _)| MessageId::from_slice(key).ok()))
+    Ok(first.first().and_then(|(key, _)| MessageId::from_slice(key).ok()))
 }
 
 /// Returns the next audit records after log index `after`, oldest first, each with its log index.
@@ -199,10 +179,7 @@ pub fn audit(t: &impl ReadTables, after: u64) -> Result<Vec<(u64, v1::AuditRecor
             break;
         }
         let index = key.as_ref().try_into().map(u64::from_be_bytes);
-        let index = index.map_err(|_| TableError {
-            table: Table::Audit,
-            reason: "a key is no log index".into(),
-        })?;
+        let index = index.map_err(|_| TableError { table: Table::Audit, reason: "a key is no log index".into() })?;
         out.push((index, decode(Table::Audit, value)?));
     }
     Ok(out)
@@ -226,9 +203,7 @@ pub fn holds(t: &impl ReadTables) -> Result<BTreeMap<String, v1::HoldRecord>, Ta
 /// Returns the current policy revision, or 0 if no policy was ever applied.
 pub fn policy_revision(t: &impl ReadTables) -> Result<u64, TableError> {
     let stored = t.get(Table::Policy, b"")?;
-    Ok(stored
-        .and_then(|b| b.as_ref().try_into().ok())
-        .map_or(0, u64::from_be_bytes))
+    Ok(stored.and_then(|b| b.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes))
 }
 
 /// Returns the policy's revision, and each encoded document with its "Kind/name" key. The tables
@@ -243,35 +218,25 @@ pub fn policy(t: &impl ReadTables) -> Result<(u64, Vec<(Bytes, Bytes)>), TableEr
 /// Returns every node that was ever given an id, oldest first.
 pub fn nodes(t: &impl ReadTables) -> Result<Vec<v1::NodeRecord>, TableError> {
     let rows = t.scan(Table::Node, b"", b"", ALL)?;
-    rows.into_iter()
-        .map(|(_, v)| decode(Table::Node, v))
-        .collect()
+    rows.into_iter().map(|(_, v)| decode(Table::Node, v)).collect()
 }
 
 /// Returns the desired placement of replicas, with the revision of the node registry.
 pub fn placement(t: &impl ReadTables) -> Result<v1::PlacementRecord, TableError> {
     // Before bootstrap, the placement consists of group 0 with no nodes.
-    let before_bootstrap = || v1::PlacementRecord {
-        revision: 0,
-        groups: vec![v1::GroupPlacement::default()],
-    };
+    let before_bootstrap = || v1::PlacementRecord { revision: 0, groups: vec![v1::GroupPlacement::default()] };
     Ok(get(t, Table::Placement, b"")?.unwrap_or_else(before_bootstrap))
 }
 
 /// Returns the actual membership of each group, as its leader last reported it.
-pub fn group_reports(
-    t: &impl ReadTables,
-) -> Result<BTreeMap<GroupId, v1::GroupReport>, TableError> {
+pub fn group_reports(t: &impl ReadTables) -> Result<BTreeMap<GroupId, v1::GroupReport>, TableError> {
     let rows = t.scan(Table::Placement, &[0], b"", ALL)?;
     let rows = rows.into_iter().map(|(key, v)| {
-        let group = key.as_ref().try_into().map_err(|_| TableError {
-            table: Table::Placement,
-            reason: "a group has 4 bytes".into(),
-        })?;
-        Ok((
-            GroupId(u32::from_be_bytes(group)),
-            decode(Table::Placement, v)?,
-        ))
+        let group = key
+            .as_ref()
+            .try_into()
+            .map_err(|_| TableError { table: Table::Placement, reason: "a group has 4 bytes".into() })?;
+        Ok((GroupId(u32::from_be_bytes(group)), decode(Table::Placement, v)?))
     });
     rows.collect()
 }
@@ -287,10 +252,7 @@ pub fn restore(t: &impl ReadTables) -> Result<Option<v1::RestoreRecord>, TableEr
 }
 
 /// Returns the cached MTA-STS policy of `domain`, which must be in lower case.
-pub fn sts_policy(
-    t: &impl ReadTables,
-    domain: &str,
-) -> Result<Option<v1::StsPolicyRecord>, TableError> {
+pub fn sts_policy(t: &impl ReadTables, domain: &str) -> Result<Option<v1::StsPolicyRecord>, TableError> {
     if domain.is_empty() {
         return Ok(None);
     }
@@ -299,29 +261,18 @@ pub fn sts_policy(
 
 /// Returns how long a client must wait, in milliseconds. `None` means that answering changes state,
 /// so the question must be proposed as [`Op::Throttle`](v1::command::Op::Throttle).
-pub fn throttled(
-    t: &impl ReadTables,
-    question: &v1::ThrottleQuestion,
-    now_ms: u64,
-) -> Result<Option<u64>, TableError> {
+pub fn throttled(t: &impl ReadTables, question: &v1::ThrottleQuestion, now_ms: u64) -> Result<Option<u64>, TableError> {
     throttle::answer(t, question, now_ms)
 }
 
 /// Returns whether a warming source address has reached its daily limit for a destination domain.
-pub fn warm_up_is_full(
-    t: &impl ReadTables,
-    asked: &v1::CountWarmUpRequest,
-) -> Result<bool, TableError> {
+pub fn warm_up_is_full(t: &impl ReadTables, asked: &v1::CountWarmUpRequest) -> Result<bool, TableError> {
     warm_up::is_full(t, asked)
 }
 
 /// Returns the message counts of the warming source addresses for `domain` (in lower case) on the
 /// day of `now_ms`.
-pub fn warm_ups(
-    t: &impl ReadTables,
-    domain: &str,
-    now_ms: u64,
-) -> Result<Vec<v1::WarmUpRecord>, TableError> {
+pub fn warm_ups(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1::WarmUpRecord>, TableError> {
     warm_up::of_domain(t, domain, now_ms)
 }
 
@@ -332,11 +283,7 @@ pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefus
 
 /// Returns whether [`Op::TakeTlsReport`](v1::command::Op::TakeTlsReport) would find a report to
 /// send or rows to clean up.
-pub fn report_is_due(
-    t: &impl ReadTables,
-    kind: v1::ReportKind,
-    now_ms: u64,
-) -> Result<bool, TableError> {
+pub fn report_is_due(t: &impl ReadTables, kind: v1::ReportKind, now_ms: u64) -> Result<bool, TableError> {
     reports::find(t, kind, now_ms).map(|found| found != reports::DueWork::Nothing)
 }
 
@@ -344,10 +291,7 @@ pub use reports::dmarc::received::page as received_dmarc_reports;
 
 /// Returns the TLS reports received about `domain`, oldest first. An empty `domain` selects all
 /// domains, sorted by name.
-pub fn received_tls_reports(
-    t: &impl ReadTables,
-    domain: &str,
-) -> Result<Vec<v1::ReceivedTlsReport>, TableError> {
+pub fn received_tls_reports(t: &impl ReadTables, domain: &str) -> Result<Vec<v1::ReceivedTlsReport>, TableError> {
     let (start, end) = if domain.is_empty() {
         (Vec::new(), Vec::new())
     } else {

@@ -17,10 +17,7 @@ pub(crate) const CLUSTER_VERSION_KEY: &[u8] = b"level";
 pub(crate) const RESTORE: &[u8] = b"restore";
 
 pub(crate) fn decode<M: Message + Default>(table: Table, bytes: Bytes) -> Result<M, TableError> {
-    M::decode(bytes).map_err(|e| TableError {
-        table,
-        reason: format!("undecodable record: {e}"),
-    })
+    M::decode(bytes).map_err(|e| TableError { table, reason: format!("undecodable record: {e}") })
 }
 
 pub(crate) fn get<M: Message + Default>(
@@ -74,10 +71,7 @@ pub(crate) fn recipients(
     id: MessageId,
     count: usize,
 ) -> Result<Vec<v1::RecipientRecord>, TableError> {
-    let missing = |n: usize| TableError {
-        table: Table::Recipient,
-        reason: format!("{id}: recipient {n} is missing"),
-    };
+    let missing = |n: usize| TableError { table: Table::Recipient, reason: format!("{id}: recipient {n} is missing") };
     if count <= FEW {
         // A few point look-ups are cheaper than creating an iterator.
         return (0..count)
@@ -87,12 +81,7 @@ pub(crate) fn recipients(
             })
             .collect();
     }
-    let rows = t.scan(
-        Table::Recipient,
-        id.as_bytes(),
-        &prefix_end(id.as_bytes()),
-        RECIPIENT_LIMIT,
-    )?;
+    let rows = t.scan(Table::Recipient, id.as_bytes(), &prefix_end(id.as_bytes()), RECIPIENT_LIMIT)?;
     if rows.len() < count {
         return Err(missing(rows.len()));
     }
@@ -114,19 +103,11 @@ pub(crate) fn recipient_count(m: &v1::MessageRecord) -> usize {
     m.envelope.as_ref().map_or(0, |e| e.recipients.len())
 }
 
-pub(crate) fn uploads(
-    t: &impl ReadTables,
-    id: MessageId,
-) -> Result<Vec<(Bytes, v1::UploadRecord)>, TableError> {
-    t.scan(
-        Table::Upload,
-        id.as_bytes(),
-        &prefix_end(id.as_bytes()),
-        usize::MAX,
-    )?
-    .into_iter()
-    .map(|(k, v)| Ok((k, decode(Table::Upload, v)?)))
-    .collect()
+pub(crate) fn uploads(t: &impl ReadTables, id: MessageId) -> Result<Vec<(Bytes, v1::UploadRecord)>, TableError> {
+    t.scan(Table::Upload, id.as_bytes(), &prefix_end(id.as_bytes()), usize::MAX)?
+        .into_iter()
+        .map(|(k, v)| Ok((k, decode(Table::Upload, v)?)))
+        .collect()
 }
 
 /// Reads the stored clock record. A handler has the current one in its `ApplyContext`.

@@ -97,11 +97,7 @@ impl Effect {
 
 /// Builds the reply for a command that failed a precondition and changed nothing.
 pub(crate) fn refused(field: &str, reason: impl ToString) -> Answer {
-    Answer::Refused(v1::Refused {
-        field: field.to_owned(),
-        reason: reason.to_string(),
-        revision_conflict: false,
-    })
+    Answer::Refused(v1::Refused { field: field.to_owned(), reason: reason.to_string(), revision_conflict: false })
 }
 
 /// Parses a message id, and refuses it unless it belongs to this shard.
@@ -110,25 +106,13 @@ pub(crate) fn parse_id<T>(s: &ApplyContext<'_, T>, bytes: &[u8]) -> Result<Messa
     if id.shard().group() == s.group {
         return Ok(id);
     }
-    Err(refused(
-        "id",
-        format!("belongs to shard {}, not to {}", id.shard(), s.group),
-    ))
+    Err(refused("id", format!("belongs to shard {}, not to {}", id.shard(), s.group)))
 }
 
 /// Writes an audit record. There is one per log entry, so a second call overwrites the first.
-pub(crate) fn audit<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    actor: &str,
-    action: &str,
-    detail: &str,
-) {
-    let record = v1::AuditRecord {
-        at_ms: s.now,
-        actor: actor.to_owned(),
-        action: action.to_owned(),
-        detail: detail.to_owned(),
-    };
+pub(crate) fn audit<T: WriteTables>(s: &mut ApplyContext<'_, T>, actor: &str, action: &str, detail: &str) {
+    let record =
+        v1::AuditRecord { at_ms: s.now, actor: actor.to_owned(), action: action.to_owned(), detail: detail.to_owned() };
     let key = s.record_index().to_be_bytes();
     put(s.tables, Table::Audit, &key, &record);
 }

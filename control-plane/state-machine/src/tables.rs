@@ -181,13 +181,7 @@ pub trait ReadTables {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError>;
     /// Returns up to `limit` rows in ascending key order, from `start` (inclusive) to `end`
     /// (exclusive). An empty `end` means the end of the table.
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError>;
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError>;
 }
 
 /// Write access to the tables of one group. Reads see all earlier writes.
@@ -220,19 +214,10 @@ pub struct MemoryTables {
 
 impl ReadTables for MemoryTables {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
-        Ok(self
-            .rows
-            .get(&(table, key.to_vec()))
-            .map(|v| Bytes::copy_from_slice(v)))
+        Ok(self.rows.get(&(table, key.to_vec())).map(|v| Bytes::copy_from_slice(v)))
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
         Ok(self
             .rows
             .range((table, start.to_vec())..)

@@ -3,9 +3,7 @@ use crate::{Effect, MemoryTables, ReadTables, Table, apply, queries};
 use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message;
-use sealane_records::v1::{
-    self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State,
-};
+use sealane_records::v1::{self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State};
 use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,14 +93,7 @@ fn enqueue(n: u8, recipients: usize, size: u64, chunks: u32) -> Op {
 }
 
 fn lease(n: u8, recipients: Vec<u32>) -> Op {
-    Op::Lease(v1::LeaseOp {
-        holder: "r".into(),
-        until_ms: 5000,
-        items: vec![v1::LeaseItem {
-            id: raw(n),
-            recipients,
-        }],
-    })
+    Op::Lease(v1::LeaseOp { holder: "r".into(), until_ms: 5000, items: vec![v1::LeaseItem { id: raw(n), recipients }] })
 }
 
 fn results(n: u8, epoch: u64, outcomes: &[(u32, Outcome)], dsn: Option<v1::EnqueueOp>) -> Op {
@@ -115,12 +106,7 @@ fn results(n: u8, epoch: u64, outcomes: &[(u32, Outcome)], dsn: Option<v1::Enque
             ..Default::default()
         })
         .collect();
-    Op::Results(v1::ResultsOp {
-        id: raw(n),
-        epoch,
-        results,
-        dsn,
-    })
+    Op::Results(v1::ResultsOp { id: raw(n), epoch, results, dsn })
 }
 
 impl Log {
@@ -133,22 +119,9 @@ impl Log {
         if body > 0 {
             self.bodies.insert(self.index);
         }
-        let header = v1::Command {
-            now_ms: self.now,
-            settled: 0,
-            op: Some(op),
-        }
-        .encode_to_vec();
+        let header = v1::Command { now_ms: self.now, settled: 0, op: Some(op) }.encode_to_vec();
         let mut effects = Vec::new();
-        let reply = apply(
-            &mut self.tables,
-            group,
-            self.index,
-            &header,
-            body,
-            &mut effects,
-        )
-        .unwrap();
+        let reply = apply(&mut self.tables, group, self.index, &header, body, &mut effects).unwrap();
         self.check();
         reply.result.unwrap()
     }
@@ -163,13 +136,7 @@ impl Log {
         let mut referenced = BTreeSet::new();
         let messages = queries::list(&self.tables, None, usize::MAX, None).unwrap();
         for m in &messages {
-            referenced.extend(
-                m.record
-                    .body
-                    .iter()
-                    .filter(|p| p.length > 0)
-                    .map(|p| p.log_index),
-            );
+            referenced.extend(m.record.body.iter().filter(|p| p.length > 0).map(|p| p.log_index));
             let open = m
                 .recipients
                 .iter()
@@ -178,23 +145,10 @@ impl Log {
             assert_eq!(m.record.open_recipients as usize, open);
             assert!(open > 0, "a finished message is still stored");
         }
-        for (_, v) in self
-            .tables
-            .scan(Table::Upload, b"", b"", usize::MAX)
-            .unwrap()
-        {
-            referenced.extend(
-                v1::UploadRecord::decode(v)
-                    .unwrap()
-                    .part
-                    .map(|p| p.log_index),
-            );
+        for (_, v) in self.tables.scan(Table::Upload, b"", b"", usize::MAX).unwrap() {
+            referenced.extend(v1::UploadRecord::decode(v).unwrap().part.map(|p| p.log_index));
         }
-        let live: BTreeSet<u64> = self
-            .bodies
-            .difference(&self.tables.released)
-            .copied()
-            .collect();
+        let live: BTreeSet<u64> = self.bodies.difference(&self.tables.released).copied().collect();
         assert_eq!(live, referenced);
         assert_eq!(queries::count(&self.tables).unwrap(), messages.len() as u64);
     }
@@ -205,17 +159,11 @@ fn enqueue_is_idempotent() {
     let mut log = Log::default();
     assert_eq!(
         log.commit(enqueue(1, 1, 5, 0), 5),
-        Answer::Enqueued(v1::Enqueued {
-            duplicate: false,
-            ..Default::default()
-        })
+        Answer::Enqueued(v1::Enqueued { duplicate: false, ..Default::default() })
     );
     assert_eq!(
         log.commit(enqueue(1, 1, 5, 0), 5),
-        Answer::Enqueued(v1::Enqueued {
-            duplicate: true,
-            ..Default::default()
-        })
+        Answer::Enqueued(v1::Enqueued { duplicate: true, ..Default::default() })
     );
     assert_eq!(queries::count(&log.tables).unwrap(), 1);
 }
@@ -225,15 +173,9 @@ fn an_aborted_id_is_never_accepted() {
     let mut log = Log::default();
     let abort = || Op::Abort(v1::AbortOp { id: raw(1) });
     assert_eq!(log.commit(abort(), 0), Answer::Aborted(v1::Aborted {}));
-    assert_eq!(
-        log.commit(enqueue(1, 1, 5, 0), 5),
-        Answer::Aborted(v1::Aborted {})
-    );
+    assert_eq!(log.commit(enqueue(1, 1, 5, 0), 5), Answer::Aborted(v1::Aborted {}));
     log.commit(enqueue(2, 1, 5, 0), 5);
-    assert_eq!(
-        log.commit(Op::Abort(v1::AbortOp { id: raw(2) }), 0),
-        Answer::Aborted(v1::Aborted {})
-    );
+    assert_eq!(log.commit(Op::Abort(v1::AbortOp { id: raw(2) }), 0), Answer::Aborted(v1::Aborted {}));
     assert!(log.message(2).is_none());
 }
 
@@ -244,10 +186,7 @@ fn what_was_leased_cannot_be_aborted() {
     log.commit(lease(1, vec![0]), 0);
     assert_eq!(
         log.commit(Op::Abort(v1::AbortOp { id: raw(1) }), 0),
-        Answer::Enqueued(v1::Enqueued {
-            duplicate: true,
-            ..Default::default()
-        })
+        Answer::Enqueued(v1::Enqueued { duplicate: true, ..Default::default() })
     );
     assert!(log.message(1).is_some());
 }
@@ -256,36 +195,23 @@ fn what_was_leased_cannot_be_aborted() {
 fn only_the_current_epoch_counts() {
     let mut log = Log::default();
     log.commit(enqueue(1, 1, 5, 0), 5);
-    let Answer::Leased(first) = log.commit(lease(1, vec![0]), 0) else {
-        panic!()
-    };
-    let Answer::Leased(none) = log.commit(lease(1, vec![0]), 0) else {
-        panic!()
-    };
+    let Answer::Leased(first) = log.commit(lease(1, vec![0]), 0) else { panic!() };
+    let Answer::Leased(none) = log.commit(lease(1, vec![0]), 0) else { panic!() };
     assert!(none.granted.is_empty(), "two leases overlap");
     log.commit(
         Op::Release(v1::ReleaseOp {
-            leases: vec![v1::LeaseRef {
-                id: raw(1),
-                epoch: first.epoch,
-                until_ms: 0,
-            }],
+            leases: vec![v1::LeaseRef { id: raw(1), epoch: first.epoch, until_ms: 0 }],
             expired: true,
             holder_died: false,
         }),
         0,
     );
-    let Answer::Leased(second) = log.commit(lease(1, vec![0]), 0) else {
-        panic!()
-    };
+    let Answer::Leased(second) = log.commit(lease(1, vec![0]), 0) else { panic!() };
     assert!(second.epoch > first.epoch);
     let stale = log.commit(results(1, first.epoch, &[(0, Outcome::Delivered)], None), 0);
     assert_eq!(stale, Answer::Counted(v1::Counted::default()));
     assert!(log.message(1).is_some());
-    log.commit(
-        results(1, second.epoch, &[(0, Outcome::Delivered)], None),
-        0,
-    );
+    log.commit(results(1, second.epoch, &[(0, Outcome::Delivered)], None), 0);
     assert!(log.message(1).is_none());
 }
 
@@ -301,21 +227,9 @@ fn the_attempt_is_counted_before_it_happens() {
 fn a_failure_and_its_report_are_one_step() {
     let mut log = Log::default();
     log.commit(enqueue(1, 2, 5, 0), 5);
-    let Answer::Leased(l) = log.commit(lease(1, vec![0, 1]), 0) else {
-        panic!()
-    };
-    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else {
-        panic!()
-    };
-    log.commit(
-        results(
-            1,
-            l.epoch,
-            &[(0, Outcome::Failed), (1, Outcome::Delivered)],
-            Some(dsn.clone()),
-        ),
-        7,
-    );
+    let Answer::Leased(l) = log.commit(lease(1, vec![0, 1]), 0) else { panic!() };
+    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else { panic!() };
+    log.commit(results(1, l.epoch, &[(0, Outcome::Failed), (1, Outcome::Delivered)], Some(dsn.clone())), 7);
     assert!(log.message(1).is_none() && log.message(9).is_some());
     // Repeating the results creates no second DSN and leaks no body.
     log.commit(results(1, l.epoch, &[(0, Outcome::Failed)], Some(dsn)), 7);
@@ -325,30 +239,15 @@ fn a_failure_and_its_report_are_one_step() {
 #[test]
 fn chunks_make_a_message_only_when_complete() {
     let mut log = Log::default();
-    let chunk = |seq| {
-        Op::Chunk(v1::BodyChunkOp {
-            id: raw(1),
-            seq,
-            length: 4,
-        })
-    };
+    let chunk = |seq| Op::Chunk(v1::BodyChunkOp { id: raw(1), seq, length: 4 });
     log.commit(chunk(0), 4);
-    assert!(matches!(
-        log.commit(enqueue(1, 1, 8, 2), 0),
-        Answer::Refused(_)
-    ));
+    assert!(matches!(log.commit(enqueue(1, 1, 8, 2), 0), Answer::Refused(_)));
     log.commit(chunk(1), 4);
     log.commit(chunk(1), 4);
-    assert!(matches!(
-        log.commit(enqueue(1, 1, 9, 2), 0),
-        Answer::Refused(_)
-    ));
+    assert!(matches!(log.commit(enqueue(1, 1, 9, 2), 0), Answer::Refused(_)));
     assert_eq!(
         log.commit(enqueue(1, 1, 8, 2), 0),
-        Answer::Enqueued(v1::Enqueued {
-            duplicate: false,
-            ..Default::default()
-        })
+        Answer::Enqueued(v1::Enqueued { duplicate: false, ..Default::default() })
     );
     assert_eq!(log.message(1).unwrap().record.body.len(), 2);
     log.commit(chunk(0), 4);
@@ -363,10 +262,7 @@ fn garbage_is_refused_and_changes_nothing() {
     let reply = apply(&mut log.tables, SHARD, 99, b"\xff\xff\xff", 0, &mut effects).unwrap();
     assert!(matches!(reply.result, Some(Answer::Refused(_))));
     assert_eq!(before, log.tables);
-    assert!(matches!(
-        log.commit_in(GroupId::META, enqueue(2, 1, 5, 0), 5),
-        Answer::Refused(_)
-    ));
+    assert!(matches!(log.commit_in(GroupId::META, enqueue(2, 1, 5, 0), 5), Answer::Refused(_)));
 }
 
 #[test]
@@ -378,10 +274,7 @@ fn p7_node_ids_are_never_reused() {
             cluster_id: "c".into(),
             shards: 2,
             replicas: 3,
-            first: Some(v1::NodeRecord {
-                id: 1,
-                ..Default::default()
-            }),
+            first: Some(v1::NodeRecord { id: 1, ..Default::default() }),
             ..Default::default()
         }),
         0,
@@ -409,31 +302,17 @@ fn p7_node_ids_are_never_reused() {
 fn policy_is_applied_whole_or_not_at_all() {
     let mut log = Log::default();
     let domain = |n: &str| v1::Document {
-        kind: Some(v1::document::Kind::Domain(v1::DomainDocument {
-            name: n.into(),
-            ..Default::default()
-        })),
+        kind: Some(v1::document::Kind::Domain(v1::DomainDocument { name: n.into(), ..Default::default() })),
     };
     let mut put = |documents: Vec<v1::Document>, expected_revision| {
-        let op = v1::ApplyPolicyOp {
-            documents,
-            expected_revision,
-            ..Default::default()
-        };
+        let op = v1::ApplyPolicyOp { documents, expected_revision, ..Default::default() };
         log.commit_in(GroupId::META, Op::ApplyPolicy(op), 0)
     };
-    let Answer::Policy(p) = put(vec![domain("a"), domain("b")], 0) else {
-        panic!()
-    };
+    let Answer::Policy(p) = put(vec![domain("a"), domain("b")], 0) else { panic!() };
     assert_eq!((p.revision, p.created.len()), (1, 2));
-    assert!(matches!(
-        put(vec![domain("c"), v1::Document::default()], 0),
-        Answer::Refused(_)
-    ));
+    assert!(matches!(put(vec![domain("c"), v1::Document::default()], 0), Answer::Refused(_)));
     assert!(matches!(put(vec![domain("c")], 7), Answer::Refused(r) if r.revision_conflict));
-    let Answer::Policy(p) = put(vec![domain("a")], 1) else {
-        panic!()
-    };
+    let Answer::Policy(p) = put(vec![domain("a")], 1) else { panic!() };
     assert_eq!((p.revision, p.unchanged.len()), (1, 1));
     assert_eq!(queries::policy(&log.tables).unwrap().1.len(), 2);
 }
@@ -449,10 +328,7 @@ fn a_policy_of_many_documents_is_audited_in_few_words() {
         })),
     };
     let mut audited = |documents: Vec<v1::Document>| {
-        let op = v1::ApplyPolicyOp {
-            documents,
-            ..Default::default()
-        };
+        let op = v1::ApplyPolicyOp { documents, ..Default::default() };
         log.commit_in(GroupId::META, Op::ApplyPolicy(op), 0);
         let records = queries::audit(&log.tables, log.index - 1).unwrap();
         records.last().unwrap().1.detail.clone()
@@ -486,8 +362,7 @@ fn step() -> impl Strategy<Value = Do> {
         (n.clone(), 1usize..4).prop_map(|(n, r)| Do::Enqueue(n, r)),
         n.clone().prop_map(Do::Abort),
         (n.clone(), 0u32..4).prop_map(|(n, r)| Do::Lease(n, r)),
-        (n.clone(), 0u32..4, any::<bool>(), 0u8..3)
-            .prop_map(|(n, r, stale, o)| Do::Report(n, r, stale, o)),
+        (n.clone(), 0u32..4, any::<bool>(), 0u8..3).prop_map(|(n, r, stale, o)| Do::Report(n, r, stale, o)),
         (n, any::<bool>()).prop_map(|(n, stale)| Do::Release(n, stale)),
     ]
 }

@@ -68,11 +68,7 @@ impl Ballast {
                 "the volume is full: the ballast is deleted so that the node can start; give the volume more space"
             );
         }
-        Ok(Self {
-            path,
-            size,
-            exists: AtomicBool::new(action == StartupAction::Keep),
-        })
+        Ok(Self { path, size, exists: AtomicBool::new(action == StartupAction::Keep) })
     }
 
     /// Creates the ballast file if it is missing and at least `wanted` bytes would remain free.
@@ -96,11 +92,7 @@ impl Ballast {
 
     /// Returns the bytes that the ballast will take once it is created, or 0 if it exists.
     pub(crate) fn missing(&self) -> u64 {
-        if self.exists.load(Ordering::Relaxed) {
-            0
-        } else {
-            self.size
-        }
+        if self.exists.load(Ordering::Relaxed) { 0 } else { self.size }
     }
 
     /// Deletes the ballast file if `free` (in bytes) is at most half of its size. The running
@@ -121,8 +113,7 @@ impl Ballast {
 
     fn make(&self, dir: &Path) -> Result<(), StoreError> {
         let file = File::create(&self.path)?;
-        let size = i64::try_from(self.size)
-            .map_err(|_| StoreError::Io("diskBallast: too large for a file".into()))?;
+        let size = i64::try_from(self.size).map_err(|_| StoreError::Io("diskBallast: too large for a file".into()))?;
         // Reserves blocks, or writes to each of them where the file system cannot.
         nix::fcntl::posix_fallocate(&file, 0, size).map_err(io::Error::from)?;
         file.sync_all()?;
@@ -168,15 +159,9 @@ mod tests {
     fn startup_reclaims_the_ballast_only_if_free_space_is_below_its_size() {
         assert_eq!(StartupAction::of(0, SIZE, 0), StartupAction::Missing);
         assert_eq!(StartupAction::of(SIZE, SIZE, SIZE), StartupAction::Keep);
-        assert_eq!(
-            StartupAction::of(SIZE, SIZE, SIZE - 1),
-            StartupAction::Reclaim
-        );
+        assert_eq!(StartupAction::of(SIZE, SIZE, SIZE - 1), StartupAction::Reclaim);
         assert_eq!(StartupAction::of(SIZE, 0, 0), StartupAction::Reclaim);
-        assert_eq!(
-            StartupAction::of(SIZE, 2 * SIZE, 3 * SIZE),
-            StartupAction::Stale
-        );
+        assert_eq!(StartupAction::of(SIZE, 2 * SIZE, 3 * SIZE), StartupAction::Stale);
     }
 
     #[test]

@@ -50,11 +50,7 @@ pub struct Conversion {
 
 impl Conversion {
     pub(crate) fn to_sealed(core: Arc<Core>, sealed: Arc<SealedEngine>) -> Self {
-        Self {
-            core,
-            target: Target::Sealed(sealed),
-            remaining: FAMILIES.map(KeyRange::whole).into(),
-        }
+        Self { core, target: Target::Sealed(sealed), remaining: FAMILIES.map(KeyRange::whole).into() }
     }
 
     /// Begins a pass over the personal rows and the bodies of the groups up to number `shards`.
@@ -69,11 +65,7 @@ impl Conversion {
             }));
         }
         remaining.push_back(KeyRange::whole(BODY));
-        Self {
-            core,
-            target: Target::Erasable,
-            remaining,
-        }
+        Self { core, target: Target::Erasable, remaining }
     }
 
     /// Converts the next part of the database and returns its size in bytes, or `None` when the
@@ -84,12 +76,7 @@ impl Conversion {
         };
         let (core, family) = (&self.core, *family);
         core.syncer.check()?;
-        let range = Range {
-            family,
-            from,
-            to,
-            cache: false,
-        };
+        let range = Range { family, from, to, cache: false };
         let (mut old, mut bytes, mut next) = (Vec::new(), 0, None);
         let mut note = |key: &[u8], value: &[u8], is_old: bool| {
             bytes += key.len() + value.len();
@@ -100,12 +87,13 @@ impl Conversion {
             next.is_none()
         };
         core.check_read(match &self.target {
-            Target::Sealed(sealed) => sealed.scan_stored(range, |key, payload, encoding| {
-                note(key, payload, encoding == Encoding::Plain)
-            }),
-            Target::Erasable => core.erasable.inner().scan(range, &mut |key, record| {
-                Ok(note(key, record, Encoding::Plain.is_of(record)))
-            }),
+            Target::Sealed(sealed) => {
+                sealed.scan_stored(range, |key, payload, encoding| note(key, payload, encoding == Encoding::Plain))
+            }
+            Target::Erasable => core
+                .erasable
+                .inner()
+                .scan(range, &mut |key, record| Ok(note(key, record, Encoding::Plain.is_of(record)))),
         })?;
         if !old.is_empty() {
             let written = core.check_read(match &self.target {

@@ -50,10 +50,7 @@ pub type OnStall = Arc<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
 
 impl std::fmt::Debug for Options {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options")
-            .field("cache", &self.cache)
-            .field("write_buffers", &self.write_buffers)
-            .finish()
+        f.debug_struct("Options").field("cache", &self.cache).field("write_buffers", &self.write_buffers).finish()
     }
 }
 
@@ -98,11 +95,7 @@ impl std::fmt::Debug for Core {
 }
 
 impl Core {
-    pub(crate) fn get(
-        &self,
-        family: &'static str,
-        key: &[u8],
-    ) -> Result<Option<Bytes>, StoreError> {
+    pub(crate) fn get(&self, family: &'static str, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let read = || {
             let value = self.engine.get(family, key)?;
             value.map(|v| unframe(family, key, v)).transpose()
@@ -139,10 +132,7 @@ impl Core {
     /// This usually takes microseconds and runs on the caller's thread. If the database is stalled
     /// because the disk cannot keep up, the first attempt writes nothing. `fill` is then called
     /// again, and the write blocks inside [`Options::on_stall`].
-    pub(crate) fn write(
-        &self,
-        fill: impl Fn(&mut dyn Batch) -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn write(&self, fill: impl Fn(&mut dyn Batch) -> Result<(), StoreError>) -> Result<(), StoreError> {
         self.syncer.check()?;
         let filled = || {
             let mut batch = self.engine.batch();

@@ -45,9 +45,7 @@ pub trait Reads {
     /// Returns the payload of a message body, after verifying its checksum.
     fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         let record = self.get(BODY, key)?;
-        record
-            .map(|record| Payload::of(BODY, key, record))
-            .transpose()
+        record.map(|record| Payload::of(BODY, key, record)).transpose()
     }
 }
 

@@ -83,19 +83,13 @@ pub(crate) fn cost(e: &StoredEntry) -> usize {
 impl EntryCache {
     /// Creates an empty cache. All groups of a node must get the same `node_size`.
     pub(crate) fn new(node_size: Arc<AtomicUsize>) -> Self {
-        Self {
-            node_size,
-            ..Self::default()
-        }
+        Self { node_size, ..Self::default() }
     }
 
     /// Caches newly appended entries, and evicts the oldest ones beyond the limits.
     pub(crate) fn push(&mut self, entries: Vec<StoredEntry>) {
         for e in entries {
-            let follows = self
-                .entries
-                .back()
-                .is_none_or(|last| last.position.index + 1 == e.position.index);
+            let follows = self.entries.back().is_none_or(|last| last.position.index + 1 == e.position.index);
             if !follows {
                 self.truncate_after(None);
             }
@@ -103,10 +97,7 @@ impl EntryCache {
             self.node_size.fetch_add(cost(&e), Ordering::Relaxed);
             self.entries.push_back(e);
         }
-        while self.size > GROUP_BYTES
-            && self.node_size.load(Ordering::Relaxed) > NODE_BYTES
-            && self.entries.len() > 1
-        {
+        while self.size > GROUP_BYTES && self.node_size.load(Ordering::Relaxed) > NODE_BYTES && self.entries.len() > 1 {
             self.pop_front();
         }
     }
@@ -149,11 +140,7 @@ impl EntryCache {
 
     /// Drops the entries up to and including `index`.
     pub(crate) fn purge(&mut self, index: u64) {
-        while self
-            .entries
-            .front()
-            .is_some_and(|e| e.position.index <= index)
-        {
+        while self.entries.front().is_some_and(|e| e.position.index <= index) {
             self.pop_front();
         }
     }
@@ -168,15 +155,8 @@ mod tests {
 
     fn entry(index: u64, bytes: usize) -> StoredEntry {
         StoredEntry {
-            position: LogPosition {
-                term: 1,
-                node: 1,
-                index,
-            },
-            payload: StoredPayload::Command {
-                header: Bytes::new(),
-                body: vec![0; bytes].into(),
-            },
+            position: LogPosition { term: 1, node: 1, index },
+            payload: StoredPayload::Command { header: Bytes::new(), body: vec![0; bytes].into() },
         }
     }
 

@@ -24,8 +24,8 @@ mod view;
 use crate::{
     encryption::{Secret, random},
     engine::{
-        Batch, Encoding, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads,
-        Row, WhenStalled, Written,
+        Batch, Encoding, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled,
+        Written,
     },
     error::StoreError,
     layout::{META, MetaField, corrupt, frame, meta_key, unframe, verify},
@@ -70,9 +70,9 @@ fn read_record(from: &dyn Reads) -> Result<Option<(bool, Secret)>, StoreError> {
         return Ok(None);
     };
     let record = unframe(META, &record_key(), record)?;
-    let fields = record.split_first().and_then(|(complete, secret)| {
-        Some((*complete == 1, Secret::new(secret.try_into().ok()?)))
-    });
+    let fields = record
+        .split_first()
+        .and_then(|(complete, secret)| Some((*complete == 1, Secret::new(secret.try_into().ok()?))));
     let fields = fields.ok_or_else(|| corrupt(META, &record_key(), "needs 33 bytes"))?;
     Ok(Some(fields))
 }

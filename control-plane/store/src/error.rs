@@ -86,11 +86,7 @@ pub(crate) type OnFatal = Arc<dyn Fn(&StoreError) + Send + Sync>;
 
 /// Error texts of the operating system for exhausted disk space, quota or file descriptors. These
 /// errors leave the data on disk intact.
-const RESOURCE_EXHAUSTED_TEXTS: [&str; 3] = [
-    "No space left on device",
-    "quota exceeded",
-    "Too many open files",
-];
+const RESOURCE_EXHAUSTED_TEXTS: [&str; 3] = ["No space left on device", "quota exceeded", "Too many open files"];
 
 /// Error texts that RocksDB returns to later writers after another thread's write has failed. Only
 /// the first writer receives the real cause.
@@ -125,10 +121,7 @@ impl StoreError {
     pub(crate) fn condemns_volume(&self) -> bool {
         match self {
             Self::Io(text) => {
-                !self.is_follow_on()
-                    && !RESOURCE_EXHAUSTED_TEXTS
-                        .iter()
-                        .any(|shortage| text.contains(shortage))
+                !self.is_follow_on() && !RESOURCE_EXHAUSTED_TEXTS.iter().any(|shortage| text.contains(shortage))
             }
             // The peer that revealed the loss may be unreachable at the next start.
             Self::Lost { .. } => true,

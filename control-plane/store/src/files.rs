@@ -105,9 +105,7 @@ impl Files for Directory {
         Ok(Box::new(file))
     }
     fn names(&self) -> io::Result<Vec<String>> {
-        std::fs::read_dir(&self.0)?
-            .map(|e| Ok(e?.file_name().to_string_lossy().into_owned()))
-            .collect()
+        std::fs::read_dir(&self.0)?.map(|e| Ok(e?.file_name().to_string_lossy().into_owned())).collect()
     }
     fn remove(&self, name: &str) -> io::Result<()> {
         std::fs::remove_file(self.0.join(name))

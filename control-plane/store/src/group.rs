@@ -5,14 +5,10 @@ use crate::{
     entry_cache::{EntryCache, LogSizes, cost},
     error::StoreError,
     high_water::SyncedWrite,
-    layout::{
-        BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, key_index, meta_key, sm_key,
-        unframe,
-    },
+    layout::{BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, key_index, meta_key, sm_key, unframe},
     log::{
-        Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRecord, decode_entry,
-        decode_position, encode_entry_prefix, encode_position, encode_vote, read_position,
-        read_vote,
+        Applied, LogPosition, LogState, StoredEntry, StoredPayload, VoteRecord, decode_entry, decode_position,
+        encode_entry_prefix, encode_position, encode_vote, read_position, read_vote,
     },
     syncer::Flushed,
 };
@@ -57,10 +53,7 @@ impl GroupStore {
         // one of them.
         let last = self.last_in_range(0, u64::MAX)?;
         let purged = self.purged()?;
-        Ok(LogState {
-            purged,
-            last: last.filter(|p| purged < Some(*p)),
-        })
+        Ok(LogState { purged, last: last.filter(|p| purged < Some(*p)) })
     }
 
     /// Returns the position of the last entry with an index in `from..to`.
@@ -71,22 +64,17 @@ impl GroupStore {
             to: &index_key(self.id(), to),
             cache: true,
         })?;
-        last.map(|(key, value)| Ok(decode_entry(unframe(LOG, &key, value)?)?.0.position))
-            .transpose()
+        last.map(|(key, value)| Ok(decode_entry(unframe(LOG, &key, value)?)?.0.position)).transpose()
     }
 
     pub(crate) fn purged(&self) -> Result<Option<LogPosition>, StoreError> {
-        self.meta(MetaField::Purged)?
-            .map(decode_position)
-            .transpose()
+        self.meta(MetaField::Purged)?.map(decode_position).transpose()
     }
 
     /// Appends entries to the log. They are readable on return, and `done` runs once they are
     /// synced.
     pub fn append(&self, entries: Vec<StoredEntry>, done: Flushed) -> Result<(), StoreError> {
-        let wrote = entries
-            .last()
-            .map_or(SyncedWrite::Nothing, |e| SyncedWrite::Log(e.position));
+        let wrote = entries.last().map_or(SyncedWrite::Nothing, |e| SyncedWrite::Log(e.position));
         self.core.write(|batch| {
             for e in &entries {
                 let key = index_key(self.id(), e.position.index);
@@ -130,27 +118,18 @@ impl GroupStore {
             self.put_meta(batch, MetaField::Vote, &encode_vote(vote));
             Ok(())
         })?;
-        self.core
-            .syncer
-            .submit(self.id(), SyncedWrite::Vote(vote), done);
+        self.core.syncer.submit(self.id(), SyncedWrite::Vote(vote), done);
         Ok(())
     }
 
     /// Returns the last saved vote.
     pub fn read_vote(&self) -> Result<Option<VoteRecord>, StoreError> {
-        self.meta(MetaField::Vote)?
-            .map(|b| read_vote(&mut crate::layout::FieldReader::new(META, b)))
-            .transpose()
+        self.meta(MetaField::Vote)?.map(|b| read_vote(&mut crate::layout::FieldReader::new(META, b))).transpose()
     }
 
     /// Returns the entries `start..end` with their bodies. Stops before exceeding `max_bytes`, but
     /// always includes the first entry if it exists. Returns nothing if that entry was purged.
-    pub fn read_entries(
-        &self,
-        start: u64,
-        end: u64,
-        max_bytes: usize,
-    ) -> Result<Vec<StoredEntry>, StoreError> {
+    pub fn read_entries(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<StoredEntry>, StoreError> {
         if start >= end {
             return Ok(Vec::new());
         }
@@ -173,19 +152,10 @@ impl GroupStore {
         Ok(over.is_some_and(|p| p.index >= index))
     }
 
-    fn read_stored(
-        &self,
-        start: u64,
-        end: u64,
-        max_bytes: usize,
-    ) -> Result<Vec<StoredEntry>, StoreError> {
+    fn read_stored(&self, start: u64, end: u64, max_bytes: usize) -> Result<Vec<StoredEntry>, StoreError> {
         let mut out = Vec::new();
-        let range = Range {
-            family: LOG,
-            from: &index_key(self.id(), start),
-            to: &index_key(self.id(), end),
-            cache: true,
-        };
+        let range =
+            Range { family: LOG, from: &index_key(self.id(), start), to: &index_key(self.id(), end), cache: true };
         let mut size = 0usize;
         // Read entries and bodies from one snapshot, because a new leader may truncate the log
         // concurrently.
@@ -195,9 +165,7 @@ impl GroupStore {
                 return Ok(false);
             };
             let (mut entry, body_len) = decode_entry(unframe(LOG, key, value.to_vec())?)?;
-            let expected = out
-                .last()
-                .map_or(start, |e: &StoredEntry| e.position.index + 1);
+            let expected = out.last().map_or(start, |e: &StoredEntry| e.position.index + 1);
             if index != expected || entry.position.index != index {
                 return Err(StoreError::Corrupt {
                     family: LOG,
@@ -205,9 +173,7 @@ impl GroupStore {
                     reason: format!("a hole: expected index {expected}"),
                 });
             }
-            size = size
-                .saturating_add(value.len())
-                .saturating_add(usize::try_from(body_len).unwrap_or(usize::MAX));
+            size = size.saturating_add(value.len()).saturating_add(usize::try_from(body_len).unwrap_or(usize::MAX));
             if size > max_bytes && !out.is_empty() {
                 return Ok(false);
             }
@@ -275,9 +241,7 @@ impl GroupStore {
 
     /// Returns where the log ended when this replica was last emptied by [`Self::forget`].
     pub fn emptied(&self) -> Result<Option<LogPosition>, StoreError> {
-        self.meta(MetaField::Emptied)?
-            .map(decode_position)
-            .transpose()
+        self.meta(MetaField::Emptied)?.map(decode_position).transpose()
     }
 
     /// Saves, for each other node, the position up to which its log is known to be durable and
@@ -320,11 +284,7 @@ impl GroupStore {
     pub fn truncate_after(&self, index: Option<u64>) -> Result<(), StoreError> {
         self.drain()?;
         let keep = match index {
-            Some(i) => self
-                .read_entries(i, i + 1, 0)?
-                .first()
-                .map(|e| e.position)
-                .or(self.purged()?),
+            Some(i) => self.read_entries(i, i + 1, 0)?.first().map(|e| e.position).or(self.purged()?),
             None => None,
         };
         self.lower_mark(keep)?;
@@ -363,11 +323,7 @@ impl GroupStore {
     }
 
     /// Purges the entries after `purged` up to `upto`. The caller must hold the `bodies` lock.
-    fn purge_after(
-        &self,
-        purged: Option<LogPosition>,
-        upto: LogPosition,
-    ) -> Result<(), StoreError> {
+    fn purge_after(&self, purged: Option<LogPosition>, upto: LogPosition) -> Result<(), StoreError> {
         if purged.is_some_and(|p| p >= upto) {
             return Ok(());
         }
@@ -384,15 +340,10 @@ impl GroupStore {
     pub(crate) fn purge_batch(&self, next: u64, upto: LogPosition) -> Result<u64, StoreError> {
         // Skip to the first stored entry: a snapshot may cover millions of entries that this
         // replica never had.
-        let first = self
-            .core
-            .check_read(self.first_in_range(next, upto.index))?;
+        let first = self.core.check_read(self.first_in_range(next, upto.index))?;
         let last = first.map_or(upto.index, |first| upto.index.min(first + PURGE_BATCH - 1));
-        let position = if last == upto.index {
-            Some(upto)
-        } else {
-            self.core.check_read(self.last_in_range(next, last + 1))?
-        };
+        let position =
+            if last == upto.index { Some(upto) } else { self.core.check_read(self.last_in_range(next, last + 1))? };
         let released = self.core.check_read(self.released(next, last))?;
         self.core.write(|batch| {
             if let Some(p) = position.filter(|_| !mutant!(ForgetsPurgedPosition)) {
@@ -465,20 +416,16 @@ impl GroupStore {
 
     /// Returns the position of the last applied entry, and the membership at that point.
     pub fn applied(&self) -> Result<Applied, StoreError> {
-        self.meta(MetaField::Applied)?
-            .map_or_else(|| Ok(Applied::default()), Applied::decode)
+        self.meta(MetaField::Applied)?.map_or_else(|| Ok(Applied::default()), Applied::decode)
     }
 
     /// Returns the message body that was stored with a log entry.
     pub fn read_body(&self, log_index: u64) -> Result<Option<Bytes>, StoreError> {
         let key = index_key(self.id(), log_index);
-        self.core
-            .check_read(read_body(self.core.engine.as_ref(), &key))
+        self.core.check_read(read_body(self.core.engine.as_ref(), &key))
     }
 }
 
 pub(crate) fn read_body(from: &dyn Reads, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-    from.body(key)?
-        .map(|body| body.value(BODY, key))
-        .transpose()
+    from.body(key)?.map(|body| body.value(BODY, key)).transpose()
 }

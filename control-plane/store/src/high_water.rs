@@ -14,9 +14,7 @@ use crate::{
     error::{OnFatal, StoreError},
     files::{Files, OpenMode, VolumeFile},
     layout::FieldReader,
-    log::{
-        LogPosition, VoteRecord, encode_position, encode_vote, or_none, read_position, read_vote,
-    },
+    log::{LogPosition, VoteRecord, encode_position, encode_vote, or_none, read_position, read_vote},
     manifest::ManifestPrefix,
 };
 use bytes::Bytes;
@@ -97,11 +95,7 @@ fn lock(slots: &Mutex<Slots>) -> MutexGuard<'_, Slots> {
 impl HighWaterMark {
     /// Opens or creates the file. It is written before the database is created, so if a `database`
     /// exists, a file without an intact slot is damage.
-    pub(crate) fn open(
-        files: &dyn Files,
-        clock: fn() -> Instant,
-        database: bool,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn open(files: &dyn Files, clock: fn() -> Instant, database: bool) -> Result<Self, StoreError> {
         if database && !files.names()?.iter().any(|name| name == NAME) {
             return Err(StoreError::Damaged(format!("the file {NAME} is missing")));
         }
@@ -118,9 +112,7 @@ impl HighWaterMark {
                 found
             }
             None if database => {
-                return Err(StoreError::Damaged(format!(
-                    "the file {NAME} has no intact slot"
-                )));
+                return Err(StoreError::Damaged(format!("the file {NAME} has no intact slot")));
             }
             None => Default::default(),
         };
@@ -167,19 +159,17 @@ impl HighWaterMark {
             lock(&slots).end_sync();
             Ok::<_, StoreError>(())
         };
-        std::thread::Builder::new()
-            .name("high-water".into())
-            .spawn(move || {
-                loop {
-                    std::thread::sleep(SYNC_INTERVAL);
-                    let Some(hwm) = open.upgrade() else { return };
-                    if let Err(e) = sync(&hwm) {
-                        tracing::error!(error = %e, "storage failed: this process exits");
-                        failed(&e);
-                        return;
-                    }
+        std::thread::Builder::new().name("high-water".into()).spawn(move || {
+            loop {
+                std::thread::sleep(SYNC_INTERVAL);
+                let Some(hwm) = open.upgrade() else { return };
+                if let Err(e) = sync(&hwm) {
+                    tracing::error!(error = %e, "storage failed: this process exits");
+                    failed(&e);
+                    return;
                 }
-            })?;
+            }
+        })?;
         Ok(())
     }
 
@@ -235,11 +225,7 @@ impl HighWaterMark {
     }
 
     /// Durably lowers a group's mark to `last`, before a truncation legitimately shortens the log.
-    pub(crate) fn lower(
-        &mut self,
-        group: GroupId,
-        last: Option<LogPosition>,
-    ) -> Result<(), StoreError> {
+    pub(crate) fn lower(&mut self, group: GroupId, last: Option<LogPosition>) -> Result<(), StoreError> {
         self.marks.entry(group).or_default().last = last;
         self.write(true)
     }
@@ -256,11 +242,7 @@ impl HighWaterMark {
                 committed: false,
             })));
             payload.push(u8::from(m.last.is_some()));
-            payload.extend_from_slice(&encode_position(m.last.unwrap_or(LogPosition {
-                term: 0,
-                node: 0,
-                index: 0,
-            })));
+            payload.extend_from_slice(&encode_position(m.last.unwrap_or(LogPosition { term: 0, node: 0, index: 0 })));
         }
         if let Some(manifest) = self.manifest {
             manifest.encode(&mut payload);
@@ -268,11 +250,7 @@ impl HighWaterMark {
         let mut slot = Vec::with_capacity(payload.len() + 20);
         slot.extend_from_slice(MAGIC);
         slot.extend_from_slice(&self.sequence.to_be_bytes());
-        slot.extend_from_slice(
-            &u32::try_from(payload.len())
-                .unwrap_or(u32::MAX)
-                .to_be_bytes(),
-        );
+        slot.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes());
         slot.extend_from_slice(&payload);
         slot.extend_from_slice(&crc32c(&slot).to_be_bytes());
         {
@@ -304,12 +282,7 @@ impl HighWaterMark {
         let Some(mark) = self.marks.get(&group) else {
             return Ok(());
         };
-        let lost = |what| {
-            Err(StoreError::Lost {
-                group: group.0,
-                what,
-            })
-        };
+        let lost = |what| Err(StoreError::Lost { group: group.0, what });
         if vote < mark.vote {
             let (has, had) = (or_none(vote), or_none(mark.vote));
             return lost(format!("its vote (has {has}; had {had})"));
@@ -359,13 +332,7 @@ fn read_slot(file: &dyn VolumeFile, at: u64) -> Option<SlotContent> {
         let vote = read_vote(&mut f).ok()?;
         let has_last = f.u8().ok()? == 1;
         let last = read_position(&mut f).ok()?;
-        marks.insert(
-            group,
-            GroupMark {
-                vote: has_vote.then_some(vote),
-                last: has_last.then_some(last),
-            },
-        );
+        marks.insert(group, GroupMark { vote: has_vote.then_some(vote), last: has_last.then_some(last) });
     }
     Some((sequence, marks, manifest))
 }
@@ -377,11 +344,7 @@ mod tests {
     use crate::files::Directory;
 
     fn mark(index: u64) -> (GroupId, SyncedWrite) {
-        let position = LogPosition {
-            term: 1,
-            node: 1,
-            index,
-        };
+        let position = LogPosition { term: 1, node: 1, index };
         (GroupId(1), SyncedWrite::Log(position))
     }
 
@@ -416,8 +379,7 @@ mod tests {
             }
             let other = tempfile::tempdir().unwrap();
             std::fs::write(other.path().join(NAME), torn).unwrap();
-            let found =
-                HighWaterMark::open(&Directory(other.path().to_owned()), Instant::now, true);
+            let found = HighWaterMark::open(&Directory(other.path().to_owned()), Instant::now, true);
             let found = found.unwrap();
             if round > 1 {
                 assert!(index(&found) >= durable, "round {round}: {}", index(&found));
@@ -447,19 +409,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let files = Directory(dir.path().to_owned());
         let mut h = HighWaterMark::open(&files, Instant::now, false).unwrap();
-        let vote = |term| VoteRecord {
-            term,
-            node: 1,
-            committed: false,
-        };
+        let vote = |term| VoteRecord { term, node: 1, committed: false };
         h.record_synced([(GroupId(1), SyncedWrite::Vote(vote(1))), mark(9)].into_iter());
-        let at = |index| {
-            Some(LogPosition {
-                term: 1,
-                node: 1,
-                index,
-            })
-        };
+        let at = |index| Some(LogPosition { term: 1, node: 1, index });
         assert!(h.check(GroupId(1), Some(vote(1)), at(9)).is_ok());
         assert!(h.check(GroupId(1), Some(vote(2)), at(9)).is_ok());
         assert!(h.check(GroupId(1), Some(vote(1)), at(8)).is_err());
@@ -518,9 +470,6 @@ mod tests {
         HighWaterMark::spawn_sync_thread(&hwm, Arc::new(disk), failed).unwrap();
         let error_text = receiver.recv_timeout(10 * SYNC_INTERVAL).unwrap();
         assert!(error_text.contains("sick"), "{error_text}");
-        assert!(
-            receiver.recv_timeout(2 * SYNC_INTERVAL).is_err(),
-            "it was tried again"
-        );
+        assert!(receiver.recv_timeout(2 * SYNC_INTERVAL).is_err(), "it was tried again");
     }
 }

@@ -6,8 +6,8 @@ use crate::{
     error::StoreError,
     files::Files,
     layout::{
-        BODY, BODY_GC, BODY_KEY_TABLE, CONCEALED_TABLE, FieldReader, LOG, META, MetaField, SM,
-        corrupt, index_key, key_index, meta_key,
+        BODY, BODY_GC, BODY_KEY_TABLE, CONCEALED_TABLE, FieldReader, LOG, META, MetaField, SM, corrupt, index_key,
+        key_index, meta_key,
     },
     log::{Applied, LogPosition, VoteRecord, decode_entry, decode_position, read_vote},
     markers::check_format,
@@ -63,9 +63,7 @@ impl Decoder {
 
     fn open(&self, family: Family, key: &[u8], stored: Payload) -> Result<Bytes, StoreError> {
         match self.0.as_deref().and_then(Keyring::cipher) {
-            Some(cipher) if stored.encoding == Encoding::Sealed => {
-                Ok(cipher.open(family, key, &stored.bytes)?.into())
-            }
+            Some(cipher) if stored.encoding == Encoding::Sealed => Ok(cipher.open(family, key, &stored.bytes)?.into()),
             _ => stored.value(family, key),
         }
     }
@@ -93,12 +91,7 @@ impl Decoder {
     }
 
     /// Decodes a raw record that is not a body, and returns it with the group that it belongs to.
-    pub fn record(
-        &self,
-        family: Family,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<(GroupId, Record), StoreError> {
+    pub fn record(&self, family: Family, key: &[u8], value: &[u8]) -> Result<(GroupId, Record), StoreError> {
         let (group, rest) = key.split_first_chunk().unwrap_or((&[u8::MAX; 4], &[]));
         let group = GroupId(u32::from_be_bytes(*group));
         if value.is_empty() {
@@ -108,18 +101,12 @@ impl Decoder {
         let payload = self.value(family, key, value)?;
         let is = |field: MetaField| family == META && rest == [field as u8];
         let record = match (family, rest) {
-            _ if is(MetaField::Vote) => {
-                Record::Vote(read_vote(&mut FieldReader::new(META, payload))?)
-            }
+            _ if is(MetaField::Vote) => Record::Vote(read_vote(&mut FieldReader::new(META, payload))?),
             _ if is(MetaField::Purged) => Record::Purged(decode_position(payload)?),
             _ if is(MetaField::Applied) => Record::Applied(Applied::decode(payload)?),
             _ if is(MetaField::Installing) => Record::Installing,
-            _ if is(MetaField::Identity) => {
-                Record::Identity(FieldReader::new(META, payload).u64()?)
-            }
-            _ if is(MetaField::Layout) => Record::Layout {
-                is_complete: payload.first() == Some(&1),
-            },
+            _ if is(MetaField::Identity) => Record::Identity(FieldReader::new(META, payload).u64()?),
+            _ if is(MetaField::Layout) => Record::Layout { is_complete: payload.first() == Some(&1) },
             (LOG, _) => Record::Entry(decode_entry(payload.clone())?.0.position, payload),
             (SM, [BODY_KEY_TABLE, ..]) => Record::Other,
             (SM, [CONCEALED_TABLE, table, ..]) => {
@@ -142,9 +129,7 @@ pub fn is_concealed(key: &[u8]) -> bool {
 /// [`ROWS`] under which that body's own key is stored.
 pub fn body_index(family: Family, key: &[u8]) -> Option<u64> {
     match (family, key.get(4..)?) {
-        (BODY, index) | (SM, [BODY_KEY_TABLE, index @ ..]) => {
-            Some(u64::from_be_bytes(index.try_into().ok()?))
-        }
+        (BODY, index) | (SM, [BODY_KEY_TABLE, index @ ..]) => Some(u64::from_be_bytes(index.try_into().ok()?)),
         _ => None,
     }
 }

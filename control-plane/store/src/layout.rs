@@ -184,11 +184,7 @@ impl Payload {
     }
 
     /// Verifies a framed record, and returns its content.
-    pub(crate) fn of(
-        family: &'static str,
-        key: &[u8],
-        record: Vec<u8>,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn of(family: &'static str, key: &[u8], record: Vec<u8>) -> Result<Self, StoreError> {
         let (encoding, payload) = verify(family, key, &record)?;
         let end = 1 + payload.len();
         let bytes = Bytes::from(record).slice(1..end);
@@ -203,11 +199,7 @@ impl Payload {
     pub(crate) fn value(self, family: &'static str, key: &[u8]) -> Result<Bytes, StoreError> {
         match self.encoding {
             Encoding::Plain => Ok(self.bytes),
-            Encoding::Sealed => Err(corrupt(
-                family,
-                key,
-                "it is encrypted, and the volume is not",
-            )),
+            Encoding::Sealed => Err(corrupt(family, key, "it is encrypted, and the volume is not")),
             Encoding::OwnKey => Err(corrupt(family, key, "only a body has a key of its own")),
         }
     }
@@ -219,11 +211,7 @@ pub(crate) fn frame(payload: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Verifies a plain frame, and returns its payload.
-pub(crate) fn unframe(
-    family: &'static str,
-    key: &[u8],
-    value: Vec<u8>,
-) -> Result<Bytes, StoreError> {
+pub(crate) fn unframe(family: &'static str, key: &[u8], value: Vec<u8>) -> Result<Bytes, StoreError> {
     Payload::of(family, key, value)?.value(family, key)
 }
 
@@ -248,20 +236,12 @@ pub(crate) fn verify<'a>(
     let known = [Encoding::Plain, Encoding::Sealed, Encoding::OwnKey];
     match known.into_iter().find(|e| *e as u8 == framed[0]) {
         Some(encoding) => Ok((encoding, payload)),
-        None => Err(corrupt(
-            family,
-            key,
-            format!("version {} is not known", framed[0]),
-        )),
+        None => Err(corrupt(family, key, format!("version {} is not known", framed[0]))),
     }
 }
 
 pub(crate) fn corrupt(family: &'static str, key: &[u8], reason: impl Into<String>) -> StoreError {
-    StoreError::Corrupt {
-        family,
-        key: hex(key),
-        reason: reason.into(),
-    }
+    StoreError::Corrupt { family, key: hex(key), reason: reason.into() }
 }
 
 pub(crate) fn hex(key: &[u8]) -> String {
@@ -280,11 +260,7 @@ impl FieldReader {
     }
     fn take(&mut self, n: usize) -> Result<Bytes, StoreError> {
         if self.rest.len() < n {
-            return Err(StoreError::Corrupt {
-                family: self.family,
-                key: String::new(),
-                reason: "too short".into(),
-            });
+            return Err(StoreError::Corrupt { family: self.family, key: String::new(), reason: "too short".into() });
         }
         Ok(self.rest.split_to(n))
     }
@@ -297,9 +273,7 @@ impl FieldReader {
     }
     pub(crate) fn u64(&mut self) -> Result<u64, StoreError> {
         let b = self.take(8)?;
-        Ok(u64::from_be_bytes([
-            b[0], b[1], b[2], b[3], b[4], b[5], b[6], b[7],
-        ]))
+        Ok(u64::from_be_bytes([b[0], b[1], b[2], b[3], b[4], b[5], b[6], b[7]]))
     }
     pub(crate) fn bytes(&mut self) -> Result<Bytes, StoreError> {
         let n = self.u32()?;

@@ -37,11 +37,7 @@ impl std::fmt::Display for LogPosition {
 impl std::fmt::Display for VoteRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = if self.committed { "granted" } else { "cast" };
-        write!(
-            f,
-            "one {state} for node {} in term {}",
-            self.node, self.term
-        )
+        write!(f, "one {state} for node {} in term {}", self.node, self.term)
     }
 }
 
@@ -100,11 +96,7 @@ impl Applied {
         let mut out = Vec::new();
         for p in [self.last, self.membership_at] {
             out.push(u8::from(p.is_some()));
-            out.extend_from_slice(&encode_position(p.unwrap_or(LogPosition {
-                term: 0,
-                node: 0,
-                index: 0,
-            })));
+            out.extend_from_slice(&encode_position(p.unwrap_or(LogPosition { term: 0, node: 0, index: 0 })));
         }
         put_bytes(&mut out, &self.membership);
         out
@@ -117,11 +109,7 @@ impl Applied {
             let p = read_position(&mut f)?;
             Ok(some.then_some(p))
         };
-        Ok(Self {
-            last: position()?,
-            membership_at: position()?,
-            membership: f.bytes()?,
-        })
+        Ok(Self { last: position()?, membership_at: position()?, membership: f.bytes()? })
     }
 }
 
@@ -134,11 +122,7 @@ pub(crate) fn encode_position(p: LogPosition) -> [u8; 24] {
 }
 
 pub(crate) fn read_position(f: &mut FieldReader) -> Result<LogPosition, StoreError> {
-    Ok(LogPosition {
-        term: f.u64()?,
-        node: f.u64()?,
-        index: f.u64()?,
-    })
+    Ok(LogPosition { term: f.u64()?, node: f.u64()?, index: f.u64()? })
 }
 
 pub(crate) fn decode_position(bytes: Bytes) -> Result<LogPosition, StoreError> {
@@ -154,11 +138,7 @@ pub(crate) fn encode_vote(v: VoteRecord) -> [u8; 17] {
 }
 
 pub(crate) fn read_vote(f: &mut FieldReader) -> Result<VoteRecord, StoreError> {
-    Ok(VoteRecord {
-        term: f.u64()?,
-        node: f.u64()?,
-        committed: f.u8()? != 0,
-    })
+    Ok(VoteRecord { term: f.u64()?, node: f.u64()?, committed: f.u8()? != 0 })
 }
 
 /// Encodes the fixed prefix of a stored entry: term, leader, index, payload type and body length.
@@ -186,10 +166,7 @@ pub(crate) fn decode_entry(bytes: Bytes) -> Result<(StoredEntry, u32), StoreErro
     let payload = match kind {
         0 => StoredPayload::Blank,
         1 => StoredPayload::Membership(rest),
-        2 => StoredPayload::Command {
-            header: rest,
-            body: Bytes::new(),
-        },
+        2 => StoredPayload::Command { header: rest, body: Bytes::new() },
         k => {
             return Err(StoreError::Corrupt {
                 family: LOG,

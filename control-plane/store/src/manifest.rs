@@ -39,11 +39,7 @@ impl ManifestPrefix {
     /// written before a MANIFEST exists.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut f = FieldReader::new("hwm", Bytes::copy_from_slice(bytes));
-        Some(Self {
-            number: f.u64().ok()?,
-            length: f.u64().ok()?,
-            crc: f.u32().ok()?,
-        })
+        Some(Self { number: f.u64().ok()?, length: f.u64().ok()?, crc: f.u32().ok()? })
     }
 
     /// Refuses a database whose MANIFEST is missing or does not begin with this prefix.
@@ -54,9 +50,7 @@ impl ManifestPrefix {
         let (number, file) = open_current(files)?;
         let found = Self::begin(number).extend_to(file.as_ref(), self.length)?;
         if number == self.number && found != self {
-            return Err(StoreError::Damaged(format!(
-                "{DB_NAME}/MANIFEST-{number:06} is truncated or corrupt"
-            )));
+            return Err(StoreError::Damaged(format!("{DB_NAME}/MANIFEST-{number:06} is truncated or corrupt")));
         }
         Ok(())
     }
@@ -65,11 +59,7 @@ impl ManifestPrefix {
     /// longer, or a successor.
     pub(crate) fn sync_prefix(self, files: &dyn Files) -> Result<Self, StoreError> {
         let (number, file) = open_current(files)?;
-        let known = if number == self.number {
-            self
-        } else {
-            Self::begin(number)
-        };
+        let known = if number == self.number { self } else { Self::begin(number) };
         let now = known.extend_to(file.as_ref(), u64::MAX)?;
         if now == self {
             return Ok(self);
@@ -86,18 +76,15 @@ impl ManifestPrefix {
     }
 
     fn begin(number: u64) -> Self {
-        Self {
-            number,
-            ..Self::default()
-        }
+        Self { number, ..Self::default() }
     }
 
     /// Extends the length and checksum with the content of `file`, up to offset `end`.
     fn extend_to(mut self, file: &dyn VolumeFile, end: u64) -> Result<Self, StoreError> {
         let mut buffer = [0; READ_BUFFER_BYTES];
         while self.length < end {
-            let max_read = usize::try_from(end - self.length)
-                .map_or(READ_BUFFER_BYTES, |left| left.min(READ_BUFFER_BYTES));
+            let max_read =
+                usize::try_from(end - self.length).map_or(READ_BUFFER_BYTES, |left| left.min(READ_BUFFER_BYTES));
             let read = file.read_at(&mut buffer[..max_read], self.length);
             let n = read.map_err(|e| StoreError::ReadFailed(e.to_string()))?;
             if n == 0 {
@@ -128,24 +115,18 @@ fn read_current(files: &dyn Files) -> Result<(u64, String), StoreError> {
     let mut text = [0; 64];
     let read = open(files, CURRENT)?.read_at(&mut text, 0);
     let length = read.map_err(|e| StoreError::ReadFailed(e.to_string()))?;
-    let name = String::from_utf8_lossy(&text[..length])
-        .trim_end()
-        .to_owned();
+    let name = String::from_utf8_lossy(&text[..length]).trim_end().to_owned();
     let number = name.strip_prefix("MANIFEST-").and_then(|n| n.parse().ok());
-    let number = number.ok_or_else(|| {
-        StoreError::Damaged(format!("{DB_NAME}/{CURRENT} does not name a MANIFEST"))
-    })?;
+    let number = number.ok_or_else(|| StoreError::Damaged(format!("{DB_NAME}/{CURRENT} does not name a MANIFEST")))?;
     Ok((number, name))
 }
 
 fn open(files: &dyn Files, name: &str) -> Result<Box<dyn VolumeFile>, StoreError> {
     let path = format!("{DB_NAME}/{name}");
-    files
-        .open(&path, OpenMode::Read)
-        .map_err(|e| match e.kind() {
-            ErrorKind::NotFound => StoreError::Damaged(format!("{path} is missing")),
-            _ => StoreError::ReadFailed(e.to_string()),
-        })
+    files.open(&path, OpenMode::Read).map_err(|e| match e.kind() {
+        ErrorKind::NotFound => StoreError::Damaged(format!("{path} is missing")),
+        _ => StoreError::ReadFailed(e.to_string()),
+    })
 }
 
 #[cfg(test)]
@@ -166,11 +147,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let db = dir.path().join(DB_NAME);
             fs::create_dir(&db).unwrap();
-            let new = Self {
-                files: Directory(dir.path().to_owned()),
-                db,
-                _dir: dir,
-            };
+            let new = Self { files: Directory(dir.path().to_owned()), db, _dir: dir };
             new.uses(5, b"list");
             new
         }

@@ -77,15 +77,9 @@ pub(crate) fn check_format(files: &dyn Files) -> Result<u8, StoreError> {
         // A power loss can leave the file with its length but zeroed content, so a 0 is tolerated
         // as long as no database exists.
         Some([found]) if database || found != 0 || mutant!(RefusesEmptyFormat) => {
-            Err(StoreError::Format {
-                found,
-                known: ERASABLE_ENCRYPTED,
-            })
+            Err(StoreError::Format { found, known: ERASABLE_ENCRYPTED })
         }
-        None if database => Err(StoreError::Format {
-            found: 0,
-            known: ERASABLE_ENCRYPTED,
-        }),
+        None if database => Err(StoreError::Format { found: 0, known: ERASABLE_ENCRYPTED }),
         // This is the first start, or an earlier one died before the version byte reached the disk.
         // The file must be durable before the database is created, because a database without it is
         // refused.

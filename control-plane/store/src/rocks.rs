@@ -33,8 +33,7 @@ pub(crate) use scratch::{Replayed, Scratch};
 use crate::{
     core::Options,
     engine::{
-        Batch, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads, Row,
-        WhenStalled, Written,
+        Batch, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled, Written,
     },
     error::StoreError,
     layout::{BODY, Key},
@@ -57,19 +56,12 @@ pub(crate) struct Rocks {
 impl Rocks {
     /// Opens the database. If a damaged tail was cut off the WAL, also returns that damage. Column
     /// families are created only if `new` is set; otherwise a missing one means data loss.
-    pub(crate) fn open(
-        dir: &Path,
-        options: &Options,
-        new: bool,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(crate) fn open(dir: &Path, options: &Options, new: bool) -> Result<(Self, Option<StoreError>), StoreError> {
         let (database, cut) = Database::open(dir, options, new)?;
         let database = Arc::new(database);
         let kept = database.clone();
         let thread = std::thread::Builder::new().name("checkpoints".into());
-        let rocks = Self {
-            database,
-            checkpoints: Some(thread.spawn(move || checkpoint::run_when_due(&kept))?),
-        };
+        let rocks = Self { database, checkpoints: Some(thread.spawn(move || checkpoint::run_when_due(&kept))?) };
         Ok((rocks, cut))
     }
 
@@ -172,12 +164,7 @@ impl Batch for RocksBatch<'_> {
     }
     fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
         let (key, value) = (Key::from_slice(key), self.keep(value));
-        self.changes.push(Change::Put {
-            family,
-            key,
-            value,
-            transient: true,
-        });
+        self.changes.push(Change::Put { family, key, value, transient: true });
     }
     fn put_body(&mut self, key: &[u8], payload: Payload) {
         self.changes.push(Change::Body {

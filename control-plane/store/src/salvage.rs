@@ -78,11 +78,7 @@ impl Salvage {
         }
         let format = check_format(files.as_ref())?;
         let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
-        let options = Options {
-            on_fatal: Arc::new(|_| ()),
-            drive: Drive::Pump(Arc::new(|| ())),
-            ..options
-        };
+        let options = Options { on_fatal: Arc::new(|_| ()), drive: Drive::Pump(Arc::new(|| ())), ..options };
         let unreadable = |e| match e {
             StoreError::Io(why) | StoreError::ReadFailed(why) => StoreError::ReadFailed(why),
             other => StoreError::ReadFailed(cause(&other)),
@@ -108,10 +104,7 @@ impl Salvage {
 
     /// Like [`Self::open`], but reads and verifies all data, and refuses every volume that a node
     /// would refuse. Also returns the node's identity.
-    pub fn open_intact(
-        dir: &Path,
-        mut options: Options,
-    ) -> Result<(Self, NodeIdentity), StoreError> {
+    pub fn open_intact(dir: &Path, mut options: Options) -> Result<(Self, NodeIdentity), StoreError> {
         let salvage = Self::open(dir, options.clone())?;
         // The findings do not decide, because they include the torn tail of a power loss.
         Store::examine(&Arc::new(Directory(dir.to_owned())), &mut options)?;
@@ -164,14 +157,12 @@ impl Recovery {
     /// Records what the files beside the database reveal. `cut` is damage in RocksDB's own log.
     fn check_files(&mut self, dir: &Path, cut: Option<StoreError>) {
         let marker = check_damaged(dir).err();
-        self.findings
-            .extend(marker.map(|e| Finding::Marker(cause(&e))));
+        self.findings.extend(marker.map(|e| Finding::Marker(cause(&e))));
         let files = self.files.as_ref();
         let checked = HighWaterMark::open(files, self.options.clock, true)
             .and_then(|hwm| hwm.manifest.map_or(Ok(()), |known| known.check(files)));
         let damage = checked.err().into_iter().chain(cut);
-        self.findings
-            .extend(damage.map(|e| Finding::LostChanges(cause(&e))));
+        self.findings.extend(damage.map(|e| Finding::LostChanges(cause(&e))));
     }
 
     fn observe(&mut self, event: Replayed<'_>) {
@@ -200,18 +191,13 @@ impl Recovery {
     fn expect_entries(&mut self, group: GroupId, next: Option<u64>, end: u64) {
         if let Some(first) = next.filter(|next| *next < end) {
             let last = end - 1;
-            self.findings
-                .push(Finding::LostEntries { group, first, last });
+            self.findings.push(Finding::LostEntries { group, first, last });
         }
     }
 
     /// Runs `prepare` on a group, and applies its log. Returns the index after the end of the log,
     /// unless that cannot be read.
-    fn catch_up(
-        &mut self,
-        id: GroupId,
-        prepare: impl FnOnce(&GroupStore) -> Result<(), StoreError>,
-    ) -> Option<u64> {
+    fn catch_up(&mut self, id: GroupId, prepare: impl FnOnce(&GroupStore) -> Result<(), StoreError>) -> Option<u64> {
         let caught_up = self.store().and_then(|store| {
             let group = store.group(id);
             prepare(&group)?;
@@ -240,9 +226,11 @@ impl Recovery {
                 replicas: record.replicas,
             });
         }
-        let identity = store.identity().ok().flatten().ok_or_else(|| {
-            StoreError::ReadFailed("no intact record tells the volume's cluster".into())
-        })?;
+        let identity = store
+            .identity()
+            .ok()
+            .flatten()
+            .ok_or_else(|| StoreError::ReadFailed("no intact record tells the volume's cluster".into()))?;
         Ok(SalvagedCluster {
             id: identity.cluster_id,
             name: identity.cluster_name,
@@ -260,10 +248,6 @@ impl Recovery {
                 self.expect_entries(id, next, synced.index + 1);
             }
         }
-        Ok(Salvage {
-            store: self.store()?,
-            cluster: self.cluster()?,
-            findings: self.findings,
-        })
+        Ok(Salvage { store: self.store()?, cluster: self.cluster()?, findings: self.findings })
     }
 }

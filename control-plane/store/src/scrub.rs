@@ -24,11 +24,7 @@ pub struct Scrub {
 
 impl Scrub {
     pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self {
-            core,
-            family: 0,
-            from: Vec::new(),
-        }
+        Self { core, family: 0, from: Vec::new() }
     }
 
     /// Reads the next part of the database and returns its size in bytes, or `None` when the pass

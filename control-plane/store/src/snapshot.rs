@@ -16,10 +16,7 @@ use crate::{
     error::StoreError,
     files::{Cursor, Files, OpenMode, VolumeFile},
     group::{GroupStore, read_body},
-    layout::{
-        BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, meta_key, put_bytes, sm_key,
-        unframe,
-    },
+    layout::{BODY, BODY_GC, LOG, META, MetaField, SM, frame, index_key, meta_key, put_bytes, sm_key, unframe},
     log::{Applied, encode_position},
 };
 use bytes::Bytes;
@@ -103,11 +100,7 @@ impl GroupStore {
         applied: u64,
         sink: impl FnMut(Export) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.export_without(
-            &[],
-            |record, _| kept::replace_with_reference(record, applied),
-            sink,
-        )
+        self.export_without(&[], |record, _| kept::replace_with_reference(record, applied), sink)
     }
 
     /// Like [`Self::export`], but omits the tables in `left_out` and passes each record through
@@ -159,16 +152,8 @@ impl GroupStore {
             Ok(())
         };
         let group = self.id();
-        let bodies = (
-            index_key(group, 0),
-            index_key(group, last.saturating_add(1)),
-        );
-        let range = |family, from, to| Range {
-            family,
-            from,
-            to,
-            cache: false,
-        };
+        let bodies = (index_key(group, 0), index_key(group, last.saturating_add(1)));
+        let range = |family, from, to| Range { family, from, to, cache: false };
         // An error from the sink stops the scan, and is returned to the caller.
         let mut refused = Ok(());
         let read = tables::scan_without(pinned.as_ref(), group, left_out, &mut |key, value| {
@@ -236,11 +221,7 @@ impl GroupStore {
         staged: StagedSnapshot,
         applied: &Applied,
     ) -> Result<InstallSource, StoreError> {
-        let source = InstallSource {
-            bytes: staged.bytes,
-            kept: staged.kept,
-            name: staged.part.keep(),
-        };
+        let source = InstallSource { bytes: staged.bytes, kept: staged.kept, name: staged.part.keep() };
         let mut payload = Vec::new();
         put_bytes(&mut payload, &applied.encode());
         payload.extend_from_slice(source.encode().as_bytes());
@@ -256,9 +237,7 @@ impl GroupStore {
     /// file. This is idempotent.
     fn load(&self, source: &InstallSource, applied: &Applied) -> Result<(), StoreError> {
         let group = self.id();
-        let staged = self
-            .core
-            .check_read(source.open(self.core.files.as_ref()))?;
+        let staged = self.core.check_read(source.open(self.core.files.as_ref()))?;
         let _guard = self.shared.bodies.lock().expect("no panic while held");
         self.shared.invalidate_clock();
         let last = applied.last.map_or(0, |p| p.index);
@@ -268,10 +247,7 @@ impl GroupStore {
             let (start, end) = (sm_key(group, 0, b""), sm_key(group, u8::MAX, b""));
             wipe.delete_range(SM, &start, &end);
             // Keep the bodies of log entries that come after the snapshot.
-            let (start, end) = (
-                index_key(group, 0),
-                index_key(group, last.saturating_add(1)),
-            );
+            let (start, end) = (index_key(group, 0), index_key(group, last.saturating_add(1)));
             wipe.delete_range(BODY, &index_key(group, source.kept + 1), &end);
             wipe.delete_range(BODY_GC, &start, &end);
             // Delete the covered entries together with their bodies. Raft would purge them only
@@ -338,15 +314,9 @@ impl InstallSource {
         let parts = text.split_once(' ');
         let source = parts.and_then(|(name, numbers)| {
             let (bytes, kept) = numbers.split_once(' ').unwrap_or((numbers, "0"));
-            Some(Self {
-                name: name.to_owned(),
-                bytes: bytes.parse().ok()?,
-                kept: kept.parse().ok()?,
-            })
+            Some(Self { name: name.to_owned(), bytes: bytes.parse().ok()?, kept: kept.parse().ok()? })
         });
-        source.ok_or_else(|| {
-            damaged("the install under way does not name its file and the length of it")
-        })
+        source.ok_or_else(|| damaged("the install under way does not name its file and the length of it"))
     }
 
     /// Opens the file and checks its length, because a file truncated between two batches would
@@ -354,16 +324,12 @@ impl InstallSource {
     pub(crate) fn open(&self, files: &dyn Files) -> Result<Box<dyn VolumeFile>, StoreError> {
         let damaged = |how: &str| {
             let name = &self.name;
-            StoreError::Damaged(format!(
-                "{name}, a snapshot that is being installed, is {how}"
-            ))
+            StoreError::Damaged(format!("{name}, a snapshot that is being installed, is {how}"))
         };
-        let file = files
-            .open(&self.name, OpenMode::Read)
-            .map_err(|e| match e.kind() {
-                ErrorKind::NotFound => damaged("missing"),
-                _ => e.into(),
-            })?;
+        let file = files.open(&self.name, OpenMode::Read).map_err(|e| match e.kind() {
+            ErrorKind::NotFound => damaged("missing"),
+            _ => e.into(),
+        })?;
         match self.bytes.checked_sub(1) {
             Some(last) if file.read_at(&mut [0], last)? == 0 => Err(damaged("too short")),
             _ => Ok(file),
@@ -372,17 +338,10 @@ impl InstallSource {
 }
 
 fn damaged(reason: &str) -> StoreError {
-    StoreError::Corrupt {
-        family: "snapshot",
-        key: String::new(),
-        reason: reason.into(),
-    }
+    StoreError::Corrupt { family: "snapshot", key: String::new(), reason: reason.into() }
 }
 
-fn read_batch(
-    file: &mut impl Read,
-    cipher: &mut StagingCipher,
-) -> Result<Option<Vec<SnapshotRecord>>, StoreError> {
+fn read_batch(file: &mut impl Read, cipher: &mut StagingCipher) -> Result<Option<Vec<SnapshotRecord>>, StoreError> {
     let mut head = [0; 8];
     match file.read_exact(&mut head) {
         Ok(()) => {}
@@ -390,8 +349,7 @@ fn read_batch(
         Err(e) => return Err(e.into()),
     }
     let (len, crc) = head.split_at(4);
-    let len =
-        usize::try_from(u32::from_be_bytes([len[0], len[1], len[2], len[3]])).unwrap_or(usize::MAX);
+    let len = usize::try_from(u32::from_be_bytes([len[0], len[1], len[2], len[3]])).unwrap_or(usize::MAX);
     let mut bytes = Vec::new();
     file.take(len as u64).read_to_end(&mut bytes)?;
     if bytes.len() != len || crc != crc32c(&bytes).to_be_bytes() {
@@ -400,11 +358,7 @@ fn read_batch(
     let mut f = crate::layout::FieldReader::new("snapshot", cipher.open(bytes)?.into());
     let mut out = Vec::new();
     while let Ok(table) = f.u8() {
-        out.push(SnapshotRecord {
-            table,
-            key: f.bytes()?,
-            value: f.bytes()?,
-        });
+        out.push(SnapshotRecord { table, key: f.bytes()?, value: f.bytes()? });
     }
     Ok(Some(out))
 }
@@ -482,11 +436,7 @@ impl SnapshotStage {
         self.count += records.len() as u64;
         self.bytes += encoded.len() as u64;
         let encoded = self.cipher.seal(encoded);
-        self.file.write_all(
-            &u32::try_from(encoded.len())
-                .unwrap_or(u32::MAX)
-                .to_be_bytes(),
-        )?;
+        self.file.write_all(&u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_be_bytes())?;
         self.file.write_all(&crc32c(&encoded).to_be_bytes())?;
         self.file.write_all(&encoded)?;
         Ok(())
@@ -505,17 +455,10 @@ impl SnapshotStage {
         if records != self.count || (sha256 != found && !mutant!(SkipsSnapshotDigest)) {
             return Err(damaged("count or digest does not match"));
         }
-        let file = self
-            .file
-            .into_inner()
-            .map_err(|e| StoreError::Io(e.to_string()))?;
+        let file = self.file.into_inner().map_err(|e| StoreError::Io(e.to_string()))?;
         file.file.sync()?;
         self.part.files.sync_directory()?;
-        Ok(StagedSnapshot {
-            part: self.part,
-            bytes: file.at,
-            kept: self.kept,
-        })
+        Ok(StagedSnapshot { part: self.part, bytes: file.at, kept: self.kept })
     }
 }
 
@@ -530,9 +473,7 @@ pub struct StagedSnapshot {
 
 /// Returns the staged file and target position of an installation that a crash interrupted, if
 /// there is one.
-pub(crate) fn interrupted(
-    group: &GroupStore,
-) -> Result<Option<(InstallSource, Applied)>, StoreError> {
+pub(crate) fn interrupted(group: &GroupStore) -> Result<Option<(InstallSource, Applied)>, StoreError> {
     let Some(marker) = group.meta(MetaField::Installing)? else {
         return Ok(None);
     };

@@ -78,11 +78,7 @@ impl Store {
     pub fn open(dir: &Path, mut options: Options) -> Result<Self, StoreError> {
         std::fs::create_dir_all(dir)?;
         let files = Arc::new(Directory(dir.to_owned()));
-        let Examined {
-            keyring,
-            hwm,
-            is_new,
-        } = Self::examine(&files, &mut options)?;
+        let Examined { keyring, hwm, is_new } = Self::examine(&files, &mut options)?;
 
         // The volume is accepted, and may be changed from here on.
         let ballast = Ballast::before_start(dir, options.ballast)?;
@@ -108,10 +104,7 @@ impl Store {
 
     /// Makes all checks that precede recovery, and takes the keys out of `options`. It changes no file
     /// of an existing volume.
-    pub(crate) fn examine(
-        files: &Arc<Directory>,
-        options: &mut Options,
-    ) -> Result<Examined, StoreError> {
+    pub(crate) fn examine(files: &Arc<Directory>, options: &mut Options) -> Result<Examined, StoreError> {
         let database = files.names()?.iter().any(|n| n == DB_NAME);
         let format = check_format(files.as_ref())?;
         check_damaged(files.path())?;
@@ -123,11 +116,7 @@ impl Store {
             known.check(files.as_ref())?;
             Self::judge(files, &hwm, keyring.clone(), options)?;
         }
-        Ok(Examined {
-            keyring,
-            hwm,
-            is_new: known.is_none(),
-        })
+        Ok(Examined { keyring, hwm, is_new: known.is_none() })
     }
 
     /// Refuses a volume that [`Self::recover`] would refuse, before recovery changes any file.
@@ -138,19 +127,8 @@ impl Store {
         options: &Options,
     ) -> Result<(), StoreError> {
         let (preview, cut) = Preview::open(&files.path().join(DB_NAME), options)?;
-        let passive = Options {
-            on_fatal: Arc::new(|_| ()),
-            drive: Drive::Pump(Arc::new(|| ())),
-            ..options.clone()
-        };
-        let store = Self::assemble(
-            Arc::new(preview),
-            keyring,
-            files.clone(),
-            hwm.clone(),
-            None,
-            passive,
-        )?;
+        let passive = Options { on_fatal: Arc::new(|_| ()), drive: Drive::Pump(Arc::new(|| ())), ..options.clone() };
+        let store = Self::assemble(Arc::new(preview), keyring, files.clone(), hwm.clone(), None, passive)?;
         let check = |group: GroupStore| {
             let installing = snapshot::interrupted(&group)?;
             if let Some((source, _)) = &installing {
@@ -158,14 +136,10 @@ impl Store {
             }
             store.check_mark(&group, installing.and_then(|(_, applied)| applied.last))
         };
-        let verdict = store
-            .groups()
-            .and_then(|all| all.into_iter().try_for_each(check));
+        let verdict = store.groups().and_then(|all| all.into_iter().try_for_each(check));
         match (verdict, cut) {
             (Err(StoreError::Lost { group, what }), Some(StoreError::Damaged(damage))) => {
-                Err(StoreError::Damaged(format!(
-                    "{damage}, and without the rest group {group} lacks {what}"
-                )))
+                Err(StoreError::Damaged(format!("{damage}, and without the rest group {group} lacks {what}")))
             }
             (verdict, _) => verdict,
         }
@@ -173,11 +147,7 @@ impl Store {
 
     /// Like [`Self::open`], but on the given engine and files, such as the simulation's. See
     /// [`crate::engine`].
-    pub fn open_on(
-        engine: Arc<dyn Engine>,
-        files: Arc<dyn Files>,
-        mut options: Options,
-    ) -> Result<Self, StoreError> {
+    pub fn open_on(engine: Arc<dyn Engine>, files: Arc<dyn Files>, mut options: Options) -> Result<Self, StoreError> {
         let format = check_format(files.as_ref())?;
         let keyring = Keyring::unlock(files.clone(), format, options.keys.take())?;
         let hwm = HighWaterMark::open(files.as_ref(), options.clock, false)?;
@@ -213,10 +183,7 @@ impl Store {
             on_stall: options.on_stall,
             groups: Mutex::default(),
         });
-        Ok(Self {
-            core,
-            rocks: Mutex::default(),
-        })
+        Ok(Self { core, rocks: Mutex::default() })
     }
 
     /// Returns all groups of the volume. It has none before it has an identity.
@@ -230,19 +197,12 @@ impl Store {
         if hwm.marks.is_empty() {
             return Ok(Vec::new());
         }
-        Err(StoreError::Lost {
-            group: 0,
-            what: "its identity".into(),
-        })
+        Err(StoreError::Lost { group: 0, what: "its identity".into() })
     }
 
     /// Checks a group's vote and log against the high-water mark. `installing` is the position of a
     /// snapshot that is about to replace the log.
-    fn check_mark(
-        &self,
-        group: &GroupStore,
-        installing: Option<LogPosition>,
-    ) -> Result<(), StoreError> {
+    fn check_mark(&self, group: &GroupStore, installing: Option<LogPosition>) -> Result<(), StoreError> {
         let (state, vote) = (group.log_state()?, group.read_vote()?);
         let last = state.last.or(state.purged).max(installing);
         let hwm = self.core.hwm.lock().expect("no panic while held");
@@ -281,10 +241,7 @@ impl Store {
         if last.max(group_store.emptied()?) < Some(durable) {
             return Err(StoreError::Lost {
                 group: group.0,
-                what: format!(
-                    "log entries (has {}; a peer was given {durable})",
-                    or_none(last)
-                ),
+                what: format!("log entries (has {}; a peer was given {durable})", or_none(last)),
             });
         }
         Ok(())
@@ -298,10 +255,7 @@ impl Store {
 
     /// The volume's identity, once it has one.
     pub fn identity(&self) -> Result<Option<NodeIdentity>, StoreError> {
-        let Some(bytes) = self
-            .core
-            .get(META, &meta_key(GroupId::META, MetaField::Identity))?
-        else {
+        let Some(bytes) = self.core.get(META, &meta_key(GroupId::META, MetaField::Identity))? else {
             return Ok(None);
         };
         let mut f = FieldReader::new(META, bytes);
@@ -318,11 +272,7 @@ impl Store {
     /// Writes and syncs the volume's identity. Fails if it already has a different one.
     pub fn set_identity(&self, i: &NodeIdentity) -> Result<(), StoreError> {
         if let Some(old) = self.identity()? {
-            return if old == *i {
-                Ok(())
-            } else {
-                Err(StoreError::Io("the volume has an identity already".into()))
-            };
+            return if old == *i { Ok(()) } else { Err(StoreError::Io("the volume has an identity already".into())) };
         }
         self.put_meta(MetaField::Identity, &i.encode())
     }
@@ -330,10 +280,7 @@ impl Store {
     /// Returns the 16 bytes that uniquely identify this volume. If it has none yet, stores and
     /// syncs `fresh` first.
     pub fn incarnation(&self, fresh: [u8; 16]) -> Result<[u8; 16], StoreError> {
-        if let Some(b) = self
-            .core
-            .get(META, &meta_key(GroupId::META, MetaField::Incarnation))?
-        {
+        if let Some(b) = self.core.get(META, &meta_key(GroupId::META, MetaField::Incarnation))? {
             return b.as_ref().try_into().map_err(|_| StoreError::Corrupt {
                 family: META,
                 key: "incarnation".into(),
@@ -346,8 +293,7 @@ impl Store {
 
     /// Returns this node's state for co-signing the evidence log. The record is not replicated.
     pub fn cosigner(&self) -> Result<Option<bytes::Bytes>, StoreError> {
-        self.core
-            .get(META, &meta_key(GroupId::META, MetaField::Cosigner))
+        self.core.get(META, &meta_key(GroupId::META, MetaField::Cosigner))
     }
 
     /// Stores and syncs the record that [`Self::cosigner`] returns.
@@ -357,8 +303,7 @@ impl Store {
 
     /// Returns what this node knew about the time when it last ran. The record is not replicated.
     pub fn clock(&self) -> Result<Option<bytes::Bytes>, StoreError> {
-        self.core
-            .get(META, &meta_key(GroupId::META, MetaField::Clock))
+        self.core.get(META, &meta_key(GroupId::META, MetaField::Clock))
     }
 
     /// Stores and syncs the record that [`Self::clock`] returns.
@@ -385,10 +330,7 @@ impl Store {
                 Arc::new(GroupShared::new(id, cache))
             })
             .clone();
-        GroupStore {
-            core: self.core.clone(),
-            shared,
-        }
+        GroupStore { core: self.core.clone(), shared }
     }
 
     /// Returns the free space on the volume, in bytes.

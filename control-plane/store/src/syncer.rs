@@ -130,11 +130,7 @@ impl SyncMetrics {
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         let r = registry.sub_registry_with_prefix("sealane_store");
-        r.register(
-            "sync_seconds",
-            "Duration of one WAL sync",
-            self.seconds.clone(),
-        );
+        r.register("sync_seconds", "Duration of one WAL sync", self.seconds.clone());
         r.register("syncs", "WAL syncs", self.syncs.clone());
         r.register(
             "synced_writes",
@@ -162,15 +158,10 @@ impl Shared {
         };
         match &result {
             Ok(()) => {
-                self.metrics
-                    .seconds
-                    .observe(started.elapsed().as_secs_f64());
+                self.metrics.seconds.observe(started.elapsed().as_secs_f64());
                 self.metrics.syncs.inc();
                 self.metrics.writes.inc_by(items.len() as u64);
-                self.hwm
-                    .lock()
-                    .expect("no panic while held")
-                    .record_synced(items.iter().map(|i| (i.group, i.wrote)));
+                self.hwm.lock().expect("no panic while held").record_synced(items.iter().map(|i| (i.group, i.wrote)));
             }
             Err(e) => self.poison(e),
         }
@@ -214,10 +205,7 @@ impl Shared {
     /// Writes pending changes of the high-water mark if no sync is waiting.
     fn write_mark_if_idle(&self) {
         if self.lock().items.is_empty() {
-            self.hwm
-                .lock()
-                .expect("no panic while held")
-                .write_pending();
+            self.hwm.lock().expect("no panic while held").write_pending();
         }
     }
 
@@ -294,12 +282,7 @@ impl Syncer {
                 Some(named.spawn(move || shared.run())?)
             }
         };
-        Ok(Self {
-            shared,
-            thread: Mutex::new(thread),
-            drive,
-            metrics,
-        })
+        Ok(Self { shared, thread: Mutex::new(thread), drive, metrics })
     }
 
     fn wake(&self) {
@@ -334,16 +317,11 @@ impl Syncer {
     /// Waits until all that is queued now is synced.
     pub(crate) fn drain(&self, group: GroupId) -> Result<(), StoreError> {
         let (tx, rx) = mpsc::channel();
-        self.submit(
-            group,
-            SyncedWrite::Nothing,
-            Box::new(move |r| drop(tx.send(r))),
-        );
+        self.submit(group, SyncedWrite::Nothing, Box::new(move |r| drop(tx.send(r))));
         if let Drive::Pump(_) = self.drive {
             self.shared.sync_inline();
         }
-        rx.recv()
-            .map_err(|_| StoreError::Poisoned("syncer stopped".into()))?
+        rx.recv().map_err(|_| StoreError::Poisoned("syncer stopped".into()))?
     }
 
     /// Fails if an earlier write failed.
@@ -361,10 +339,7 @@ impl Syncer {
 
     /// Returns the handle that drives the syncer, or `None` if it has its own thread.
     pub(crate) fn pump(&self) -> Option<Pump> {
-        matches!(self.drive, Drive::Pump(_)).then(|| Pump {
-            shared: self.shared.clone(),
-            pace: Pacer::default(),
-        })
+        matches!(self.drive, Drive::Pump(_)).then(|| Pump { shared: self.shared.clone(), pace: Pacer::default() })
     }
 
     pub(crate) fn shutdown(&self) {
@@ -414,11 +389,7 @@ impl Pump {
         self.shared.write_mark_if_idle();
         let mut q = self.shared.lock();
         if q.items.is_empty() {
-            return if q.closed {
-                PumpAction::Closed
-            } else {
-                PumpAction::Idle
-            };
+            return if q.closed { PumpAction::Closed } else { PumpAction::Idle };
         }
         q.in_flight = std::mem::take(&mut q.items);
         self.pace.covers(q.in_flight.len());

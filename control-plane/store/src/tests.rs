@@ -34,53 +34,28 @@ const KEY: Option<&str> = None;
 const ERASABLE: bool = false;
 
 fn identity() -> NodeIdentity {
-    NodeIdentity {
-        cluster_id: "c".into(),
-        cluster_name: "n".into(),
-        node_id: 1,
-        shards: 2,
-        replicas: 3,
-    }
+    NodeIdentity { cluster_id: "c".into(), cluster_name: "n".into(), node_id: 1, shards: 2, replicas: 3 }
 }
 
 fn at(index: u64) -> LogPosition {
-    LogPosition {
-        term: 1,
-        node: 1,
-        index,
-    }
+    LogPosition { term: 1, node: 1, index }
 }
 
 fn entry(index: u64, body: &'static [u8]) -> StoredEntry {
-    let payload = StoredPayload::Command {
-        header: Bytes::from_static(b"header"),
-        body: Bytes::from_static(body),
-    };
-    StoredEntry {
-        position: at(index),
-        payload,
-    }
+    let payload = StoredPayload::Command { header: Bytes::from_static(b"header"), body: Bytes::from_static(body) };
+    StoredEntry { position: at(index), payload }
 }
 
 /// Appends and waits for the sync.
 fn append(g: &GroupStore, entries: Vec<StoredEntry>) {
     let (tx, rx) = mpsc::channel();
-    g.append(entries, Box::new(move |r| tx.send(r).unwrap()))
-        .unwrap();
+    g.append(entries, Box::new(move |r| tx.send(r).unwrap())).unwrap();
     rx.recv().unwrap().unwrap();
 }
 
 fn vote(g: &GroupStore, term: u64) {
     let (tx, rx) = mpsc::channel();
-    g.save_vote(
-        VoteRecord {
-            term,
-            node: 1,
-            committed: true,
-        },
-        Box::new(move |r| tx.send(r).unwrap()),
-    )
-    .unwrap();
+    g.save_vote(VoteRecord { term, node: 1, committed: true }, Box::new(move |r| tx.send(r).unwrap())).unwrap();
     rx.recv().unwrap().unwrap();
 }
 
@@ -128,10 +103,7 @@ fn noise(seed: &str, length: usize) -> Bytes {
 }
 
 fn command(index: u64, header: Bytes, body: Bytes) -> StoredEntry {
-    StoredEntry {
-        position: at(index),
-        payload: StoredPayload::Command { header, body },
-    }
+    StoredEntry { position: at(index), payload: StoredPayload::Command { header, body } }
 }
 
 /// Changes a record as it is stored, that is, below the encryption.

@@ -19,9 +19,7 @@ impl GroupStore {
 
     /// Returns a reader for the state machine's tables.
     pub fn reader(&self) -> Reader {
-        Reader {
-            group: self.clone(),
-        }
+        Reader { group: self.clone() }
     }
 }
 
@@ -32,20 +30,11 @@ pub struct Reader {
 }
 
 fn table_error(table: Table, e: StoreError) -> TableError {
-    TableError {
-        table,
-        reason: e.to_string(),
-    }
+    TableError { table, reason: e.to_string() }
 }
 
 impl Reader {
-    fn rows(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+    fn rows(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
         let core = &self.group.core;
         core.check_read(self.rows_unchecked(table, start, end, limit))
     }
@@ -64,12 +53,7 @@ impl Reader {
         } else {
             sm_key(self.group.id(), table as u8, end)
         };
-        let range = Range {
-            family: SM,
-            from: &from,
-            to: &upper,
-            cache: true,
-        };
+        let range = Range { family: SM, from: &from, to: &upper, cache: true };
         let mut out = Vec::new();
         if limit == 0 {
             return Ok(out);
@@ -86,21 +70,11 @@ impl Reader {
 impl ReadTables for Reader {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
         let key = sm_key(self.group.id(), table as u8, key);
-        self.group
-            .core
-            .get(SM, &key)
-            .map_err(|e| table_error(table, e))
+        self.group.core.get(SM, &key).map_err(|e| table_error(table, e))
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
-        self.rows(table, start, end, limit)
-            .map_err(|e| table_error(table, e))
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+        self.rows(table, start, end, limit).map_err(|e| table_error(table, e))
     }
 }
 
@@ -127,12 +101,7 @@ pub struct ApplyTxn {
 
 impl ApplyTxn {
     fn new(group: GroupStore) -> Self {
-        Self {
-            reader: group.reader(),
-            overlay: BTreeMap::new(),
-            released: Vec::new(),
-            applied: None,
-        }
+        Self { reader: group.reader(), overlay: BTreeMap::new(), released: Vec::new(), applied: None }
     }
 
     /// Sets the applied position that is committed together with the changes.
@@ -183,12 +152,7 @@ impl ApplyTxn {
             core.note_erasure_work();
         }
         if let Some(Row { value, .. }) = self.overlay.get(&(Table::Clock, Key::new())) {
-            group
-                .shared
-                .clock
-                .lock()
-                .expect("no panic while held")
-                .clone_from(value);
+            group.shared.clock.lock().expect("no panic while held").clone_from(value);
         }
         Ok(())
     }
@@ -197,22 +161,12 @@ impl ApplyTxn {
     /// creation.
     fn row(&mut self, table: Table, key: &[u8], new: bool) -> &mut Row {
         let row = self.overlay.entry((table, Key::from_slice(key)));
-        row.or_insert(Row {
-            value: None,
-            new,
-            needs_erasure: false,
-        })
+        row.or_insert(Row { value: None, new, needs_erasure: false })
     }
 
     /// Returns the clock record, which is read from the database once and then cached.
     fn clock(&self) -> Result<Option<Bytes>, TableError> {
-        let mut cached = self
-            .reader
-            .group
-            .shared
-            .clock
-            .lock()
-            .expect("no panic while held");
+        let mut cached = self.reader.group.shared.clock.lock().expect("no panic while held");
         if cached.is_none() {
             *cached = self.reader.get(Table::Clock, b"")?;
         }
@@ -229,13 +183,7 @@ impl ReadTables for ApplyTxn {
         }
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
         let ours: Vec<(&Key, &Option<Bytes>)> = self
             .overlay
             .range((table, Key::from_slice(start))..)
@@ -243,9 +191,7 @@ impl ReadTables for ApplyTxn {
             .map(|((_, k), row)| (k, &row.value))
             .collect();
         // Fetch extra rows, because each pending change can hide at most one stored row.
-        let stored = self
-            .reader
-            .scan(table, start, end, limit.saturating_add(ours.len()))?;
+        let stored = self.reader.scan(table, start, end, limit.saturating_add(ours.len()))?;
         let mut rows: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
         for (k, v) in ours {
             match v {

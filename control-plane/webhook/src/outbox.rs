@@ -114,8 +114,7 @@ impl Outbox {
         self.skip_to(event.sequence, now);
         if event.sequence > self.read {
             self.read = event.sequence;
-            self.fresh
-                .extend(is_wanted.then_some((event.sequence, event.at_ms)));
+            self.fresh.extend(is_wanted.then_some((event.sequence, event.at_ms)));
         }
     }
 
@@ -159,10 +158,7 @@ impl Outbox {
     }
 
     fn begin(&mut self, sequence: u64, at_ms: u64) {
-        let event = Unfinished {
-            at_ms,
-            failing_since: None,
-        };
+        let event = Unfinished { at_ms, failing_since: None };
         self.unfinished.insert(sequence, event);
     }
 
@@ -263,6 +259,5 @@ fn back_off(failing_since: u64, max_delay_ms: u64, now: Now) -> u64 {
 }
 
 fn is_expired(at_ms: u64, failing_since: u64, now: Now) -> bool {
-    now.wall_ms.saturating_sub(at_ms) >= LIFETIME_MS
-        && now.steady_ms.saturating_sub(failing_since) >= MIN_FAILING_MS
+    now.wall_ms.saturating_sub(at_ms) >= LIFETIME_MS && now.steady_ms.saturating_sub(failing_since) >= MIN_FAILING_MS
 }

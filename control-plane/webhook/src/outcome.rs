@@ -59,10 +59,7 @@ mod tests {
             assert_eq!(Outcome::of_status(status), Outcome::Delivered);
         }
         for status in [301, 308, 401, 404, 410, 429, 502, 503, 504] {
-            assert!(matches!(
-                Outcome::of_status(status),
-                Outcome::Unavailable(_)
-            ));
+            assert!(matches!(Outcome::of_status(status), Outcome::Unavailable(_)));
         }
         for status in [400, 403, 413, 422, 500] {
             assert!(matches!(Outcome::of_status(status), Outcome::Refused(_)));

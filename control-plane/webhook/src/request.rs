@@ -51,12 +51,7 @@ impl Request {
 }
 
 /// Wraps a message as Amazon SNS does. It lacks the signature of SNS, which only Amazon can make.
-fn notification(
-    name: &str,
-    id: &str,
-    at_ms: u64,
-    message: &str,
-) -> (Vec<(&'static str, String)>, String) {
+fn notification(name: &str, id: &str, at_ms: u64, message: &str) -> (Vec<(&'static str, String)>, String) {
     // Handlers expect the six parts of an ARN.
     let topic = format!("arn:aws:sns:sealane:{}:{name}", ses::ACCOUNT_ID);
     let body = json!({
@@ -109,11 +104,7 @@ pub fn test_event(now_ms: u64) -> v1::Event {
             ..Default::default()
         }),
         recipients: vec!["test@sealane.invalid".to_owned()],
-        reply: Some(v1::Reply {
-            code: 250,
-            text: "This is a test event".to_owned(),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { code: 250, text: "This is a test event".to_owned(), ..Default::default() }),
         ..Default::default()
     }
 }
@@ -129,10 +120,7 @@ mod tests {
     fn the_signature_is_that_of_the_python_package_standardwebhooks() {
         let key = BASE64.decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
         let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
-        assert_eq!(
-            signature(&key, id, "1614265330", body),
-            "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
-        );
+        assert_eq!(signature(&key, id, "1614265330", body), "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]
@@ -146,10 +134,7 @@ mod tests {
             [
                 ("content-type", "application/json".to_owned()),
                 ("webhook-id", "id".to_owned()),
-                (
-                    "webhook-signature",
-                    signature(b"key", "id", "60", &first.body)
-                ),
+                ("webhook-signature", signature(b"key", "id", "60", &first.body)),
                 ("webhook-timestamp", "60".to_owned()),
             ]
         );
@@ -181,10 +166,7 @@ mod tests {
         let expected = signature(b"key", "id", "9", &request.body);
         assert_eq!(fields["webhook-signature"], expected);
         // The example of RFC 7617 section 2.
-        assert_eq!(
-            fields["authorization"],
-            "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="
-        );
+        assert_eq!(fields["authorization"], "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     }
 
     #[test]

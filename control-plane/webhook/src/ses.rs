@@ -24,15 +24,11 @@ pub(crate) fn event(event: &v1::Event, id: &str, hostname: &str) -> Value {
         Kind::Bounced | Kind::Suppressed => ("Bounce", "bounce", bounce(event, id)),
         Kind::Complained => ("Complaint", "complaint", complaint(event, id)),
         // No webhook wants an event without a kind.
-        Kind::Deleted | Kind::Unspecified => {
-            ("Reject", "reject", json!({ "reason": event.reason }))
-        }
+        Kind::Deleted | Kind::Unspecified => ("Reject", "reject", json!({ "reason": event.reason })),
     };
     match event.kind() {
         Kind::Delivered | Kind::Delayed => details["reportingMTA"] = hostname.into(),
-        Kind::Bounced | Kind::Suppressed => {
-            details["reportingMTA"] = format!("dns; {hostname}").into()
-        }
+        Kind::Bounced | Kind::Suppressed => details["reportingMTA"] = format!("dns; {hostname}").into(),
         _ => {}
     }
     let letter = event.reply.as_ref().and_then(|r| r.letter.as_deref());
@@ -77,10 +73,9 @@ fn mail(event: &v1::Event) -> Value {
         tags.entry(&tag.name).or_default().push(&tag.value);
     }
     // These come last, so that a client cannot name another submitter with a tag of its own.
-    for (name, value) in [
-        ("ses:caller-identity", &mail.submitter),
-        ("ses:configuration-set", &labels.configuration_set),
-    ] {
+    for (name, value) in
+        [("ses:caller-identity", &mail.submitter), ("ses:configuration-set", &labels.configuration_set)]
+    {
         tags.remove(name);
         tags.extend((!value.is_empty()).then(|| (name, vec![value.as_str()])));
     }
@@ -90,10 +85,7 @@ fn mail(event: &v1::Event) -> Value {
         original => original,
     };
     let (from, to) = if labels.from.is_empty() && labels.to.is_empty() {
-        (
-            addresses(&[source.to_owned()]),
-            addresses(&event.recipients),
-        )
+        (addresses(&[source.to_owned()]), addresses(&event.recipients))
     } else {
         (addresses(&labels.from), addresses(&labels.to))
     };

@@ -158,10 +158,7 @@ fn resources() -> ResourceRequirements {
 
 impl Default for Storage {
     fn default() -> Self {
-        Self {
-            size: size(),
-            storage_class_name: None,
-        }
+        Self { size: size(), storage_class_name: None }
     }
 }
 

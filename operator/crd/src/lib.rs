@@ -8,14 +8,8 @@
 //! Field names are a public interface. `tests/golden.rs` shows how a change to a type affects
 //! users.
 #![forbid(unsafe_code)]
-#![expect(
-    unreachable_pub,
-    reason = "KubeSchema copies each struct, with its visibility, into a function"
-)]
-#![expect(
-    clippy::duplicated_attributes,
-    reason = "columns of the same type in one attribute are no repetition"
-)]
+#![expect(unreachable_pub, reason = "KubeSchema copies each struct, with its visibility, into a function")]
+#![expect(clippy::duplicated_attributes, reason = "columns of the same type in one attribute are no repetition")]
 
 mod backup;
 mod backup_job;
@@ -42,17 +36,17 @@ pub use ip_family::IpFamily;
 pub use names::{SecretKey, SecretName, condition, reason};
 pub use pod_template::{KubernetesObject, PodTemplate, RunAs};
 pub use policy::{
-    ClusterRef, DocumentKind, PolicyDocument, PolicyOwnership, RelayPolicy, RelayPolicySpec,
-    RelayPolicyStatus, ReleaseRef,
+    ClusterRef, DocumentKind, PolicyDocument, PolicyOwnership, RelayPolicy, RelayPolicySpec, RelayPolicyStatus,
+    ReleaseRef,
 };
 pub use relay::{
-    Acme, Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate,
-    Relay, RelayCertificate,
+    Acme, Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate, Relay,
+    RelayCertificate,
 };
 pub use restore::{Restore, RestorePhase, RestoreStatus};
 pub use settings::{
-    CertManager, Certificates, Issuer, IssuerRef, LogFormat, Monitoring, NetworkPolicySettings,
-    PullPolicy, Signal, Telemetry,
+    CertManager, Certificates, Issuer, IssuerRef, LogFormat, Monitoring, NetworkPolicySettings, PullPolicy, Signal,
+    Telemetry,
 };
 pub use status::{CertificateTimes, MemberStatus, QueueStatus, RelayClusterStatus};
 pub use trace_log::{ServiceType, TraceLog, TracePublication, Witness};
@@ -69,8 +63,5 @@ pub const FINALIZER: &str = "sealane.io/cleanup";
 
 /// Returns both CustomResourceDefinitions, ready to install.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    [RelayCluster::crd(), RelayPolicy::crd()]
-        .into_iter()
-        .map(schema::tidy)
-        .collect()
+    [RelayCluster::crd(), RelayPolicy::crd()].into_iter().map(schema::tidy).collect()
 }

@@ -17,9 +17,7 @@ pub struct SecretName {
 
 impl From<&SecretName> for LocalObjectReference {
     fn from(s: &SecretName) -> Self {
-        Self {
-            name: s.name.clone(),
-        }
+        Self { name: s.name.clone() }
     }
 }
 

@@ -21,43 +21,23 @@ use std::collections::BTreeMap;
     shortname = "slp",
     category = "sealane",
     selectable = ".spec.clusterRef.name",
-    printcolumn(
-        name = "Cluster",
-        type_ = "string",
-        json_path = ".spec.clusterRef.name"
-    ),
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(
         name = "Documents",
         type_ = "integer",
         json_path = ".status.documents",
         description = "how many documents it has"
     ),
-    printcolumn(
-        name = "Valid",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Valid\")].status"
-    ),
-    printcolumn(
-        name = "Conflict",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Conflict\")].status"
-    ),
-    printcolumn(
-        name = "Synced",
-        type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Synced\")].status"
-    ),
+    printcolumn(name = "Valid", type_ = "string", json_path = ".status.conditions[?(@.type==\"Valid\")].status"),
+    printcolumn(name = "Conflict", type_ = "string", json_path = ".status.conditions[?(@.type==\"Conflict\")].status"),
+    printcolumn(name = "Synced", type_ = "string", json_path = ".status.conditions[?(@.type==\"Synced\")].status"),
     printcolumn(
         name = "Revision",
         type_ = "integer",
         json_path = ".status.revision",
         description = "revision of the live policy that holds it"
     ),
-    printcolumn(
-        name = "Age",
-        type_ = "date",
-        json_path = ".metadata.creationTimestamp"
-    )
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct RelayPolicySpec {
@@ -166,9 +146,7 @@ pub struct PolicyDocument {
 }
 
 /// Kind of a document.
-#[derive(
-    JsonSchema, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(JsonSchema, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DocumentKind {
     /// A domain whose mail is accepted.
     Domain,

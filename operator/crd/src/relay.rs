@@ -345,13 +345,7 @@ fn resources() -> ResourceRequirements {
 
 impl Default for Listeners {
     fn default() -> Self {
-        Self {
-            mx: true,
-            submission: true,
-            submissions: true,
-            smtps_relay: false,
-            https: false,
-        }
+        Self { mx: true, submission: true, submissions: true, smtps_relay: false, https: false }
     }
 }
 

@@ -28,18 +28,11 @@ pub(crate) fn route(_: &mut SchemaGenerator) -> Schema {
         "clientSecret": forbidden("clientSecret"),
         "refreshToken": forbidden("refreshToken"),
     });
-    let oauth = any(
-        "The OAuth 2 client whose access tokens take the place of a password.",
-        oauth,
-    );
+    let oauth = any("The OAuth 2 client whose access tokens take the place of a password.", oauth);
     let login = json!({ "password": forbidden("password"), "oauth": oauth });
-    let login = any(
-        "The credentials with which the relay authenticates to the next hop.",
-        login,
-    );
+    let login = any("The credentials with which the relay authenticates to the next hop.", login);
     let entry = any("One next hop in a list.", json!({ "login": login }));
-    let description =
-        "Several next hops, which are tried in order. A route with a list has no other field.";
+    let description = "Several next hops, which are tried in order. A route with a list has no other field.";
     let list = json!({ "type": "array", "description": description, "items": entry });
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,
@@ -81,10 +74,8 @@ fn node(s: &mut JSONSchemaProps) {
         s.description = Some("An amount, such as 500m, 2 or 1Gi.".to_owned());
     }
     if let Some(text) = &mut s.description {
-        let paragraphs: Vec<String> = text
-            .split("\n\n")
-            .map(|p| p.lines().map(str::trim).collect::<Vec<_>>().join(" "))
-            .collect();
+        let paragraphs: Vec<String> =
+            text.split("\n\n").map(|p| p.lines().map(str::trim).collect::<Vec<_>>().join(" ")).collect();
         *text = paragraphs.join("\n\n");
     }
     for child in s.properties.iter_mut().flat_map(|p| p.values_mut()) {

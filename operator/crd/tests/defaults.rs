@@ -32,12 +32,7 @@ fn fill(value: &mut Value, s: &JSONSchemaProps) {
 }
 
 fn schema() -> JSONSchemaProps {
-    crds()[0].spec.versions[0]
-        .schema
-        .clone()
-        .unwrap()
-        .open_api_v3_schema
-        .unwrap()
+    crds()[0].spec.versions[0].schema.clone().unwrap().open_api_v3_schema.unwrap()
 }
 
 #[test]
@@ -50,26 +45,13 @@ fn the_smallest_cluster_is_complete() {
     let p = &s.control_plane;
     assert_eq!((p.replicas, p.copies, p.shards), (3, 3, 8));
     assert_eq!(p.storage.size, "10Gi");
-    assert_eq!(
-        (
-            s.certificates.validity_hours,
-            s.certificates.ca_validity_hours
-        ),
-        (720, 87_600)
-    );
+    assert_eq!((s.certificates.validity_hours, s.certificates.ca_validity_hours), (720, 87_600));
     assert!(s.network_policy.enabled && !s.monitoring.pod_monitor && !s.paused);
 }
 
 #[test]
 fn what_the_schema_fills_in_is_what_the_types_fill_in() {
-    for part in [
-        "",
-        "controlPlane",
-        "certificates",
-        "networkPolicy",
-        "telemetry",
-        "monitoring",
-    ] {
+    for part in ["", "controlPlane", "certificates", "networkPolicy", "telemetry", "monitoring"] {
         let mut raw = smallest();
         if !part.is_empty() {
             raw["spec"][part] = json!({});
@@ -78,11 +60,7 @@ fn what_the_schema_fills_in_is_what_the_types_fill_in() {
         fill(&mut raw, &schema());
         let by_schema: RelayCluster = serde_json::from_value(raw.clone()).unwrap();
         assert_eq!(by_types.spec, by_schema.spec, "{part}");
-        assert_eq!(
-            serde_json::to_value(&by_types.spec).unwrap(),
-            raw["spec"],
-            "{part}"
-        );
+        assert_eq!(serde_json::to_value(&by_types.spec).unwrap(), raw["spec"], "{part}");
     }
 }
 
@@ -95,10 +73,7 @@ fn a_part_of_a_part_is_filled_in_too() {
     fill(&mut raw, &schema());
     assert_eq!(serde_json::to_value(&by_types.spec).unwrap(), raw["spec"]);
     let a = by_types.spec.relay.autoscaling.unwrap();
-    assert_eq!(
-        (a.min_replicas, a.max_replicas, a.target_cpu_percent),
-        (2, 9, 70)
-    );
+    assert_eq!((a.min_replicas, a.max_replicas, a.target_cpu_percent), (2, 9, 70));
 }
 
 #[test]

@@ -29,12 +29,7 @@ fn nodes(check: &mut dyn FnMut(&str, &JSONSchemaProps)) {
         }
     }
     for crd in crds() {
-        let root = crd.spec.versions[0]
-            .schema
-            .clone()
-            .unwrap()
-            .open_api_v3_schema
-            .unwrap();
+        let root = crd.spec.versions[0].schema.clone().unwrap().open_api_v3_schema.unwrap();
         walk(&crd.spec.names.kind, &root, check);
     }
 }
@@ -42,10 +37,7 @@ fn nodes(check: &mut dyn FnMut(&str, &JSONSchemaProps)) {
 #[test]
 fn schemas_are_structural_and_say_nothing_that_the_api_server_warns_about() {
     nodes(&mut |path, s| {
-        assert!(
-            s.any_of.is_none() && s.one_of.is_none() && s.all_of.is_none() && s.not.is_none(),
-            "{path}"
-        );
+        assert!(s.any_of.is_none() && s.one_of.is_none() && s.all_of.is_none() && s.not.is_none(), "{path}");
         assert!(
             s.type_.is_some()
                 || s.x_kubernetes_int_or_string == Some(true)
@@ -54,15 +46,9 @@ fn schemas_are_structural_and_say_nothing_that_the_api_server_warns_about() {
         );
         assert!(s.nullable.is_none(), "{path} is nullable");
         assert!(s.unique_items.is_none(), "{path}: uniqueItems");
-        assert!(
-            s.ref_path.is_none() && s.schema.is_none() && s.definitions.is_none(),
-            "{path}"
-        );
+        assert!(s.ref_path.is_none() && s.schema.is_none() && s.definitions.is_none(), "{path}");
         if let Some(format) = &s.format {
-            assert!(
-                matches!(format.as_str(), "int32" | "int64" | "double" | "date-time"),
-                "{path}: {format}"
-            );
+            assert!(matches!(format.as_str(), "int32" | "int64" | "double" | "date-time"), "{path}: {format}");
         }
     });
 }
@@ -73,10 +59,7 @@ fn every_field_is_explained() {
         let own = path.starts_with("RelayCluster") || path.starts_with("RelayPolicy");
         let inner = path.ends_with("[]") || path.ends_with('*');
         if own && !inner {
-            assert!(
-                s.description.as_ref().is_some_and(|d| d.len() > 3),
-                "{path} has no description"
-            );
+            assert!(s.description.as_ref().is_some_and(|d| d.len() > 3), "{path} has no description");
         }
     });
 }
@@ -88,14 +71,8 @@ fn rules_teach_and_iterate_over_bounded_lists_only() {
         for r in s.x_kubernetes_validations.iter().flatten() {
             rules += 1;
             let message = r.message.clone().unwrap_or_default();
-            assert!(
-                message.contains(": ") && message.len() > 20,
-                "{path}: {message:?}"
-            );
-            assert!(
-                !message.contains('\n') && message.len() < 2048,
-                "{path}: {message:?}"
-            );
+            assert!(message.contains(": ") && message.len() > 20, "{path}: {message:?}");
+            assert!(!message.contains('\n') && message.len() < 2048, "{path}: {message:?}");
             assert!(!r.rule.contains('\n'), "{path}: {}", r.rule);
             if r.rule.starts_with("self.all(") {
                 assert!(s.max_items.is_some(), "{path}: no maxItems");
@@ -133,13 +110,7 @@ fn relay_clusters_are_scaled_by_their_relay_nodes() {
     let scale = sub.scale.unwrap();
     assert_eq!(scale.spec_replicas_path, ".spec.relay.replicas");
     assert_eq!(scale.status_replicas_path, ".status.replicas");
-    assert_eq!(
-        scale.label_selector_path.as_deref(),
-        Some(".status.selector")
-    );
+    assert_eq!(scale.label_selector_path.as_deref(), Some(".status.selector"));
     assert_eq!(crd.spec.names.short_names, Some(vec!["slc".to_owned()]));
-    assert_eq!(
-        crds()[1].spec.names.short_names,
-        Some(vec!["slp".to_owned()])
-    );
+    assert_eq!(crds()[1].spec.names.short_names, Some(vec!["slp".to_owned()]));
 }

@@ -43,21 +43,10 @@ impl JobRuns {
         let stuck = self.jobs.iter().find_map(|job| self.stuck(job, now));
         let (is, reason, message) = match (stuck, failure) {
             (Some(why), _) => (Some(false), reason::PODS_STUCK, format!("{why}; {success}")),
-            (None, Some(why)) => (
-                Some(false),
-                reason::BACKUP_FAILED,
-                format!("{why}; {success}"),
-            ),
-            (None, None) if status.last_success_time.is_some() => {
-                (Some(true), reason::READY, success)
-            }
+            (None, Some(why)) => (Some(false), reason::BACKUP_FAILED, format!("{why}; {success}")),
+            (None, None) if status.last_success_time.is_some() => (Some(true), reason::READY, success),
             (None, None) => (None, reason::NO_BACKUP_YET, success),
         };
-        DesiredCondition {
-            type_: condition::BACKUP_SUCCEEDED,
-            status: is,
-            reason,
-            message,
-        }
+        DesiredCondition { type_: condition::BACKUP_SUCCEEDED, status: is, reason, message }
     }
 }

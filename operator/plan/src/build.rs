@@ -87,12 +87,7 @@ pub struct BuildInput<'a> {
 
 impl Plan {
     /// Returns the input for [`build`] that carries out this plan.
-    pub fn build_input<'a>(
-        &'a self,
-        cluster: &'a ValidCluster,
-        apis: Apis,
-        encrypted: bool,
-    ) -> BuildInput<'a> {
+    pub fn build_input<'a>(&'a self, cluster: &'a ValidCluster, apis: Apis, encrypted: bool) -> BuildInput<'a> {
         BuildInput {
             cluster,
             control_replicas: self.control_replicas,
@@ -158,10 +153,7 @@ pub fn build(i: &BuildInput<'_>) -> Children {
         autoscaler: scaling::autoscaler(i.cluster),
         cron_job: backup.map(|b| backup::cron_job(i, b)),
         console: console.map(|c| console::deployment(i, c)),
-        others: issuing::certificates(i)
-            .into_iter()
-            .chain(monitoring::pod_monitor(i))
-            .collect(),
+        others: issuing::certificates(i).into_iter().chain(monitoring::pod_monitor(i)).collect(),
     }
 }
 
@@ -236,10 +228,7 @@ pub fn cron_job_api() -> ApiResource {
 
 /// Returns the API resource of cert-manager's Certificate.
 pub fn certificate_api() -> ApiResource {
-    ApiResource::from_gvk_with_plural(
-        &GroupVersionKind::gvk("cert-manager.io", "v1", "Certificate"),
-        "certificates",
-    )
+    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("cert-manager.io", "v1", "Certificate"), "certificates")
 }
 
 /// Returns the API resource of the Prometheus operator's PodMonitor.
@@ -253,10 +242,7 @@ pub fn pod_monitor_api() -> ApiResource {
 fn dynamic<K: Resource<DynamicType = ()> + Serialize>(object: &K) -> DynamicObject {
     let value = serde_json::to_value(object).expect("objects of the API are JSON");
     let mut read: DynamicObject = serde_json::from_value(value).expect("every object has metadata");
-    read.types = Some(TypeMeta {
-        api_version: K::api_version(&()).into_owned(),
-        kind: K::kind(&()).into_owned(),
-    });
+    read.types = Some(TypeMeta { api_version: K::api_version(&()).into_owned(), kind: K::kind(&()).into_owned() });
     if let Some(fields) = read.data.as_object_mut() {
         fields.remove("apiVersion");
         fields.remove("kind");
@@ -276,20 +262,13 @@ fn labels(n: &Names, part: &str) -> BTreeMap<String, String> {
 /// Returns the labels that select a component's pods. They must never change, because selectors are
 /// immutable.
 fn selector_labels(n: &Names, part: &str) -> BTreeMap<String, String> {
-    [
-        (names::LABEL_NAME, names::PRODUCT),
-        (names::LABEL_INSTANCE, n.cluster()),
-        (names::LABEL_COMPONENT, part),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into()
+    [(names::LABEL_NAME, names::PRODUCT), (names::LABEL_INSTANCE, n.cluster()), (names::LABEL_COMPONENT, part)]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .into()
 }
 
 fn selector(n: &Names, part: &str) -> LabelSelector {
-    LabelSelector {
-        match_labels: Some(selector_labels(n, part)),
-        match_expressions: None,
-    }
+    LabelSelector { match_labels: Some(selector_labels(n, part)), match_expressions: None }
 }
 
 fn owner(c: &ValidCluster) -> OwnerReference {

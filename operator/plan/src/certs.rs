@@ -105,18 +105,8 @@ pub fn workloads(names: &Names, ordinals: u32) -> Vec<Workload> {
             make(WorkloadRole::Control, name, names.control_identity(), &file)
         })
         .collect();
-    all.push(make(
-        WorkloadRole::Relay,
-        names.relay(),
-        names.relay_identity(),
-        "tls",
-    ));
-    all.push(make(
-        WorkloadRole::Operator,
-        OPERATOR_NAME.to_owned(),
-        names.operator_identity(),
-        "tls",
-    ));
+    all.push(make(WorkloadRole::Relay, names.relay(), names.relay_identity(), "tls"));
+    all.push(make(WorkloadRole::Operator, OPERATOR_NAME.to_owned(), names.operator_identity(), "tls"));
     all
 }
 
@@ -141,21 +131,12 @@ pub fn workloads_of(cluster: &ValidCluster, ordinals: u32) -> Vec<Workload> {
 }
 
 /// Describes a workload whose certificate and key are `FILE.crt` and `FILE.key` in `secret`.
-fn workload(
-    names: &Names,
-    role: WorkloadRole,
-    name: String,
-    secret: String,
-    file: &str,
-) -> Workload {
+fn workload(names: &Names, role: WorkloadRole, name: String, secret: String, file: &str) -> Workload {
     let control = role == WorkloadRole::Control;
     Workload {
         role,
         uri: format!("spiffe://{}/{}/{name}", names.trust_domain(), role.as_str()),
-        dns: control
-            .then(|| CONTROL_SERVER_NAME.to_owned())
-            .into_iter()
-            .collect(),
+        dns: control.then(|| CONTROL_SERVER_NAME.to_owned()).into_iter().collect(),
         certificate_key: format!("{file}.crt"),
         key_key: format!("{file}.key"),
         issued: match role {

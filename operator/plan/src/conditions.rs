@@ -49,12 +49,7 @@ pub(crate) fn wanted(
     reason: &'static str,
     message: impl Into<String>,
 ) -> DesiredCondition {
-    DesiredCondition {
-        type_,
-        status,
-        reason,
-        message: message.into(),
-    }
+    DesiredCondition { type_, status, reason, message: message.into() }
 }
 
 /// The state of a cluster's policy.
@@ -108,10 +103,7 @@ pub struct ClusterView<'a> {
 /// Formats the status message for an invalid spec.
 pub fn refusal(errors: &[SpecError]) -> String {
     let all: Vec<String> = errors.iter().map(ToString::to_string).collect();
-    format!(
-        "the spec is invalid, and nothing is changed until it is corrected: {}",
-        all.join("; ")
-    )
+    format!("the spec is invalid, and nothing is changed until it is corrected: {}", all.join("; "))
 }
 
 /// Returns the conditions of a RelayCluster with an invalid spec, when its running state cannot be
@@ -131,11 +123,7 @@ pub fn refused(errors: &[SpecError]) -> Vec<DesiredCondition> {
 /// a request. It is not stalled, because the missing permission may be part of the same release.
 pub fn rejected(message: &str) -> Vec<DesiredCondition> {
     let is = |type_, status| wanted(type_, Some(status), reason::INVALID, message);
-    vec![
-        is(condition::DEGRADED, true),
-        is(condition::READY, false),
-        is(condition::STALLED, false),
-    ]
+    vec![is(condition::DEGRADED, true), is(condition::READY, false), is(condition::STALLED, false)]
 }
 
 /// All conditions of a RelayCluster.
@@ -165,8 +153,7 @@ fn available(v: &ClusterView<'_>) -> DesiredCondition {
         return wanted(condition::AVAILABLE, Some(true), reason::READY, message);
     }
     let why = if v.relays_wanted == 0 {
-        "spec.relay.replicas is 0: no mail is accepted or delivered, and the queue is kept"
-            .to_owned()
+        "spec.relay.replicas is 0: no mail is accepted or delivered, and the queue is kept".to_owned()
     } else if v.relays.is_none() {
         "the relay nodes have not been created yet: see the condition Progressing".to_owned()
     } else {
@@ -176,9 +163,7 @@ fn available(v: &ClusterView<'_>) -> DesiredCondition {
 }
 
 fn progressing(v: &ClusterView<'_>) -> DesiredCondition {
-    let is = |status, reason, message: String| {
-        wanted(condition::PROGRESSING, Some(status), reason, message)
-    };
+    let is = |status, reason, message: String| wanted(condition::PROGRESSING, Some(status), reason, message);
     if let Some(step) = &v.plan.step {
         return is(true, reason::STEPPING, step.to_string());
     }
@@ -187,24 +172,13 @@ fn progressing(v: &ClusterView<'_>) -> DesiredCondition {
         return is(!halted, w.reason, w.message.clone());
     }
     match v.relays {
-        None => is(
-            true,
-            reason::ROLLING,
-            "the relay nodes are being created".to_owned(),
-        ),
+        None => is(true, reason::ROLLING, "the relay nodes are being created".to_owned()),
         Some(r) if !r.is_complete() => is(
             true,
             reason::ROLLING,
-            format!(
-                "relay nodes: {} of {} are up to date, and {} are ready",
-                r.updated, r.replicas, r.ready
-            ),
+            format!("relay nodes: {} of {} are up to date, and {} are ready", r.updated, r.replicas, r.ready),
         ),
-        Some(_) => is(
-            false,
-            reason::SETTLED,
-            "the cluster matches its spec".to_owned(),
-        ),
+        Some(_) => is(false, reason::SETTLED, "the cluster matches its spec".to_owned()),
     }
 }
 
@@ -229,24 +203,15 @@ fn degraded(v: &ClusterView<'_>) -> DesiredCondition {
     {
         return is(reason::PODS_STUCK, format!("relay nodes: {why}"));
     }
-    wanted(
-        condition::DEGRADED,
-        Some(false),
-        reason::READY,
-        "no intervention is needed",
-    )
+    wanted(condition::DEGRADED, Some(false), reason::READY, "no intervention is needed")
 }
 
 fn quorum(q: &Quorum) -> DesiredCondition {
-    let is = |status, reason, message: String| {
-        wanted(condition::QUORUM_HEALTHY, status, reason, message)
-    };
+    let is = |status, reason, message: String| wanted(condition::QUORUM_HEALTHY, status, reason, message);
     match q {
-        Quorum::Healthy => is(
-            Some(true),
-            reason::READY,
-            "every group has a leader, and all its voters are ready".to_owned(),
-        ),
+        Quorum::Healthy => {
+            is(Some(true), reason::READY, "every group has a leader, and all its voters are ready".to_owned())
+        }
         Quorum::Reduced(why) => is(Some(false), reason::MEMBER_DOWN, why.clone()),
         Quorum::Lost(why) => is(Some(false), reason::NO_QUORUM, why.clone()),
         Quorum::Unknown { reason, message } => is(None, *reason, message.clone()),
@@ -263,14 +228,10 @@ fn public(v: &ClusterView<'_>) -> Option<(&'static str, String)> {
                 "spec.relay.certificate.secretName: there is no Secret {secret:?}; relay nodes do not start without it"
             ),
         )),
-        ServerCertFacts::Unusable(why) => Some((
-            reason::MISSING,
-            format!("spec.relay.certificate.secretName: the Secret {secret:?}: {why}"),
-        )),
-        ServerCertFacts::Present {
-            matches_hostname: false,
-            ..
-        } => Some((
+        ServerCertFacts::Unusable(why) => {
+            Some((reason::MISSING, format!("spec.relay.certificate.secretName: the Secret {secret:?}: {why}")))
+        }
+        ServerCertFacts::Present { matches_hostname: false, .. } => Some((
             reason::INVALID,
             format!(
                 "the certificate in the Secret {secret:?} is not valid for {:?}: clients that verify it refuse to send",
@@ -279,18 +240,12 @@ fn public(v: &ClusterView<'_>) -> Option<(&'static str, String)> {
         )),
         ServerCertFacts::Present { cert, .. } if cert.not_after <= v.now => Some((
             reason::EXPIRING,
-            format!(
-                "the certificate in the Secret {secret:?} has expired: clients that verify it refuse to send"
-            ),
+            format!("the certificate in the Secret {secret:?} has expired: clients that verify it refuse to send"),
         )),
-        ServerCertFacts::Present { cert, .. }
-            if cert.not_after < v.now.saturating_add(expiry_warning_secs(cert)) =>
-        {
+        ServerCertFacts::Present { cert, .. } if cert.not_after < v.now.saturating_add(expiry_warning_secs(cert)) => {
             Some((
                 reason::EXPIRING,
-                format!(
-                    "the certificate in the Secret {secret:?} expires soon and has not been renewed"
-                ),
+                format!("the certificate in the Secret {secret:?} expires soon and has not been renewed"),
             ))
         }
         ServerCertFacts::Present { .. } | ServerCertFacts::Acme => None,
@@ -298,13 +253,10 @@ fn public(v: &ClusterView<'_>) -> Option<(&'static str, String)> {
 }
 
 fn certificates(v: &ClusterView<'_>) -> DesiredCondition {
-    let is = |status, reason, message: String| {
-        wanted(condition::CERTIFICATES_READY, Some(status), reason, message)
-    };
+    let is = |status, reason, message: String| wanted(condition::CERTIFICATES_READY, Some(status), reason, message);
     let waiting = v.plan.waiting.as_ref();
     if waiting.is_some_and(|w| w.reason == reason::PAUSED) && !v.certs.actions.is_empty() {
-        let why = "certificates are due for renewal, but none is issued while spec.paused is true"
-            .to_owned();
+        let why = "certificates are due for renewal, but none is issued while spec.paused is true".to_owned();
         return is(false, reason::EXPIRING, why);
     }
     let over = v.certs.workload_not_after.is_some_and(|at| at <= v.now);
@@ -322,17 +274,12 @@ fn certificates(v: &ClusterView<'_>) -> DesiredCondition {
     }
     match &v.certs.state {
         CertState::Rotating(why) => is(true, reason::ROTATING, why.clone()),
-        _ => is(
-            true,
-            reason::READY,
-            "all certificates exist, and none expires soon".to_owned(),
-        ),
+        _ => is(true, reason::READY, "all certificates exist, and none expires soon".to_owned()),
     }
 }
 
 fn policy(p: &PolicyState) -> DesiredCondition {
-    let is =
-        |status, reason, message: String| wanted(condition::POLICY_SYNCED, status, reason, message);
+    let is = |status, reason, message: String| wanted(condition::POLICY_SYNCED, status, reason, message);
     match p {
         PolicyState::NotManaged => is(
             None,
@@ -363,12 +310,9 @@ fn policy(p: &PolicyState) -> DesiredCondition {
 /// Conditions of one RelayPolicy of a cluster.
 pub fn policy_conditions(verdict: &PolicyVerdict, state: &PolicyState) -> Vec<DesiredCondition> {
     let valid = match verdict.invalid() {
-        None => wanted(
-            condition::VALID,
-            Some(true),
-            reason::VALID,
-            format!("{} documents are valid", verdict.documents),
-        ),
+        None => {
+            wanted(condition::VALID, Some(true), reason::VALID, format!("{} documents are valid", verdict.documents))
+        }
         Some(why) => wanted(condition::VALID, Some(false), reason::INVALID, why),
     };
     let conflict = match verdict.conflict() {
@@ -381,15 +325,10 @@ pub fn policy_conditions(verdict: &PolicyVerdict, state: &PolicyState) -> Vec<De
         Some(why) => wanted(condition::CONFLICT, Some(true), reason::CONFLICT, why),
     };
     let synced = match state {
-        PolicyState::Live { revision, .. } => wanted(
-            condition::SYNCED,
-            Some(true),
-            reason::APPLIED,
-            format!("in effect in revision {revision}"),
-        ),
-        PolicyState::Pending { why, .. } => {
-            wanted(condition::SYNCED, Some(false), reason::PENDING, why.clone())
+        PolicyState::Live { revision, .. } => {
+            wanted(condition::SYNCED, Some(true), reason::APPLIED, format!("in effect in revision {revision}"))
         }
+        PolicyState::Pending { why, .. } => wanted(condition::SYNCED, Some(false), reason::PENDING, why.clone()),
         PolicyState::Refused(_) if !verdict.faults.is_empty() => wanted(
             condition::SYNCED,
             Some(false),
@@ -405,12 +344,9 @@ pub fn policy_conditions(verdict: &PolicyVerdict, state: &PolicyState) -> Vec<De
                 m.refusal().unwrap_or_default()
             ),
         ),
-        PolicyState::NotManaged => wanted(
-            condition::SYNCED,
-            None,
-            reason::PENDING,
-            "this RelayPolicy has not been reconciled yet",
-        ),
+        PolicyState::NotManaged => {
+            wanted(condition::SYNCED, None, reason::PENDING, "this RelayPolicy has not been reconciled yet")
+        }
     };
     vec![valid, conflict, synced]
 }
@@ -427,26 +363,15 @@ pub fn orphaned(cluster: &str) -> Vec<DesiredCondition> {
 
 /// Merges `new` into the `old` conditions, sorted by type. A condition's transition time changes
 /// only when its status does.
-pub fn update(
-    old: &[Condition],
-    new: &[DesiredCondition],
-    generation: i64,
-    now: Timestamp,
-) -> Vec<Condition> {
-    let mut all: Vec<Condition> = old
-        .iter()
-        .filter(|c| !new.iter().any(|w| w.type_ == c.type_))
-        .cloned()
-        .collect();
+pub fn update(old: &[Condition], new: &[DesiredCondition], generation: i64, now: Timestamp) -> Vec<Condition> {
+    let mut all: Vec<Condition> = old.iter().filter(|c| !new.iter().any(|w| w.type_ == c.type_)).cloned().collect();
     for w in new {
         let status = match w.status {
             Some(true) => "True",
             Some(false) => "False",
             None => "Unknown",
         };
-        let before = old
-            .iter()
-            .find(|c| c.type_ == w.type_ && c.status == status);
+        let before = old.iter().find(|c| c.type_ == w.type_ && c.status == status);
         all.push(Condition {
             type_: w.type_.to_owned(),
             status: status.to_owned(),

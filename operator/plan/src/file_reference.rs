@@ -16,9 +16,8 @@ pub(crate) enum FileReference {
 impl FileReference {
     /// Parses a reference. Its name and key are safe to use as components of a path.
     pub(crate) fn parse(value: &Value) -> Result<Self, String> {
-        let reference = Self::deserialize(value).map_err(
-            |_| "write a path, {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}",
-        )?;
+        let reference = Self::deserialize(value)
+            .map_err(|_| "write a path, {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}")?;
         let (Self::SecretKeyRef { name, key } | Self::ConfigMapKeyRef { name, key }) = &reference;
         let of_key = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if !is_object_name(name) {
@@ -38,8 +37,6 @@ impl FileReference {
 /// Whether `name` is a DNS subdomain name (RFC 1123), as Kubernetes requires of most objects.
 pub(crate) fn is_object_name(name: &str) -> bool {
     let of_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let is_label = |label: &str| {
-        !label.is_empty() && label.trim_matches('-') == label && label.chars().all(of_label)
-    };
+    let is_label = |label: &str| !label.is_empty() && label.trim_matches('-') == label && label.chars().all(of_label);
     name.len() <= MAX_NAME_BYTES && name.split('.').all(is_label)
 }

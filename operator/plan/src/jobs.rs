@@ -54,15 +54,9 @@ impl JobRuns {
             return None;
         }
         let Some(pod) = pod else {
-            return Some(format!(
-                "Job {} has no pod: its events say why",
-                job.name_any()
-            ));
+            return Some(format!("Job {} has no pod: its events say why", job.name_any()));
         };
-        let status = pod
-            .status
-            .as_ref()
-            .filter(|s| s.phase.as_deref() == Some("Pending"))?;
+        let status = pod.status.as_ref().filter(|s| s.phase.as_deref() == Some("Pending"))?;
         let mut conditions = status.conditions.iter().flatten();
         let unscheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False");
         let why = unscheduled.and_then(|c| c.message.as_deref());

@@ -17,10 +17,7 @@ pub const PRODUCT: &str = "sealane";
 pub const LABEL_KEEP: &str = "sealane.io/keep";
 /// The annotation that protects kept objects from Argo CD. When it tracks resources by label, it
 /// treats an ownerless object as its own and would prune it.
-pub const NOT_PRUNED: (&str, &str) = (
-    "argocd.argoproj.io/sync-options",
-    "Prune=false,Delete=false",
-);
+pub const NOT_PRUNED: (&str, &str) = ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false");
 /// The component name of the control plane.
 pub const CONTROL: &str = "control-plane";
 /// The component name of the relay nodes.
@@ -68,10 +65,7 @@ pub struct Names {
 impl Names {
     /// Creates the names for the RelayCluster `namespace/cluster`.
     pub fn new(namespace: &str, cluster: &str) -> Self {
-        Self {
-            cluster: cluster.to_owned(),
-            namespace: namespace.to_owned(),
-        }
+        Self { cluster: cluster.to_owned(), namespace: namespace.to_owned() }
     }
 
     /// `metadata.name` of the RelayCluster.
@@ -131,12 +125,7 @@ impl Names {
     }
     /// The DNS name of a control-plane pod: NAME-control-N.NAME-control.NAMESPACE.svc.
     pub fn control_host(&self, ordinal: u32) -> String {
-        format!(
-            "{}.{}.{}.svc",
-            self.control_pod(ordinal),
-            self.control(),
-            self.namespace
-        )
+        format!("{}.{}.{}.svc", self.control_pod(ordinal), self.control(), self.namespace)
     }
     /// The gRPC address of a control-plane pod, as host:port.
     pub fn control_address(&self, ordinal: u32) -> String {
@@ -144,11 +133,7 @@ impl Names {
     }
     /// The address of the client Service, which reaches any ready control-plane node, as host:port.
     pub fn control_client_address(&self) -> String {
-        format!(
-            "{}.{}.svc:{GRPC_PORT}",
-            self.control_client(),
-            self.namespace
-        )
+        format!("{}.{}.svc:{GRPC_PORT}", self.control_client(), self.namespace)
     }
 
     /// The name of the relay nodes' Deployment, ServiceAccount, PodDisruptionBudget and
@@ -232,14 +217,9 @@ mod tests {
         let n = Names::new("mail-system", "mail");
         assert_eq!(n.ordinal(&n.control_pod(4)), Some(4));
         assert_eq!(n.volume_ordinal(&n.volume(12)), Some(12));
-        for other in [
-            "mail-control-",
-            "mail-control-01",
-            "mail-control-+1",
-            "mail-control-client",
-            "mail2-control-1",
-            "x",
-        ] {
+        for other in
+            ["mail-control-", "mail-control-01", "mail-control-+1", "mail-control-client", "mail2-control-1", "x"]
+        {
             assert_eq!(n.ordinal(other), None, "{other}");
         }
         assert_eq!(n.volume_ordinal("mail-control-1"), None);
@@ -248,14 +228,8 @@ mod tests {
     #[test]
     fn addresses_name_pod_service_and_namespace() {
         let n = Names::new("ns", "mail");
-        assert_eq!(
-            n.control_address(2),
-            "mail-control-2.mail-control.ns.svc:7000"
-        );
-        assert_eq!(
-            n.control_client_address(),
-            "mail-control-client.ns.svc:7000"
-        );
+        assert_eq!(n.control_address(2), "mail-control-2.mail-control.ns.svc:7000");
+        assert_eq!(n.control_client_address(), "mail-control-client.ns.svc:7000");
         assert_eq!(n.trust_domain(), "mail.ns");
     }
 }

@@ -36,9 +36,9 @@ impl Observed {
     pub fn is_foreign_cluster(&self) -> bool {
         let known = self.cluster_id.as_ref();
         let found = self.cluster.as_ref().map(|c| &c.id);
-        known.zip(found).is_some_and(|(known, found)| {
-            known != found && !ClusterIncarnation::of(found).supersedes(known)
-        })
+        known
+            .zip(found)
+            .is_some_and(|(known, found)| known != found && !ClusterIncarnation::of(found).supersedes(known))
     }
 }
 

@@ -98,29 +98,25 @@ impl fmt::Display for PlanStep {
                 write!(f, "creating the control plane with {replicas} nodes")
             }
             Self::RaiseReplicas { replicas } => {
-                write!(
-                    f,
-                    "starting another control-plane node, for a total of {replicas}"
-                )
+                write!(f, "starting another control-plane node, for a total of {replicas}")
             }
             Self::AddMember { name } => write!(f, "adding {name}: replicas are moving to it"),
             Self::RemoveMember { name } => {
                 write!(f, "removing {name}: its replicas are moving to other nodes")
             }
             Self::RaiseCopies { copies } => write!(f, "raising the replication factor to {copies}"),
-            Self::LowerReplicas { replicas } => write!(
-                f,
-                "stopping a removed control-plane node, which leaves {replicas}"
-            ),
+            Self::LowerReplicas { replicas } => {
+                write!(f, "stopping a removed control-plane node, which leaves {replicas}")
+            }
             Self::DeleteVolume { name, .. } => {
                 write!(f, "deleting the volume {name} of a removed member")
             }
             Self::RestartPod { name, .. } => {
                 write!(f, "restarting {name} with the newest template")
             }
-            Self::RecreateStatefulSet => f.write_str(
-                "recreating the StatefulSet for larger volumes, while its pods keep running",
-            ),
+            Self::RecreateStatefulSet => {
+                f.write_str("recreating the StatefulSet for larger volumes, while its pods keep running")
+            }
         }
     }
 }
@@ -213,14 +209,9 @@ pub struct Plan {
 impl Plan {
     /// Updates the plan after its objects were applied. If that changed the StatefulSet, the
     /// observation is outdated, so the plan must not report a settled state.
-    pub fn after_applying(
-        &mut self,
-        before: Option<&StatefulSetFacts>,
-        after: Option<&StatefulSetFacts>,
-    ) {
+    pub fn after_applying(&mut self, before: Option<&StatefulSetFacts>, after: Option<&StatefulSetFacts>) {
         let generation = |set: Option<&StatefulSetFacts>| set.map(|s| s.generation);
-        if self.step.is_none() && self.waiting.is_none() && generation(before) != generation(after)
-        {
+        if self.step.is_none() && self.waiting.is_none() && generation(before) != generation(after) {
             self.waiting = Decision::wait(reason::STEPPING, steps::STATEFUL_SET_BEHIND).waiting;
         }
     }
@@ -252,13 +243,7 @@ impl Plan {
         self.step = None;
         self.grow.clear();
         self.waiting = Decision::wait(reason::INVALID, message.clone()).waiting;
-        self.problems.insert(
-            0,
-            Problem {
-                reason: reason::INVALID,
-                message,
-            },
-        );
+        self.problems.insert(0, Problem { reason: reason::INVALID, message });
     }
 }
 
@@ -275,10 +260,7 @@ pub fn plan(o: &Observed) -> Plan {
         ) => *replicas,
         _ => replicas_now,
     };
-    let storage = o
-        .stateful_set
-        .as_ref()
-        .map_or_else(|| o.wanted.storage.clone(), |s| s.storage.clone());
+    let storage = o.stateful_set.as_ref().map_or_else(|| o.wanted.storage.clone(), |s| s.storage.clone());
     let control_current = view.control_current();
     Plan {
         grow: steps::grow(&view),
@@ -318,29 +300,14 @@ struct Decision {
 
 impl Decision {
     fn step(step: PlanStep) -> Self {
-        Self {
-            step: Some(step),
-            ..Self::default()
-        }
+        Self { step: Some(step), ..Self::default() }
     }
     fn wait(reason: &'static str, message: impl Into<String>) -> Self {
-        Self {
-            waiting: Some(Waiting {
-                reason,
-                message: message.into(),
-            }),
-            ..Self::default()
-        }
+        Self { waiting: Some(Waiting { reason, message: message.into() }), ..Self::default() }
     }
     /// Waits, and reports a problem that needs manual intervention.
     fn stuck(reason: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self {
-            problem: Some(Problem {
-                reason,
-                message: message.clone(),
-            }),
-            ..Self::wait(reason::WAITING, message)
-        }
+        Self { problem: Some(Problem { reason, message: message.clone() }), ..Self::wait(reason::WAITING, message) }
     }
 }

@@ -1,7 +1,7 @@
 //! A `podTemplate` in the types of the Kubernetes API.
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, EnvFromSource, EnvVar, HostAlias, PodDNSConfig, PodSecurityContext,
-    TopologySpreadConstraint, Volume, VolumeMount,
+    Affinity, Container, EnvFromSource, EnvVar, HostAlias, PodDNSConfig, PodSecurityContext, TopologySpreadConstraint,
+    Volume, VolumeMount,
 };
 use sealane_crd::{KubernetesObject, PodTemplate};
 use serde::{Serialize, de::DeserializeOwned};
@@ -45,10 +45,7 @@ impl TryFrom<&PodTemplate> for PodAdditions {
             init_containers: list("initContainers", &t.init_containers)?,
             sidecars: list("sidecars", &t.sidecars)?,
             affinity: optional("affinity", t.affinity.as_ref())?,
-            topology_spread_constraints: list(
-                "topologySpreadConstraints",
-                &t.topology_spread_constraints,
-            )?,
+            topology_spread_constraints: list("topologySpreadConstraints", &t.topology_spread_constraints)?,
             security_context: optional("securityContext", t.security_context.as_ref())?,
             host_aliases: list("hostAliases", &t.host_aliases)?,
             dns_config: optional("dnsConfig", t.dns_config.as_ref())?,
@@ -58,10 +55,7 @@ impl TryFrom<&PodTemplate> for PodAdditions {
     }
 }
 
-fn list<T: DeserializeOwned + Serialize>(
-    field: &str,
-    items: &[KubernetesObject],
-) -> Result<Vec<T>, Malformed> {
+fn list<T: DeserializeOwned + Serialize>(field: &str, items: &[KubernetesObject]) -> Result<Vec<T>, Malformed> {
     let item = |(n, object)| parse(&format!("{field}[{n}]"), object);
     items.iter().enumerate().map(item).collect()
 }
@@ -73,16 +67,10 @@ fn optional<T: DeserializeOwned + Serialize>(
     object.map(|object| parse(field, object)).transpose()
 }
 
-fn parse<T: DeserializeOwned + Serialize>(
-    field: &str,
-    object: &KubernetesObject,
-) -> Result<T, Malformed> {
+fn parse<T: DeserializeOwned + Serialize>(field: &str, object: &KubernetesObject) -> Result<T, Malformed> {
     let mut given = json!(object);
     quote_quantities(&mut given);
-    let parsed = T::deserialize(&given).map_err(|e| Malformed {
-        field: field.to_owned(),
-        reason: e.to_string(),
-    })?;
+    let parsed = T::deserialize(&given).map_err(|e| Malformed { field: field.to_owned(), reason: e.to_string() })?;
     // The API's types skip unknown fields, so a misspelt one would silently have no effect.
     match dropped_field(&given, &json!(parsed)) {
         None => Ok(parsed),
@@ -105,9 +93,7 @@ fn quote_quantities(value: &mut Value) {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match (name.as_str(), value) {
-                    ("requests" | "limits", Value::Object(amounts)) => {
-                        amounts.values_mut().for_each(quote)
-                    }
+                    ("requests" | "limits", Value::Object(amounts)) => amounts.values_mut().for_each(quote),
                     ("sizeLimit" | "divisor", amount) => quote(amount),
                     (_, other) => quote_quantities(other),
                 }
@@ -127,9 +113,10 @@ fn dropped_field(given: &Value, kept: &Value) -> Option<String> {
                 Some(kept) => dropped_field(value, kept).map(|rest| format!(".{name}{rest}")),
             })
         }
-        Value::Array(items) => items.iter().enumerate().find_map(|(n, item)| {
-            dropped_field(item, kept.get(n)?).map(|rest| format!("[{n}]{rest}"))
-        }),
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(n, item)| dropped_field(item, kept.get(n)?).map(|rest| format!("[{n}]{rest}"))),
         _ => None,
     }
 }

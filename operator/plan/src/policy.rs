@@ -132,9 +132,7 @@ impl Merged {
             .verdicts
             .iter()
             .flat_map(|v| {
-                let invalid = v
-                    .invalid()
-                    .map(|w| format!("RelayPolicy {:?}: {w}", v.name));
+                let invalid = v.invalid().map(|w| format!("RelayPolicy {:?}: {w}", v.name));
                 [invalid, v.conflict()]
             })
             .flatten()
@@ -145,9 +143,7 @@ impl Merged {
 
 /// Returns the (Secret, key) pairs that the documents refer to, which the caller must read before
 /// [`merge`].
-pub fn wanted_secrets<'a>(
-    policies: impl IntoIterator<Item = &'a PolicyInput>,
-) -> BTreeSet<(String, String)> {
+pub fn wanted_secrets<'a>(policies: impl IntoIterator<Item = &'a PolicyInput>) -> BTreeSet<(String, String)> {
     let mut all = Vec::new();
     for d in policies.into_iter().flat_map(|p| &p.spec.documents) {
         let verifier = d.password_verifier_secret_ref.iter();
@@ -172,9 +168,8 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
             let key = key_of(d);
             let owners = holders.entry(key.clone()).or_default();
             if owners.contains(&at) {
-                faults.push(PolicyFault::Invalid(format!(
-                    "documents[{n}]: {key} is defined twice in this RelayPolicy"
-                )));
+                faults
+                    .push(PolicyFault::Invalid(format!("documents[{n}]: {key} is defined twice in this RelayPolicy")));
                 continue;
             }
             owners.push(at);
@@ -201,10 +196,7 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
             let others = owners.iter().filter(|o| *o != at);
             for other in others {
                 let with = verdicts[*other].name.clone();
-                verdicts[*at].faults.push(PolicyFault::Conflict {
-                    key: key.clone(),
-                    with,
-                });
+                verdicts[*at].faults.push(PolicyFault::Conflict { key: key.clone(), with });
             }
         }
     }
@@ -234,12 +226,7 @@ fn label_of(d: &PolicyDocument) -> String {
 }
 
 /// Returns the value of the Secret key `r`. `label` and `field` name the reference in the error.
-fn secret<'a>(
-    label: &str,
-    field: &str,
-    r: &SecretKey,
-    values: &'a Verifiers,
-) -> Result<&'a str, String> {
+fn secret<'a>(label: &str, field: &str, r: &SecretKey, values: &'a Verifiers) -> Result<&'a str, String> {
     match values.get(&(r.name.clone(), r.key.clone())) {
         Some(Some(text)) => Ok(text),
         _ => Err(format!(
@@ -263,8 +250,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     api_keys::check_references(&label, &rest)?;
     directory::resolve_bind(&label, &mut rest, verifiers)?;
     route::resolve_rules(&label, &mut rest, verifiers)?;
-    let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)?
-    else {
+    let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)? else {
         return Err(format!("{label}: must be exactly one document"));
     };
     fields.insert("kind".to_owned(), json!(d.kind.as_str()));
@@ -273,11 +259,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     if let Some(route) = &mut route {
         route::resolve(&label, route, verifiers)?;
     }
-    for (name, value) in [
-        ("senders", &d.senders),
-        ("networks", &d.networks),
-        ("route", &route),
-    ] {
+    for (name, value) in [("senders", &d.senders), ("networks", &d.networks), ("route", &route)] {
         fields.extend(value.clone().map(|value| (name.to_owned(), value)));
     }
     let verifier = match (&d.password_verifier, &d.password_verifier_secret_ref) {
@@ -347,9 +329,7 @@ pub fn difference(live: &[v1::Document], wanted: &[v1::Document]) -> Option<Poli
     let declared: BTreeSet<String> = wanted.iter().map(document_key).collect();
     let live: BTreeMap<String, v1::Document> = live
         .iter()
-        .filter(|d| {
-            !matches!(d.kind, Some(Kind::DkimKey(_))) || declared.contains(&document_key(d))
-        })
+        .filter(|d| !matches!(d.kind, Some(Kind::DkimKey(_))) || declared.contains(&document_key(d)))
         .map(|d| (document_key(d), without_secrets(d).0))
         .collect();
     let mut only_secrets = true;

@@ -19,9 +19,7 @@ use crate::{
     observed::is_owned_by,
     plan::{Problem, Waiting},
 };
-use k8s_openapi::{
-    api::batch::v1::Job, apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp,
-};
+use k8s_openapi::{api::batch::v1::Job, apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use kube::ResourceExt;
 use sealane_crd::{
     RestorePhase::{self, Completed, Pending, Restoring, Skipped},
@@ -84,21 +82,19 @@ pub struct RestoreProgress {
 impl RestoreProgress {
     fn new(phase: RestorePhase, reason: &'static str, message: impl Into<String>) -> Self {
         let is_restored = Some(phase == Completed);
-        Self {
-            phase,
-            condition: wanted(condition::RESTORED, is_restored, reason, message),
-        }
+        Self { phase, condition: wanted(condition::RESTORED, is_restored, reason, message) }
     }
 
     /// Records in `plan` that the cluster is waiting for this restore, and whether that is stuck.
     pub fn delay(&self, plan: &mut Plan) {
-        let DesiredCondition {
-            reason, message, ..
-        } = self.condition.clone();
+        let DesiredCondition { reason, message, .. } = self.condition.clone();
         plan.waiting.get_or_insert_with(|| Waiting {
             reason: reason::RESTORING,
             message: match self.phase {
-                Completed => "the backup has been restored, and the relay nodes start once the RelayPolicies are applied".to_owned(),
+                Completed => {
+                    "the backup has been restored, and the relay nodes start once the RelayPolicies are applied"
+                        .to_owned()
+                }
                 _ => message.clone(),
             },
         });
@@ -176,19 +172,14 @@ fn begin(i: &RestoreInput<'_>) -> RestoreProgress {
     match (i.has_relays, i.contents) {
         (true, _) | (_, VolumeContents::InUse) => skipped(),
         (_, VolumeContents::Unknown) => awaiting_control_plane(Pending),
-        (_, VolumeContents::Empty | VolumeContents::PartlyRestored) => {
-            awaiting_control_plane(Restoring)
-        }
+        (_, VolumeContents::Empty | VolumeContents::PartlyRestored) => awaiting_control_plane(Restoring),
     }
 }
 
 fn run<'a>(i: &RestoreInput<'a>, job: Option<&'a Job>) -> (RestoreProgress, Option<JobAction<'a>>) {
     let name = i.cluster.names().restore();
     let progress = |reason, message: String| RestoreProgress::new(Restoring, reason, message);
-    let running = progress(
-        reason::RESTORING,
-        format!("Job {name} is restoring the backup"),
-    );
+    let running = progress(reason::RESTORING, format!("Job {name} is restoring the backup"));
     let Some(job) = job else {
         return match i.can_start {
             true => (running, i.wanted.map(JobAction::Create)),
@@ -202,22 +193,16 @@ fn run<'a>(i: &RestoreInput<'a>, job: Option<&'a Job>) -> (RestoreProgress, Opti
     }
     if let Some(failed) = outcome(job, "Failed") {
         let cause = i.runs.cause(job, failed, "restore");
-        let message = format!(
-            "Job {name} failed: {cause}. To try again, correct spec.restore, or delete the Job"
-        );
+        let message = format!("Job {name} failed: {cause}. To try again, correct spec.restore, or delete the Job");
         return (progress(reason::RESTORE_FAILED, message), None);
     }
     let stuck = i.runs.stuck(job, i.now);
-    (
-        stuck.map_or(running, |why| progress(reason::PODS_STUCK, why)),
-        None,
-    )
+    (stuck.map_or(running, |why| progress(reason::PODS_STUCK, why)), None)
 }
 
 /// Ends a restore that was removed from the spec, unless it has written a part of the backup.
 fn cancel(i: &RestoreInput<'_>, phase: RestorePhase, job: Option<&Job>) -> RestoreProgress {
-    let cancelling =
-        |phase| RestoreProgress::new(phase, reason::RESTORING, "the restore is being cancelled");
+    let cancelling = |phase| RestoreProgress::new(phase, reason::RESTORING, "the restore is being cancelled");
     match (job, i.contents) {
         (Some(_), _) | (None, VolumeContents::Unknown) => cancelling(phase),
         // `contents` was read before the Job was seen to be gone, so it is read once more.

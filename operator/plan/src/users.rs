@@ -102,10 +102,7 @@ impl<'a> OpenRequest<'a> {
     pub fn new(request: &'a CertificateSigningRequest) -> Option<Self> {
         let namespace = request.spec.signer_name.strip_prefix(SIGNER_PREFIX)?;
         let cluster = request.metadata.labels.as_ref()?.get(CLUSTER_LABEL)?;
-        let open = Self {
-            request,
-            names: Names::new(namespace, cluster),
-        };
+        let open = Self { request, names: Names::new(namespace, cluster) };
         let is_issued = request.status.iter().any(|s| s.certificate.is_some());
         let is_answered = is_issued || open.has_condition("Denied") || open.has_condition("Failed");
         (!is_answered && !namespace.is_empty() && !cluster.is_empty()).then_some(open)

@@ -8,12 +8,8 @@ mod trace;
 
 use crate::{Names, file_reference::is_object_name, quantity};
 use k8s_openapi::api::core::v1::ResourceRequirements;
-use sealane_config::{
-    ServiceUrl, control::ControlPlaneConfig, relay::RelayNodeConfig, telemetry::Endpoint,
-};
-use sealane_crd::{
-    ClientAddress, ExposeType, Issuer, RelayCluster, RelayClusterSpec, Restore, RestorePhase,
-};
+use sealane_config::{ServiceUrl, control::ControlPlaneConfig, relay::RelayNodeConfig, telemetry::Endpoint};
+use sealane_crd::{ClientAddress, ExposeType, Issuer, RelayCluster, RelayClusterSpec, Restore, RestorePhase};
 use sealane_types::{DomainName, Network};
 use sealane_yaml::ByteSize;
 
@@ -88,10 +84,7 @@ struct Errors(Vec<SpecError>);
 impl Errors {
     fn check(&mut self, ok: bool, field: &str, reason: impl Into<String>) {
         if !ok {
-            self.0.push(SpecError {
-                field: format!("spec.{field}"),
-                reason: reason.into(),
-            });
+            self.0.push(SpecError { field: format!("spec.{field}"), reason: reason.into() });
         }
     }
 }
@@ -110,11 +103,7 @@ const REQUIRED_FOR_OBSERVATION: [&str; 5] = [
 /// and renewing its certificates. Objects must not be built from it. Returns `None` if `errors`
 /// concern a field that even these tasks need.
 pub fn observation_only(c: &RelayCluster, errors: &[SpecError]) -> Option<ValidCluster> {
-    let vital = |e: &SpecError| {
-        REQUIRED_FOR_OBSERVATION
-            .iter()
-            .any(|field| e.field.starts_with(field))
-    };
+    let vital = |e: &SpecError| REQUIRED_FOR_OBSERVATION.iter().any(|field| e.field.starts_with(field));
     (!errors.iter().any(vital)).then(|| described(c, 0))
 }
 
@@ -140,9 +129,7 @@ pub fn validate(c: &RelayCluster) -> Result<ValidCluster, Vec<SpecError>> {
     if !is_label(&name) || name.len() > 40 {
         e.0.push(SpecError {
             field: "metadata.name".to_owned(),
-            reason: format!(
-                "{name:?}: at most 40 characters, a-z, 0-9 and '-', beginning with a letter"
-            ),
+            reason: format!("{name:?}: at most 40 characters, a-z, 0-9 and '-', beginning with a letter"),
         });
     }
     let body_budget = relay(&mut e, c);
@@ -227,18 +214,13 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
     );
     for (field, list) in [
         ("relay.expose.proxyProtocolFrom", &x.proxy_protocol_from),
-        (
-            "relay.expose.loadBalancerSourceRanges",
-            &x.load_balancer_source_ranges,
-        ),
+        ("relay.expose.loadBalancerSourceRanges", &x.load_balancer_source_ranges),
     ] {
         for range in list {
             e.check(
                 range.trim() == range && range.parse::<Network>().is_ok(),
                 field,
-                format!(
-                    "{range:?} is not a CIDR range such as 10.0.0.0/8, whose host bits are zero"
-                ),
+                format!("{range:?} is not a CIDR range such as 10.0.0.0/8, whose host bits are zero"),
             );
         }
     }
@@ -253,17 +235,10 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
     let before = ports.len();
     ports.sort_unstable();
     ports.dedup();
-    e.check(
-        ports.len() == before,
-        "relay.expose.nodePorts",
-        "names the same port twice",
-    );
+    e.check(ports.len() == before, "relay.expose.nodePorts", "names the same port twice");
     acme::check(e, r);
     e.check(
-        r.listeners.https
-            || r.config
-                .get("pickup")
-                .is_none_or(|p| p.get("url").is_none()),
+        r.listeners.https || r.config.get("pickup").is_none_or(|p| p.get("url").is_none()),
         "relay.listeners.https",
         "is needed with config.pickup.url: the relay nodes serve the pick-up pages on that port",
     );
@@ -328,11 +303,7 @@ fn control(e: &mut Errors, c: &RelayCluster) {
         "controlPlane.copies",
         "each copy needs a node of its own, so it must not exceed controlPlane.replicas",
     );
-    e.check(
-        (1..=64).contains(&p.shards),
-        "controlPlane.shards",
-        "must be 1 to 64",
-    );
+    e.check((1..=64).contains(&p.shards), "controlPlane.shards", "must be 1 to 64");
     let size = quantity::bytes(&p.storage.size);
     e.check(
         size.is_some_and(|n| n >= 1 << 30),
@@ -357,11 +328,7 @@ fn certificates(e: &mut Errors, c: &RelayCluster) {
         "certificates.certManager",
         "is needed with issuer CertManager, and only then",
     );
-    e.check(
-        s.validity_hours >= 24,
-        "certificates.validityHours",
-        "must be at least 24",
-    );
+    e.check(s.validity_hours >= 24, "certificates.validityHours", "must be at least 24");
     e.check(
         s.ca_validity_hours / 3 >= s.validity_hours,
         "certificates.caValidityHours",
@@ -376,9 +343,7 @@ fn telemetry(e: &mut Errors, c: &RelayCluster) {
     e.check(
         programs::is_log_filter(filter),
         "telemetry.logFilter",
-        format!(
-            "{filter:?}: write levels or TARGET=LEVEL, with commas and without spaces, such as info,sealane=debug"
-        ),
+        format!("{filter:?}: write levels or TARGET=LEVEL, with commas and without spaces, such as info,sealane=debug"),
     );
     let collector = t.otlp_endpoint.as_deref();
     e.check(

@@ -29,9 +29,7 @@ pub fn check(
     members: &[MemberStatus],
 ) -> Option<DesiredCondition> {
     let (name, namespace) = (names.volume_key(), names.namespace());
-    let is = |status, reason, message: String| {
-        Some(wanted(condition::VOLUME_KEY_READY, status, reason, message))
-    };
+    let is = |status, reason, message: String| Some(wanted(condition::VOLUME_KEY_READY, status, reason, message));
     let needed: Vec<(&String, &String)> = members
         .iter()
         .filter(|m| MemberState::parse(&m.state).is_raft_peer())
@@ -41,10 +39,7 @@ pub fn check(
     let (reason, problem) = match secret {
         KeySecret::Missing if !is_encrypted => return None,
         KeySecret::Missing => (reason::MISSING, "is missing".to_owned()),
-        KeySecret::Malformed(why) => (
-            reason::WRONG_KEY,
-            format!("has no valid entry `keys`: {why}"),
-        ),
+        KeySecret::Malformed(why) => (reason::WRONG_KEY, format!("has no valid entry `keys`: {why}")),
         KeySecret::Opens(_) if needed.is_empty() => {
             let message = "no control-plane node has reported which key its volume needs";
             return is(None, reason::WAITING, message.to_owned());
@@ -56,16 +51,9 @@ pub fn check(
                 .map(|(node, fingerprint)| format!("{node} (fingerprint {fingerprint})"))
                 .collect();
             if locked.is_empty() {
-                return is(
-                    Some(true),
-                    reason::READY,
-                    format!("Secret {name} opens every volume"),
-                );
+                return is(Some(true), reason::READY, format!("Secret {name} opens every volume"));
             }
-            (
-                reason::WRONG_KEY,
-                format!("lacks the key of {}", locked.join(", ")),
-            )
+            (reason::WRONG_KEY, format!("lacks the key of {}", locked.join(", ")))
         }
     };
     let advice = match is_encrypted {
@@ -74,11 +62,7 @@ pub fn check(
         ),
         false => "Correct the Secret, or delete it".to_owned(),
     };
-    is(
-        Some(false),
-        reason,
-        format!("Secret {name} {problem}. {advice}. Until then the operator changes no pod"),
-    )
+    is(Some(false), reason, format!("Secret {name} {problem}. {advice}. Until then the operator changes no pod"))
 }
 
 #[cfg(test)]
@@ -99,9 +83,7 @@ mod tests {
         };
         let members: Vec<_> = (0..).zip(members).map(member).collect();
         let found = check(&Names::new("ns", "mail"), secret, is_mounted, &members);
-        found.map_or_else(String::new, |c| {
-            format!("{:?} {}: {}", c.status, c.reason, c.message)
-        })
+        found.map_or_else(String::new, |c| format!("{:?} {}: {}", c.status, c.reason, c.message))
     }
 
     #[test]

@@ -5,14 +5,10 @@ use super::{
     issue::{self, IssueError, Pair, Validity},
     read::{self, Certificate},
 };
-use k8s_openapi::{
-    ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
+use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use sealane_plan::{
     Names, ValidCluster, build,
-    certs::{
-        CertAction, NEXT_CERTIFICATE, NEXT_KEY, TRUST_ANNOTATION, Trust, Workload, WorkloadRole,
-    },
+    certs::{CertAction, NEXT_CERTIFICATE, NEXT_KEY, TRUST_ANNOTATION, Trust, Workload, WorkloadRole},
 };
 use sealane_runtime::identity::{Role, WorkloadId};
 use std::collections::BTreeMap;
@@ -44,11 +40,7 @@ impl<'a> Draft<'a> {
         workloads: &'a [Workload],
         known: &'a [Certificate],
     ) -> Self {
-        let data = |name: &str| {
-            read.get(name)
-                .and_then(|s| s.data.clone())
-                .unwrap_or_default()
-        };
+        let data = |name: &str| read.get(name).and_then(|s| s.data.clone()).unwrap_or_default();
         let mut identities: BTreeMap<String, Data> = BTreeMap::new();
         for w in workloads {
             let old = data(&w.secret);
@@ -94,13 +86,10 @@ impl<'a> Draft<'a> {
                         self.ca.insert(to.to_owned(), v);
                     }
                 }
-                self.made
-                    .push(("promotion", "the next CA signs from now on".to_owned()));
+                self.made.push(("promotion", "the next CA signs from now on".to_owned()));
                 Ok(())
             }
-            CertAction::Issue { workload, until } => {
-                self.issue(workload, Validity { now, until: *until })
-            }
+            CertAction::Issue { workload, until } => self.issue(workload, Validity { now, until: *until }),
             CertAction::Copy { workload } => {
                 self.copy(workload);
                 Ok(())
@@ -116,8 +105,7 @@ impl<'a> Draft<'a> {
         what: &str,
     ) -> Result<(), IssueError> {
         let pair = issue::authority(&self.names.trust_domain(), validity)?;
-        self.new
-            .extend(read::certificates(pair.certificate.as_bytes()));
+        self.new.extend(read::certificates(pair.certificate.as_bytes()));
         put(&mut self.ca, certificate, key, pair);
         self.made.push(("authority", what.to_owned()));
         Ok(())
@@ -128,10 +116,7 @@ impl<'a> Draft<'a> {
             let value = self.ca.get(key).map(|v| v.0.as_slice()).unwrap_or_default();
             String::from_utf8_lossy(value).into_owned()
         };
-        let ca = Pair {
-            certificate: text(CERTIFICATE),
-            key: text(KEY),
-        };
+        let ca = Pair { certificate: text(CERTIFICATE), key: text(KEY) };
         let id = WorkloadId {
             cluster: self.names.trust_domain(),
             role: match w.role {
@@ -147,8 +132,7 @@ impl<'a> Draft<'a> {
         let pair = issue::workload(&ca, &id, &w.dns, validity)?;
         let data = self.identities.entry(w.secret.clone()).or_default();
         put(data, &w.certificate_key, &w.key_key, pair);
-        self.made
-            .push(("workload", format!("a certificate for {}", w.name)));
+        self.made.push(("workload", format!("a certificate for {}", w.name)));
         Ok(())
     }
 
@@ -162,10 +146,7 @@ impl<'a> Draft<'a> {
                 data.insert(to.clone(), v.clone());
             }
         }
-        self.made.push((
-            "copy",
-            format!("the certificate of {} from cert-manager", w.name),
-        ));
+        self.made.push(("copy", format!("the certificate of {} from cert-manager", w.name)));
     }
 
     /// Sets the bundle of trusted CAs in all Secrets, appending the CAs that were created in this
@@ -220,10 +201,7 @@ impl<'a> Draft<'a> {
 }
 
 fn put(data: &mut Data, certificate: &str, key: &str, pair: Pair) {
-    data.insert(
-        certificate.to_owned(),
-        ByteString(pair.certificate.into_bytes()),
-    );
+    data.insert(certificate.to_owned(), ByteString(pair.certificate.into_bytes()));
     data.insert(key.to_owned(), ByteString(pair.key.into_bytes()));
 }
 
@@ -231,18 +209,12 @@ fn put(data: &mut Data, certificate: &str, key: &str, pair: Pair) {
 /// version, so that a concurrent write causes a conflict.
 fn over(old: Option<&Secret>, meta: ObjectMeta, data: Data) -> Secret {
     let mut new = old.cloned().unwrap_or_else(|| Secret {
-        metadata: ObjectMeta {
-            name: meta.name.clone(),
-            namespace: meta.namespace.clone(),
-            ..ObjectMeta::default()
-        },
+        metadata: ObjectMeta { name: meta.name.clone(), namespace: meta.namespace.clone(), ..ObjectMeta::default() },
         type_: Some("Opaque".to_owned()),
         ..Secret::default()
     });
     let m = &mut new.metadata;
-    m.labels
-        .get_or_insert_default()
-        .extend(meta.labels.unwrap_or_default());
+    m.labels.get_or_insert_default().extend(meta.labels.unwrap_or_default());
     if let Some(a) = meta.annotations {
         m.annotations.get_or_insert_default().extend(a);
     }

@@ -1,7 +1,7 @@
 //! Generates keys and certificates. The plan decides when, and for which workload.
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    SanType,
 };
 use sealane_runtime::{identity::WorkloadId, pem};
 use std::{fmt, time::Duration};
@@ -61,20 +61,13 @@ pub(crate) fn authority(cluster: &str, validity: Validity) -> Result<Pair, Issue
         let key = KeyPair::generate()?;
         let mut p = params(validity);
         p.distinguished_name = rcgen::DistinguishedName::new();
-        p.distinguished_name
-            .push(DnType::CommonName, subject.as_str());
+        p.distinguished_name.push(DnType::CommonName, subject.as_str());
         p.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         p.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = p.self_signed(&key)?.pem();
-        Ok(Pair {
-            certificate,
-            key: key.serialize_pem(),
-        })
+        Ok(Pair { certificate, key: key.serialize_pem() })
     };
-    make().map_err(|cause| IssueError::Make {
-        subject: subject.clone(),
-        cause,
-    })
+    make().map_err(|cause| IssueError::Make { subject: subject.clone(), cause })
 }
 
 /// Loads the CA for signing. It uses our lenient PEM reader, because a Secret restored by hand may
@@ -100,30 +93,19 @@ pub(crate) fn workload(
     let make = || -> Result<Pair, rcgen::Error> {
         let mut p = params(validity);
         p.distinguished_name = rcgen::DistinguishedName::new();
-        p.distinguished_name
-            .push(DnType::CommonName, workload.name.as_str());
+        p.distinguished_name.push(DnType::CommonName, workload.name.as_str());
         p.subject_alt_names = vec![SanType::URI(id.as_str().try_into()?)];
         for name in dns {
-            p.subject_alt_names
-                .push(SanType::DnsName(name.as_str().try_into()?));
+            p.subject_alt_names.push(SanType::DnsName(name.as_str().try_into()?));
         }
         p.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        p.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         p.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = p.signed_by(&key, &issuer)?.pem();
-        Ok(Pair {
-            certificate,
-            key: key.serialize_pem(),
-        })
+        Ok(Pair { certificate, key: key.serialize_pem() })
     };
-    make().map_err(|cause| IssueError::Make {
-        subject: id.clone(),
-        cause,
-    })
+    make().map_err(|cause| IssueError::Make { subject: id.clone(), cause })
 }
 
 #[cfg(test)]
@@ -140,18 +122,11 @@ mod tests {
 
     fn days(n: u64) -> Validity {
         let now = seconds_now();
-        Validity {
-            now,
-            until: now + n * 86_400,
-        }
+        Validity { now, until: now + n * 86_400 }
     }
 
     fn control(name: &str) -> WorkloadId {
-        WorkloadId {
-            cluster: "mail.prod".to_owned(),
-            role: Role::Control,
-            name: name.to_owned(),
-        }
+        WorkloadId { cluster: "mail.prod".to_owned(), role: Role::Control, name: name.to_owned() }
     }
 
     fn issue(ca: &Pair) -> Pair {
@@ -163,12 +138,7 @@ mod tests {
     fn the_runtime_accepts_an_issued_identity() {
         let ca = authority("mail.prod", days(3650)).unwrap();
         let pair = issue(&ca);
-        let id = identity(
-            pair.certificate.as_bytes(),
-            pair.key.as_bytes(),
-            ca.certificate.as_bytes(),
-        )
-        .unwrap();
+        let id = identity(pair.certificate.as_bytes(), pair.key.as_bytes(), ca.certificate.as_bytes()).unwrap();
         assert_eq!(*id.workload(), control("mail-control-0"));
     }
 
@@ -198,12 +168,7 @@ mod tests {
 
     fn load(pair: &Pair, trust: &[&Pair]) -> Identity {
         let bundle: String = trust.iter().map(|p| p.certificate.as_str()).collect();
-        identity(
-            pair.certificate.as_bytes(),
-            pair.key.as_bytes(),
-            bundle.as_bytes(),
-        )
-        .unwrap()
+        identity(pair.certificate.as_bytes(), pair.key.as_bytes(), bundle.as_bytes()).unwrap()
     }
 
     #[test]
@@ -234,10 +199,7 @@ mod tests {
     #[test]
     fn an_unreadable_ca_cannot_issue() {
         let ca = authority("mail.prod", days(3650)).unwrap();
-        let broken = Pair {
-            certificate: "no PEM".to_owned(),
-            ..ca.clone()
-        };
+        let broken = Pair { certificate: "no PEM".to_owned(), ..ca.clone() };
         let e = workload(&broken, &control("a"), &[], days(30)).unwrap_err();
         assert!(matches!(e, IssueError::Authority(_)), "{e}");
         assert!(!format!("{ca:?}").contains("PRIVATE"));

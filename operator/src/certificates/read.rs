@@ -71,12 +71,7 @@ pub(crate) fn authority(certificate: &[u8], key: &[u8]) -> Option<Certificate> {
 
 /// Describes a workload's certificate, looking for its issuer among `cas`. Returns `None` if it is
 /// missing or unreadable.
-pub(crate) fn leaf(
-    workload: &Workload,
-    certificate: &[u8],
-    key: &[u8],
-    cas: &[Certificate],
-) -> Option<LeafFacts> {
+pub(crate) fn leaf(workload: &Workload, certificate: &[u8], key: &[u8], cas: &[Certificate]) -> Option<LeafFacts> {
     let leaf = certificates(certificate).into_iter().next()?;
     let issuer = cas.iter().find(|ca| leaf.is_signed_by(ca));
     Some(LeafFacts {
@@ -101,19 +96,12 @@ fn names(leaf: &Certificate, workload: &Workload) -> bool {
     });
     // Peers identify a workload by the first URI only.
     let named = uris.next() == Some(workload.uri.as_str());
-    let has = |dns: &String| {
-        all.iter()
-            .any(|n| matches!(n, GeneralName::DNSName(d) if d == dns))
-    };
+    let has = |dns: &String| all.iter().any(|n| matches!(n, GeneralName::DNSName(d) if d == dns));
     named && workload.dns.iter().all(has)
 }
 
 /// Checks the SMTP server certificate against its key and `hostname`.
-pub(crate) fn public(
-    certificate: Option<&[u8]>,
-    key: Option<&[u8]>,
-    hostname: &str,
-) -> ServerCertFacts {
+pub(crate) fn public(certificate: Option<&[u8]>, key: Option<&[u8]>, hostname: &str) -> ServerCertFacts {
     let (Some(pem), Some(key)) = (certificate, key) else {
         return ServerCertFacts::Unusable("it needs the keys tls.crt and tls.key".to_owned());
     };
@@ -122,10 +110,7 @@ pub(crate) fn public(
     }
     match certificates(pem).into_iter().next() {
         None => ServerCertFacts::Unusable("the certificate cannot be read".to_owned()),
-        Some(c) => ServerCertFacts::Present {
-            matches_hostname: is_valid_for(&c, hostname),
-            cert: c.facts,
-        },
+        Some(c) => ServerCertFacts::Present { matches_hostname: is_valid_for(&c, hostname), cert: c.facts },
     }
 }
 
@@ -147,10 +132,7 @@ mod tests {
     use sealane_runtime::identity::WorkloadId;
 
     fn validity() -> Validity {
-        Validity {
-            now: 1_800_000_000,
-            until: 1_802_592_000,
-        }
+        Validity { now: 1_800_000_000, until: 1_802_592_000 }
     }
 
     fn ca() -> Pair {
@@ -163,10 +145,7 @@ mod tests {
     }
 
     fn read(w: &Workload, pair: &Pair, key: &Pair, cas: &[&Pair]) -> LeafFacts {
-        let cas: Vec<Certificate> = cas
-            .iter()
-            .flat_map(|p| certificates(p.certificate.as_bytes()))
-            .collect();
+        let cas: Vec<Certificate> = cas.iter().flat_map(|p| certificates(p.certificate.as_bytes())).collect();
         leaf(w, pair.certificate.as_bytes(), key.key.as_bytes(), &cas).unwrap()
     }
 
@@ -208,11 +187,8 @@ mod tests {
         };
         let key = made(&["*.example.org"]);
         let (pem, secret) = (key.cert.pem(), key.signing_key.serialize_pem());
-        let is_for = |host: &str| match public(Some(pem.as_bytes()), Some(secret.as_bytes()), host)
-        {
-            ServerCertFacts::Present {
-                matches_hostname, ..
-            } => matches_hostname,
+        let is_for = |host: &str| match public(Some(pem.as_bytes()), Some(secret.as_bytes()), host) {
+            ServerCertFacts::Present { matches_hostname, .. } => matches_hostname,
             other => panic!("{other:?}"),
         };
         assert!(is_for("mx.example.org"));
@@ -223,10 +199,7 @@ mod tests {
             (Some(pem.as_bytes()), Some(other.as_bytes())),
             (Some(&b"x"[..]), Some(secret.as_bytes())),
         ] {
-            assert!(matches!(
-                public(c, k, "mx.example.org"),
-                ServerCertFacts::Unusable(_)
-            ));
+            assert!(matches!(public(c, k, "mx.example.org"), ServerCertFacts::Unusable(_)));
         }
     }
 

@@ -6,8 +6,7 @@ use super::{
 };
 use k8s_openapi::api::core::v1::Secret;
 use rcgen::{
-    CertificateSigningRequestParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    KeyUsagePurpose, SanType,
+    CertificateSigningRequestParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType,
 };
 use sealane_runtime::identity::WorkloadId;
 
@@ -26,10 +25,7 @@ pub(crate) fn user_chain(
         let value = ca.data.as_ref().and_then(|data| data.get(key));
         value.map_or_else(String::new, |v| String::from_utf8_lossy(&v.0).into_owned())
     };
-    let signing = Pair {
-        certificate: entry(CERTIFICATE),
-        key: entry(KEY),
-    };
+    let signing = Pair { certificate: entry(CERTIFICATE), key: entry(KEY) };
     let issuer = issue::issuer(&signing).map_err(IssueError::Authority)?;
     let subject = user.to_string();
     let make = || -> Result<String, rcgen::Error> {
@@ -37,8 +33,7 @@ pub(crate) fn user_chain(
         let mut p = issue::params(Validity { now, until });
         // A user's name may exceed the 64 characters of a common name (RFC 5280 appendix A.1).
         p.distinguished_name = DistinguishedName::new();
-        p.distinguished_name
-            .push(DnType::CommonName, "Kubernetes user");
+        p.distinguished_name.push(DnType::CommonName, "Kubernetes user");
         p.subject_alt_names = vec![SanType::URI(subject.as_str().try_into()?)];
         p.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -69,16 +64,9 @@ mod tests {
         let [ca, next] = [(); 2].map(|()| issue::authority("mail.ns", Validity { now, until }));
         let (ca, next) = (ca.unwrap(), next.unwrap());
         let bundle = format!("{}{}", ca.certificate, next.certificate);
-        let data = [
-            (CERTIFICATE, ca.certificate),
-            (KEY, ca.key),
-            (BUNDLE, bundle),
-        ];
+        let data = [(CERTIFICATE, ca.certificate), (KEY, ca.key), (BUNDLE, bundle)];
         let data = data.map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
-        Secret {
-            data: Some(data.into()),
-            ..Default::default()
-        }
+        Secret { data: Some(data.into()), ..Default::default() }
     }
 
     #[test]

@@ -42,11 +42,7 @@ pub(crate) async fn withdraw_privileged(
 }
 
 /// Empties the Secret `name`, if it exists and has the label of a RelayCluster.
-pub(crate) async fn withdraw(
-    context: &Context,
-    valid: &ValidCluster,
-    name: &str,
-) -> Result<(), Failure> {
+pub(crate) async fn withdraw(context: &Context, valid: &ValidCluster, name: &str) -> Result<(), Failure> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
     let found = api.get_opt(name).await;
     let found = found.map_err(Failure::api(format!("read Secret {name}")))?;
@@ -62,10 +58,7 @@ pub(crate) async fn withdraw(
         secret.data = Some(entries);
     }
     if secret.data != before {
-        let post = PostParams {
-            field_manager: Some(CONTROLLER.to_owned()),
-            ..PostParams::default()
-        };
+        let post = PostParams { field_manager: Some(CONTROLLER.to_owned()), ..PostParams::default() };
         let written = api.replace(name, &post, &secret).await;
         written.map_err(Failure::api(format!("write Secret {name}")))?;
     }

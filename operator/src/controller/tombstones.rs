@@ -21,11 +21,7 @@ pub(super) struct Tombstones {
 
 impl Tombstones {
     /// Returns the events to apply to `store` in place of `event`.
-    pub(super) fn rewrite(
-        &mut self,
-        event: Event<ClusterMeta>,
-        store: &Store<ClusterMeta>,
-    ) -> Vec<Event<ClusterMeta>> {
+    pub(super) fn rewrite(&mut self, event: Event<ClusterMeta>, store: &Store<ClusterMeta>) -> Vec<Event<ClusterMeta>> {
         let key = ObjectRef::<ClusterMeta>::from_obj;
         match &event {
             Event::Delete(cluster) => return self.keep(cluster.clone()),
@@ -69,9 +65,8 @@ mod tests {
                 writer.apply_watcher_event(&event);
             }
         };
-        let cluster = |name: &str| -> ClusterMeta {
-            serde_json::from_value(json!({ "metadata": { "name": name } })).unwrap()
-        };
+        let cluster =
+            |name: &str| -> ClusterMeta { serde_json::from_value(json!({ "metadata": { "name": name } })).unwrap() };
         let is_deleted = || {
             let stored = store.get(&ObjectRef::new("mail")).unwrap();
             stored.metadata.deletion_timestamp.is_some()

@@ -25,11 +25,7 @@ pub(crate) struct LeaseTiming {
 
 impl Default for LeaseTiming {
     fn default() -> Self {
-        Self {
-            length: Duration::from_secs(15),
-            deadline: Duration::from_secs(10),
-            pause: Duration::from_secs(2),
-        }
+        Self { length: Duration::from_secs(15), deadline: Duration::from_secs(10), pause: Duration::from_secs(2) }
     }
 }
 
@@ -72,12 +68,7 @@ pub(crate) struct Election {
 impl Election {
     pub(crate) fn new(identity: String, timing: LeaseTiming) -> Self {
         debug_assert!(timing.deadline < timing.length);
-        Self {
-            identity,
-            timing,
-            watched: None,
-            renewed: None,
-        }
+        Self { identity, timing, watched: None, renewed: None }
     }
 
     pub(crate) fn identity(&self) -> &str {
@@ -144,11 +135,7 @@ mod tests {
     }
 
     fn observed_lease(holder: &str, version: u32) -> ObservedLease {
-        ObservedLease {
-            holder: holder.to_owned(),
-            version: version.to_string(),
-            length: s(15),
-        }
+        ObservedLease { holder: holder.to_owned(), version: version.to_string(), length: s(15) }
     }
 
     fn election(name: &str) -> Election {
@@ -159,46 +146,24 @@ mod tests {
     fn an_absent_lease_is_made_and_a_released_one_is_taken_at_once() {
         let mut e = election("a");
         assert_eq!(e.decide(None, s(0)), LeaseAction::Create);
-        assert_eq!(
-            e.decide(Some(&observed_lease("", 7)), s(0)),
-            LeaseAction::Take
-        );
+        assert_eq!(e.decide(Some(&observed_lease("", 7)), s(0)), LeaseAction::Take);
         assert!(!e.leads(s(0)), "nothing was written yet");
     }
 
     #[test]
     fn a_lease_is_taken_only_after_its_whole_length_without_a_change() {
         let mut e = election("b");
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 1)), s(100)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 1)), s(114)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 2)), s(115)),
-            LeaseAction::Wait,
-            "renewed"
-        );
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 2)), s(129)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 2)), s(130)),
-            LeaseAction::Take
-        );
+        assert_eq!(e.decide(Some(&observed_lease("a", 1)), s(100)), LeaseAction::Wait);
+        assert_eq!(e.decide(Some(&observed_lease("a", 1)), s(114)), LeaseAction::Wait);
+        assert_eq!(e.decide(Some(&observed_lease("a", 2)), s(115)), LeaseAction::Wait, "renewed");
+        assert_eq!(e.decide(Some(&observed_lease("a", 2)), s(129)), LeaseAction::Wait);
+        assert_eq!(e.decide(Some(&observed_lease("a", 2)), s(130)), LeaseAction::Take);
     }
 
     #[test]
     fn the_holders_lease_duration_applies() {
         let mut e = election("b");
-        let long = ObservedLease {
-            length: s(60),
-            ..observed_lease("a", 1)
-        };
+        let long = ObservedLease { length: s(60), ..observed_lease("a", 1) };
         assert_eq!(e.decide(Some(&long), s(0)), LeaseAction::Wait);
         assert_eq!(e.decide(Some(&long), s(59)), LeaseAction::Wait);
         assert_eq!(e.decide(Some(&long), s(60)), LeaseAction::Take);
@@ -214,33 +179,18 @@ mod tests {
         // Another process can see the write at second 10 at the earliest, so it cannot take over
         // before second 25.
         let mut b = election("b");
-        assert_eq!(
-            b.decide(Some(&observed_lease("a", 1)), s(10)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            b.decide(Some(&observed_lease("a", 1)), s(24)),
-            LeaseAction::Wait
-        );
-        assert_eq!(
-            b.decide(Some(&observed_lease("a", 1)), s(25)),
-            LeaseAction::Take
-        );
+        assert_eq!(b.decide(Some(&observed_lease("a", 1)), s(10)), LeaseAction::Wait);
+        assert_eq!(b.decide(Some(&observed_lease("a", 1)), s(24)), LeaseAction::Wait);
+        assert_eq!(b.decide(Some(&observed_lease("a", 1)), s(25)), LeaseAction::Take);
     }
 
     #[test]
     fn a_leader_that_sees_another_holder_leads_no_more() {
         let mut e = election("a");
         e.wrote(s(10));
-        assert_eq!(
-            e.decide(Some(&observed_lease("a", 3)), s(12)),
-            LeaseAction::Renew
-        );
+        assert_eq!(e.decide(Some(&observed_lease("a", 3)), s(12)), LeaseAction::Renew);
         assert!(e.leads(s(12)));
-        assert_eq!(
-            e.decide(Some(&observed_lease("b", 4)), s(13)),
-            LeaseAction::Wait
-        );
+        assert_eq!(e.decide(Some(&observed_lease("b", 4)), s(13)), LeaseAction::Wait);
         assert!(!e.leads(s(13)));
     }
 
@@ -256,8 +206,7 @@ mod tests {
                 for (n, e) in both.iter_mut().enumerate() {
                     // Each process has six time spans, and a bit of `pattern` cuts it off during
                     // one of them.
-                    let span = u32::try_from((step / 8) % 6).unwrap_or(0)
-                        + 6 * u32::try_from(n).unwrap_or(0);
+                    let span = u32::try_from((step / 8) % 6).unwrap_or(0) + 6 * u32::try_from(n).unwrap_or(0);
                     if pattern >> span & 1 == 1 {
                         continue;
                     }
@@ -271,10 +220,7 @@ mod tests {
                 }
                 for late in [0, 1] {
                     let at = now + s(late);
-                    assert!(
-                        !(both[0].leads(at) && both[1].leads(at)),
-                        "pattern {pattern:b}, step {step}"
-                    );
+                    assert!(!(both[0].leads(at) && both[1].leads(at)), "pattern {pattern:b}, step {step}");
                 }
             }
         }

@@ -5,10 +5,7 @@ use std::sync::Arc;
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/system/leases/operator";
 
 fn candidate(api: &Arc<FakeApi>, identity: &str, timing: LeaseTiming) -> Leader {
-    let lease = LeaseName {
-        namespace: "system".to_owned(),
-        name: "operator".to_owned(),
-    };
+    let lease = LeaseName { namespace: "system".to_owned(), name: "operator".to_owned() };
     Leader::new(api.client(), &lease, identity.to_owned(), timing)
 }
 
@@ -33,9 +30,7 @@ async fn the_second_waits_until_the_first_lets_go() {
     assert!(waits.is_err(), "b leads beside a");
 
     a.release().await;
-    timeout(Duration::from_secs(1), b.acquire(|| {}))
-        .await
-        .expect("a released it");
+    timeout(Duration::from_secs(1), b.acquire(|| {})).await.expect("a released it");
     let lease = api.get(LEASE).expect("there");
     assert_eq!(lease["spec"]["holderIdentity"], "b");
     assert_eq!(lease["spec"]["leaseTransitions"], 2);

@@ -14,8 +14,7 @@ use kube::ResourceExt;
 use sealane_plan::{
     Names,
     observed::{
-        ClusterFacts, GroupFacts, MemberFacts, MemberState, PodFacts, RelayFacts, StatefulSetFacts,
-        VolumeFacts,
+        ClusterFacts, GroupFacts, MemberFacts, MemberState, PodFacts, RelayFacts, StatefulSetFacts, VolumeFacts,
     },
 };
 use sealane_wire::{
@@ -27,13 +26,8 @@ use std::collections::BTreeMap;
 /// Label that the StatefulSet controller gives its pods.
 const REVISION: &str = "controller-revision-hash";
 /// The waiting reasons of a container that will not start without intervention.
-const FATAL_WAITING_REASONS: [&str; 5] = [
-    "CreateContainerConfigError",
-    "ErrImageNeverPull",
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "InvalidImageName",
-];
+const FATAL_WAITING_REASONS: [&str; 5] =
+    ["CreateContainerConfigError", "ErrImageNeverPull", "ErrImagePull", "ImagePullBackOff", "InvalidImageName"];
 /// How long a pod may fail to start or to terminate before it counts as stuck. Provisioning a
 /// volume or adding a machine normally takes less.
 const STUCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
@@ -54,18 +48,14 @@ fn storage(requests: Option<&BTreeMap<String, Quantity>>) -> String {
 
 fn image(template: &PodTemplateSpec) -> String {
     let first = template.spec.as_ref().and_then(|s| s.containers.first());
-    first
-        .and_then(|c: &Container| c.image.clone())
-        .unwrap_or_default()
+    first.and_then(|c: &Container| c.image.clone()).unwrap_or_default()
 }
 
 pub(super) fn stateful_set(s: &StatefulSet) -> StatefulSetFacts {
     let spec = s.spec.clone().unwrap_or_default();
     let status = s.status.clone().unwrap_or_default();
     let claims = spec.volume_claim_templates.unwrap_or_default();
-    let data = claims
-        .iter()
-        .find(|c| c.metadata.name.as_deref() == Some("data"));
+    let data = claims.iter().find(|c| c.metadata.name.as_deref() == Some("data"));
     let resources = data.and_then(|c| c.spec.as_ref()?.resources.as_ref());
     StatefulSetFacts {
         replicas: wanted(spec.replicas),
@@ -87,10 +77,7 @@ pub(super) fn creation_failure(pod: &str, events: &[Event]) -> Option<String> {
         let mut words = e.note.iter().flat_map(|n| n.split_whitespace());
         matches!(e.reason.as_deref(), Some(FAILED | "SuccessfulCreate")) && words.any(|w| w == pod)
     };
-    let last = events
-        .iter()
-        .filter(about)
-        .max_by_key(|e| last_occurrence(e))?;
+    let last = events.iter().filter(about).max_by_key(|e| last_occurrence(e))?;
     let note = last.note.clone();
     note.filter(|_| last.reason.as_deref() == Some(FAILED))
 }
@@ -155,9 +142,7 @@ pub(super) fn pod(names: &Names, p: &Pod, now: Timestamp) -> Option<PodFacts> {
     Some(PodFacts {
         ordinal: names.ordinal(p.metadata.name.as_deref()?)?,
         uid: p.metadata.uid.clone().unwrap_or_default(),
-        ready: conditions
-            .iter()
-            .any(|c| c.type_ == "Ready" && c.status == "True"),
+        ready: conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True"),
         running: !containers.is_empty() && containers.iter().all(|c| state(c).running.is_some()),
         terminating: p.metadata.deletion_timestamp.is_some(),
         revision: p.labels().get(REVISION).cloned(),
@@ -194,11 +179,7 @@ pub(super) fn volume(names: &Names, c: &PersistentVolumeClaim) -> Option<VolumeF
 /// Extracts the cluster's facts. A group has a quorum only if its leader says so, because no other
 /// node can know.
 pub(super) fn cluster(replies: &ClusterReplies) -> ClusterFacts {
-    let members = replies
-        .nodes
-        .nodes
-        .iter()
-        .filter(|n| n.kind() == Kind::ControlPlane);
+    let members = replies.nodes.nodes.iter().filter(|n| n.kind() == Kind::ControlPlane);
     let groups = replies.groups.values().map(|g| GroupFacts {
         group: g.status.group,
         leader: Some(g.status.leader).filter(|l| *l != 0),
@@ -257,10 +238,7 @@ mod tests {
         assert!(waits("CrashLoopBackOff", late).stuck);
         let f = waits("CrashLoopBackOff", soon);
         assert!(!f.stuck);
-        assert_eq!(
-            (f.ordinal, f.ready, f.running, f.terminating),
-            (2, false, false, false)
-        );
+        assert_eq!((f.ordinal, f.ready, f.running, f.terminating), (2, false, false, false));
         assert_eq!(f.revision.as_deref(), Some("abc"));
         assert_eq!(f.problem.as_deref(), Some("CrashLoopBackOff: back-off 40s"));
     }
@@ -273,10 +251,7 @@ mod tests {
                 "lastTransitionTime": "2026-12-17T10:00:00Z"}]}
         }))
         .unwrap();
-        for (now, stuck) in [
-            ("2026-12-17T10:09:00Z", false),
-            ("2026-12-17T10:11:00Z", true),
-        ] {
+        for (now, stuck) in [("2026-12-17T10:09:00Z", false), ("2026-12-17T10:11:00Z", true)] {
             let f = pod(&names(), &p, now.parse().unwrap()).unwrap();
             assert!(!f.running && !f.ready);
             assert_eq!(f.problem.as_deref(), Some("Unschedulable: 0/3 nodes"));
@@ -288,10 +263,7 @@ mod tests {
     fn a_pod_that_does_not_terminate_counts_as_stuck() {
         let p = json!({"metadata": {"name": "mail-control-0", "deletionTimestamp": "2026-12-17T10:00:00Z"}});
         let p: Pod = serde_json::from_value(p).unwrap();
-        for (now, stuck) in [
-            ("2026-12-17T10:01:00Z", false),
-            ("2026-12-17T10:11:00Z", true),
-        ] {
+        for (now, stuck) in [("2026-12-17T10:01:00Z", false), ("2026-12-17T10:11:00Z", true)] {
             let f = pod(&names(), &p, now.parse().unwrap()).unwrap();
             assert_eq!((f.stuck, f.problem.is_some()), (stuck, stuck));
         }
@@ -303,22 +275,15 @@ mod tests {
             let d = json!({"metadata": {}, "status": {"conditions": conditions}});
             relays(&serde_json::from_value(d).unwrap()).problem
         };
-        let well =
-            json!([{"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}]);
+        let well = json!([{"type": "Progressing", "status": "True", "reason": "NewReplicaSetAvailable"}]);
         assert_eq!(reported(well), None);
         let quota = json!([
             {"type": "Progressing", "status": "True", "reason": "ReplicaSetUpdated"},
             {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "exceeded quota"}
         ]);
-        assert_eq!(
-            reported(quota).as_deref(),
-            Some("FailedCreate: exceeded quota")
-        );
+        assert_eq!(reported(quota).as_deref(), Some("FailedCreate: exceeded quota"));
         let late = json!([{"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded", "message": "late"}]);
-        assert_eq!(
-            reported(late).as_deref(),
-            Some("ProgressDeadlineExceeded: late")
-        );
+        assert_eq!(reported(late).as_deref(), Some("ProgressDeadlineExceeded: late"));
     }
 
     #[test]
@@ -330,8 +295,7 @@ mod tests {
             });
             serde_json::from_value(e).unwrap()
         };
-        let refused =
-            "create Pod mail-control-3 in StatefulSet mail-control failed error: exceeded quota";
+        let refused = "create Pod mail-control-3 in StatefulSet mail-control failed error: exceeded quota";
         let mut events = vec![
             event("FailedCreate", refused, "05"),
             event(
@@ -339,16 +303,9 @@ mod tests {
                 "create Claim data-mail-control-3 Pod mail-control-3 in StatefulSet mail-control success",
                 "01",
             ),
-            event(
-                "SuccessfulCreate",
-                "create Pod mail-control-1 in StatefulSet mail-control successful",
-                "09",
-            ),
+            event("SuccessfulCreate", "create Pod mail-control-1 in StatefulSet mail-control successful", "09"),
         ];
-        assert_eq!(
-            creation_failure("mail-control-3", &events).as_deref(),
-            Some(refused)
-        );
+        assert_eq!(creation_failure("mail-control-3", &events).as_deref(), Some(refused));
         assert_eq!(creation_failure("mail-control-1", &events), None);
         assert_eq!(creation_failure("mail-control-2", &events), None);
         events.push(event(
@@ -361,8 +318,7 @@ mod tests {
 
     #[test]
     fn pods_and_volumes_of_others_are_not_ours() {
-        let p: Pod =
-            serde_json::from_value(json!({"metadata": {"name": "mail2-control-0"}})).unwrap();
+        let p: Pod = serde_json::from_value(json!({"metadata": {"name": "mail2-control-0"}})).unwrap();
         assert!(pod(&names(), &p, Timestamp::UNIX_EPOCH).is_none());
         let c: PersistentVolumeClaim =
             serde_json::from_value(json!({"metadata": {"name": "data-mail2-control-0"}})).unwrap();
@@ -380,22 +336,14 @@ mod tests {
         }))
         .unwrap();
         let f = stateful_set(&s);
-        assert_eq!(
-            (f.replicas, f.storage.as_str(), f.image.as_str()),
-            (3, "10Gi", "sealane:2")
-        );
+        assert_eq!((f.replicas, f.storage.as_str(), f.image.as_str()), (3, "10Gi", "sealane:2"));
         assert!(!f.is_current());
     }
 
     #[test]
     fn a_quorum_counts_only_on_the_leaders_word() {
         let group = |by_leader| {
-            let status = v1::GroupStatus {
-                group: 1,
-                leader: 2,
-                quorum: true,
-                ..Default::default()
-            };
+            let status = v1::GroupStatus { group: 1, leader: 2, quorum: true, ..Default::default() };
             let mut a = ClusterReplies::default();
             a.groups.insert(1, GroupReply { status, by_leader });
             cluster(&a).groups[0].quorum
@@ -408,11 +356,8 @@ mod tests {
     fn a_quorum_needs_a_majority_in_sync() {
         use v1::replica_status::State::{self, InSync, Lagging};
         let facts = |states: [State; 3]| {
-            let replica = |(state, node_id): (State, u64)| v1::ReplicaStatus {
-                node_id,
-                state: state.into(),
-                lag: None,
-            };
+            let replica =
+                |(state, node_id): (State, u64)| v1::ReplicaStatus { node_id, state: state.into(), lag: None };
             let status = v1::GroupStatus {
                 quorum: true,
                 voters: vec![1, 2, 3],
@@ -437,10 +382,7 @@ mod tests {
             ..Default::default()
         };
         let mut a = ClusterReplies::default();
-        a.nodes.nodes = vec![
-            node(Kind::ControlPlane, "mail-control-0"),
-            node(Kind::Relay, "mail-relay-x"),
-        ];
+        a.nodes.nodes = vec![node(Kind::ControlPlane, "mail-control-0"), node(Kind::Relay, "mail-relay-x")];
         let members = cluster(&a).members;
         assert_eq!(members.len(), 1);
         assert_eq!(members[0].state, MemberState::Leaving);

@@ -26,11 +26,7 @@ impl ClusterIndex {
         };
         drop(known);
         let before = before.filter(|b| *b != now);
-        [Some(now), before]
-            .into_iter()
-            .flatten()
-            .map(|name| ObjectRef::new(&name).within(&namespace))
-            .collect()
+        [Some(now), before].into_iter().flatten().map(|name| ObjectRef::new(&name).within(&namespace)).collect()
     }
 }
 

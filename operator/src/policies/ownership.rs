@@ -82,9 +82,9 @@ fn tolerate<T>(mode: PolicyOwnership, result: Result<T, CallError>) -> Result<Op
             log_failure(&error);
             Ok(None)
         }
-        (Err(error @ CallError::Refused(_)), PolicyOwnership::Shared) => Err(format!(
-            "policyOwnership: Shared needs control-plane nodes that all can record owners: {error}"
-        )),
+        (Err(error @ CallError::Refused(_)), PolicyOwnership::Shared) => {
+            Err(format!("policyOwnership: Shared needs control-plane nodes that all can record owners: {error}"))
+        }
         (Err(error), PolicyOwnership::Shared) => Err(error.to_string()),
     }
 }

@@ -26,10 +26,7 @@ pub(super) struct Selection {
 }
 
 /// Reads a cluster's RelayPolicies, and records which releases are complete.
-pub(super) async fn select(
-    context: &Context,
-    cluster: &RelayCluster,
-) -> Result<Selection, Failure> {
+pub(super) async fn select(context: &Context, cluster: &RelayCluster) -> Result<Selection, Failure> {
     let namespace = cluster.namespace().unwrap_or_default();
     // Read in the opposite order of Helm's writes, or a new entry could be taken for a retired one.
     let policies = super::of_cluster(context, &namespace, &cluster.name_any()).await?;
@@ -55,26 +52,18 @@ pub(super) async fn select(
 }
 
 /// Records in an inventory that its current digest is complete.
-pub(super) async fn mark_complete(
-    context: &Context,
-    namespace: &str,
-    inventory: &Inventory,
-) -> Result<(), Failure> {
+pub(super) async fn mark_complete(context: &Context, namespace: &str, inventory: &Inventory) -> Result<(), Failure> {
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), namespace);
     let Inventory { name, digest, .. } = inventory;
     let patch = json!({ "metadata": { "annotations": { COMPLETED_ANNOTATION: digest } } });
-    let patched = api
-        .patch(name, &events::as_operator(), &Patch::Merge(patch))
-        .await;
+    let patched = api.patch(name, &events::as_operator(), &Patch::Merge(patch)).await;
     ignore_missing(patched).map_err(Failure::api(format!("annotate ConfigMap {name}")))
 }
 
 async fn inventories(context: &Context, cluster: &RelayCluster) -> Result<Vec<Inventory>, Failure> {
     let namespace = cluster.namespace().unwrap_or_default();
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), &namespace);
-    let maps = api
-        .list(&ListParams::default().labels(INVENTORY_LABEL))
-        .await;
+    let maps = api.list(&ListParams::default().labels(INVENTORY_LABEL)).await;
     let maps = maps.map_err(Failure::api("list the policy inventories"))?;
     let all = maps.iter().filter_map(Inventory::parse);
     Ok(all.filter(|i| i.applies_to(&cluster.name_any())).collect())
@@ -85,11 +74,7 @@ async fn inventories(context: &Context, cluster: &RelayCluster) -> Result<Vec<In
 /// A rollback may bring an entry back at any moment, with a write that changes nothing and so
 /// passes every precondition. One of Helm's annotations is therefore removed first. An earlier
 /// rollback then shows in a new selection, and a later one in the resource version.
-pub(super) async fn delete(
-    context: &Context,
-    cluster: &RelayCluster,
-    retired: &[RelayPolicy],
-) -> Result<(), Failure> {
+pub(super) async fn delete(context: &Context, cluster: &RelayCluster, retired: &[RelayPolicy]) -> Result<(), Failure> {
     if retired.is_empty() {
         return Ok(());
     }
@@ -115,10 +100,8 @@ pub(super) async fn delete(
     patched.retain(|policy| latest.retired.iter().any(|p| p.uid() == policy.uid()));
     for policy in patched {
         let name = policy.name_any();
-        let unchanged = DeleteParams::default().preconditions(Preconditions {
-            uid: policy.uid(),
-            resource_version: policy.resource_version(),
-        });
+        let unchanged = DeleteParams::default()
+            .preconditions(Preconditions { uid: policy.uid(), resource_version: policy.resource_version() });
         tracing::info!(%namespace, %name, "deleting a RelayPolicy that has left its Helm release");
         ignore_missing(api.delete(&name, &unchanged).await).map_err(failure(&name))?;
     }

@@ -61,10 +61,7 @@ async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
     let cluster = there(CLUSTER);
     assert!(cluster["metadata"]["finalizers"].is_null());
     assert_eq!(condition_of(&cluster, "Progressing").0, "True");
-    assert_eq!(
-        condition_of(&cluster, "CertificatesReady"),
-        ("False".to_owned(), "Missing".to_owned())
-    );
+    assert_eq!(condition_of(&cluster, "CertificatesReady"), ("False".to_owned(), "Missing".to_owned()));
     assert_eq!(cluster["status"]["founded"], false);
 
     // Once the step is done, one more pass updates the status. Later passes write nothing but the
@@ -73,10 +70,8 @@ async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
     api.writes();
     once(&api, &context).await;
     let written = api.writes();
-    let others: Vec<&String> = written
-        .iter()
-        .filter(|w| !w.starts_with("PATCH") || w.contains("relayclusters"))
-        .collect();
+    let others: Vec<&String> =
+        written.iter().filter(|w| !w.starts_with("PATCH") || w.contains("relayclusters")).collect();
     assert!(others.is_empty(), "{others:?}");
     let again = there("/api/v1/namespaces/ns/secrets/mail-ca");
     assert_eq!(again["data"], ca["data"]);
@@ -90,15 +85,10 @@ async fn a_spec_that_is_refused_changes_nothing() {
     let context = api.context();
     once(&api, &context).await;
     let cluster = api.get(CLUSTER).unwrap();
-    assert_eq!(
-        condition_of(&cluster, "Degraded"),
-        ("True".to_owned(), "Invalid".to_owned())
-    );
+    assert_eq!(condition_of(&cluster, "Degraded"), ("True".to_owned(), "Invalid".to_owned()));
     let made = api.writes();
-    let children: Vec<&String> = made
-        .iter()
-        .filter(|w| !w.contains("relayclusters") && !w.contains("events"))
-        .collect();
+    let children: Vec<&String> =
+        made.iter().filter(|w| !w.contains("relayclusters") && !w.contains("events")).collect();
     assert!(children.is_empty(), "{children:?}");
 }
 
@@ -124,10 +114,7 @@ async fn certificates_and_status_are_maintained_while_the_spec_is_invalid() {
     let cluster = api.get(CLUSTER).unwrap();
     let is = |status: &str, reason: &str| (status.to_owned(), reason.to_owned());
     assert_eq!(condition_of(&cluster, "Degraded"), is("True", "Invalid"));
-    assert_eq!(
-        condition_of(&cluster, "Progressing"),
-        is("False", "Invalid")
-    );
+    assert_eq!(condition_of(&cluster, "Progressing"), is("False", "Invalid"));
     let available = condition_of(&cluster, "Available");
     assert_eq!(available, is("False", "Unreachable"), "it is looked at");
 }
@@ -178,10 +165,7 @@ async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
         api.writes();
         attempt(&api, &context).await.unwrap_err();
         let written = api.writes();
-        assert!(
-            !written.iter().any(|w| w.ends_with("/mail/status")),
-            "{written:?}"
-        );
+        assert!(!written.iter().any(|w| w.ends_with("/mail/status")), "{written:?}");
     }
 }
 
@@ -195,26 +179,15 @@ async fn a_blocked_eviction_makes_the_plan_wait() {
     let valid = validate(&cluster).unwrap();
     let seen = observe::observe(&context, &cluster, &valid).await.unwrap();
     // 429 means an exhausted disruption budget, and 500 means two budgets that select one pod.
-    for code in [
-        StatusCode::TOO_MANY_REQUESTS,
-        StatusCode::INTERNAL_SERVER_ERROR,
-    ] {
+    for code in [StatusCode::TOO_MANY_REQUESTS, StatusCode::INTERNAL_SERVER_ERROR] {
         api.refuse("/pods/mail-control-0/eviction", code);
         let mut plan = plan(&seen.observed);
-        plan.step = Some(PlanStep::RestartPod {
-            name: "mail-control-0".to_owned(),
-            uid: "u-3".to_owned(),
-            works: true,
-        });
-        act::act(&context, &cluster, &seen, &mut plan)
-            .await
-            .unwrap();
+        plan.step =
+            Some(PlanStep::RestartPod { name: "mail-control-0".to_owned(), uid: "u-3".to_owned(), works: true });
+        act::act(&context, &cluster, &seen, &mut plan).await.unwrap();
         assert_eq!(plan.step, None);
         let message = plan.waiting.unwrap().message;
-        assert!(
-            message.starts_with("restarting mail-control-0"),
-            "{message}"
-        );
+        assert!(message.starts_with("restarting mail-control-0"), "{message}");
     }
 }
 
@@ -224,8 +197,7 @@ async fn a_refused_volume_expansion_sets_degraded() {
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
-    let labels =
-        json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
+    let labels = json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
     let small = json!({
         "metadata": {"name": "data-mail-control-0", "namespace": "ns", "labels": labels},
         "spec": {"resources": {"requests": {"storage": "1Gi"}}},
@@ -235,14 +207,8 @@ async fn a_refused_volume_expansion_sets_degraded() {
     api.refuse("/data-mail-control-0", StatusCode::FORBIDDEN);
     once(&api, &context).await;
     let cluster = api.get(CLUSTER).unwrap();
-    assert_eq!(
-        condition_of(&cluster, "Degraded"),
-        ("True".to_owned(), "Invalid".to_owned())
-    );
-    assert!(
-        cluster.to_string().contains("allowVolumeExpansion: true"),
-        "{cluster}"
-    );
+    assert_eq!(condition_of(&cluster, "Degraded"), ("True".to_owned(), "Invalid".to_owned()));
+    assert!(cluster.to_string().contains("allowVolumeExpansion: true"), "{cluster}");
 }
 
 #[tokio::test]
@@ -251,10 +217,7 @@ async fn foreign_objects_are_not_adopted() {
         let cluster = api.get(CLUSTER).unwrap();
         condition_of(&cluster, "Degraded")
     };
-    for path in [
-        "/api/v1/namespaces/ns/services/mail-smtp",
-        "/api/v1/namespaces/ns/secrets/mail-ca",
-    ] {
+    for path in ["/api/v1/namespaces/ns/services/mail-smtp", "/api/v1/namespaces/ns/secrets/mail-ca"] {
         let (api, spec) = (FakeApi::new(), spec());
         put(&api, &spec);
         let name = path.rsplit('/').next().unwrap();
@@ -278,23 +241,14 @@ async fn an_unparsable_policy_changes_nothing_and_is_reported() {
         "metadata": {"name": "old", "namespace": "ns"},
         "spec": {"clusterRef": "mail"},
     });
-    api.put(
-        "/apis/sealane.io/v1alpha1/namespaces/ns/relaypolicies/old",
-        old,
-    );
+    api.put("/apis/sealane.io/v1alpha1/namespaces/ns/relaypolicies/old", old);
     let context = api.context();
     let failure = attempt(&api, &context).await.unwrap_err();
     let message = failure.to_string();
-    assert!(
-        message.contains("RelayPolicy old cannot be read"),
-        "{message}"
-    );
+    assert!(message.contains("RelayPolicy old cannot be read"), "{message}");
     let cluster = api.get(CLUSTER).unwrap();
     let is = |status: &str, reason: &str| (status.to_owned(), reason.to_owned());
-    assert_eq!(
-        condition_of(&cluster, "PolicySynced"),
-        is("False", "Pending")
-    );
+    assert_eq!(condition_of(&cluster, "PolicySynced"), is("False", "Pending"));
     assert_eq!(condition_of(&cluster, "Degraded"), is("True", "Invalid"));
     assert_eq!(condition_of(&cluster, "Available").0, "False");
 }
@@ -309,10 +263,7 @@ async fn while_it_is_paused_nothing_is_made() {
     let made = api.writes();
     assert!(made.iter().all(|w| w.contains("relayclusters")), "{made:?}");
     let cluster = api.get(CLUSTER).unwrap();
-    assert_eq!(
-        condition_of(&cluster, "Progressing"),
-        ("False".to_owned(), "Paused".to_owned())
-    );
+    assert_eq!(condition_of(&cluster, "Progressing"), ("False".to_owned(), "Paused".to_owned()));
 }
 
 #[tokio::test]
@@ -323,10 +274,7 @@ async fn deletion_waits_for_the_relay_nodes_and_keeps_the_ca() {
     once(&api, &context).await;
     let pod = "/api/v1/namespaces/ns/pods/mail-relay-1";
     let labels = json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "relay-node"});
-    api.put(
-        pod,
-        json!({"metadata": {"name": "mail-relay-1", "namespace": "ns", "labels": labels}}),
-    );
+    api.put(pod, json!({"metadata": {"name": "mail-relay-1", "namespace": "ns", "labels": labels}}));
     let mut cluster = api.get(CLUSTER).unwrap();
     cluster["metadata"]["deletionTimestamp"] = jiff::Timestamp::now().to_string().into();
     api.put(CLUSTER, cluster.clone());
@@ -372,10 +320,7 @@ async fn a_finalizer_stays_until_the_relay_nodes_of_the_deleted_cluster_have_sto
     assert!(api.get(RELAYS).is_some());
 
     let labels = json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "relay-node"});
-    api.put(
-        POD,
-        json!({"metadata": {"name": "mail-relay-1", "labels": labels}}),
-    );
+    api.put(POD, json!({"metadata": {"name": "mail-relay-1", "labels": labels}}));
     cluster["metadata"]["deletionTimestamp"] = jiff::Timestamp::now().to_string().into();
     api.put(CLUSTER, cluster);
     assert_eq!(finalizers_after_pass().await, both);
@@ -405,16 +350,12 @@ async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
     let set = api.get(CONTROL_SET);
     api.remove(VOLUME_KEY);
     once(&api, &context).await;
-    assert_eq!(
-        condition_of(&api.get(CLUSTER).unwrap(), "Degraded").0,
-        "True"
-    );
+    assert_eq!(condition_of(&api.get(CLUSTER).unwrap(), "Degraded").0, "True");
     assert_eq!((api.get(VOLUME_KEY), api.get(CONTROL_SET)), (None, set));
 
     // Retained volumes may be encrypted, although nothing else is left of their cluster.
     api.remove(CONTROL_SET);
-    let labels =
-        json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
+    let labels = json!({"sealane.io/cluster": "mail", "app.kubernetes.io/component": "control-plane"});
     api.put(
         "/api/v1/namespaces/ns/persistentvolumeclaims/data-mail-control-0",
         json!({"metadata": {"name": "data-mail-control-0", "labels": labels}}),
@@ -429,8 +370,7 @@ async fn backups_that_are_switched_off_leave_no_cron_job_identity_or_condition()
     const IDENTITY: &str = "/api/v1/namespaces/ns/secrets/mail-backup-identity";
     let (api, mut spec) = (FakeApi::new(), spec());
     let passphrase = json!({"name": "backup", "key": "passphrase"});
-    spec["backup"] =
-        json!({"schedule": "@daily", "claimName": "b", "passphraseSecretRef": passphrase});
+    spec["backup"] = json!({"schedule": "@daily", "claimName": "b", "passphraseSecretRef": passphrase});
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -460,10 +400,7 @@ async fn a_cluster_with_a_key_command_gets_no_volume_key() {
     assert_eq!(secret, None);
     let config = api.get("/api/v1/namespaces/ns/configmaps/mail-control-config");
     let config = config.unwrap().to_string();
-    assert!(
-        config.contains("keyCommand") && !config.contains("keyFile"),
-        "{config}"
-    );
+    assert!(config.contains("keyCommand") && !config.contains("keyFile"), "{config}");
 }
 
 #[tokio::test]
@@ -490,17 +427,9 @@ async fn a_cluster_without_a_volume_key_stays_unchanged_until_it_is_given_one() 
     assert_eq!(objects()[1], before[1], "no pod could start without a key");
 
     let keys = data_encoding::BASE64.encode("ab".repeat(32).as_bytes());
-    api.put(
-        VOLUME_KEY,
-        json!({"metadata": {"name": "mail-volume-key"}, "data": {"keys": keys}}),
-    );
+    api.put(VOLUME_KEY, json!({"metadata": {"name": "mail-volume-key"}, "data": {"keys": keys}}));
     once(&api, &context).await;
-    assert!(
-        api.get(CONTROL_SET)
-            .unwrap()
-            .to_string()
-            .contains("mail-volume-key")
-    );
+    assert!(api.get(CONTROL_SET).unwrap().to_string().contains("mail-volume-key"));
 }
 
 #[tokio::test]
@@ -528,8 +457,7 @@ async fn the_identity_of_a_console_is_withdrawn_only_if_there_was_one() {
 async fn a_finished_restore_leaves_no_key_in_its_own_secret_or_in_cert_managers() {
     let (api, mut spec) = (FakeApi::new(), spec());
     spec["restore"] = json!({"backup": "a.sealane", "claimName": "backups"});
-    spec["certificates"] =
-        json!({"issuer": "CertManager", "certManager": {"issuerRef": {"name": "ca"}}});
+    spec["certificates"] = json!({"issuer": "CertManager", "certManager": {"issuerRef": {"name": "ca"}}});
     put(&api, &spec);
     let mut cluster = api.get(CLUSTER).unwrap();
     cluster["status"] = json!({"restore": {"phase": "Completed"}});
@@ -537,10 +465,7 @@ async fn a_finished_restore_leaves_no_key_in_its_own_secret_or_in_cert_managers(
     let paths = ["mail-restore-identity", "mail-restore-issued"].map(|name| {
         let path = format!("/api/v1/namespaces/ns/secrets/{name}");
         let metadata = json!({"name": name, "labels": {"sealane.io/cluster": "mail"}});
-        api.put(
-            &path,
-            json!({"metadata": metadata, "data": {"tls.key": "a2V5"}}),
-        );
+        api.put(&path, json!({"metadata": metadata, "data": {"tls.key": "a2V5"}}));
         path
     });
     once(&api, &api.context()).await;

@@ -3,9 +3,7 @@
 use crate::{certificates::Certificates, control_client::ClusterReplies};
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::Resource;
-use sealane_crd::{
-    CertificateTimes, MemberStatus, QueueStatus, RelayCluster, RelayClusterStatus, reason,
-};
+use sealane_crd::{CertificateTimes, MemberStatus, QueueStatus, RelayCluster, RelayClusterStatus, reason};
 use sealane_plan::{
     Observed, Plan, ValidCluster,
     build::relay_selector,
@@ -37,25 +35,14 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
     let members = members(cluster, s.observed, s.replies);
     let leaders = match s.replies {
         None => old.leaders.clone(),
-        Some(_) => members
-            .iter()
-            .filter(|m| m.leads > 0)
-            .map(|m| (m.name.clone(), m.leads))
-            .collect(),
+        Some(_) => members.iter().filter(|m| m.leads > 0).map(|m| (m.name.clone(), m.leads)).collect(),
     };
     let shard_leaders = match s.replies {
         None => old.shard_leaders.clone(),
         Some(replies) => shard_leaders(replies, &members),
     };
-    let ready = s
-        .observed
-        .pods
-        .iter()
-        .filter(|p| p.ready && !p.terminating)
-        .count();
-    let relays_complete = s
-        .relays
-        .is_some_and(|r| r.image == spec.image && r.is_complete());
+    let ready = s.observed.pods.iter().filter(|p| p.ready && !p.terminating).count();
+    let relays_complete = s.relays.is_some_and(|r| r.image == spec.image && r.is_complete());
     let all_run = s.plan.control_current && relays_complete;
     let has_policy = matches!(s.policy, PolicyState::Live { revision: 1.., .. });
     let idle_relays = s.relays.zip(s.relay_pods).filter(|_| !has_policy);
@@ -63,8 +50,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         plan: s.plan,
         relays: s.relays,
         relays_wanted: spec.relay.replicas,
-        relays_await_policy: idle_relays
-            .is_some_and(|(relays, pods)| conditions::relays_have_started(relays, pods)),
+        relays_await_policy: idle_relays.is_some_and(|(relays, pods)| conditions::relays_have_started(relays, pods)),
         certs: &s.certificates.plan,
         public: &s.certificates.public,
         public_secret: (spec.relay.certificate.secret_name.as_deref()).unwrap_or_default(),
@@ -92,11 +78,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         console_identity: old.console_identity,
         policy_revision: s.replies.map(|a| a.policy_revision).or(old.policy_revision),
         step: step(s.plan),
-        version: if all_run {
-            Some(spec.image.clone())
-        } else {
-            old.version.clone()
-        },
+        version: if all_run { Some(spec.image.clone()) } else { old.version.clone() },
         certificates: Some(times(s.certificates)),
     }
 }
@@ -123,12 +105,7 @@ pub(crate) fn members(
     };
     let (Some(replies), Some(cluster)) = (replies, &observed.cluster) else {
         let stale = old().cloned();
-        return stale
-            .map(|m| MemberStatus {
-                ready: ready(&m.name),
-                ..m
-            })
-            .collect();
+        return stale.map(|m| MemberStatus { ready: ready(&m.name), ..m }).collect();
     };
     let info = |m: &MemberFacts| {
         let mut all = replies.nodes.nodes.iter();
@@ -216,15 +193,8 @@ mod tests {
     #[test]
     fn each_shard_names_the_member_that_leads_it() {
         let led_by = |group: u32, leader| {
-            let status = v1::GroupStatus {
-                group,
-                leader,
-                ..Default::default()
-            };
-            let answer = GroupReply {
-                status,
-                by_leader: true,
-            };
+            let status = v1::GroupStatus { group, leader, ..Default::default() };
+            let answer = GroupReply { status, by_leader: true };
             (group, answer)
         };
         let replies = ClusterReplies {
@@ -249,19 +219,8 @@ mod tests {
     #[test]
     fn the_queue_counts_each_shard_once_and_its_age_to_the_minute() {
         let group = |group: u32, waiting, oldest_age_ms| {
-            let status = v1::GroupStatus {
-                group,
-                waiting,
-                oldest_age_ms,
-                ..Default::default()
-            };
-            (
-                group,
-                GroupReply {
-                    status,
-                    by_leader: true,
-                },
-            )
+            let status = v1::GroupStatus { group, waiting, oldest_age_ms, ..Default::default() };
+            (group, GroupReply { status, by_leader: true })
         };
         let replies = ClusterReplies {
             groups: [group(0, 99, 0), group(1, 3, 125_000), group(2, 4, 59_000)].into(),

@@ -5,10 +5,7 @@ mod roles;
 pub use hostname::Hostname;
 pub use roles::{GroupRole, PersonalRole};
 
-use crate::{
-    Config, ConfigError, ConfigSpan, IdentityConfig, PublicCertificate, check,
-    telemetry::TelemetryConfig,
-};
+use crate::{Config, ConfigError, ConfigSpan, IdentityConfig, PublicCertificate, check, telemetry::TelemetryConfig};
 use serde::Deserialize;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use url::Url;
@@ -123,10 +120,7 @@ pub struct SessionLimits {
 
 impl Default for SessionLimits {
     fn default() -> Self {
-        Self {
-            idle_timeout: ConfigSpan(30 * MINUTE),
-            lifetime: ConfigSpan(8 * 60 * MINUTE),
-        }
+        Self { idle_timeout: ConfigSpan(30 * MINUTE), lifetime: ConfigSpan(8 * 60 * MINUTE) }
     }
 }
 
@@ -137,11 +131,7 @@ impl OidcConfig {
             "oidc.issuer",
             "write the provider's https:// URL, without a query",
         )?;
-        check(
-            !self.issuer.contains("/.well-known/"),
-            "oidc.issuer",
-            "leave out /.well-known/openid-configuration",
-        )?;
+        check(!self.issuer.contains("/.well-known/"), "oidc.issuer", "leave out /.well-known/openid-configuration")?;
         for (field, value) in [
             ("oidc.clientId", &self.client_id),
             ("oidc.groupsClaim", &self.groups_claim),
@@ -167,20 +157,14 @@ impl Config for ConsoleConfig {
         )?;
         self.oidc.validate()?;
         roles::validate(&self.roles)?;
-        for (field, span) in [
-            ("sessions.idleTimeout", self.sessions.idle_timeout),
-            ("sessions.lifetime", self.sessions.lifetime),
-        ] {
-            check(
-                span.0 >= Duration::from_secs(1),
-                field,
-                "must be at least 1s",
-            )?;
+        for (field, span) in
+            [("sessions.idleTimeout", self.sessions.idle_timeout), ("sessions.lifetime", self.sessions.lifetime)]
+        {
+            check(span.0 >= Duration::from_secs(1), field, "must be at least 1s")?;
         }
-        for (field, limit) in [
-            ("connections", self.connections),
-            ("connectionsPerAddress", self.connections_per_address),
-        ] {
+        for (field, limit) in
+            [("connections", self.connections), ("connectionsPerAddress", self.connections_per_address)]
+        {
             let is_in_range = (1..=MAX_CONNECTIONS).contains(&limit);
             check(is_in_range, field, "must be from 1 to 100000")?;
         }

@@ -10,8 +10,7 @@ pub use trace::TraceConfig;
 pub use zone::{InvalidZone, Zone};
 
 use crate::{
-    ByteSize, Config, ConfigError, ConfigSpan, IdentityConfig, check, check_name_is_given,
-    telemetry::TelemetryConfig,
+    ByteSize, Config, ConfigError, ConfigSpan, IdentityConfig, check, check_name_is_given, telemetry::TelemetryConfig,
 };
 use serde::Deserialize;
 use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
@@ -134,11 +133,7 @@ pub struct HistoryConfig {
 
 impl Default for HistoryConfig {
     fn default() -> Self {
-        Self {
-            keep: ConfigSpan(Duration::from_secs(7 * 24 * 3600)),
-            messages: 1_000_000,
-            subjects: false,
-        }
+        Self { keep: ConfigSpan(Duration::from_secs(7 * 24 * 3600)), messages: 1_000_000, subjects: false }
     }
 }
 
@@ -158,10 +153,7 @@ pub struct ScrubConfig {
 
 impl Default for ScrubConfig {
     fn default() -> Self {
-        Self {
-            every: ConfigSpan(Duration::from_secs(24 * 3600)),
-            rate: ByteSize(8 << 20),
-        }
+        Self { every: ConfigSpan(Duration::from_secs(24 * 3600)), rate: ByteSize(8 << 20) }
     }
 }
 
@@ -260,8 +252,7 @@ fn default_accept_clock_jump_after() -> ConfigSpan {
 impl ControlPlaneConfig {
     /// Returns the time within which deleted data leaves the volume's files. Zero means never.
     pub fn erase_data_within(&self) -> Duration {
-        self.erase_within
-            .map_or(DEFAULT_ERASE_WITHIN, |span| span.0)
+        self.erase_within.map_or(DEFAULT_ERASE_WITHIN, |span| span.0)
     }
 
     /// Returns the time within which secrets that were removed from the policy leave the volume's
@@ -295,17 +286,14 @@ impl ControlPlaneConfig {
 
     /// Returns the address at which other nodes and relays reach this node.
     pub fn advertised(&self) -> String {
-        self.advertise
-            .clone()
-            .unwrap_or_else(|| self.listen.to_string())
+        self.advertise.clone().unwrap_or_else(|| self.listen.to_string())
     }
 }
 
 impl Config for ControlPlaneConfig {
     fn validate(&self) -> Result<(), ConfigError> {
         check_name_is_given("name", &self.name)?;
-        sealane_types::DomainName::parse(&self.hostname)
-            .map_err(|e| ConfigError::field("hostname", e.to_string()))?;
+        sealane_types::DomainName::parse(&self.hostname).map_err(|e| ConfigError::field("hostname", e.to_string()))?;
         check(
             self.advertise.is_some() || !self.listen.ip().is_unspecified(),
             "advertise",
@@ -316,11 +304,7 @@ impl Config for ControlPlaneConfig {
             "metricsListen",
             "another listener has this address",
         )?;
-        check(
-            (1..=255).contains(&self.cluster.shards),
-            "cluster.shards",
-            "must be 1 to 255",
-        )?;
+        check((1..=255).contains(&self.cluster.shards), "cluster.shards", "must be 1 to 255")?;
         check(
             matches!(self.cluster.replicas, 1 | 3 | 5 | 7),
             "cluster.replicas",
@@ -331,16 +315,8 @@ impl Config for ControlPlaneConfig {
             "cluster.peers",
             "a node that does not found the cluster needs the address of a node that belongs to it",
         )?;
-        check(
-            self.lease.0 >= Duration::from_secs(5),
-            "lease",
-            "must be at least 5s",
-        )?;
-        check(
-            self.raft.heartbeat.0 >= Duration::from_millis(20),
-            "raft.heartbeat",
-            "must be at least 20ms",
-        )?;
+        check(self.lease.0 >= Duration::from_secs(5), "lease", "must be at least 5s")?;
+        check(self.raft.heartbeat.0 >= Duration::from_millis(20), "raft.heartbeat", "must be at least 20ms")?;
         check(
             self.raft.election_min.0 >= self.raft.heartbeat.0 * 3,
             "raft.electionMin",
@@ -351,21 +327,9 @@ impl Config for ControlPlaneConfig {
             "raft.electionMax",
             "must be above raft.electionMin",
         )?;
-        check(
-            self.raft.keep_entries >= 16,
-            "raft.keepEntries",
-            "must be at least 16",
-        )?;
-        check(
-            self.scrub.every.0 >= Duration::from_secs(1),
-            "scrub.every",
-            "must be at least 1s",
-        )?;
-        check(
-            self.scrub.rate.0 >= 64 << 10,
-            "scrub.rate",
-            "must be at least 64KiB",
-        )?;
+        check(self.raft.keep_entries >= 16, "raft.keepEntries", "must be at least 16")?;
+        check(self.scrub.every.0 >= Duration::from_secs(1), "scrub.every", "must be at least 1s")?;
+        check(self.scrub.rate.0 >= 64 << 10, "scrub.rate", "must be at least 64KiB")?;
         check(
             self.history.messages >= 1000,
             "history.messages",
@@ -373,11 +337,7 @@ impl Config for ControlPlaneConfig {
         )?;
         self.events.check()?;
         self.trace.check(self.history.keep.0)?;
-        check(
-            self.in_flight.0 >= 8 << 20,
-            "inFlight",
-            "must be at least 8MiB",
-        )?;
+        check(self.in_flight.0 >= 8 << 20, "inFlight", "must be at least 8MiB")?;
         let erase_within = self.erase_data_within();
         check(
             erase_within.is_zero() || ERASE_WITHIN.contains(&erase_within.as_secs()),
@@ -390,12 +350,7 @@ impl Config for ControlPlaneConfig {
 
     fn files(&self) -> Vec<&PathBuf> {
         let trace = &self.trace;
-        let files = [
-            &self.encryption.key_file,
-            &trace.certificate,
-            &trace.key,
-            &trace.witnesses,
-        ];
+        let files = [&self.encryption.key_file, &trace.certificate, &trace.key, &trace.witnesses];
         files.into_iter().flatten().collect()
     }
 }

@@ -62,21 +62,12 @@ pub struct ConfigError {
 impl ConfigError {
     /// Creates an error for an invalid value in `field`.
     pub fn field(field: &str, reason: impl ToString) -> Self {
-        Self {
-            file: None,
-            line: None,
-            field: field.to_owned(),
-            reason: reason.to_string(),
-        }
+        Self { file: None, line: None, field: field.to_owned(), reason: reason.to_string() }
     }
 
     /// Creates an error for a file that cannot be read or parsed.
     pub fn unreadable(file: &str, line: Option<u64>, reason: impl ToString) -> Self {
-        Self {
-            file: Some(file.to_owned()),
-            line,
-            ..Self::field("", reason)
-        }
+        Self { file: Some(file.to_owned()), line, ..Self::field("", reason) }
     }
 
     fn location(&self) -> String {

@@ -10,9 +10,7 @@ mod resolver;
 
 pub use acme::AcmeConfig;
 pub use certificates::Certificates;
-pub use checks::{
-    ChecksConfig, HookConfig, HookListener, HookProtocol, HookSend, HookTls, OnFailure,
-};
+pub use checks::{ChecksConfig, HookConfig, HookListener, HookProtocol, HookSend, HookTls, OnFailure};
 pub use delivery::{AddressFamily, DeliveryOptions, STALL_THRESHOLD};
 pub use login::{Algorithm, LoginConfig, TokenIssuer};
 pub use pickup::PickupConfig;
@@ -20,8 +18,8 @@ pub use policy_address::PolicyAddress;
 pub use resolver::{Dnssec, PRIVATE_ZONES, ResolverConfig, zone};
 
 use crate::{
-    ByteSize, Config, ConfigError, ConfigSpan, IdentityConfig, PublicCertificate, blame, check,
-    check_name_is_given, telemetry::TelemetryConfig,
+    ByteSize, Config, ConfigError, ConfigSpan, IdentityConfig, PublicCertificate, blame, check, check_name_is_given,
+    telemetry::TelemetryConfig,
 };
 use sealane_types::Network;
 use serde::Deserialize;
@@ -239,7 +237,7 @@ pub fn check_instance(name: &str) -> Result<(), String> {
     }
     if !name.chars().all(plain) || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return Err(
-            "may only have letters, digits, dots, hyphens and underscores, the first one a letter or a digit".into(),
+            "may only have letters, digits, dots, hyphens and underscores, the first one a letter or a digit".into()
         );
     }
     Ok(())
@@ -263,75 +261,37 @@ impl RelayNodeConfig {
     /// Returns all host names by which MX records may refer to this cluster, in lower case.
     pub fn exchange_names(&self) -> Vec<String> {
         let all = std::iter::once(&self.hostname).chain(&self.resolver.exchange_names);
-        all.map(|name| name.trim_end_matches('.').to_ascii_lowercase())
-            .collect()
+        all.map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect()
     }
 }
 
 impl Config for RelayNodeConfig {
     fn validate(&self) -> Result<(), ConfigError> {
         check_name("name", &self.name)?;
-        let host = sealane_types::DomainName::parse(&self.hostname)
-            .map_err(|e| ConfigError::field("hostname", e))?;
-        check(
-            host.is_fully_qualified(),
-            "hostname",
-            "must be fully qualified",
-        )?;
+        let host = sealane_types::DomainName::parse(&self.hostname).map_err(|e| ConfigError::field("hostname", e))?;
+        check(host.is_fully_qualified(), "hostname", "must be fully qualified")?;
         self.resolver.validate()?;
         self.pickup.url()?;
         let l = &self.listeners;
         check(
-            l.mx.is_some()
-                || l.submission.is_some()
-                || l.submissions.is_some()
-                || l.smtps_relay.is_some(),
+            l.mx.is_some() || l.submission.is_some() || l.submissions.is_some() || l.smtps_relay.is_some(),
             "listeners",
             "needs at least one of mx, submission, submissions, smtpsRelay",
         )?;
-        check(
-            !self.control_plane.is_empty(),
-            "controlPlane",
-            "needs the address of at least one control-plane node",
-        )?;
+        check(!self.control_plane.is_empty(), "controlPlane", "needs the address of at least one control-plane node")?;
         for address in &self.control_plane {
-            let port = address.rsplit_once(':').and_then(|(host, port)| {
-                port.parse::<u16>()
-                    .ok()
-                    .filter(|p| *p > 0 && !host.is_empty())
-            });
+            let port = address
+                .rsplit_once(':')
+                .and_then(|(host, port)| port.parse::<u16>().ok().filter(|p| *p > 0 && !host.is_empty()));
             if port.is_none() {
-                return Err(ConfigError::field(
-                    "controlPlane",
-                    format!("{address:?} is not host:port"),
-                ));
+                return Err(ConfigError::field("controlPlane", format!("{address:?} is not host:port")));
             }
         }
-        check(
-            self.body_budget.0 >= 8 << 20,
-            "bodyBudget",
-            "must be at least 8MiB",
-        )?;
-        check(
-            self.body_budget.0 <= 1 << 40,
-            "bodyBudget",
-            "must be at most 1024GiB",
-        )?;
-        check(
-            self.max_message_size.0 >= 64 << 10,
-            "maxMessageSize",
-            "must be at least 64KiB",
-        )?;
-        check(
-            (1..=1_000_000).contains(&self.connections),
-            "connections",
-            "must be 1 to 1000000",
-        )?;
-        check(
-            self.connections_per_address > 0,
-            "connectionsPerAddress",
-            "must not be 0",
-        )?;
+        check(self.body_budget.0 >= 8 << 20, "bodyBudget", "must be at least 8MiB")?;
+        check(self.body_budget.0 <= 1 << 40, "bodyBudget", "must be at most 1024GiB")?;
+        check(self.max_message_size.0 >= 64 << 10, "maxMessageSize", "must be at least 64KiB")?;
+        check((1..=1_000_000).contains(&self.connections), "connections", "must be 1 to 1000000")?;
+        check(self.connections_per_address > 0, "connectionsPerAddress", "must not be 0")?;
         let mut addresses = Vec::new();
         for (field, address) in [
             ("listeners.mx", l.mx),
@@ -342,11 +302,7 @@ impl Config for RelayNodeConfig {
             ("metricsListen", self.metrics_listen),
         ] {
             let Some(address) = address else { continue };
-            check(
-                address.port() == 0 || !addresses.contains(&address),
-                field,
-                "another listener has this address",
-            )?;
+            check(address.port() == 0 || !addresses.contains(&address), field, "another listener has this address")?;
             addresses.push(address);
         }
         let s = &self.sessions;
@@ -356,16 +312,8 @@ impl Config for RelayNodeConfig {
             "must be 100 (RFC 5321 section 4.5.3.1.8) to 10000",
         )?;
         check(s.errors > 0, "sessions.errors", "must not be 0")?;
-        check(
-            s.auth_failures >= 3,
-            "sessions.authFailures",
-            "must be at least 3 (RFC 4954 section 9)",
-        )?;
-        check(
-            (1024..=65_536).contains(&s.command_line),
-            "sessions.commandLine",
-            "must be 1024 to 65536 bytes",
-        )?;
+        check(s.auth_failures >= 3, "sessions.authFailures", "must be at least 3 (RFC 4954 section 9)")?;
+        check((1024..=65_536).contains(&s.command_line), "sessions.commandLine", "must be 1024 to 65536 bytes")?;
         for (field, span) in [
             ("sessions.commandTimeout", s.command_timeout),
             ("sessions.earlyTimeout", s.early_timeout),
@@ -380,11 +328,7 @@ impl Config for RelayNodeConfig {
             "sessions.enqueueTimeout",
             "must be 8s (of which 6 are for finding out what became of the message) to 5m",
         )?;
-        check(
-            s.greeting_pause.0 <= Duration::from_secs(60),
-            "sessions.greetingPause",
-            "must be at most 1m",
-        )?;
+        check(s.greeting_pause.0 <= Duration::from_secs(60), "sessions.greetingPause", "must be at most 1m")?;
         self.login.validate()?;
         self.checks.validate()?;
         self.delivery.validate()?;
@@ -398,11 +342,7 @@ impl Config for RelayNodeConfig {
 
     fn files(&self) -> Vec<&PathBuf> {
         let hooks = self.checks.hooks.iter().map(|hook| &hook.tls.ca);
-        let optional = [
-            &self.trusted_cas,
-            &self.login.client_ca,
-            &self.resolver.trust_anchors,
-        ];
+        let optional = [&self.trusted_cas, &self.login.client_ca, &self.resolver.trust_anchors];
         let keys = self.login.issuers.iter().map(|issuer| &issuer.keys);
         let client = self.client_certificate.iter();
         let keys = keys.chain(client.flat_map(|pair| [&pair.certificate, &pair.key]));

@@ -92,8 +92,7 @@ fn stated_default(field: &Value) -> Option<Value> {
     let description = field["description"].as_str()?.replace('\n', " ");
     let (_, rest) = description.split_once("Default: `")?;
     let (value, rest) = rest.split_once('`')?;
-    rest.starts_with('.')
-        .then(|| sealane_yaml::parse(value).unwrap())
+    rest.starts_with('.').then(|| sealane_yaml::parse(value).unwrap())
 }
 
 /// Writes the stated defaults into `config`. It skips each `Option`, whose default is applied only
@@ -122,9 +121,7 @@ fn assert_stated_defaults<T: Config + JsonSchema + Debug>(required: &str) {
 
 #[test]
 fn the_defaults_in_descriptions_are_those_of_the_parser() {
-    assert_stated_defaults::<ControlPlaneConfig>(
-        "listen: '127.0.0.1:1', dataDir: d, hostname: h, cluster: {}",
-    );
+    assert_stated_defaults::<ControlPlaneConfig>("listen: '127.0.0.1:1', dataDir: d, hostname: h, cluster: {}");
     assert_stated_defaults::<RelayNodeConfig>(
         "hostname: h, listeners: {}, certificate: { certificate: c, key: k }, controlPlane: []",
     );

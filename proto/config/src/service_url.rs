@@ -52,9 +52,7 @@ impl ServiceUrl {
     pub fn confidential(text: &str) -> Result<Self, &'static str> {
         let url = Self::parse(text)?;
         if !url.is_tls && !url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
-            return Err(
-                "requests would go there in clear: write https, or the address of this machine, 127.0.0.1",
-            );
+            return Err("requests would go there in clear: write https, or the address of this machine, 127.0.0.1");
         }
         Ok(url)
     }

@@ -47,9 +47,7 @@ impl TelemetryConfig {
     /// Checks all fields but `logFilter`, whose syntax is that of the logging library.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let endpoint = self.otlp_endpoint.as_deref().map(str::parse::<Endpoint>);
-        let endpoint = endpoint
-            .transpose()
-            .map_err(|e| ConfigError::field("telemetry.otlpEndpoint", e))?;
+        let endpoint = endpoint.transpose().map_err(|e| ConfigError::field("telemetry.otlpEndpoint", e))?;
         let has_tls_files = self.otlp_ca.is_some() || self.otlp_certificate.is_some();
         if has_tls_files && endpoint.is_some_and(|e| !e.is_tls) {
             let reason = "write https://, because otlpCa and otlpCertificate need TLS";

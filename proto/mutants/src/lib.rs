@@ -15,9 +15,7 @@
 use std::sync::{Once, OnceLock};
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
-compile_error!(
-    "the feature `mutants` breaks rules on purpose: it is for test builds, never for a release"
-);
+compile_error!("the feature `mutants` breaks rules on purpose: it is for test builds, never for a release");
 
 /// A rule that can be broken, with its number in `make mutants`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,11 +146,7 @@ impl Mutant {
         eprintln!("{MARKER}: {self:?} breaks a rule on purpose");
         if let Some(file) = std::env::var_os(REACHED) {
             let wrote = std::fs::write(&file, format!("M{}", self as u8));
-            assert!(
-                wrote.is_ok(),
-                "{REACHED}: {} cannot be written",
-                file.display()
-            );
+            assert!(wrote.is_ok(), "{REACHED}: {} cannot be written", file.display());
         }
     }
 }

@@ -35,8 +35,7 @@ pub(crate) use reach::Addresses;
 pub(crate) use rule::{Rule, refuses, widen};
 pub(crate) use selector::{Pending, Selector};
 pub(crate) use yaml::{
-    DEFAULT_ORDER, LIST_CONDITIONS, LISTENERS, YamlAccess, YamlConditions, YamlList, take_words,
-    written_words,
+    DEFAULT_ORDER, LIST_CONDITIONS, LISTENERS, YamlAccess, YamlConditions, YamlList, take_words, written_words,
 };
 
 use crate::{CanonicalAddress, Listener, ListenerRole, PolicySnapshot, PresentedCertificate};
@@ -147,10 +146,7 @@ const MISSING: &str = "missing";
 const NO_MAIL: &str = "nomail";
 
 fn refuse(rule: &str, code: u16, enhanced: (u8, u16, u16), text: &str) -> Access {
-    Access::Ruled(Ruling {
-        rule: rule.to_owned(),
-        decision: Decision::Refuse(Reply::new(code, enhanced, text)),
-    })
+    Access::Ruled(Ruling { rule: rule.to_owned(), decision: Decision::Refuse(Reply::new(code, enhanced, text)) })
 }
 
 impl PolicySnapshot {
@@ -167,9 +163,7 @@ impl PolicySnapshot {
         let access = self.first_rule(facts, findings, &mut postponed, &mut slowest);
         let access = match (access, slowest) {
             (Access::Open, Some(slow)) => Access::Ruled(slow),
-            (Access::Ruled(ruling), Some(slow)) if slow.is_slower_than(&ruling) => {
-                Access::Ruled(slow)
-            }
+            (Access::Ruled(ruling), Some(slow)) if slow.is_slower_than(&ruling) => Access::Ruled(slow),
             (access, _) => access,
         };
         (access, postponed)
@@ -276,23 +270,11 @@ impl PolicySnapshot {
     }
 
     /// Returns the rules, as "Kind/document" and name, that use the certificate of a client on `via`.
-    pub fn rules_reading_certificates(
-        &self,
-        role: ListenerRole,
-        via: Listener,
-    ) -> Vec<crate::Source> {
-        let access = self
-            .access_rules()
-            .iter()
-            .filter(|rule| rule.reads_certificates(role, via));
-        let flow = self
-            .flow_rules()
-            .iter()
-            .filter(|rule| rule.selector().reads_certificates(role, via));
+    pub fn rules_reading_certificates(&self, role: ListenerRole, via: Listener) -> Vec<crate::Source> {
+        let access = self.access_rules().iter().filter(|rule| rule.reads_certificates(role, via));
+        let flow = self.flow_rules().iter().filter(|rule| rule.selector().reads_certificates(role, via));
         let access = access.map(|rule| crate::Source::of_rule("Access", rule.key()));
-        access
-            .chain(flow.map(|rule| crate::Source::of_rule("Flow", rule.key())))
-            .collect()
+        access.chain(flow.map(|rule| crate::Source::of_rule("Flow", rule.key()))).collect()
     }
 
     /// Whether any rule for this role and listener uses the client's certificate.
@@ -312,10 +294,7 @@ fn limited(rule: &Rule, question: &Lookup, findings: &Findings) -> Option<Access
         return Some(Access::Needs { rule, lookups });
     }
     if findings.has_failed(question) {
-        let text = format!(
-            "Cannot be counted now, try again later (rule {})",
-            rule.key()
-        );
+        let text = format!("Cannot be counted now, try again later (rule {})", rule.key());
         return Some(refuse(rule.key(), 451, (4, 3, 0), &text));
     }
     // `policy explain` does not query the cluster, so an empty answer means no wait.
@@ -325,9 +304,7 @@ fn limited(rule: &Rule, question: &Lookup, findings: &Findings) -> Option<Access
 
 /// Whether this is a postmaster address, which must always be reachable (RFC 5321 section 4.5.1).
 fn is_postmaster(mailbox: &Mailbox) -> bool {
-    mailbox
-        .local_part_unquoted()
-        .eq_ignore_ascii_case("postmaster")
+    mailbox.local_part_unquoted().eq_ignore_ascii_case("postmaster")
 }
 
 #[cfg(test)]

@@ -19,10 +19,7 @@ impl CanonicalAddress {
     pub fn without_extensions(mailbox: &Mailbox) -> Self {
         Self {
             local_parts: vec![fold(&mailbox.local_part_unquoted())],
-            domain: mailbox
-                .domain()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            domain: mailbox.domain().map(ToString::to_string).unwrap_or_default(),
         }
     }
 
@@ -79,9 +76,7 @@ impl ServedDomains {
 /// Returns `@domain` for `*@domain`, and any other pattern as it is. Only what restricts or protects is read
 /// in this way. Elsewhere `*` is a local part, because an upgrade must not widen what a stored policy grants.
 pub(crate) fn widened(pattern: &str) -> &str {
-    let domain = pattern
-        .strip_prefix('*')
-        .filter(|rest| rest.starts_with('@'));
+    let domain = pattern.strip_prefix('*').filter(|rest| rest.starts_with('@'));
     domain.unwrap_or(pattern)
 }
 
@@ -108,16 +103,12 @@ impl AddressPatterns {
             }
         };
         let patterns = patterns.iter().filter_map(|p| canonical(p.as_ref()));
-        Self {
-            patterns: patterns.collect(),
-        }
+        Self { patterns: patterns.collect() }
     }
 
     /// Like [`Self::new`], for a field that restricts or protects. See [`widened`].
     pub(crate) fn restricting(patterns: &[String]) -> Self {
-        Self::new(&Vec::from_iter(
-            patterns.iter().map(|pattern| widened(pattern)),
-        ))
+        Self::new(&Vec::from_iter(patterns.iter().map(|pattern| widened(pattern))))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -130,9 +121,7 @@ impl AddressPatterns {
         !self.is_empty()
             && (self.patterns.contains("*")
                 || has("", domain)
-                || domain
-                    .match_indices('.')
-                    .any(|(at, _)| has("", &domain[at..]))
+                || domain.match_indices('.').any(|(at, _)| has("", &domain[at..]))
                 || address.local_parts.iter().any(|local| has(local, domain)))
     }
 

@@ -17,11 +17,7 @@ pub enum ListenerRole {
 impl ListenerRole {
     /// Returns the role of a listener.
     pub fn of(listener: Listener) -> Self {
-        if listener.is_submission() {
-            Self::Submission
-        } else {
-            Self::Mx
-        }
+        if listener.is_submission() { Self::Submission } else { Self::Mx }
     }
 
     /// Whether mail on `listener` can have this role. Port 25 has both.
@@ -50,9 +46,7 @@ impl PolicySnapshot {
     ) -> Result<(), Reply> {
         match (listener_role, submitter) {
             (ListenerRole::Mx, _) => Ok(()),
-            (ListenerRole::Submission, Some(name))
-                if self.may_send_as(name, path) || self.is_forwarded(name, path) =>
-            {
+            (ListenerRole::Submission, Some(name)) if self.may_send_as(name, path) || self.is_forwarded(name, path) => {
                 Ok(())
             }
             _ => {

@@ -20,17 +20,11 @@ use sealane_yaml::closest_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const PROTECTIONS: [(&str, Protection); 3] = [
-    ("smime", Protection::Smime),
-    ("openpgp", Protection::Openpgp),
-    ("pem", Protection::Pem),
-];
+const PROTECTIONS: [(&str, Protection); 3] =
+    [("smime", Protection::Smime), ("openpgp", Protection::Openpgp), ("pem", Protection::Pem)];
 const SIGNERS: [(&str, Signer); 2] = [("address", Signer::Address), ("domain", Signer::Domain)];
-const OTHERWISE: [(&str, Otherwise); 3] = [
-    ("reject", Otherwise::Reject),
-    ("hold", Otherwise::Hold),
-    ("tag", Otherwise::Tag),
-];
+const OTHERWISE: [(&str, Otherwise); 3] =
+    [("reject", Otherwise::Reject), ("hold", Otherwise::Hold), ("tag", Otherwise::Tag)];
 
 /// A rule that requires mail to be signed or encrypted. See docs/content.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -113,15 +107,9 @@ pub(crate) fn parse_keyword<T: Copy, const N: usize>(
 }
 
 /// Returns the keyword for `value`, or the first keyword if this version does not know the value.
-pub(crate) fn name_of<T: Copy + PartialEq, const N: usize>(
-    value: T,
-    all: [(&'static str, T); N],
-) -> String {
+pub(crate) fn name_of<T: Copy + PartialEq, const N: usize>(value: T, all: [(&'static str, T); N]) -> String {
     let found = all.iter().find(|(_, known)| *known == value);
-    found
-        .or(all.first())
-        .map_or("", |(name, _)| name)
-        .to_owned()
+    found.or(all.first()).map_or("", |(name, _)| name).to_owned()
 }
 
 /// Converts address patterns to their stored form, keeping the leading dot of `@.domain`.
@@ -143,12 +131,10 @@ impl YamlContent {
             given.into_texts().into_iter().map(one).collect()
         };
         let trust = self.trust.unwrap_or_default();
-        let signer = trust.signer.map_or(Ok(Signer::Address), |word| {
-            parse_keyword("trust.signer", &word.0, SIGNERS)
-        })?;
-        let otherwise = self.otherwise.map_or(Ok(Otherwise::Reject), |word| {
-            parse_keyword("otherwise", &word.0, OTHERWISE)
-        })?;
+        let signer =
+            trust.signer.map_or(Ok(Signer::Address), |word| parse_keyword("trust.signer", &word.0, SIGNERS))?;
+        let otherwise =
+            self.otherwise.map_or(Ok(Otherwise::Reject), |word| parse_keyword("otherwise", &word.0, OTHERWISE))?;
         Ok(ContentDocument {
             name: self.name,
             from: addresses("from", self.from)?,
@@ -177,10 +163,7 @@ impl YamlContent {
             from: words(&document.from),
             to: words(&document.to),
             signed: document.signed().map(|p| name_of(p, PROTECTIONS)).collect(),
-            encrypted: document
-                .encrypted()
-                .map(|p| name_of(p, PROTECTIONS))
-                .collect(),
+            encrypted: document.encrypted().map(|p| name_of(p, PROTECTIONS)).collect(),
             mime_only: document.mime_only,
             signed_inside: document.signed_inside,
             trust: Some(YamlTrust {
@@ -204,12 +187,7 @@ pub(crate) fn check_addresses(field: &str, addresses: &[String]) -> Result<(), F
             None => Mailbox::parse(address).is_ok_and(|m| m.domain().is_some() && m.is_plain()),
         };
         if !is_address {
-            return err(
-                field,
-                format!(
-                    "{address:?} is neither user@domain, @domain nor @.domain for all below it"
-                ),
-            );
+            return err(field, format!("{address:?} is neither user@domain, @domain nor @.domain for all below it"));
         }
     }
     Ok(())
@@ -218,48 +196,29 @@ pub(crate) fn check_addresses(field: &str, addresses: &[String]) -> Result<(), F
 pub(crate) fn check(x: &ContentDocument) -> Result<(), FieldError> {
     // The name appears in SMTP replies, so it must be short printable ASCII.
     if x.name.is_empty() || x.name.len() > 64 || !x.name.bytes().all(|b| b.is_ascii_graphic()) {
-        return err(
-            "name",
-            "needs 1 to 64 letters, digits or signs without blanks: refusals name it",
-        );
+        return err("name", "needs 1 to 64 letters, digits or signs without blanks: refusals name it");
     }
     check_addresses("from", &x.from)?;
     check_addresses("to", &x.to)?;
     if x.signed.is_empty() && x.encrypted.is_empty() {
-        return err(
-            "signed",
-            "is missing, and so is encrypted: the document would ask for nothing",
-        );
+        return err("signed", "is missing, and so is encrypted: the document would ask for nothing");
     }
     if x.signed_inside && x.signed.is_empty() {
-        return err(
-            "signedInside",
-            "needs signed, which names the kinds of signature",
-        );
+        return err("signedInside", "needs signed, which names the kinds of signature");
     }
     let known = |p: &i32| Protection::try_from(*p).is_ok_and(|p| p != Protection::Unspecified);
     for (field, protections) in [("signed", &x.signed), ("encrypted", &x.encrypted)] {
         if !protections.iter().all(known) {
-            return err(
-                field,
-                "has an unknown protection: write smime, openpgp or pem",
-            );
+            return err(field, "has an unknown protection: write smime, openpgp or pem");
         }
     }
     let signed = |p: Protection| x.signed.contains(&i32::from(p));
-    if (signed(Protection::Smime) || signed(Protection::Pem))
-        && !x.roots_pem.contains("-----BEGIN CERTIFICATE-----")
-    {
+    if (signed(Protection::Smime) || signed(Protection::Pem)) && !x.roots_pem.contains("-----BEGIN CERTIFICATE-----") {
         let why = "has no certificate: without an issuer that is trusted no S/MIME or PEM signature can pass";
         return err("trust.rootsPem", why);
     }
-    if signed(Protection::Openpgp)
-        && !x
-            .openpgp_keys
-            .contains("-----BEGIN PGP PUBLIC KEY BLOCK-----")
-    {
-        let why =
-            "has no key: without one no OpenPGP signature can pass; gpg --export --armor writes it";
+    if signed(Protection::Openpgp) && !x.openpgp_keys.contains("-----BEGIN PGP PUBLIC KEY BLOCK-----") {
+        let why = "has no key: without one no OpenPGP signature can pass; gpg --export --armor writes it";
         return err("trust.openpgpKeys", why);
     }
     check_revocations(x)
@@ -347,9 +306,7 @@ impl PolicySnapshot {
         // Most policies have no such rule, and this is asked for every recipient.
         let from = from.mailbox().filter(|_| self.contents().iter().len() > 0);
         let from = from.map(|from| self.domains().canonical(from));
-        self.contents()
-            .iter()
-            .filter(move |rule| rule.applies(from.as_ref(), &to))
+        self.contents().iter().filter(move |rule| rule.applies(from.as_ref(), &to))
     }
 }
 
@@ -361,8 +318,7 @@ pub struct ContentRules {
 
 impl ContentRules {
     pub(crate) fn add(&mut self, document: v1::ContentDocument) {
-        self.rules
-            .insert(document.name.clone(), ContentRule::new(document));
+        self.rules.insert(document.name.clone(), ContentRule::new(document));
     }
 
     /// Returns the Content rules, in name order.
@@ -383,7 +339,8 @@ mod tests {
     use crate::{PolicyError, PolicySnapshot, parse_yaml, to_yaml};
     use sealane_records::v1;
 
-    const COURT: &str = "kind: Content\nname: court\nfrom: ['@law.example', '@.law.example']\nto: '@court.example'\nencrypted: smime\n";
+    const COURT: &str =
+        "kind: Content\nname: court\nfrom: ['@law.example', '@.law.example']\nto: '@court.example'\nencrypted: smime\n";
 
     fn parsed(yaml: &str) -> Result<Vec<v1::Document>, PolicyError> {
         let documents = parse_yaml(yaml, "t", &mut || [7; 16])?;
@@ -393,10 +350,7 @@ mod tests {
     #[test]
     fn a_rule_is_for_mail_between_those_that_it_names() {
         let documents = parsed(COURT).unwrap();
-        let set = v1::PolicySet {
-            revision: 1,
-            documents,
-        };
+        let set = v1::PolicySet { revision: 1, documents };
         let policy = PolicySnapshot::from_wire(&set).unwrap();
         for (from, to, applies) in [
             ("a@law.example", "b@court.example", true),
@@ -406,14 +360,7 @@ mod tests {
             ("", "b@court.example", false),
         ] {
             let from = ReversePath::parse(from).unwrap();
-            assert_eq!(
-                policy
-                    .content_rules(&from, &Mailbox::parse(to).unwrap())
-                    .count()
-                    == 1,
-                applies,
-                "{from} {to}"
-            );
+            assert_eq!(policy.content_rules(&from, &Mailbox::parse(to).unwrap()).count() == 1, applies, "{from} {to}");
         }
     }
 
@@ -423,11 +370,7 @@ mod tests {
             let documents = parsed(&format!("{COURT}{more}")).unwrap();
             let shown = to_yaml(&documents);
             assert_eq!(parsed(&shown).unwrap(), documents);
-            assert_eq!(
-                shown.contains("mimeOnly: true"),
-                !more.is_empty(),
-                "{shown}"
-            );
+            assert_eq!(shown.contains("mimeOnly: true"), !more.is_empty(), "{shown}");
         }
     }
 
@@ -439,18 +382,9 @@ mod tests {
             ("signed: smime\n", "trust.rootsPem: has no certificate"),
             ("signed: openpgp\n", "trust.openpgpKeys: has no key"),
             ("encrypted: [s/mime]\n", "write smime"),
-            (
-                "encrypted: pem\notherwise: refuse\n",
-                "one of reject, hold, tag",
-            ),
-            (
-                "encrypted: pem\ntrust: { revocationsPem: x }\n",
-                "trust.revocationsPem: has no list",
-            ),
-            (
-                "encrypted: pem\ntrust: { revocationsAddress: crl@ca.example }\n",
-                "would answer nothing",
-            ),
+            ("encrypted: pem\notherwise: refuse\n", "one of reject, hold, tag"),
+            ("encrypted: pem\ntrust: { revocationsPem: x }\n", "trust.revocationsPem: has no list"),
+            ("encrypted: pem\ntrust: { revocationsAddress: crl@ca.example }\n", "would answer nothing"),
             ("encrypted: pem\nto: court.example\n", "to: "),
         ] {
             let error = parsed(&format!("{start}{more}")).unwrap_err().to_string();

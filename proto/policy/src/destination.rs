@@ -31,16 +31,7 @@ pub struct RetrySchedule {
 impl Default for RetrySchedule {
     fn default() -> Self {
         Self {
-            delays_ms: vec![
-                MINUTE,
-                5 * MINUTE,
-                15 * MINUTE,
-                30 * MINUTE,
-                HOUR,
-                HOUR,
-                2 * HOUR,
-                4 * HOUR,
-            ],
+            delays_ms: vec![MINUTE, 5 * MINUTE, 15 * MINUTE, 30 * MINUTE, HOUR, HOUR, 2 * HOUR, 4 * HOUR],
             lifetime_ms: 5 * DAY,
             tls_lifetime_ms: DAY,
         }
@@ -58,10 +49,7 @@ pub struct DelayNotice {
 
 impl Default for DelayNotice {
     fn default() -> Self {
-        Self {
-            after_ms: 4 * HOUR,
-            tls_after_ms: HOUR,
-        }
+        Self { after_ms: 4 * HOUR, tls_after_ms: HOUR }
     }
 }
 
@@ -80,12 +68,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            connections: 20,
-            messages_per_connection: 100,
-            messages_per_minute: None,
-            connections_per_minute: None,
-        }
+        Self { connections: 20, messages_per_connection: 100, messages_per_minute: None, connections_per_minute: None }
     }
 }
 
@@ -116,10 +99,7 @@ impl Destination {
         let fallbacks = fallbacks.map(|entry| Self::new(Some(entry), tls, retry.clone(), limits));
         Self {
             fallbacks: fallbacks.collect(),
-            route: route.filter(|route| !route.mx).map(|route| v1::Route {
-                fallbacks: Vec::new(),
-                ..route.clone()
-            }),
+            route: route.filter(|route| !route.mx).map(|route| v1::Route { fallbacks: Vec::new(), ..route.clone() }),
             tls: tls.cloned().unwrap_or_else(|| default_tls(route)),
             retry,
             limits,
@@ -138,17 +118,12 @@ impl Destination {
 
     /// Whether an entry of the route has `tenant`.
     pub fn leads_to_tenant(&self) -> bool {
-        self.entries()
-            .flat_map(|entry| &entry.route)
-            .any(|route| route.to_tenant)
+        self.entries().flat_map(|entry| &entry.route).any(|route| route.to_tenant)
     }
 
     /// Returns the first `seal` of the route. All entries get the same content.
     pub fn seal(&self) -> Option<&str> {
-        let mut domains = self
-            .entries()
-            .flat_map(|entry| &entry.route)
-            .map(|route| route.seal.as_str());
+        let mut domains = self.entries().flat_map(|entry| &entry.route).map(|route| route.seal.as_str());
         domains.find(|domain| !domain.is_empty())
     }
 
@@ -167,8 +142,5 @@ fn default_tls(entry: Option<&v1::Route>) -> v1::TlsRequirement {
         true => Level::Secure,
         false => Level::Unspecified,
     };
-    v1::TlsRequirement {
-        level: level.into(),
-        ..Default::default()
-    }
+    v1::TlsRequirement { level: level.into(), ..Default::default() }
 }

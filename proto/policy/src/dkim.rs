@@ -20,13 +20,9 @@ const MAX_ACTIVE_KEYS: usize = 4;
 /// Maximum size of a PEM private key in bytes.
 const MAX_KEY_BYTES: usize = 16 << 10;
 
-const ALGORITHMS: [(&str, Algorithm); 2] =
-    [("rsa", Algorithm::Rsa), ("ed25519", Algorithm::Ed25519)];
-const STATES: [(&str, State); 3] = [
-    ("pending", State::Pending),
-    ("active", State::Active),
-    ("retired", State::Retired),
-];
+const ALGORITHMS: [(&str, Algorithm); 2] = [("rsa", Algorithm::Rsa), ("ed25519", Algorithm::Ed25519)];
+const STATES: [(&str, State); 3] =
+    [("pending", State::Pending), ("active", State::Active), ("retired", State::Retired)];
 
 /// The keys that sign a domain's mail. See docs/policy.md#dkim-signed-mail.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -71,18 +67,12 @@ struct YamlKey {
 /// Omits the private key.
 impl std::fmt::Debug for YamlKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("YamlKey")
-            .field("selector", &self.selector)
-            .finish_non_exhaustive()
+        f.debug_struct("YamlKey").field("selector", &self.selector).finish_non_exhaustive()
     }
 }
 
 /// Looks up a keyword in `known`. An absent keyword gives the default value.
-fn named<T: Copy + Default>(
-    field: &str,
-    given: Option<&str>,
-    known: &[(&str, T)],
-) -> Result<T, ConversionError> {
+fn named<T: Copy + Default>(field: &str, given: Option<&str>, known: &[(&str, T)]) -> Result<T, ConversionError> {
     let Some(given) = given else {
         return Ok(T::default());
     };
@@ -127,11 +117,7 @@ impl YamlKey {
     fn into_wire(self) -> Result<v1::DkimKey, ConversionError> {
         let algorithm = named("keys.algorithm", self.algorithm.as_deref(), &ALGORITHMS)?;
         let state = named("keys.state", self.state.as_deref(), &STATES)?;
-        if self
-            .private_key
-            .as_ref()
-            .is_some_and(|k| k.trim().is_empty())
-        {
+        if self.private_key.as_ref().is_some_and(|k| k.trim().is_empty()) {
             return wrong(
                 "keys.privateKey",
                 "is empty: leave the line out to keep the stored key, or to have one made",
@@ -144,10 +130,7 @@ impl YamlKey {
             algorithm: algorithm.into(),
             state: state.into(),
             private_key: self.private_key.unwrap_or_default(),
-            public_key: BASE64
-                .decode(public.as_bytes())
-                .or_else(|e| wrong("keys.publicKey", e))?
-                .into(),
+            public_key: BASE64.decode(public.as_bytes()).or_else(|e| wrong("keys.publicKey", e))?.into(),
             published_until: self.published_until.unwrap_or_default(),
         })
     }
@@ -185,20 +168,14 @@ pub(crate) fn check(x: &v1::DkimKeyDocument) -> Result<(), FieldError> {
     }
     let signing = x.keys.iter().filter(|k| in_use(k)).count();
     if signing > MAX_ACTIVE_KEYS {
-        return err(
-            "keys",
-            format!("{signing} are active, and {MAX_ACTIVE_KEYS} may be: each signs every message"),
-        );
+        return err("keys", format!("{signing} are active, and {MAX_ACTIVE_KEYS} may be: each signs every message"));
     }
     let mut seen = BTreeSet::new();
     for key in &x.keys {
         let selector = &key.selector;
         let name = format!("{selector}._domainkey.{}", x.name);
         if DomainName::parse(&name).map_or(true, |n| n.as_str() != name) {
-            return err(
-                "keys.selector",
-                format!("{selector:?}: write letters, digits and hyphens, such as \"2026a\""),
-            );
+            return err("keys.selector", format!("{selector:?}: write letters, digits and hyphens, such as \"2026a\""));
         }
         if !seen.insert(selector) {
             return err("keys.selector", format!("{selector:?} stands there twice"));
@@ -207,16 +184,10 @@ pub(crate) fn check(x: &v1::DkimKeyDocument) -> Result<(), FieldError> {
             return err("keys", format!("{selector:?}: algorithm or state unknown"));
         }
         if key.private_key.len() > MAX_KEY_BYTES {
-            return err(
-                "keys.privateKey",
-                format!("{selector:?}: longer than {MAX_KEY_BYTES} bytes"),
-            );
+            return err("keys.privateKey", format!("{selector:?}: longer than {MAX_KEY_BYTES} bytes"));
         }
         if !key.published_until.is_empty() && !is_date(&key.published_until) {
-            return err(
-                "keys.publishedUntil",
-                format!("{selector:?}: write a date, such as 2026-12-31"),
-            );
+            return err("keys.publishedUntil", format!("{selector:?}: write a date, such as 2026-12-31"));
         }
     }
     Ok(())
@@ -269,10 +240,7 @@ mod tests {
         let mut read = documents(&yaml.replace("Bücher", "bücher")).unwrap();
         assert!(!format!("{read:?}").contains("SECRET"));
         let shown = to_yaml(&read);
-        assert!(
-            shown.contains("2026") && !shown.contains("SECRET"),
-            "{shown}"
-        );
+        assert!(shown.contains("2026") && !shown.contains("SECRET"), "{shown}");
         read.iter_mut().for_each(hide_private_keys);
         assert_eq!(documents(&shown).unwrap(), read);
     }
@@ -284,26 +252,11 @@ mod tests {
             documents(&yaml).unwrap_err()
         };
         for (key, why) in [
-            (
-                "{selector: a b}",
-                "t:4: DkimKey \"a.example\": keys.selector: \"a b\"",
-            ),
-            (
-                "{selector: a, state: on}",
-                "keys.state: \"on\" is unknown: write one of pending, active",
-            ),
-            (
-                "{selector: a, algorithm: dsa}",
-                "keys.algorithm: \"dsa\" is unknown",
-            ),
-            (
-                "{selector: a}\n- {selector: A}",
-                "keys.selector: \"a\" stands there twice",
-            ),
-            (
-                "{selector: a, publishedUntil: soon}",
-                "keys.publishedUntil: \"a\": write a date",
-            ),
+            ("{selector: a b}", "t:4: DkimKey \"a.example\": keys.selector: \"a b\""),
+            ("{selector: a, state: on}", "keys.state: \"on\" is unknown: write one of pending, active"),
+            ("{selector: a, algorithm: dsa}", "keys.algorithm: \"dsa\" is unknown"),
+            ("{selector: a}\n- {selector: A}", "keys.selector: \"a\" stands there twice"),
+            ("{selector: a, publishedUntil: soon}", "keys.publishedUntil: \"a\": write a date"),
             ("{selector: a, privateKey: ''}", "keys.privateKey: is empty"),
         ] {
             let error = with(key);
@@ -314,15 +267,9 @@ mod tests {
     #[test]
     fn the_own_document_of_a_domain_comes_before_that_of_its_parent() {
         let key = |name: &str, subdomains| {
-            format!(
-                "kind: DkimKey\nname: {name}\nsubdomains: {subdomains}\nkeys: [{{selector: s}}]\n"
-            )
+            format!("kind: DkimKey\nname: {name}\nsubdomains: {subdomains}\nkeys: [{{selector: s}}]\n")
         };
-        let all = [
-            key("a.example", true),
-            key("b.a.example", false),
-            key("c.example", false),
-        ];
+        let all = [key("a.example", true), key("b.a.example", false), key("c.example", false)];
         let policy = PolicySnapshot::new(1, documents(&all.join("---\n")).unwrap()).unwrap();
         let signs = |domain: &str| policy.dkim_keys().of(domain).map(|d| d.name.as_str());
         assert_eq!(signs("A.example"), Some("a.example"));

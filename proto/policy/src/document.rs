@@ -1,8 +1,5 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
-use crate::{
-    access, content, destination, directory, dkim, domain, expectation, flow, protection,
-    submitter, webhook,
-};
+use crate::{access, content, destination, directory, dkim, domain, expectation, flow, protection, submitter, webhook};
 use sealane_records::v1::{self, document::Kind};
 use sealane_types::DomainName;
 
@@ -21,10 +18,7 @@ pub struct FieldError {
 }
 
 pub(crate) fn err<T>(field: &str, reason: impl ToString) -> Result<T, FieldError> {
-    Err(FieldError {
-        field: field.to_owned(),
-        reason: reason.to_string(),
-    })
+    Err(FieldError { field: field.to_owned(), reason: reason.to_string() })
 }
 
 /// Returns a document's unique key, "Kind/name".
@@ -86,10 +80,7 @@ impl Document {
 pub(crate) fn name_is_domain(field: &str, name: &str) -> Result<(), FieldError> {
     let parsed = DomainName::parse(name).or_else(|e| err(field, format!("{name:?}: {e}")))?;
     if parsed.as_str() != name {
-        return err(
-            field,
-            format!("{name:?}: write it as {:?}", parsed.as_str()),
-        );
+        return err(field, format!("{name:?}: write it as {:?}", parsed.as_str()));
     }
     Ok(())
 }

@@ -89,10 +89,7 @@ impl ServedDomains {
     }
 
     /// Returns `domain`, and then the domains that it is an alias of.
-    pub(crate) fn with_targets<'a>(
-        &'a self,
-        domain: &'a DomainName,
-    ) -> impl Iterator<Item = &'a DomainName> {
+    pub(crate) fn with_targets<'a>(&'a self, domain: &'a DomainName) -> impl Iterator<Item = &'a DomainName> {
         let target = |from: &&'a DomainName| self.get(from.as_str())?.alias_of.as_ref();
         iter::successors(Some(domain), target).take(MAX_PATH)
     }

@@ -38,10 +38,7 @@ impl YamlEgress {
             address: self.address,
             hostname,
             proxy: self.proxy,
-            warm_up: (self.warm_up)
-                .map(YamlWarmUp::into_wire)
-                .transpose()?
-                .map(Into::into),
+            warm_up: (self.warm_up).map(YamlWarmUp::into_wire).transpose()?.map(Into::into),
         })
     }
 
@@ -60,15 +57,11 @@ pub(crate) fn check(e: &v1::Egress) -> Result<(), FieldError> {
         return err("egress", "says nothing: write address, hostname or proxy");
     }
     if !e.address.is_empty() && e.address.parse::<IpAddr>().is_err() {
-        let reason = format!(
-            "{:?} is no IP address: write one of a relay node",
-            e.address
-        );
+        let reason = format!("{:?} is no IP address: write one of a relay node", e.address);
         return err("egress.address", reason);
     }
     if !e.hostname.is_empty() {
-        DomainName::parse(&e.hostname)
-            .or_else(|why| err("egress.hostname", format!("{:?}: {why}", e.hostname)))?;
+        DomainName::parse(&e.hostname).or_else(|why| err("egress.hostname", format!("{:?}: {why}", e.hostname)))?;
     }
     let proxy = e.proxy.parse::<SocketAddr>();
     if !e.proxy.is_empty() && !proxy.is_ok_and(|a| a.port() > 0) {
@@ -76,10 +69,7 @@ pub(crate) fn check(e: &v1::Egress) -> Result<(), FieldError> {
         return err("egress.proxy", reason);
     }
     if !e.proxy.is_empty() && !e.address.is_empty() {
-        return err(
-            "egress.proxy",
-            "has an address of its own: leave out egress.address",
-        );
+        return err("egress.proxy", "has an address of its own: leave out egress.address");
     }
     match &e.warm_up {
         Some(_) if e.address.is_empty() && e.proxy.is_empty() => {

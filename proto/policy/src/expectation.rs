@@ -13,8 +13,8 @@ pub(crate) use check::check;
 pub(crate) use yaml::YamlExpectation;
 
 use crate::{
-    DirectoryAnswer, Explanation, Fact, Given, KeyLookup, Listener, Listing, Lookup,
-    PolicySnapshot, PresentedCertificate, Question, Source, explain_message,
+    DirectoryAnswer, Explanation, Fact, Given, KeyLookup, Listener, Listing, Lookup, PolicySnapshot,
+    PresentedCertificate, Question, Source, explain_message,
 };
 use sealane_records::v1;
 use sealane_types::{Mailbox, ReversePath};
@@ -52,21 +52,9 @@ pub enum Failure {
 
 impl fmt::Display for Trial<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            document,
-            number,
-            case,
-        } = self;
-        let from = if case.from.is_empty() {
-            "<>"
-        } else {
-            &case.from
-        };
-        write!(
-            f,
-            "Expectation/{document}: cases: case {number} ({from} -> {})",
-            case.to
-        )
+        let Self { document, number, case } = self;
+        let from = if case.from.is_empty() { "<>" } else { &case.from };
+        write!(f, "Expectation/{document}: cases: case {number} ({from} -> {})", case.to)
     }
 }
 
@@ -74,12 +62,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Depends(text) => f.write_str(text),
-            Self::Differs {
-                expected,
-                found,
-                by,
-                ..
-            } => write!(f, "expects {expected}, but gets {found} ({by})"),
+            Self::Differs { expected, found, by, .. } => write!(f, "expects {expected}, but gets {found} ({by})"),
         }
     }
 }
@@ -89,11 +72,7 @@ impl PolicySnapshot {
     pub fn trials(&self) -> impl Iterator<Item = Trial<'_>> {
         self.expectations.iter().flat_map(|document| {
             let cases = (1..).zip(&document.cases);
-            cases.map(|(number, case)| Trial {
-                document: &document.name,
-                number,
-                case,
-            })
+            cases.map(|(number, case)| Trial { document: &document.name, number, case })
         })
     }
 }
@@ -103,33 +82,17 @@ impl Trial<'_> {
     pub fn run(self, policy: &PolicySnapshot, keys: &dyn KeyLookup) -> Result<(), Failure> {
         let submitter = &self.case.submitter;
         if !submitter.is_empty() && policy.submitters().senders(submitter).is_none() {
-            return Err(Failure::Depends(format!(
-                "depends on Submitter/{submitter}, which does not exist"
-            )));
+            return Err(Failure::Depends(format!("depends on Submitter/{submitter}, which does not exist")));
         }
-        let (explanation, expect) = (
-            self.explain(policy, keys),
-            self.case.expect.clone().unwrap_or_default(),
-        );
+        let (explanation, expect) = (self.explain(policy, keys), self.case.expect.clone().unwrap_or_default());
         // Mail that must be encrypted does not leave in clear, whether or not a key is found.
-        let needs_no_key = expect.encryption == "required"
-            && expect.is_picked_up.is_none()
-            && explanation.refused.is_none();
-        let mut open = explanation
-            .open_facts()
-            .filter(|open| !(needs_no_key && open.fact == Fact::PublishedKey));
+        let needs_no_key =
+            expect.encryption == "required" && expect.is_picked_up.is_none() && explanation.refused.is_none();
+        let mut open = explanation.open_facts().filter(|open| !(needs_no_key && open.fact == Fact::PublishedKey));
         if let Some(open) = open.next() {
-            return Err(Failure::Depends(format!(
-                "depends on {open}: {}",
-                way_to_state(&open.fact)
-            )));
+            return Err(Failure::Depends(format!("depends on {open}: {}", way_to_state(&open.fact))));
         }
-        if expect.is_picked_up.is_some()
-            && explanation
-                .deliveries
-                .iter()
-                .any(|delivery| delivery.is_key_unknown)
-        {
+        if expect.is_picked_up.is_some() && explanation.deliveries.iter().any(|delivery| delivery.is_key_unknown) {
             return Err(Failure::Depends(format!(
                 "depends on whether a key is published: {}",
                 way_to_state(&Fact::PublishedKey)
@@ -152,75 +115,41 @@ impl Trial<'_> {
             is_identified: true,
             certificate: Some(&case.certificate)
                 .filter(|name| !name.is_empty())
-                .map(|name| PresentedCertificate {
-                    key: name.clone(),
-                    names: vec![name.clone()],
-                }),
-            results: facts
-                .results
-                .iter()
-                .map(|r| (&*r.method, &*r.result))
-                .collect(),
-            recipients: facts
-                .recipients
-                .iter()
-                .filter_map(|stated| answer(policy, stated))
-                .collect(),
+                .map(|name| PresentedCertificate { key: name.clone(), names: vec![name.clone()] }),
+            results: facts.results.iter().map(|r| (&*r.method, &*r.result)).collect(),
+            recipients: facts.recipients.iter().filter_map(|stated| answer(policy, stated)).collect(),
             owns_addresses: facts.owns_addresses,
             has_published_key: facts.has_published_key,
-            demands_rejection: Some(facts.dmarc_policy == "reject")
-                .filter(|_| !facts.dmarc_policy.is_empty()),
+            demands_rejection: Some(facts.dmarc_policy == "reject").filter(|_| !facts.dmarc_policy.is_empty()),
             sealer: Some(facts.sealer.as_str()).filter(|sealer| !sealer.is_empty()),
             meets_content_rules: Some(facts.meets_content_rules),
             keys: Some(keys),
             ..Given::default()
         };
-        let found = |text: &String| {
-            Some(Vec::from_iter(
-                Some(text.clone()).filter(|text| !text.is_empty()),
-            ))
-        };
+        let found = |text: &String| Some(Vec::from_iter(Some(text.clone()).filter(|text| !text.is_empty())));
         if let Some(name) = &facts.client_name {
             given.findings.add(Lookup::ClientName, found(name));
         }
         if !facts.from_domain.is_empty() {
-            given
-                .findings
-                .add(Lookup::FromDomain, found(&facts.from_domain));
+            given.findings.add(Lookup::FromDomain, found(&facts.from_domain));
         }
         for listing in &facts.lists {
-            given
-                .findings
-                .add(Lookup::List(listing.zone.clone()), found(&listing.answer));
+            given.findings.add(Lookup::List(listing.zone.clone()), found(&listing.answer));
         }
-        given.message.size = Some(if case.size == 0 {
-            DEFAULT_SIZE
-        } else {
-            case.size
-        });
+        given.message.size = Some(if case.size == 0 { DEFAULT_SIZE } else { case.size });
         for field in &case.headers {
             given.message.add_field(&field.name, &field.value);
         }
         let from = ReversePath::parse(&case.from).expect(VALID);
-        let author = match case
-            .headers
-            .iter()
-            .find(|field| field.name.eq_ignore_ascii_case("From"))
-        {
+        let author = match case.headers.iter().find(|field| field.name.eq_ignore_ascii_case("From")) {
             Some(field) => author(&field.value),
             None => {
                 given.message.add_field("From", &case.from);
                 from.mailbox().cloned()
             }
         };
-        let by_certificate = || {
-            policy
-                .submitters()
-                .with_certificate(given.certificate.as_ref()?, "")
-        };
-        let user = Some(case.submitter.as_str())
-            .filter(|name| !name.is_empty())
-            .or_else(by_certificate);
+        let by_certificate = || policy.submitters().with_certificate(given.certificate.as_ref()?, "");
+        let user = Some(case.submitter.as_str()).filter(|name| !name.is_empty()).or_else(by_certificate);
         let question = Question {
             from,
             author,
@@ -237,27 +166,18 @@ impl Trial<'_> {
 
 /// Returns the address in the value of a From field, which is `address` or `Name <address>`.
 pub(crate) fn author(value: &str) -> Option<Mailbox> {
-    let address = value
-        .rsplit_once('<')
-        .map_or(value, |(_, rest)| rest.trim_end().trim_end_matches('>'));
+    let address = value.rsplit_once('<').map_or(value, |(_, rest)| rest.trim_end().trim_end_matches('>'));
     Mailbox::parse(address.trim()).ok()
 }
 
-fn answer(
-    policy: &PolicySnapshot,
-    stated: &v1::StatedRecipient,
-) -> Option<(String, DirectoryAnswer)> {
+fn answer(policy: &PolicySnapshot, stated: &v1::StatedRecipient) -> Option<(String, DirectoryAnswer)> {
     let mailbox = Mailbox::parse(&stated.address).ok()?;
     let address = policy.domains().canonical(&mailbox).text();
     let answer = match (stated.exists, stated.members.is_empty()) {
         (false, _) => DirectoryAnswer::Unknown,
         (true, true) => DirectoryAnswer::Exists,
         (true, false) => DirectoryAnswer::Listed(Arc::new(Listing {
-            mailboxes: stated
-                .members
-                .iter()
-                .flat_map(|member| Mailbox::parse(member))
-                .collect(),
+            mailboxes: stated.members.iter().flat_map(|member| Mailbox::parse(member)).collect(),
             forwards: Vec::new(),
             groups: vec![mailbox],
         })),

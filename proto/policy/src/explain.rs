@@ -115,10 +115,7 @@ pub struct Explanation {
 }
 
 fn source(document: impl Into<String>, field: impl Into<Cow<'static, str>>) -> Source {
-    Source {
-        document: document.into(),
-        field: field.into(),
-    }
+    Source { document: document.into(), field: field.into() }
 }
 
 impl Source {
@@ -169,11 +166,7 @@ struct Refusal {
 impl Refusal {
     fn new(reply: &Reply, by: Source) -> Self {
         let status = reply.enhanced.map(|e| format!("{e} ")).unwrap_or_default();
-        Self {
-            reply: format!("{} {status}{}", reply.code, reply.text),
-            by,
-            because: None,
-        }
+        Self { reply: format!("{} {status}{}", reply.code, reply.text), by, because: None }
     }
 
     fn because(self, because: Option<&'static str>) -> Self {
@@ -187,22 +180,15 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
 }
 
 /// Like [`explain`], with what else is known.
-pub fn explain_message(
-    policy: &PolicySnapshot,
-    question: &Question,
-    given: &Given<'_>,
-) -> Explanation {
-    let question = &Question {
-        author: (question.author.clone()).or_else(|| given.message.address("from")),
-        ..question.clone()
-    };
+pub fn explain_message(policy: &PolicySnapshot, question: &Question, given: &Given<'_>) -> Explanation {
+    let question =
+        &Question { author: (question.author.clone()).or_else(|| given.message.address("from")), ..question.clone() };
     let user = question.user.as_deref();
     let (port, submitter) = policy.identify(question.listener, user, question.client);
     let directory_login = directory::login(policy, question, given).filter(|_| submitter.is_some());
     let submitter = directory_login.map(|login| login.submitter).or(submitter);
     let by_network = submitter.is_some() && question.user.is_none();
-    let submitter = submitter
-        .or_else(|| tenant::identify(policy, question, given).filter(|_| port == Listener::Mx));
+    let submitter = submitter.or_else(|| tenant::identify(policy, question, given).filter(|_| port == Listener::Mx));
     let mut out = Explanation {
         listener: port.as_str(),
         submitter: submitter.map(str::to_owned),
@@ -224,11 +210,7 @@ pub fn explain_message(
     if let Some(login) = directory_login.filter(|_| !given.owns_addresses) {
         login.note(&mut out);
     }
-    let client = Client {
-        port,
-        submitter,
-        is_directory_user: directory_login.is_some(),
-    };
+    let client = Client { port, submitter, is_directory_user: directory_login.is_some() };
     if let Err(refusal) = rehearse(policy, question, client, given, &mut out) {
         out.refused = Some(refusal.reply);
         (out.decided_by, out.because) = (refusal.by, refusal.because);
@@ -296,41 +278,22 @@ fn rehearse(
     }
     let matches = flow::matches(policy, question, &facts, given, &draft, out)?;
     let rewrite = flow::rewrite(policy, question, &draft, &matches);
-    out.flow = (matches
-        .iter()
-        .map(|found| flow::step(found, rewrite.is_some())))
-    .collect();
-    let holding = matches
-        .iter()
-        .find(|found| found.rule.actions().any(|a| matches!(a, Action::Hold(_))));
+    out.flow = (matches.iter().map(|found| flow::step(found, rewrite.is_some()))).collect();
+    let holding = matches.iter().find(|found| found.rule.actions().any(|a| matches!(a, Action::Hold(_))));
     out.held = holding.map(|found| Source::of_rule("Flow", found.rule.key()));
     let size = given.message.size.unwrap_or(0);
     let rewrite = rewrite.unwrap_or_default();
     let applied = draft.apply_flow(policy, &matches, &rewrite, size, &mut envelope);
-    let plan =
-        applied.map_err(|why| Refusal::new(&why.reply, Source::of_rule("Flow", why.rule.key())))?;
+    let plan = applied.map_err(|why| Refusal::new(&why.reply, Source::of_rule("Flow", why.rule.key())))?;
 
-    let new_author = rewrite
-        .author
-        .and_then(|address| Mailbox::parse(&address).ok());
+    let new_author = rewrite.author.and_then(|address| Mailbox::parse(&address).ok());
     let author = new_author.as_ref().or(question.author.as_ref());
-    let authors = [author, question.author.as_ref()]
-        .map(protection::domains_of)
-        .concat();
-    draft
-        .check_requests(policy, &authors, &envelope)
-        .map_err(|reply| {
-            let protects = |action| matches!(action, Action::Encrypt(_) | Action::Sign);
-            let asking = matches
-                .iter()
-                .find(|found| found.rule.actions().any(protects));
-            Refusal::new(
-                &reply,
-                asking
-                    .map(|found| Source::of_rule("Flow", found.rule.key()))
-                    .unwrap_or_default(),
-            )
-        })?;
+    let authors = [author, question.author.as_ref()].map(protection::domains_of).concat();
+    draft.check_requests(policy, &authors, &envelope).map_err(|reply| {
+        let protects = |action| matches!(action, Action::Encrypt(_) | Action::Sign);
+        let asking = matches.iter().find(|found| found.rule.actions().any(protects));
+        Refusal::new(&reply, asking.map(|found| Source::of_rule("Flow", found.rule.key())).unwrap_or_default())
+    })?;
     draft.store_paths(policy, &authors, &mut envelope);
     directory::resolve_copies(policy, &draft, given, &mut envelope, out);
     for recipient in FinalRecipient::all(&envelope.recipients) {
@@ -345,13 +308,6 @@ fn rehearse(
         out.deliveries.push(delivery);
     }
     providers::explain(policy, client.submitter, out);
-    let applied = protection::explain(
-        policy,
-        &draft,
-        (author, &authors),
-        given,
-        &mut envelope,
-        out,
-    )?;
+    let applied = protection::explain(policy, &draft, (author, &authors), given, &mut envelope, out)?;
     content::explain(policy, &draft, given, &applied, out)
 }

@@ -46,11 +46,7 @@ impl FlowRule {
         }
         let matches_all = spec.own_mail && when.to.is_empty() && when.empty_conditions.is_empty();
         let selector = Selector::new(document, when);
-        Self {
-            selector,
-            matches_all,
-            spec,
-        }
+        Self { selector, matches_all, spec }
     }
 
     /// Returns the rule's name, as "document/rule".
@@ -123,12 +119,7 @@ pub(crate) fn restricts(rule: &v1::FlowRule) -> bool {
                 | Action::Encrypt(_)
                 | Action::Sign
         )
-    }) && !has(|a| {
-        matches!(
-            a,
-            Action::CopyTo(_) | Action::Route(_) | Action::RewriteFrom(_)
-        )
-    })
+    }) && !has(|a| matches!(a, Action::CopyTo(_) | Action::Route(_) | Action::RewriteFrom(_)))
 }
 
 /// Returns the name of a rule within its document.

@@ -32,18 +32,14 @@ mod submitter;
 mod webhook;
 mod yaml;
 
-pub use access::{
-    Access, Decision, Facts, Findings, GreylistKey, Lookup, Postponed, RateCounter, Ruling,
-};
+pub use access::{Access, Decision, Facts, Findings, GreylistKey, Lookup, Postponed, RateCounter, Ruling};
 pub use address::{CanonicalAddress, fold};
 pub use admission::{AcceptedRecipient, ListenerRole};
 pub use content::{ContentRule, ContentRules};
-pub use destination::{
-    DelayNotice, Destination, Limits, RetrySchedule, index::Destinations, level_name,
-};
+pub use destination::{DelayNotice, Destination, Limits, RetrySchedule, index::Destinations, level_name};
 pub use directory::{
-    DeliverTo, Directories, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths,
-    DirectoryProtocol, DirectoryQuestion, DirectoryServer, DirectoryUser, Expansion, Listing,
+    DeliverTo, Directories, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryProtocol,
+    DirectoryQuestion, DirectoryServer, DirectoryUser, Expansion, Listing,
 };
 pub use dkim::{DkimKeys, in_use};
 pub use document::{Document, FieldError, document_key};
@@ -58,20 +54,18 @@ pub use domain::{
 pub use egress::warm_up::{day_limit, source_of};
 pub use expectation::{Failure, MAX_CASES, Trial};
 pub use explain::{
-    Delivery, Explanation, Fact, FlowStep, Given, KeyLookup, NextHop, NotAsked, OwedProtection,
-    Question, RecipientKeys, Source, explain, explain_message,
+    Delivery, Explanation, Fact, FlowStep, Given, KeyLookup, NextHop, NotAsked, OwedProtection, Question,
+    RecipientKeys, Source, explain, explain_message,
 };
-pub use flow::{
-    Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided,
-};
+pub use flow::{Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided};
 pub use plan::{
-    Addressed, Draft, Entitlement, Entitlements, ExpandedRecipient, FinalRecipient, FlowRefusal,
-    FlowRefusalCause, MAX_CERTIFIED_BYTES, Mail, MailboxKeys, Members, Owed, ProtectionPlan,
-    Rewrite, RuleBudget, TooManyMembers, TooManyRecipients, check_certified_size,
+    Addressed, Draft, Entitlement, Entitlements, ExpandedRecipient, FinalRecipient, FlowRefusal, FlowRefusalCause,
+    MAX_CERTIFIED_BYTES, Mail, MailboxKeys, Members, Owed, ProtectionPlan, Rewrite, RuleBudget, TooManyMembers,
+    TooManyRecipients, check_certified_size,
 };
 pub use protection::{
-    Encryption, FormatChoice, ProtectionRule, ReplyAddress, SmimeEntry, index::Protections,
-    smime_entries, smime_keys, user_key::user_key_name,
+    Encryption, FormatChoice, ProtectionRule, ReplyAddress, SmimeEntry, index::Protections, smime_entries, smime_keys,
+    user_key::user_key_name,
 };
 pub use route::hosts::{HostLimits, host_key, is_host_key, warm_up_receiver};
 pub use sealane_smtp::server::Listener;
@@ -85,14 +79,12 @@ pub use set::{
 };
 pub use snapshot::PolicySnapshot;
 pub use submitter::{
-    api_keys::{
-        ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key,
-    },
+    api_keys::{ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key},
     certificates::PresentedCertificate,
     index::Submitters,
     password::{
-        Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier,
-        verifiers_of, verifiers_of_both, verify_password,
+        Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier, verifiers_of, verifiers_of_both,
+        verify_password,
     },
     quota::Quota,
     scram::{ScramVerifier, prepared},

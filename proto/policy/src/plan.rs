@@ -30,9 +30,7 @@ pub(crate) use budget::AddressCosts;
 pub use budget::RuleBudget;
 pub use certified::{MAX_CERTIFIED_BYTES, check_certified_size};
 pub use decryption::{Entitlement, Entitlements, MailboxKeys};
-pub use draft::{
-    Draft, ExpandedRecipient, FlowRefusal, FlowRefusalCause, Rewrite, TooManyRecipients,
-};
+pub use draft::{Draft, ExpandedRecipient, FlowRefusal, FlowRefusalCause, Rewrite, TooManyRecipients};
 
 use crate::{CanonicalAddress, DirectoryPaths, Encryption, PolicySnapshot, ProtectionRule};
 use graph::AddressGraph;
@@ -68,22 +66,13 @@ impl FinalRecipient {
     /// Creates a recipient. `orcpt` is its ORCPT parameter (RFC 3461), or empty if it has none.
     pub fn new(number: u32, mailbox: Mailbox, orcpt: &str) -> Self {
         let original = xtext::original_address(orcpt).and_then(|text| Mailbox::parse(&text).ok());
-        Self {
-            number,
-            mailbox,
-            original,
-        }
+        Self { number, mailbox, original }
     }
 
     /// Returns the recipients of an envelope.
     pub fn all(recipients: &[v1::Recipient]) -> Vec<Self> {
-        let parsed = |(number, r): (u32, &v1::Recipient)| {
-            Some(Self::new(
-                number,
-                Mailbox::parse(&r.mailbox).ok()?,
-                &r.orcpt,
-            ))
-        };
+        let parsed =
+            |(number, r): (u32, &v1::Recipient)| Some(Self::new(number, Mailbox::parse(&r.mailbox).ok()?, &r.orcpt));
         (0..).zip(recipients).filter_map(parsed).collect()
     }
 
@@ -111,26 +100,13 @@ pub struct Mail<'a> {
 
 impl<'a> Mail<'a> {
     /// Describes a message of which nothing but its envelope is known.
-    pub fn new(
-        submitter: &'a str,
-        sender: &'a ReversePath,
-        recipients: Vec<FinalRecipient>,
-    ) -> Self {
-        Self {
-            submitter,
-            sender,
-            recipients,
-            authors: &[],
-            paths: DirectoryPaths::NONE,
-            stored: None,
-        }
+    pub fn new(submitter: &'a str, sender: &'a ReversePath, recipients: Vec<FinalRecipient>) -> Self {
+        Self { submitter, sender, recipients, authors: &[], paths: DirectoryPaths::NONE, stored: None }
     }
 
     /// Returns the sender that the client gave.
     fn given_sender(&self) -> Option<Mailbox> {
-        let replaced = self
-            .stored
-            .and_then(|plan| Mailbox::parse(&plan.given_sender).ok());
+        let replaced = self.stored.and_then(|plan| Mailbox::parse(&plan.given_sender).ok());
         replaced.or_else(|| self.sender.mailbox().cloned())
     }
 }
@@ -187,12 +163,7 @@ enum Concern {
 impl PolicySnapshot {
     /// Whether a submission may be an outsider's mail that the submitter only passes on, by the
     /// present policy or by that of its acceptance. We never sign such mail as its author.
-    pub fn is_outsiders_mail(
-        &self,
-        submitter: &str,
-        sender: &ReversePath,
-        stored: Option<&v1::DeliveryPlan>,
-    ) -> bool {
+    pub fn is_outsiders_mail(&self, submitter: &str, sender: &ReversePath, stored: Option<&v1::DeliveryPlan>) -> bool {
         let was_forwarded = stored.is_some_and(|plan| plan.forwarded);
         (was_forwarded || self.may_be_forwarded(submitter, sender)) && !mutant!(SignsForwardedMail)
     }
@@ -229,23 +200,17 @@ impl PolicySnapshot {
         {
             candidates.insert(0, (&stored.protecting_domain, strictest, Concern::Sender));
         }
-        let (name, ..) = (candidates.iter()).min_by_key(|(_, strictest, concern)| {
-            (Reverse(*strictest), *concern == Concern::GivenSender)
-        })?;
+        let (name, ..) = (candidates.iter())
+            .min_by_key(|(_, strictest, concern)| (Reverse(*strictest), *concern == Concern::GivenSender))?;
         let domain = DomainName::parse(name).ok()?;
         // A promised signature may come from a document that asks for encryption only for other recipients.
         let is_promised = owed.iter().any(|owed| owed.signature);
         let may_sign = |(rule, _): &&(&ProtectionRule, _)| {
-            let is_candidate =
-                || (candidates.iter()).any(|(name, ..)| *name == rule.document().name);
+            let is_candidate = || (candidates.iter()).any(|(name, ..)| *name == rule.document().name);
             let is_usual = || !rule.document().signs_on_request && is_candidate();
             rule.signs() && (is_promised || is_signature_asked || is_usual())
         };
-        let signers: Vec<_> = rules
-            .iter()
-            .filter(may_sign)
-            .filter_map(|(rule, _)| domain_of(rule))
-            .collect();
+        let signers: Vec<_> = rules.iter().filter(may_sign).filter_map(|(rule, _)| domain_of(rule)).collect();
         let least = match self.protections().of(&domain) {
             _ if !signers.is_empty() => Encryption::Never,
             // Without any document there are no keys, so a preference could not be met.
@@ -258,9 +223,7 @@ impl PolicySnapshot {
         self.add_content_rules(mail, &graph, &mut owed);
         // Mail without a sender of its own has the keys of its author's domain.
         let first = rules.first().filter(|_| self.lacks_own_sender(mail));
-        let of_author = first
-            .and_then(|(rule, _)| domain_of(rule))
-            .filter(|own| authors.contains(own));
+        let of_author = first.and_then(|(rule, _)| domain_of(rule)).filter(|own| authors.contains(own));
         let concerned = rules.iter().filter_map(|(rule, _)| domain_of(rule));
         let concerned: Vec<_> = concerned.take(MAX_KEY_DOCUMENTS).collect();
         for (owed, names) in owed.iter_mut().zip(graph.names()) {
@@ -277,19 +240,13 @@ impl PolicySnapshot {
                 }
             }
         }
-        Some(ProtectionPlan {
-            domain,
-            signers,
-            is_signature_asked,
-            owed,
-        })
+        Some(ProtectionPlan { domain, signers, is_signature_asked, owed })
     }
 
     /// Whether `domain` may sign a submitter's message with this `author`. The signature vouches for the
     /// From address, so that must belong to the domain, and the submitter must be allowed to use it.
     pub fn may_sign(&self, domain: &DomainName, submitter: &str, author: &ReversePath) -> bool {
-        author.mailbox().and_then(Mailbox::domain) == Some(domain)
-            && self.may_send_as(submitter, author)
+        author.mailbox().and_then(Mailbox::domain) == Some(domain) && self.may_send_as(submitter, author)
     }
 
     /// Whether an author in this domain can make a message need encryption.
@@ -306,15 +263,10 @@ impl PolicySnapshot {
     }
 
     /// Returns the Protection documents that concern a message, those of its senders first.
-    fn protections_of(
-        &self,
-        mail: &Mail<'_>,
-        authors: &[DomainName],
-    ) -> Vec<(&ProtectionRule, Concern)> {
+    fn protections_of(&self, mail: &Mail<'_>, authors: &[DomainName]) -> Vec<(&ProtectionRule, Concern)> {
         let given = mail.given_sender();
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
-        let given =
-            (given.as_ref().and_then(Mailbox::domain)).filter(|given| Some(*given) != sender);
+        let given = (given.as_ref().and_then(Mailbox::domain)).filter(|given| Some(*given) != sender);
         let of = |domain: Option<&DomainName>| self.protections().of(domain?);
         let mut own = Vec::from_iter(of(given).map(|rule| (rule, Concern::GivenSender)));
         own.extend(of(sender).map(|rule| (rule, Concern::Sender)));
@@ -331,8 +283,7 @@ impl PolicySnapshot {
             .filter_map(|domain| self.protections().of(domain));
         let all = (own.into_iter()).chain(others.map(|rule| (rule, Concern::Author)));
         let mut seen = BTreeSet::new();
-        all.filter(|(rule, _)| seen.insert(&rule.document().name))
-            .collect()
+        all.filter(|(rule, _)| seen.insert(&rule.document().name)).collect()
     }
 
     fn add_content_rules(&self, mail: &Mail<'_>, graph: &AddressGraph, owed: &mut [Owed]) {
@@ -342,16 +293,13 @@ impl PolicySnapshot {
             if document.otherwise() == Otherwise::Tag {
                 continue;
             }
-            let applies =
-                |to: &CanonicalAddress| rule.applies(sender.as_ref(), std::slice::from_ref(to));
+            let applies = |to: &CanonicalAddress| rule.applies(sender.as_ref(), std::slice::from_ref(to));
             let mut stored = mail.stored.iter().flat_map(|plan| &plan.content_rules);
             let stored = stored.find(|covered| covered.rule == document.name);
             let name: Arc<str> = document.name.as_str().into();
             let each = mail.recipients.iter().zip(graph.covered(applies));
             for (owed, (recipient, is_covered)) in owed.iter_mut().zip(each) {
-                let was_covered = |c: &v1::CoveredRecipients| {
-                    c.recipients.binary_search(&recipient.number).is_ok()
-                };
+                let was_covered = |c: &v1::CoveredRecipients| c.recipients.binary_search(&recipient.number).is_ok();
                 if is_covered || stored.is_some_and(was_covered) {
                     owed.content_rules.insert(name.clone());
                 }
@@ -365,14 +313,10 @@ impl PolicySnapshot {
         record.paths = AddressGraph::expanded(self, mail).to_record(mail);
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
         let authors = mail.authors.iter().filter(|author| Some(*author) != sender);
-        let has_keys =
-            |author| self.protections().of(author).is_some() && self.lacks_own_sender(mail);
-        let authors =
-            authors.filter(|author| self.requires_encryption_of(author) || has_keys(author));
+        let has_keys = |author| self.protections().of(author).is_some() && self.lacks_own_sender(mail);
+        let authors = authors.filter(|author| self.requires_encryption_of(author) || has_keys(author));
         let mut seen = BTreeSet::new();
-        let authors = authors
-            .filter(|author| seen.insert(*author))
-            .take(MAX_STORED_AUTHORS);
+        let authors = authors.filter(|author| seen.insert(*author)).take(MAX_STORED_AUTHORS);
         record.authors.extend(authors.map(ToString::to_string));
     }
 
@@ -380,51 +324,34 @@ impl PolicySnapshot {
     fn store_plan(&self, mail: &Mail<'_>, plan: &ProtectionPlan, record: &mut v1::DeliveryPlan) {
         record.protecting_domain = plan.domain.to_string();
         store_encryption(&mail.recipients, &plan.owed, record);
-        let deciding = plan
-            .owed
-            .iter()
-            .filter(|owed| owed.encryption == Encryption::Required);
+        let deciding = plan.owed.iter().filter(|owed| owed.encryption == Encryption::Required);
         let deciding = deciding.filter_map(|owed| self.protections().of(owed.documents.first()?));
-        record.link_lifetime_ms = deciding
-            .map(|rule| rule.document().link_lifetime_ms)
-            .max()
-            .unwrap_or(0);
+        record.link_lifetime_ms = deciding.map(|rule| rule.document().link_lifetime_ms).max().unwrap_or(0);
         let sender = (mail.given_sender()).map(|from| self.domains().canonical(&from));
         let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
             // Delivery finds the rules for the mailbox itself without help.
             let own = [self.domains().canonical(&recipient.mailbox)];
             for name in &owed.content_rules {
-                if (self.contents().get(name))
-                    .is_some_and(|rule| !rule.applies(sender.as_ref(), &own))
-                {
+                if (self.contents().get(name)).is_some_and(|rule| !rule.applies(sender.as_ref(), &own)) {
                     covered.entry(name).or_default().push(recipient.number);
                 }
             }
         }
         let covered = covered.into_iter().take(MAX_STORED_RULES);
-        let covered = covered.map(|(rule, recipients)| v1::CoveredRecipients {
-            rule: rule.to_owned(),
-            recipients,
-        });
+        let covered = covered.map(|(rule, recipients)| v1::CoveredRecipients { rule: rule.to_owned(), recipients });
         record.content_rules = covered.collect();
     }
 
     /// Returns, for each recipient, up to `max` other addresses that are on record as having led to it.
     pub(crate) fn stored_origins(&self, mail: &Mail<'_>, max: usize) -> Vec<Vec<String>> {
-        let graph =
-            AddressGraph::from_record(self, mail, mail.stored.map_or(&[], |plan| &plan.paths));
+        let graph = AddressGraph::from_record(self, mail, mail.stored.map_or(&[], |plan| &plan.paths));
         let origins = |(index, recipient): (usize, &FinalRecipient)| {
             let mut seen = BTreeSet::from([self.domains().canonical(&recipient.mailbox).text()]);
             let named = self.domains().canonical(recipient.named());
             let before = graph.addresses_before(index).into_iter().rev();
-            let all = [&named]
-                .into_iter()
-                .chain(before)
-                .map(CanonicalAddress::text);
-            all.filter(|address| seen.insert(address.clone()))
-                .take(max)
-                .collect()
+            let all = [&named].into_iter().chain(before).map(CanonicalAddress::text);
+            all.filter(|address| seen.insert(address.clone())).take(max).collect()
         };
         mail.recipients.iter().enumerate().map(origins).collect()
     }
@@ -436,11 +363,7 @@ impl PolicySnapshot {
         };
         let mail = Mail {
             stored: envelope.plan.as_deref(),
-            ..Mail::new(
-                submitter,
-                &sender,
-                FinalRecipient::all(&envelope.recipients),
-            )
+            ..Mail::new(submitter, &sender, FinalRecipient::all(&envelope.recipients))
         };
         let plan = self.plan_protection(&mail);
         plan.is_some_and(|plan| plan.owed.iter().any(|owed| self.needs_key(owed)))
@@ -448,10 +371,7 @@ impl PolicySnapshot {
 
     /// Whether one of a recipient's Content rules has `encrypted`.
     fn demands_encryption(&self, owed: &Owed) -> bool {
-        let mut rules = owed
-            .content_rules
-            .iter()
-            .filter_map(|name| self.contents().get(name));
+        let mut rules = owed.content_rules.iter().filter_map(|name| self.contents().get(name));
         rules.any(|rule| !rule.document().encrypted.is_empty())
     }
 
@@ -467,9 +387,7 @@ impl PolicySnapshot {
 
 /// Returns the domains of a message's authors, and then that of the document in its `stored` plan.
 fn all_authors(authors: &[DomainName], stored: Option<&v1::DeliveryPlan>) -> Vec<DomainName> {
-    let stored = stored
-        .iter()
-        .flat_map(|plan| plan.authors.iter().chain([&plan.protecting_domain]));
+    let stored = stored.iter().flat_map(|plan| plan.authors.iter().chain([&plan.protecting_domain]));
     let stored = stored.flat_map(|name| DomainName::parse(name));
     authors.iter().cloned().chain(stored).collect()
 }
@@ -497,12 +415,7 @@ fn insert(numbers: &mut Vec<u32>, number: u32) {
 }
 
 /// Tightens `owed` by one Protection document, and returns its strictest setting for any recipient.
-fn apply(
-    rule: &ProtectionRule,
-    concern: Concern,
-    graph: &AddressGraph,
-    owed: &mut [Owed],
-) -> Encryption {
+fn apply(rule: &ProtectionRule, concern: Concern, graph: &AddressGraph, owed: &mut [Owed]) -> Encryption {
     let settings: &[_] = match concern {
         Concern::Sender | Concern::GivenSender => &[Encryption::Preferred, Encryption::Required],
         Concern::Author => &[Encryption::Required],
@@ -510,16 +423,9 @@ fn apply(
     let (mut strictest, domain) = (Encryption::Never, domain_of(rule));
     for &setting in settings {
         let covered = graph.covered(|address| rule.encryption(address) == setting);
-        for (index, owed) in owed
-            .iter_mut()
-            .enumerate()
-            .filter(|(index, _)| covered[*index])
-        {
+        for (index, owed) in owed.iter_mut().enumerate().filter(|(index, _)| covered[*index]) {
             // Only the mailbox counts, so that an excepted alias cannot lead out of the protection.
-            if graph
-                .mailbox(index)
-                .is_some_and(|mailbox| rule.excepts(mailbox))
-            {
+            if graph.mailbox(index).is_some_and(|mailbox| rule.excepts(mailbox)) {
                 owed.is_excepted = true;
                 continue;
             }
@@ -535,11 +441,7 @@ fn apply(
 
 /// Tightens `owed` by a stored plan, and returns its strictest setting for any of the `recipients`.
 /// Returns `None` if it owes them nothing.
-fn apply_stored(
-    stored: &v1::DeliveryPlan,
-    recipients: &[FinalRecipient],
-    owed: &mut [Owed],
-) -> Option<Encryption> {
+fn apply_stored(stored: &v1::DeliveryPlan, recipients: &[FinalRecipient], owed: &mut [Owed]) -> Option<Encryption> {
     let mut strictest = None;
     for (owed, &FinalRecipient { number, .. }) in owed.iter_mut().zip(recipients) {
         let setting = if stored.requires_encryption(number) {
@@ -550,8 +452,7 @@ fn apply_stored(
             Encryption::Never
         };
         owed.signature = stored.requires_signature(number);
-        owed.is_required_by_plan_only =
-            setting == Encryption::Required && owed.encryption < setting;
+        owed.is_required_by_plan_only = setting == Encryption::Required && owed.encryption < setting;
         owed.had_key = stored.had_key_for(number);
         if setting > owed.encryption {
             owed.encryption = setting;

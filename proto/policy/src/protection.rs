@@ -30,23 +30,14 @@ const LINK_LIFETIMES_MS: RangeInclusive<u64> = 3_600_000..=30 * 86_400_000;
 /// Validates a Protection document. An empty key means the stored one. Errors never quote a key.
 pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {
     if DomainName::parse(&x.name).map_or(true, |name| name.as_str() != x.name) {
-        return err(
-            "name",
-            format!(
-                "{:?} is no domain in small letters: it names the domain of senders",
-                x.name
-            ),
-        );
+        return err("name", format!("{:?} is no domain in small letters: it names the domain of senders", x.name));
     }
     smime_entries(x).try_for_each(|entry| entry.check("sign.smime"))?;
     if let Some(openpgp) = &x.openpgp
         && !openpgp.key.is_empty()
         && !openpgp.key.contains("PGP PRIVATE KEY BLOCK-----")
     {
-        return err(
-            "sign.openpgp.key",
-            "is no private key: it needs what gpg --export-secret-keys --armor writes",
-        );
+        return err("sign.openpgp.key", "is no private key: it needs what gpg --export-secret-keys --armor writes");
     }
     check_addresses("encrypt.require", &x.require)?;
     check_addresses("encrypt.prefer", &x.prefer)?;
@@ -54,19 +45,10 @@ pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {
     if !x.recipients_pem.trim().is_empty() && !x.recipients_pem.contains(CERTIFICATE) {
         return err("encrypt.certificates", "has no certificate in PEM");
     }
-    if !x.recipient_keys.trim().is_empty()
-        && !x.recipient_keys.contains("PGP PUBLIC KEY BLOCK-----")
-    {
-        return err(
-            "encrypt.openpgpKeys",
-            "has no key: it needs what gpg --export --armor writes",
-        );
+    if !x.recipient_keys.trim().is_empty() && !x.recipient_keys.contains("PGP PUBLIC KEY BLOCK-----") {
+        return err("encrypt.openpgpKeys", "has no key: it needs what gpg --export --armor writes");
     }
-    if encrypts
-        && x.only_given
-        && x.recipients_pem.trim().is_empty()
-        && x.recipient_keys.trim().is_empty()
-    {
+    if encrypts && x.only_given && x.recipients_pem.trim().is_empty() && x.recipient_keys.trim().is_empty() {
         return err(
             "encrypt.lookUp",
             "is false, and no certificates or openpgpKeys are given: mail can be encrypted for nobody",
@@ -82,28 +64,18 @@ pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {
         check_addresses(field, patterns)?;
     }
     if x.except.iter().any(|to| to == "*") {
-        return err(
-            "encrypt.except",
-            "\"*\" would switch all encryption off: name the recipients",
-        );
+        return err("encrypt.except", "\"*\" would switch all encryption off: name the recipients");
     }
     x.learning.as_deref().map_or(Ok(()), check_learning)?;
     check_pickup(x)?;
     check_addresses("decryptCopiesTo", &x.decrypt_copies_to)?;
     if x.decrypt_copies_to.iter().any(|to| to == "*") {
-        return err(
-            "decryptCopiesTo",
-            "\"*\" would let any Flow rule read all mail: name the archives",
-        );
+        return err("decryptCopiesTo", "\"*\" would let any Flow rule read all mail: name the archives");
     }
     if !x.decrypt && !x.decrypt_copies_to.is_empty() {
         return err("decryptCopiesTo", "needs decrypt: true");
     }
-    if x.relies_on_others {
-        Ok(())
-    } else {
-        lacking(x, false)
-    }
+    if x.relies_on_others { Ok(()) } else { lacking(x, false) }
 }
 
 /// Fails if a setting has no effect. `is_asked` is true if other documents ask this one for encryption.
@@ -115,26 +87,17 @@ fn lacking(x: &ProtectionDocument, is_asked: bool) -> Result<(), FieldError> {
         );
     }
     if x.decrypt && !has_signing_key(x) {
-        return err(
-            "decrypt",
-            "needs sign.smime, sign.openpgp or a UserKey: their keys open the mail",
-        );
+        return err("decrypt", "needs sign.smime, sign.openpgp or a UserKey: their keys open the mail");
     }
     if x.require.is_empty() && x.prefer.is_empty() && !has_signing_key(x) && !is_asked {
-        return err(
-            "sign",
-            "is missing, and so are encrypt.require and encrypt.prefer: nothing would be done",
-        );
+        return err("sign", "is missing, and so are encrypt.require and encrypt.prefer: nothing would be done");
     }
     Ok(())
 }
 
 fn check_learning(x: &Learning) -> Result<(), FieldError> {
     if !x.roots_pem.contains(CERTIFICATE) {
-        return err(
-            "encrypt.learn.rootsPem",
-            "has no certificate in PEM: give the CAs of your partners",
-        );
+        return err("encrypt.learn.rootsPem", "has no certificate in PEM: give the CAs of your partners");
     }
     if x.refresh_ms < 1000 {
         return err("encrypt.learn.refresh", "must be at least 1s");
@@ -223,18 +186,10 @@ impl ProtectionRule {
             prefer: AddressPatterns::restricting(&document.prefer),
             archives: AddressPatterns::new(&document.decrypt_copies_to),
             except: AddressPatterns::new(&document.except),
-            formats: [
-                &document.aes_gcm,
-                &document.rsa_oaep,
-                &document.rsa_pss,
-                &document.hide_subject,
-            ]
-            .map(|patterns| AddressPatterns::restricting(patterns)),
+            formats: [&document.aes_gcm, &document.rsa_oaep, &document.rsa_pss, &document.hide_subject]
+                .map(|patterns| AddressPatterns::restricting(patterns)),
             lacks_private_keys: smime_entries(&document).any(|entry| entry.key.key_pem.is_empty())
-                || document
-                    .openpgp
-                    .as_ref()
-                    .is_some_and(|own| own.key.is_empty()),
+                || document.openpgp.as_ref().is_some_and(|own| own.key.is_empty()),
             document,
         }
     }

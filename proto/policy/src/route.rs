@@ -131,8 +131,7 @@ impl<'de> Visitor<'de> for EntryVisitor {
             let why = format_args!("{text:?} is a socket: write route: {{ socket: {socket} }}");
             return Err(E::custom(why));
         }
-        let fields = short(text)
-            .ok_or_else(|| E::custom(format_args!("{text:?}: write host, host:port or fields")))?;
+        let fields = short(text).ok_or_else(|| E::custom(format_args!("{text:?}: write host, host:port or fields")))?;
         Ok(Entry::Fields(Box::new(fields)))
     }
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Entry, A::Error> {
@@ -193,10 +192,7 @@ impl YamlRoute {
         let Some(first) = entries.next().transpose()? else {
             return wrong("route", "is an empty list: name a host, or write mx");
         };
-        Ok(v1::Route {
-            fallbacks: entries.collect::<Result<_, _>>()?,
-            ..first
-        })
+        Ok(v1::Route { fallbacks: entries.collect::<Result<_, _>>()?, ..first })
     }
 
     /// Converts a route to its YAML form, without its secrets.
@@ -208,10 +204,7 @@ impl YamlRoute {
 impl Entry {
     fn into_wire(self) -> Result<v1::Route, ConversionError> {
         let Self::Fields(fields) = self else {
-            return Ok(v1::Route {
-                mx: true,
-                ..Default::default()
-            });
+            return Ok(v1::Route { mx: true, ..Default::default() });
         };
         if fields.host.is_none() && fields.socket.is_none() {
             return wrong("route.host", "is missing");
@@ -224,16 +217,9 @@ impl Entry {
         };
         let name = |field, text: &str| match stored_domain(text) {
             Ok(name) if name.contains('.') => Ok(name.to_ascii_lowercase()),
-            _ => wrong(
-                field,
-                format!("{text:?} is no domain name: write one, such as example.org"),
-            ),
+            _ => wrong(field, format!("{text:?} is no domain name: write one, such as example.org")),
         };
-        let client_certificate = match fields
-            .client_certificate
-            .as_ref()
-            .map(|word| word.0.as_str())
-        {
+        let client_certificate = match fields.client_certificate.as_ref().map(|word| word.0.as_str()) {
             None | Some("false") => None,
             Some("true") => Some(String::new()),
             Some(text) => Some(name("route.clientCertificate", text)?),

@@ -10,7 +10,8 @@ use sealane_records::{
 
 /// What a viewer gets in place of a verifier. It matches no password, and is well-formed, so that
 /// every build can load the policy that has it.
-const HIDDEN_VERIFIER: &str = "$argon2id$v=19$m=19456,t=2,p=1$hiddenhiddenhiddenhidA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+const HIDDEN_VERIFIER: &str =
+    "$argon2id$v=19$m=19456,t=2,p=1$hiddenhiddenhiddenhidA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
 /// Removes the keys that only relays, or only the control plane, may read.
 pub fn hide_private_keys(document: &mut v1::Document) {
@@ -43,10 +44,7 @@ fn replace_verifiers(document: &mut v1::Document, placeholder: &str) {
 
 /// Puts the verifiers of the `stored` Submitter of the same name in the place of hidden ones.
 /// Returns whether it did.
-pub(crate) fn keep_verifiers(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub(crate) fn keep_verifiers(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let Some(Kind::Submitter(new)) = &mut document.kind else {
         return Ok(false);
     };

@@ -43,10 +43,7 @@ impl YamlServerTls {
 
 /// Converts `tls.names` and `tls.pins`, which a Destination has too.
 pub(crate) fn identity(names: Words, pins: Words) -> Result<v1::ServerIdentity, ConversionError> {
-    let mut identity = v1::ServerIdentity {
-        names: each("tls.names", names, stored_domain)?,
-        pins: Vec::new(),
-    };
+    let mut identity = v1::ServerIdentity { names: each("tls.names", names, stored_domain)?, pins: Vec::new() };
     for text in pins.into_texts() {
         let KeyPin(digest) = text.parse().or_else(|why| wrong("tls.pins", why))?;
         identity.pins.push(digest.to_vec().into());
@@ -55,20 +52,12 @@ pub(crate) fn identity(names: Words, pins: Words) -> Result<v1::ServerIdentity, 
 }
 
 pub(crate) fn readable_pins(pins: &[impl AsRef<[u8]>]) -> Words {
-    let texts = pins
-        .iter()
-        .map(|pin| data_encoding::HEXLOWER.encode(pin.as_ref()));
+    let texts = pins.iter().map(|pin| data_encoding::HEXLOWER.encode(pin.as_ref()));
     texts.collect()
 }
 
-pub(crate) fn check_names_and_pins(
-    names: &[String],
-    pins: &[impl AsRef<[u8]>],
-) -> Result<(), FieldError> {
-    if pins
-        .iter()
-        .any(|pin| pin.as_ref().len() != size_of::<KeyPin>())
-    {
+pub(crate) fn check_names_and_pins(names: &[String], pins: &[impl AsRef<[u8]>]) -> Result<(), FieldError> {
+    if pins.iter().any(|pin| pin.as_ref().len() != size_of::<KeyPin>()) {
         return err("tls.pins", KeyPin::EXPECTED);
     }
     for name in names {
@@ -77,10 +66,7 @@ pub(crate) fn check_names_and_pins(
     Ok(())
 }
 
-pub(crate) fn check(
-    roots_pem: &str,
-    identity: Option<&v1::ServerIdentity>,
-) -> Result<(), FieldError> {
+pub(crate) fn check(roots_pem: &str, identity: Option<&v1::ServerIdentity>) -> Result<(), FieldError> {
     let Some(v1::ServerIdentity { names, pins }) = identity else {
         return Ok(());
     };
@@ -105,25 +91,16 @@ mod tests {
             "kind: Webhook\nname: a\nurl: https://a.example/",
         ] {
             let read = |tls: &str| parse_with_passwords(format!("{document}\ntls: {tls}\n"), "t");
-            for tls in [
-                &format!("{{ pins: '{pin}' }}"),
-                "{ rootsPem: x, names: b.example }",
-            ] {
+            for tls in [&format!("{{ pins: '{pin}' }}"), "{ rootsPem: x, names: b.example }"] {
                 let (stored, _) = read(tls).unwrap();
                 let shown = to_yaml(&stored);
-                assert!(
-                    shown.contains("abab") || shown.contains("b.example"),
-                    "{shown}"
-                );
+                assert!(shown.contains("abab") || shown.contains("b.example"), "{shown}");
                 assert_eq!(parse_with_passwords(shown, "t").unwrap().0, stored);
             }
             for (tls, expected) in [
                 ("{ pins: abcd }", "64 hexadecimal digits"),
                 ("{ names: 'a b' }", "tls.names: "),
-                (
-                    &format!("{{ pins: '{pin}', rootsPem: x }}"),
-                    "remove rootsPem",
-                ),
+                (&format!("{{ pins: '{pin}', rootsPem: x }}"), "remove rootsPem"),
             ] {
                 let error = read(tls).unwrap_err().to_string();
                 assert!(error.contains(expected), "{tls}: {error}");

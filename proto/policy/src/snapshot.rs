@@ -3,8 +3,7 @@
 //! A look-up that reads one kind of document is a method of that kind, such as
 //! `policy.submitters().quota(name)`. The snapshot itself has only those that combine kinds.
 use crate::{
-    ContentRules, Destinations, Directories, DkimKeys, HostLimits, Protections, ServedDomains,
-    Submitters, access,
+    ContentRules, Destinations, Directories, DkimKeys, HostLimits, Protections, ServedDomains, Submitters, access,
     destination::{Destination, Limits},
     document::{Document, FieldError},
     flow::{Action, FlowRule},
@@ -53,14 +52,8 @@ impl PolicySnapshot {
     }
 
     /// Like [`Self::from_wire`], but consumes the documents, so that a large policy is not copied.
-    pub fn new(
-        revision: u64,
-        documents: impl IntoIterator<Item = v1::Document>,
-    ) -> Result<Self, FieldError> {
-        let mut out = Self {
-            revision,
-            ..Self::default()
-        };
+    pub fn new(revision: u64, documents: impl IntoIterator<Item = v1::Document>) -> Result<Self, FieldError> {
+        let mut out = Self { revision, ..Self::default() };
         // Sorts the Access and Flow documents by `order`, then by name.
         let mut access = BTreeMap::new();
         let mut flow = BTreeMap::new();
@@ -86,33 +79,19 @@ impl PolicySnapshot {
         }
         out.domains.inherit();
         out.protections = Protections::new(protections, user_keys.into_values(), &out.contents);
-        submitters
-            .values()
-            .for_each(|s| out.directories.add_submitter(s));
+        submitters.values().for_each(|s| out.directories.add_submitter(s));
         out.submitters = Submitters::new(submitters);
         out.destinations = Destinations::new(destinations);
-        let submitters = out
-            .submitters
-            .documents
-            .values()
-            .filter_map(|s| s.egress.as_ref());
-        let destinations = out
-            .destinations
-            .documents
-            .values()
-            .filter_map(|d| d.egress.as_ref());
+        let submitters = out.submitters.documents.values().filter_map(|s| s.egress.as_ref());
+        let destinations = out.destinations.documents.values().filter_map(|d| d.egress.as_ref());
         let otherwise = |e: &v1::Egress| {
             let otherwise = e.warm_up.as_ref()?.otherwise.as_ref()?;
             Some(otherwise.address.clone())
         };
-        let addresses = submitters
-            .chain(destinations)
-            .flat_map(|e| [Some(e.address.clone()), otherwise(e)]);
+        let addresses = submitters.chain(destinations).flat_map(|e| [Some(e.address.clone()), otherwise(e)]);
         out.egress_addresses = addresses.flatten().filter(|a| !a.is_empty()).collect();
         for ((_, document), rules) in access {
-            let rules = rules
-                .into_iter()
-                .map(|rule| access::Rule::new(&document, rule));
+            let rules = rules.into_iter().map(|rule| access::Rule::new(&document, rule));
             out.access.extend(rules);
         }
         let mut own_mail = Vec::new();
@@ -126,11 +105,7 @@ impl PolicySnapshot {
         }
         out.own_mail = own_mail.into();
         let served = out.domains.iter().filter_map(|(_, d)| d.route.as_ref());
-        let routes = out
-            .destinations
-            .documents
-            .values()
-            .filter_map(|d| d.route.as_ref());
+        let routes = out.destinations.documents.values().filter_map(|d| d.route.as_ref());
         let rules = out.flow.iter().map(Arc::as_ref).chain(out.own_mail.iter());
         let of_rules = rules.filter_map(FlowRule::route);
         let routes: Vec<&v1::Route> = served.chain(routes).chain(of_rules).collect();
@@ -162,23 +137,14 @@ impl PolicySnapshot {
             _ => false,
         };
         self.has_tenant_routes
-            && (recipients
-                .iter()
-                .any(|to| self.route_of(&to.domain()).is_some_and(leads_to_tenant))
-                || self
-                    .all_flow_rules()
-                    .flat_map(FlowRule::actions)
-                    .any(may_lead))
+            && (recipients.iter().any(|to| self.route_of(&to.domain()).is_some_and(leads_to_tenant))
+                || self.all_flow_rules().flat_map(FlowRule::actions).any(may_lead))
     }
 
     /// Returns the route of a lower-case domain. That of a served domain takes precedence.
     fn route_of(&self, domain: &str) -> Option<&v1::Route> {
         let served = self.domains.get(domain).and_then(|d| d.route.as_ref());
-        served.or_else(|| {
-            self.destinations()
-                .matching(domain)
-                .find_map(|d| d.route.as_ref())
-        })
+        served.or_else(|| self.destinations().matching(domain).find_map(|d| d.route.as_ref()))
     }
 
     /// Returns the Flow rules with `ownMail`, in their order.
@@ -272,10 +238,7 @@ impl PolicySnapshot {
     /// Returns the Protection rules for mail with a null reverse-path: those of every domain that
     /// the submitter may send from, in name order.
     pub(crate) fn protections_without_sender(&self, submitter: &str) -> Vec<&ProtectionRule> {
-        let may_send = |rule: &&ProtectionRule| {
-            self.submitters
-                .may_send_from(submitter, &rule.document().name)
-        };
+        let may_send = |rule: &&ProtectionRule| self.submitters.may_send_from(submitter, &rule.document().name);
         self.protections.iter().filter(may_send).collect()
     }
 
@@ -286,10 +249,7 @@ impl PolicySnapshot {
         if self.domains.get(&domain).is_some_and(|d| d.route.is_some()) {
             return Some(self.domains().key(&domain));
         }
-        let found = self
-            .destinations()
-            .matching(&domain)
-            .find(|d| d.route.is_some())?;
+        let found = self.destinations().matching(&domain).find(|d| d.route.is_some())?;
         Some(format!("Destination/{}", found.name))
     }
 
@@ -305,20 +265,13 @@ impl PolicySnapshot {
         let submitter = self.submitters.documents.get(submitter);
         let own = submitter.and_then(|s| s.egress.as_ref());
         let domain = domain.to_ascii_lowercase();
-        own.or_else(|| {
-            self.destinations()
-                .matching(&domain)
-                .find_map(|d| d.egress.as_ref())
-        })
+        own.or_else(|| self.destinations().matching(&domain).find_map(|d| d.egress.as_ref()))
     }
 
     /// Whether mail for one next hop may come from several source addresses.
     pub fn has_several_sources(&self) -> bool {
         let mut destinations = self.destinations.documents.values();
-        self.submitters
-            .documents
-            .values()
-            .any(|s| s.egress.is_some())
+        self.submitters.documents.values().any(|s| s.egress.is_some())
             || destinations.any(|d| d.egress.is_some() && d.name != "*")
     }
 
@@ -329,10 +282,7 @@ impl PolicySnapshot {
             return limits;
         }
         let domain = domain.to_ascii_lowercase();
-        let limits = self
-            .destinations()
-            .matching(&domain)
-            .find_map(|d| d.limits.as_ref());
+        let limits = self.destinations().matching(&domain).find_map(|d| d.limits.as_ref());
         limits.map_or_else(Limits::default, Limits::from)
     }
 
@@ -346,16 +296,8 @@ impl PolicySnapshot {
     pub(crate) fn destination_via(&self, domain: &str, flow: Option<&v1::Route>) -> Destination {
         let domain = domain.to_ascii_lowercase();
         let route = flow.or_else(|| self.route_of(&domain));
-        let tls = self
-            .destinations()
-            .matching(&domain)
-            .find_map(|d| d.tls.as_ref());
-        Destination::new(
-            route,
-            tls,
-            self.destinations().retry(&domain),
-            self.limits(&domain),
-        )
+        let tls = self.destinations().matching(&domain).find_map(|d| d.tls.as_ref());
+        Destination::new(route, tls, self.destinations().retry(&domain), self.limits(&domain))
     }
 }
 
@@ -372,16 +314,8 @@ mod tests {
     use sealane_types::ReversePath;
 
     fn snapshot(yaml: &str) -> PolicySnapshot {
-        let documents = parse_yaml(yaml, "t", &mut || [9; 16])
-            .unwrap()
-            .into_iter()
-            .map(|d| d.wire().clone())
-            .collect();
-        PolicySnapshot::from_wire(&v1::PolicySet {
-            revision: 3,
-            documents,
-        })
-        .unwrap()
+        let documents = parse_yaml(yaml, "t", &mut || [9; 16]).unwrap().into_iter().map(|d| d.wire().clone()).collect();
+        PolicySnapshot::from_wire(&v1::PolicySet { revision: 3, documents }).unwrap()
     }
 
     #[test]
@@ -393,11 +327,9 @@ mod tests {
         );
         let all: Vec<&str> = s.destinations().watched().collect();
         assert_eq!(all, [".big.example", "a.big.example"]);
-        for (domain, expected) in [
-            ("MX.big.example", Some(".big.example")),
-            ("a.big.example", Some("a.big.example")),
-            ("big.example", None),
-        ] {
+        for (domain, expected) in
+            [("MX.big.example", Some(".big.example")), ("a.big.example", Some("a.big.example")), ("big.example", None)]
+        {
             assert_eq!(s.destinations().watched_as(domain), expected, "{domain}");
         }
     }
@@ -410,40 +342,24 @@ mod tests {
              kind: Domain\nname: served.example\nrecipients: [bob]\nroute: {host: 127.0.0.1, port: 2600}\n",
         );
         let d = s.destination("mx.Big.example");
-        assert_eq!(
-            (
-                d.route.unwrap().host.as_str(),
-                d.limits.connections,
-                d.tls.level
-            ),
-            ("a.example", 3, 4)
-        );
+        assert_eq!((d.route.unwrap().host.as_str(), d.limits.connections, d.tls.level), ("a.example", 3, 4));
         assert_eq!(s.destination("served.example").route.unwrap().port, 2600);
         let document = |domain| s.route_document(domain);
         assert_eq!(document("mx.Big.example").unwrap(), "Destination/*");
         assert_eq!(document("Served.example").unwrap(), "Domain/served.example");
         assert_eq!(PolicySnapshot::default().route_document("a.example"), None);
-        assert_eq!(
-            s.destination("x.example").retry,
-            crate::RetrySchedule::default()
-        );
+        assert_eq!(s.destination("x.example").retry, crate::RetrySchedule::default());
     }
 
     #[test]
     fn a_password_goes_to_hosts_that_prove_their_name_unless_the_policy_says_otherwise() {
         let route = "route: {host: a.example, login: {username: u, password: p}}";
-        for (more, level) in [
-            ("", Level::Secure),
-            ("tls: {level: encrypt}", Level::Encrypt),
-        ] {
+        for (more, level) in [("", Level::Secure), ("tls: {level: encrypt}", Level::Encrypt)] {
             let s = snapshot(&format!("kind: Destination\nname: '*'\n{route}\n{more}\n"));
             assert_eq!(s.destination("b.example").tls.level(), level);
         }
         let s = snapshot("kind: Destination\nname: '*'\nroute: a.example\n");
-        assert_eq!(
-            s.destination("b.example").tls,
-            v1::TlsRequirement::default()
-        );
+        assert_eq!(s.destination("b.example").tls, v1::TlsRequirement::default());
     }
 
     #[test]
@@ -451,23 +367,15 @@ mod tests {
         let new = "kind: Submitter\nname: a\npassword: p\nsenders: ['*']\n";
         let device = "---\nkind: Submitter\nname: b\nnetworks: 10.0.0.1\nsenders: ['*']\n";
         let v = crate::hash_password("p", &[1; 16]).unwrap();
-        let old =
-            format!("---\nkind: Submitter\nname: c\npasswordVerifier: '{v}'\nsenders: ['*']\n");
+        let old = format!("---\nkind: Submitter\nname: c\npasswordVerifier: '{v}'\nsenders: ['*']\n");
         let (before, after) = (snapshot(new), snapshot(&format!("{new}{device}")));
         assert!(before.submitters().offers_scram() && after.submitters().offers_scram());
-        assert!(
-            !snapshot(&format!("{new}{device}{old}"))
-                .submitters()
-                .offers_scram()
-        );
+        assert!(!snapshot(&format!("{new}{device}{old}")).submitters().offers_scram());
         assert!(!PolicySnapshot::default().submitters().offers_scram());
         // Unknown users and submitters without a password get a normal salt that stays the same.
         for name in ["b", "nobody"] {
             let salt = before.submitters().scram_verifier(name).salt;
-            assert_eq!(
-                (salt.len(), &salt),
-                (16, &after.submitters().scram_verifier(name).salt)
-            );
+            assert_eq!((salt.len(), &salt), (16, &after.submitters().scram_verifier(name).salt));
         }
     }
 
@@ -477,17 +385,8 @@ mod tests {
         let s = snapshot(&format!(
             "kind: Submitter\nname: a\npasswordVerifier: '{v}'\nsenders: ['@a.example', 'x@b.example']\n"
         ));
-        for (path, ok) in [
-            ("any@a.example", true),
-            ("x@b.example", true),
-            ("y@b.example", false),
-            ("", true),
-        ] {
-            assert_eq!(
-                s.may_send_as("a", &ReversePath::parse(path).unwrap()),
-                ok,
-                "{path}"
-            );
+        for (path, ok) in [("any@a.example", true), ("x@b.example", true), ("y@b.example", false), ("", true)] {
+            assert_eq!(s.may_send_as("a", &ReversePath::parse(path).unwrap()), ok, "{path}");
         }
         assert!(!s.may_send_as("nobody", &ReversePath::parse("").unwrap()));
     }
@@ -507,10 +406,7 @@ mod tests {
             submitter("house", &["10.0.0.0/8", "10.0.8.128/25"]),
             submitter("again", &["10.0.8.0/24"]),
         ];
-        let set = v1::PolicySet {
-            revision: 1,
-            documents,
-        };
+        let set = v1::PolicySet { revision: 1, documents };
         let s = PolicySnapshot::from_wire(&set).unwrap();
         for (address, name) in [
             ("10.0.8.7", Some("scanners")),
@@ -523,16 +419,8 @@ mod tests {
             ("2001:db8:1::1", Some("scanners")),
             ("2001:db9::1", None),
         ] {
-            assert_eq!(
-                s.submitters().at(address.parse().unwrap()),
-                name,
-                "{address}"
-            );
+            assert_eq!(s.submitters().at(address.parse().unwrap()), name, "{address}");
         }
-        assert_eq!(
-            s.submitters().verifiers("house").next(),
-            None,
-            "it cannot log in"
-        );
+        assert_eq!(s.submitters().verifiers("house").next(), None, "it cannot log in");
     }
 }

@@ -36,11 +36,7 @@ pub(crate) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     x.url.parse::<WebhookUrl>().or_else(|e| err("url", e))?;
     secrets::check(x)?;
     crate::server_tls::check(&x.roots_pem, x.server_identity.as_ref())?;
-    let is_known = |given: &&String| {
-        event_words()
-            .iter()
-            .any(|(word, _)| *word == given.as_str())
-    };
+    let is_known = |given: &&String| event_words().iter().any(|(word, _)| *word == given.as_str());
     if let Some(unknown) = x.events.iter().find(|given| !is_known(given)) {
         return err("events", format!("{unknown:?} is unknown"));
     }
@@ -89,12 +85,8 @@ pub fn unknown_submitters(documents: &[v1::Document], stored: &[v1::Document]) -
     for document in documents {
         if let Some(Kind::Webhook(x)) = &document.kind {
             let unknown = x.submitters.iter().filter(|n| !known.contains(n.as_str()));
-            warnings.extend(unknown.map(|name| {
-                format!(
-                    "Webhook/{}: submitters: there is no Submitter {name:?}",
-                    x.name
-                )
-            }));
+            warnings
+                .extend(unknown.map(|name| format!("Webhook/{}: submitters: there is no Submitter {name:?}", x.name)));
         }
     }
     warnings

@@ -118,11 +118,8 @@ impl std::fmt::Display for Identity {
 }
 
 fn head(document: &sealane_yaml::Document<'_>) -> Result<Identity, YamlError> {
-    let wrong = |field: &str, line: u64, reason: String| YamlError {
-        line: Some(line),
-        field: Some(field.to_owned()),
-        reason,
-    };
+    let wrong =
+        |field: &str, line: u64, reason: String| YamlError { line: Some(line), field: Some(field.to_owned()), reason };
     let missing = |field: &str, instead: &str| {
         // Look for a misspelling of the field to suggest.
         let all: BTreeMap<Word, IgnoredAny> = document.parse().unwrap_or_default();
@@ -143,21 +140,12 @@ fn head(document: &sealane_yaml::Document<'_>) -> Result<Identity, YamlError> {
     let Head { kind, name } = document.parse()?;
     let Word(given) = kind.ok_or_else(|| missing("kind", &any_kind))?;
     let Some(&(kind_name, kind)) = KINDS.iter().find(|(name, _)| *name == given) else {
-        let suggestion =
-            closest_name(&given, names).map_or(any_kind, |name| format!("write {name}"));
+        let suggestion = closest_name(&given, names).map_or(any_kind, |name| format!("write {name}"));
         let line = document.line_of("kind");
-        return Err(wrong(
-            "kind",
-            line,
-            format!("{given:?} is unknown: {suggestion}"),
-        ));
+        return Err(wrong("kind", line, format!("{given:?} is unknown: {suggestion}")));
     };
     let Word(name) = name.ok_or_else(|| missing("name", "every document has one"))?;
-    Ok(Identity {
-        kind,
-        kind_name,
-        name,
-    })
+    Ok(Identity { kind, kind_name, name })
 }
 
 /// The YAML form of a document of any kind.
@@ -218,22 +206,13 @@ pub(crate) fn parse_yaml_with(
         // A value that lacks quotes looks to the checks as if it were missing.
         let in_line = |line: Option<u64>, reason: String| {
             let unquoted = part.unquoted_values().find(|fault| fault.line == line);
-            at(
-                line,
-                &label,
-                unquoted.map_or(reason, |fault| fault.to_string()),
-            )
+            at(line, &label, unquoted.map_or(reason, |fault| fault.to_string()))
         };
         let wrong = |field: &str, reason: String| in_line(Some(part.line_of(field)), reason);
-        let yaml = Yaml::read(kind, part).map_err(|e| {
-            in_line(
-                e.line,
-                long_form(kind, part, &e).unwrap_or_else(|| e.to_string()),
-            )
-        })?;
-        let wire = yaml
-            .into_wire(part, verifier)
-            .map_err(|(field, reason)| wrong(&field, format!("{field}: {reason}")))?;
+        let yaml = Yaml::read(kind, part)
+            .map_err(|e| in_line(e.line, long_form(kind, part, &e).unwrap_or_else(|| e.to_string())))?;
+        let wire =
+            yaml.into_wire(part, verifier).map_err(|(field, reason)| wrong(&field, format!("{field}: {reason}")))?;
         let document = Document::from_wire(&wire).map_err(|e| wrong(&e.field, e.to_string()))?;
         if !seen.insert(document_key(&wire)) {
             return Err(wrong("name", "stands in this file twice".to_owned()));
@@ -262,33 +241,14 @@ const SECTIONS: [(KindName, &str, &str); 9] = [
 ];
 
 /// Returns the way out if `error` is about one value in the place of a section, as in `tls: secure`.
-fn long_form(
-    kind: KindName,
-    document: &sealane_yaml::Document<'_>,
-    error: &YamlError,
-) -> Option<String> {
-    let is_section =
-        |(of, section, _): &&(_, &str, _)| *of == kind && error.field.as_deref() == Some(section);
+fn long_form(kind: KindName, document: &sealane_yaml::Document<'_>, error: &YamlError) -> Option<String> {
+    let is_section = |(of, section, _): &&(_, &str, _)| *of == kind && error.field.as_deref() == Some(section);
     let (_, section, field) = SECTIONS.iter().find(is_section)?;
-    let value = document
-        .peek_value(section)
-        .filter(|value| !value.starts_with(['{', '[']))?;
-    let field = if *section == "quota" && value.parse::<u64>().is_ok() {
-        "messages"
-    } else {
-        field
-    };
-    let is_plain = value
-        .chars()
-        .all(|c| c.is_alphanumeric() || ".-".contains(c));
-    let value = if is_plain {
-        value.to_owned()
-    } else {
-        format!("{value:?}")
-    };
-    Some(format!(
-        "{section}: needs fields of its own: write {section}: {{ {field}: {value} }}"
-    ))
+    let value = document.peek_value(section).filter(|value| !value.starts_with(['{', '[']))?;
+    let field = if *section == "quota" && value.parse::<u64>().is_ok() { "messages" } else { field };
+    let is_plain = value.chars().all(|c| c.is_alphanumeric() || ".-".contains(c));
+    let value = if is_plain { value.to_owned() } else { format!("{value:?}") };
+    Some(format!("{section}: needs fields of its own: write {section}: {{ {field}: {value} }}"))
 }
 
 /// A conversion error: the field's name and the reason.

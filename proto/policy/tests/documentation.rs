@@ -26,8 +26,7 @@ fn fits(all: &Value, schema: &Value, value: &Value) -> bool {
                 "null" => value.is_null(),
                 other => panic!("{other}"),
             };
-            rule.as_array()
-                .map_or_else(|| is(rule), |all| all.iter().any(is))
+            rule.as_array().map_or_else(|| is(rule), |all| all.iter().any(is))
         }
         "anyOf" | "oneOf" => {
             let ways = rule.as_array().unwrap();
@@ -40,14 +39,8 @@ fn fits(all: &Value, schema: &Value, value: &Value) -> bool {
         "maximum" => value.as_f64().is_none_or(|n| n <= rule.as_f64().unwrap()),
         "minItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) >= rule.as_u64()),
         "maxItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) <= rule.as_u64()),
-        "items" => value
-            .as_array()
-            .is_none_or(|items| items.iter().all(|item| fits(all, rule, item))),
-        "required" => rule
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|name| value.get(name.as_str().unwrap()).is_some()),
+        "items" => value.as_array().is_none_or(|items| items.iter().all(|item| fits(all, rule, item))),
+        "required" => rule.as_array().unwrap().iter().all(|name| value.get(name.as_str().unwrap()).is_some()),
         "properties" => rule.as_object().unwrap().iter().all(|(name, rule)| {
             let field = value.get(name);
             field.is_none_or(|field| fits(all, rule, field))
@@ -76,29 +69,14 @@ fn the_schema_knows_every_kind_and_field() {
     for (yaml, fitting) in [
         ("kind: Domain\nname: a.example\nrecipients: any\n", true),
         ("kind: Domain\nname: a.example\nroute: b.example:25\n", true),
-        (
-            "kind: Domain\nname: a.example\nroute: { hots: b.example }\n",
-            false,
-        ),
-        (
-            "kind: Domain\nname: a.example\nroute: { port: 25 }\n",
-            false,
-        ),
+        ("kind: Domain\nname: a.example\nroute: { hots: b.example }\n", false),
+        ("kind: Domain\nname: a.example\nroute: { port: 25 }\n", false),
         ("kind: Domain\nname: a.example\ncolour: red\n", false),
         ("kind: Domain\nname: a.example\nsenders: ['*']\n", false),
-        (
-            "kind: Submitter\nname: a\npassword: p\nsenders: '*'\nfrom: strict\n",
-            true,
-        ),
-        (
-            "kind: Protection\nname: a\nsign: { smime: [{ certificate: c, default: true }] }\n",
-            true,
-        ),
+        ("kind: Submitter\nname: a\npassword: p\nsenders: '*'\nfrom: strict\n", true),
+        ("kind: Protection\nname: a\nsign: { smime: [{ certificate: c, default: true }] }\n", true),
         ("kind: Server\nname: a\n", false),
-        (
-            "kind: Destination\nname: a\ntls: { level: Secure }\n",
-            false,
-        ),
+        ("kind: Destination\nname: a\ntls: { level: Secure }\n", false),
         ("kind: Destination\nname: a\ntls: { level: secure }\n", true),
     ] {
         assert_eq!(fits_the_schema(yaml), fitting, "{yaml}");
@@ -133,10 +111,7 @@ fn every_policy_document_of_the_manual_is_valid() {
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let mut seen = 0;
     let folders = [manual.join("reference"), manual];
-    for entry in folders
-        .iter()
-        .flat_map(|folder| fs::read_dir(folder).unwrap())
-    {
+    for entry in folders.iter().flat_map(|folder| fs::read_dir(folder).unwrap()) {
         let file = entry.unwrap().path();
         if file.extension().is_none_or(|e| e != "md") {
             continue;

@@ -12,10 +12,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The files that only define the options.
-const OPTION_FILES: [&str; 2] = [
-    "sealane/v1/options.proto",
-    "google/protobuf/descriptor.proto",
-];
+const OPTION_FILES: [&str; 2] = ["sealane/v1/options.proto", "google/protobuf/descriptor.proto"];
 
 const PROTOS: &[&str] = &[
     "common",
@@ -53,19 +50,11 @@ fn main() -> Result<()> {
     // Read the variable at run time, not with `env!`, because two clones may share a target folder.
     let root = format!("{}/..", env::var("CARGO_MANIFEST_DIR")?);
     println!("cargo::rerun-if-changed={root}/sealane/v1");
-    let files = PROTOS
-        .iter()
-        .map(|p| format!("{root}/sealane/v1/{p}.proto"));
+    let files = PROTOS.iter().map(|p| format!("{root}/sealane/v1/{p}.proto"));
     let mut compiler = Compiler::new([&root])?;
-    compiler
-        .include_source_info(true)
-        .include_imports(true)
-        .open_files(files)?;
+    compiler.include_source_info(true).include_imports(true).open_files(files)?;
 
-    let (pool, out) = (
-        compiler.descriptor_pool(),
-        PathBuf::from(env::var("OUT_DIR")?),
-    );
+    let (pool, out) = (compiler.descriptor_pool(), PathBuf::from(env::var("OUT_DIR")?));
     fs::write(out.join("access.rs"), access::generate(&pool)?)?;
     fs::write(out.join("debug.rs"), debug::generate(&pool)?)?;
     fs::write(out.join("secrets.rs"), secrets::generate(&pool)?)?;

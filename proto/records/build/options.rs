@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 /// Returns the value of the option `name` among the `options` of a field or method, if it is set.
 pub(crate) fn get(options: &DynamicMessage, name: &str) -> Option<Value> {
     let mut all = options.extensions();
-    all.find(|(option, _)| option.name() == name)
-        .map(|(_, value)| value.clone())
+    all.find(|(option, _)| option.name() == name).map(|(_, value)| value.clone())
 }
 
 /// Returns the Rust names of the values in the enum field `name` of an option's message.
@@ -27,12 +26,7 @@ pub(crate) fn variants(message: &DynamicMessage, name: &str) -> Vec<String> {
 /// Returns the Rust name of an enum's value, or `None` if it is unspecified.
 pub(crate) fn variant(kind: &Kind, value: &Value) -> Option<String> {
     let number = value.as_enum_number().filter(|number| *number != 0)?;
-    Some(
-        kind.as_enum()?
-            .get_value(number)?
-            .name()
-            .to_upper_camel_case(),
-    )
+    Some(kind.as_enum()?.get_value(number)?.name().to_upper_camel_case())
 }
 
 /// Returns the type of a field that holds a message.

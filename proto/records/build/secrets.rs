@@ -6,13 +6,8 @@ use std::fmt::Write;
 
 /// Returns the Rust name of a field's kind of secret.
 fn secret(field: &FieldDescriptor) -> Option<String> {
-    let option = field
-        .parent_pool()
-        .get_extension_by_name("sealane.v1.secret_kind")?;
-    options::variant(
-        &option.kind(),
-        &options::get(&field.options(), "secret_kind")?,
-    )
+    let option = field.parent_pool().get_extension_by_name("sealane.v1.secret_kind")?;
+    options::variant(&option.kind(), &options::get(&field.options(), "secret_kind")?)
 }
 
 pub(crate) fn generate(pool: &DescriptorPool) -> Result<String> {
@@ -23,11 +18,7 @@ pub(crate) fn generate(pool: &DescriptorPool) -> Result<String> {
         for field in message.fields() {
             let name = field.name();
             if let Some(kind) = secret(&field) {
-                let slot = if field.supports_presence() {
-                    "Optional"
-                } else {
-                    "Plain"
-                };
+                let slot = if field.supports_presence() { "Optional" } else { "Plain" };
                 let value = format!("Slot::{slot}(&mut self.{name})");
                 let found = format!("SecretField {{ kind: Secret::{kind}, slot: {value} }}");
                 writeln!(body, "visit({found});")?;
@@ -48,10 +39,7 @@ pub(crate) fn generate(pool: &DescriptorPool) -> Result<String> {
 /// Returns the head of a statement that binds `inner` to each message in a field.
 fn each(field: &FieldDescriptor) -> String {
     let name = field.name();
-    match field
-        .containing_oneof()
-        .filter(|oneof| !oneof.is_synthetic())
-    {
+    match field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) {
         Some(oneof) => format!(
             "if let Some(v1::{}::{}::{}(inner)) = &mut self.{}",
             field.parent_message().name().to_snake_case(),

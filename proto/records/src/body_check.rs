@@ -55,10 +55,7 @@ impl BodyCheck {
     }
 
     /// Reads a body from its `pieces`, and returns its SHA-256 if it matches.
-    pub fn digest_of<E>(
-        &self,
-        pieces: impl IntoIterator<Item = Result<Bytes, E>>,
-    ) -> Result<Option<Bytes>, E> {
+    pub fn digest_of<E>(&self, pieces: impl IntoIterator<Item = Result<Bytes, E>>) -> Result<Option<Bytes>, E> {
         let mut hasher = BodyHasher::with_sha256();
         for piece in pieces {
             hasher.update(&piece?);
@@ -89,10 +86,7 @@ impl Default for BodyHasher {
 impl BodyHasher {
     /// Creates a hasher that computes both values.
     pub fn with_sha256() -> Self {
-        Self {
-            sha256: Some(Box::default()),
-            ..Self::default()
-        }
+        Self { sha256: Some(Box::default()), ..Self::default() }
     }
 
     /// Takes the next bytes of the body.
@@ -116,10 +110,7 @@ impl BodyHasher {
 impl v1::MessageRecord {
     /// Returns what the message's body must match.
     pub fn body_check(&self) -> BodyCheck {
-        BodyCheck {
-            crc32c: self.crc32c,
-            sha256: self.sha256.clone(),
-        }
+        BodyCheck { crc32c: self.crc32c, sha256: self.sha256.clone() }
     }
 }
 
@@ -133,13 +124,9 @@ mod tests {
         let both = BodyCheck::of(b"123456789");
         assert_eq!(both.crc32c, Some(0xe306_9283));
         assert_eq!(both.sha256[..4], [0x15, 0xe2, 0xb0, 0xd3]);
-        let old = BodyCheck {
-            crc32c: None,
-            ..both.clone()
-        };
+        let old = BodyCheck { crc32c: None, ..both.clone() };
         for check in [both.clone(), both.clone().fastest(), old.fastest()] {
-            let digest =
-                |pieces: [&'static str; 2]| check.digest_of::<()>(pieces.map(|p| Ok(p.into())));
+            let digest = |pieces: [&'static str; 2]| check.digest_of::<()>(pieces.map(|p| Ok(p.into())));
             assert_eq!(digest(["1234", "56789"]), Ok(Some(both.sha256.clone())));
             assert_eq!(digest(["1234", "56788"]), Ok(None));
         }

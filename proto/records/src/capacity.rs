@@ -5,10 +5,6 @@ impl v1::RetentionLimits {
     /// Returns the number of records to which a sweep cuts a shard, given whether its leader's
     /// volume is full.
     pub fn in_force(&self, is_volume_full: bool) -> u64 {
-        if is_volume_full {
-            self.shard_count_if_full
-        } else {
-            self.shard_count
-        }
+        if is_volume_full { self.shard_count_if_full } else { self.shard_count }
     }
 }

@@ -17,10 +17,7 @@ pub struct FieldError {
 impl FieldError {
     /// An error of `field`.
     pub fn new(field: &'static str, reason: impl ToString) -> Self {
-        Self {
-            field,
-            reason: reason.to_string(),
-        }
+        Self { field, reason: reason.to_string() }
     }
 }
 
@@ -52,19 +49,13 @@ impl From<v1::TlsFacts> for TlsFacts {
 
 impl From<TraceContext> for v1::TraceContext {
     fn from(t: TraceContext) -> Self {
-        Self {
-            traceparent: t.traceparent,
-            tracestate: t.tracestate,
-        }
+        Self { traceparent: t.traceparent, tracestate: t.tracestate }
     }
 }
 
 impl From<v1::TraceContext> for TraceContext {
     fn from(t: v1::TraceContext) -> Self {
-        Self {
-            traceparent: t.traceparent,
-            tracestate: t.tracestate,
-        }
+        Self { traceparent: t.traceparent, tracestate: t.tracestate }
     }
 }
 
@@ -97,8 +88,7 @@ impl v1::Envelope {
 
     /// Validates the reverse-path, the number of recipients and each recipient's address.
     pub fn validate(&self) -> Result<(), FieldError> {
-        ReversePath::parse(&self.reverse_path)
-            .map_err(|e| FieldError::new("envelope.reverse_path", e))?;
+        ReversePath::parse(&self.reverse_path).map_err(|e| FieldError::new("envelope.reverse_path", e))?;
         if self.recipients.is_empty() {
             return Err(FieldError::new("envelope.recipients", "empty"));
         }
@@ -106,8 +96,7 @@ impl v1::Envelope {
             return Err(FieldError::new("envelope.recipients", "too many"));
         }
         for r in &self.recipients {
-            let mailbox = Mailbox::parse(&r.mailbox)
-                .map_err(|e| FieldError::new("envelope.recipients.mailbox", e))?;
+            let mailbox = Mailbox::parse(&r.mailbox).map_err(|e| FieldError::new("envelope.recipients.mailbox", e))?;
             if mailbox.domain().is_none() {
                 let reason = format!("{mailbox}: domain is missing");
                 return Err(FieldError::new("envelope.recipients.mailbox", reason));
@@ -193,16 +182,10 @@ mod tests {
 
     #[test]
     fn the_domain_of_a_recipient_is_behind_the_last_at_and_lower_case() {
-        for (mailbox, expected) in [
-            ("a@Example.ORG", "example.org"),
-            ("\"a@b\"@example.org", "example.org"),
-            ("postmaster", ""),
-            ("", ""),
-        ] {
-            let recipient = v1::Recipient {
-                mailbox: mailbox.into(),
-                ..v1::Recipient::default()
-            };
+        for (mailbox, expected) in
+            [("a@Example.ORG", "example.org"), ("\"a@b\"@example.org", "example.org"), ("postmaster", ""), ("", "")]
+        {
+            let recipient = v1::Recipient { mailbox: mailbox.into(), ..v1::Recipient::default() };
             assert_eq!(recipient.domain(), expected, "{mailbox}");
         }
     }

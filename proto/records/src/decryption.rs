@@ -4,9 +4,7 @@ use crate::v1::{self, decision::Kind};
 
 impl v1::Reply {
     fn has_decryption(&self) -> bool {
-        self.handling
-            .as_ref()
-            .is_some_and(|h| h.decryption.is_some())
+        self.handling.as_ref().is_some_and(|h| h.decryption.is_some())
     }
 
     /// Whether the text of this reply's outcome in the log reveals a decryption. A relay that wrote no
@@ -28,11 +26,7 @@ impl v1::Reply {
         if self.has_decryption() || self.logs_decryption() {
             self.protection.clear();
         }
-        if let Some(handling) = self
-            .handling
-            .as_deref_mut()
-            .filter(|h| h.decryption.is_some())
-        {
+        if let Some(handling) = self.handling.as_deref_mut().filter(|h| h.decryption.is_some()) {
             *handling = v1::Handling {
                 dkim_keys: std::mem::take(&mut handling.dkim_keys),
                 no_dkim: handling.no_dkim,
@@ -126,45 +120,26 @@ mod tests {
     }
 
     fn delivered(decryption: v1::Decryption) -> v1::MessageHistory {
-        let handling = v1::Handling {
-            decryption: Some(Box::new(decryption)),
-            ..Default::default()
-        };
-        let reply = v1::Reply {
-            protection: handling.summary(),
-            handling: Some(Box::new(handling)),
-            ..Default::default()
-        };
-        v1::MessageHistory {
-            recipients: vec![part(State::Delivered, 1, reply)],
-            ..Default::default()
-        }
+        let handling = v1::Handling { decryption: Some(Box::new(decryption)), ..Default::default() };
+        let reply =
+            v1::Reply { protection: handling.summary(), handling: Some(Box::new(handling)), ..Default::default() };
+        v1::MessageHistory { recipients: vec![part(State::Delivered, 1, reply)], ..Default::default() }
     }
 
     #[test]
     fn released_mail_looks_like_mail_that_stayed_encrypted() {
-        let mut encrypted = delivered(v1::Decryption {
-            failure: "no key".into(),
-            ..Default::default()
-        });
+        let mut encrypted = delivered(v1::Decryption { failure: "no key".into(), ..Default::default() });
         let mut released = delivered(v1::Decryption {
             format: "smime".into(),
             overruled: "hook scan: virus".into(),
             ..Default::default()
         });
-        let quarantine = v1::Reply {
-            is_secret: true,
-            ..Default::default()
-        };
-        released.steps.push(v1::MessageHistoryStep {
-            parts: vec![part(State::Held, 1, quarantine)],
-            ..Default::default()
-        });
+        let quarantine = v1::Reply { is_secret: true, ..Default::default() };
+        released
+            .steps
+            .push(v1::MessageHistoryStep { parts: vec![part(State::Held, 1, quarantine)], ..Default::default() });
         released.recipients[0].attempts = 2;
-        released.recipients[0].decisions.push(v1::Decision {
-            kind: Kind::EndQuarantine.into(),
-            ..Default::default()
-        });
+        released.recipients[0].decisions.push(v1::Decision { kind: Kind::EndQuarantine.into(), ..Default::default() });
         encrypted.hide_decryption();
         released.hide_decryption();
         assert_eq!(released, encrypted);
@@ -173,10 +148,7 @@ mod tests {
     #[test]
     fn the_note_of_an_older_relay_is_hidden_too() {
         for (protection, left) in [("smime decrypted", ""), ("smime signed", "smime signed")] {
-            let mut reply = v1::Reply {
-                protection: protection.into(),
-                ..Default::default()
-            };
+            let mut reply = v1::Reply { protection: protection.into(), ..Default::default() };
             assert_eq!(reply.logs_decryption(), left.is_empty());
             reply.hide_decryption();
             assert_eq!(reply.protection, left);

@@ -17,9 +17,7 @@ impl v1::FlowDelivery {
 impl v1::Envelope {
     /// Whether the recipient with this number was added by `copyTo`.
     pub fn is_copy(&self, recipient: u32) -> bool {
-        self.flow
-            .as_ref()
-            .is_some_and(|flow| flow.is_copy(recipient))
+        self.flow.as_ref().is_some_and(|flow| flow.is_copy(recipient))
     }
 
     /// Whether `reply` says that a next hop lacks the TLS that this message demands with REQUIRETLS.
@@ -37,8 +35,7 @@ impl v1::Envelope {
 impl v1::MessageRecord {
     /// Whether the recipient at `index` is a copy that is held because it cannot be delivered.
     pub fn is_held_copy(&self, index: usize, recipient: &v1::RecipientRecord) -> bool {
-        let Some((envelope, reply)) = self.envelope.as_ref().zip(recipient.last_reply.as_ref())
-        else {
+        let Some((envelope, reply)) = self.envelope.as_ref().zip(recipient.last_reply.as_ref()) else {
             return false;
         };
         let is_permanent = reply.code >= 500 || reply.enhanced.starts_with("5.");

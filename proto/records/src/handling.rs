@@ -30,14 +30,10 @@ impl Omission {
             Self::Exempt => " by the relay: the policy exempts invitations or automatic replies",
             Self::OwnMailbox => " by the relay: it would decrypt the message for this mailbox",
             Self::NotChecked => " by the relay: it did not check SPF, DKIM and DMARC",
-            Self::AuthorChanged => {
-                " by the relay: From does not name just the author that it checked"
-            }
+            Self::AuthorChanged => " by the relay: From does not name just the author that it checked",
             Self::ChainEnded => " by the relay: the ARC chain had failed before, or is full",
             Self::NoSealingKey => " by the relay: the route's domain has no active RSA key",
-            Self::SharedContent => {
-                ": the same key or format did not serve all who share the content"
-            }
+            Self::SharedContent => ": the same key or format did not serve all who share the content",
         }
     }
 }
@@ -146,8 +142,7 @@ impl v1::Handling {
                 format => format!("{format} decrypted"),
             };
             lines.push(("decryption", result));
-            let verdict =
-                |c: &v1::MailCheck| with_reason(&[&c.method, &c.result, &c.about], &c.reason);
+            let verdict = |c: &v1::MailCheck| with_reason(&[&c.method, &c.result, &c.about], &c.reason);
             lines.extend((decryption.verdicts.iter()).map(|c| ("decrypted-check", verdict(c))));
             lines.extend((decryption.content.iter()).map(|c| ("decrypted-content", c.line())));
             lines.push(("overruled", decryption.overruled.clone()));
@@ -197,11 +192,7 @@ impl v1::RecipientRecord {
     /// Records a decision, unless the recipient has one of its kind.
     pub fn decide(&mut self, kind: Kind, actor: &str, at_ms: u64) {
         if self.decisions.iter().all(|d| d.kind() != kind) {
-            self.decisions.push(v1::Decision {
-                kind: kind.into(),
-                actor: actor.to_owned(),
-                at_ms,
-            });
+            self.decisions.push(v1::Decision { kind: kind.into(), actor: actor.to_owned(), at_ms });
         }
     }
 }
@@ -214,8 +205,7 @@ impl v1::EntryRecord {
             Basis::Arrived => false,
             Basis::Planned => true,
             Basis::Unspecified => {
-                !self.submitter.is_empty()
-                    && (check.signed == "pass" || check.reason == "the relay encrypts it")
+                !self.submitter.is_empty() && (check.signed == "pass" || check.reason == "the relay encrypts it")
             }
         }
     }
@@ -225,8 +215,7 @@ impl v1::MessageHistory {
     /// Returns the findings of Content rules at acceptance, each with whether it is only a plan. Plans are
     /// left out once the outcome of every recipient is on record.
     pub fn content_checks(&self) -> impl Iterator<Item = (&v1::ContentCheck, bool)> {
-        let is_recorded =
-            |p: &v1::MessageHistoryPart| p.reply.as_ref().is_some_and(|r| r.handling.is_some());
+        let is_recorded = |p: &v1::MessageHistoryPart| p.reply.as_ref().is_some_and(|r| r.handling.is_some());
         let has_outcomes = !self.recipients.is_empty() && self.recipients.iter().all(is_recorded);
         let all = (self.entry.iter()).flat_map(|e| e.content.iter().map(|c| (c, e.is_planned(c))));
         all.filter(move |(_, is_planned)| !(*is_planned && has_outcomes))

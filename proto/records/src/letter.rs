@@ -51,30 +51,21 @@ impl LetterState {
 
 impl From<LetterStepKind> for LetterStep {
     fn from(kind: LetterStepKind) -> Self {
-        Self {
-            kind: kind.into(),
-            ..Self::default()
-        }
+        Self { kind: kind.into(), ..Self::default() }
     }
 }
 
 impl LetterStep {
     /// Returns a step of one of the letter's mails.
     pub fn of_mail(kind: LetterStepKind, mail: LetterMailKind) -> Self {
-        Self {
-            mail: mail.into(),
-            ..kind.into()
-        }
+        Self { mail: mail.into(), ..kind.into() }
     }
 
     /// Returns the step with which an offer or a notice begins a period. With a length of 0, the period
     /// simply lasts until its latest end.
     pub fn announcement(mail: LetterMailKind, length_ms: u64, latest_end_ms: u64) -> Self {
         Self {
-            period: Some(v1::LetterPeriod {
-                length_ms,
-                latest_end_ms,
-            }),
+            period: Some(v1::LetterPeriod { length_ms, latest_end_ms }),
             ..Self::of_mail(LetterStepKind::MailQueued, mail)
         }
     }
@@ -128,9 +119,7 @@ impl Letter {
             None => self.changed_at_ms,
         };
         let left_ms = period.length_ms.saturating_sub(self.elapsed_ms);
-        period
-            .latest_end_ms
-            .min(runs_from_ms.saturating_add(left_ms))
+        period.latest_end_ms.min(runs_from_ms.saturating_add(left_ms))
     }
 
     /// Returns the last moment of the period if no further step is taken, in Unix milliseconds.
@@ -145,8 +134,7 @@ impl Letter {
 
     /// Returns the latest deferral, delivery or bounce of this kind of mail.
     pub fn last_result(&self, mail: LetterMailKind) -> Option<&LetterStep> {
-        let is_result =
-            |s: &&LetterStep| s.mail() == mail && s.kind() != LetterStepKind::MailQueued;
+        let is_result = |s: &&LetterStep| s.mail() == mail && s.kind() != LetterStepKind::MailQueued;
         self.steps.iter().rfind(is_result)
     }
 

@@ -8,12 +8,7 @@
 #![forbid(unsafe_code)]
 
 /// The messages of package `sealane.v1`, generated.
-#[allow(
-    missing_debug_implementations,
-    unreachable_pub,
-    clippy::all,
-    clippy::unwrap_used
-)]
+#[allow(missing_debug_implementations, unreachable_pub, clippy::all, clippy::unwrap_used)]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/sealane.v1.rs"));
     include!(concat!(env!("OUT_DIR"), "/debug.rs"));

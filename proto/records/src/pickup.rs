@@ -16,8 +16,7 @@ impl v1::MessageRecord {
     /// Whether this is the mail that carries a code. No backup has its content, because the code would
     /// let the backup's holder answer an offer or open a message.
     pub fn has_pickup_code(&self) -> bool {
-        let is_code =
-            |e: &v1::EntryRecord| e.peer.is_empty() && e.rule.starts_with(PICKUP_CODE_RULE);
+        let is_code = |e: &v1::EntryRecord| e.peer.is_empty() && e.rule.starts_with(PICKUP_CODE_RULE);
         self.entry.as_ref().is_some_and(is_code)
     }
 }

@@ -40,9 +40,7 @@ impl v1::DeliveryPlan {
 
     /// Returns the refusal that the recipient with this number is to be told by a bounce.
     pub fn refusal(&self, recipient: u32) -> Option<&v1::LateRefusal> {
-        let position = self
-            .refused
-            .binary_search_by_key(&recipient, |r| r.recipient);
+        let position = self.refused.binary_search_by_key(&recipient, |r| r.recipient);
         self.refused.get(position.ok()?)
     }
 
@@ -117,9 +115,7 @@ impl v1::DeliveryPlan {
 impl v1::Envelope {
     /// Like [`v1::DeliveryPlan::pickup_lifetime_ms`], also for a message without a plan.
     pub fn pickup_lifetime_ms(&self, usual_ms: u64) -> u64 {
-        self.plan
-            .as_ref()
-            .map_or(usual_ms, |plan| plan.pickup_lifetime_ms(usual_ms))
+        self.plan.as_ref().map_or(usual_ms, |plan| plan.pickup_lifetime_ms(usual_ms))
     }
 
     /// Whether a recipient that fails is held for an operator, because nobody would get a bounce. That is so for a
@@ -132,8 +128,7 @@ impl v1::Envelope {
 impl v1::OwedProtection {
     /// Returns a text for operators, such as "encryption required (Protection/a.example)".
     pub fn text(&self) -> String {
-        let encryption =
-            (!self.encryption.is_empty()).then(|| format!("encryption {}", self.encryption));
+        let encryption = (!self.encryption.is_empty()).then(|| format!("encryption {}", self.encryption));
         let signature = self.signature.then(|| "signature required".to_owned());
         let both: Vec<_> = encryption.into_iter().chain(signature).collect();
         format!("{} (Protection/{})", both.join(", "), self.domain)

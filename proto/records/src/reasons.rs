@@ -25,12 +25,8 @@ impl v1::QueuedRecipient {
     pub fn known_hold_cause(&self) -> HoldCause {
         match self.hold_cause() {
             HoldCause::Unspecified if self.reason.starts_with(COPY_HOLD) => HoldCause::Copy,
-            HoldCause::Unspecified if self.reason.starts_with(QUARANTINE_HOLD) => {
-                HoldCause::Quarantine
-            }
-            HoldCause::Unspecified if self.reason.contains(RELAY_DEATH_HOLD) => {
-                HoldCause::RelayDeaths
-            }
+            HoldCause::Unspecified if self.reason.starts_with(QUARANTINE_HOLD) => HoldCause::Quarantine,
+            HoldCause::Unspecified if self.reason.contains(RELAY_DEATH_HOLD) => HoldCause::RelayDeaths,
             HoldCause::Unspecified => HoldCause::None,
             cause => cause,
         }
@@ -54,9 +50,7 @@ fn after_next_try(kind: Reason, text: &str, offset: u32) -> Option<&str> {
     if offset > 0 {
         return text.get(offset as usize..);
     }
-    let rest = text
-        .strip_prefix("next try ")
-        .filter(|_| kind == Reason::Deferred)?;
+    let rest = text.strip_prefix("next try ").filter(|_| kind == Reason::Deferred)?;
     Some(rest.split_once(": ").map_or("", |(_, failure)| failure))
 }
 
@@ -67,22 +61,13 @@ mod tests {
     #[test]
     fn a_field_overrules_the_text_that_an_older_node_sends_alone() {
         let held = |reason: &str, cause: HoldCause| {
-            let recipient = v1::QueuedRecipient {
-                reason: reason.to_owned(),
-                hold_cause: cause.into(),
-                ..Default::default()
-            };
+            let recipient =
+                v1::QueuedRecipient { reason: reason.to_owned(), hold_cause: cause.into(), ..Default::default() };
             recipient.known_hold_cause()
         };
         for (text, cause) in [
-            (
-                "held because 2 relay nodes died while delivering it",
-                HoldCause::RelayDeaths,
-            ),
-            (
-                "held because this copy cannot be delivered: 550",
-                HoldCause::Copy,
-            ),
+            ("held because 2 relay nodes died while delivering it", HoldCause::RelayDeaths),
+            ("held because this copy cannot be delivered: 550", HoldCause::Copy),
             ("held after decryption: a virus", HoldCause::Quarantine),
             ("held by an operator", HoldCause::None),
         ] {
@@ -91,19 +76,9 @@ mod tests {
         }
 
         for (kind, text, offset, expected) in [
-            (
-                Reason::Deferred,
-                "again at 9: 450 later",
-                12,
-                Some("450 later"),
-            ),
+            (Reason::Deferred, "again at 9: 450 later", 12, Some("450 later")),
             (Reason::Deferred, "short", 12, None),
-            (
-                Reason::Deferred,
-                "next try 11:19:29 UTC: 450 later",
-                0,
-                Some("450 later"),
-            ),
+            (Reason::Deferred, "next try 11:19:29 UTC: 450 later", 0, Some("450 later")),
             (Reason::Deferred, "next try 11:19:29 UTC", 0, Some("")),
             (Reason::Deferred, "released at 11:19:29 UTC", 0, None),
             (Reason::Held, "next try tomorrow: ask Ann", 0, None),

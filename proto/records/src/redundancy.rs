@@ -48,9 +48,7 @@ impl GroupStatus {
     /// Returns the voters of which a new leader does not know yet whether they are in sync.
     pub fn pending_voters(&self) -> impl Iterator<Item = u64> {
         let pending = self.replicas.iter().filter(|r| r.state() == State::Pending);
-        pending
-            .map(|r| r.node_id)
-            .filter(|node| self.voters.contains(node))
+        pending.map(|r| r.node_id).filter(|node| self.voters.contains(node))
     }
 
     /// Returns the group's redundancy. Learners do not add to it.
@@ -68,9 +66,7 @@ impl GroupStatus {
 
     /// Whether stopping `node` is known to cost the group its majority in sync.
     pub fn depends_on(&self, node: u64) -> bool {
-        self.redundancy() == Redundancy::Tolerates(0)
-            && self.voters.contains(&node)
-            && self.out_of_sync(node).is_none()
+        self.redundancy() == Redundancy::Tolerates(0) && self.voters.contains(&node) && self.out_of_sync(node).is_none()
     }
 }
 
@@ -80,11 +76,7 @@ mod tests {
 
     /// Builds a leader's status. Nodes are numbered from 1, and those after `voters` are learners.
     fn group(voters: u64, states: &[State]) -> GroupStatus {
-        let replica = |(state, node_id): (&State, u64)| ReplicaStatus {
-            node_id,
-            state: (*state).into(),
-            lag: None,
-        };
+        let replica = |(state, node_id): (&State, u64)| ReplicaStatus { node_id, state: (*state).into(), lag: None };
         GroupStatus {
             leader: 1,
             quorum: true,
@@ -119,11 +111,7 @@ mod tests {
 
     #[test]
     fn only_a_leader_with_a_quorum_vouches_for_redundancy() {
-        let without_quorum = |leader, states| GroupStatus {
-            leader,
-            quorum: false,
-            ..group(3, states)
-        };
+        let without_quorum = |leader, states| GroupStatus { leader, quorum: false, ..group(3, states) };
         for (who, status, redundancy) in [
             ("an older leader", group(3, &[]), Unknown),
             ("a follower", without_quorum(1, &[]), Unknown),

@@ -51,16 +51,13 @@ pub fn compact(rows: Vec<v1::DmarcRow>, max_bytes: usize) -> Vec<v1::DmarcRow> {
     let passing = rows.iter().filter(|row| row.passes());
     let genuine: BTreeSet<String> = passing.map(|row| row.source_ip.clone()).collect();
     rows.sort_by_key(|row| row.passes() || !genuine.contains(&row.source_ip));
-    let fitted =
-        rows.into_iter().map(
-            |row| match room.checked_sub(row.encoded_len() + ROW_OVERHEAD) {
-                Some(left) => {
-                    room = left;
-                    row
-                }
-                None => row.without_source(),
-            },
-        );
+    let fitted = rows.into_iter().map(|row| match room.checked_sub(row.encoded_len() + ROW_OVERHEAD) {
+        Some(left) => {
+            room = left;
+            row
+        }
+        None => row.without_source(),
+    });
     join(fitted)
 }
 
@@ -113,8 +110,7 @@ impl v1::ReceivedDmarcReport {
     /// Whether this is `other` sent again. Some reporters use one id on several days, or for
     /// several domains.
     pub fn repeats(&self, other: &Self) -> bool {
-        (&self.report_id, &self.organization, &self.domain)
-            == (&other.report_id, &other.organization, &other.domain)
+        (&self.report_id, &self.organization, &self.domain) == (&other.report_id, &other.organization, &other.domain)
             && self.day() == other.day()
     }
 }
@@ -124,10 +120,7 @@ impl v1::ReceivedDmarcDay {
     pub fn add_unread(&mut self, cause: Cause, count: u64) {
         match self.unread.iter_mut().find(|known| known.cause() == cause) {
             Some(known) => known.count = known.count.saturating_add(count),
-            None => self.unread.push(v1::UnreadReports {
-                cause: cause.into(),
-                count,
-            }),
+            None => self.unread.push(v1::UnreadReports { cause: cause.into(), count }),
         }
     }
 }
@@ -164,18 +157,11 @@ mod tests {
         };
         let rows = compact((1..=1000).chain([1000]).map(row).collect(), 300);
         let (named, rest): (Vec<_>, Vec<_>) = rows.iter().partition(|r| !r.source_ip.is_empty());
-        assert_eq!(
-            (&*named[0].source_ip, named[0].messages),
-            ("2001:db8::3e8", 2000)
-        );
+        assert_eq!((&*named[0].source_ip, named[0].messages), ("2001:db8::3e8", 2000));
         assert!(named.len() < 20 && rest.len() == 2, "{rows:?}");
         let passing: Vec<_> = rows.iter().filter(|r| r.passes()).cloned().collect();
         assert_eq!((messages(&rows), messages(&passing)), (501_500, 251_500));
-        let failure = v1::DmarcRow {
-            messages: 1,
-            is_spf_aligned: false,
-            ..row(2)
-        };
+        let failure = v1::DmarcRow { messages: 1, is_spf_aligned: false, ..row(2) };
         let flooded = (1..=1000).map(row).chain([failure.clone()]);
         assert!(compact(flooded.collect(), 300).contains(&failure));
     }

@@ -53,11 +53,7 @@ mod tests {
             ("another role", "viewer/ann", "other", 500, false),
             ("another name", "admin/anna", "other", 500, false),
         ] {
-            let certificate = v1::CertificateFacts {
-                identity: identity.into(),
-                key: key.into(),
-                not_before_ms,
-            };
+            let certificate = v1::CertificateFacts { identity: identity.into(), key: key.into(), not_before_ms };
             assert_eq!(list.refuses(&certificate), is_refused, "{case}");
         }
     }

@@ -3,15 +3,8 @@ use crate::v1::{self, MailState};
 
 impl MailState {
     /// All states, with those that need attention first.
-    pub const ALL: [Self; 7] = [
-        Self::Held,
-        Self::Deferred,
-        Self::Queued,
-        Self::Bounced,
-        Self::Deleted,
-        Self::Delivered,
-        Self::Refused,
-    ];
+    pub const ALL: [Self; 7] =
+        [Self::Held, Self::Deferred, Self::Queued, Self::Bounced, Self::Deleted, Self::Delivered, Self::Refused];
     /// The states of mail that is in the queue.
     pub const WAITING: [Self; 3] = [Self::Held, Self::Deferred, Self::Queued];
 

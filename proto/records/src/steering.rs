@@ -5,9 +5,7 @@ use bytes::Bytes;
 impl v1::RecipientRecord {
     /// Returns the action that waits for an attempt to end, or `Unspecified`.
     pub fn pending_action(&self) -> Action {
-        self.pending
-            .as_ref()
-            .map_or(Action::Unspecified, |pending| pending.action())
+        self.pending.as_ref().map_or(Action::Unspecified, |pending| pending.action())
     }
 
     /// Whether an operator has deleted or returned it, so that no further attempt may begin.
@@ -19,15 +17,11 @@ impl v1::RecipientRecord {
 impl v1::MessageRecord {
     /// Whether an operator may extend the lifetime of this recipient. That of a letter is its deadline.
     pub fn is_extensible(&self, recipient: &v1::RecipientRecord) -> bool {
-        let is_letter =
-            |e: &v1::Envelope| e.letter.is_some() || e.certified() == v1::CertifiedMail::Request;
+        let is_letter = |e: &v1::Envelope| e.letter.is_some() || e.certified() == v1::CertifiedMail::Request;
         !self.returned
             && !recipient.is_ending()
             && !self.envelope.as_ref().is_some_and(is_letter)
-            && !recipient
-                .last_reply
-                .as_ref()
-                .is_some_and(v1::Reply::is_pickup)
+            && !recipient.last_reply.as_ref().is_some_and(v1::Reply::is_pickup)
     }
 
     /// Returns when a recipient expires whose lifetime ends at `end_ms`, given what operators have decided.
@@ -40,19 +34,14 @@ impl v1::MessageRecord {
             return end_ms;
         }
         let deadline = self.envelope.as_ref().and_then(v1::Envelope::bounce_at_ms);
-        end_ms.max(
-            recipient
-                .extended_until_ms
-                .min(deadline.unwrap_or(u64::MAX)),
-        )
+        end_ms.max(recipient.extended_until_ms.min(deadline.unwrap_or(u64::MAX)))
     }
 
     /// Marks the recipients that a recovery is about to hold, which are those that nothing else holds.
     pub fn mark_held_by_recovery(&self, recipients: &mut [v1::RecipientRecord]) {
         for r in recipients {
-            r.is_held_by_recovery = self.hold.is_empty()
-                && r.pending.is_none()
-                && matches!(r.state(), State::Waiting | State::Leased);
+            r.is_held_by_recovery =
+                self.hold.is_empty() && r.pending.is_none() && matches!(r.state(), State::Waiting | State::Leased);
         }
     }
 }
@@ -60,10 +49,7 @@ impl v1::MessageRecord {
 impl v1::SteerOp {
     /// Returns an element of `spared` with the unsettled recipients for whose number and record
     /// `is_spared` is true. It is empty if there are none.
-    pub fn spare(
-        recipients: &[v1::RecipientRecord],
-        is_spared: impl Fn(u32, &v1::RecipientRecord) -> bool,
-    ) -> Bytes {
+    pub fn spare(recipients: &[v1::RecipientRecord], is_spared: impl Fn(u32, &v1::RecipientRecord) -> bool) -> Bytes {
         let mut bits = Vec::new();
         for (index, (number, r)) in (0u32..).zip(recipients).enumerate() {
             let is_open = matches!(r.state(), State::Waiting | State::Leased | State::Held);

@@ -10,10 +10,7 @@ impl v1::TrafficBucket {
 
     /// Returns a bucket without counts for the interval that begins at `start_ms`.
     pub fn empty(start_ms: u64) -> Self {
-        Self {
-            start_ms,
-            ..Self::default()
-        }
+        Self { start_ms, ..Self::default() }
     }
 
     /// Adds the counts of `other`, whatever its interval.

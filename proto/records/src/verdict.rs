@@ -1,8 +1,7 @@
 //! The facts and the verdict of the classifier of replies, as they are stored in a reply.
 use crate::v1::{self, event::Kind, reply};
 use sealane_types::classifier::{
-    Bounce, Cause, Facts, Origin, Scope, Stage, Verdict, look_alike_in_replies,
-    names_another_address,
+    Bounce, Cause, Facts, Origin, Scope, Stage, Verdict, look_alike_in_replies, names_another_address,
 };
 
 impl v1::Reply {
@@ -10,10 +9,7 @@ impl v1::Reply {
     /// kept the message, so that the verdict reveals nothing of decrypted content.
     pub fn facts(&self) -> Facts<'_> {
         if self.is_secret {
-            return Facts {
-                origin: Origin::Relay,
-                ..Facts::default()
-            };
+            return Facts { origin: Origin::Relay, ..Facts::default() };
         }
         Facts {
             origin: match self.effective_origin() {
@@ -92,10 +88,7 @@ impl v1::Event {
         };
         let looks_alike = |other: &String| look_alike_in_replies(other, recipient);
         let is_ambiguous = || reply.text.contains('@') && self.recipients.iter().any(looks_alike);
-        if bounce == Bounce::Transient
-            || names_another_address(&reply.text, recipient)
-            || is_ambiguous()
-        {
+        if bounce == Bounce::Transient || names_another_address(&reply.text, recipient) || is_ambiguous() {
             return Bounce::Transient;
         }
         bounce

@@ -108,10 +108,7 @@ impl Schema {
     }
 
     fn newest_within(&self, message: &[u8], depth: u32) -> NewestField {
-        let mut newest = NewestField {
-            version: 1,
-            name: "",
-        };
+        let mut newest = NewestField { version: 1, name: "" };
         for field in fields(message) {
             let Some(rule) = self.rule(&field) else {
                 continue;
@@ -132,12 +129,7 @@ impl Schema {
         newest
     }
 
-    fn reduce_within(
-        &self,
-        message: &[u8],
-        version: u32,
-        depth: u32,
-    ) -> Result<Vec<u8>, NeedsUpgrade> {
+    fn reduce_within(&self, message: &[u8], version: u32, depth: u32) -> Result<Vec<u8>, NeedsUpgrade> {
         let mut out = Vec::with_capacity(message.len());
         for field in fields(message) {
             match self.rule(&field) {
@@ -146,9 +138,7 @@ impl Schema {
                         return Err(NeedsUpgrade);
                     }
                 }
-                Some(Rule {
-                    inner: Some(inner), ..
-                }) if depth > 0 => {
+                Some(Rule { inner: Some(inner), .. }) if depth > 0 => {
                     let mut reduced = inner.reduce_within(field.content, version, depth - 1)?;
                     encode_key(field.number, WireType::LengthDelimited, &mut out);
                     encode_varint(reduced.len() as u64, &mut out);
@@ -207,11 +197,7 @@ fn next<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
         WireType::StartGroup | WireType::EndGroup => return None,
     };
     *rest = rest.get(length..)?;
-    Some(Field {
-        number,
-        bytes: start.get(..start.len() - rest.len())?,
-        content,
-    })
+    Some(Field { number, bytes: start.get(..start.len() - rest.len())?, content })
 }
 
 /// Iterates over the fields of an encoded message. It stops at malformed input, which is refused

@@ -20,10 +20,7 @@ impl v1::Envelope {
     pub fn is_sent_within(&self, scope: &AccessScope, entry: Option<&v1::EntryRecord>) -> bool {
         let submitter = entry.map_or("", |entry| entry.submitter.as_str());
         scope.covers_origin(submitter, self.given_sender(entry))
-            || self
-                .letter
-                .as_ref()
-                .is_some_and(|letter| letter.is_sent_within(scope))
+            || self.letter.as_ref().is_some_and(|letter| letter.is_sent_within(scope))
     }
 
     /// Returns the numbers of the recipients that are visible in `scope`, in ascending order. If
@@ -31,11 +28,7 @@ impl v1::Envelope {
     ///
     /// No limited scope includes a copy that a Flow rule added. Otherwise a sender would learn of
     /// it, and the team in whose domain an archive lies would see everybody's mail.
-    pub fn visible_recipients(
-        &self,
-        scope: &AccessScope,
-        entry: Option<&v1::EntryRecord>,
-    ) -> Vec<u32> {
+    pub fn visible_recipients(&self, scope: &AccessScope, entry: Option<&v1::EntryRecord>) -> Vec<u32> {
         let is_sent_within = self.is_sent_within(scope, entry);
         let copies = self.flow.as_ref().filter(|_| scope.is_limited());
         let numbered = (0..).zip(&self.recipients);

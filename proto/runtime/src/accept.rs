@@ -28,10 +28,7 @@ pub async fn run<S, A, F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(max_connections));
-    while let Some(Ok(permit)) = stop
-        .run_until_cancelled(permits.clone().acquire_owned())
-        .await
-    {
+    while let Some(Ok(permit)) = stop.run_until_cancelled(permits.clone().acquire_owned()).await {
         match stop.run_until_cancelled(accept()).await {
             Some(Ok((socket, peer))) => {
                 let connection = Box::pin(serve(socket, peer));
@@ -79,19 +76,12 @@ pub struct Slot {
 impl PerAddress {
     /// Creates the table. `limit` must be at least 1.
     pub fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            limits_loopback: true,
-            open: Arc::default(),
-        }
+        Self { limit, limits_loopback: true, open: Arc::default() }
     }
 
     /// Like [`Self::new`], without a limit for loopback addresses.
     pub fn except_loopback(limit: usize) -> Self {
-        Self {
-            limits_loopback: false,
-            ..Self::new(limit)
-        }
+        Self { limits_loopback: false, ..Self::new(limit) }
     }
 
     /// Takes a connection slot for `address`, or returns `None` if it is at its limit.
@@ -103,10 +93,7 @@ impl PerAddress {
             return None;
         }
         *count += 1;
-        Some(Slot {
-            open: self.open.clone(),
-            address,
-        })
+        Some(Slot { open: self.open.clone(), address })
     }
 }
 
@@ -130,19 +117,14 @@ mod tests {
     #[test]
     fn slots_are_limited_per_address_and_freed_on_drop() {
         let slots = PerAddress::except_loopback(2);
-        let (a, b) = (
-            "192.0.2.1".parse().unwrap(),
-            "::ffff:192.0.2.1".parse().unwrap(),
-        );
+        let (a, b) = ("192.0.2.1".parse().unwrap(), "::ffff:192.0.2.1".parse().unwrap());
         let first = slots.take(a).unwrap();
         let _second = slots.take(b).unwrap();
         assert!(slots.take(a).is_none());
         assert!(slots.take("192.0.2.2".parse().unwrap()).is_some());
         drop(first);
         assert!(slots.take(b).is_some());
-        let many: Vec<_> = (0..5)
-            .map(|_| slots.take("127.0.0.1".parse().unwrap()))
-            .collect();
+        let many: Vec<_> = (0..5).map(|_| slots.take("127.0.0.1".parse().unwrap())).collect();
         assert!(many.iter().all(Option::is_some));
         drop(many);
         assert_eq!(slots.open.lock().unwrap().len(), 1);

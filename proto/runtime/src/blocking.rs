@@ -17,20 +17,12 @@ fn is_multi_threaded() -> bool {
 
 /// Runs short blocking work on this thread, after handing the worker's other tasks to another.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
-    if is_multi_threaded() {
-        block_in_place(work)
-    } else {
-        work()
-    }
+    if is_multi_threaded() { block_in_place(work) } else { work() }
 }
 
 /// Runs linear work on `bytes` of content [`in_place`], unless they are few.
 pub fn if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    if bytes > MAX_INLINE_BYTES {
-        in_place(work)
-    } else {
-        work()
-    }
+    if bytes > MAX_INLINE_BYTES { in_place(work) } else { work() }
 }
 
 /// Polls a future [`in_place`]. This is for one that computes between its waits.
@@ -43,9 +35,7 @@ pub async fn poll_in_place<F: Future + Unpin>(mut work: F) -> F::Output {
 
 /// Runs long work on the blocking thread pool. If the caller is in a panic containment scope, so is
 /// the work, and its panic resumes in the caller.
-pub async fn run<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, JoinError> {
+pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     if !is_multi_threaded() {
         Ok(work())
     } else if panics::is_contained() {

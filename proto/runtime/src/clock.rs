@@ -103,10 +103,7 @@ impl Clock {
     /// Reads both clocks. The wall clock is corrected towards the cluster's median, and does not
     /// follow an unconfirmed jump.
     pub fn now(&self) -> Now {
-        self.with_guard(|guard, reading| Now {
-            wall_ms: guard.observe(reading),
-            ..reading
-        })
+        self.with_guard(|guard, reading| Now { wall_ms: guard.observe(reading), ..reading })
     }
 
     /// The wall clock's part of [`Self::now`].
@@ -193,12 +190,7 @@ impl Clock {
         let steady_ms = self.steady_ms();
         let own = ahead(world::now_ms(), steady_ms);
         let corrected = self.lock().corrected(own, self.oldest(steady_ms));
-        Now {
-            wall_ms: u64::try_from(corrected)
-                .unwrap_or(0)
-                .saturating_add(steady_ms),
-            steady_ms,
-        }
+        Now { wall_ms: u64::try_from(corrected).unwrap_or(0).saturating_add(steady_ms), steady_ms }
     }
 
     /// Calls `step` with the guard and a reading. An unguarded clock uses a new guard each time,
@@ -237,8 +229,7 @@ struct Offsets(BTreeMap<u64, (i64, u64)>);
 impl Offsets {
     fn since(&self, oldest: u64) -> impl Iterator<Item = i64> {
         let all = self.0.values();
-        all.filter(move |(_, at)| *at >= oldest)
-            .map(|(ahead, _)| *ahead)
+        all.filter(move |(_, at)| *at >= oldest).map(|(ahead, _)| *ahead)
     }
 
     fn corrected(&self, own: i64, oldest: u64) -> i64 {
@@ -250,10 +241,7 @@ impl Offsets {
         all.sort_unstable();
         let middle = (all.len() - 1) / 2;
         let median = all.get(middle).copied().unwrap_or(own);
-        own.clamp(
-            median.saturating_sub(TOLERANCE_MS),
-            median.saturating_add(TOLERANCE_MS),
-        )
+        own.clamp(median.saturating_sub(TOLERANCE_MS), median.saturating_add(TOLERANCE_MS))
     }
 }
 
@@ -274,11 +262,7 @@ mod tests {
         for wrong in [HOUR, -HOUR, YEARS, -YEARS] {
             let at = |own: i64, others: &[i64]| offsets(others).corrected(own, 0);
             assert!(at(wrong, &[0, 7]).abs() <= TOLERANCE_MS + 7, "{wrong}");
-            assert_eq!(
-                at(0, &[wrong, 7]),
-                0,
-                "a right clock is not bent by {wrong}"
-            );
+            assert_eq!(at(0, &[wrong, 7]), 0, "a right clock is not bent by {wrong}");
         }
     }
 
@@ -302,10 +286,7 @@ mod tests {
 
     #[test]
     fn a_time_that_is_over_is_now_and_a_far_one_does_not_overflow() {
-        let now = Now {
-            wall_ms: 1_000,
-            steady_ms: 5,
-        };
+        let now = Now { wall_ms: 1_000, steady_ms: 5 };
         assert_eq!(now.steady_at(400), 5);
         assert_eq!(now.steady_at(1_100), 105);
         assert_eq!(now.steady_at(u64::MAX), u64::MAX - 1_000 + 5);

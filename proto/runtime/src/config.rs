@@ -10,8 +10,7 @@ pub fn load<T: Config>(
 ) -> Result<T, ConfigError> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|e| ConfigError::unreadable(&file, None, e))?;
-    let text =
-        sealane_yaml::text(&bytes).map_err(|e| ConfigError::unreadable(&file, e.line, &e))?;
+    let text = sealane_yaml::text(&bytes).map_err(|e| ConfigError::unreadable(&file, e.line, &e))?;
     parse(&text, &file, adjust, check_files)
 }
 
@@ -30,11 +29,7 @@ mod tests {
     }
     impl Config for Example {
         fn validate(&self) -> Result<(), ConfigError> {
-            if self.lease.0.is_zero() {
-                Err(ConfigError::field("lease", "must not be 0"))
-            } else {
-                Ok(())
-            }
+            if self.lease.0.is_zero() { Err(ConfigError::field("lease", "must not be 0")) } else { Ok(()) }
         }
     }
 
@@ -52,10 +47,7 @@ mod tests {
         assert_eq!(with(5).unwrap().lease.0.as_secs(), 5);
         assert!(with(0).is_err());
         let refused = |_: &mut Example| Err(ConfigError::field("--lease", "too long"));
-        let e = parse("bodyBudget: 1MiB\nlease: 3s\n", "f.yaml", refused, |_| {
-            Ok(())
-        })
-        .unwrap_err();
+        let e = parse("bodyBudget: 1MiB\nlease: 3s\n", "f.yaml", refused, |_| Ok(())).unwrap_err();
         assert_eq!(e.to_string(), "configuration error: --lease: too long");
     }
 
@@ -74,55 +66,25 @@ mod tests {
         let e = read(text.replace("3s", "0s").as_bytes()).unwrap_err();
         assert!(e.to_string().contains("f.yaml line 4: lease: "), "{e}");
         let e = read(b"bodyBudget: 1MiB\n# M\xfcll\nlease: 3s\n").unwrap_err();
-        assert!(
-            e.to_string().contains("f.yaml line 2: has the byte 0xfc"),
-            "{e}"
-        );
+        assert!(e.to_string().contains("f.yaml line 2: has the byte 0xfc"), "{e}");
     }
 
     #[test]
     fn errors_name_field_and_line() {
-        let e = parse::<Example>(
-            "bodyBudget: 1MiB\nlease: 0s\n",
-            "f.yaml",
-            |_| Ok(()),
-            |_| Ok(()),
-        )
-        .unwrap_err()
-        .to_string();
-        assert_eq!(
-            e,
-            "configuration error in f.yaml line 2: lease: must not be 0"
-        );
-        let e = parse::<Example>(
-            "bodyBudget: 1MiB\nlese: 3s\n",
-            "f.yaml",
-            |_| Ok(()),
-            |_| Ok(()),
-        )
-        .unwrap_err()
-        .to_string();
+        let e = parse::<Example>("bodyBudget: 1MiB\nlease: 0s\n", "f.yaml", |_| Ok(()), |_| Ok(()))
+            .unwrap_err()
+            .to_string();
+        assert_eq!(e, "configuration error in f.yaml line 2: lease: must not be 0");
+        let e =
+            parse::<Example>("bodyBudget: 1MiB\nlese: 3s\n", "f.yaml", |_| Ok(()), |_| Ok(())).unwrap_err().to_string();
         assert!(e.contains("line 2") && e.contains("lese"), "{e}");
-        let e = parse::<Example>(
-            "bodyBudget: much\nlease: 3s\n",
-            "f.yaml",
-            |_| Ok(()),
-            |_| Ok(()),
-        )
-        .unwrap_err()
-        .to_string();
-        assert!(
-            e.contains("line 1: bodyBudget: ") && e.contains("much"),
-            "{e}"
-        );
-        let e = parse::<Example>(
-            "{ bodyBudget: 1MiB, lease: soon }\n",
-            "f.yaml",
-            |_| Ok(()),
-            |_| Ok(()),
-        )
-        .unwrap_err()
-        .to_string();
+        let e = parse::<Example>("bodyBudget: much\nlease: 3s\n", "f.yaml", |_| Ok(()), |_| Ok(()))
+            .unwrap_err()
+            .to_string();
+        assert!(e.contains("line 1: bodyBudget: ") && e.contains("much"), "{e}");
+        let e = parse::<Example>("{ bodyBudget: 1MiB, lease: soon }\n", "f.yaml", |_| Ok(()), |_| Ok(()))
+            .unwrap_err()
+            .to_string();
         assert!(e.contains("line 1: lease: ") && e.contains("soon"), "{e}");
     }
 }

@@ -178,11 +178,7 @@ struct AuthorizeLayer {
 impl<S> Layer<S> for AuthorizeLayer {
     type Service = Authorize<S>;
     fn layer(&self, inner: S) -> Authorize<S> {
-        Authorize {
-            inner,
-            table: self.table,
-            identity: self.identity.clone(),
-        }
+        Authorize { inner, table: self.table, identity: self.identity.clone() }
     }
 }
 
@@ -224,8 +220,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
         let why = format!("{INSTANCE_KEY}: only relays have instances");
         return Err(refused(Status::permission_denied(why)));
     }
-    let malformed =
-        |why: String| refused(Status::invalid_argument(format!("{INSTANCE_KEY}: {why}")));
+    let malformed = |why: String| refused(Status::invalid_argument(format!("{INSTANCE_KEY}: {why}")));
     if values.next().is_some() {
         return Err(malformed("said more than once".into()));
     }
@@ -236,11 +231,7 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
 /// Authorises a request whose extensions hold its [`Peer`], and adds the caller's [`WorkloadId`] to
 /// them. If another node has forwarded the request, its caller takes the place of that node. If a
 /// console names a person, that person takes the place of the console.
-pub fn authorize<B>(
-    table: AccessTable,
-    identity: &Identity,
-    request: &mut http::Request<B>,
-) -> Result<(), Status> {
+pub fn authorize<B>(table: AccessTable, identity: &Identity, request: &mut http::Request<B>) -> Result<(), Status> {
     if let Some(peer) = request.extensions().get::<Arc<Peer>>()
         && let Some(named) = peer.named_caller(request.headers(), identity.revocations())?
     {
@@ -301,14 +292,12 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
         let identity = identity.clone();
         async move {
             let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
-            let tcp = timeout(CONNECT_TIMEOUT, Socket::connect(&authority))
-                .await
-                .map_err(|_| {
-                    io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        format!("{authority}: no connection within {CONNECT_TIMEOUT:?}"),
-                    )
-                })??;
+            let tcp = timeout(CONNECT_TIMEOUT, Socket::connect(&authority)).await.map_err(|_| {
+                io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    format!("{authority}: no connection within {CONNECT_TIMEOUT:?}"),
+                )
+            })??;
             let name = ServerName::try_from(CONTROL_SERVER_NAME).expect("a constant DNS name");
             let connector = TlsConnector::from(identity.client_config());
             let connecting = connector.connect_with(name, ReadAhead::new(tcp), |tls| {
@@ -316,12 +305,7 @@ pub fn channel(address: &str, identity: &Identity) -> anyhow::Result<Channel> {
             });
             let tls = timeout(HANDSHAKE_TIMEOUT, connecting)
                 .await
-                .map_err(|_| {
-                    io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        format!("{authority}: TLS handshake too slow"),
-                    )
-                })?
+                .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("{authority}: TLS handshake too slow")))?
                 .map_err(|e| failure::explained(&e))?;
             let refused = |why: &str| {
                 let why = format!("{authority} {why}");

@@ -51,15 +51,8 @@ pub async fn serve_with(
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .fallback(get(file))
-        .with_state(Probes {
-            registry,
-            ready,
-            why,
-        });
-    if let Err(e) = axum::serve(listener, app)
-        .with_graceful_shutdown(stop.cancelled_owned())
-        .await
-    {
+        .with_state(Probes { registry, ready, why });
+    if let Err(e) = axum::serve(listener, app).with_graceful_shutdown(stop.cancelled_owned()).await {
         tracing::error!(error = %e, "HTTP server ended");
     }
 }
@@ -75,17 +68,10 @@ async fn metrics(State(p): State<Probes>) -> (StatusCode, String) {
 
 async fn readyz(State(p): State<Probes>) -> (StatusCode, String) {
     let why = p.why.borrow();
-    let reason = if why.is_empty() {
-        String::new()
-    } else {
-        format!(": {}", *why)
-    };
+    let reason = if why.is_empty() { String::new() } else { format!(": {}", *why) };
     if *p.ready.borrow() {
         (StatusCode::OK, format!("ready{reason}\n"))
     } else {
-        (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("not ready{reason}\n"),
-        )
+        (StatusCode::SERVICE_UNAVAILABLE, format!("not ready{reason}\n"))
     }
 }

@@ -63,24 +63,16 @@ pub enum Route<'a> {
         allow_private: bool,
     },
     /// Like `Published`, but without TLS. This is only for CRLs, which are signed and public.
-    PublishedPlain {
-        addresses: &'a [IpAddr],
-        allow_private: bool,
-    },
+    PublishedPlain { addresses: &'a [IpAddr], allow_private: bool },
 }
 
 impl Route<'_> {
     /// Returns the published addresses that the guard lets through.
     fn permitted(self) -> impl Iterator<Item = IpAddr> {
         let (addresses, allow_private) = match self {
-            Self::Published {
-                addresses,
-                allow_private,
+            Self::Published { addresses, allow_private } | Self::PublishedPlain { addresses, allow_private } => {
+                (addresses, allow_private)
             }
-            | Self::PublishedPlain {
-                addresses,
-                allow_private,
-            } => (addresses, allow_private),
             Self::Configured | Self::ConfiguredPlain => (&[][..], false),
         };
         let addresses = addresses.iter().copied();
@@ -129,10 +121,7 @@ impl fmt::Debug for Client {
 impl Client {
     /// Returns a client with an empty pool.
     pub fn new(tls: Arc<ClientConfig>) -> Self {
-        Self {
-            tls: TlsConnector::from(tls),
-            pool: Arc::default(),
-        }
+        Self { tls: TlsConnector::from(tls), pool: Arc::default() }
     }
 
     /// Returns a client that trusts `roots`, and has no certificate of its own.

@@ -51,13 +51,7 @@ pub struct WorkloadId {
 
 impl fmt::Display for WorkloadId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "spiffe://{}/{}/{}",
-            self.cluster,
-            self.role.as_str(),
-            self.name
-        )
+        write!(f, "spiffe://{}/{}/{}", self.cluster, self.role.as_str(), self.name)
     }
 }
 
@@ -66,19 +60,14 @@ impl FromStr for WorkloadId {
     fn from_str(s: &str) -> Result<Self, String> {
         let rest = s.strip_prefix("spiffe://").ok_or("not a spiffe:// URI")?;
         let mut parts = rest.split('/');
-        let (Some(cluster), Some(role), Some(name), None) =
-            (parts.next(), parts.next(), parts.next(), parts.next())
+        let (Some(cluster), Some(role), Some(name), None) = (parts.next(), parts.next(), parts.next(), parts.next())
         else {
             return Err("not spiffe://<cluster>/<role>/<name>".into());
         };
         if cluster.is_empty() || name.is_empty() {
             return Err("empty cluster or name".into());
         }
-        Ok(Self {
-            cluster: cluster.to_owned(),
-            role: role.parse()?,
-            name: name.to_owned(),
-        })
+        Ok(Self { cluster: cluster.to_owned(), role: role.parse()?, name: name.to_owned() })
     }
 }
 
@@ -103,13 +92,10 @@ impl WorkloadId {
 
 /// Checks that the files of an identity are readable, and that the certificate matches the key.
 pub fn check_files(config: &IdentityConfig) -> Result<Identity, ConfigError> {
-    for (field, path) in [
-        ("identity.certificate", &config.certificate),
-        ("identity.key", &config.key),
-        ("identity.ca", &config.ca),
-    ] {
-        std::fs::File::open(path)
-            .map_err(|e| ConfigError::field(field, format!("{}: {e}", path.display())))?;
+    for (field, path) in
+        [("identity.certificate", &config.certificate), ("identity.key", &config.key), ("identity.ca", &config.ca)]
+    {
+        std::fs::File::open(path).map_err(|e| ConfigError::field(field, format!("{}: {e}", path.display())))?;
     }
     sealane_config::blame("identity.certificate", Identity::load(config))
 }
@@ -167,12 +153,8 @@ impl Material {
         }
         let roots = Arc::new(roots);
         let versions = [&rustls::version::TLS13];
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
-        let (end_entity, intermediates) = own
-            .cert
-            .split_first()
-            .context("certificate: the chain is empty")?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
+        let (end_entity, intermediates) = own.cert.split_first().context("certificate: the chain is empty")?;
         let ends = [pem::validity(end_entity)?.1, ca_ends];
         if let Some(old) = old {
             anyhow::ensure!(
@@ -198,15 +180,7 @@ impl Material {
         // Disable session resumption, so that every connection verifies the certificates again.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
-        Ok(Self {
-            workload,
-            scope,
-            certificate,
-            server: Arc::new(server),
-            client: Arc::new(client),
-            ends,
-            ca_digest,
-        })
+        Ok(Self { workload, scope, certificate, server: Arc::new(server), client: Arc::new(client), ends, ca_digest })
     }
 }
 
@@ -228,11 +202,7 @@ impl fmt::Debug for Identity {
 impl Identity {
     /// Reads and checks the files.
     pub fn load(config: &IdentityConfig) -> anyhow::Result<Self> {
-        let files = vec![
-            config.certificate.clone(),
-            config.key.clone(),
-            config.ca.clone(),
-        ];
+        let files = vec![config.certificate.clone(), config.key.clone(), config.ca.clone()];
         let figures = CertificateMetrics::default();
         Live::load(IDENTITY, files, figures, Material::judge).map(Self::new)
     }
@@ -246,19 +216,12 @@ impl Identity {
     }
 
     fn new(live: Arc<Live<Material>>) -> Self {
-        Self {
-            workload: live.current().workload.clone(),
-            live,
-            revocations: Arc::default(),
-        }
+        Self { workload: live.current().workload.clone(), live, revocations: Arc::default() }
     }
 
     /// Makes this identity enforce a list that outlives it.
     pub fn with_revocations(self, revocations: Arc<Revocations>) -> Self {
-        Self {
-            revocations,
-            ..self
-        }
+        Self { revocations, ..self }
     }
 
     /// Returns the SHA-256 digest of the first CA certificate, which tells clusters apart.
@@ -317,17 +280,10 @@ impl Identity {
 
 /// Returns the workload named in the URI SAN of a chain's end-entity certificate, its limits, and
 /// the facts that decide whether that certificate is revoked.
-pub fn peer_certificate(
-    chain: &[CertificateDer<'_>],
-) -> anyhow::Result<(WorkloadId, AccessScope, CertificateFacts)> {
-    let leaf = chain
-        .first()
-        .ok_or_else(|| anyhow::anyhow!("no certificate"))?;
-    let (_, cert) =
-        X509Certificate::from_der(leaf).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
-    let san = cert
-        .subject_alternative_name()?
-        .ok_or_else(|| anyhow::anyhow!("certificate without names"))?;
+pub fn peer_certificate(chain: &[CertificateDer<'_>]) -> anyhow::Result<(WorkloadId, AccessScope, CertificateFacts)> {
+    let leaf = chain.first().ok_or_else(|| anyhow::anyhow!("no certificate"))?;
+    let (_, cert) = X509Certificate::from_der(leaf).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
+    let san = cert.subject_alternative_name()?.ok_or_else(|| anyhow::anyhow!("certificate without names"))?;
     let (workload, scope) = san
         .value
         .general_names

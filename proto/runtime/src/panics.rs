@@ -44,12 +44,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    const ALL: [Self; 4] = [
-        Self::Connection,
-        Self::Transaction,
-        Self::Delivery,
-        Self::Report,
-    ];
+    const ALL: [Self; 4] = [Self::Connection, Self::Transaction, Self::Delivery, Self::Report];
 
     fn as_str(self) -> &'static str {
         match self {
@@ -108,12 +103,10 @@ pub fn contain_sync<T>(scope: Scope, work: impl FnOnce() -> T) -> Result<T, Pani
 /// # Cancel safety
 /// Cancel safe if `work` is.
 pub async fn contain<F: Future + Unpin>(scope: Scope, mut work: F) -> Result<F::Output, Panicked> {
-    poll_fn(
-        |cx| match contain_sync(scope, || Pin::new(&mut work).poll(cx)) {
-            Ok(poll) => poll.map(Ok),
-            Err(panicked) => Poll::Ready(Err(panicked)),
-        },
-    )
+    poll_fn(|cx| match contain_sync(scope, || Pin::new(&mut work).poll(cx)) {
+        Ok(poll) => poll.map(Ok),
+        Err(panicked) => Poll::Ready(Err(panicked)),
+    })
     .await
 }
 

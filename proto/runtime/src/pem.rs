@@ -42,28 +42,14 @@ impl PemFile {
         let name = || path.display().to_string();
         let file = File::open(path).with_context(name)?;
         let mut bytes = Vec::new();
-        file.take(MAX_FILE_BYTES + 1)
-            .read_to_end(&mut bytes)
-            .with_context(name)?;
-        anyhow::ensure!(
-            bytes.len() as u64 <= MAX_FILE_BYTES,
-            "{}: above 1 MiB",
-            name()
-        );
-        Ok(Self {
-            path: path.to_owned(),
-            bytes,
-            fault: None,
-        })
+        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).with_context(name)?;
+        anyhow::ensure!(bytes.len() as u64 <= MAX_FILE_BYTES, "{}: above 1 MiB", name());
+        Ok(Self { path: path.to_owned(), bytes, fault: None })
     }
 
     /// Wraps a text that is in no file. Errors call it `name`.
     pub(crate) fn in_memory(name: &str, text: &str) -> Self {
-        Self {
-            path: name.into(),
-            bytes: text.into(),
-            fault: None,
-        }
+        Self { path: name.into(), bytes: text.into(), fault: None }
     }
 
     /// Like [`Self::read`], but defers a read error until the content is requested, so that other
@@ -119,11 +105,7 @@ impl PemFile {
 
 /// Returns a certificate's notBefore and notAfter times, in seconds since 1970.
 pub fn validity(certificate: &CertificateDer<'_>) -> anyhow::Result<(i64, i64)> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
     let validity = parsed.validity();
-    Ok((
-        validity.not_before.timestamp(),
-        validity.not_after.timestamp(),
-    ))
+    Ok((validity.not_before.timestamp(), validity.not_after.timestamp()))
 }

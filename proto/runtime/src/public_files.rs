@@ -34,10 +34,7 @@ pub struct PublicFile {
 pub type PublicFiles = Arc<dyn Fn(&str) -> Option<PublicFile> + Send + Sync>;
 
 /// Loads the certificate and key. The caller must run [`Live::keep`] to pick up renewals.
-pub fn load(
-    files: &PublicCertificate,
-    metrics: CertificateMetrics,
-) -> anyhow::Result<Arc<Live<ServerCertificate>>> {
+pub fn load(files: &PublicCertificate, metrics: CertificateMetrics) -> anyhow::Result<Arc<Live<ServerCertificate>>> {
     ServerCertificate::load("files", files, metrics)
 }
 
@@ -87,13 +84,8 @@ mod tests {
 
     #[test]
     fn files_are_read_and_nothing_else_is_possible() {
-        let files: PublicFiles = Arc::new(|path| {
-            (path == "/a").then(|| PublicFile {
-                bytes: b"x".to_vec(),
-                kind: "text/plain",
-                fresh: 5,
-            })
-        });
+        let files: PublicFiles =
+            Arc::new(|path| (path == "/a").then(|| PublicFile { bytes: b"x".to_vec(), kind: "text/plain", fresh: 5 }));
         let ask = |method: Method, path: &str| {
             let request = Request::builder().method(method).uri(path);
             respond(&request.body(()).unwrap(), &files)

@@ -45,25 +45,18 @@ impl CertificateMetrics {
     /// Returns the expiry time of the named certificate in seconds since 1970, or 0 if there is
     /// none.
     pub fn not_after(&self, certificate: &'static str) -> i64 {
-        self.not_after
-            .get_or_create(&CertificateLabel { certificate })
-            .get()
+        self.not_after.get_or_create(&CertificateLabel { certificate }).get()
     }
 
     /// Returns the numbers of successful and failed reloads of the named certificate.
     pub fn reload_counts(&self, certificate: &'static str) -> (u64, u64) {
         let label = CertificateLabel { certificate };
-        (
-            self.reloads.get_or_create(&label).get(),
-            self.failures.get_or_create(&label).get(),
-        )
+        (self.reloads.get_or_create(&label).get(), self.failures.get_or_create(&label).get())
     }
 
     fn show(&self, ends: Vec<(&'static str, i64)>) {
         for (certificate, end) in ends {
-            self.not_after
-                .get_or_create(&CertificateLabel { certificate })
-                .set(end);
+            self.not_after.get_or_create(&CertificateLabel { certificate }).set(end);
         }
     }
 }
@@ -137,10 +130,7 @@ impl<T: Certified> Live<T> {
             files,
             validate: Box::new(validate),
             current: RwLock::new(Arc::new(first)),
-            digests: Mutex::new(FileDigests {
-                digest,
-                refused: None,
-            }),
+            digests: Mutex::new(FileDigests { digest, refused: None }),
             figures,
         }))
     }
@@ -176,14 +166,9 @@ impl<T: Certified> Live<T> {
             "certificate files changed: every handshake from now on is with the new ones"
         );
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
-        *digests = FileDigests {
-            digest,
-            refused: None,
-        };
+        *digests = FileDigests { digest, refused: None };
         self.figures.show(ends);
-        let label = CertificateLabel {
-            certificate: self.name,
-        };
+        let label = CertificateLabel { certificate: self.name };
         self.figures.reloads.get_or_create(&label).inc();
         ReloadOutcome::Renewed
     }
@@ -195,9 +180,7 @@ impl<T: Certified> Live<T> {
     }
 
     fn refuse(&self, digests: &mut FileDigests, refused: [u8; 32], why: &str) -> ReloadOutcome {
-        let label = CertificateLabel {
-            certificate: self.name,
-        };
+        let label = CertificateLabel { certificate: self.name };
         self.figures.failures.get_or_create(&label).inc();
         if digests.refused.as_ref() != Some(&refused) {
             tracing::error!(
@@ -293,10 +276,7 @@ mod tests {
         swap("..3");
         assert_eq!(live.reload(), ReloadOutcome::Renewed);
         assert_eq!(live.reload(), ReloadOutcome::Same);
-        assert_eq!(
-            (live.current().0, live.figures().not_after("public")),
-            (8, 8)
-        );
+        assert_eq!((live.current().0, live.figures().not_after("public")), (8, 8));
         assert_eq!(live.figures().reload_counts("public"), (1, 0));
     }
 

@@ -81,17 +81,11 @@ impl Revocations {
     /// revocation. Revisions begin anew in a cluster that was restored from a backup.
     pub fn adopt(&self, replies: &[ListRevokedNodesReply]) {
         let votes = |reply| replies.iter().filter(|other| *other == reply).count();
-        let lists = replies
-            .iter()
-            .filter_map(|reply| Some((reply, reply.list.as_ref()?)));
-        let Some((reply, list)) = lists.max_by_key(|(reply, list)| (votes(*reply), list.revision))
-        else {
+        let lists = replies.iter().filter_map(|reply| Some((reply, reply.list.as_ref()?)));
+        let Some((reply, list)) = lists.max_by_key(|(reply, list)| (votes(*reply), list.revision)) else {
             return;
         };
-        let mut cluster_id = self
-            .cluster_id
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut cluster_id = self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner);
         if reply.cluster_id != *cluster_id || list.revision > self.current().revision {
             cluster_id.clone_from(&reply.cluster_id);
             self.replace(list.clone());
@@ -100,23 +94,14 @@ impl Revocations {
 
     /// Puts a list in force that [`Self::adopted`] has returned in an earlier process.
     pub fn restore(&self, stored: ListRevokedNodesReply) {
-        *self
-            .cluster_id
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = stored.cluster_id;
+        *self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner) = stored.cluster_id;
         self.replace(stored.list.unwrap_or_default());
     }
 
     /// Returns the list in force, and the cluster that it is from.
     pub fn adopted(&self) -> ListRevokedNodesReply {
-        let cluster_id = self
-            .cluster_id
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        ListRevokedNodesReply {
-            cluster_id: cluster_id.clone(),
-            list: Some((*self.current()).clone()),
-        }
+        let cluster_id = self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner);
+        ListRevokedNodesReply { cluster_id: cluster_id.clone(), list: Some((*self.current()).clone()) }
     }
 
     /// Returns the certificates that this process has accepted from its peers since it started.
@@ -137,15 +122,8 @@ impl Revocations {
         }
         let (keep_open, outdated) = oneshot::channel();
         peers.connections.retain(|c| !c.keep_open.is_closed());
-        peers.connections.push(Connection {
-            certificate: certificate.clone(),
-            is_revoked,
-            keep_open,
-        });
-        Verdict {
-            is_revoked,
-            outdated,
-        }
+        peers.connections.push(Connection { certificate: certificate.clone(), is_revoked, keep_open });
+        Verdict { is_revoked, outdated }
     }
 }
 
@@ -166,10 +144,7 @@ mod tests {
         ] {
             let reply = |(cluster, revision): &(&str, u64)| ListRevokedNodesReply {
                 cluster_id: (*cluster).to_owned(),
-                list: Some(RevocationList {
-                    revision: *revision,
-                    revocations: Vec::new(),
-                }),
+                list: Some(RevocationList { revision: *revision, revocations: Vec::new() }),
             };
             revocations.adopt(&replies.iter().map(reply).collect::<Vec<_>>());
             assert_eq!(revocations.current().revision, in_force, "{replies:?}");
@@ -179,10 +154,7 @@ mod tests {
     #[test]
     fn closed_connections_and_old_certificates_are_forgotten() {
         let revocations = Revocations::default();
-        let certificate = |n: usize| CertificateFacts {
-            identity: format!("relay/{n}"),
-            ..Default::default()
-        };
+        let certificate = |n: usize| CertificateFacts { identity: format!("relay/{n}"), ..Default::default() };
         for n in (0..MAX_SEEN).chain([0, MAX_SEEN]) {
             revocations.judge(&certificate(n));
         }

@@ -15,16 +15,15 @@ mod tests;
 use crate::{identity, pem};
 use anyhow::Context;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme, SupportedProtocolVersion,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    SupportedProtocolVersion,
     client::{
         WantsClientCert,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{
-        WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-        verify_tls13_signature_with_raw_key,
+        WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
     },
     pki_types::{CertificateDer, DnsName, ServerName, SubjectPublicKeyInfoDer, UnixTime},
     server::ParsedCertificate,
@@ -107,13 +106,7 @@ impl Roots {
             };
         }
         let own = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &own,
-            &self.store,
-            intermediates,
-            now,
-            ALGORITHMS.all,
-        )?;
+        verify_server_cert_signed_by_trust_anchor(&own, &self.store, intermediates, now, ALGORITHMS.all)?;
         for name in names {
             match verify_server_name(&own, name) {
                 Ok(()) => return Ok(name),
@@ -162,21 +155,14 @@ impl ServerTrust {
     }
 
     /// Combines the `tls` options of a policy document. `usual` applies if it lists no roots.
-    pub fn of_document(
-        roots_pem: &str,
-        identity: Option<&v1::ServerIdentity>,
-        usual: &Roots,
-    ) -> Self {
+    pub fn of_document(roots_pem: &str, identity: Option<&v1::ServerIdentity>, usual: &Roots) -> Self {
         let mut roots = usual.clone();
         if !roots_pem.trim().is_empty() {
             // They were checked when the document was applied. Without any, no server is trusted.
             let (listed, _) = pem::readable_certificates(roots_pem.as_bytes());
             let mut store = RootCertStore::empty();
             store.add_parsable_certificates(listed.iter().cloned());
-            roots = Roots {
-                listed,
-                ..store.into()
-            };
+            roots = Roots { listed, ..store.into() };
         }
         let identity = identity.cloned().unwrap_or_default();
         Self::new(roots, &identity.names, &identity.pins)
@@ -213,9 +199,7 @@ impl ServerTrust {
 pub fn server_name(host: &str) -> Option<ServerName<'static>> {
     match host.parse::<IpAddr>() {
         Ok(ip) => Some(ServerName::IpAddress(ip.into())),
-        Err(_) => DnsName::try_from(host.trim_end_matches('.').to_owned())
-            .ok()
-            .map(ServerName::DnsName),
+        Err(_) => DnsName::try_from(host.trim_end_matches('.').to_owned()).ok().map(ServerName::DnsName),
     }
 }
 
@@ -256,9 +240,7 @@ impl ServerCertVerifier for ServerTrust {
             };
             let (key, signature) = (&key.subject_public_key.data, dss.signature());
             let all = ALGORITHMS.mapping.iter();
-            let mut fitting = all
-                .filter(|(scheme, _)| *scheme == dss.scheme)
-                .flat_map(|(_, algorithms)| *algorithms);
+            let mut fitting = all.filter(|(scheme, _)| *scheme == dss.scheme).flat_map(|(_, algorithms)| *algorithms);
             if fitting.any(|a| a.verify_signature(key, message, signature).is_ok()) {
                 Ok(HandshakeSignatureValid::assertion())
             } else {
@@ -286,8 +268,8 @@ impl ServerCertVerifier for ServerTrust {
 /// Names the cause if a certificate is self-signed. The verifier would only complain of its CA flag,
 /// which `openssl req -x509` sets, or of its version.
 fn explained(error: Error, own: &CertificateDer<'_>) -> Error {
-    let is_self_signed = X509Certificate::from_der(own)
-        .is_ok_and(|(_, parsed)| parsed.issuer().as_raw() == parsed.subject().as_raw());
+    let is_self_signed =
+        X509Certificate::from_der(own).is_ok_and(|(_, parsed)| parsed.issuer().as_raw() == parsed.subject().as_raw());
     match error {
         Error::InvalidCertificate(CertificateError::Other(_)) if is_self_signed => {
             refusal("it is self-signed. To trust it, list it as a root")

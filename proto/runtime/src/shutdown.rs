@@ -8,15 +8,10 @@ pub fn token() -> CancellationToken {
     let token = CancellationToken::new();
     let fired = token.clone();
     // Install the handlers here, because the task may not run until the caller first yields.
-    let handlers = (
-        signal(SignalKind::terminate()),
-        signal(SignalKind::interrupt()),
-    );
+    let handlers = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
     tokio::spawn(async move {
         let (Ok(mut term), Ok(mut int)) = handlers else {
-            return tracing::error!(
-                "signals cannot be caught: stop this process with SIGKILL only"
-            );
+            return tracing::error!("signals cannot be caught: stop this process with SIGKILL only");
         };
         tokio::select! {
             _ = term.recv() => {}

@@ -66,11 +66,7 @@ impl TelemetryGuard {
 }
 
 /// Starts the log, and the export that `config` and the `OTEL_*` variables ask for.
-pub fn init(
-    service: &str,
-    instance: &str,
-    config: &TelemetryConfig,
-) -> anyhow::Result<TelemetryGuard> {
+pub fn init(service: &str, instance: &str, config: &TelemetryConfig) -> anyhow::Result<TelemetryGuard> {
     let variables = |name: &str| std::env::var(name).ok();
     let settings = Settings::resolve(service, instance, config, &variables);
     let exporter = install(config, &settings)?;
@@ -84,16 +80,11 @@ pub fn init(
 pub fn filter(config: &TelemetryConfig) -> Result<EnvFilter, ConfigError> {
     /// The targets under which openraft logs an error for each request to a group that has stopped, as
     /// all do at a shutdown. The caller gets that error too, and a group that fails logs its own.
-    const STOPPED_GROUP: [&str; 3] = [
-        "openraft::raft::raft_inner",
-        "openraft::raft::stream_append",
-        "openraft::core::heartbeat::worker",
-    ];
+    const STOPPED_GROUP: [&str; 3] =
+        ["openraft::raft::raft_inner", "openraft::raft::stream_append", "openraft::core::heartbeat::worker"];
     let text = config.log_filter.as_deref();
     let text = text.unwrap_or("info,openraft=error,opentelemetry=off");
-    let silenced = STOPPED_GROUP
-        .iter()
-        .filter(|target| !text.contains(*target));
+    let silenced = STOPPED_GROUP.iter().filter(|target| !text.contains(*target));
     let silenced: String = silenced.flat_map(|target| [target, "=off,"]).collect();
     let filter = EnvFilter::try_new(silenced + text);
     sealane_config::blame("telemetry.logFilter", filter)
@@ -122,14 +113,11 @@ fn install(config: &TelemetryConfig, settings: &Settings) -> anyhow::Result<Opti
     let _first = PUBLISHER.set(inputs.publisher);
     // On the exporter's thread the libraries are silenced, because their debug output may show
     // header fields.
-    let without_exporter = DynFilterFn::new(|m: &Metadata<'_>, _| {
-        !export::is_exporter_thread() || m.target().starts_with(module_path!())
-    });
+    let without_exporter =
+        DynFilterFn::new(|m: &Metadata<'_>, _| !export::is_exporter_thread() || m.target().starts_with(module_path!()));
     let filter = filter.and(without_exporter.with_max_level_hint(Level::TRACE));
     let log = log.and_then(inputs.logs.map(logs::LogLayer::new));
-    let registry = registry
-        .with(log.with_filter(filter))
-        .with(export::rejections());
+    let registry = registry.with(log.with_filter(filter)).with(export::rejections());
     match inputs.spans {
         Some(queue) => {
             let spans = spans::layer(queue, settings.sampler.clone());
@@ -157,10 +145,7 @@ mod tests {
     #[test]
     fn an_invalid_log_filter_names_its_field() {
         for wrong in ["sealane=loud", "info,=debug"] {
-            let config = TelemetryConfig {
-                log_filter: Some(wrong.to_owned()),
-                ..TelemetryConfig::default()
-            };
+            let config = TelemetryConfig { log_filter: Some(wrong.to_owned()), ..TelemetryConfig::default() };
             let field = filter(&config).err().map(|e| e.field);
             assert_eq!(field.as_deref(), Some("telemetry.logFilter"), "{wrong}");
         }

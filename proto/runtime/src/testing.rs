@@ -41,10 +41,6 @@ impl Files {
     }
 
     pub(crate) fn config(&self) -> IdentityConfig {
-        IdentityConfig {
-            certificate: self.at("tls.crt"),
-            key: self.at("tls.key"),
-            ca: self.at("ca.crt"),
-        }
+        IdentityConfig { certificate: self.at("tls.crt"), key: self.at("tls.key"), ca: self.at("ca.crt") }
     }
 }

@@ -52,9 +52,7 @@ pub fn enter(world: Box<dyn World>) -> bool {
 /// Returns the wall-clock time in milliseconds since 1970.
 pub fn now_ms() -> u64 {
     let now = match WORLD.get() {
-        None => SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default(),
+        None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
         Some(world) => world.now(),
     };
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
@@ -131,11 +129,7 @@ impl Listener {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(s) => Pin::new(s).poll_read(cx, buf),
             Self::Other(s) => Pin::new(s).poll_read(cx, buf),
@@ -144,11 +138,7 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(s) => Pin::new(s).poll_write(cx, buf),
             Self::Other(s) => Pin::new(s).poll_write(cx, buf),

@@ -29,13 +29,9 @@ struct Limits {
 /// Why a list of domains and submitters is not a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ScopeError {
-    #[error(
-        "{0:?} is not a domain: write a name such as example.org, or .example.org for its subdomains"
-    )]
+    #[error("{0:?} is not a domain: write a name such as example.org, or .example.org for its subdomains")]
     Domain(String),
-    #[error(
-        "{0:?} is not a submitter's name, which has 1 to {MAX_SUBMITTER_BYTES} bytes of printable text"
-    )]
+    #[error("{0:?} is not a submitter's name, which has 1 to {MAX_SUBMITTER_BYTES} bytes of printable text")]
     Submitter(String),
     #[error(
         "a role can be limited to at most {} domains and submitters, of {} bytes together",
@@ -63,10 +59,8 @@ impl AccessScope {
     ) -> Result<Self, ScopeError> {
         let domains = domains.into_iter().map(|d| canonical_domain(d.as_ref()));
         let submitters = submitters.into_iter().map(|s| submitter(s.as_ref()));
-        let limits = Limits {
-            domains: domains.collect::<Result<_, _>>()?,
-            submitters: submitters.collect::<Result<_, _>>()?,
-        };
+        let limits =
+            Limits { domains: domains.collect::<Result<_, _>>()?, submitters: submitters.collect::<Result<_, _>>()? };
         let entries = limits.domains.len() + limits.submitters.len();
         let names = limits.domains.iter().chain(&limits.submitters);
         if entries > Self::MAX_ENTRIES || names.map(String::len).sum::<usize>() > Self::MAX_BYTES {
@@ -116,8 +110,7 @@ impl AccessScope {
     /// client gave. Pass an empty one unless the policy has allowed it to that submitter.
     pub fn covers_origin(&self, submitter: &str, sender: &str) -> bool {
         self.0.as_ref().is_none_or(|limits| {
-            !submitter.is_empty()
-                && (limits.submitters.contains(submitter) || self.covers_address(sender))
+            !submitter.is_empty() && (limits.submitters.contains(submitter) || self.covers_address(sender))
         })
     }
 }
@@ -176,10 +169,7 @@ mod tests {
         let written = scope(&["B.Example.", " .Bücher.example", "b.example"], &["App"]);
         let canonical = scope(&[".xn--bcher-kva.example", "b.example"], &["App", "App"]);
         assert_eq!(written, canonical);
-        assert_eq!(
-            written.to_string(),
-            "domain .xn--bcher-kva.example, domain b.example, submitter \"App\""
-        );
+        assert_eq!(written.to_string(), "domain .xn--bcher-kva.example, domain b.example, submitter \"App\"");
         assert_eq!(scope(&[], &[]), AccessScope::UNLIMITED);
     }
 

@@ -19,16 +19,10 @@ impl DomainName {
     pub fn parse(s: &str) -> Result<Self, AddressError> {
         if let Some(inner) = s.strip_prefix('[').and_then(|s| s.strip_suffix(']')) {
             let ok = match inner.get(..5) {
-                Some(p) if p.eq_ignore_ascii_case("ipv6:") => {
-                    inner[5..].parse::<std::net::Ipv6Addr>().is_ok()
-                }
+                Some(p) if p.eq_ignore_ascii_case("ipv6:") => inner[5..].parse::<std::net::Ipv6Addr>().is_ok(),
                 _ => inner.parse::<std::net::Ipv4Addr>().is_ok(),
             };
-            return if ok {
-                Ok(Self(s.to_ascii_lowercase()))
-            } else {
-                Err(AddressError("bad address literal"))
-            };
+            return if ok { Ok(Self(s.to_ascii_lowercase())) } else { Err(AddressError("bad address literal")) };
         }
         let s = s.strip_suffix('.').unwrap_or(s);
         if s.is_empty() || s.len() > 253 {
@@ -39,9 +33,7 @@ impl DomainName {
             if b.is_empty() || b.len() > 63 {
                 return Err(AddressError("bad domain label length"));
             }
-            if !b
-                .iter()
-                .all(|c| c.is_ascii_alphanumeric() || *c == b'-' || *c == b'_')
+            if !b.iter().all(|c| c.is_ascii_alphanumeric() || *c == b'-' || *c == b'_')
                 || b[0] == b'-'
                 || b[b.len() - 1] == b'-'
             {
@@ -116,20 +108,12 @@ impl Mailbox {
             return Err(AddressError("bad character in address"));
         }
         if s.eq_ignore_ascii_case("postmaster") {
-            return Ok(Self {
-                local: s.to_owned(),
-                domain: None,
-                given: s.to_owned(),
-            });
+            return Ok(Self { local: s.to_owned(), domain: None, given: s.to_owned() });
         }
         if s.starts_with('@') {
             return Err(AddressError("source routes are not accepted"));
         }
-        let at = if s.starts_with('"') {
-            quoted_end(s)?
-        } else {
-            s.find('@').ok_or(AddressError("no domain"))?
-        };
+        let at = if s.starts_with('"') { quoted_end(s)? } else { s.find('@').ok_or(AddressError("no domain"))? };
         let (local, rest) = s.split_at(at);
         let domain = rest.strip_prefix('@').ok_or(AddressError("no domain"))?;
         if local.is_empty() {
@@ -141,19 +125,14 @@ impl Mailbox {
         let given = if domain.is_ascii() {
             s.strip_suffix('.').unwrap_or(s).to_owned()
         } else {
-            let ascii =
-                idna::domain_to_ascii(domain).map_err(|_| AddressError("bad domain name"))?;
+            let ascii = idna::domain_to_ascii(domain).map_err(|_| AddressError("bad domain name"))?;
             format!("{local}@{}", ascii.strip_suffix('.').unwrap_or(&ascii))
         };
         // A-labels can be longer, and the queue parses this form again.
         if given.len() > Self::MAX_BYTES {
             return Err(AddressError("address too long"));
         }
-        Ok(Self {
-            local: local.to_owned(),
-            domain: Some(DomainName::parse(&given[at + 1..])?),
-            given,
-        })
+        Ok(Self { local: local.to_owned(), domain: Some(DomainName::parse(&given[at + 1..])?), given })
     }
     /// Whether the local part is not ASCII, so that the address requires SMTPUTF8.
     pub fn is_international(&self) -> bool {
@@ -169,21 +148,13 @@ impl Mailbox {
     }
     /// The local part with quotes and backslashes undone, for comparison.
     pub fn local_part_unquoted(&self) -> String {
-        match self
-            .local
-            .strip_prefix('"')
-            .and_then(|s| s.strip_suffix('"'))
-        {
+        match self.local.strip_prefix('"').and_then(|s| s.strip_suffix('"')) {
             None => self.local.clone(),
             Some(inner) => {
                 let mut out = String::new();
                 let mut chars = inner.chars();
                 while let Some(c) = chars.next() {
-                    out.push(if c == '\\' {
-                        chars.next().unwrap_or('\\')
-                    } else {
-                        c
-                    });
+                    out.push(if c == '\\' { chars.next().unwrap_or('\\') } else { c });
                 }
                 out
             }
@@ -306,11 +277,7 @@ mod tests {
             ("a@b.example", "a", "b.example"),
             ("A.b+c%d!e@B.Example", "A.b+c%d!e", "b.example"),
             (r#""a b\"@c"@d.example"#, r#""a b\"@c""#, "d.example"),
-            (
-                "taro..yamada.@mobile.example",
-                "taro..yamada.",
-                "mobile.example",
-            ),
+            ("taro..yamada.@mobile.example", "taro..yamada.", "mobile.example"),
             (".a@b.example", ".a", "b.example"),
             ("a,b;c:(d)[e]@f.example", "a,b;c:(d)[e]", "f.example"),
             ("u@[192.0.2.1]", "u", "[192.0.2.1]"),
@@ -322,12 +289,7 @@ mod tests {
             assert_eq!(m.to_string(), format!("{local}@{domain}"));
             assert_eq!(m.is_plain(), !local.contains(','), "{text}");
         }
-        assert!(
-            Mailbox::parse("Postmaster")
-                .expect("RFC 5321 section 4.5.1")
-                .domain()
-                .is_none()
-        );
+        assert!(Mailbox::parse("Postmaster").expect("RFC 5321 section 4.5.1").domain().is_none());
     }
 
     #[test]
@@ -383,13 +345,7 @@ mod tests {
 
     #[test]
     fn a_local_part_is_as_long_as_the_address_lets_it_be() {
-        for local in [
-            "a".repeat(310),
-            format!(
-                "SRS0=HHH=TT=forwarder.example=list-bounces+{}",
-                "b".repeat(40)
-            ),
-        ] {
+        for local in ["a".repeat(310), format!("SRS0=HHH=TT=forwarder.example=list-bounces+{}", "b".repeat(40))] {
             let m = Mailbox::parse(&format!("{local}@b.example")).expect(&local);
             assert_eq!(m.local_part(), local);
         }
@@ -410,10 +366,7 @@ mod tests {
         };
         let parse = |s: &str| Mailbox::parse(s).expect(s);
         let lower = parse("Bob@far.example");
-        for (text, given) in [
-            ("Bob@Far.Example", "Bob@Far.Example"),
-            ("Bob@FAR.example.", "Bob@FAR.example"),
-        ] {
+        for (text, given) in [("Bob@Far.Example", "Bob@Far.Example"), ("Bob@FAR.example.", "Bob@FAR.example")] {
             let m = parse(text);
             assert_eq!(m.as_given(), given);
             assert_eq!((&m, hash(&m)), (&lower, hash(&lower)));

@@ -64,16 +64,8 @@ mod tests {
     #[test]
     fn a_base_url_is_https_with_a_host_and_nothing_else() {
         for (text, expected, host) in [
-            (
-                "HTTPS://Mail.Example./",
-                "https://mail.example",
-                "mail.example",
-            ),
-            (
-                "https://127.0.0.1:2443",
-                "https://127.0.0.1:2443",
-                "127.0.0.1",
-            ),
+            ("HTTPS://Mail.Example./", "https://mail.example", "mail.example"),
+            ("https://127.0.0.1:2443", "https://127.0.0.1:2443", "127.0.0.1"),
             ("https://[::1]", "https://[::1]", "::1"),
             ("https://[::1]:8443/", "https://[::1]:8443", "::1"),
         ] {

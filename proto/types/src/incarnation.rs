@@ -29,11 +29,7 @@ impl<'a> ClusterIncarnation<'a> {
                 began_ms: began_ms.parse().ok()?,
             })
         };
-        later().unwrap_or(Self {
-            bootstrap_id: cluster_id,
-            number: 1,
-            began_ms: 0,
-        })
+        later().unwrap_or(Self { bootstrap_id: cluster_id, number: 1, began_ms: 0 })
     }
 
     /// Returns whether this incarnation began with the bootstrap.
@@ -54,19 +50,14 @@ impl<'a> ClusterIncarnation<'a> {
     /// Returns the incarnation that follows this one at `now_ms`.
     #[must_use]
     pub fn successor(self, now_ms: u64) -> Self {
-        Self {
-            number: self.number.saturating_add(1),
-            began_ms: now_ms,
-            ..self
-        }
+        Self { number: self.number.saturating_add(1), began_ms: now_ms, ..self }
     }
 
     /// Returns whether `cluster_id` names an earlier incarnation of the same cluster. Of two
     /// successors of one incarnation, the one that began later wins.
     pub fn supersedes(self, cluster_id: &str) -> bool {
         let other = ClusterIncarnation::of(cluster_id);
-        self.bootstrap_id == other.bootstrap_id
-            && (self.number, self.began_ms) > (other.number, other.began_ms)
+        self.bootstrap_id == other.bootstrap_id && (self.number, self.began_ms) > (other.number, other.began_ms)
     }
 
     /// Returns one of the cluster ids `others` that [supersedes](Self::supersedes) `cluster_id`.

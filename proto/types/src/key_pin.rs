@@ -20,9 +20,7 @@ impl FromStr for KeyPin {
     fn from_str(text: &str) -> Result<Self, String> {
         let digest = HEXLOWER_PERMISSIVE.decode(text.replace(':', "").as_bytes());
         let digest = digest.ok().and_then(|digest| digest.try_into().ok());
-        digest
-            .map(Self)
-            .ok_or_else(|| format!("{text:?}: {}", Self::EXPECTED))
+        digest.map(Self).ok_or_else(|| format!("{text:?}: {}", Self::EXPECTED))
     }
 }
 

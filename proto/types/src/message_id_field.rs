@@ -12,10 +12,7 @@ pub fn message_id_field(value: &[u8]) -> String {
     let close = inner.iter().position(|b| *b == b'>' && open.is_some());
     let inner = &inner[..close.unwrap_or(inner.len())];
     let solid = inner.iter().copied().filter(|b| !b.is_ascii_whitespace());
-    sanitize(
-        &solid.take(MAX_MESSAGE_ID_BYTES).collect::<Vec<u8>>(),
-        MAX_MESSAGE_ID_BYTES,
-    )
+    sanitize(&solid.take(MAX_MESSAGE_ID_BYTES).collect::<Vec<u8>>(), MAX_MESSAGE_ID_BYTES)
 }
 
 #[cfg(test)]

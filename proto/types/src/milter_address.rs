@@ -38,9 +38,7 @@ fn unix(path: &str) -> Result<MilterAddress, String> {
         return Err(format!("{path:?}: write the socket's absolute path"));
     }
     if path.len() > MAX_PATH_BYTES {
-        return Err(format!(
-            "{path:?}: the path of a socket has at most {MAX_PATH_BYTES} bytes"
-        ));
+        return Err(format!("{path:?}: the path of a socket has at most {MAX_PATH_BYTES} bytes"));
     }
     Ok(MilterAddress::Unix(path.into()))
 }

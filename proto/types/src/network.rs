@@ -67,9 +67,7 @@ impl FromStr for Network {
         }
         let network = Self::around(canonical, prefix).ok_or_else(malformed)?;
         if network.base != canonical {
-            return Err(format!(
-                "{s:?}: the address has bits behind its prefix: write {network}"
-            ));
+            return Err(format!("{s:?}: the address has bits behind its prefix: write {network}"));
         }
         Ok(network)
     }
@@ -107,17 +105,9 @@ mod tests {
 
     #[test]
     fn what_is_no_network_is_refused() {
-        for bad in [
-            "",
-            "10.0.0.1",
-            "10.0.0.0/",
-            "10.0.0.0/33",
-            "10.0.0.1/8",
-            "::1/64",
-            "::/129",
-            "a/8",
-            "::ffff:1.2.3.4/95",
-        ] {
+        for bad in
+            ["", "10.0.0.1", "10.0.0.0/", "10.0.0.0/33", "10.0.0.1/8", "::1/64", "::/129", "a/8", "::ffff:1.2.3.4/95"]
+        {
             assert!(bad.parse::<Network>().is_err(), "{bad}");
         }
         let error = "10.0.8.5/24".parse::<Network>();

@@ -38,15 +38,10 @@ impl Notify {
             return Some(Self::NEVER);
         }
         let bit = |word: &str| {
-            let found = KEYWORDS
-                .iter()
-                .find(|(name, _)| word.eq_ignore_ascii_case(name));
+            let found = KEYWORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name));
             found.map(|(_, bit)| *bit)
         };
-        text.split(',')
-            .map(bit)
-            .try_fold(0, |sum, bit| Some(sum | bit?))
-            .map(Self)
+        text.split(',').map(bit).try_fold(0, |sum, bit| Some(sum | bit?)).map(Self)
     }
 
     /// Whether the client gave NOTIFY. Only then is it passed to the next hop (RFC 3461 section
@@ -103,9 +98,7 @@ pub enum Returned {
 impl Returned {
     /// Parses `FULL` or `HDRS`, in any case.
     pub fn parse(text: &str) -> Option<Self> {
-        [Self::Full, Self::Headers]
-            .into_iter()
-            .find(|r| text.eq_ignore_ascii_case(r.as_str()))
+        [Self::Full, Self::Headers].into_iter().find(|r| text.eq_ignore_ascii_case(r.as_str()))
     }
     /// Returns the keyword, `FULL` or `HDRS`.
     pub fn as_str(self) -> &'static str {
@@ -129,11 +122,7 @@ mod tests {
             ("SUCCESS,FAILURE", true, true, false),
         ] {
             let n = Notify::parse(text).expect(text);
-            assert_eq!(
-                (n.on_success(), n.on_failure(), n.on_delay()),
-                (success, failure, delay),
-                "{text}"
-            );
+            assert_eq!((n.on_success(), n.on_failure(), n.on_delay()), (success, failure, delay), "{text}");
             assert_eq!(n.to_string(), text);
             assert_eq!(Notify::parse(&text.to_lowercase()), Some(n));
             assert!(n.is_given() && !n.without_success().on_success());

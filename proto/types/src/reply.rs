@@ -46,19 +46,11 @@ pub struct Reply {
 impl Reply {
     /// A reply with an enhanced status.
     pub fn new(code: u16, enhanced: (u8, u16, u16), text: impl Into<String>) -> Self {
-        Self {
-            code,
-            enhanced: Some(EnhancedStatus(enhanced.0, enhanced.1, enhanced.2)),
-            text: text.into(),
-        }
+        Self { code, enhanced: Some(EnhancedStatus(enhanced.0, enhanced.1, enhanced.2)), text: text.into() }
     }
     /// Creates a reply without an enhanced status code.
     pub fn bare(code: u16, text: impl Into<String>) -> Self {
-        Self {
-            code,
-            enhanced: None,
-            text: text.into(),
-        }
+        Self { code, enhanced: None, text: text.into() }
     }
     /// Whether this is a positive completion reply (2yz).
     pub fn is_positive(&self) -> bool {
@@ -87,14 +79,5 @@ impl fmt::Display for Reply {
 /// Makes a peer's text safe for logs, DSNs and headers. Bytes other than printable ASCII become
 /// `?`, and the text is truncated to `max` bytes.
 pub fn sanitize(text: &[u8], max: usize) -> String {
-    text.iter()
-        .take(max)
-        .map(|b| {
-            if (0x20..0x7f).contains(b) {
-                char::from(*b)
-            } else {
-                '?'
-            }
-        })
-        .collect()
+    text.iter().take(max).map(|b| if (0x20..0x7f).contains(b) { char::from(*b) } else { '?' }).collect()
 }

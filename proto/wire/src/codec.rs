@@ -48,7 +48,6 @@ impl<T: Message> Encoder for ReservingEncoder<T> {
 
     fn encode(&mut self, item: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         buffer.reserve(item.encoded_len());
-        item.encode(buffer)
-            .map_err(|e| Status::internal(e.to_string()))
+        item.encode(buffer).map_err(|e| Status::internal(e.to_string()))
     }
 }

@@ -9,13 +9,7 @@ pub mod codec;
 pub mod spliced;
 
 /// Package `sealane.v1`: its messages, and its services, generated.
-#[allow(
-    missing_debug_implementations,
-    unreachable_pub,
-    clippy::all,
-    clippy::unwrap_used,
-    clippy::large_futures
-)]
+#[allow(missing_debug_implementations, unreachable_pub, clippy::all, clippy::unwrap_used, clippy::large_futures)]
 pub mod v1 {
     pub use sealane_records::v1::*;
     tonic::include_proto!("sealane.v1");

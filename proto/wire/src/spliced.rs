@@ -32,9 +32,7 @@ pub fn carrying<C>(
 ) -> MapRequest<C, impl FnMut(http::Request<Body>) -> http::Request<Body>> {
     let frames = segments(requests).map(|bytes| Ok::<_, Status>(Frame::data(bytes)));
     let mut body = Body::new(StreamBody::new(frames));
-    MapRequest::new(channel, move |call: http::Request<Body>| {
-        call.map(|_| mem::take(&mut body))
-    })
+    MapRequest::new(channel, move |call: http::Request<Body>| call.map(|_| mem::take(&mut body)))
 }
 
 /// Encodes requests into segments of bytes. Small requests that are ready together share a segment.
@@ -62,9 +60,7 @@ pub trait Splice: Message {
 
 impl Splice for v1::AppendRequest {
     fn has_large_body(&self) -> bool {
-        self.entries
-            .iter()
-            .any(|entry| entry.body.len() >= MIN_SPLICED_BYTES)
+        self.entries.iter().any(|entry| entry.body.len() >= MIN_SPLICED_BYTES)
     }
 
     fn splice(mut self, out: &mut Segments) {
@@ -81,11 +77,9 @@ impl Splice for v1::SubmitRequest {
     fn has_large_body(&self) -> bool {
         match &self.frame {
             Some(Submit::Chunk(c)) => c.data.len() >= MIN_SPLICED_BYTES,
-            Some(Submit::Enqueue(e)) => e
-                .last_chunks
-                .iter()
-                .chain([&e.body])
-                .any(|body| body.len() >= MIN_SPLICED_BYTES),
+            Some(Submit::Enqueue(e)) => {
+                e.last_chunks.iter().chain([&e.body]).any(|body| body.len() >= MIN_SPLICED_BYTES)
+            }
             _ => false,
         }
     }
@@ -239,11 +233,7 @@ mod tests {
         };
         let frames = [
             Submit::Hello(v1::SubmitHello::default()),
-            Submit::Chunk(v1::Chunk {
-                seq: 5,
-                data: long.clone(),
-                ..Default::default()
-            }),
+            Submit::Chunk(v1::Chunk { seq: 5, data: long.clone(), ..Default::default() }),
             enqueue(&long, &[]),
             enqueue(&Bytes::new(), &[long.clone(), "short".into()]),
             enqueue(&"short".into(), &[]),

@@ -4,9 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use prost::Message;
-use prost_types::{
-    DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Label,
-};
+use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Label};
 use std::fmt::Write;
 
 fn message(out: &mut String, scope: &str, m: &DescriptorProto) {
@@ -16,21 +14,13 @@ fn message(out: &mut String, scope: &str, m: &DescriptorProto) {
     fields.sort_by_key(|f| f.number());
     for f in fields {
         let kind = match f.type_name() {
-            "" => f
-                .r#type()
-                .as_str_name()
-                .trim_start_matches("TYPE_")
-                .to_lowercase(),
+            "" => f.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase(),
             name => name.trim_start_matches('.').to_owned(),
         };
-        let repeated = if f.label() == Label::Repeated {
-            "repeated "
-        } else {
-            ""
-        };
-        let oneof = f.oneof_index.map_or(String::new(), |i| {
-            format!(" in {}", m.oneof_decl[usize::try_from(i).unwrap()].name())
-        });
+        let repeated = if f.label() == Label::Repeated { "repeated " } else { "" };
+        let oneof = f
+            .oneof_index
+            .map_or(String::new(), |i| format!(" in {}", m.oneof_decl[usize::try_from(i).unwrap()].name()));
         writeln!(out, "  {} {} {repeated}{kind}{oneof}", f.number(), f.name()).unwrap();
     }
     for nested in &m.nested_type {

@@ -16,10 +16,8 @@ pub struct Document<'a> {
 impl Document<'_> {
     /// Deserialises the document. Line numbers in errors refer to the whole file.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, YamlError> {
-        errors::parse(self.text).map_err(|e| YamlError {
-            line: Some(e.line.map_or(self.line, |n| n + self.above)),
-            ..e
-        })
+        errors::parse(self.text)
+            .map_err(|e| YamlError { line: Some(e.line.map_or(self.line, |n| n + self.above)), ..e })
     }
 
     /// Returns the line of the document's first content in the file, counted from 1.
@@ -168,11 +166,7 @@ mod tests {
     #[test]
     fn a_key_is_seen_where_the_document_cannot_be_read() {
         let text = "---\n# name: a\nx: { name: b }\nname: 'c d'  # e\nbad: [\n";
-        let seen = |key| {
-            documents(text)
-                .iter()
-                .find_map(|d| d.peek_value(key).map(str::to_owned))
-        };
+        let seen = |key| documents(text).iter().find_map(|d| d.peek_value(key).map(str::to_owned));
         assert_eq!(seen("name").as_deref(), Some("c d"));
         assert_eq!(seen("kind"), None);
     }

@@ -1,9 +1,7 @@
 //! Turns YAML parser errors into messages that tell the author how to fix the file.
 use crate::{YamlError, closest_name, keys::field_at, text::is_odd_space};
 use serde::de::DeserializeOwned;
-use serde_saphyr::{
-    Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter, granit_parser::ErrorKind,
-};
+use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter, granit_parser::ErrorKind};
 
 /// The maximum number of scalars, lists and maps in a document. An alias with one member takes three, so
 /// a Domain reaches its size limit first.
@@ -22,11 +20,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
             _ => at.and_then(|(line, column)| field_at(text, line, column)),
         };
         let hint = at.and_then(|(line, column)| hint(e, text, line, column));
-        YamlError {
-            line: at.map(|(line, _)| line),
-            field,
-            reason: hint.unwrap_or_else(|| reason(e)),
-        }
+        YamlError { line: at.map(|(line, _)| line), field, reason: hint.unwrap_or_else(|| reason(e)) }
     })
 }
 
@@ -42,38 +36,32 @@ fn reason(e: &Error) -> String {
         [one] => format!("write {one}"),
         many => format!("write one of {}", many.join(", ")),
     };
-    let instead =
-        |given: &str, known: &[&'static str]| match closest_name(given, known.iter().copied()) {
-            Some(name) => format!("write {name}"),
-            None => either(known),
-        };
+    let instead = |given: &str, known: &[&'static str]| match closest_name(given, known.iter().copied()) {
+        Some(name) => format!("write {name}"),
+        None => either(known),
+    };
     match e {
         Error::SerdeMissingField { .. } => "is missing".to_owned(),
         Error::Eof { .. } => "is empty".to_owned(),
         Error::SerdeUnknownField { field, .. } if field.contains(':') => NO_SPACE.to_owned(),
-        Error::SerdeUnknownField {
-            field, expected, ..
-        } => format!("unknown field `{field}`: {}", instead(field, expected)),
-        Error::SerdeUnknownVariant {
-            variant, expected, ..
-        } => format!("{variant:?} is unknown: {}", instead(variant, expected)),
+        Error::SerdeUnknownField { field, expected, .. } => {
+            format!("unknown field `{field}`: {}", instead(field, expected))
+        }
+        Error::SerdeUnknownVariant { variant, expected, .. } => {
+            format!("{variant:?} is unknown: {}", instead(variant, expected))
+        }
         Error::DuplicateMappingKey { key: Some(key), .. } if key == "kind" || key == "name" => {
-            format!(
-                "{key:?} stands there twice: if another document begins here, put a line with --- above it"
-            )
+            format!("{key:?} stands there twice: if another document begins here, put a line with --- above it")
         }
         Error::DuplicateMappingKey { key: Some(key), .. } => format!("{key:?} stands there twice"),
-        Error::NullIntoString { .. } => {
-            "has no value: write one (null and ~ in quotes, if they are meant)".to_owned()
-        }
+        Error::NullIntoString { .. } => "has no value: write one (null and ~ in quotes, if they are meant)".to_owned(),
         Error::Unexpected { expected, .. } => match *expected {
             "mapping start" => "needs fields of its own, such as { key: value }".to_owned(),
             "sequence start" => "needs a list, such as [one, another]".to_owned(),
             "string scalar" => "needs one value, no list and no fields".to_owned(),
             other => format!("needs a {other}"),
         },
-        Error::UnexpectedValueForUnitEnumVariant { .. }
-        | Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. } => {
+        Error::UnexpectedValueForUnitEnumVariant { .. } | Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. } => {
             "needs plain text, no list and no fields".to_owned()
         }
         Error::InvalidScalar { ty, .. } => match *ty {
@@ -82,8 +70,7 @@ fn reason(e: &Error) -> String {
             other => format!("is no {other}"),
         },
         Error::ExternalMessage { source, .. } if is_misplaced(source) => {
-            "does not stand in line with its neighbours: look at the indentation here and above"
-                .to_owned()
+            "does not stand in line with its neighbours: look at the indentation here and above".to_owned()
         }
         other => {
             let text = UserMessageFormatter.format_message(other);
@@ -101,9 +88,7 @@ fn is_misplaced(source: &ExternalMessageSource) -> bool {
     };
     matches!(
         e.kind(),
-        ErrorKind::ExpectedBlockMappingKey
-            | ErrorKind::MappingValueNotAllowed
-            | ErrorKind::InvalidIndentation
+        ErrorKind::ExpectedBlockMappingKey | ErrorKind::MappingValueNotAllowed | ErrorKind::InvalidIndentation
     )
 }
 
@@ -120,19 +105,12 @@ fn lacks_space(line: &str) -> bool {
 fn hint(e: &Error, text: &str, line: u64, column: u64) -> Option<String> {
     let number = usize::try_from(line).ok()?.checked_sub(1)?;
     let line = text.lines().nth(number)?;
-    let syntax = matches!(
-        e,
-        Error::ExternalMessage { .. } | Error::UnknownAnchor { .. }
-    );
+    let syntax = matches!(e, Error::ExternalMessage { .. } | Error::UnknownAnchor { .. });
     // Misparsed text can also appear as a scalar where a map or list is expected.
     let shape = syntax || matches!(e, Error::Unexpected { .. });
     if let Some(odd) = line.chars().find(|c| is_odd_space(*c)) {
         let odd = format!("this line has {odd:?}, a space that YAML takes for text: type it again");
-        return Some(if shape {
-            odd
-        } else {
-            format!("{}; {odd}", reason(e))
-        });
+        return Some(if shape { odd } else { format!("{}; {odd}", reason(e)) });
     }
     if !shape {
         return None;
@@ -144,9 +122,7 @@ fn hint(e: &Error, text: &str, line: u64, column: u64) -> Option<String> {
     if near.any(lacks_space) {
         return Some(NO_SPACE.to_owned());
     }
-    let first = line
-        .chars()
-        .nth(usize::try_from(column).ok()?.checked_sub(1)?)?;
+    let first = line.chars().nth(usize::try_from(column).ok()?.checked_sub(1)?)?;
     // These are YAML's indicator characters (YAML 1.2.2 section 5.3). A dash is one only by itself.
     let alone = first == '-' && line.trim_end().ends_with(": -");
     (syntax && (alone || "@`*&!%|>".contains(first)))
@@ -195,11 +171,7 @@ mod tests {
             ("# comment\n---\nsize: much\n", 3, "size"),
         ] {
             let e = parse::<Example>(text).unwrap_err();
-            assert_eq!(
-                (e.line, e.field.as_deref()),
-                (Some(line), Some(field)),
-                "{text}{e:?}"
-            );
+            assert_eq!((e.line, e.field.as_deref()), (Some(line), Some(field)), "{text}{e:?}");
         }
     }
 
@@ -207,57 +179,27 @@ mod tests {
     fn errors_say_what_to_write() {
         for (text, expected) in [
             ("sizes: 1\n", "unknown field `sizes`: write size"),
-            (
-                "size: 1\ncolour: red\n",
-                "colour: unknown field `colour`: write one of size, route, names, level, open",
-            ),
+            ("size: 1\ncolour: red\n", "colour: unknown field `colour`: write one of size, route, names, level, open"),
             ("route: { port: 1 }\n", "size: is missing"),
             ("size: 1\nroute: { host: a }\n", "port: is missing"),
-            (
-                "size: 1\nlevel: high\n",
-                "level: \"high\" is unknown: write High",
-            ),
+            ("size: 1\nlevel: high\n", "level: \"high\" is unknown: write High"),
             ("size: 1\nsize: 2\n", "\"size\" stands there twice"),
             ("size: 1\nroute: a\n", "route: needs fields of its own"),
             ("size: 1\nopen: maybe\n", "open: write true or false"),
             ("size: 1\nroute: { port: x }\n", "port: needs a number"),
             ("size: 1\nroute: { port:1 }\n", "a colon and a space"),
             ("size:1\n", "a colon and a space"),
-            (
-                "size: 1\nroute:\n  host:a\n  port: 1\n",
-                "a colon and a space",
-            ),
-            (
-                "size: 1\nroute:\n  port: 1\n host: a\n",
-                "look at the indentation",
-            ),
+            ("size: 1\nroute:\n  host:a\n  port: 1\n", "a colon and a space"),
+            ("size: 1\nroute:\n  port: 1\n host: a\n", "look at the indentation"),
             ("size: -\n", "text that begins with - stands in quotes"),
             ("size: 1\nnames: a\n", "names: needs a list"),
             ("size: 1\nnames: [null]\n", "names: has no value"),
-            (
-                "size: 1\nnames: [@a]\n",
-                "names: text that begins with @ stands in quotes",
-            ),
-            (
-                "size: 1\nnames: [*]\n",
-                "names: text that begins with * stands in quotes",
-            ),
-            (
-                "size: 1\nnames: [*a]\n",
-                "names: text that begins with * stands in quotes",
-            ),
-            (
-                "size: 1\nroute:\n\tport: 1\n",
-                "is indented with a tab: use spaces",
-            ),
-            (
-                "size: 1\nlevel: High\u{a0}\n",
-                "'\\u{a0}', a space that YAML takes for text",
-            ),
-            (
-                "size: 1\nlevel:\u{a0}High\n",
-                "'\\u{a0}', a space that YAML takes for text",
-            ),
+            ("size: 1\nnames: [@a]\n", "names: text that begins with @ stands in quotes"),
+            ("size: 1\nnames: [*]\n", "names: text that begins with * stands in quotes"),
+            ("size: 1\nnames: [*a]\n", "names: text that begins with * stands in quotes"),
+            ("size: 1\nroute:\n\tport: 1\n", "is indented with a tab: use spaces"),
+            ("size: 1\nlevel: High\u{a0}\n", "'\\u{a0}', a space that YAML takes for text"),
+            ("size: 1\nlevel:\u{a0}High\n", "'\\u{a0}', a space that YAML takes for text"),
         ] {
             let e = parse::<Example>(text).unwrap_err().to_string();
             assert!(e.contains(expected), "{text}{e}");

@@ -2,19 +2,15 @@
 
 /// The keys of a line, each with the byte offset where it begins.
 fn keys(line: &str) -> impl Iterator<Item = (usize, &str)> {
-    let text = if line.trim_start().starts_with('#') {
-        ""
-    } else {
-        line
-    };
+    let text = if line.trim_start().starts_with('#') { "" } else { line };
     text.match_indices(':').filter_map(|(at, _)| {
         let (before, after) = (text.get(..at)?, text.get(at + 1..)?);
         let quoted = before.strip_suffix(['"', '\'']);
         let name = match quoted {
             Some(inner) => inner.rsplit(['"', '\'']).next()?,
-            None if after.is_empty() || after.starts_with([' ', '\t']) => before
-                .rsplit([' ', '\t', '{', '[', ',', '"', '\''])
-                .next()?,
+            None if after.is_empty() || after.starts_with([' ', '\t']) => {
+                before.rsplit([' ', '\t', '{', '[', ',', '"', '\'']).next()?
+            }
             None => return None,
         };
         (!name.is_empty()).then_some((quoted.unwrap_or(before).len() - name.len(), name))
@@ -35,9 +31,7 @@ pub(crate) fn unquoted(line: &str) -> impl Iterator<Item = (&str, char)> {
             *is_open ^= passed.matches(quote).count() % 2 == 1;
         }
         let value = rest.strip_prefix(key)?.strip_prefix(':')?.trim_start();
-        let is_secret = ["assword", "ecret", "Token"]
-            .iter()
-            .any(|end| key.ends_with(end));
+        let is_secret = ["assword", "ecret", "Token"].iter().any(|end| key.ends_with(end));
         let first = value.chars().next()?;
         let is_lost = match first {
             '!' => !value.starts_with("!!"),
@@ -84,11 +78,7 @@ pub(crate) fn field_at(text: &str, line: u64, column: u64) -> Option<String> {
         let item = own.trim_start().starts_with('-');
         let limit = indent(own) + usize::from(item);
         let outer = |l: &&&str| indent(l) < limit && !l.trim_start().starts_with('-');
-        above
-            .iter()
-            .rev()
-            .filter(outer)
-            .find_map(|l| keys(l).last())
+        above.iter().rev().filter(outer).find_map(|l| keys(l).last())
     })?;
     Some(name.to_owned())
 }
@@ -116,14 +106,9 @@ mod tests {
     #[test]
     fn a_value_belongs_to_the_key_before_or_above_it() {
         let text = "a: 1\nlist:\n- x\n# no: key\n- y\nmap:\n  deep: { b: 2, \"c\":3 }\n  items:\n    - z\n";
-        for (line, column, field) in [
-            (1, 4, "a"),
-            (3, 3, "list"),
-            (5, 3, "list"),
-            (7, 14, "b"),
-            (7, 21, "c"),
-            (9, 7, "items"),
-        ] {
+        for (line, column, field) in
+            [(1, 4, "a"), (3, 3, "list"), (5, 3, "list"), (7, 14, "b"), (7, 21, "c"), (9, 7, "items")]
+        {
             let found = field_at(text, line, column);
             assert_eq!(found.as_deref(), Some(field), "{line}:{column}");
         }

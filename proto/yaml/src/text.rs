@@ -5,11 +5,7 @@ use crate::YamlError;
 const UNPAIRED_SURROGATE: u16 = 0xd800;
 
 fn wrong(line: usize, reason: String) -> YamlError {
-    YamlError {
-        line: Some(line as u64),
-        field: None,
-        reason,
-    }
+    YamlError { line: Some(line as u64), field: None, reason }
 }
 
 /// Decodes a file, detecting its encoding from the first bytes (YAML 1.2.2 section 5.2).
@@ -23,9 +19,7 @@ pub fn text(bytes: &[u8]) -> Result<String, YamlError> {
     };
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Concatenated files may have a byte order mark at the start of a later line.
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .replace("\n\u{feff}", "\n");
+    let text = text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n");
     match text.lines().position(is_oddly_indented) {
         Some(n) => Err(wrong(
             n + 1,
@@ -39,23 +33,15 @@ pub fn text(bytes: &[u8]) -> Result<String, YamlError> {
 fn utf8(bytes: &[u8]) -> Result<String, YamlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| {
         let (good, bad) = bytes.split_at(e.valid_up_to());
-        let line = String::from_utf8_lossy(good)
-            .replace("\r\n", "\n")
-            .matches(['\r', '\n'])
-            .count();
+        let line = String::from_utf8_lossy(good).replace("\r\n", "\n").matches(['\r', '\n']).count();
         let byte = bad.first().copied().unwrap_or_default();
-        wrong(
-            line + 1,
-            format!("has the byte {byte:#04x}, which is not UTF-8: save the file as UTF-8"),
-        )
+        wrong(line + 1, format!("has the byte {byte:#04x}, which is not UTF-8: save the file as UTF-8"))
     })?;
     Ok(text.to_owned())
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, YamlError> {
-    let units = bytes
-        .chunks(2)
-        .map(|c| c.try_into().map_or(UNPAIRED_SURROGATE, unit));
+    let units = bytes.chunks(2).map(|c| c.try_into().map_or(UNPAIRED_SURROGATE, unit));
     char::decode_utf16(units)
         .collect::<Result<String, _>>()
         .map_err(|_| wrong(1, "is damaged UTF-16: save the file as UTF-8".to_owned()))
@@ -69,8 +55,7 @@ pub fn is_odd_space(c: char) -> bool {
 }
 
 fn is_oddly_indented(line: &str) -> bool {
-    line.trim_start_matches([' ', '\t'])
-        .starts_with(is_odd_space)
+    line.trim_start_matches([' ', '\t']).starts_with(is_odd_space)
 }
 
 #[cfg(test)]
@@ -107,11 +92,7 @@ mod tests {
         for (saved, line, word) in [
             (&b"a: 1\r\nname: z\xfcrich\r\n"[..], 2, "0xfc"),
             (b"a: 1\rname: z\xfcrich\r", 2, "0xfc"),
-            (
-                "a:\n  b: 1\n\u{a0}\u{a0}c: 1\n".as_bytes(),
-                3,
-                "plain spaces",
-            ),
+            ("a:\n  b: 1\n\u{a0}\u{a0}c: 1\n".as_bytes(), 3, "plain spaces"),
             ("a:\n  \u{3000}b: 1\n".as_bytes(), 2, "plain spaces"),
             (b"\xff\xfea\0\0\xd8b\0", 1, "UTF-16"),
             (b"\xff\xfea\0:", 1, "UTF-16"),

@@ -21,18 +21,11 @@ impl FromStr for ByteSize {
             "MB" => 1_000_000,
             "GB" => 1_000_000_000,
             _ => {
-                return Err(format!(
-                    "{s:?} is no size: write 1024, 64KiB, 256MiB or 1GiB"
-                ));
+                return Err(format!("{s:?} is no size: write 1024, 64KiB, 256MiB or 1GiB"));
             }
         };
-        let number: u64 = number
-            .parse()
-            .map_err(|_| format!("{s:?} is no size: write 64KiB or 256MiB"))?;
-        number
-            .checked_mul(factor)
-            .map(Self)
-            .ok_or_else(|| format!("{s:?} is too large"))
+        let number: u64 = number.parse().map_err(|_| format!("{s:?} is no size: write 64KiB or 256MiB"))?;
+        number.checked_mul(factor).map(Self).ok_or_else(|| format!("{s:?} is too large"))
     }
 }
 
@@ -53,18 +46,11 @@ impl FromStr for ConfigSpan {
             "h" => 3_600_000,
             "d" => 86_400_000,
             _ => {
-                return Err(format!(
-                    "{s:?} is no length of time: write 500ms, 30s, 5m, 1h or 5d"
-                ));
+                return Err(format!("{s:?} is no length of time: write 500ms, 30s, 5m, 1h or 5d"));
             }
         };
-        let number: u64 = number
-            .parse()
-            .map_err(|_| format!("{s:?} is no length of time: write 30s or 5m"))?;
-        number
-            .checked_mul(factor)
-            .map(|ms| Self(Duration::from_millis(ms)))
-            .ok_or_else(|| format!("{s:?} is too long"))
+        let number: u64 = number.parse().map_err(|_| format!("{s:?} is no length of time: write 30s or 5m"))?;
+        number.checked_mul(factor).map(|ms| Self(Duration::from_millis(ms))).ok_or_else(|| format!("{s:?} is too long"))
     }
 }
 
@@ -72,9 +58,7 @@ macro_rules! from_text {
     ($t:ty) => {
         impl<'de> Deserialize<'de> for $t {
             fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-                String::deserialize(d)?
-                    .parse()
-                    .map_err(serde::de::Error::custom)
+                String::deserialize(d)?.parse().map_err(serde::de::Error::custom)
             }
         }
     };
@@ -90,10 +74,7 @@ mod tests {
     fn sizes_and_spans_have_units() {
         assert_eq!("256MiB".parse(), Ok(ByteSize(256 << 20)));
         assert_eq!("25MB".parse(), Ok(ByteSize(25_000_000)));
-        assert_eq!(
-            "5d".parse(),
-            Ok(ConfigSpan(Duration::from_secs(5 * 86_400)))
-        );
+        assert_eq!("5d".parse(), Ok(ConfigSpan(Duration::from_secs(5 * 86_400))));
         for bad in ["", "MiB", "1Mb", "-1s", "99999999999999999999GiB"] {
             assert!(bad.parse::<ByteSize>().is_err(), "{bad}");
             assert!(bad.parse::<ConfigSpan>().is_err(), "{bad}");

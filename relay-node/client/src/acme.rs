@@ -21,18 +21,15 @@ impl AcmeClient {
 
     /// Announces this relay, and returns the certificate, its keys and the current order.
     pub async fn sync(&self, request: &v1::AcmeSync) -> anyhow::Result<v1::AcmeRecord> {
-        let reply = self.0.ask(COMMIT_TIMEOUT, |channel| async move {
-            Calls::new(channel).sync(request.clone()).await
-        });
+        let reply =
+            self.0.ask(COMMIT_TIMEOUT, |channel| async move { Calls::new(channel).sync(request.clone()).await });
         reply.await
     }
 
     /// Stores the challenges of an order. It fails if the lease has ended.
     pub async fn publish(&self, request: &v1::AcmeChallenges) -> anyhow::Result<()> {
         let reply = self.0.ask(COMMIT_TIMEOUT, |channel| async move {
-            Calls::new(channel)
-                .publish_challenges(request.clone())
-                .await
+            Calls::new(channel).publish_challenges(request.clone()).await
         });
         reply.await.map(drop)
     }
@@ -54,9 +51,8 @@ impl AcmeClient {
 
     /// Records the result of an order.
     pub async fn finish(&self, result: &v1::AcmeOrderResult) -> anyhow::Result<()> {
-        let reply = self.0.ask(COMMIT_TIMEOUT, |channel| async move {
-            Calls::new(channel).finish_order(result.clone()).await
-        });
+        let reply =
+            self.0.ask(COMMIT_TIMEOUT, |channel| async move { Calls::new(channel).finish_order(result.clone()).await });
         reply.await.map(drop)
     }
 }

@@ -27,20 +27,12 @@ pub struct AnyNode {
 impl AnyNode {
     /// Creates a client with connections of its own, which its clones share.
     pub fn new(members: Members) -> Self {
-        Self {
-            members,
-            turn: Arc::default(),
-            lines: Arc::default(),
-        }
+        Self { members, turn: Arc::default(), lines: Arc::default() }
     }
 
     /// Makes `call` on each node in turn until one succeeds, starting with the node that answered
     /// last. The timeout applies to each node separately.
-    pub async fn ask<T, F>(
-        &self,
-        limit: Duration,
-        call: impl Fn(NodeChannel) -> F,
-    ) -> anyhow::Result<T>
+    pub async fn ask<T, F>(&self, limit: Duration, call: impl Fn(NodeChannel) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {

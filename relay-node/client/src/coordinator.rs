@@ -68,8 +68,7 @@ impl CoordinatorClient {
 
     /// Whether requests have failed for so long that the relay should leave delivery to the others.
     pub fn is_cut_off(&self) -> bool {
-        self.failing_since
-            .is_some_and(|since| since.elapsed() >= MAX_OUTAGE)
+        self.failing_since.is_some_and(|since| since.elapsed() >= MAX_OUTAGE)
     }
 
     /// Requests one quota for each need. An error means that no coordinator granted anything; slots
@@ -77,10 +76,7 @@ impl CoordinatorClient {
     ///
     /// # Cancel safety
     /// A cancelled request is treated like one whose reply was lost.
-    pub async fn request_quotas(
-        &mut self,
-        needs: Vec<v1::ShareNeed>,
-    ) -> anyhow::Result<GrantedQuotas> {
+    pub async fn request_quotas(&mut self, needs: Vec<v1::ShareNeed>) -> anyhow::Result<GrantedQuotas> {
         let expected = needs.len();
         let mut last = None;
         self.failing_since.get_or_insert_with(Instant::now);
@@ -138,18 +134,12 @@ impl CoordinatorClient {
             return Ok(address.clone());
         }
         let all = self.members.addresses();
-        let address = all
-            .get(self.turn % all.len().max(1))
-            .context("no control-plane node is known")?;
+        let address = all.get(self.turn % all.len().max(1)).context("no control-plane node is known")?;
         self.turn = self.turn.wrapping_add(1);
         Ok(address.clone())
     }
 
-    async fn ask(
-        &mut self,
-        address: &str,
-        request: v1::ShareRequest,
-    ) -> anyhow::Result<v1::ShareReply> {
+    async fn ask(&mut self, address: &str, request: v1::ShareRequest) -> anyhow::Result<v1::ShareReply> {
         let client = match self.clients.get_mut(address) {
             Some(client) => client,
             None => {

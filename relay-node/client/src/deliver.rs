@@ -87,9 +87,8 @@ impl DeliverClient {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        let capacity = usize::try_from(credits.max(1).saturating_mul(MAX_BUFFERED_NODES))
-            .unwrap_or(usize::MAX)
-            .min(65_536);
+        let capacity =
+            usize::try_from(credits.max(1).saturating_mul(MAX_BUFFERED_NODES)).unwrap_or(usize::MAX).min(65_536);
         let (tx, rx) = mpsc::channel(capacity);
         let table = Arc::new(LeaseTable::new(submit));
         let retried = Arc::new(AtomicBool::new(false));
@@ -106,12 +105,7 @@ impl DeliverClient {
             let work = async { tokio::join!(supervisor.run(), keeper.run_scans()) };
             stop.run_until_cancelled(work).await;
         });
-        Self {
-            table,
-            leases: Arc::new(Mutex::new(rx)),
-            own: tx,
-            retried,
-        }
+        Self { table, leases: Arc::new(Mutex::new(rx)), own: tx, retried }
     }
 
     /// Waits for the next lease from any node. It keeps waiting after the client has stopped.
@@ -134,15 +128,8 @@ impl DeliverClient {
         if self.table.granted(&lease, node, since).is_none() {
             return;
         }
-        let reference = v1::LeaseRef {
-            id: lease.id.clone(),
-            epoch: lease.epoch,
-            until_ms: 0,
-        };
-        let work = LeasedWork {
-            lease,
-            received: since,
-        };
+        let reference = v1::LeaseRef { id: lease.id.clone(), epoch: lease.epoch, until_ms: 0 };
+        let work = LeasedWork { lease, received: since };
         if self.table.is_paused() || self.own.try_send(work).is_err() {
             self.table.give_back(vec![reference], None);
         }
@@ -250,29 +237,18 @@ impl DeliverClient {
     ///
     /// # Cancel safety
     /// Cancel safe.
-    pub async fn fetch_body(
-        &self,
-        id: MessageId,
-        epoch: u64,
-        trace: TraceContext,
-    ) -> Result<BodyStream, FetchError> {
+    pub async fn fetch_body(&self, id: MessageId, epoch: u64, trace: TraceContext) -> Result<BodyStream, FetchError> {
         let mut client = self
             .table
             .client(id, epoch)
             .ok_or_else(|| FetchError("no stream to the shard's leader".into()))?
             .max_decoding_message_size(MAX_FETCH_MESSAGE_BYTES);
-        let request = v1::FetchBodyRequest {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            epoch,
-            trace: Some(trace.into()),
-        };
+        let request =
+            v1::FetchBodyRequest { id: Bytes::copy_from_slice(id.as_bytes()), epoch, trace: Some(trace.into()) };
         let reply = tokio::time::timeout(FETCH_TIMEOUT, client.fetch_body(request))
             .await
             .map_err(|_| FetchError("no answer".into()))?
             .map_err(|e| FetchError(e.to_string()))?;
-        Ok(reply
-            .into_inner()
-            .map(|p| p.map(|p| p.data).map_err(|e| FetchError(e.to_string())))
-            .boxed())
+        Ok(reply.into_inner().map(|p| p.map(|p| p.data).map_err(|e| FetchError(e.to_string()))).boxed())
     }
 }

@@ -37,10 +37,7 @@ pub(crate) struct Followed {
 impl Followed {
     /// Records a hello from `address`. Returns whether that address has not sent this cluster id before.
     pub(crate) fn note(&mut self, address: &str, hello: &v1::ServerHello) -> bool {
-        let (id, contact) = (
-            &hello.cluster_id,
-            Contact::Greeted(hello.cluster_id.clone()),
-        );
+        let (id, contact) = (&hello.cluster_id, Contact::Greeted(hello.cluster_id.clone()));
         let is_news = self.contacts.insert(address.to_owned(), contact.clone()) != Some(contact);
         if *id != self.cluster_id && self.is_outranked_by(hello) {
             if !(self.cluster_id.is_empty() && ClusterIncarnation::of(id).is_first()) {
@@ -113,8 +110,7 @@ impl Followed {
 
     /// Returns whether the last hello from `address` named another cluster or incarnation.
     pub(crate) fn is_foreign(&self, address: &str) -> bool {
-        self.cluster_at(address)
-            .is_some_and(|id| *id != self.cluster_id)
+        self.cluster_at(address).is_some_and(|id| *id != self.cluster_id)
     }
 
     /// Returns the followed cluster's nodes that have not been reached since `before`.
@@ -129,11 +125,7 @@ mod tests {
     use super::*;
 
     fn greet(followed: &mut Followed, address: &str, cluster_id: &str, recovered_at_ms: u64) {
-        let hello = v1::ServerHello {
-            cluster_id: cluster_id.to_owned(),
-            recovered_at_ms,
-            ..Default::default()
-        };
+        let hello = v1::ServerHello { cluster_id: cluster_id.to_owned(), recovered_at_ms, ..Default::default() };
         followed.note(address, &hello);
     }
 
@@ -152,11 +144,7 @@ mod tests {
             ("a", "restored-again", 9, [true, false, false], 3),
         ] {
             greet(&mut followed, address, cluster_id, recovered_at_ms);
-            assert_eq!(
-                ["a", "b", "new"].map(|a| followed.admits(a)),
-                admitted,
-                "{cluster_id}"
-            );
+            assert_eq!(["a", "b", "new"].map(|a| followed.admits(a)), admitted, "{cluster_id}");
             assert_eq!(followed.generation, generation);
         }
     }
@@ -173,10 +161,7 @@ mod tests {
         }
         greet(&mut followed, "a", "second", 0);
         greet(&mut followed, "b", "second", 0);
-        assert_eq!(
-            (followed.cluster_id.as_str(), followed.admits("a")),
-            ("c", false)
-        );
+        assert_eq!((followed.cluster_id.as_str(), followed.admits("a")), ("c", false));
         assert_eq!(followed.unreached(now), ["survivor"]);
         greet(&mut followed, "survivor", "second", 0);
         assert!(followed.admits("a"));

@@ -62,12 +62,7 @@ impl View {
     /// While few messages are in flight (`waiting`), they all use one shard of the node, so that
     /// they share log appends, replication and syncs. Under more load, the following nodes fill up
     /// one by one. Once all are filled, the one with the fewest messages is chosen.
-    pub(crate) fn choose(
-        &self,
-        turn: usize,
-        message: usize,
-        waiting: &InFlight,
-    ) -> Option<ShardId> {
+    pub(crate) fn choose(&self, turn: usize, message: usize, waiting: &InFlight) -> Option<ShardId> {
         let nodes = self.by_node.len();
         let total = waiting.total();
         let apart = usize::from(total > 0 && message.is_multiple_of(DIVERT_ONE_IN));
@@ -78,8 +73,7 @@ impl View {
         };
         let at = turn.wrapping_add(apart);
         let in_turn = (0..nodes).filter_map(|n| of(at.wrapping_add(n)));
-        let led =
-            in_turn.min_by_key(|led| (crowded(led), waiting.on(led).max(NODE_SPILL_THRESHOLD)))?;
+        let led = in_turn.min_by_key(|led| (crowded(led), waiting.on(led).max(NODE_SPILL_THRESHOLD)))?;
         let first = turn / nodes / ROUNDS_PER_SHARD;
         let shard = first.wrapping_add(waiting.on(led) / SHARD_SPILL_THRESHOLD);
         led.get(shard.checked_rem(led.len())?).copied()
@@ -97,13 +91,7 @@ impl View {
             let leader = self.leaders.get(s);
             leader.is_some_and(|l| !nodes.contains(&l.link.node))
         };
-        let able: Vec<ShardId> = self
-            .by_node
-            .iter()
-            .flatten()
-            .filter(able)
-            .copied()
-            .collect();
+        let able: Vec<ShardId> = self.by_node.iter().flatten().filter(able).copied().collect();
         able.get(message.checked_rem(able.len())?).copied()
     }
 }
@@ -134,10 +122,7 @@ struct Advertisements {
 
 impl Default for Leaders {
     fn default() -> Self {
-        Self {
-            advertisements: Mutex::default(),
-            view: watch::Sender::new(Arc::default()),
-        }
+        Self { advertisements: Mutex::default(), view: watch::Sender::new(Arc::default()) }
     }
 }
 
@@ -150,46 +135,25 @@ impl Leaders {
     }
     /// Registers a stream. Returns `false` if the node already has one.
     pub(crate) fn join(&self, link: &Link) -> bool {
-        let mut advertisements = self
-            .advertisements
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut advertisements = self.advertisements.lock().unwrap_or_else(PoisonError::into_inner);
         if advertisements.contains_key(&link.node) {
             return false;
         }
-        advertisements.insert(
-            link.node,
-            Advertisements {
-                link: link.clone(),
-                leading: Vec::new(),
-            },
-        );
+        advertisements.insert(link.node, Advertisements { link: link.clone(), leading: Vec::new() });
         true
     }
     /// Replaces the node's leader advertisements.
     pub(crate) fn advertise(&self, link: &Link, leading: &v1::Leading) {
-        let mut advertisements = self
-            .advertisements
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if let Some(c) = advertisements
-            .get_mut(&link.node)
-            .filter(|c| c.link.generation == link.generation)
-        {
+        let mut advertisements = self.advertisements.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(c) = advertisements.get_mut(&link.node).filter(|c| c.link.generation == link.generation) {
             c.leading.clone_from(&leading.claims);
         }
         self.publish(&advertisements);
     }
     /// Removes a closed stream and its leader advertisements.
     pub(crate) fn leave(&self, link: &Link) {
-        let mut advertisements = self
-            .advertisements
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if advertisements
-            .get(&link.node)
-            .is_some_and(|c| c.link.generation == link.generation)
-        {
+        let mut advertisements = self.advertisements.lock().unwrap_or_else(PoisonError::into_inner);
+        if advertisements.get(&link.node).is_some_and(|c| c.link.generation == link.generation) {
             advertisements.remove(&link.node);
         }
         self.publish(&advertisements);
@@ -202,10 +166,7 @@ impl Leaders {
                 let Some(shard) = ShardId::new(advertisement.shard) else {
                     continue;
                 };
-                if leaders
-                    .get(&shard)
-                    .is_none_or(|l| l.term < advertisement.term)
-                {
+                if leaders.get(&shard).is_none_or(|l| l.term < advertisement.term) {
                     leaders.insert(
                         shard,
                         Leader {
@@ -227,12 +188,7 @@ impl Leaders {
                 by_node.entry(leader.link.node).or_default().push(*shard);
             }
         }
-        self.view.send_replace(Arc::new(View {
-            leaders,
-            led,
-            by_node: by_node.into_values().collect(),
-            full,
-        }));
+        self.view.send_replace(Arc::new(View { leaders, led, by_node: by_node.into_values().collect(), full }));
     }
 }
 
@@ -253,12 +209,7 @@ mod tests {
 
     /// Advertises the node as the leader of `shards`. `full` means that it is out of disk space.
     fn advertise(leaders: &Leaders, link: &Link, shards: &[u32], full: bool) {
-        let claims = shards.iter().map(|shard| v1::LeaderClaim {
-            shard: *shard,
-            term: 1,
-            full,
-            takes_checksum: true,
-        });
+        let claims = shards.iter().map(|shard| v1::LeaderClaim { shard: *shard, term: 1, full, takes_checksum: true });
         let claims = claims.collect();
         leaders.advertise(link, &v1::Leading { claims });
     }
@@ -292,21 +243,14 @@ mod tests {
             leaders.view().excluding(&nodes, message)
         };
         assert_eq!(excluding(&[1], 5), Some(shard(3)));
-        assert_eq!(
-            [0, 1].map(|m| excluding(&[2], m)),
-            [Some(shard(1)), Some(shard(2))]
-        );
+        assert_eq!([0, 1].map(|m| excluding(&[2], m)), [Some(shard(1)), Some(shard(2))]);
         assert_eq!(excluding(&[1, 2], 0), None);
     }
 
     #[test]
     fn new_mail_goes_where_there_is_disk_space() {
         let leaders = Leaders::default();
-        let chosen = |message| {
-            leaders
-                .view()
-                .choose(message, message, &InFlight::default())
-        };
+        let chosen = |message| leaders.view().choose(message, message, &InFlight::default());
         assert!(!leaders.view().full, "nobody leads");
         let (one, two) = (link(1), link(2));
         assert!(leaders.join(&one) && leaders.join(&two));
@@ -332,13 +276,8 @@ mod tests {
         let leaders = Leaders::default();
         leads(&leaders, 1, &[1, 2]);
         let first = ShardId::new(1).expect("in range");
-        let chosen = [
-            0,
-            SHARD_SPILL_THRESHOLD - 1,
-            SHARD_SPILL_THRESHOLD,
-            2 * SHARD_SPILL_THRESHOLD,
-        ]
-        .map(|w| leaders.view().choose(0, 1, &waiting(&[(first, w)])));
+        let chosen = [0, SHARD_SPILL_THRESHOLD - 1, SHARD_SPILL_THRESHOLD, 2 * SHARD_SPILL_THRESHOLD]
+            .map(|w| leaders.view().choose(0, 1, &waiting(&[(first, w)])));
         assert_eq!(chosen.map(|s| s.map_or(0, ShardId::get)), [1, 1, 2, 1]);
         let later = [ROUNDS_PER_SHARD - 1, ROUNDS_PER_SHARD, 2 * ROUNDS_PER_SHARD]
             .map(|t| leaders.view().choose(t, 1, &InFlight::default()));

@@ -20,10 +20,7 @@ pub struct LearntKeyClient {
 impl LearntKeyClient {
     /// Creates a client that connects on first use.
     pub fn new(members: Members) -> Self {
-        Self {
-            leader: AnyNode::new(members.clone()),
-            others: AnyNode::new(members),
-        }
+        Self { leader: AnyNode::new(members.clone()), others: AnyNode::new(members) }
     }
 
     /// Offers a certificate, or reports that it is revoked. Returns whether that changed the table.
@@ -31,8 +28,7 @@ impl LearntKeyClient {
     /// # Cancel safety
     /// A dropped call may have taken effect.
     pub async fn learn(&self, key: &v1::LearntKey) -> anyhow::Result<bool> {
-        let call =
-            |channel: NodeChannel| async move { Calls::new(channel).learn(key.clone()).await };
+        let call = |channel: NodeChannel| async move { Calls::new(channel).learn(key.clone()).await };
         Ok(self.leader.ask(CALL_TIMEOUT, &call).await?.changed > 0)
     }
 
@@ -43,10 +39,7 @@ impl LearntKeyClient {
         for keys in wanted.chunks(v1::LearntKey::MAX_BATCH) {
             let call = |leader_only| {
                 move |channel: NodeChannel| {
-                    let request = v1::UseLearntKeysRequest {
-                        keys: keys.to_vec(),
-                        leader_only,
-                    };
+                    let request = v1::UseLearntKeysRequest { keys: keys.to_vec(), leader_only };
                     async move { Calls::new(channel).use_learnt_keys(request).await }
                 }
             };

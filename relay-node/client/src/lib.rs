@@ -67,8 +67,7 @@ pub use policy_watch::PolicyWatch;
 pub use refusals::RefusalClient;
 pub use revoked_nodes::RevokedNodesWatch;
 pub use submit::{
-    Content, Durable, Grant, KeyStatus, LeaderChanges, Submission, SubmitClient, SubmitError,
-    Upload, UploadError,
+    Content, Durable, Grant, KeyStatus, LeaderChanges, Submission, SubmitClient, SubmitError, Upload, UploadError,
 };
 pub use suppression::{SuppressionClient, SuppressionError};
 pub use throttle::ThrottleClient;

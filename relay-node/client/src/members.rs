@@ -75,9 +75,7 @@ pub struct Members {
 
 impl fmt::Debug for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Members")
-            .field("all", &*self.all.borrow())
-            .finish_non_exhaustive()
+        f.debug_struct("Members").field("all", &*self.all.borrow()).finish_non_exhaustive()
     }
 }
 
@@ -99,18 +97,14 @@ impl Members {
     /// each needs its own name.
     pub fn called(mut self, name: &str) -> anyhow::Result<Self> {
         identity::check_instance(name).map_err(|e| anyhow::anyhow!("{name:?} {e}"))?;
-        let value = name
-            .parse::<MetadataValue<Ascii>>()
-            .with_context(|| format!("{name:?}"))?;
+        let value = name.parse::<MetadataValue<Ascii>>().with_context(|| format!("{name:?}"))?;
         self.caller.instance = Some(value);
         Ok(self)
     }
     /// Creates a channel to the node at `address`.
     pub fn dial(&self, address: &str) -> anyhow::Result<NodeChannel> {
-        let interceptor = NodeInterceptor {
-            guard: Some((address.into(), self.followed.subscribe())),
-            ..self.caller.clone()
-        };
+        let interceptor =
+            NodeInterceptor { guard: Some((address.into(), self.followed.subscribe())), ..self.caller.clone() };
         Ok(InterceptedService::new((self.dial)(address)?, interceptor))
     }
     /// Like [`Self::dial`], for a node of any incarnation. The caller must pass the node's hello to
@@ -144,9 +138,7 @@ impl Members {
         stream: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
         let mut followed = self.followed.subscribe();
-        let superseded = async {
-            while followed.changed().await.is_ok() && followed.borrow().admits(address) {}
-        };
+        let superseded = async { while followed.changed().await.is_ok() && followed.borrow().admits(address) {} };
         tokio::select! {
             biased;
             () = superseded => anyhow::bail!("a later incarnation of the cluster has superseded the node"),

@@ -43,10 +43,7 @@ pub struct PickupClient {
 impl PickupClient {
     /// Creates a client that connects on first use.
     pub fn new(members: Members) -> Self {
-        Self {
-            steps: AnyNode::new(members.clone()),
-            contents: AnyNode::new(members),
-        }
+        Self { steps: AnyNode::new(members.clone()), contents: AnyNode::new(members) }
     }
 
     /// Takes one step.
@@ -54,8 +51,7 @@ impl PickupClient {
     /// # Cancel safety
     /// A dropped call leaves it unknown whether the step was taken.
     pub async fn advance(&self, op: &v1::PickupOp) -> Result<v1::PickupReply, PickupError> {
-        let call =
-            |channel: NodeChannel| async move { Calls::new(channel).advance(op.clone()).await };
+        let call = |channel: NodeChannel| async move { Calls::new(channel).advance(op.clone()).await };
         ask_leader(&self.steps, call).await
     }
 
@@ -81,11 +77,7 @@ impl PickupClient {
         let incomplete = || PickupError::Unavailable("the content came in part".to_owned());
         let content = timeout(READ_TIMEOUT, reading).await;
         let content = content.map_err(|_| incomplete())??;
-        if content.len() == size {
-            Ok(content)
-        } else {
-            Err(incomplete())
-        }
+        if content.len() == size { Ok(content) } else { Err(incomplete()) }
     }
 
     /// Returns the size of a message, and the stream of its pieces.
@@ -96,11 +88,7 @@ impl PickupClient {
         size_only: bool,
     ) -> Result<(u64, Streaming<v1::PickupContent>), PickupError> {
         let call = |channel: NodeChannel| async move {
-            let request = v1::PickupContentRequest {
-                message: id.as_bytes().to_vec().into(),
-                recipient,
-                size_only,
-            };
+            let request = v1::PickupContentRequest { message: id.as_bytes().to_vec().into(), recipient, size_only };
             let mut calls = Calls::new(channel).max_decoding_message_size(MAX_FRAME_BYTES);
             let mut frames = calls.read_content(request).await?.into_inner();
             match frames.message().await?.and_then(|first| first.frame) {
@@ -123,10 +111,7 @@ fn failure(status: Status) -> PickupError {
 }
 
 /// Makes `call` on the nodes in turn until one gives a final answer, for up to [`RETRY_FOR`].
-async fn ask_leader<T, F>(
-    nodes: &AnyNode,
-    call: impl Fn(NodeChannel) -> F,
-) -> Result<T, PickupError>
+async fn ask_leader<T, F>(nodes: &AnyNode, call: impl Fn(NodeChannel) -> F) -> Result<T, PickupError>
 where
     F: Future<Output = Result<Response<T>, Status>>,
 {

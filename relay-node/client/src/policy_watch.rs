@@ -70,16 +70,9 @@ async fn watch_one(
     backoff: &mut Backoff,
 ) -> anyhow::Result<()> {
     // Older nodes send the whole policy set in one message, so allow a large one.
-    let mut client =
-        PolicyClient::new(members.dial(address)?).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    let request = v1::PolicyWatchRequest {
-        watcher: name.to_owned(),
-        pieces: true,
-        webhooks: true,
-    };
-    let mut sets = tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, client.watch(request))
-        .await??
-        .into_inner();
+    let mut client = PolicyClient::new(members.dial(address)?).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    let request = v1::PolicyWatchRequest { watcher: name.to_owned(), pieces: true, webhooks: true };
+    let mut sets = tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, client.watch(request)).await??.into_inner();
     let mut first = true;
     let mut pieces = PolicyAssembler::default();
     loop {
@@ -97,11 +90,7 @@ async fn watch_one(
         // Ignore old revisions from a lagging node, and revision 0, which means no policy yet. The
         // revisions of another incarnation do not compare: its survivor may have lacked the last.
         let comparable = |now: &&Arc<PolicySnapshot>| now.generation() == generation;
-        let known = tx
-            .borrow()
-            .as_ref()
-            .filter(comparable)
-            .map_or(0, |now| now.revision());
+        let known = tx.borrow().as_ref().filter(comparable).map_or(0, |now| now.revision());
         if set.revision <= known {
             if known == 0 {
                 tracing::info!(%address, "nobody applied a policy yet: not ready, no mail is taken");
@@ -126,14 +115,8 @@ async fn watch_one(
 /// Tells the node which policy revision this relay is using. Failure is harmless, and expected from
 /// older nodes that lack this call.
 async fn confirm(client: &mut PolicyClient<NodeChannel>, name: &str, revision: u64) {
-    let call = client.confirm(v1::PolicyConfirmation {
-        watcher: name.to_owned(),
-        revision,
-    });
-    if !matches!(
-        tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, call).await,
-        Ok(Ok(_))
-    ) {
+    let call = client.confirm(v1::PolicyConfirmation { watcher: name.to_owned(), revision });
+    if !matches!(tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, call).await, Ok(Ok(_))) {
         tracing::debug!(revision, "the node was not told which policy is in force");
     }
 }

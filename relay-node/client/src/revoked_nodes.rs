@@ -25,12 +25,7 @@ pub struct RevokedNodesWatch;
 
 impl RevokedNodesWatch {
     /// Keeps the revocations of `identity` current, until `stop` is cancelled.
-    pub fn start(
-        members: Members,
-        identity: Identity,
-        tasks: &TaskTracker,
-        stop: CancellationToken,
-    ) {
+    pub fn start(members: Members, identity: Identity, tasks: &TaskTracker, stop: CancellationToken) {
         tasks.spawn(async move { stop.run_until_cancelled(follow(members, identity)).await });
     }
 }

@@ -85,12 +85,7 @@ const TURN_MS: u64 = 1_000;
 
 impl SubmitClient {
     /// Keeps a stream open to every control-plane node until `stop` is cancelled.
-    pub fn start(
-        relay: &str,
-        members: Members,
-        tasks: &TaskTracker,
-        stop: CancellationToken,
-    ) -> Self {
+    pub fn start(relay: &str, members: Members, tasks: &TaskTracker, stop: CancellationToken) -> Self {
         let submitter = Arc::new(Submitter {
             leaders: Leaders::default(),
             answers: ReplyRouter::default(),
@@ -120,9 +115,7 @@ impl SubmitClient {
         let turn = usize::try_from(self.0.clock.wall_ms() / TURN_MS).unwrap_or(0);
         let message = self.0.chosen.fetch_add(1, Ordering::Relaxed);
         let view = self.0.leaders.view();
-        self.0
-            .answers
-            .waiting(|waiting| view.choose(turn, message, waiting))
+        self.0.answers.waiting(|waiting| view.choose(turn, message, waiting))
     }
 
     /// Returns the shard to which every relay assigns `hash`, whether or not it has a leader.
@@ -183,12 +176,7 @@ impl SubmitClient {
 
     /// The node that leads `shard`, if one is known.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
-        self.0
-            .leaders
-            .view()
-            .leaders
-            .get(&shard)
-            .map(|l| l.link.node)
+        self.0.leaders.view().leaders.get(&shard).map(|l| l.link.node)
     }
 
     /// Returns a hasher for the body of a message on `shard`. It computes the SHA-256 only until that
@@ -204,11 +192,7 @@ impl SubmitClient {
     ///
     /// # Cancel safety
     /// Not cancel safe: after a cancellation the outcome is unknown.
-    pub async fn submit(
-        &self,
-        submission: Submission,
-        deadline: Instant,
-    ) -> Result<Durable, SubmitError> {
+    pub async fn submit(&self, submission: Submission, deadline: Instant) -> Result<Durable, SubmitError> {
         settle::submit(&self.0, submission, None, deadline).await
     }
 
@@ -231,12 +215,7 @@ impl SubmitClient {
     ///
     /// # Cancel safety
     /// Cancel safe.
-    pub async fn recall(
-        &self,
-        home: ShardId,
-        key: &v1::IdempotencyKey,
-        deadline: Instant,
-    ) -> Option<KeyStatus> {
+    pub async fn recall(&self, home: ShardId, key: &v1::IdempotencyKey, deadline: Instant) -> Option<KeyStatus> {
         settle::recall(&self.0, self.new_id(home), key, deadline).await
     }
 
@@ -268,12 +247,7 @@ impl SubmitClient {
     ///
     /// # Cancel safety
     /// Cancel safe: chunks that were already uploaded are withdrawn.
-    pub async fn upload(
-        &self,
-        id: MessageId,
-        mut body: Bytes,
-        deadline: Instant,
-    ) -> Result<Content, UploadError> {
+    pub async fn upload(&self, id: MessageId, mut body: Bytes, deadline: Instant) -> Result<Content, UploadError> {
         if body.len() <= 2 * CHUNK_SIZE {
             let first = body.split_to(body.len().min(CHUNK_SIZE));
             return Ok(Content::at_once(first, body));

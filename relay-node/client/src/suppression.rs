@@ -4,9 +4,7 @@ use crate::{
     backoff::Backoff,
     members::{Members, NodeChannel},
 };
-use sealane_wire::v1::{
-    self, suppression::Reason, suppressions_client::SuppressionsClient as Calls,
-};
+use sealane_wire::v1::{self, suppression::Reason, suppressions_client::SuppressionsClient as Calls};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
@@ -45,18 +43,11 @@ pub struct SuppressionClient {
 impl SuppressionClient {
     /// Creates a client that connects on first use.
     pub fn new(members: Members) -> Self {
-        Self {
-            leader: AnyNode::new(members.clone()),
-            others: AnyNode::new(members),
-        }
+        Self { leader: AnyNode::new(members.clone()), others: AnyNode::new(members) }
     }
 
     /// Returns the submitter's entry for an address.
-    pub async fn get(
-        &self,
-        submitter: &str,
-        address: &str,
-    ) -> Result<Option<v1::Suppression>, SuppressionError> {
+    pub async fn get(&self, submitter: &str, address: &str) -> Result<Option<v1::Suppression>, SuppressionError> {
         self.first_listed(submitter, &[address.to_owned()]).await
     }
 
@@ -78,9 +69,7 @@ impl SuppressionClient {
             }
         };
         let reply = match ask_once(&self.leader, LOOK_UP_TIMEOUT, call(true)).await {
-            Err(SuppressionError::Unavailable(_)) => {
-                ask_once(&self.others, LOOK_UP_TIMEOUT, call(false)).await
-            }
+            Err(SuppressionError::Unavailable(_)) => ask_once(&self.others, LOOK_UP_TIMEOUT, call(false)).await,
             settled => settled,
         };
         Ok(reply?.entry)
@@ -97,11 +86,7 @@ impl SuppressionClient {
         if submitter.is_empty() {
             return Err(SuppressionError::Invalid("submitter: missing".to_owned()));
         }
-        let request = v1::ListSuppressionsRequest {
-            submitter: submitter.to_owned(),
-            leader_only: true,
-            ..query
-        };
+        let request = v1::ListSuppressionsRequest { submitter: submitter.to_owned(), leader_only: true, ..query };
         let call = |channel: NodeChannel| {
             let request = request.clone();
             async move { Calls::new(channel).list_suppressions(request).await }
@@ -111,12 +96,7 @@ impl SuppressionClient {
 
     /// Adds an address to the submitter's list, or replaces its entry. The submitter must have
     /// `suppress: true`.
-    pub async fn put(
-        &self,
-        submitter: &str,
-        address: &str,
-        reason: Reason,
-    ) -> Result<(), SuppressionError> {
+    pub async fn put(&self, submitter: &str, address: &str, reason: Reason) -> Result<(), SuppressionError> {
         let call = |channel: NodeChannel| {
             let request = v1::AddSuppressionsRequest {
                 submitter: submitter.to_owned(),
@@ -132,10 +112,8 @@ impl SuppressionClient {
     /// Removes an address from the submitter's list, and returns whether it was there.
     pub async fn delete(&self, submitter: &str, address: &str) -> Result<bool, SuppressionError> {
         let call = |channel: NodeChannel| {
-            let request = v1::RemoveSuppressionsRequest {
-                submitter: submitter.to_owned(),
-                addresses: vec![address.to_owned()],
-            };
+            let request =
+                v1::RemoveSuppressionsRequest { submitter: submitter.to_owned(), addresses: vec![address.to_owned()] };
             async move { Calls::new(channel).remove_suppressions(request).await }
         };
         Ok(ask(&self.leader, call).await?.changed > 0)
@@ -164,9 +142,7 @@ fn failure(status: Status) -> SuppressionError {
     let text = status.message().to_owned();
     match status.code() {
         // A node of an older version refuses a method that its access table lacks.
-        Code::Unimplemented | Code::FailedPrecondition | Code::PermissionDenied => {
-            SuppressionError::Unsupported
-        }
+        Code::Unimplemented | Code::FailedPrecondition | Code::PermissionDenied => SuppressionError::Unsupported,
         Code::InvalidArgument => SuppressionError::Invalid(text),
         _ => SuppressionError::Unavailable(text),
     }

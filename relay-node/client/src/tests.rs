@@ -4,8 +4,7 @@ mod idempotency;
 mod upload;
 
 use crate::{
-    Content, CoordinatorClient, DeliverClient, Members, PolicyWatch, Renewal, Submission,
-    SubmitClient, SubmitError,
+    Content, CoordinatorClient, DeliverClient, Members, PolicyWatch, Renewal, Submission, SubmitClient, SubmitError,
 };
 use bytes::Bytes;
 use fake_node::{FakeNode, Received};
@@ -23,24 +22,14 @@ fn shard(n: u32) -> ShardId {
 
 fn members(nodes: &[&FakeNode]) -> Members {
     let seeds = nodes.iter().map(|n| n.address.to_string()).collect();
-    let dial = |address: &str| {
-        Ok(tonic::transport::Endpoint::from_shared(format!("http://{address}"))?.connect_lazy())
-    };
+    let dial = |address: &str| Ok(tonic::transport::Endpoint::from_shared(format!("http://{address}"))?.connect_lazy());
     Members::new(seeds, Arc::new(dial))
 }
 
 /// Starts a client and waits until it knows a shard leader.
 async fn client(nodes: &[&FakeNode]) -> SubmitClient {
-    let client = SubmitClient::start(
-        "relay-1",
-        members(nodes),
-        &TaskTracker::new(),
-        CancellationToken::new(),
-    );
-    timeout(TIMEOUT, client.led_shard(Instant::now() + TIMEOUT))
-        .await
-        .unwrap()
-        .unwrap();
+    let client = SubmitClient::start("relay-1", members(nodes), &TaskTracker::new(), CancellationToken::new());
+    timeout(TIMEOUT, client.led_shard(Instant::now() + TIMEOUT)).await.unwrap().unwrap();
     client
 }
 
@@ -100,25 +89,14 @@ async fn without_a_leader_nothing_is_proposed() {
     let node = FakeNode::start(1).await;
     node.lead(&[(1, 1)]);
     let client = client(&[&node]).await;
-    let outcome = client
-        .submit(submission(fresh(shard(2))), deadline(TIMEOUT))
-        .await;
-    assert!(
-        matches!(outcome, Err(SubmitError::NotProposed(_))),
-        "{outcome:?}"
-    );
+    let outcome = client.submit(submission(fresh(shard(2))), deadline(TIMEOUT)).await;
+    assert!(matches!(outcome, Err(SubmitError::NotProposed(_))), "{outcome:?}");
     let serve = async {
         let id = enqueue(&node).await;
         node.answer(id, Kind::Unavailable, 0);
     };
-    let (outcome, ()) = tokio::join!(
-        client.submit(submission(fresh(shard(1))), deadline(TIMEOUT)),
-        serve
-    );
-    assert!(
-        matches!(outcome, Err(SubmitError::NotProposed(_))),
-        "{outcome:?}"
-    );
+    let (outcome, ()) = tokio::join!(client.submit(submission(fresh(shard(1))), deadline(TIMEOUT)), serve);
+    assert!(matches!(outcome, Err(SubmitError::NotProposed(_))), "{outcome:?}");
 }
 
 #[tokio::test]
@@ -161,13 +139,7 @@ async fn unknown_is_asked_again() {
     let client = client(&[&node]).await;
     let id = fresh(shard(1));
     let serve = async {
-        for kind in [
-            Kind::Unknown,
-            Kind::NotLeader,
-            Kind::Unavailable,
-            Kind::StorageFull,
-            Kind::Durable,
-        ] {
+        for kind in [Kind::Unknown, Kind::NotLeader, Kind::Unavailable, Kind::StorageFull, Kind::Durable] {
             assert_eq!(enqueue(&node).await, id);
             node.answer(id, kind, 0);
         }
@@ -187,14 +159,8 @@ async fn an_unsettled_enqueue_is_aborted_before_the_deadline() {
         assert_eq!(abort(&node).await, id);
         node.answer(id, Kind::Aborted, 0);
     };
-    let (outcome, ()) = tokio::join!(
-        client.submit(submission(id), deadline(Duration::from_millis(50))),
-        serve
-    );
-    assert!(
-        matches!(outcome, Err(SubmitError::Transient(_))),
-        "{outcome:?}"
-    );
+    let (outcome, ()) = tokio::join!(client.submit(submission(id), deadline(Duration::from_millis(50))), serve);
+    assert!(matches!(outcome, Err(SubmitError::Transient(_))), "{outcome:?}");
 }
 
 /// A late "durable" reply to the Enqueue is not conclusive, because the Abort may remove the
@@ -211,14 +177,8 @@ async fn durable_does_not_count_while_an_abort_is_on_its_way() {
         node.answer(id, Kind::Durable, 0);
         node.answer(id, Kind::Aborted, 0);
     };
-    let (outcome, ()) = tokio::join!(
-        client.submit(submission(id), deadline(Duration::from_millis(50))),
-        serve
-    );
-    assert!(
-        matches!(outcome, Err(SubmitError::Transient(_))),
-        "{outcome:?}"
-    );
+    let (outcome, ()) = tokio::join!(client.submit(submission(id), deadline(Duration::from_millis(50))), serve);
+    assert!(matches!(outcome, Err(SubmitError::Transient(_))), "{outcome:?}");
 
     // Both replies are "durable": the message was already leased, so the Abort did not remove it.
     let id = fresh(shard(1));
@@ -228,10 +188,7 @@ async fn durable_does_not_count_while_an_abort_is_on_its_way() {
         node.answer(id, Kind::Durable, 0);
         node.answer(id, Kind::Durable, 0);
     };
-    let (outcome, ()) = tokio::join!(
-        client.submit(submission(id), deadline(Duration::from_millis(50))),
-        serve
-    );
+    let (outcome, ()) = tokio::join!(client.submit(submission(id), deadline(Duration::from_millis(50))), serve);
     assert!(outcome.is_ok(), "{outcome:?}");
 }
 
@@ -243,24 +200,18 @@ async fn an_abort_without_answer_leaves_the_outcome_unknown() {
     let id = fresh(shard(1));
     let outcome = client.submit(submission(id), Instant::now() + Duration::from_millis(1200));
     // This deadline is inside the abort window from the start, so the submission cannot succeed.
-    assert!(matches!(
-        outcome.await,
-        Err(SubmitError::Transient(_) | SubmitError::Unknown)
-    ));
-    let (outcome, ()) = tokio::join!(
-        client.submit(submission(id), deadline(Duration::from_millis(50))),
-        async {
-            node.lead(&[(1, 2)]);
-            loop {
-                match node.receive().await {
-                    Received::Abort(_) => break,
-                    Received::Enqueue(_) => {}
-                    other => panic!("{other:?}"),
-                }
+    assert!(matches!(outcome.await, Err(SubmitError::Transient(_) | SubmitError::Unknown)));
+    let (outcome, ()) = tokio::join!(client.submit(submission(id), deadline(Duration::from_millis(50))), async {
+        node.lead(&[(1, 2)]);
+        loop {
+            match node.receive().await {
+                Received::Abort(_) => break,
+                Received::Enqueue(_) => {}
+                other => panic!("{other:?}"),
             }
-            node.lead(&[]);
         }
-    );
+        node.lead(&[]);
+    });
     assert_eq!(outcome, Err(SubmitError::Unknown));
 }
 
@@ -283,20 +234,11 @@ async fn a_lease_and_its_renewal_count_from_the_echoed_send_time() {
     let node = FakeNode::start(1).await;
     node.lead(&[(1, 1)]);
     let submit = client(&[&node]).await;
-    let deliver = DeliverClient::start(
-        "relay-1",
-        members(&[&node]),
-        submit,
-        7,
-        &TaskTracker::new(),
-        CancellationToken::new(),
-    );
+    let deliver =
+        DeliverClient::start("relay-1", members(&[&node]), submit, 7, &TaskTracker::new(), CancellationToken::new());
     assert_eq!(node.receive().await, Received::Credit(7));
     let last_sent_ms = node.last_sent_ms();
-    assert!(
-        last_sent_ms > 0,
-        "the client does not say what its clock shows"
-    );
+    assert!(last_sent_ms > 0, "the client does not say what its clock shows");
     let before = Instant::now();
     let id = fresh(shard(1));
     node.lease_since(id, 5, &[0], last_sent_ms);
@@ -307,9 +249,7 @@ async fn a_lease_and_its_renewal_count_from_the_echoed_send_time() {
         assert_eq!(node.receive().await, Received::Renew(id, 5));
         node.renewed_since(id, 5, 30_000, last_sent_ms);
     });
-    let Renewal::Renewed(left) = renewal else {
-        panic!("{renewal:?}")
-    };
+    let Renewal::Renewed(left) = renewal else { panic!("{renewal:?}") };
     assert!(left < Duration::from_secs(30), "{left:?}");
     // A lease's start time is never taken to be in the future.
     node.lease_since(fresh(shard(1)), 6, &[0], u64::MAX / 2);
@@ -338,14 +278,7 @@ async fn leases_are_renewed_results_are_resent_and_credits_return() {
     node.lead(&[(1, 1)]);
     let tasks = TaskTracker::new();
     let submit = client(&[&node]).await;
-    let deliver = DeliverClient::start(
-        "relay-1",
-        members(&[&node]),
-        submit,
-        7,
-        &tasks,
-        CancellationToken::new(),
-    );
+    let deliver = DeliverClient::start("relay-1", members(&[&node]), submit, 7, &tasks, CancellationToken::new());
     assert_eq!(node.receive().await, Received::Credit(7));
     let id = fresh(shard(1));
     node.lease(id, 5, &[0, 1]);
@@ -363,10 +296,7 @@ async fn leases_are_renewed_results_are_resent_and_credits_return() {
     let report = |n| v1::Report {
         id: Bytes::copy_from_slice(id.as_bytes()),
         epoch: 5,
-        recipients: vec![v1::RecipientReport {
-            recipient: n,
-            ..Default::default()
-        }],
+        recipients: vec![v1::RecipientReport { recipient: n, ..Default::default() }],
         ..Default::default()
     };
     deliver.report(report(0));
@@ -395,25 +325,17 @@ async fn quota_requests_follow_the_coordinator() {
     let (one, two) = (FakeNode::start(1).await, FakeNode::start(2).await);
     let mut client = CoordinatorClient::new(members(&[&one, &two]));
     let need = || vec![v1::ShareNeed::default()];
-    client
-        .request_quotas(need())
-        .await
-        .expect_err("group 0 has no leader");
+    client.request_quotas(need()).await.expect_err("group 0 has no leader");
     let granted = |term, places| v1::ShareReply {
         dealer: true,
         term,
         valid_ms: 3_000,
-        shares: vec![v1::Share {
-            places,
-            ..v1::Share::default()
-        }],
+        shares: vec![v1::Share { places, ..v1::Share::default() }],
         ..v1::ShareReply::default()
     };
     // The first node redirects the client to the quota coordinator.
-    let elsewhere = |node: &FakeNode| v1::ShareReply {
-        dealer_address: node.address.to_string(),
-        ..v1::ShareReply::default()
-    };
+    let elsewhere =
+        |node: &FakeNode| v1::ShareReply { dealer_address: node.address.to_string(), ..v1::ShareReply::default() };
     one.set_quota_reply(elsewhere(&two));
     two.set_quota_reply(granted(4, 7));
     for _ in 0..2 {
@@ -424,36 +346,20 @@ async fn quota_requests_follow_the_coordinator() {
     // The coordinator moves. A grant from an older term is then refused.
     two.set_quota_reply(elsewhere(&one));
     one.set_quota_reply(granted(5, 3));
-    assert_eq!(
-        client.request_quotas(need()).await.unwrap().shares[0].places,
-        3
-    );
+    assert_eq!(client.request_quotas(need()).await.unwrap().shares[0].places, 3);
     one.set_quota_reply(granted(4, 9));
-    client
-        .request_quotas(need())
-        .await
-        .expect_err("an old term");
+    client.request_quotas(need()).await.expect_err("an old term");
     // A reply with the wrong number of quotas is an error.
-    one.set_quota_reply(v1::ShareReply {
-        shares: Vec::new(),
-        ..granted(6, 9)
-    });
+    one.set_quota_reply(v1::ShareReply { shares: Vec::new(), ..granted(6, 9) });
     two.set_quota_reply(elsewhere(&one));
-    client
-        .request_quotas(need())
-        .await
-        .expect_err("a share per need");
+    client.request_quotas(need()).await.expect_err("a share per need");
 }
 
 #[tokio::test]
 async fn before_the_first_policy_there_is_none_and_no_node_takes_it_back() {
     let (one, two) = (FakeNode::start(1).await, FakeNode::start(2).await);
-    let mut policy = PolicyWatch::start(
-        "relay-1",
-        members(&[&one, &two]),
-        &TaskTracker::new(),
-        CancellationToken::new(),
-    );
+    let mut policy =
+        PolicyWatch::start("relay-1", members(&[&one, &two]), &TaskTracker::new(), CancellationToken::new());
     // Both nodes send revision 0, which means that no policy has been applied.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(policy.borrow_and_update().is_none());
@@ -488,16 +394,8 @@ async fn a_policy_that_comes_in_pieces_is_in_force_as_a_whole() {
         })),
     };
     let names = ["a.example", "b.example", "c.example"];
-    node.has_set(v1::PolicySet {
-        revision: 3,
-        documents: names.iter().map(|name| document(name)).collect(),
-    });
-    let mut policy = PolicyWatch::start(
-        "relay-1",
-        members(&[&node]),
-        &TaskTracker::new(),
-        CancellationToken::new(),
-    );
+    node.has_set(v1::PolicySet { revision: 3, documents: names.iter().map(|name| document(name)).collect() });
+    let mut policy = PolicyWatch::start("relay-1", members(&[&node]), &TaskTracker::new(), CancellationToken::new());
     let policy = timeout(TIMEOUT, policy.wait_for(Option::is_some)).await;
     let policy = policy.unwrap().unwrap().clone().unwrap();
     assert_eq!(policy.revision(), 3);

@@ -78,8 +78,6 @@ async fn follow(
 async fn ask(members: &Members, address: &str) -> anyhow::Result<SigningKey> {
     let mut client = EvidenceClient::new(members.dial(address)?);
     let asked = client.signing_key(v1::SigningKeyRequest {});
-    let key = tokio::time::timeout(CALL_TIMEOUT, asked)
-        .await??
-        .into_inner();
+    let key = tokio::time::timeout(CALL_TIMEOUT, asked).await??.into_inner();
     Ok(SigningKey::new(&key.name, &key.seed)?)
 }

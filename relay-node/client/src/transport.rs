@@ -22,9 +22,7 @@ impl TransportClient {
 
     /// Returns the cluster's cached MTA-STS policy for a domain.
     pub async fn sts_policy(&self, domain: &str) -> anyhow::Result<Option<v1::StsPolicyRecord>> {
-        let request = v1::GetStsPolicyRequest {
-            domain: domain.to_owned(),
-        };
+        let request = v1::GetStsPolicyRequest { domain: domain.to_owned() };
         let reply = self.ask(READ_TIMEOUT, |mut calls| {
             let request = request.clone();
             async move { calls.get_sts_policy(request).await }
@@ -33,15 +31,8 @@ impl TransportClient {
     }
 
     /// Caches a domain's MTA-STS policy. A policy that is not enforced removes the cached one.
-    pub async fn keep_sts_policy(
-        &self,
-        domain: &str,
-        policy: v1::StsPolicyRecord,
-    ) -> anyhow::Result<()> {
-        let request = v1::PutStsPolicyRequest {
-            domain: domain.to_owned(),
-            policy: Some(policy),
-        };
+    pub async fn keep_sts_policy(&self, domain: &str, policy: v1::StsPolicyRecord) -> anyhow::Result<()> {
+        let request = v1::PutStsPolicyRequest { domain: domain.to_owned(), policy: Some(policy) };
         let reply = self.ask(COMMIT_TIMEOUT, |mut calls| {
             let request = request.clone();
             async move { calls.put_sts_policy(request).await }
@@ -62,19 +53,13 @@ impl TransportClient {
     /// Records SMTP clients that were refused because they did not use TLS.
     pub async fn note_tls_refusals(&self, clients: Vec<v1::TlsRefusal>) -> anyhow::Result<()> {
         let reply = self.ask(COMMIT_TIMEOUT, |mut calls| {
-            let request = v1::NoteTlsRefusalsRequest {
-                clients: clients.clone(),
-            };
+            let request = v1::NoteTlsRefusalsRequest { clients: clients.clone() };
             async move { calls.note_tls_refusals(request).await }
         });
         reply.await.map(drop)
     }
 
-    async fn ask<T, F>(
-        &self,
-        timeout: Duration,
-        call: impl Fn(Calls<NodeChannel>) -> F,
-    ) -> anyhow::Result<T>
+    async fn ask<T, F>(&self, timeout: Duration, call: impl Fn(Calls<NodeChannel>) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {

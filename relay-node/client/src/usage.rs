@@ -23,9 +23,7 @@ impl UsageClient {
     pub async fn waiting(&self, submitter: &str) -> Vec<v1::ShardUsage> {
         let mut calls = FuturesUnordered::new();
         for channel in self.0.channels() {
-            let request = v1::GetUsageRequest {
-                submitter: submitter.to_owned(),
-            };
+            let request = v1::GetUsageRequest { submitter: submitter.to_owned() };
             let call = async move { BooksClient::new(channel).get_usage(request).await };
             calls.push(timeout(READ_TIMEOUT, call));
         }

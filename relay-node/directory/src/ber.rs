@@ -19,10 +19,7 @@ const LONG_FORM: u8 = 0x80;
 ///
 /// # Cancel safety
 /// Cancelling loses a part of the message.
-pub(crate) async fn read(
-    stream: &mut (impl AsyncRead + Unpin),
-    budget: &mut usize,
-) -> Result<StructureTag, Failure> {
+pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin), budget: &mut usize) -> Result<StructureTag, Failure> {
     let mut message = vec![0; 2];
     stream.read_exact(&mut message).await?;
     let (SEQUENCE, Some(more)) = (message[0], length_bytes(message[1])) else {
@@ -92,11 +89,7 @@ mod tests {
 
     /// Returns the header of a sequence with a length of four bytes, as Active Directory writes it.
     fn sequence(length: usize) -> Vec<u8> {
-        [
-            [SEQUENCE, 0x84].as_slice(),
-            &u32::try_from(length).unwrap().to_be_bytes(),
-        ]
-        .concat()
+        [[SEQUENCE, 0x84].as_slice(), &u32::try_from(length).unwrap().to_be_bytes()].concat()
     }
 
     fn nested(depth: usize) -> Vec<u8> {

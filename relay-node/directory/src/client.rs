@@ -8,9 +8,7 @@ use crate::{
 };
 use aws_lc_rs::hmac;
 use moka::{policy::EvictionPolicy, sync::Cache};
-use sealane_policy::{
-    Directory, DirectoryAnswer, DirectoryProtocol, DirectoryQuestion, DirectoryUser,
-};
+use sealane_policy::{Directory, DirectoryAnswer, DirectoryProtocol, DirectoryQuestion, DirectoryUser};
 use std::{
     hash::Hash,
     net::IpAddr,
@@ -58,9 +56,7 @@ where
     V: Clone + Send + Sync + 'static,
 {
     fn new(capacity: u64, ttl: Duration, weight: fn(&V) -> usize) -> Self {
-        let weigher = move |_: &K, (value, _): &(V, Instant)| {
-            u32::try_from(weight(value).max(1)).unwrap_or(u32::MAX)
-        };
+        let weigher = move |_: &K, (value, _): &(V, Instant)| u32::try_from(weight(value).max(1)).unwrap_or(u32::MAX);
         let builder = Cache::builder().max_capacity(capacity).weigher(weigher);
         let entries = builder.eviction_policy(EvictionPolicy::lru()).build();
         Self { entries, ttl }
@@ -86,11 +82,7 @@ struct Line {
 
 impl Line {
     fn new(max_running: usize) -> Self {
-        Self {
-            admitted: Semaphore::new(MAX_ADMITTED),
-            running: Semaphore::new(max_running),
-            failure: Mutex::default(),
-        }
+        Self { admitted: Semaphore::new(MAX_ADMITTED), running: Semaphore::new(max_running), failure: Mutex::default() }
     }
 
     fn failure(&self) -> MutexGuard<'_, Option<String>> {
@@ -122,11 +114,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn new(
-        directory: Arc<Directory>,
-        tls: TlsConnector,
-        metrics: DirectoryMetrics,
-    ) -> Self {
+    pub(crate) fn new(directory: Arc<Directory>, tls: TlsConnector, metrics: DirectoryMetrics) -> Self {
         let ttl = directory.cache_ttl;
         let addresses = |answer: &DirectoryAnswer| match answer {
             DirectoryAnswer::Listed(listing) => listing.address_count(),
@@ -148,10 +136,7 @@ impl Client {
         }
     }
 
-    pub(crate) async fn recipient(
-        &self,
-        question: &DirectoryQuestion,
-    ) -> Result<Answered<DirectoryAnswer>, Failure> {
+    pub(crate) async fn recipient(&self, question: &DirectoryQuestion) -> Result<Answered<DirectoryAnswer>, Failure> {
         if self.protocol == DirectoryProtocol::Dovecot {
             return Err(Failure::Unsupported("recipients"));
         }
@@ -159,8 +144,7 @@ impl Client {
         let cached = || (self.listed.get(address)).or_else(|| self.unknown.get(address));
         let remember = |answer: &DirectoryAnswer| self.remember(address, answer);
         let query = RecipientQuery(question);
-        self.ask(&self.recipient_line, &query, cached, remember)
-            .await
+        self.ask(&self.recipient_line, &query, cached, remember).await
     }
 
     pub(crate) fn remember(&self, address: &str, answer: &DirectoryAnswer) {
@@ -201,11 +185,7 @@ impl Client {
         let mut all = self.pool.failures();
         let lines = [&self.recipient_line, &self.login_line];
         let causes = lines.into_iter().filter_map(|line| line.failure().clone());
-        all.extend(causes.map(|cause| DirectoryFailure {
-            directory: directory.to_owned(),
-            server: None,
-            cause,
-        }));
+        all.extend(causes.map(|cause| DirectoryFailure { directory: directory.to_owned(), server: None, cause }));
         all.dedup();
         all
     }

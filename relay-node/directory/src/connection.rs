@@ -51,20 +51,13 @@ impl fmt::Debug for Connection {
     }
 }
 
-pub(crate) async fn within<T>(
-    limit: Duration,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
+pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     timeout(limit, work).await.unwrap_or(Err(Failure::Timeout))
 }
 
 impl Connection {
     /// Connects, and authenticates the server. `limit` also applies to each later request.
-    pub(crate) async fn open(
-        server: &DirectoryServer,
-        tls: &TlsConnector,
-        limit: Duration,
-    ) -> Result<Self, Failure> {
+    pub(crate) async fn open(server: &DirectoryServer, tls: &TlsConnector, limit: Duration) -> Result<Self, Failure> {
         let stream = Box::pin(within(limit, connect(server, tls))).await?;
         Ok(Self {
             stream: BufReader::new(stream),
@@ -95,9 +88,7 @@ impl Connection {
                     return Err(Failure::Bind(outcome));
                 }
             }
-            DirectoryProtocol::Dovecot => {
-                within(directory.timeout, dovecot::shake_hands(self)).await?
-            }
+            DirectoryProtocol::Dovecot => within(directory.timeout, dovecot::shake_hands(self)).await?,
             DirectoryProtocol::Socketmap => {}
         }
         self.is_prepared = true;
@@ -136,11 +127,7 @@ impl Connection {
     }
 
     /// Fetches the page of a search that follows `cookie`, which is empty for the first (RFC 2696).
-    pub(crate) async fn search_page(
-        &mut self,
-        search: &Search<'_>,
-        cookie: &[u8],
-    ) -> Result<Found, Failure> {
+    pub(crate) async fn search_page(&mut self, search: &Search<'_>, cookie: &[u8]) -> Result<Found, Failure> {
         let request = Request::page(search, cookie)?;
         self.successful(search.base, request).await
     }
@@ -158,10 +145,7 @@ impl Connection {
     ///
     /// References to other servers are ignored. Active Directory adds some to every search from the
     /// root of a domain, and following one would send the password to a host that nobody named.
-    pub(crate) async fn search_batch(
-        &mut self,
-        searches: &[Search<'_>],
-    ) -> Result<Vec<Found>, Failure> {
+    pub(crate) async fn search_batch(&mut self, searches: &[Search<'_>]) -> Result<Vec<Found>, Failure> {
         let requests = searches.iter().map(Request::search);
         let requests = requests.collect::<Result<_, _>>()?;
         self.results(requests).await

@@ -8,8 +8,8 @@ use crate::{
 use moka::{policy::EvictionPolicy, sync::Cache};
 use rustls::{ClientConfig, RootCertStore};
 use sealane_policy::{
-    AcceptedRecipient, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths,
-    DirectoryQuestion, Expansion, ListenerRole, Members, PolicySnapshot,
+    AcceptedRecipient, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion, Expansion,
+    ListenerRole, Members, PolicySnapshot,
 };
 use sealane_runtime::{
     blocking,
@@ -70,11 +70,7 @@ impl Directories {
     pub fn new(roots: RootCertStore, metrics: DirectoryMetrics) -> Self {
         let clients = Cache::builder().max_capacity(MAX_CLIENTS);
         let clients = clients.eviction_policy(EvictionPolicy::lru());
-        Self {
-            roots: roots.into(),
-            metrics,
-            clients: clients.time_to_idle(MAX_UNUSED).build(),
-        }
+        Self { roots: roots.into(), metrics, clients: clients.time_to_idle(MAX_UNUSED).build() }
     }
 
     /// Returns the mailboxes that get the mail for a recipient, and the addresses on the way to them.
@@ -115,31 +111,17 @@ impl Directories {
     ///
     /// # Cancel safety
     /// Cancel safe.
-    pub async fn members(
-        &self,
-        policy: &PolicySnapshot,
-        named: &Mailbox,
-    ) -> Result<Members, NotExpanded> {
-        let recipient = AcceptedRecipient {
-            named: named.clone(),
-            mailboxes: vec![named.clone()],
-        };
+    pub async fn members(&self, policy: &PolicySnapshot, named: &Mailbox) -> Result<Members, NotExpanded> {
+        let recipient = AcceptedRecipient { named: named.clone(), mailboxes: vec![named.clone()] };
         let expanded = self.expand(policy, ListenerRole::Submission, &recipient);
         let (mailboxes, paths) = expanded.await?;
         let work = mailboxes.len() * ADDRESS_BYTES;
-        Ok(blocking::if_large(work, || {
-            policy.members(named, mailboxes, &paths)
-        }))
+        Ok(blocking::if_large(work, || policy.members(named, mailboxes, &paths)))
     }
 
     /// Caches an answer as if a server had given it, so that a test needs none.
     #[cfg(feature = "testing")]
-    pub fn assume(
-        &self,
-        policy: &PolicySnapshot,
-        question: &DirectoryQuestion,
-        answer: &DirectoryAnswer,
-    ) {
+    pub fn assume(&self, policy: &PolicySnapshot, question: &DirectoryQuestion, answer: &DirectoryAnswer) {
         if let Ok(client) = self.client(policy, &question.directory) {
             client.remember(&question.address, answer);
         }
@@ -156,16 +138,11 @@ impl Directories {
     ) -> Result<DirectoryAnswer, Unavailable> {
         let directory = &question.directory;
         let asking = async { self.client(policy, directory)?.recipient(question).await };
-        self.record(
-            directory,
-            "recipient",
-            asking.await,
-            |answer| match answer {
-                DirectoryAnswer::Listed(_) | DirectoryAnswer::Exists => "found",
-                DirectoryAnswer::Unknown => "unknown",
-                DirectoryAnswer::TooLarge => "rejected",
-            },
-        )
+        self.record(directory, "recipient", asking.await, |answer| match answer {
+            DirectoryAnswer::Listed(_) | DirectoryAnswer::Exists => "found",
+            DirectoryAnswer::Unknown => "unknown",
+            DirectoryAnswer::TooLarge => "rejected",
+        })
     }
 
     /// Verifies the password of a client at `from` in the directory of this name. The caller throttles
@@ -181,11 +158,7 @@ impl Directories {
         password: &[u8],
         from: IpAddr,
     ) -> Result<LoginAnswer, Unavailable> {
-        let asking = async {
-            self.client(policy, directory)?
-                .log_in(name, password, from)
-                .await
-        };
+        let asking = async { self.client(policy, directory)?.log_in(name, password, from).await };
         let answered = asking.await;
         let is_timed_out = matches!(answered, Err(Failure::LoginTimeout { .. }));
         let result = self.record(directory, "login", answered, |answer| match answer {

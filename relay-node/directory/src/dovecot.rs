@@ -37,31 +37,24 @@ pub(crate) async fn log_in(
 ) -> Result<LoginAnswer, Failure> {
     let name = query.name.typed();
     if name.contains(char::is_control) || name.len() + query.password.len() > MAX_CREDENTIAL_BYTES {
-        return Ok(LoginAnswer::Rejected(
-            "the credentials are too long, or the name has a control character",
-        ));
+        return Ok(LoginAnswer::Rejected("the credentials are too long, or the name has a control character"));
     }
     let response = BASE64.encode(&["".as_bytes(), name.as_bytes(), query.password].join(&0));
     let (id, client) = (connection.next_id(), query.client.to_canonical());
     // The relay delays repeated failures itself. Dovecot's penalty would exceed the timeout.
-    let request = format!(
-        "AUTH\t{id}\tPLAIN\tservice=smtp\tnologin\tsecured\tno-penalty\trip={client}\tresp={response}\n"
-    );
+    let request =
+        format!("AUTH\t{id}\tPLAIN\tservice=smtp\tnologin\tsecured\tno-penalty\trip={client}\tresp={response}\n");
     let asking = async {
         connection.write(request.as_bytes()).await?;
         read_reply(&mut connection.stream, id).await
     };
     match within(directory.timeout, asking).await {
-        Err(Failure::Timeout) => Err(Failure::LoginTimeout {
-            user: name.to_owned(),
-        }),
+        Err(Failure::Timeout) => Err(Failure::LoginTimeout { user: name.to_owned() }),
         result => result,
     }
 }
 
-pub(crate) async fn read_handshake(
-    stream: &mut (impl AsyncBufRead + Unpin),
-) -> Result<(), Failure> {
+pub(crate) async fn read_handshake(stream: &mut (impl AsyncBufRead + Unpin)) -> Result<(), Failure> {
     if !read_line(stream).await?.starts_with("VERSION\t1\t") {
         return Err(Failure::Malformed);
     }
@@ -81,10 +74,7 @@ pub(crate) async fn read_handshake(
 }
 
 /// Reads the reply to the request `id`.
-pub(crate) async fn read_reply(
-    stream: &mut (impl AsyncBufRead + Unpin),
-    id: u32,
-) -> Result<LoginAnswer, Failure> {
+pub(crate) async fn read_reply(stream: &mut (impl AsyncBufRead + Unpin), id: u32) -> Result<LoginAnswer, Failure> {
     let line = read_line(stream).await?;
     let mut fields = line.split('\t');
     let status = fields.next();
@@ -95,17 +85,13 @@ pub(crate) async fn read_reply(
     let is_suspended = (fields.clone()).any(|field| field.split('=').next() == Some("nologin"));
     // Dovecot escapes only control characters, which no address has, so the name is not unescaped.
     match (status, fields.find_map(|field| field.strip_prefix("user="))) {
-        (Some("OK"), _) if is_suspended => Ok(LoginAnswer::Rejected(
-            "Dovecot does not let this user log in",
-        )),
+        (Some("OK"), _) if is_suspended => Ok(LoginAnswer::Rejected("Dovecot does not let this user log in")),
         (Some("OK"), Some(name)) if !name.is_empty() => {
             let user = login::user(name, entry::mailbox(name).as_slice());
             Ok(LoginAnswer::Accepted(Arc::new(user)))
         }
         (Some("FAIL"), _) if is_temporary => Err(Failure::Dovecot),
-        (Some("FAIL"), _) => Ok(LoginAnswer::Rejected(
-            "Dovecot refuses the name or the password",
-        )),
+        (Some("FAIL"), _) => Ok(LoginAnswer::Rejected("Dovecot refuses the name or the password")),
         _ => Err(Failure::Malformed),
     }
 }

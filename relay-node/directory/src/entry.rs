@@ -17,12 +17,10 @@ pub(crate) struct Entry {
 impl Entry {
     /// Returns the options and the values of each attribute of this name.
     fn find(&self, name: &str) -> impl Iterator<Item = (&str, &[String])> {
-        self.attributes
-            .iter()
-            .filter_map(move |(description, values)| {
-                let (found, options) = description.split_once(';').unwrap_or((description, ""));
-                (found.eq_ignore_ascii_case(name)).then_some((options, values.as_slice()))
-            })
+        self.attributes.iter().filter_map(move |(description, values)| {
+            let (found, options) = description.split_once(';').unwrap_or((description, ""));
+            (found.eq_ignore_ascii_case(name)).then_some((options, values.as_slice()))
+        })
     }
 
     pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
@@ -37,12 +35,7 @@ impl Entry {
         self.find(name).find_map(|(options, _)| {
             let options = options.to_ascii_lowercase();
             let range = options.split(';').find_map(|o| o.strip_prefix("range="))?;
-            range
-                .split_once('-')?
-                .1
-                .parse::<usize>()
-                .ok()?
-                .checked_add(1)
+            range.split_once('-')?.1.parse::<usize>().ok()?.checked_add(1)
         })
     }
 
@@ -102,9 +95,7 @@ fn contains(addresses: &[Mailbox], address: &str) -> bool {
 
 fn without_smtp_prefix(value: &str) -> Option<&str> {
     let (prefix, address) = value.split_at_checked(PRIMARY_PREFIX.len())?;
-    prefix
-        .eq_ignore_ascii_case(PRIMARY_PREFIX)
-        .then_some(address)
+    prefix.eq_ignore_ascii_case(PRIMARY_PREFIX).then_some(address)
 }
 
 /// Parses a value as an address with a domain.

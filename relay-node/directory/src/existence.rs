@@ -45,17 +45,11 @@ async fn exists(
         base: &directory.base,
         scope: Scope::Subtree,
         filter,
-        attributes: if is_exact {
-            NO_ATTRIBUTES
-        } else {
-            ALL_ATTRIBUTES
-        },
+        attributes: if is_exact { NO_ATTRIBUTES } else { ALL_ATTRIBUTES },
     };
     let found = connection.search_batch(&[search]).await?.pop();
     let (entries, outcome) = found.ok_or(Failure::Malformed)?;
-    let is_found = entries
-        .iter()
-        .any(|entry| is_exact || shows(entry, local_part));
+    let is_found = entries.iter().any(|entry| is_exact || shows(entry, local_part));
     match outcome.code {
         code::SUCCESS => Ok(is_found),
         code::SIZE_LIMIT_EXCEEDED if is_found => Ok(true),

@@ -42,9 +42,7 @@ pub(crate) enum Failure {
     LoginTimeout { user: String },
     #[error("{dn:?} matches, but bind.dn may not read its {what}")]
     Unreadable { dn: String, what: &'static str },
-    #[error(
-        "Dovecot does not offer PLAIN here; check auth_mechanisms, and that `url` names a socket for clients"
-    )]
+    #[error("Dovecot does not offer PLAIN here; check auth_mechanisms, and that `url` names a socket for clients")]
     NoMechanism,
     #[error("Dovecot reports a temporary failure; see its log")]
     Dovecot,
@@ -110,11 +108,9 @@ impl Failure {
             Self::Bind(_) => "bind",
             Self::Timeout | Self::LoginTimeout { .. } | Self::Deadline => "timeout",
             Self::Malformed | Self::TooLarge | Self::NoMechanism => "protocol",
-            Self::Search { .. }
-            | Self::Login { .. }
-            | Self::Unreadable { .. }
-            | Self::Dovecot
-            | Self::Map { .. } => "request",
+            Self::Search { .. } | Self::Login { .. } | Self::Unreadable { .. } | Self::Dovecot | Self::Map { .. } => {
+                "request"
+            }
             Self::Busy => "busy",
             Self::Filter | Self::Missing | Self::Unsupported(_) => "policy",
         }

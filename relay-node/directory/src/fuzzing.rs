@@ -23,9 +23,7 @@ pub fn read_ldap_replies(mut bytes: &[u8]) {
                 assert_ne!(entry.next_range("member"), Some(0));
                 assert!(entry.sid().is_none_or(|(_, id)| id.parse::<u32>().is_ok()));
             }
-            Some(
-                Response::Bind(result) | Response::SearchDone(result) | Response::Extended(result),
-            ) => {
+            Some(Response::Bind(result) | Response::SearchDone(result) | Response::Extended(result)) => {
                 assert!(!result.to_string().contains(char::is_control));
             }
             Some(Response::Reference) | None => {}
@@ -45,9 +43,7 @@ pub fn read_dovecot_replies(mut bytes: &[u8]) {
 /// Reads a socketmap's reply, or else takes the bytes for its value. Members must parse again.
 pub fn read_socketmap_reply(bytes: &[u8]) {
     let mut stream = bytes;
-    let value = finish(socketmap::read_reply(&mut stream, "map"))
-        .ok()
-        .flatten();
+    let value = finish(socketmap::read_reply(&mut stream, "map")).ok().flatten();
     let members = socketmap::members(value.as_deref().unwrap_or(bytes), "user");
     for member in members.unwrap_or_default() {
         assert!(Mailbox::parse(&member.to_string()).is_ok_and(|m| m.domain().is_some()));

@@ -26,15 +26,9 @@ impl LoginName {
     /// Normalises a name, and removes the domain from `DOMAIN\name`. Returns `None` if no user can
     /// have this name.
     pub fn new(typed: &str) -> Option<Self> {
-        let name = typed
-            .split_once('\\')
-            .map_or(typed, |(_, name)| name)
-            .trim();
+        let name = typed.split_once('\\').map_or(typed, |(_, name)| name).trim();
         let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len());
-        (is_valid && !name.contains(char::is_control)).then(|| Self {
-            folded: fold(name),
-            typed: typed.to_owned(),
-        })
+        (is_valid && !name.contains(char::is_control)).then(|| Self { folded: fold(name), typed: typed.to_owned() })
     }
 
     /// Returns the name in lower case and NFC.
@@ -73,11 +67,7 @@ impl<'a> LoginQuery<'a> {
     /// Returns `None` for an empty password, with which a bind succeeds without proving anything
     /// (RFC 4513 section 5.1.2). A server may take a password that begins with NUL for empty.
     pub(crate) fn new(name: &'a LoginName, password: &'a [u8], client: IpAddr) -> Option<Self> {
-        (!password.is_empty() && !password.contains(&0)).then_some(Self {
-            name,
-            password,
-            client,
-        })
+        (!password.is_empty() && !password.contains(&0)).then_some(Self { name, password, client })
     }
 
     /// Returns all that the answer depends on. Only the last part can contain NUL, so the boundaries
@@ -95,11 +85,7 @@ impl<'a> LoginQuery<'a> {
 impl Query for LoginQuery<'_> {
     type Answer = LoginAnswer;
 
-    async fn run(
-        &self,
-        directory: &Directory,
-        connection: &mut Connection,
-    ) -> Result<LoginAnswer, Failure> {
+    async fn run(&self, directory: &Directory, connection: &mut Connection) -> Result<LoginAnswer, Failure> {
         if directory.protocol == DirectoryProtocol::Dovecot {
             return dovecot::log_in(directory, connection, self).await;
         }
@@ -142,9 +128,7 @@ impl Query for LoginQuery<'_> {
                 Ok(LoginAnswer::Accepted(Arc::new(user)))
             }
             // Some servers give the last two for an entry without a password, and for a lockout.
-            code::INVALID_CREDENTIALS
-            | code::INAPPROPRIATE_AUTHENTICATION
-            | code::CONSTRAINT_VIOLATION => {
+            code::INVALID_CREDENTIALS | code::INAPPROPRIATE_AUTHENTICATION | code::CONSTRAINT_VIOLATION => {
                 Ok(LoginAnswer::Rejected("the directory refuses the password"))
             }
             _ => {

@@ -31,19 +31,12 @@ sealane_runtime::metric_set! {
 
 impl DirectoryMetrics {
     pub(crate) fn looked_up(&self, directory: &str, kind: &'static str, result: &'static str) {
-        let labels = LookupLabels {
-            directory: directory.to_owned(),
-            kind,
-            result,
-        };
+        let labels = LookupLabels { directory: directory.to_owned(), kind, result };
         self.lookups.get_or_create(&labels).inc();
     }
 
     pub(crate) fn failed(&self, directory: &str, failure: &Failure) {
-        let labels = FailureLabels {
-            directory: directory.to_owned(),
-            cause: failure.cause(),
-        };
+        let labels = FailureLabels { directory: directory.to_owned(), cause: failure.cause() };
         self.failures.get_or_create(&labels).inc();
     }
 }

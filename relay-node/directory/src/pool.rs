@@ -76,17 +76,8 @@ impl ServerState {
 }
 
 impl Pool {
-    pub(crate) fn new(
-        directory: Arc<Directory>,
-        tls: TlsConnector,
-        metrics: DirectoryMetrics,
-    ) -> Self {
-        Self {
-            servers: directory.servers.iter().map(|_| Mutex::default()).collect(),
-            directory,
-            tls,
-            metrics,
-        }
+    pub(crate) fn new(directory: Arc<Directory>, tls: TlsConnector, metrics: DirectoryMetrics) -> Self {
+        Self { servers: directory.servers.iter().map(|_| Mutex::default()).collect(), directory, tls, metrics }
     }
 
     /// Runs `query` on the first server that works. The failures of servers are logged here, and

@@ -118,15 +118,9 @@ impl Request {
     /// Returns a search for the page that follows `cookie` (RFC 2696). The caller limits the pages.
     pub(crate) fn page(search: &Search<'_>, cookie: &[u8]) -> Result<Self, Failure> {
         let mut value = BytesMut::new();
-        write::encode_into(
-            &mut value,
-            sequence(vec![integer(PAGE_ENTRIES), binary(cookie)]),
-        )?;
+        write::encode_into(&mut value, sequence(vec![integer(PAGE_ENTRIES), binary(cookie)]))?;
         let control = sequence(vec![string(PAGED_RESULTS_OID), binary(&value)]);
-        Ok(Self {
-            controls: Some(constructed(TagClass::Context, 0, vec![control])),
-            ..Self::search_up_to(search, 0)?
-        })
+        Ok(Self { controls: Some(constructed(TagClass::Context, 0, vec![control])), ..Self::search_up_to(search, 0)? })
     }
 
     /// Returns a search for up to `max_entries`, where 0 means any number.
@@ -147,10 +141,7 @@ impl Request {
     }
 
     fn new(operation: u64, parts: Vec<StructureTag>) -> Self {
-        Self {
-            operation: constructed(TagClass::Application, operation, parts),
-            controls: None,
-        }
+        Self { operation: constructed(TagClass::Application, operation, parts), controls: None }
     }
 
     /// Appends the request to `out`, as the message `id`.
@@ -218,10 +209,7 @@ impl Response {
             BIND_RESPONSE => Self::Bind(outcome(parts)?),
             SEARCH_RESULT_ENTRY => Self::Entry(entry(parts)?),
             SEARCH_RESULT_REFERENCE => Self::Reference,
-            SEARCH_RESULT_DONE => Self::SearchDone(Outcome {
-                cookie: cookie(controls)?,
-                ..outcome(parts)?
-            }),
+            SEARCH_RESULT_DONE => Self::SearchDone(Outcome { cookie: cookie(controls)?, ..outcome(parts)? }),
             EXTENDED_RESPONSE => Self::Extended(outcome(parts)?),
             _ => return None,
         };
@@ -245,30 +233,19 @@ fn outcome(mut parts: impl Iterator<Item = StructureTag>) -> Option<Outcome> {
     // Active Directory ends its message with a NUL.
     let diagnostic = diagnostic.strip_suffix(b"\0").unwrap_or(&diagnostic);
     let diagnostic = sanitize(diagnostic.trim_ascii(), MAX_DIAGNOSTIC_BYTES);
-    Some(Outcome {
-        code,
-        diagnostic,
-        cookie: Vec::new(),
-    })
+    Some(Outcome { code, diagnostic, cookie: Vec::new() })
 }
 
 /// Returns the cookie of the control for paged results, which is empty without that control.
 fn cookie(controls: Option<StructureTag>) -> Option<Vec<u8>> {
     let controls = controls.and_then(StructureTag::expect_constructed);
-    let mut controls = controls
-        .into_iter()
-        .flatten()
-        .filter_map(StructureTag::expect_constructed);
+    let mut controls = controls.into_iter().flatten().filter_map(StructureTag::expect_constructed);
     let oid = string(PAGED_RESULTS_OID);
     let Some(mut control) = controls.find(|parts| parts.first() == Some(&oid)) else {
         return Some(Vec::new());
     };
     let value = ber::parse(&control.pop()?.expect_primitive()?).ok()?;
-    value
-        .expect_constructed()?
-        .into_iter()
-        .nth(1)?
-        .expect_primitive()
+    value.expect_constructed()?.into_iter().nth(1)?.expect_primitive()
 }
 
 /// Returns a security identifier as its domain in hexadecimal, "-", and its relative identifier,
@@ -287,10 +264,7 @@ fn entry(mut parts: impl Iterator<Item = StructureTag>) -> Option<Entry> {
         let mut parts = attribute.expect_constructed()?.into_iter();
         let description = text(parts.next()?)?;
         let values = parts.next()?.expect_constructed()?.into_iter();
-        let is_sid = description
-            .split(';')
-            .next()?
-            .eq_ignore_ascii_case(OBJECT_SID);
+        let is_sid = description.split(';').next()?.eq_ignore_ascii_case(OBJECT_SID);
         let decode = if is_sid { sid } else { text };
         Some((description, values.filter_map(decode).collect()))
     };

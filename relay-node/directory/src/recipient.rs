@@ -8,9 +8,7 @@ use crate::{
     protocol::{Scope, Search, code},
     socketmap,
 };
-use sealane_policy::{
-    DeliverTo, Directory, DirectoryAnswer, DirectoryProtocol, DirectoryQuestion, Listing,
-};
+use sealane_policy::{DeliverTo, Directory, DirectoryAnswer, DirectoryProtocol, DirectoryQuestion, Listing};
 use sealane_types::MAX_RECIPIENTS;
 use std::{collections::HashSet, mem, sync::Arc};
 
@@ -42,37 +40,21 @@ pub(crate) struct RecipientQuery<'a>(pub(crate) &'a DirectoryQuestion);
 impl Query for RecipientQuery<'_> {
     type Answer = DirectoryAnswer;
 
-    async fn run(
-        &self,
-        directory: &Directory,
-        connection: &mut Connection,
-    ) -> Result<DirectoryAnswer, Failure> {
+    async fn run(&self, directory: &Directory, connection: &mut Connection) -> Result<DirectoryAnswer, Failure> {
         match directory.protocol {
-            DirectoryProtocol::Socketmap => {
-                socketmap::recipient(directory, connection, self.0).await
-            }
-            _ if directory.has_placeholders() => {
-                existence::check(directory, connection, &self.0.address).await
-            }
+            DirectoryProtocol::Socketmap => socketmap::recipient(directory, connection, self.0).await,
+            _ if directory.has_placeholders() => existence::check(directory, connection, &self.0.address).await,
             _ => self.search(directory, connection).await,
         }
     }
 }
 
 impl RecipientQuery<'_> {
-    async fn search(
-        &self,
-        directory: &Directory,
-        connection: &mut Connection,
-    ) -> Result<DirectoryAnswer, Failure> {
+    async fn search(&self, directory: &Directory, connection: &mut Connection) -> Result<DirectoryAnswer, Failure> {
         let address = self.0.address.as_str();
         let is_check = directory.deliver_to == DeliverTo::Recipient;
         let configured = directory.address_attributes.iter();
-        let configured = configured.chain(if is_check {
-            &[]
-        } else {
-            directory.member_attributes.as_slice()
-        });
+        let configured = configured.chain(if is_check { &[] } else { directory.member_attributes.as_slice() });
         let fixed = RESTRICTIONS.into_iter().chain(["objectClass", OBJECT_SID]);
         let mut attributes: Vec<&str> = configured.map(String::as_str).collect();
         attributes.extend(fixed);
@@ -214,9 +196,7 @@ impl GroupExpansion<'_> {
             false => value,
         });
         // Some groups have an empty member, because their class demands at least one.
-        members
-            .filter(|member| !member.is_empty())
-            .try_for_each(|member| self.add_member(member))
+        members.filter(|member| !member.is_empty()).try_for_each(|member| self.add_member(member))
     }
 
     fn add_member(&mut self, member: &str) -> Result<(), Stop> {
@@ -277,10 +257,7 @@ impl GroupExpansion<'_> {
                 attributes: &[&range],
             };
             let part = self.connection.search(search).await?.pop();
-            let part = part.ok_or_else(|| Failure::Unreadable {
-                dn: group.dn.clone(),
-                what: "members",
-            })?;
+            let part = part.ok_or_else(|| Failure::Unreadable { dn: group.dn.clone(), what: "members" })?;
             self.add_members(&part, attribute)?;
             next = part.next_range(attribute);
         }
@@ -292,12 +269,7 @@ impl GroupExpansion<'_> {
         let (directory, attributes) = (self.directory, self.attributes);
         let condition = &directory.recipient_filter;
         let searches = members.iter().map(|member| match member.contains('=') {
-            true => Search {
-                base: member,
-                scope: Scope::Base,
-                filter: condition.clone(),
-                attributes,
-            },
+            true => Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes },
             false => Search {
                 base: &directory.base,
                 scope: Scope::Subtree,

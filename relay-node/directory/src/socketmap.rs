@@ -30,15 +30,9 @@ pub(crate) async fn recipient(
             let forwards = blocking::if_large(value.len(), || members(&value, &local_part));
             let forwards = forwards.ok_or_else(|| Failure::Map {
                 map: map.clone(),
-                reason: format!(
-                    "{:?} is not a list of addresses with domains",
-                    sanitize(&value, MAX_REASON_BYTES)
-                ),
+                reason: format!("{:?} is not a list of addresses with domains", sanitize(&value, MAX_REASON_BYTES)),
             })?;
-            return Ok(DirectoryAnswer::Listed(Arc::new(Listing {
-                forwards,
-                ..Listing::default()
-            })));
+            return Ok(DirectoryAnswer::Listed(Arc::new(Listing { forwards, ..Listing::default() })));
         }
     }
     for map in &directory.recipient_maps {
@@ -51,11 +45,7 @@ pub(crate) async fn recipient(
 }
 
 /// A server may hang up after each reply, so a lost connection is opened once more, as Postfix does.
-async fn look_up(
-    connection: &mut Connection,
-    map: &str,
-    key: &str,
-) -> Result<Option<Vec<u8>>, Failure> {
+async fn look_up(connection: &mut Connection, map: &str, key: &str) -> Result<Option<Vec<u8>>, Failure> {
     match ask(connection, map, key).await {
         Err(Failure::Lost(_)) => connection.reopen().await?,
         result => return result,
@@ -63,11 +53,7 @@ async fn look_up(
     ask(connection, map, key).await
 }
 
-async fn ask(
-    connection: &mut Connection,
-    map: &str,
-    key: &str,
-) -> Result<Option<Vec<u8>>, Failure> {
+async fn ask(connection: &mut Connection, map: &str, key: &str) -> Result<Option<Vec<u8>>, Failure> {
     let request = format!("{}:{map} {key},", map.len() + 1 + key.len());
     connection.write(request.as_bytes()).await?;
     let value = read_reply(&mut connection.stream, map).await?;
@@ -79,10 +65,7 @@ async fn ask(
 }
 
 /// Reads the reply of `map`, and returns its value if the key was found.
-pub(crate) async fn read_reply(
-    stream: &mut (impl AsyncRead + Unpin),
-    map: &str,
-) -> Result<Option<Vec<u8>>, Failure> {
+pub(crate) async fn read_reply(stream: &mut (impl AsyncRead + Unpin), map: &str) -> Result<Option<Vec<u8>>, Failure> {
     let reply = read_netstring(stream).await?;
     let mut parts = reply.splitn(2, |byte| *byte == b' ');
     let status = parts.next().unwrap_or_default();
@@ -103,9 +86,7 @@ async fn read_netstring(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>
     for digits in 0..=MAX_LENGTH_DIGITS {
         match stream.read_u8().await? {
             b':' if digits > 0 => break,
-            digit @ b'0'..=b'9' if digits < MAX_LENGTH_DIGITS => {
-                length = length * 10 + usize::from(digit - b'0')
-            }
+            digit @ b'0'..=b'9' if digits < MAX_LENGTH_DIGITS => length = length * 10 + usize::from(digit - b'0'),
             _ => return Err(Failure::Malformed),
         }
     }
@@ -124,11 +105,7 @@ async fn read_netstring(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>
 /// header field. A leading `@domain` gets `local_part`. Returns `None` unless all of it is addresses.
 pub(crate) fn members(value: &[u8], local_part: &str) -> Option<Vec<Mailbox>> {
     let value = std::str::from_utf8(value).ok()?;
-    let prefix = if value.starts_with('@') {
-        local_part
-    } else {
-        ""
-    };
+    let prefix = if value.starts_with('@') { local_part } else { "" };
     let value = format!("{prefix}{value}");
     let (mut is_quoted, mut is_escaped) = (false, false);
     let words = value.split(|c: char| {

@@ -80,21 +80,14 @@ impl Fixture {
     }
 
     async fn ask(&self, directory: &str, address: &str) -> Result<DirectoryAnswer, Unavailable> {
-        let question = DirectoryQuestion {
-            directory: directory.to_owned(),
-            address: address.to_owned(),
-        };
+        let question = DirectoryQuestion { directory: directory.to_owned(), address: address.to_owned() };
         self.directories.recipient(&self.policy, &question).await
     }
 
     /// Returns the sorted recipients behind an address of `corp`, or what else was answered. The
     /// domain clinic.example is implied in both.
     async fn behind(&self, address: &str) -> String {
-        let domain = if address.contains('@') {
-            ""
-        } else {
-            "@clinic.example"
-        };
+        let domain = if address.contains('@') { "" } else { "@clinic.example" };
         match self.ask("corp", &format!("{address}{domain}")).await {
             Ok(DirectoryAnswer::Listed(l)) => names(l.mailboxes.iter().chain(&l.forwards)),
             Ok(other) => format!("{other:?}"),
@@ -105,9 +98,7 @@ impl Fixture {
     /// Returns the name of the user, or what else `corp` answered.
     async fn log_in(&self, name: &str, password: &str) -> String {
         let (name, password) = (LoginName::new(name).unwrap(), password.as_bytes());
-        let asked = self
-            .directories
-            .log_in(&self.policy, "corp", &name, password, self.client);
+        let asked = self.directories.log_in(&self.policy, "corp", &name, password, self.client);
         match asked.await {
             Ok(LoginAnswer::Accepted(user)) => user.name().to_owned(),
             Ok(LoginAnswer::Rejected(_)) => "Rejected".to_owned(),

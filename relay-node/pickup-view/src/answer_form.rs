@@ -43,17 +43,10 @@ pub enum FormFault {
 impl AnswerForm {
     /// Reads a whole request body with this Content-Type.
     pub fn parse(content_type: &str, body: Bytes) -> Result<Self, FormFault> {
-        let boundary = multer::parse_boundary(content_type)
-            .ok()
-            .filter(|b| b.len() <= MAX_BOUNDARY_BYTES);
-        let parts = Multipart::new(
-            stream::iter([Ok::<_, Infallible>(body)]),
-            boundary.ok_or(FormFault::Malformed)?,
-        );
+        let boundary = multer::parse_boundary(content_type).ok().filter(|b| b.len() <= MAX_BOUNDARY_BYTES);
+        let parts = Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary.ok_or(FormFault::Malformed)?);
         // All input is there, so the parser never waits.
-        let form = Self::read(parts)
-            .now_or_never()
-            .unwrap_or(Err(FormFault::Malformed))?;
+        let form = Self::read(parts).now_or_never().unwrap_or(Err(FormFault::Malformed))?;
         match form.text.trim().is_empty() && form.files.is_empty() {
             true => Err(FormFault::Empty),
             false => Ok(form),
@@ -70,21 +63,16 @@ impl AnswerForm {
             let is_text = part.name() == Some("text");
             // A browser writes a quote in a name as %22 (HTML, "multipart/form-data encoding algorithm").
             let name = safe_name(&part.file_name().unwrap_or_default().replace("%22", "\""));
-            let media_type = part
-                .content_type()
-                .map(|given| given.essence_str().to_owned());
+            let media_type = part.content_type().map(|given| given.essence_str().to_owned());
             let content = part.bytes().await.map_err(|_| FormFault::Malformed)?;
             if is_text && content.len() > MAX_TEXT_BYTES {
                 return Err(FormFault::TooLarge);
             } else if is_text {
                 let text = String::from_utf8_lossy(&content).replace("\r\n", "\n");
-                form.text =
-                    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ");
+                form.text = text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ");
             } else if !name.is_empty() || !content.is_empty() {
                 form.files.push(AnswerFile {
-                    name: Some(name)
-                        .filter(|name| !name.is_empty())
-                        .unwrap_or_else(|| "attachment".to_owned()),
+                    name: Some(name).filter(|name| !name.is_empty()).unwrap_or_else(|| "attachment".to_owned()),
                     media_type: media_type.unwrap_or_default(),
                     content,
                 });
@@ -109,44 +97,24 @@ mod tests {
 
     #[test]
     fn a_form_without_a_chosen_file_has_only_its_text() {
-        let form = parse(&[
-            ("name=\"text\"", "a\r\nb\rc\0"),
-            ("name=\"files\"; filename=\"\"", ""),
-        ])
-        .unwrap();
+        let form = parse(&[("name=\"text\"", "a\r\nb\rc\0"), ("name=\"files\"; filename=\"\"", "")]).unwrap();
         assert_eq!((form.text.as_str(), form.files.len()), ("a\nb c ", 0));
         assert_eq!(parse(&[("name=\"text\"", " \r\n")]), Err(FormFault::Empty));
     }
 
     #[test]
     fn a_file_name_keeps_its_letters_and_loses_its_path() {
-        let form = parse(&[(
-            "name=\"files\"; filename=\"../%22Befund ä\u{202e}.pdf\"",
-            "x",
-        )])
-        .unwrap();
+        let form = parse(&[("name=\"files\"; filename=\"../%22Befund ä\u{202e}.pdf\"", "x")]).unwrap();
         assert_eq!(form.files[0].name, "_Befund ä_.pdf");
     }
 
     #[test]
     fn the_number_of_files_is_limited() {
         let with = |files| {
-            parse(
-                &[
-                    &[("name=\"text\"", "a")],
-                    &vec![("name=\"files\"; filename=\"a\"", "x"); files][..],
-                ]
-                .concat(),
-            )
+            parse(&[&[("name=\"text\"", "a")], &vec![("name=\"files\"; filename=\"a\"", "x"); files][..]].concat())
         };
-        assert_eq!(
-            with(MAX_ANSWER_FILES).unwrap().files.len(),
-            MAX_ANSWER_FILES
-        );
+        assert_eq!(with(MAX_ANSWER_FILES).unwrap().files.len(), MAX_ANSWER_FILES);
         assert_eq!(with(MAX_ANSWER_FILES + 1), Err(FormFault::TooLarge));
-        assert_eq!(
-            AnswerForm::parse("multipart/form-data; boundary=b", "--b\r\nx".into()),
-            Err(FormFault::Malformed)
-        );
+        assert_eq!(AnswerForm::parse("multipart/form-data; boundary=b", "--b\r\nx".into()), Err(FormFault::Malformed));
     }
 }

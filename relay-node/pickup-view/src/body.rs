@@ -26,10 +26,7 @@ enum Section {
 
 /// Returns a view that has only the body and the omissions.
 pub(crate) fn render(outline: &Outline<'_>) -> MessageView {
-    let mut view = MessageView {
-        omissions: outline.omissions.clone(),
-        ..MessageView::default()
-    };
+    let mut view = MessageView { omissions: outline.omissions.clone(), ..MessageView::default() };
     let omissions = &mut view.omissions;
     let (mut images, mut budget) = (Images::new(&outline.files), Budget::FULL);
     let (mut plain_room, mut html_room) = (Room(MAX_PLAIN_BYTES), Room(MAX_HTML_BYTES));
@@ -47,8 +44,7 @@ pub(crate) fn render(outline: &Outline<'_>) -> MessageView {
             Block::Html(part) => {
                 let source = html_room.decode(part, omissions);
                 let resolve = |url: &str| images.resolve(url, part.scope);
-                if let Some(cleaned) = html::clean(&source, number, resolve, &mut budget, omissions)
-                {
+                if let Some(cleaned) = html::clean(&source, number, resolve, &mut budget, omissions) {
                     needs_quirks.get_or_insert(!cleaned.has_doctype);
                     sections.push(Section::Html(cleaned.html));
                 }
@@ -60,10 +56,7 @@ pub(crate) fn render(outline: &Outline<'_>) -> MessageView {
         Section::Html(_) => true,
         Section::Image(index) => !images.is_referenced(*index),
     });
-    let alternatives: Vec<_> = alternatives
-        .iter()
-        .map(|part| plain_room.decode(part, omissions))
-        .collect();
+    let alternatives: Vec<_> = alternatives.iter().map(|part| plain_room.decode(part, omissions)).collect();
     view.alternative = alternatives.join("\n\n").trim_end().to_owned();
     view.needs_quirks = needs_quirks.unwrap_or_default();
     // No HTML had anything to show, so the alternative is the letter.
@@ -83,20 +76,15 @@ pub(crate) fn render(outline: &Outline<'_>) -> MessageView {
 
 fn document(sections: Vec<Section>, outline: &Outline<'_>) -> String {
     let mut pieces = vec![format!("<style>{STYLE_SHEET}</style>")];
-    pieces.extend(sections.into_iter().map(|section| {
-        match section {
-            Section::Html(html) => html,
-            Section::Text(text) => [
-                "<mail-part class=\"plain\" dir=\"auto\">",
-                &plain_html(&text),
-                "</mail-part>",
-            ]
-            .concat(),
-            Section::Image(index) => {
-                let name = outline.files.get(index).map(|file| file.file_name(index));
-                let (url, name) = (placeholder(index), escape(&name.unwrap_or_default()));
-                format!("<mail-part><img src=\"{url}\" alt=\"{name}\"></mail-part>")
-            }
+    pieces.extend(sections.into_iter().map(|section| match section {
+        Section::Html(html) => html,
+        Section::Text(text) => {
+            ["<mail-part class=\"plain\" dir=\"auto\">", &plain_html(&text), "</mail-part>"].concat()
+        }
+        Section::Image(index) => {
+            let name = outline.files.get(index).map(|file| file.file_name(index));
+            let (url, name) = (placeholder(index), escape(&name.unwrap_or_default()));
+            format!("<mail-part><img src=\"{url}\" alt=\"{name}\"></mail-part>")
         }
     }));
     pieces.concat()

@@ -9,9 +9,7 @@ const MAX_PRESCAN_BYTES: usize = 4 << 10;
 /// Returns a text with LF line ends, and without other control characters than tabs.
 pub(crate) fn decode(bytes: &[u8], label: &str, omissions: &mut Omissions) -> String {
     let (text, is_guess) = decode_or_guess(bytes, label);
-    let mut text = text
-        .replace("\r\n", "\n")
-        .replace(['\r', '\x0b', '\x0c'], "\n");
+    let mut text = text.replace("\r\n", "\n").replace(['\r', '\x0b', '\x0c'], "\n");
     let length = text.len();
     text.retain(|c| !c.is_control() || matches!(c, '\n' | '\t'));
     if is_guess || text.len() < length {
@@ -57,14 +55,10 @@ pub(crate) fn html_label(bytes: &[u8], header_label: &str) -> String {
     let start = String::from_utf8_lossy(start).to_ascii_lowercase();
     let declared = start.split("<meta").skip(1).find_map(|rest| {
         let (_, value) = rest.split('>').next()?.split_once("charset=")?;
-        value
-            .split(['"', '\'', ' ', ';', '/'])
-            .find(|word| !word.is_empty())
+        value.split(['"', '\'', ' ', ';', '/']).find(|word| !word.is_empty())
     });
     // A tag that could be read as ASCII is not in UTF-16, whatever it says.
     let is_possible = |label: &&str| !label.starts_with("utf-16") && *label != "unicode";
-    let declared = declared
-        .filter(is_possible)
-        .filter(|_| is_default(header_label));
+    let declared = declared.filter(is_possible).filter(|_| is_default(header_label));
     declared.unwrap_or(header_label).to_owned()
 }

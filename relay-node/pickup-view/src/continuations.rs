@@ -22,9 +22,7 @@ fn parameters(value: &[u8]) -> Vec<Vec<u8>> {
             b' ' | b'\t' if !is_quoted => None,
             other => Some(other),
         };
-        all.last_mut()
-            .into_iter()
-            .for_each(|last| last.extend(kept));
+        all.last_mut().into_iter().for_each(|last| last.extend(kept));
     }
     all
 }
@@ -37,14 +35,9 @@ pub(crate) fn joined(value: &[u8], name: &str) -> Option<String> {
             continue;
         };
         let key = String::from_utf8_lossy(&parameter[..at]).to_ascii_lowercase();
-        let number = key
-            .strip_prefix(name)
-            .and_then(|rest| rest.strip_prefix('*'));
-        if let Some(number) = number.and_then(|rest| rest.trim_end_matches('*').parse::<u32>().ok())
-        {
-            pieces
-                .entry(number)
-                .or_insert((key.ends_with('*'), parameter[at + 1..].to_vec()));
+        let number = key.strip_prefix(name).and_then(|rest| rest.strip_prefix('*'));
+        if let Some(number) = number.and_then(|rest| rest.trim_end_matches('*').parse::<u32>().ok()) {
+            pieces.entry(number).or_insert((key.ends_with('*'), parameter[at + 1..].to_vec()));
         }
     }
     pieces.values().find(|(is_encoded, _)| *is_encoded)?;
@@ -76,11 +69,7 @@ mod tests {
             "Content-Type: application/pdf; name*0=\"Befund M\"; name*1*=%C3%BCller.pdf",
         ] {
             let view = MessageView::of(format!("{header}\r\n\r\nx").as_bytes());
-            assert_eq!(
-                view.files,
-                [("Befund Müller.pdf".to_owned(), 1)],
-                "{header}"
-            );
+            assert_eq!(view.files, [("Befund Müller.pdf".to_owned(), 1)], "{header}");
         }
     }
 }

@@ -56,10 +56,7 @@ pub(crate) fn clean(
 
     let scope = format!("mail-part.n{number}");
     let mut pieces = vec![format!("<mail-part class=\"n{number}\"><style>")];
-    for sheet in [body_colours(&found.body)]
-        .into_iter()
-        .chain(found.style_sheets)
-    {
+    for sheet in [body_colours(&found.body)].into_iter().chain(found.style_sheets) {
         let sheet = css::style_sheet(&sheet, &scope, &mut budget.css_bytes, omissions);
         if inventory::declares_symbol_font(&sheet) {
             omissions.insert(Omission::Characters);
@@ -74,10 +71,7 @@ pub(crate) fn clean(
     ]);
     pieces.extend((affordable.len() < source.len()).then(|| CUT_MARK.to_owned()));
     pieces.push("</mail-body></mail-html></mail-part>".to_owned());
-    Some(Cleaned {
-        html: pieces.concat(),
-        has_doctype: found.has_doctype,
-    })
+    Some(Cleaned { html: pieces.concat(), has_doctype: found.has_doctype })
 }
 
 /// Returns a cleaner that replaces the sources in `images`, and removes all others.
@@ -89,13 +83,7 @@ fn cleaner<'a>(images: HashMap<String, String>) -> Builder<'a> {
         .add_generic_attributes(ATTRIBUTES)
         // Selectors may refer to these.
         .add_generic_attribute_prefixes(["aria-", "data-"])
-        .tag_attributes(
-            [
-                ("a", ["href", "name"].into()),
-                ("img", ["src", "alt"].into()),
-            ]
-            .into(),
-        )
+        .tag_attributes([("a", ["href", "name"].into()), ("img", ["src", "alt"].into())].into())
         .add_url_schemes(["cid", "data", "file"])
         .set_tag_attribute_value("a", "target", "_blank")
         .attribute_filter(move |_, attribute, value| match attribute {
@@ -109,17 +97,13 @@ fn cleaner<'a>(images: HashMap<String, String>) -> Builder<'a> {
 }
 
 fn is_link(target: &str) -> bool {
-    target.starts_with('#')
-        || Url::parse(target).is_ok_and(|url| LINK_SCHEMES.contains(&url.scheme()))
+    target.starts_with('#') || Url::parse(target).is_ok_and(|url| LINK_SCHEMES.contains(&url.scheme()))
 }
 
 /// Whether one of these elements is removed with its text. ammonia does that to the names of SVG and
 /// MathML, such as `<list>`, and does not export its tables.
 fn drops_content(cleaner: &Builder<'_>, elements: &BTreeSet<String>) -> bool {
-    let probe: String = elements
-        .iter()
-        .map(|name| format!("<{name}>?</{name}>"))
-        .collect();
+    let probe: String = elements.iter().map(|name| format!("<{name}>?</{name}>")).collect();
     cleaner.clean(&probe).to_string().matches('?').count() < elements.len()
 }
 
@@ -128,22 +112,12 @@ fn body_colours(attributes: &BTreeMap<String, String>) -> String {
     let rule = |(attribute, property): (&str, &str)| {
         let colour = attributes.get(attribute)?;
         let is_bare = colour.bytes().all(|b| b.is_ascii_hexdigit());
-        Some(format!(
-            "body{{{property}:{}{colour}}}",
-            if is_bare { "#" } else { "" }
-        ))
+        Some(format!("body{{{property}:{}{colour}}}", if is_bare { "#" } else { "" }))
     };
-    [("bgcolor", "background"), ("text", "color")]
-        .into_iter()
-        .filter_map(rule)
-        .collect()
+    [("bgcolor", "background"), ("text", "color")].into_iter().filter_map(rule).collect()
 }
 
-fn start_tag(
-    element: &str,
-    attributes: &BTreeMap<String, String>,
-    omissions: &mut Omissions,
-) -> String {
+fn start_tag(element: &str, attributes: &BTreeMap<String, String>, omissions: &mut Omissions) -> String {
     let mut tag = format!("<{element}");
     for (name, value) in attributes {
         let value = match name.as_str() {
@@ -158,7 +132,5 @@ fn start_tag(
 
 /// Escapes a text, or the value of an attribute in double quotes.
 pub(crate) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('"', "&#34;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&#34;")
 }

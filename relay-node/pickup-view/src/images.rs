@@ -27,10 +27,7 @@ pub(crate) fn placeholder(index: usize) -> String {
 
 impl<'a> Images<'a> {
     pub(crate) fn new(files: &'a [Part<'a>]) -> Self {
-        Self {
-            files,
-            referenced: BTreeSet::new(),
-        }
+        Self { files, referenced: BTreeSet::new() }
     }
 
     /// Returns the URL that replaces `source`, if the message contains that image (RFC 2392, RFC 2557).
@@ -48,8 +45,7 @@ impl<'a> Images<'a> {
             false => file.location == source,
         };
         let files = self.files.iter().enumerate();
-        let targets =
-            files.filter(|(_, file)| file.scope.message == scope.message && is_target(file));
+        let targets = files.filter(|(_, file)| file.scope.message == scope.message && is_target(file));
         let (index, _) = targets.min_by_key(|(_, file)| file.scope != scope)?;
         self.referenced.insert(index);
         Some(placeholder(index))
@@ -67,20 +63,12 @@ impl<'a> Images<'a> {
             bytes_left = bytes_left.checked_sub(file.body.len())?;
             Some(file)
         };
-        let files: Vec<_> = html
-            .split(MARK)
-            .skip(1)
-            .step_by(2)
-            .map(&mut admit)
-            .collect();
+        let files: Vec<_> = html.split(MARK).skip(1).step_by(2).map(&mut admit).collect();
         let mut out = String::with_capacity(html.len() + MAX_IMAGE_BYTES - bytes_left);
         let mut texts = html.split(MARK).step_by(2);
         out.extend(texts.next());
         for (file, text) in files.into_iter().zip(texts) {
-            if file
-                .and_then(|file| append(&file.content(omissions), &mut out))
-                .is_none()
-            {
+            if file.and_then(|file| append(&file.content(omissions), &mut out)).is_none() {
                 omissions.insert(Omission::Image);
             }
             out.push_str(text);
@@ -96,21 +84,7 @@ fn append(image: &[u8], url: &mut String) -> Option<()> {
         [0xff, 0xd8, 0xff, ..] => "jpeg",
         [b'G', b'I', b'F', b'8', ..] => "gif",
         [b'B', b'M', ..] => "bmp",
-        [
-            b'R',
-            b'I',
-            b'F',
-            b'F',
-            _,
-            _,
-            _,
-            _,
-            b'W',
-            b'E',
-            b'B',
-            b'P',
-            ..,
-        ] => "webp",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "webp",
         _ => return None,
     };
     url.extend(["image/", subtype, ";base64,"]);

@@ -104,14 +104,9 @@ impl Conversation {
         let Some(top) = Part::parse(message) else {
             return Self::default();
         };
-        let [subject, references, message_id] = ["Subject", "References", "Message-ID"]
-            .map(|name| top.field_text(name, &mut Omissions::new()));
-        Self {
-            author: sealane_content::sender(message),
-            subject,
-            references,
-            message_id,
-        }
+        let [subject, references, message_id] =
+            ["Subject", "References", "Message-ID"].map(|name| top.field_text(name, &mut Omissions::new()));
+        Self { author: sealane_content::sender(message), subject, references, message_id }
     }
 }
 
@@ -123,15 +118,8 @@ impl MessageView {
         let mut view = body::render(&outline);
         let omissions = &mut view.omissions;
         if let Some(top) = Part::parse(message) {
-            [
-                view.subject,
-                view.from,
-                view.to,
-                view.cc,
-                view.reply_to,
-                view.date,
-            ] = ["Subject", "From", "To", "Cc", "Reply-To", "Date"]
-                .map(|name| top.field_text(name, omissions));
+            [view.subject, view.from, view.to, view.cc, view.reply_to, view.date] =
+                ["Subject", "From", "To", "Cc", "Reply-To", "Date"].map(|name| top.field_text(name, omissions));
         }
         for (index, file) in outline.files.iter().enumerate() {
             let size = file.content(omissions).len();

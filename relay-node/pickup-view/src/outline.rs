@@ -72,9 +72,8 @@ impl<'a> Outline<'a> {
 
     fn visit(&mut self, raw: &'a [u8], position: Position) {
         self.parts += 1;
-        let is_allowed = self.parts <= MAX_PARTS
-            && self.parsed_bytes <= MAX_PARSED_BYTES
-            && position.depth <= MAX_DEPTH;
+        let is_allowed =
+            self.parts <= MAX_PARTS && self.parsed_bytes <= MAX_PARSED_BYTES && position.depth <= MAX_DEPTH;
         let Some(mut part) = is_allowed.then(|| Part::parse(raw)).flatten() else {
             return self.omit(Omission::Limit);
         };
@@ -92,11 +91,7 @@ impl<'a> Outline<'a> {
         if position.is_forwarded {
             self.blocks.push(Block::Forwarded(part.clone()));
         }
-        let mut inside = Position {
-            depth: position.depth + 1,
-            scope: position.scope,
-            ..Position::default()
-        };
+        let mut inside = Position { depth: position.depth + 1, scope: position.scope, ..Position::default() };
         match part.media_type.as_str() {
             multipart if multipart.starts_with("multipart/") => self.multipart(part, inside),
             "message/rfc822" | "message/global" | "message/news" => {
@@ -147,23 +142,20 @@ impl<'a> Outline<'a> {
         // Senders do not keep to the order of alternatives, and some put different content into them.
         // So none is dropped: plain text only gives way to HTML.
         let has_html = |blocks: &Vec<Block<'_>>| blocks.iter().any(|b| matches!(b, Block::Html(_)));
-        let prefers_html =
-            part.media_type == "multipart/alternative" && children.iter().any(has_html);
+        let prefers_html = part.media_type == "multipart/alternative" && children.iter().any(has_html);
         for child in children {
             let gives_way = prefers_html && !has_html(&child);
-            self.blocks
-                .extend(child.into_iter().map(|block| match block {
-                    Block::Plain(text) if gives_way => Block::Alternative(text),
-                    other => other,
-                }));
+            self.blocks.extend(child.into_iter().map(|block| match block {
+                Block::Plain(text) if gives_way => Block::Alternative(text),
+                other => other,
+            }));
         }
     }
 
     fn smime(&mut self, part: Part<'a>, inside: Position) {
         let content = sealane_content::signed_content(&part.content(&mut self.omissions));
         let is_entity = |raw: &Vec<u8>| {
-            Part::parse(raw)
-                .is_some_and(|inner| !inner.media_type.is_empty() || str::from_utf8(raw).is_ok())
+            Part::parse(raw).is_some_and(|inner| !inner.media_type.is_empty() || str::from_utf8(raw).is_ok())
         };
         if let Some(entity) = content.filter(is_entity) {
             // The signed original stays available, as a detached signature does.
@@ -179,10 +171,7 @@ impl<'a> Outline<'a> {
     }
 
     fn leaf(&mut self, part: Part<'a>) {
-        let (is_named, is_attached) = (
-            !part.given_name.is_empty(),
-            part.disposition == "attachment",
-        );
+        let (is_named, is_attached) = (!part.given_name.is_empty(), part.disposition == "attachment");
         let is_body = !is_attached && (!is_named || part.disposition == "inline");
         let text = match part.media_type.as_str() {
             "text/html" if is_body => Block::Html(part.clone()),
@@ -196,8 +185,7 @@ impl<'a> Outline<'a> {
                 Block::Plain(part.clone())
             }
             other => {
-                let is_tnef = other.ends_with("ms-tnef")
-                    || part.given_name.eq_ignore_ascii_case("winmail.dat");
+                let is_tnef = other.ends_with("ms-tnef") || part.given_name.eq_ignore_ascii_case("winmail.dat");
                 if other.starts_with("image/") && !is_attached {
                     self.blocks.push(Block::Image(self.files.len()));
                 } else if is_tnef || (is_body && !is_named && !other.ends_with("-signature")) {
@@ -224,6 +212,5 @@ impl<'a> Outline<'a> {
 /// `contract.pdf.p7m`, has the same media type but is a file.
 fn is_smime(part: &Part<'_>) -> bool {
     let is_document = part.given_name.matches('.').count() > 1;
-    part.given_name.eq_ignore_ascii_case("smime.p7m")
-        || (part.media_type.ends_with("pkcs7-mime") && !is_document)
+    part.given_name.eq_ignore_ascii_case("smime.p7m") || (part.media_type.ends_with("pkcs7-mime") && !is_document)
 }

@@ -9,13 +9,8 @@ use sealane_message::{Field, Header, Limits};
 use std::borrow::Cow;
 
 /// The fields that mail-parser reads.
-const MIME_FIELDS: [&str; 5] = [
-    "Content-Type",
-    "Content-Disposition",
-    "Content-Transfer-Encoding",
-    "Content-ID",
-    "Content-Location",
-];
+const MIME_FIELDS: [&str; 5] =
+    ["Content-Type", "Content-Disposition", "Content-Transfer-Encoding", "Content-ID", "Content-Location"];
 /// The number of bytes that it gets of each.
 const MAX_MIME_FIELD_BYTES: usize = 2 << 10;
 /// The number of bytes that are shown of the fields with one name.
@@ -73,9 +68,7 @@ impl<'a> Part<'a> {
         let parsed = parsed.as_ref().and_then(|message| message.parts.first());
         let content_type = parsed.and_then(|p| p.content_type());
         let media_type = content_type.and_then(|t| Some(format!("{}/{}", t.ctype(), t.subtype()?)));
-        let parameters = content_type
-            .and_then(|t| t.attributes())
-            .unwrap_or_default();
+        let parameters = content_type.and_then(|t| t.attributes()).unwrap_or_default();
         let disposition = parsed.and_then(|p| p.content_disposition());
         let text = |value: Option<&str>| value.unwrap_or_default().trim().to_owned();
         let keyword = |value: Option<&str>| {
@@ -92,11 +85,7 @@ impl<'a> Part<'a> {
         Some(Self {
             media_type: keyword(media_type.as_deref()),
             disposition: keyword(disposition.map(|d| d.ctype())),
-            given_name: text(
-                joined
-                    .as_deref()
-                    .or(parsed.and_then(|p| p.attachment_name())),
-            ),
+            given_name: text(joined.as_deref().or(parsed.and_then(|p| p.attachment_name()))),
             id: text(parsed.and_then(|p| p.content_id())),
             location: text(parsed.and_then(|p| p.content_location())),
             scope: Scope::default(),
@@ -104,20 +93,14 @@ impl<'a> Part<'a> {
             is_ambiguous,
             body: if lacks_header { raw } else { header.body() },
             encoding: keyword(parsed.and_then(|p| p.content_transfer_encoding())),
-            parameters: parameters
-                .iter()
-                .map(|p| (p.name.to_string(), p.value.to_string()))
-                .collect(),
+            parameters: parameters.iter().map(|p| (p.name.to_string(), p.value.to_string())).collect(),
             header,
         })
     }
 
     /// Returns a parameter of the Content-Type field.
     pub(crate) fn parameter(&self, name: &str) -> &str {
-        let found = self
-            .parameters
-            .iter()
-            .find(|(known, _)| known.eq_ignore_ascii_case(name));
+        let found = self.parameters.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
         found.map_or("", |(_, value)| value.trim_end())
     }
 
@@ -142,11 +125,7 @@ impl<'a> Part<'a> {
 
     /// Returns the decoded text of all fields with this name, as one line.
     pub(crate) fn field_text(&self, name: &str, omissions: &mut Omissions) -> String {
-        let values: Vec<_> = self
-            .header
-            .all(name)
-            .map(|f| f.value().trim_ascii())
-            .collect();
+        let values: Vec<_> = self.header.all(name).map(|f| f.value().trim_ascii()).collect();
         let mut value = values.join(&b' ');
         if value.len() > MAX_SHOWN_FIELD_BYTES {
             value.truncate(MAX_SHOWN_FIELD_BYTES);
@@ -178,9 +157,7 @@ impl<'a> Part<'a> {
 
 /// Decodes base64, and skips characters outside its alphabet (RFC 2045 section 6.8).
 fn base64(body: &[u8], omissions: &mut Omissions) -> Option<Vec<u8>> {
-    let symbols = body
-        .iter()
-        .filter(|b| b.is_ascii_alphanumeric() || b"+/=".contains(b));
+    let symbols = body.iter().filter(|b| b.is_ascii_alphanumeric() || b"+/=".contains(b));
     let decoded = base64_decode(body);
     if decoded.is_none() || !symbols.clone().count().is_multiple_of(4) {
         omissions.insert(Omission::Damaged);
@@ -200,8 +177,7 @@ pub(crate) fn safe_name(given: &str) -> String {
     let name = given.rsplit(['/', '\\']).next().unwrap_or_default();
     let name = name.replace(|c: char| is_deceptive(c) || "<>:\"|?*".contains(c), "_");
     let name = &name[name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES))..];
-    name.trim_matches(|c: char| c == '.' || c.is_whitespace())
-        .to_owned()
+    name.trim_matches(|c: char| c == '.' || c.is_whitespace()).to_owned()
 }
 
 #[cfg(test)]

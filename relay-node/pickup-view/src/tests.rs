@@ -24,20 +24,12 @@ fn html(body: &str) -> String {
 
 /// Returns an image with the Content-ID `a@b`.
 fn gif(content: &str) -> String {
-    part(
-        "image/gif\r\nContent-ID: <a@b>",
-        &format!("GIF89a{content}"),
-    )
+    part("image/gif\r\nContent-ID: <a@b>", &format!("GIF89a{content}"))
 }
 
 /// Returns the text of a message, or its document without our style sheet, and the omissions.
 fn shown(message: impl AsRef<[u8]>) -> (String, Vec<Omission>) {
     let view = MessageView::of(message.as_ref());
-    let document = view
-        .document
-        .map(|all| all.split_once("</style>").unwrap().1.to_owned());
-    (
-        document.unwrap_or(view.text),
-        view.omissions.into_iter().collect(),
-    )
+    let document = view.document.map(|all| all.split_once("</style>").unwrap().1.to_owned());
+    (document.unwrap_or(view.text), view.omissions.into_iter().collect())
 }

@@ -73,25 +73,18 @@ impl ClientFirst {
         let text = std::str::from_utf8(client_first_message).map_err(|_| malformed)?;
         let (gs2_cbind_flag, rest) = text.split_once(',').ok_or(malformed)?;
         let (authzid, client_first_message_bare) = rest.split_once(',').ok_or(malformed)?;
-        let mut cbind_input =
-            text.as_bytes()[..text.len() - client_first_message_bare.len()].to_vec();
+        let mut cbind_input = text.as_bytes()[..text.len() - client_first_message_bare.len()].to_vec();
         match (gs2_cbind_flag, binding) {
             ("n", Binding::Absent(_)) | ("y", Binding::Absent(false)) => {}
             // The client supports channel binding but believes that we do not. We offered it, so
             // this is a downgrade (RFC 5802 section 6).
             ("y", Binding::Absent(true)) => return Err(Rejected),
-            ("p=tls-exporter", Binding::Exporter(cbind_data)) => {
-                cbind_input.extend_from_slice(cbind_data)
-            }
+            ("p=tls-exporter", Binding::Exporter(cbind_data)) => cbind_input.extend_from_slice(cbind_data),
             (other, Binding::Exporter(_)) if other.starts_with("p=") => {
-                return Err(Malformed(
-                    "SCRAM: only the channel binding tls-exporter is known",
-                ));
+                return Err(Malformed("SCRAM: only the channel binding tls-exporter is known"));
             }
             _ => {
-                return Err(Malformed(
-                    "SCRAM: channel binding does not go with the mechanism",
-                ));
+                return Err(Malformed("SCRAM: channel binding does not go with the mechanism"));
             }
         }
         let mut attributes = client_first_message_bare.split(',');
@@ -134,10 +127,7 @@ impl ClientFirst {
             alternative: None,
             nonce,
             cbind_input: self.cbind_input,
-            auth_message_prefix: format!(
-                "{},{server_first_message},",
-                self.client_first_message_bare
-            ),
+            auth_message_prefix: format!("{},{server_first_message},", self.client_first_message_bare),
         };
         (exchange, server_first_message)
     }
@@ -147,10 +137,7 @@ impl Exchange {
     /// Also accepts the password of `alternative`, which must have the salt and iteration count that were sent.
     #[must_use]
     pub fn or(self, alternative: Option<ScramVerifier>) -> Self {
-        Self {
-            alternative: alternative.map(Box::new),
-            ..self
-        }
+        Self { alternative: alternative.map(Box::new), ..self }
     }
 
     /// Verifies the ClientProof in the client-final-message (RFC 5802 section 3). Returns the
@@ -158,32 +145,15 @@ impl Exchange {
     pub fn finish(self, client_final_message: &[u8]) -> Result<String, Fault> {
         let malformed = Malformed("Malformed SCRAM message");
         let text = std::str::from_utf8(client_final_message).map_err(|_| malformed)?;
-        let (client_final_message_without_proof, proof) =
-            text.rsplit_once(",p=").ok_or(malformed)?;
+        let (client_final_message_without_proof, proof) = text.rsplit_once(",p=").ok_or(malformed)?;
         let mut attributes = client_final_message_without_proof.split(',');
-        let channel_binding = attributes
-            .next()
-            .and_then(|f| f.strip_prefix("c="))
-            .ok_or(malformed)?;
-        let cbind_input = BASE64
-            .decode(channel_binding.as_bytes())
-            .map_err(|_| malformed)?;
-        let nonce = attributes
-            .next()
-            .and_then(|f| f.strip_prefix("r="))
-            .ok_or(malformed)?;
+        let channel_binding = attributes.next().and_then(|f| f.strip_prefix("c=")).ok_or(malformed)?;
+        let cbind_input = BASE64.decode(channel_binding.as_bytes()).map_err(|_| malformed)?;
+        let nonce = attributes.next().and_then(|f| f.strip_prefix("r=")).ok_or(malformed)?;
         let client_proof = BASE64.decode(proof.as_bytes()).map_err(|_| malformed)?;
 
-        let auth_message = format!(
-            "{}{client_final_message_without_proof}",
-            self.auth_message_prefix
-        );
-        let sign = |key: &[u8]| {
-            hmac::sign(
-                &hmac::Key::new(hmac::HMAC_SHA256, key),
-                auth_message.as_bytes(),
-            )
-        };
+        let auth_message = format!("{}{client_final_message_without_proof}", self.auth_message_prefix);
+        let sign = |key: &[u8]| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), auth_message.as_bytes());
         if client_proof.len() != self.verifier.stored_key.len() {
             return Err(malformed);
         }
@@ -192,21 +162,14 @@ impl Exchange {
             // ClientSignature := HMAC(StoredKey, AuthMessage)
             let client_signature = sign(&verifier.stored_key);
             // ClientProof := ClientKey XOR ClientSignature, so a second XOR recovers the ClientKey.
-            let client_key: Vec<u8> = client_proof
-                .iter()
-                .zip(client_signature.as_ref())
-                .map(|(a, b)| a ^ b)
-                .collect();
+            let client_key: Vec<u8> = client_proof.iter().zip(client_signature.as_ref()).map(|(a, b)| a ^ b).collect();
             // StoredKey := H(ClientKey)
             let computed_stored_key = digest::digest(&digest::SHA256, &client_key);
             same(computed_stored_key.as_ref(), &verifier.stored_key).is_ok()
         };
         let mut verifiers = std::iter::once(&self.verifier).chain(self.alternative.as_deref());
         let is_this_exchange = same(&cbind_input, &self.cbind_input).is_ok() && nonce == self.nonce;
-        let verifier = verifiers
-            .find(is_proven)
-            .filter(|_| is_this_exchange)
-            .ok_or(Rejected)?;
+        let verifier = verifiers.find(is_proven).filter(|_| is_this_exchange).ok_or(Rejected)?;
         // ServerSignature := HMAC(ServerKey, AuthMessage)
         let server_signature = sign(&verifier.server_key);
         Ok(format!("v={}", BASE64.encode(server_signature.as_ref())))
@@ -221,9 +184,7 @@ mod tests {
     use std::num::NonZeroU32;
 
     fn mac(key: &[u8], text: &[u8]) -> Vec<u8> {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text)
-            .as_ref()
-            .to_vec()
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text).as_ref().to_vec()
     }
 
     /// Returns the ClientKey and the verifier for the example in RFC 7677 section 3, whose password
@@ -232,13 +193,7 @@ mod tests {
         let salt = BASE64.decode(b"W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let mut salted_password = [0; 32];
         let times = NonZeroU32::new(4096).unwrap();
-        pbkdf2::derive(
-            pbkdf2::PBKDF2_HMAC_SHA256,
-            times,
-            &salt,
-            b"pencil",
-            &mut salted_password,
-        );
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, times, &salt, b"pencil", &mut salted_password);
         let client_key = mac(&salted_password, b"Client Key");
         let stored_key = digest::digest(&digest::SHA256, &client_key);
         let verifier = ScramVerifier {
@@ -258,42 +213,19 @@ mod tests {
         let first = ClientFirst::parse(CLIENT_FIRST_MESSAGE, &Binding::Absent(true)).unwrap();
         assert_eq!(first.name(), "user");
         let (exchange, challenge) = first.challenge(pencil().1, S_NONCE);
-        assert_eq!(
-            challenge,
-            "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
-        );
+        assert_eq!(challenge, "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
         let last = b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-        assert_eq!(
-            exchange.finish(last).unwrap(),
-            "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="
-        );
+        assert_eq!(exchange.finish(last).unwrap(), "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     }
 
     /// Builds the client-final-message of a client with the ClientKey `key` and the channel binding
     /// input `cbind_input`.
-    fn client_final_message(
-        key: &[u8],
-        exchange: &Exchange,
-        cbind_input: &[u8],
-        nonce: &str,
-    ) -> Vec<u8> {
-        let client_final_message_without_proof =
-            format!("c={},r={nonce}", BASE64.encode(cbind_input));
-        let auth_message = format!(
-            "{}{client_final_message_without_proof}",
-            exchange.auth_message_prefix
-        );
+    fn client_final_message(key: &[u8], exchange: &Exchange, cbind_input: &[u8], nonce: &str) -> Vec<u8> {
+        let client_final_message_without_proof = format!("c={},r={nonce}", BASE64.encode(cbind_input));
+        let auth_message = format!("{}{client_final_message_without_proof}", exchange.auth_message_prefix);
         let client_signature = mac(&exchange.verifier.stored_key, auth_message.as_bytes());
-        let proof: Vec<u8> = key
-            .iter()
-            .zip(&client_signature)
-            .map(|(a, b)| a ^ b)
-            .collect();
-        format!(
-            "{client_final_message_without_proof},p={}",
-            BASE64.encode(&proof)
-        )
-        .into_bytes()
+        let proof: Vec<u8> = key.iter().zip(&client_signature).map(|(a, b)| a ^ b).collect();
+        format!("{client_final_message_without_proof},p={}", BASE64.encode(&proof)).into_bytes()
     }
 
     #[test]
@@ -313,16 +245,8 @@ mod tests {
     #[test]
     fn either_of_two_passwords_logs_in_and_no_third() {
         let (key, verifier) = pencil();
-        let other = ScramVerifier {
-            stored_key: [1; 32],
-            server_key: [2; 32],
-            ..verifier.clone()
-        };
-        for (first, second, good) in [
-            (&verifier, &other, true),
-            (&other, &verifier, true),
-            (&other, &other, false),
-        ] {
+        let other = ScramVerifier { stored_key: [1; 32], server_key: [2; 32], ..verifier.clone() };
+        for (first, second, good) in [(&verifier, &other, true), (&other, &verifier, true), (&other, &other, false)] {
             let challenge = |verifier: &ScramVerifier| {
                 let first = ClientFirst::parse(b"n,,n=user,r=abc", &Binding::Absent(false));
                 first.unwrap().challenge(verifier.clone(), "def").0
@@ -338,11 +262,9 @@ mod tests {
     #[test]
     fn a_wrong_client_key_or_nonce_is_rejected() {
         let (key, verifier) = pencil();
-        for (key, nonce, good) in [
-            (key.clone(), "abcdef", true),
-            (vec![1; 32], "abcdef", false),
-            (key, "abcxyz", false),
-        ] {
+        for (key, nonce, good) in
+            [(key.clone(), "abcdef", true), (vec![1; 32], "abcdef", false), (key, "abcxyz", false)]
+        {
             let first = ClientFirst::parse(b"n,,n=user,r=abc", &Binding::Absent(false)).unwrap();
             let (exchange, _) = first.challenge(verifier.clone(), "def");
             let last = client_final_message(&key, &exchange, b"n,,", nonce);
@@ -359,24 +281,16 @@ mod tests {
         assert_eq!(first("y", &Binding::Absent(true)), Err(Rejected));
         assert!(first("y", &Binding::Absent(false)).is_ok());
         let plus = Binding::Exporter(vec![7; 32]);
-        for (gs2_cbind_flag, binding) in [
-            ("p=tls-unique", &plus),
-            ("n", &plus),
-            ("y", &plus),
-            ("p=tls-exporter", &Binding::Absent(true)),
-        ] {
-            assert!(
-                matches!(first(gs2_cbind_flag, binding), Err(Malformed(_))),
-                "{gs2_cbind_flag}"
-            );
+        for (gs2_cbind_flag, binding) in
+            [("p=tls-unique", &plus), ("n", &plus), ("y", &plus), ("p=tls-exporter", &Binding::Absent(true))]
+        {
+            assert!(matches!(first(gs2_cbind_flag, binding), Err(Malformed(_))), "{gs2_cbind_flag}");
         }
     }
 
     #[test]
     fn saslnames_are_decoded_and_the_authzid_must_equal_the_username() {
-        let name = |message: &str| {
-            ClientFirst::parse(message.as_bytes(), &Binding::Absent(false)).map(|f| f.username)
-        };
+        let name = |message: &str| ClientFirst::parse(message.as_bytes(), &Binding::Absent(false)).map(|f| f.username);
         assert_eq!(name("n,,n=a=2Cb=3Dc,r=x").unwrap(), "a,b=c");
         assert_eq!(name("n,a=user,n=user,r=x").unwrap(), "user");
         assert_eq!(name("n,a=boss,n=user,r=x"), Err(Rejected));

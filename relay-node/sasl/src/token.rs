@@ -1,10 +1,9 @@
 //! Verification of signed tokens (JWT, RFC 7519) against the keys (JWK, RFC 7517) of configured
 //! issuers.
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
-    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
-    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents,
-    UnparsedPublicKey, VerificationAlgorithm,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
+    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
+    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use data_encoding::BASE64URL_NOPAD;
 use sealane_config::relay::Algorithm;
@@ -85,10 +84,7 @@ fn public_key(jwk: &Map<String, Value>) -> Option<PublicKey> {
             // reject.
             let n = base64url_member(jwk, "n")?;
             let zeros = n.iter().take_while(|byte| **byte == 0).count();
-            Some(PublicKey::Rsa(
-                n[zeros..].to_vec(),
-                base64url_member(jwk, "e")?,
-            ))
+            Some(PublicKey::Rsa(n[zeros..].to_vec(), base64url_member(jwk, "e")?))
         }
         ("EC", Some(curve)) => {
             let (algorithm, length) = match curve {
@@ -110,12 +106,9 @@ impl KeySet {
     /// signatures, or have an unsupported type or algorithm, are skipped.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
         let json = json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json);
-        let read: Value =
-            serde_json::from_slice(json).map_err(|e| format!("is not valid JSON: {e}"))?;
+        let read: Value = serde_json::from_slice(json).map_err(|e| format!("is not valid JSON: {e}"))?;
         let keys = read.get("keys").and_then(Value::as_array);
-        let keys = keys.ok_or(
-            "has no \"keys\" array: save the JWK Set that the issuer publishes at its jwks_uri",
-        )?;
+        let keys = keys.ok_or("has no \"keys\" array: save the JWK Set that the issuer publishes at its jwks_uri")?;
         let usable = keys.iter().filter_map(|key| {
             let jwk = key.as_object()?;
             let signs = string_member(jwk, "use").is_none_or(|used| used == "sig");
@@ -134,13 +127,7 @@ impl KeySet {
         Ok(Self(usable))
     }
 
-    fn verifies(
-        &self,
-        kid: Option<&str>,
-        alg: Algorithm,
-        signing_input: &[u8],
-        signature: &[u8],
-    ) -> bool {
+    fn verifies(&self, kid: Option<&str>, alg: Algorithm, signing_input: &[u8], signature: &[u8]) -> bool {
         let mut keys = self.0.iter();
         keys.any(|jwk| jwk.matches(kid, alg) && jwk.key.verifies(alg, signing_input, signature))
     }
@@ -149,15 +136,13 @@ impl KeySet {
 impl PublicKey {
     fn verifies(&self, alg: Algorithm, signing_input: &[u8], signature: &[u8]) -> bool {
         let rsa = |parameters: &'static RsaParameters| match self {
-            PublicKey::Rsa(n, e) => RsaPublicKeyComponents { n, e }
-                .verify(parameters, signing_input, signature)
-                .is_ok(),
+            PublicKey::Rsa(n, e) => {
+                RsaPublicKeyComponents { n, e }.verify(parameters, signing_input, signature).is_ok()
+            }
             _ => false,
         };
         let plain = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(algorithm, key)
-                .verify(signing_input, signature)
-                .is_ok()
+            UnparsedPublicKey::new(algorithm, key).verify(signing_input, signature).is_ok()
         };
         match (alg, self) {
             (Algorithm::Rs256, _) => rsa(&RSA_PKCS1_2048_8192_SHA256),
@@ -166,12 +151,8 @@ impl PublicKey {
             (Algorithm::Ps256, _) => rsa(&RSA_PSS_2048_8192_SHA256),
             (Algorithm::Ps384, _) => rsa(&RSA_PSS_2048_8192_SHA384),
             (Algorithm::Ps512, _) => rsa(&RSA_PSS_2048_8192_SHA512),
-            (Algorithm::Es256, PublicKey::Ec(Algorithm::Es256, k)) => {
-                plain(&ECDSA_P256_SHA256_FIXED, k)
-            }
-            (Algorithm::Es384, PublicKey::Ec(Algorithm::Es384, k)) => {
-                plain(&ECDSA_P384_SHA384_FIXED, k)
-            }
+            (Algorithm::Es256, PublicKey::Ec(Algorithm::Es256, k)) => plain(&ECDSA_P256_SHA256_FIXED, k),
+            (Algorithm::Es384, PublicKey::Ec(Algorithm::Es384, k)) => plain(&ECDSA_P384_SHA384_FIXED, k),
             (Algorithm::EdDsa, PublicKey::Ed25519(k)) => plain(&ED25519, k),
             _ => false,
         }
@@ -228,9 +209,7 @@ struct Jwt<'a> {
 impl<'a> Jwt<'a> {
     fn parse(token: &'a str) -> Result<Self, &'static str> {
         let (signing_input, signature) = token.rsplit_once('.').ok_or("the token is not a JWT")?;
-        let (header, claims) = signing_input
-            .split_once('.')
-            .ok_or("the token is not a JWT")?;
+        let (header, claims) = signing_input.split_once('.').ok_or("the token is not a JWT")?;
         let (header, claims) = (decode_segment(header), decode_segment(claims));
         let (header, claims) = header.zip(claims).ok_or("the token is not a signed JWT")?;
         let signature = BASE64URL_NOPAD.decode(signature.as_bytes());
@@ -242,13 +221,7 @@ impl<'a> Jwt<'a> {
         if header.contains_key("crit") {
             return Err("the token requires header extensions (crit)");
         }
-        Ok(Self {
-            header,
-            claims,
-            alg,
-            signing_input,
-            signature,
-        })
+        Ok(Self { header, claims, alg, signing_input, signature })
     }
 
     fn has_audience(&self, audience: &str) -> bool {
@@ -265,20 +238,14 @@ impl<'a> Jwt<'a> {
         if !issuer.algorithms.contains(&self.alg) {
             return Err("its algorithm is not in the configured list");
         }
-        let (kid, signing_input) = (
-            string_member(&self.header, "kid"),
-            self.signing_input.as_bytes(),
-        );
+        let (kid, signing_input) = (string_member(&self.header, "kid"), self.signing_input.as_bytes());
         if !keys.verifies(kid, self.alg, signing_input, &self.signature) {
             return Err("no key of its issuer signed it");
         }
         // A NumericDate may have a fractional part (RFC 7519 section 2).
         let numeric_date = |claim: &str| claims.get(claim).and_then(Value::as_f64);
         #[allow(clippy::cast_precision_loss, reason = "seconds since the epoch fit")]
-        let (earliest, latest) = (
-            (now.saturating_sub(LEEWAY_SECONDS)) as f64,
-            (now + LEEWAY_SECONDS) as f64,
-        );
+        let (earliest, latest) = ((now.saturating_sub(LEEWAY_SECONDS)) as f64, (now + LEEWAY_SECONDS) as f64);
         if numeric_date("exp").is_none_or(|exp| exp <= earliest) {
             return Err("the token has expired, or has no expiry time (exp)");
         }
@@ -292,13 +259,8 @@ impl<'a> Jwt<'a> {
         }
         let name = string_member(claims, &issuer.claim).filter(|name| !name.is_empty());
         let name = name.ok_or("the token lacks the claim that names the user")?;
-        let login_names = LOGIN_NAME_CLAIMS
-            .iter()
-            .filter_map(|c| string_member(claims, c));
-        Ok(Subject {
-            name: name.to_owned(),
-            login_names: login_names.map(str::to_owned).collect(),
-        })
+        let login_names = LOGIN_NAME_CLAIMS.iter().filter_map(|c| string_member(claims, c));
+        Ok(Subject { name: name.to_owned(), login_names: login_names.map(str::to_owned).collect() })
     }
 }
 
@@ -320,8 +282,7 @@ pub fn subject<'a>(
         if issuer.issuer != iss {
             let [ours, theirs] = [&issuer.issuer, iss].map(|url| url.trim_end_matches('/'));
             if ours.eq_ignore_ascii_case(theirs) {
-                misspelt =
-                    Some("its issuer differs from a configured one in case or a final slash");
+                misspelt = Some("its issuer differs from a configured one in case or a final slash");
             }
         } else if !token.has_audience(&issuer.audience) {
             other_audience = Some("it is for another audience");
@@ -364,17 +325,10 @@ mod tests {
         }
 
         fn sign(&self, header: &Value, claims: &Value) -> String {
-            let [header, claims] =
-                [header, claims].map(|v| BASE64URL_NOPAD.encode(v.to_string().as_bytes()));
+            let [header, claims] = [header, claims].map(|v| BASE64URL_NOPAD.encode(v.to_string().as_bytes()));
             let signing_input = format!("{header}.{claims}");
-            let signature = self
-                .0
-                .sign(&SystemRandom::new(), signing_input.as_bytes())
-                .unwrap();
-            format!(
-                "{signing_input}.{}",
-                BASE64URL_NOPAD.encode(signature.as_ref())
-            )
+            let signature = self.0.sign(&SystemRandom::new(), signing_input.as_bytes()).unwrap();
+            format!("{signing_input}.{}", BASE64URL_NOPAD.encode(signature.as_ref()))
         }
     }
 
@@ -433,18 +387,11 @@ mod tests {
     fn every_entry_of_an_issuer_is_tried_with_its_own_audience_keys_and_claim() {
         let (first, second) = (Signer::new(), Signer::new());
         let entry = |audience: &str, claim: &str, signer: &Signer| {
-            let issuer = Issuer {
-                audience: audience.into(),
-                claim: claim.into(),
-                ..issuer()
-            };
+            let issuer = Issuer { audience: audience.into(), claim: claim.into(), ..issuer() };
             (issuer, signer.keys())
         };
-        let entries = [
-            entry("desktop", "email", &first),
-            entry("phone", "sub", &first),
-            entry("phone", "email", &second),
-        ];
+        let entries =
+            [entry("desktop", "email", &first), entry("phone", "sub", &first), entry("phone", "email", &second)];
         let url = "https://login.example";
         let misspelt = Err("its issuer differs from a configured one in case or a final slash");
         for (signer, iss, aud, expected) in [
@@ -452,18 +399,8 @@ mod tests {
             (&first, url, json!("phone"), Ok("42")),
             (&first, url, json!(["x", "phone"]), Ok("42")),
             (&second, url, json!("phone"), Ok("a@b.example")),
-            (
-                &second,
-                url,
-                json!("desktop"),
-                Err("no key of its issuer signed it"),
-            ),
-            (
-                &first,
-                url,
-                json!("Phone"),
-                Err("it is for another audience"),
-            ),
+            (&second, url, json!("desktop"), Err("no key of its issuer signed it")),
+            (&first, url, json!("Phone"), Err("it is for another audience")),
             (&first, "https://login.example/", json!("phone"), misspelt),
             (&first, "https://Login.example", json!("phone"), misspelt),
         ] {
@@ -504,16 +441,9 @@ mod tests {
         for (bad, signing_input) in [
             ("", "is not valid JSON"),
             ("{}", "jwks_uri"),
-            (
-                r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#,
-                "no public key",
-            ),
+            (r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#, "no public key"),
         ] {
-            assert!(
-                KeySet::parse(bad.as_bytes())
-                    .unwrap_err()
-                    .contains(signing_input)
-            );
+            assert!(KeySet::parse(bad.as_bytes()).unwrap_err().contains(signing_input));
         }
     }
 }

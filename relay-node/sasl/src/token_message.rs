@@ -14,9 +14,7 @@ pub struct Bearer {
 
 impl fmt::Debug for Bearer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bearer")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
+        f.debug_struct("Bearer").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -39,19 +37,14 @@ pub fn oauthbearer(message: &[u8]) -> Result<Bearer, Fault> {
     let mut gs2_header = gs2_header.split(',');
     let gs2_cb_flag = gs2_header.next().unwrap_or_default();
     let name = gs2_header.next().unwrap_or_default();
-    if !matches!(gs2_cb_flag, "n" | "y")
-        || !matches!((gs2_header.next(), gs2_header.next()), (Some(""), None))
-    {
+    if !matches!(gs2_cb_flag, "n" | "y") || !matches!((gs2_header.next(), gs2_header.next()), (Some(""), None)) {
         return Err(malformed);
     }
     let name = match name {
         "" => "",
         name => name.strip_prefix("a=").ok_or(malformed)?,
     };
-    Ok(Bearer {
-        name: name.replace("=2C", ",").replace("=3D", "="),
-        token: token(kvpairs).ok_or(malformed)?,
-    })
+    Ok(Bearer { name: name.replace("=2C", ",").replace("=3D", "="), token: token(kvpairs).ok_or(malformed)? })
 }
 
 /// Parses an XOAUTH2 message: `user=…^Aauth=Bearer …^A^A`.
@@ -86,10 +79,7 @@ mod tests {
         assert_eq!(read.token, "vF9dft4qmTc2Nvb3RlckBhbHRhdmlzdGEuY29tCg==");
         assert!(!format!("{read:?}").contains("vF9"));
         let read = xoauth2(b"user=a@b.example\x01auth=Bearer ya29.x\x01\x01").unwrap();
-        assert_eq!(
-            (read.name.as_str(), read.token.as_str()),
-            ("a@b.example", "ya29.x")
-        );
+        assert_eq!((read.name.as_str(), read.token.as_str()), ("a@b.example", "ya29.x"));
     }
 
     #[test]

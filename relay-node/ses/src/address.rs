@@ -41,23 +41,14 @@ impl<'a> Address<'a> {
             return Err(malformed(text, "it has two addresses"));
         }
         let whole = list::parse(text);
-        let is_verbatim = text.is_ascii()
-            && !lacks_quotes(text)
-            && whole.as_ref().is_ok_and(|list| list.is_plain);
+        let is_verbatim = text.is_ascii() && !lacks_quotes(text) && whole.as_ref().is_ok_and(|list| list.is_plain);
         // A display name with unquoted special characters is only text, whatever it resembles.
         let parsed = whole.or_else(|e| split(text).map_or(Err(e), |(_, at)| list::parse(at)));
         let mailboxes = parsed.map(|list| list.mailboxes).unwrap_or_default();
         let [only] = mailboxes.as_slice() else {
-            return Err(malformed(
-                text,
-                "expected local@domain or Name <local@domain>",
-            ));
+            return Err(malformed(text, "expected local@domain or Name <local@domain>"));
         };
-        Ok(Self {
-            mailbox: to_mailbox(only)?,
-            text,
-            is_verbatim,
-        })
+        Ok(Self { mailbox: to_mailbox(only)?, text, is_verbatim })
     }
 
     pub(crate) fn parse_all(texts: &'a [String]) -> Result<Vec<Self>, Error> {
@@ -112,9 +103,8 @@ fn unprotected(text: &str) -> String {
 /// Whether a display name has what our parser tolerates, but RFC 5322 section 3.2.5 does not allow.
 pub(crate) fn lacks_quotes(text: &str) -> bool {
     let text = unprotected(text);
-    text.split_once('<').is_some_and(|(name, rest)| {
-        name.contains(['[', ']', '\\']) || !rest.trim_end().ends_with(['>', ';'])
-    })
+    text.split_once('<')
+        .is_some_and(|(name, rest)| name.contains(['[', ']', '\\']) || !rest.trim_end().ends_with(['>', ';']))
 }
 
 /// Refuses `ann:lee@example.org`, which a header parser reads as the group `ann` with the member `lee`.
@@ -156,9 +146,7 @@ pub(crate) fn in_header(header: &Header<'_>, name: &str) -> Result<Vec<Mailbox>,
         let text = field.text();
         let bare = unprotected(&text);
         let after_groups = bare.rsplit(';').next().unwrap_or_default();
-        after_groups
-            .split([',', ' ', '\t'])
-            .try_for_each(refuse_colon)?;
+        after_groups.split([',', ' ', '\t']).try_for_each(refuse_colon)?;
         let AddressList { mailboxes, .. } = list::parse(&text).map_err(|e| {
             let text = format!("The {name} field of the message cannot be read: {e}");
             Error::new(ErrorKind::Rejected, text)
@@ -201,8 +189,5 @@ fn unquote(name: &str) -> String {
 
 fn malformed(text: &str, problem: &str) -> Error {
     let shown = &text[..text.floor_char_boundary(Mailbox::MAX_BYTES)];
-    Error::invalid(
-        &format!("The address '{shown}'"),
-        &format!("is invalid: {problem}"),
-    )
+    Error::invalid(&format!("The address '{shown}'"), &format!("is invalid: {problem}"))
 }

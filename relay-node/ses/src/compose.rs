@@ -75,8 +75,7 @@ impl Part {
             Self::Text(subtype, content) => text::write(out, subtype, content),
             Self::Attachment(file) => attachment::write(out, file)?,
             Self::Multipart(subtype, parts) => {
-                let mut field =
-                    format!("Content-Type: multipart/{subtype}; boundary=\"=_{subtype}\"");
+                let mut field = format!("Content-Type: multipart/{subtype}; boundary=\"=_{subtype}\"");
                 // RFC 2387 section 3.1 requires the type of the root part.
                 match (subtype, parts.first()) {
                     ("related", Some(Self::Text(..))) => field.push_str(";\r\n type=\"text/html\""),

@@ -8,11 +8,7 @@ pub(crate) fn pairs(text: &str) -> impl Iterator<Item = Result<(String, String),
     text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let name = decode("The name of a parameter", &name.replace('+', " "))?;
-        let value = if value.contains('+') {
-            decode(&name, &value.replace('+', " "))?
-        } else {
-            decode(&name, value)?
-        };
+        let value = if value.contains('+') { decode(&name, &value.replace('+', " "))? } else { decode(&name, value)? };
         Ok((name, value))
     })
 }

@@ -49,17 +49,9 @@ pub struct Labels {
 
 impl Labels {
     /// Combines the parameters of a request with the fields of its message.
-    pub fn new(
-        tags: Vec<Label>,
-        configuration_set: Option<String>,
-        header: &Header<'_>,
-    ) -> Result<Self, Error> {
+    pub fn new(tags: Vec<Label>, configuration_set: Option<String>, header: &Header<'_>) -> Result<Self, Error> {
         let reads_tags = tags.is_empty();
-        let mut labels = Self {
-            tags,
-            configuration_set: configuration_set.unwrap_or_default(),
-            fields: Vec::new(),
-        };
+        let mut labels = Self { tags, configuration_set: configuration_set.unwrap_or_default(), fields: Vec::new() };
         let mut further_tags = Vec::new();
         for field in header.fields() {
             if let Some(name) = LABEL_FIELDS.into_iter().find(|name| field.is(name)) {
@@ -114,10 +106,7 @@ fn parse_tags(text: &str) -> Vec<Label> {
     let items = text.split(',').filter(|item| !item.trim().is_empty());
     let tags = items.take(MAX_LABELS + 1).map(|item| {
         let (name, value) = item.split_once('=').unwrap_or((item, ""));
-        Label {
-            name: name.trim().to_owned(),
-            value: value.trim().to_owned(),
-        }
+        Label { name: name.trim().to_owned(), value: value.trim().to_owned() }
     });
     tags.collect()
 }

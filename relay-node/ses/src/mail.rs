@@ -85,14 +85,7 @@ impl Mail {
             content.reserve_exact(edited.len().saturating_sub(header_length));
             content.splice(..header_length, edited);
         }
-        Ok(Box::new(Self {
-            sender,
-            return_path,
-            recipients,
-            content,
-            needs_smtputf8,
-            labels,
-        }))
+        Ok(Box::new(Self { sender, return_path, recipients, content, needs_smtputf8, labels }))
     }
 
     /// Whether the client has given the message a Message-ID.
@@ -103,12 +96,8 @@ impl Mail {
 
     /// Makes the checks that an SMTP session makes on submissions before the policy is asked.
     pub fn check(&self, limits: Limits) -> Result<(), Reply> {
-        let is_unqualified =
-            |mailbox: &&Mailbox| !mailbox.domain().is_some_and(DomainName::is_fully_qualified);
-        let Limits {
-            max_size,
-            max_recipients,
-        } = limits;
+        let is_unqualified = |mailbox: &&Mailbox| !mailbox.domain().is_some_and(DomainName::is_fully_qualified);
+        let Limits { max_size, max_recipients } = limits;
         if let Some(sender) = self.sender.mailbox().filter(is_unqualified) {
             let text = format!("The domain of the sender {sender} must be fully qualified");
             Err(Reply::new(554, (5, 1, 8), text))
@@ -143,11 +132,7 @@ fn read_header(content: &[u8]) -> Result<Header<'_>, Error> {
     }
     let header = Header::parse_within(content, HeaderLimits::DEFAULT)
         .map_err(|e| Error::new(ErrorKind::Rejected, format!("The message is refused: {e}")))?;
-    if header
-        .fields()
-        .next()
-        .is_none_or(|first| first.is_malformed())
-    {
+    if header.fields().next().is_none_or(|first| first.is_malformed()) {
         let text = "The message has no header: begin Raw data with fields such as From and Subject \
                     and an empty line, or use Simple content";
         return Err(Error::new(ErrorKind::Rejected, text));
@@ -170,13 +155,9 @@ fn sender(given: Option<&Address<'_>>, header: &Header<'_>) -> Result<ReversePat
 
 /// Returns the address in Return-Path, if every next hop can take it as the sender.
 fn return_path(header: &Header<'_>) -> Option<ReversePath> {
-    let mailbox = Address::parse(&header.first("Return-Path")?.text())
-        .ok()?
-        .mailbox;
+    let mailbox = Address::parse(&header.first("Return-Path")?.text()).ok()?.mailbox;
     let is_usable = mailbox.domain()?.is_fully_qualified() && !mailbox.is_international();
-    ReversePath::parse(mailbox.as_given())
-        .ok()
-        .filter(|_| is_usable)
+    ReversePath::parse(mailbox.as_given()).ok().filter(|_| is_usable)
 }
 
 /// Returns the recipients that the request gives, or else those that the message names.
@@ -206,8 +187,7 @@ fn edit(header: &Header<'_>, from: &[Address<'_>], reply_to: &[Address<'_>]) -> 
     address::write_field(&mut edited, "Reply-To", reply_to);
     let is_removed = |field: &Field<'_>| {
         let resembles = |name: &str| field.value_if_resembles(name).is_some();
-        REMOVED.into_iter().chain(PARAMETER_FIELDS).any(resembles)
-            || (!reply_to.is_empty() && field.is("Reply-To"))
+        REMOVED.into_iter().chain(PARAMETER_FIELDS).any(resembles) || (!reply_to.is_empty() && field.is("Reply-To"))
     };
     for field in header.fields().filter(|field| !is_removed(field)) {
         edited.extend_from_slice(field.raw());

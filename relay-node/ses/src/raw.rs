@@ -22,6 +22,5 @@ pub(crate) fn with_crlf(content: Vec<u8>) -> Vec<u8> {
 
 /// Whether `content` has a NUL or a bare CR, which SMTP cannot carry (RFC 5321 section 2.3.8).
 pub(crate) fn is_binary(content: &[u8]) -> bool {
-    memchr(0, content).is_some()
-        || memchr_iter(b'\r', content).any(|at| content.get(at + 1) != Some(&b'\n'))
+    memchr(0, content).is_some() || memchr_iter(b'\r', content).any(|at| content.get(at + 1) != Some(&b'\n'))
 }

@@ -82,11 +82,7 @@ fn to_json(answer: &Answer) -> Value {
     match answer {
         Answer::Email(id) | Answer::RawEmail(id) => json!({ "MessageId": id.to_string() }),
         Answer::Account(account) => {
-            let reasons: &[&str] = if account.suppresses {
-                &["BOUNCE", "COMPLAINT"]
-            } else {
-                &[]
-            };
+            let reasons: &[&str] = if account.suppresses { &["BOUNCE", "COMPLAINT"] } else { &[] };
             json!({
                 "DedicatedIpAutoWarmupEnabled": false,
                 "EnforcementStatus": "HEALTHY",

@@ -58,11 +58,7 @@ impl Route {
     /// `query` are still percent-encoded.
     pub fn parse(method: &str, path: &str, query: &str) -> Result<Self, Error> {
         let Some(resource) = path.strip_prefix(V2_PREFIX) else {
-            return Ok(if names_action(query) {
-                Self::Query(query.to_owned())
-            } else {
-                Self::Form
-            });
+            return Ok(if names_action(query) { Self::Query(query.to_owned()) } else { Self::Form });
         };
         let address = resource.strip_prefix(SUPPRESSION);
         let address = address.and_then(|rest| rest.strip_prefix('/'));

@@ -56,12 +56,9 @@ fn recipients(mail: &Mail) -> Vec<&str> {
 
 #[test]
 fn other_paths_are_not_for_the_api() {
-    for (method, path) in [
-        ("GET", "/"),
-        ("GET", "/.well-known/mta-sts.txt"),
-        ("POST", "/v2/email"),
-        ("POST", "/pickup/x"),
-    ] {
+    for (method, path) in
+        [("GET", "/"), ("GET", "/.well-known/mta-sts.txt"), ("POST", "/v2/email"), ("POST", "/pickup/x")]
+    {
         assert_eq!(Version::of(method, path, "a=b"), None, "{method} {path}");
     }
 }
@@ -114,11 +111,7 @@ fn lists_nesting_and_the_texts_of_errors_are_bounded() {
 
 #[test]
 fn suppression_calls_are_read_as_botocore_writes_them() {
-    let read = |method: &str, suffix: &str, body: &str| match call(
-        method,
-        &format!("{ADDRESSES}{suffix}"),
-        body,
-    ) {
+    let read = |method: &str, suffix: &str, body: &str| match call(method, &format!("{ADDRESSES}{suffix}"), body) {
         Ok(Call::Suppression(call)) => Some(call),
         _ => None,
     };

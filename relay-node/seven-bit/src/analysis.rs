@@ -64,15 +64,10 @@ pub(crate) struct TextAnalysis {
 impl TextAnalysis {
     pub(crate) fn new(declared: Option<DeclaredType>, protection: Option<ConversionError>) -> Self {
         let writer = match declared {
-            Some(declared) if declared.transfer == TransferEncoding::Quoted => {
-                Writer::new(Body::RepairQuoted)
-            }
+            Some(declared) if declared.transfer == TransferEncoding::Quoted => Writer::new(Body::RepairQuoted),
             // No trial encoding is needed: the body stays unchanged or becomes base64, whose size
             // can be computed.
-            Some(declared)
-                if !declared.text
-                    || declared.transfer == TransferEncoding::Base64 && !declared.preamble =>
-            {
+            Some(declared) if !declared.text || declared.transfer == TransferEncoding::Base64 && !declared.preamble => {
                 Writer::new(Body::Keep)
             }
             Some(_) => Writer::new(Body::Quoted),
@@ -144,11 +139,7 @@ impl TextAnalysis {
 
     /// Returns the converted size in bytes if the text is a preamble or an epilogue.
     pub(crate) fn size_between_parts(&self) -> u64 {
-        if self.needs_change() {
-            self.written
-        } else {
-            self.bytes
-        }
+        if self.needs_change() { self.written } else { self.bytes }
     }
 
     /// Returns the plan for the text as the body of a part, and its converted size in bytes.
@@ -162,14 +153,9 @@ impl TextAnalysis {
                 let until = self.judge.until();
                 let encoded = self.bytes.min(until);
                 let decoded = encoded.div_ceil(4) * 3 + (self.bytes - encoded);
-                return (
-                    repaired(Body::RepairBase64 { until }),
-                    base64::size(decoded),
-                );
+                return (repaired(Body::RepairBase64 { until }), base64::size(decoded));
             }
-            TransferEncoding::Identity
-                if declared.text && self.written * 2 <= base64::size(self.bytes) * 3 =>
-            {
+            TransferEncoding::Identity if declared.text && self.written * 2 <= base64::size(self.bytes) * 3 => {
                 Body::Quoted
             }
             // Base64 is also used for mostly 8-bit text, where quoted-printable would be over 1.5

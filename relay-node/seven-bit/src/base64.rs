@@ -63,13 +63,7 @@ pub(crate) struct Repairer {
 
 impl Repairer {
     pub(crate) fn new(until: u64) -> Self {
-        Self {
-            until,
-            seen: 0,
-            bits: 0,
-            digits: 0,
-            out: Base64::default(),
-        }
+        Self { until, seen: 0, bits: 0, digits: 0, out: Base64::default() }
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8], out: &mut Vec<u8>) {

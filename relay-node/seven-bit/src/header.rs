@@ -41,19 +41,10 @@ pub(crate) fn write(field: &Field<'_>, out: &mut Vec<u8>) {
     if fits(field.lines) {
         return out.extend_from_slice(field.lines);
     }
-    let (name, value) = if field.continued {
-        (&[][..], field.lines)
-    } else {
-        name_and_value(field.lines)
-    };
+    let (name, value) = if field.continued { (&[][..], field.lines) } else { name_and_value(field.lines) };
     write_plain(name, out);
     let value = unfolded(value);
-    let mut writer = LineWriter {
-        out,
-        column: name.len(),
-        empty: true,
-        encoded: false,
-    };
+    let mut writer = LineWriter { out, column: name.len(), empty: true, encoded: false };
     match syntax(field) {
         FieldSyntax::Text => writer.words(text(&value)),
         FieldSyntax::Mailboxes => writer.words(mailboxes(&value)),
@@ -144,19 +135,11 @@ struct Word<'a> {
 
 impl<'a> Word<'a> {
     fn plain(space: &'a [u8], word: &'a [u8]) -> Self {
-        Self {
-            space,
-            written: plain(word),
-            to_encode: None,
-            comment: false,
-        }
+        Self { space, written: plain(word), to_encode: None, comment: false }
     }
 
     fn encodable(space: &'a [u8], word: &'a [u8], to_encode: Cow<'a, [u8]>) -> Self {
-        Self {
-            to_encode: needs_change(word).then_some(to_encode),
-            ..Self::plain(space, word)
-        }
+        Self { to_encode: needs_change(word).then_some(to_encode), ..Self::plain(space, word) }
     }
 
     fn is_encoded_word(&self) -> bool {
@@ -213,20 +196,13 @@ fn tokens(value: &[u8]) -> Vec<(&[u8], &[u8], Token)> {
     let (mut space, mut rest) = after_space(value);
     while let Some(first) = rest.first() {
         let (token, length) = match first {
-            b'"' => (
-                Token::Quoted,
-                delimited_length(rest, |byte, _| byte == b'"'),
-            ),
-            b'(' => (
-                Token::Comment,
-                delimited_length(rest, |_, depth| depth == 0),
-            ),
+            b'"' => (Token::Quoted, delimited_length(rest, |byte, _| byte == b'"')),
+            b'(' => (Token::Comment, delimited_length(rest, |_, depth| depth == 0)),
             b'<' => (Token::Angle, delimited_length(rest, |byte, _| byte == b'>')),
             b',' | b';' | b':' => (Token::Separator, 1),
             _ => {
-                let word = rest.iter().take_while(|b| {
-                    !matches!(b, b' ' | b'\t' | b'"' | b'(' | b'<' | b',' | b';' | b':')
-                });
+                let word =
+                    rest.iter().take_while(|b| !matches!(b, b' ' | b'\t' | b'"' | b'(' | b'<' | b',' | b';' | b':'));
                 (Token::Word, word.count())
             }
         };
@@ -270,10 +246,7 @@ fn mailboxes(value: &[u8]) -> Vec<Word<'_>> {
         let mut plain = mailbox.iter().filter(|(_, _, token)| *token == Token::Word);
         let address = !angle && plain.any(|(_, word, _)| word.contains(&b'@'));
         words.extend(mailbox.iter().map(|&(space, word, token)| match token {
-            Token::Comment => Word {
-                comment: true,
-                ..Word::encodable(space, word, Cow::Borrowed(inside(word)))
-            },
+            Token::Comment => Word { comment: true, ..Word::encodable(space, word, Cow::Borrowed(inside(word))) },
             Token::Word if !address => Word::encodable(space, word, Cow::Borrowed(word)),
             Token::Quoted if !address => {
                 let to_encode = mime_fields::unquoted(word.strip_prefix(b"\"").unwrap_or(word));
@@ -296,10 +269,7 @@ fn inside(comment: &[u8]) -> &[u8] {
 fn pieces(bytes: &[u8]) -> (&'static str, Vec<&[u8]>) {
     let Ok(mut rest) = str::from_utf8(bytes) else {
         // RFC 1428 section 3 defines this label for 8-bit text in an unknown charset.
-        return (
-            "unknown-8bit",
-            bytes.chunks(MAX_ENCODED_WORD_INPUT).collect(),
-        );
+        return ("unknown-8bit", bytes.chunks(MAX_ENCODED_WORD_INPUT).collect());
     };
     let mut pieces = Vec::new();
     while !rest.is_empty() {
@@ -319,10 +289,7 @@ fn parameter(part: &[u8]) -> Vec<Vec<u8>> {
     let Some((name, value)) = mime_fields::parameter(part).filter(|(name, _)| {
         // Never encode the boundary: it must match the delimiter lines, where 8-bit bytes become
         // `_`.
-        name != b"boundary"
-            && name.len() <= MAX_PARAMETER_NAME
-            && name.is_ascii()
-            && !name.contains(&b'*')
+        name != b"boundary" && name.len() <= MAX_PARAMETER_NAME && name.is_ascii() && !name.contains(&b'*')
     }) else {
         return vec![plain(part).into_owned()];
     };
@@ -332,16 +299,8 @@ fn parameter(part: &[u8]) -> Vec<Vec<u8>> {
     let mut words: Vec<String> = Vec::new();
     for (n, piece) in pieces.iter().enumerate() {
         if n == 0 || numbered {
-            let number = if numbered {
-                format!("*{n}")
-            } else {
-                String::new()
-            };
-            let charset = if n == 0 {
-                format!("{charset}''")
-            } else {
-                String::new()
-            };
+            let number = if numbered { format!("*{n}") } else { String::new() };
+            let charset = if n == 0 { format!("{charset}''") } else { String::new() };
             words.push(format!("{name}{number}*={charset}"));
         }
         let Some(word) = words.last_mut() else {
@@ -410,24 +369,15 @@ impl LineWriter<'_> {
             let close = if n == last { close } else { "" };
             let piece = BASE64.encode(piece);
             let word = format!("{open}=?{charset}?B?{piece}?={close}");
-            let space = if n == 0 && (!space.is_empty() || !open.is_empty()) {
-                space
-            } else {
-                b" "
-            };
+            let space = if n == 0 && (!space.is_empty() || !open.is_empty()) { space } else { b" " };
             self.word(space, word.as_bytes());
         }
         self.encoded = close.is_empty();
     }
 
     fn parameters(&mut self, value: &[u8]) {
-        let parts = mime_fields::split(value)
-            .into_iter()
-            .map(<[u8]>::trim_ascii);
-        let mut words = parts
-            .filter(|part| !part.is_empty())
-            .flat_map(parameter)
-            .peekable();
+        let parts = mime_fields::split(value).into_iter().map(<[u8]>::trim_ascii);
+        let mut words = parts.filter(|part| !part.is_empty()).flat_map(parameter).peekable();
         while let Some(mut word) = words.next() {
             if words.peek().is_some() {
                 word.push(b';');
@@ -439,20 +389,14 @@ impl LineWriter<'_> {
     /// Writes a word, folding first if it does not fit the line. A word that is too long for any
     /// line is split, after a comma or semicolon if possible.
     fn word(&mut self, space: &[u8], word: &[u8]) {
-        let mut space: &[u8] = if space.len() > MAX_SPACE_BYTES {
-            b" "
-        } else {
-            space
-        };
+        let mut space: &[u8] = if space.len() > MAX_SPACE_BYTES { b" " } else { space };
         if space.is_empty() && (self.encoded || self.column == 0) {
             space = b" ";
         }
         self.encoded = false;
         let mut rest = word;
         while !rest.is_empty() {
-            let beginning = rest
-                .get(..MAX_WORD_BYTES)
-                .filter(|_| rest.len() > MAX_WORD_BYTES);
+            let beginning = rest.get(..MAX_WORD_BYTES).filter(|_| rest.len() > MAX_WORD_BYTES);
             let cut = beginning.map_or(rest.len(), |beginning| {
                 let separator = beginning.iter().rposition(|b| matches!(b, b',' | b';'));
                 separator.map_or(MAX_WORD_BYTES, |n| n + 1)

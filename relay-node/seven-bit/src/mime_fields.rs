@@ -46,11 +46,7 @@ impl MimeFields {
     /// 5.1.5).
     pub(crate) fn new(in_digest: bool) -> Self {
         Self {
-            kind: if in_digest {
-                MediaKind::Message
-            } else {
-                MediaKind::Text
-            },
+            kind: if in_digest { MediaKind::Message } else { MediaKind::Text },
             transfer: TransferEncoding::Identity,
             has_content_type: false,
             has_transfer_encoding: false,
@@ -100,10 +96,7 @@ impl MimeFields {
             MediaKind::Multipart { boundary, digest }
         } else if matches!(name.as_slice(), b"message/rfc822" | b"message/news") {
             MediaKind::Message
-        } else if name.starts_with(b"text/")
-            || name.starts_with(b"message/")
-            || !name.contains(&b'/')
-        {
+        } else if name.starts_with(b"text/") || name.starts_with(b"message/") || !name.contains(&b'/') {
             MediaKind::Text
         } else {
             MediaKind::Other

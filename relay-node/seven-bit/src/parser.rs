@@ -218,9 +218,7 @@ impl Parser {
                     return self.text_bytes(bytes, to);
                 }
             }
-            let room = MAX_BUFFERED_FIELD_BYTES
-                .saturating_sub(self.buffer.len())
-                .max(1);
+            let room = MAX_BUFFERED_FIELD_BYTES.saturating_sub(self.buffer.len()).max(1);
             let (now, later) = bytes.split_at(bytes.len().min(room));
             self.buffer.extend_from_slice(now);
             bytes = later;
@@ -239,11 +237,7 @@ impl Parser {
             if delimiter || !mime_fields::begins_field(line) {
                 let line = self.buffer.split_off(self.line);
                 self.emit_field(to);
-                let terminator = if delimiter {
-                    HeaderTerminator::NoBody
-                } else {
-                    HeaderTerminator::Missing
-                };
+                let terminator = if delimiter { HeaderTerminator::NoBody } else { HeaderTerminator::Missing };
                 self.end_header(terminator, to);
                 self.bytes(&line, to);
                 return self.line_end(to);
@@ -274,12 +268,7 @@ impl Parser {
         if !self.continued {
             self.head.read(lines);
         }
-        to.field(Field {
-            name: &self.head.name,
-            lines,
-            continued: self.continued,
-            protection: self.protection,
-        });
+        to.field(Field { name: &self.head.name, lines, continued: self.continued, protection: self.protection });
     }
 
     /// Frees space in a full header buffer by reporting its complete lines or, if there are none,
@@ -331,27 +320,13 @@ impl Parser {
             MediaKind::Message if head.transfer == TransferEncoding::Identity => Region::Message,
             _ => Region::Text,
         };
-        self.protection = if region == Region::Preamble {
-            header_protection
-        } else {
-            protection
-        };
-        self.section = if region == Region::Message {
-            Section::Header
-        } else {
-            Section::Text
-        };
+        self.protection = if region == Region::Preamble { header_protection } else { protection };
+        self.section = if region == Region::Message { Section::Header } else { Section::Text };
         self.line = 0;
         self.continued = false;
         self.line_end_pending = false;
         self.candidate = !self.multiparts.is_empty();
-        to.header_end(HeaderEnd {
-            head: &head,
-            region,
-            terminator,
-            header_protection,
-            protection: self.protection,
-        });
+        to.header_end(HeaderEnd { head: &head, region, terminator, header_protection, protection: self.protection });
     }
 
     // ---- bodies

@@ -51,14 +51,8 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) const KEEP: Self = Self {
-        body: Body::Keep,
-        kind: ContentType::Keep,
-    };
-    pub(crate) const PARTS: Self = Self {
-        body: Body::Parts,
-        kind: ContentType::Keep,
-    };
+    pub(crate) const KEEP: Self = Self { body: Body::Keep, kind: ContentType::Keep };
+    pub(crate) const PARTS: Self = Self { body: Body::Parts, kind: ContentType::Keep };
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -57,10 +57,7 @@ pub(crate) struct Quoted {
 
 impl Quoted {
     pub(crate) fn new() -> Self {
-        let line = LineWriter {
-            column: 0,
-            width: MAX_ENCODED_LINE_BYTES,
-        };
+        let line = LineWriter { column: 0, width: MAX_ENCODED_LINE_BYTES };
         Self { line, space: None }
     }
 
@@ -114,11 +111,7 @@ impl Repairer {
 
     pub(crate) fn with_width(width: usize) -> Self {
         let line = LineWriter { column: 0, width };
-        Self {
-            line,
-            equals: false,
-            escape_left: 0,
-        }
+        Self { line, equals: false, escape_left: 0 }
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8], out: &mut Vec<u8>) {

@@ -92,10 +92,7 @@ impl Survey {
         self.findings.close(false);
         let found = self.findings;
         if !found.change {
-            return Ok(Plan {
-                size: found.original,
-                parts: None,
-            });
+            return Ok(Plan { size: found.original, parts: None });
         }
         if found.signed {
             return Err(ConversionError::Dkim);
@@ -109,10 +106,7 @@ impl Survey {
         if found.size > found.original * MAX_GROWTH + GROWTH_ALLOWANCE {
             return Err(ConversionError::Growth);
         }
-        Ok(Plan {
-            size: found.size,
-            parts: Some(found.parts),
-        })
+        Ok(Plan { size: found.size, parts: Some(found.parts) })
     }
 }
 

@@ -14,9 +14,7 @@ fn convert_in(content: &[u8], piece: usize) -> Result<Vec<u8>, ConversionError> 
     let size = plan.size();
     let mut converter = Converter::new(plan);
     let mut out = Vec::new();
-    content
-        .chunks(piece)
-        .for_each(|p| converter.push(p, &mut out));
+    content.chunks(piece).for_each(|p| converter.push(p, &mut out));
     converter.finish(&mut out);
     let written = out.len() as u64;
     assert!(written <= size, "{written} bytes, {size} were declared");
@@ -59,9 +57,7 @@ fn a_text_without_mime_gets_what_its_header_lacks() {
     // 7-bit text needs no Content-Type, because the default is correct.
     let long = text(format!("Subject: x\r\n\r\n{}\r\n", "abc ".repeat(300)));
     assert!(!long.contains("Content-Type"), "{long}");
-    assert!(
-        long.contains("MIME-Version: 1.0\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
-    );
+    assert!(long.contains("MIME-Version: 1.0\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n"));
     assert!(long.lines().all(|l| l.len() <= 76), "{long}");
 }
 
@@ -76,14 +72,8 @@ fn only_parts_that_do_not_fit_are_changed() {
         )
     };
     assert_eq!(
-        text(message(
-            "8bit",
-            "Content-Transfer-Encoding: 8bit\r\n\r\n<p>ü</p>"
-        )),
-        message(
-            "7bit",
-            "Content-Transfer-Encoding: quoted-printable\r\n\r\n<p>=C3=BC</p>"
-        )
+        text(message("8bit", "Content-Transfer-Encoding: 8bit\r\n\r\n<p>ü</p>")),
+        message("7bit", "Content-Transfer-Encoding: quoted-printable\r\n\r\n<p>=C3=BC</p>")
     );
 }
 
@@ -99,10 +89,7 @@ fn non_text_parts_become_base64() {
     let pdf = |body: &str, transfer: &str| {
         format!("MIME-Version: 1.0\r\nContent-Type: application/pdf\r\n{transfer}\r\n{body}")
     };
-    assert_eq!(
-        text(pdf("%PDF ü\r\n", "")),
-        pdf("JVBERiDDvA0K", "Content-Transfer-Encoding: base64\r\n")
-    );
+    assert_eq!(text(pdf("%PDF ü\r\n", "")), pdf("JVBERiDDvA0K", "Content-Transfer-Encoding: base64\r\n"));
     // Mostly non-ASCII text also becomes base64.
     let chinese = "MIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n漢字漢字漢字漢字漢字漢字\r\n";
     assert!(text(chinese).contains("Content-Transfer-Encoding: base64\r\n"));
@@ -139,15 +126,8 @@ fn invalid_quoted_printable_and_base64_bodies_are_repaired() {
     let repaired = "gr=C3=BCn =\r\n=C3=BC ===20 =3D=C3=BC\r\n";
     assert_eq!(text(quoted), part("quoted-printable", repaired));
     let digits = "QUJD".repeat(300);
-    let rows: Vec<_> = digits
-        .as_bytes()
-        .chunks(76)
-        .map(|r| std::str::from_utf8(r).unwrap())
-        .collect();
-    assert_eq!(
-        text(part("base64", &digits)),
-        part("base64", &rows.join("\r\n"))
-    );
+    let rows: Vec<_> = digits.as_bytes().chunks(76).map(|r| std::str::from_utf8(r).unwrap()).collect();
+    assert_eq!(text(part("base64", &digits)), part("base64", &rows.join("\r\n")));
     // A mailing list has appended a plain-text footer to the base64.
     assert_eq!(
         text(part("base64", "SGFsbG8gV2VsdA==\r\nLeute für Bäume\r\n")),
@@ -155,10 +135,7 @@ fn invalid_quoted_printable_and_base64_bodies_are_repaired() {
     );
     // The body is declared as base64, but is plain text.
     let wrong = text("Content-Transfer-Encoding: base64\r\n\r\nTest\r\nfür Bäume\r\n");
-    assert!(
-        wrong.ends_with("\r\n\r\nVGVzdA0KZsO8ciBCw6R1bWUNCg=="),
-        "{wrong}"
-    );
+    assert!(wrong.ends_with("\r\n\r\nVGVzdA0KZsO8ciBCw6R1bWUNCg=="), "{wrong}");
 }
 
 #[test]
@@ -166,15 +143,9 @@ fn signatures_are_not_broken() {
     for (header, obstacle) in [
         ("DKIM-Signature: x", ConversionError::Dkim),
         ("Subject: x\r\narc-seal : x", ConversionError::Dkim),
-        (
-            "Content-Type: application/pkcs7-mime",
-            ConversionError::Smime,
-        ),
+        ("Content-Type: application/pkcs7-mime", ConversionError::Smime),
     ] {
-        assert_eq!(
-            convert(format!("{header}\r\n\r\nü\r\n").as_bytes()),
-            Err(obstacle)
-        );
+        assert_eq!(convert(format!("{header}\r\n\r\nü\r\n").as_bytes()), Err(obstacle));
     }
     let mut survey = Survey::without_dkim();
     survey.push("DKIM-Signature: x\r\n\r\nü\r\n".as_bytes());
@@ -187,10 +158,7 @@ fn signatures_are_not_broken() {
              --b\r\nContent-Transfer-Encoding: 8bit\r\n\r\n{part}\r\n--b--\r\n"
         )
     };
-    for (kind, obstacle) in [
-        ("signed", ConversionError::Signed),
-        ("encrypted", ConversionError::Encrypted),
-    ] {
+    for (kind, obstacle) in [("signed", ConversionError::Signed), ("encrypted", ConversionError::Encrypted)] {
         let changed = multipart(kind, "x", "ü");
         assert_eq!(convert(changed.as_bytes()), Err(obstacle));
         // A signed part is copied unchanged, including its header.
@@ -206,15 +174,9 @@ fn signatures_are_not_broken() {
 fn a_message_with_too_many_parts_is_not_converted() {
     let parts = "--b\r\n\r\nx\r\n".repeat(10_001);
     let message = format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n{parts}--b--\r\n");
-    assert_eq!(
-        convert_in(message.as_bytes(), 4096).unwrap(),
-        message.as_bytes()
-    );
+    assert_eq!(convert_in(message.as_bytes(), 4096).unwrap(), message.as_bytes());
     let eight = message.replacen('x', "ü", 1);
-    assert_eq!(
-        convert_in(eight.as_bytes(), 4096),
-        Err(ConversionError::Parts)
-    );
+    assert_eq!(convert_in(eight.as_bytes(), 4096), Err(ConversionError::Parts));
 }
 
 /// Returns the converted form of one header field.
@@ -227,23 +189,14 @@ fn field(field: &str) -> String {
 #[test]
 fn header_fields_are_encoded_according_to_their_syntax() {
     for (before, after) in [
-        (
-            "Subject: Schöne Grüße aus Bern",
-            "Subject: =?utf-8?B?U2Now7ZuZSBHcsO8w59l?= aus Bern",
-        ),
+        ("Subject: Schöne Grüße aus Bern", "Subject: =?utf-8?B?U2Now7ZuZSBHcsO8w59l?= aus Bern"),
         // Decoders drop the space between two encoded-words, so it must be encoded.
-        (
-            "Subject: =?utf-8?Q?a?= ü",
-            "Subject: =?utf-8?Q?a?= =?utf-8?B?IMO8?=",
-        ),
+        ("Subject: =?utf-8?Q?a?= ü", "Subject: =?utf-8?Q?a?= =?utf-8?B?IMO8?="),
         (
             "From: \"Müller, Jörg\" <j@x.example>, Bär (für alle) <b@x.example>",
             "From: =?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>, =?utf-8?B?QsOkcg==?=\r\n (=?utf-8?B?ZsO8ciBhbGxl?=) <b@x.example>",
         ),
-        (
-            "To: Jörg<jörg@x.example>, ü@x.example",
-            "To: =?utf-8?B?SsO2cmc=?= <j__rg@x.example>, __@x.example",
-        ),
+        ("To: Jörg<jörg@x.example>, ü@x.example", "To: =?utf-8?B?SsO2cmc=?= <j__rg@x.example>, __@x.example"),
         ("Received: from ü (x) by y", "Received: from __ (x) by y"),
         (
             "Content-Disposition: attachment; filename=\"Über; uns.pdf\"; size=5",
@@ -254,10 +207,7 @@ fn header_fields_are_encoded_according_to_their_syntax() {
         assert_eq!(field(before), after);
     }
     let latin = text(b"Subject: Gr\xfc\xdfe\r\n\r\n");
-    assert!(
-        latin.contains("Subject: =?unknown-8bit?B?R3L832U=?=\r\n"),
-        "{latin}"
-    );
+    assert!(latin.contains("Subject: =?unknown-8bit?B?R3L832U=?=\r\n"), "{latin}");
 }
 
 #[test]
@@ -266,10 +216,7 @@ fn long_fields_are_folded_at_white_space() {
     for name in ["To", "Subject", "References"] {
         let folded = field(&format!("{name}: {}", many.trim_end()));
         assert!(folded.lines().all(|l| l.len() <= 76), "{folded}");
-        assert_eq!(
-            folded.replace("\r\n", ""),
-            format!("{name}: {}", many.trim_end())
-        );
+        assert_eq!(folded.replace("\r\n", ""), format!("{name}: {}", many.trim_end()));
     }
     // Without white space, the field is folded after commas.
     let dense = field(&format!("To: {}", many.replace(' ', "")));
@@ -280,10 +227,5 @@ fn long_fields_are_folded_at_white_space() {
     // A field that is larger than the parser's buffer.
     let names = "\"Müller, Jörg\" <j@x.example>,\r\n ".repeat(4000);
     let folded = field(&format!("To: {names}z@x.example"));
-    assert_eq!(
-        folded
-            .matches("=?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>,")
-            .count(),
-        4000
-    );
+    assert_eq!(folded.matches("=?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>,").count(), 4000);
 }

@@ -32,25 +32,17 @@ impl<'a> Authorization<'a> {
         Self::new(credential, signed_headers, signature)
     }
 
-    pub(crate) fn new(
-        credential: &'a str,
-        signed_headers: &'a str,
-        signature: &str,
-    ) -> Result<Self, SignatureError> {
+    pub(crate) fn new(credential: &'a str, signed_headers: &'a str, signature: &str) -> Result<Self, SignatureError> {
         let (key_id, scope) = credential.split_once('/').unwrap_or_default();
         let parts: Vec<&str> = scope.splitn(4, '/').collect();
         let [date, _region, service, TERMINATOR] = parts[..] else {
-            return Err(Malformed(
-                "The Credential must have the form KEY/DATE/REGION/SERVICE/aws4_request",
-            ));
+            return Err(Malformed("The Credential must have the form KEY/DATE/REGION/SERVICE/aws4_request"));
         };
         // A name that could be repeated would make the canonical request quadratic in size.
         if !signed_headers.split(';').is_sorted_by(|a, b| a < b)
             || signed_headers.bytes().any(|b| b.is_ascii_uppercase())
         {
-            return Err(Malformed(
-                "SignedHeaders must be sorted, in lower case, and name no header twice",
-            ));
+            return Err(Malformed("SignedHeaders must be sorted, in lower case, and name no header twice"));
         }
         if !signed_headers.split(';').any(|name| name == "host") {
             return Err(Malformed("SignedHeaders must include host"));

@@ -3,17 +3,10 @@ use crate::{RequestHead, SignatureError, presigned::SIGNATURE};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 /// All but the unreserved characters of RFC 3986 section 2.3.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Returns the canonical request without its last line, which is the hash of the body.
-pub(crate) fn head(
-    request: RequestHead<'_>,
-    signed_headers: &str,
-) -> Result<Vec<u8>, SignatureError> {
+pub(crate) fn head(request: RequestHead<'_>, signed_headers: &str) -> Result<Vec<u8>, SignatureError> {
     let (path, query) = (path(request.path), query(request.query));
     let mut out = format!("{}\n{path}\n{query}\n", request.method).into_bytes();
     for name in signed_headers.split(';') {
@@ -72,10 +65,7 @@ fn query(received: &str) -> String {
         .map(|(name, value)| (encoded(name), encoded(value)))
         .collect();
     parameters.sort_unstable();
-    let joined: Vec<String> = parameters
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
+    let joined: Vec<String> = parameters.iter().map(|(name, value)| format!("{name}={value}")).collect();
     joined.join("&")
 }
 

@@ -78,10 +78,7 @@ pub enum SignatureError {
         "Signature expired: the request was signed at {signed_at}, and the server's time is {now:.0}. \
          The clocks may differ by 15 minutes at most"
     )]
-    ClockSkew {
-        signed_at: Timestamp,
-        now: Timestamp,
-    },
+    ClockSkew { signed_at: Timestamp, now: Timestamp },
 }
 
 /// A request whose signature is well-formed and recent, but not verified yet.
@@ -107,11 +104,7 @@ impl std::fmt::Debug for SignedRequest {
 
 impl SignedRequest {
     /// Reads the signature of a request to one of `services`, in any region.
-    pub fn parse(
-        head: RequestHead<'_>,
-        services: &[&str],
-        now: Timestamp,
-    ) -> Result<Self, SignatureError> {
+    pub fn parse(head: RequestHead<'_>, services: &[&str], now: Timestamp) -> Result<Self, SignatureError> {
         let presigned = head.is_presigned().then(|| Presigned::parse(head.query));
         let (authorization, time) = match &presigned {
             Some(url) => (url.authorization()?, Some(url.date.as_str())),
@@ -120,10 +113,7 @@ impl SignedRequest {
                 let why = "A presigned URL cannot have an Authorization header";
                 return Err(SignatureError::Malformed(why));
             }
-            None => (
-                Authorization::parse(head.headers)?,
-                time_header(head.headers),
-            ),
+            None => (Authorization::parse(head.headers)?, time_header(head.headers)),
         };
         if !services.contains(&authorization.service) {
             let why = "The credential is scoped to another service";
@@ -200,7 +190,5 @@ fn parse_time(text: &str) -> Option<Timestamp> {
 fn signing_key(secret: &str, scope: &str) -> hmac::Key {
     let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
     let first = key(format!("AWS4{secret}").as_bytes());
-    scope.split('/').fold(first, |previous, part| {
-        key(hmac::sign(&previous, part.as_bytes()).as_ref())
-    })
+    scope.split('/').fold(first, |previous, part| key(hmac::sign(&previous, part.as_bytes()).as_ref()))
 }

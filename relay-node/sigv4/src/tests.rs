@@ -91,11 +91,7 @@ fn a_change_to_anything_that_is_signed_is_noticed() {
 
 #[test]
 fn white_space_and_unsigned_headers_do_not_matter() {
-    for (from, to) in [
-        (", S", ",S"),
-        ("; charset", "; \t charset"),
-        ("host: ", "x-forwarded-for: 192.0.2.1\nhost: "),
-    ] {
+    for (from, to) in [(", S", ",S"), ("; charset", "; \t charset"), ("host: ", "x-forwarded-for: 192.0.2.1\nhost: ")] {
         assert_eq!(verify(&post().replace(from, to)), Ok(true), "{to}");
     }
 }

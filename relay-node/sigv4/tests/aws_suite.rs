@@ -26,12 +26,7 @@ fn verifies(request: &str, secret: &str) -> bool {
     for (name, value) in lines.map(|line| line.split_once(':').unwrap()) {
         headers.append(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
     }
-    let head = RequestHead {
-        method,
-        path,
-        query,
-        headers: &headers,
-    };
+    let head = RequestHead { method, path, query, headers: &headers };
     let signed = SignedRequest::parse(head, &[SERVICE], TIME.parse().unwrap()).unwrap();
     let hash = digest(&SHA256, body.as_bytes());
     signed.is_signed_with(secret, hash.as_ref().try_into().unwrap())

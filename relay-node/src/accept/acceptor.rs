@@ -7,8 +7,8 @@ use super::{
     submit::{Handover, Queue},
 };
 use crate::{
-    auth::throttle::Throttle, config::RelayNodeConfig, metrics::IngressMetrics,
-    protection::Protector, queue::callout::CalloutClient, resolve::Resolver,
+    auth::throttle::Throttle, config::RelayNodeConfig, metrics::IngressMetrics, protection::Protector,
+    queue::callout::CalloutClient, resolve::Resolver,
 };
 use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;
@@ -154,9 +154,7 @@ impl Acceptor {
         if self.trace_key.borrow().is_some() {
             return;
         }
-        let deadline = *self
-            .trace_key_deadline
-            .get_or_init(|| Instant::now() + TRACE_KEY_TIMEOUT);
+        let deadline = *self.trace_key_deadline.get_or_init(|| Instant::now() + TRACE_KEY_TIMEOUT);
         let mut key = self.trace_key.clone();
         let _ = Box::pin(timeout_at(deadline, key.changed())).await;
     }

@@ -92,12 +92,7 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
 
 /// Writes the one log record of a transaction. `message` is `None` if the content did not arrive
 /// completely.
-pub(super) fn log(
-    span: &Span,
-    envelope: &Envelope,
-    outcome: &'static str,
-    message: Option<&Finished>,
-) {
+pub(super) fn log(span: &Span, envelope: &Envelope, outcome: &'static str, message: Option<&Finished>) {
     span.record("outcome", outcome);
     let client = &envelope.client;
     let refused = message.and_then(|m| m.result.as_ref().err());

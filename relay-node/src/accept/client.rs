@@ -43,11 +43,7 @@ pub(crate) struct PickupSession {
 impl Client {
     /// Returns the name under which records have the client's listener.
     pub(super) fn listener_name(&self) -> &'static str {
-        if self.pickup.is_some() {
-            "pickup"
-        } else {
-            self.listener.as_str()
-        }
+        if self.pickup.is_some() { "pickup" } else { self.listener.as_str() }
     }
 
     /// Returns the client's own address, unless a load balancer hides it.
@@ -57,12 +53,8 @@ impl Client {
 
     /// Returns what could prove the client to be a tenant's provider, unless it is known as something else.
     pub(super) fn as_provider(&self) -> Option<ProviderClient<'_>> {
-        let is_unknown =
-            self.listener == Listener::Mx && self.submitter.is_none() && self.pickup.is_none();
-        is_unknown.then(|| ProviderClient {
-            names: &self.public_names,
-            address: self.ip(),
-        })
+        let is_unknown = self.listener == Listener::Mx && self.submitter.is_none() && self.pickup.is_none();
+        is_unknown.then(|| ProviderClient { names: &self.public_names, address: self.ip() })
     }
 
     /// Returns the name of the directory's user, or an empty one if the client is none.
@@ -83,10 +75,6 @@ impl Client {
 
     /// Returns the role under which the policy judges the client's mail.
     pub(super) fn role(&self) -> ListenerRole {
-        if self.is_submission() {
-            ListenerRole::Submission
-        } else {
-            ListenerRole::Mx
-        }
+        if self.is_submission() { ListenerRole::Submission } else { ListenerRole::Mx }
     }
 }

@@ -126,38 +126,22 @@ pub(crate) async fn run(
         let rule = rule.document().name.clone();
         let sender = sender.clone();
         let answered = blocking::run(move || {
-            let text =
-                answer_revocation_request(&request.message, &trust(request.rule.document()))?;
+            let text = answer_revocation_request(&request.message, &trust(request.rule.document()))?;
             Some((request, text))
         });
         let Ok(Ok(Some((request, text)))) = contain(Scope::Report, pin!(answered)).await else {
-            tracing::info!(
-                rule,
-                sender,
-                "a message to the address for revocation lists is not a valid request"
-            );
+            tracing::info!(rule, sender, "a message to the address for revocation lists is not a valid request");
             continue;
         };
         if !senders.may_have(&sender, Instant::now()) {
-            tracing::warn!(
-                rule,
-                sender,
-                "asks too often for revocation lists: not answered"
-            );
+            tracing::warn!(rule, sender, "asks too often for revocation lists: not answered");
             continue;
         }
         let Some(shard) = submit.choose_shard() else {
             tracing::warn!(rule, sender, "no shard has a leader: request not answered");
             continue;
         };
-        let mut answer = submission(
-            submit.new_id(shard),
-            &request,
-            &text,
-            &relay,
-            &hostname,
-            world::now_ms(),
-        );
+        let mut answer = submission(submit.new_id(shard), &request, &text, &relay, &hostname, world::now_ms());
         (request.policy).plan_own_mail(&mut answer.envelope, Addressed::Named);
         match submit.submit(answer, Instant::now() + SUBMIT_TIMEOUT).await {
             Ok(_durable) => tracing::info!(rule, sender, "revocation lists sent"),
@@ -168,22 +152,12 @@ pub(crate) async fn run(
 
 /// Builds the answer to a request. It has the null sender, so that it cannot bounce (RFC 3834
 /// section 3.3).
-fn submission(
-    id: MessageId,
-    request: &Request,
-    text: &str,
-    relay: &str,
-    hostname: &str,
-    now_ms: u64,
-) -> Submission {
+fn submission(id: MessageId, request: &Request, text: &str, relay: &str, hostname: &str, now_ms: u64) -> Submission {
     let at = i64::try_from(now_ms).ok();
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC);
     let date = rfc2822::to_string(&at).unwrap_or_default();
-    let (from, to) = (
-        &request.rule.document().revocations_address,
-        &request.sender,
-    );
+    let (from, to) = (&request.rule.document().revocations_address, &request.sender);
     let in_reply_to = match request.message_id.as_str() {
         "" => String::new(),
         id => format!("In-Reply-To: <{id}>\r\n"),
@@ -196,10 +170,7 @@ fn submission(
     Submission {
         id,
         envelope: v1::Envelope {
-            recipients: vec![v1::Recipient {
-                mailbox: to.clone(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::Recipient { mailbox: to.clone(), ..Default::default() }],
             body_type: v1::BodyType::BodyType7bit.into(),
             smtputf8: !(from.is_ascii() && to.is_ascii()),
             ..Default::default()

@@ -1,10 +1,6 @@
 //! The envelope of a transaction, and the records that the queue keeps of it.
-use super::{
-    Client, IdempotencyKey, Refused, RefusingRule, checks::admitting_rule, header::Summary,
-};
-use sealane_policy::{
-    CanonicalAddress, DirectoryPaths, Draft, ExpandedRecipient, PolicySnapshot, Postponed,
-};
+use super::{Client, IdempotencyKey, Refused, RefusingRule, checks::admitting_rule, header::Summary};
+use sealane_policy::{CanonicalAddress, DirectoryPaths, Draft, ExpandedRecipient, PolicySnapshot, Postponed};
 use sealane_smtp::{MailParameters, RcptParameters};
 use sealane_types::{Mailbox, Returned, ReversePath};
 use sealane_wire::v1;
@@ -112,29 +108,10 @@ impl Envelope {
     }
 
     /// Adds a recipient that passed the checks.
-    pub(super) fn add(
-        &mut self,
-        recipient: Recipient,
-        asked: &RcptParameters,
-    ) -> Result<(), Refused> {
-        let Recipient {
-            named,
-            mailboxes,
-            paths,
-            postponed,
-            accepting_rule,
-            behind,
-            had_reply_address,
-            ..
-        } = recipient;
-        let behind =
-            (behind.into_inner()).unwrap_or_else(|| paths.addresses_behind(&self.policy, &named));
-        let expanded = ExpandedRecipient {
-            named: named.clone(),
-            mailboxes,
-            paths,
-            behind,
-        };
+    pub(super) fn add(&mut self, recipient: Recipient, asked: &RcptParameters) -> Result<(), Refused> {
+        let Recipient { named, mailboxes, paths, postponed, accepting_rule, behind, had_reply_address, .. } = recipient;
+        let behind = (behind.into_inner()).unwrap_or_else(|| paths.addresses_behind(&self.policy, &named));
+        let expanded = ExpandedRecipient { named: named.clone(), mailboxes, paths, behind };
         let added = self.draft.add(&self.policy, expanded, asked);
         added.map_err(|why| Refused::send_separately(&why.to_string()))?;
         if had_reply_address {
@@ -145,8 +122,7 @@ impl Envelope {
             self.access_rules.extend(accepting_rule);
         }
         let first = self.first.get_or_insert_with(|| named.clone());
-        self.several |=
-            self.policy.domains().identity(first) != self.policy.domains().identity(&named);
+        self.several |= self.policy.domains().identity(first) != self.policy.domains().identity(&named);
         Ok(())
     }
 
@@ -175,10 +151,7 @@ impl Envelope {
     /// Lists at most `max` recipients, for the log.
     pub(super) fn named_recipients(&self, max: usize) -> String {
         let named = self.draft.recipients().iter().take(max);
-        let mut text = named
-            .map(|r| r.mailbox.as_str())
-            .collect::<Vec<_>>()
-            .join(", ");
+        let mut text = named.map(|r| r.mailbox.as_str()).collect::<Vec<_>>().join(", ");
         if let Some(others @ 1..) = self.draft.recipients().len().checked_sub(max) {
             text.push_str(&format!(" and {others} more"));
         }
@@ -187,11 +160,7 @@ impl Envelope {
 
     /// Returns the envelope to queue for a message with this `content`, before checks add to it.
     pub(super) fn to_record(&self, content: &Summary) -> v1::Envelope {
-        let body_type = if content.is_eight_bit {
-            v1::BodyType::BodyType8bitmime
-        } else {
-            v1::BodyType::BodyType7bit
-        };
+        let body_type = if content.is_eight_bit { v1::BodyType::BodyType8bitmime } else { v1::BodyType::BodyType7bit };
         let asked = &self.parameters;
         let marks = &content.fields;
         // The MT-Priority header field is trusted only in submissions (RFC 6710 section 11, RFC
@@ -227,10 +196,7 @@ impl Envelope {
     /// (INV-2).
     pub(super) fn entry(&self, relay: &str) -> v1::EntryRecord {
         let client = &self.client;
-        let rule = self
-            .first
-            .as_ref()
-            .map(|first| admitting_rule(&self.policy, client, first));
+        let rule = self.first.as_ref().map(|first| admitting_rule(&self.policy, client, first));
         v1::EntryRecord {
             listener: client.listener_name().to_owned(),
             peer: client.address.to_string(),
@@ -250,9 +216,7 @@ impl Envelope {
 }
 
 fn now_ms() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -269,21 +233,14 @@ mod tests {
     fn envelope() -> Envelope {
         let thousand = |alias: u32| v1::Alias {
             local_part: format!("a{alias}"),
-            mailboxes: (0..1000)
-                .map(|n| format!("u{n}@c{alias}.example"))
-                .collect(),
+            mailboxes: (0..1000).map(|n| format!("u{n}@c{alias}.example")).collect(),
         };
         let domain = v1::DomainDocument {
             name: "served.example".into(),
             aliases: (0..=10).map(thousand).collect(),
             ..Default::default()
         };
-        let set = v1::PolicySet {
-            revision: 1,
-            documents: vec![v1::Document {
-                kind: Some(Kind::Domain(domain)),
-            }],
-        };
+        let set = v1::PolicySet { revision: 1, documents: vec![v1::Document { kind: Some(Kind::Domain(domain)) }] };
         let policy = Arc::new(PolicySnapshot::from_wire(&set).unwrap());
         let sender = ReversePath::parse("").unwrap();
         Envelope::new(policy, mx_client(), sender, MailParameters::default())
@@ -292,40 +249,22 @@ mod tests {
     fn add(t: &mut Envelope, named: &str) -> Result<(), Refused> {
         let named = Mailbox::parse(named).unwrap();
         let mailboxes = t.policy.domains().mailboxes(&named).unwrap();
-        t.add(
-            Recipient {
-                mailboxes,
-                ..Recipient::new(named)
-            },
-            &RcptParameters::default(),
-        )
+        t.add(Recipient { mailboxes, ..Recipient::new(named) }, &RcptParameters::default())
     }
 
     #[test]
     fn a_recipient_is_one_however_it_is_written_where_case_does_not_matter() {
         let mut t = envelope();
-        for named in [
-            "Bob@served.example",
-            "bob@served.example",
-            "\"bob\"@served.example",
-        ] {
+        for named in ["Bob@served.example", "bob@served.example", "\"bob\"@served.example"] {
             add(&mut t, named).unwrap();
         }
         assert_eq!(t.draft.recipients().len(), 1);
-        assert_eq!(
-            t.only_recipient().unwrap().to_string(),
-            "Bob@served.example"
-        );
+        assert_eq!(t.only_recipient().unwrap().to_string(), "Bob@served.example");
         add(&mut t, "bob@elsewhere.example").unwrap();
         add(&mut t, "Bob@elsewhere.example").unwrap();
         assert_eq!(t.draft.recipients().len(), 3);
         assert!(t.only_recipient().is_none());
-        assert_eq!(
-            t.named_recipients(1),
-            "Bob@served.example and 2 more",
-            "{:?}",
-            t.draft.recipients()
-        );
+        assert_eq!(t.named_recipients(1), "Bob@served.example and 2 more", "{:?}", t.draft.recipients());
     }
 
     #[test]
@@ -341,15 +280,8 @@ mod tests {
         }
         let refused = add(&mut t, "a10@served.example").unwrap_err();
         assert_eq!(refused.reply.code, 452);
-        assert_eq!(
-            t.draft.recipients().len(),
-            MAX_RECIPIENTS,
-            "nothing of it was added"
-        );
-        let envelope = v1::Envelope {
-            recipients: t.draft.recipients().to_vec(),
-            ..Default::default()
-        };
+        assert_eq!(t.draft.recipients().len(), MAX_RECIPIENTS, "nothing of it was added");
+        let envelope = v1::Envelope { recipients: t.draft.recipients().to_vec(), ..Default::default() };
         envelope.validate().unwrap();
     }
 
@@ -358,18 +290,8 @@ mod tests {
         let mut t = envelope();
         let named = Mailbox::parse("a1@served.example").unwrap();
         let mailboxes = t.policy.domains().mailboxes(&named).unwrap();
-        let asked = RcptParameters {
-            notify: Notify::parse("SUCCESS,DELAY").unwrap(),
-            ..Default::default()
-        };
-        t.add(
-            Recipient {
-                mailboxes,
-                ..Recipient::new(named)
-            },
-            &asked,
-        )
-        .unwrap();
+        let asked = RcptParameters { notify: Notify::parse("SUCCESS,DELAY").unwrap(), ..Default::default() };
+        t.add(Recipient { mailboxes, ..Recipient::new(named) }, &asked).unwrap();
         let notify = |r: &v1::Recipient| Notify::from_bits(r.notify).to_string();
         let all: Vec<String> = t.draft.recipients().iter().map(notify).collect();
         assert_eq!(all[..2], ["SUCCESS,DELAY", "DELAY"]);

@@ -36,11 +36,7 @@ impl Summary {
     /// Creates a summary for mail from `client`. If `own_name` is given, `scan` removes the
     /// Authentication-Results fields that bear it.
     pub(super) fn new(client: &Client, own_name: Option<Arc<str>>) -> Self {
-        let filter = if client.is_submission() {
-            HeaderFilter::of_submission()
-        } else {
-            HeaderFilter::of_relayed()
-        };
+        let filter = if client.is_submission() { HeaderFilter::of_submission() } else { HeaderFilter::of_relayed() };
         Self {
             filter: filter.removing_results_of(own_name),
             fields: HeaderScan::new(),

@@ -121,9 +121,7 @@ impl Deduplication {
         recipients.dedup();
         let (sender, count) = (normalized(sender), recipients.len().to_string());
         let fixed = ["deduplicate", submitter, sender.as_str(), count.as_str()];
-        let parts = fixed
-            .into_iter()
-            .chain(recipients.iter().map(String::as_str));
+        let parts = fixed.into_iter().chain(recipients.iter().map(String::as_str));
         let hash = hash_of(parts.map(str::as_bytes));
         let home = home_of(&hash);
         Self::ByContent { home, hash }
@@ -149,9 +147,7 @@ impl Deduplication {
     pub(super) fn finish(self, has_message_id: bool) -> Option<IdempotencyKey> {
         match self {
             Self::ByKey(key) => Some(key),
-            Self::ByContent { home, hash } => {
-                has_message_id.then(|| IdempotencyKey::new(home, hash, &[]))
-            }
+            Self::ByContent { home, hash } => has_message_id.then(|| IdempotencyKey::new(home, hash, &[])),
         }
     }
 }
@@ -187,41 +183,23 @@ mod tests {
     #[test]
     fn every_version_computes_the_same_keys() {
         let summary = |key: IdempotencyKey| {
-            let digest = key
-                .wire
-                .digest
-                .iter()
-                .fold(0u128, |n, b| n << 8 | u128::from(*b));
+            let digest = key.wire.digest.iter().fold(0u128, |n, b| n << 8 | u128::from(*b));
             (key.home, digest)
         };
         let explicit = IdempotencyKey::explicit("shop", b"order-1", &[7; 32]);
         assert_eq!(explicit.wire.fingerprint, [7u8; 8].as_slice());
-        assert_eq!(
-            summary(explicit),
-            (0xd3fa_261d, 0xd3fa_261d_986a_5108_bced_e9db_fd75_390d)
-        );
+        assert_eq!(summary(explicit), (0xd3fa_261d, 0xd3fa_261d_986a_5108_bced_e9db_fd75_390d));
         let of_sdk = IdempotencyKey::of_sdk("shop", b"order-1", &[7; 32]);
-        assert_eq!(
-            summary(of_sdk),
-            (0x7972_c447, 0x7972_c447_501a_215a_0a83_ceb4_e23f_b79b)
-        );
-        let mut derived =
-            Deduplication::of_envelope("shop", "a@b.example", &["c@d.example".into()]);
+        assert_eq!(summary(of_sdk), (0x7972_c447, 0x7972_c447_501a_215a_0a83_ceb4_e23f_b79b));
+        let mut derived = Deduplication::of_envelope("shop", "a@b.example", &["c@d.example".into()]);
         derived.feed(b"con");
         derived.feed(b"tent");
-        assert_eq!(
-            derived.finish(true).map(summary),
-            Some((0x4d77_e3fb, 0x2063_2350_16d1_6350_0f8a_1dcb_2ed4_5da4))
-        );
+        assert_eq!(derived.finish(true).map(summary), Some((0x4d77_e3fb, 0x2063_2350_16d1_6350_0f8a_1dcb_2ed4_5da4)));
     }
 
     #[test]
     fn a_key_counts_for_one_submitter() {
-        let digest = |name, key: &str| {
-            IdempotencyKey::explicit(name, key.as_bytes(), &[0; 32])
-                .wire
-                .digest
-        };
+        let digest = |name, key: &str| IdempotencyKey::explicit(name, key.as_bytes(), &[0; 32]).wire.digest;
         assert_ne!(digest("shop", "1"), digest("bank", "1"));
         assert_ne!(digest("shop", "11"), digest("shop1", "1"));
     }

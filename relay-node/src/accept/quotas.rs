@@ -30,17 +30,11 @@ pub struct WaitingMail {
 
 impl WaitingMail {
     fn plus(self, other: Self) -> Self {
-        Self {
-            messages: self.messages.saturating_add(other.messages),
-            bytes: self.bytes.saturating_add(other.bytes),
-        }
+        Self { messages: self.messages.saturating_add(other.messages), bytes: self.bytes.saturating_add(other.bytes) }
     }
 
     fn minus(self, other: Self) -> Self {
-        Self {
-            messages: self.messages.saturating_sub(other.messages),
-            bytes: self.bytes.saturating_sub(other.bytes),
-        }
+        Self { messages: self.messages.saturating_sub(other.messages), bytes: self.bytes.saturating_sub(other.bytes) }
     }
 }
 
@@ -121,10 +115,7 @@ pub(super) struct Quotas {
 
 impl Quotas {
     pub(super) fn new(cluster: UsageClient) -> Self {
-        Self {
-            cluster,
-            submitters: cache::lru(MAX_SUBMITTERS),
-        }
+        Self { cluster, submitters: cache::lru(MAX_SUBMITTERS) }
     }
 
     /// Returns the submitter's use of `quota`. It waits for at most two readings.
@@ -166,10 +157,7 @@ mod tests {
     use super::*;
     use std::num::NonZeroU64;
 
-    const QUOTA: Quota = Quota {
-        messages: NonZeroU64::new(5),
-        bytes: None,
-    };
+    const QUOTA: Quota = Quota { messages: NonZeroU64::new(5), bytes: None };
 
     fn mail(messages: u64) -> WaitingMail {
         let bytes = 100 * messages;
@@ -177,11 +165,7 @@ mod tests {
     }
 
     fn in_shard(shard: u32, messages: u64) -> v1::ShardUsage {
-        v1::ShardUsage {
-            shard,
-            messages,
-            bytes: 100 * messages,
-        }
+        v1::ShardUsage { shard, messages, bytes: 100 * messages }
     }
 
     fn waiting(estimate: &Estimate, now: Instant) -> Option<WaitingMail> {

@@ -53,16 +53,9 @@ impl RefusalLog {
         let refusals = records.into_iter().map(|(at, record)| {
             let age_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             let id = MessageId::new(shard, now_ms.saturating_sub(age_ms), rand::random());
-            v1::RefusalRecord {
-                id: id.as_bytes().to_vec().into(),
-                ..record
-            }
+            v1::RefusalRecord { id: id.as_bytes().to_vec().into(), ..record }
         });
-        Some(v1::RecordRefusalsRequest {
-            shard: shard.get(),
-            refusals: refusals.collect(),
-            dropped,
-        })
+        Some(v1::RecordRefusalsRequest { shard: shard.get(), refusals: refusals.collect(), dropped })
     }
 
     /// Uploads the refusals for as long as it is polled.

@@ -11,9 +11,7 @@ use crate::{
     metrics::Refusal,
 };
 use bytes::Bytes;
-use sealane_client::{
-    Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError,
-};
+use sealane_client::{Content, KeyStatus, Submission, SubmitClient, SubmitError, Upload, UploadError};
 use sealane_smtp::Durable;
 use sealane_types::{MessageId, Reply, ShardId, TraceContext};
 use sealane_wire::{BodyCheck, BodyHasher, v1};
@@ -36,11 +34,7 @@ pub(super) struct Queue {
 impl Queue {
     /// Looks up the `key` of a message that was refused with `reply`. Returns the first message if it
     /// was accepted before, a refusal that replaces `reply`, or `None` if `reply` stands.
-    pub(super) async fn recall(
-        &self,
-        key: &IdempotencyKey,
-        reply: &Reply,
-    ) -> Option<Result<Durable, Refused>> {
+    pub(super) async fn recall(&self, key: &IdempotencyKey, reply: &Reply) -> Option<Result<Durable, Refused>> {
         let deadline = Instant::now() + RECALL_TIMEOUT;
         let status = match self.client.home_shard(key.home()) {
             Some(home) => self.client.recall(home, key.wire(), deadline).await,
@@ -100,11 +94,7 @@ pub(super) struct Enqueue {
 
 impl Enqueue {
     /// Begins a submission. `home` is the hash that chooses the shard of a message with a key.
-    pub(super) fn new(
-        queue: Arc<Queue>,
-        trace: TraceContext,
-        home: Option<u32>,
-    ) -> Result<Self, Refused> {
+    pub(super) fn new(queue: Arc<Queue>, trace: TraceContext, home: Option<u32>) -> Result<Self, Refused> {
         let client = &queue.client;
         let home = home.map(|hash| client.home_shard(hash).ok_or_else(|| unavailable("")));
         let home = home.transpose()?;
@@ -183,18 +173,11 @@ impl Enqueue {
     }
 
     /// Submits the envelope with the rest of the content, and waits for the result.
-    pub(super) async fn finish(
-        &mut self,
-        message: WholeMessage,
-        prefix: &mut Prefix,
-    ) -> Result<Submitted, Refused> {
+    pub(super) async fn finish(&mut self, message: WholeMessage, prefix: &mut Prefix) -> Result<Submitted, Refused> {
         let submission = Submission {
             id: self.id,
             envelope: message.envelope,
-            entry: v1::EntryRecord {
-                relay_trace: prefix.relay_trace(),
-                ..message.entry
-            },
+            entry: v1::EntryRecord { relay_trace: prefix.relay_trace(), ..message.entry },
             trace: self.trace.clone(),
             size: message.size,
             // `submit_rest` or `submit_at_once` fills in the remaining fields.
@@ -219,9 +202,7 @@ impl Enqueue {
         last: Bytes,
     ) -> Result<Submitted, Refused> {
         let deadline = self.deadline();
-        let Queue {
-            client, handover, ..
-        } = &*self.queue;
+        let Queue { client, handover, .. } = &*self.queue;
         hasher.update(&last);
         self.sent.push(&last);
         let content = upload.finish(last).await;
@@ -232,9 +213,7 @@ impl Enqueue {
             Err(SubmitError::Transient("too late to be settled".into()))
         } else {
             let key = self.key.as_ref().map(IdempotencyKey::wire);
-            client
-                .submit_with_key(submission.clone(), key, deadline)
-                .await
+            client.submit_with_key(submission.clone(), key, deadline).await
         };
         self.withdraw_pieces(&settled);
         if let Ok(durable) = &settled
@@ -253,9 +232,7 @@ impl Enqueue {
         rest: Bytes,
         prefix: &mut Prefix,
     ) -> Result<Submitted, Refused> {
-        let Queue {
-            client, handover, ..
-        } = &*self.queue;
+        let Queue { client, handover, .. } = &*self.queue;
         submission.lease = handover.wanted(&submission);
         if submission.lease && !submission.entry.submitter.is_empty() {
             handover.signing_queue.admit().await;
@@ -269,9 +246,7 @@ impl Enqueue {
             hasher.update(&rest);
             submission.check = hasher.finish();
             submission.content = Content::at_once(first.clone(), rest.clone());
-            let settled = client
-                .submit_with_key(submission.clone(), key, deadline)
-                .await;
+            let settled = client.submit_with_key(submission.clone(), key, deadline).await;
             if !rest.is_empty() {
                 self.withdraw_pieces(&settled);
             }
@@ -306,19 +281,13 @@ impl Enqueue {
     /// for an hour.
     fn withdraw_pieces(&self, settled: &Result<sealane_client::Durable, SubmitError>) {
         // The entry that finds a key in use deletes the pieces itself.
-        let is_released = matches!(
-            settled,
-            Err(SubmitError::Repeated(_) | SubmitError::KeyConflict)
-        );
+        let is_released = matches!(settled, Err(SubmitError::Repeated(_) | SubmitError::KeyConflict));
         if !is_released && !matches!(settled, Ok(_) | Err(SubmitError::Unknown)) {
             self.queue.client.withdraw(self.id);
         }
     }
 
-    fn outcome(
-        &self,
-        settled: Result<sealane_client::Durable, SubmitError>,
-    ) -> Result<Submitted, Refused> {
+    fn outcome(&self, settled: Result<sealane_client::Durable, SubmitError>) -> Result<Submitted, Refused> {
         match settled {
             Ok(durable) => Ok(Submitted::Durable(Durable::acknowledged(durable.id()))),
             Err(SubmitError::Repeated(id)) => Ok(Submitted::Repeated(Durable::acknowledged(id))),

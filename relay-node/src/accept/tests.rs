@@ -125,10 +125,7 @@ impl Fixture {
     }
 
     async fn with(mut documents: Vec<Kind>, change: impl FnOnce(&mut Services)) -> Self {
-        documents.push(Kind::Domain(v1::DomainDocument {
-            name: "served.example".into(),
-            ..Default::default()
-        }));
+        documents.push(Kind::Domain(v1::DomainDocument { name: "served.example".into(), ..Default::default() }));
         documents.push(Kind::Submitter(v1::SubmitterDocument {
             name: "alice".into(),
             password_verifier: hash_password("secret", &[1; 16]).unwrap(),
@@ -136,16 +133,10 @@ impl Fixture {
             ..Default::default()
         }));
         let document = |kind| v1::Document { kind: Some(kind) };
-        let set = v1::PolicySet {
-            revision: 1,
-            documents: documents.into_iter().map(document).collect(),
-        };
+        let set = v1::PolicySet { revision: 1, documents: documents.into_iter().map(document).collect() };
         let policy = watch::channel(Some(Arc::new(PolicySnapshot::from_wire(&set).unwrap()))).1;
         let (acceptor, kept) = acceptor(policy, change).await;
-        Self {
-            acceptor: Arc::new(acceptor),
-            kept,
-        }
+        Self { acceptor: Arc::new(acceptor), kept }
     }
 
     async fn mail(&self, client: Arc<Client>) -> Transaction {

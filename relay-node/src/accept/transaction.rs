@@ -113,11 +113,7 @@ impl Transaction {
 
     /// Adds a recipient, if the checks accept it. After a refusal the transaction goes on. This may
     /// wait for DNS, the cluster or a next hop, or because a rule slows the client down.
-    pub(crate) async fn rcpt(
-        &mut self,
-        mailbox: Mailbox,
-        parameters: &RcptParameters,
-    ) -> Result<(), RecipientRefused> {
+    pub(crate) async fn rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
         let refused = match self.refused.clone() {
             Some(refused) => refused,
             None => {
@@ -128,17 +124,10 @@ impl Transaction {
                 }
             }
         };
-        Err(RecipientRefused {
-            refused,
-            rule: None,
-        })
+        Err(RecipientRefused { refused, rule: None })
     }
 
-    async fn try_rcpt(
-        &mut self,
-        mailbox: Mailbox,
-        parameters: &RcptParameters,
-    ) -> Result<(), RecipientRefused> {
+    async fn try_rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
         if let Some(undecided) = &mut self.undecided
             && self.envelope.policy.is_provisional(&mailbox)
         {
@@ -152,22 +141,13 @@ impl Transaction {
             (Ok(()), None) => {}
             (Err(RecipientRefused { refused, rule }), _) => {
                 let name = rule.as_ref().map_or("", |rule| rule.name.as_str());
-                self.note_refused_recipient(
-                    given.as_given().to_owned(),
-                    &refused.reply,
-                    refused.why.as_str(),
-                    name,
-                );
+                self.note_refused_recipient(given.as_given().to_owned(), &refused.reply, refused.why.as_str(), name);
             }
         }
         added
     }
 
-    async fn add_recipient(
-        &mut self,
-        mailbox: Mailbox,
-        parameters: &RcptParameters,
-    ) -> Result<(), RecipientRefused> {
+    async fn add_recipient(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
         let mut recipient = Recipient::new(mailbox);
         let cx = Context::new(&self.acceptor, &self.envelope);
         let checked = self.checks.rcpt(cx, &mut recipient).await;
@@ -202,13 +182,7 @@ impl Transaction {
         let cx = Context::new(acceptor, &self.envelope);
         let needs = self.checks.data(cx, enqueue.id());
         let hides_client = self.checks.hides_client();
-        let prefix = Prefix::new(
-            acceptor,
-            &self.envelope,
-            enqueue.id(),
-            protocol,
-            hides_client,
-        );
+        let prefix = Prefix::new(acceptor, &self.envelope, enqueue.id(), protocol, hides_client);
         // The `own_results` check sees only staged messages. For one that streams, the header
         // filter removes those fields.
         let own_name = (needs < Needs::Header).then(|| acceptor.hostname.clone());
@@ -271,11 +245,7 @@ impl Transaction {
             return Ok(());
         }
         let cx = Context::new(&self.acceptor, &self.envelope);
-        let chunk = Chunk {
-            bytes: &bytes,
-            received: received.unwrap_or(&bytes),
-            summary: body.summary(),
-        };
+        let chunk = Chunk { bytes: &bytes, received: received.unwrap_or(&bytes), summary: body.summary() };
         self.checks.stream(cx, &chunk).await?;
         if let Some(mut staged) = body.write(bytes).await? {
             self.checks.header(cx, &mut staged).await?;
@@ -340,19 +310,16 @@ impl Transaction {
         {
             self.refuse(refused);
         }
-        if self
-            .body
-            .as_ref()
-            .is_some_and(|body| body.summary().needs_line_end())
-        {
+        if self.body.as_ref().is_some_and(|body| body.summary().needs_line_end()) {
             Box::pin(self.write(Bytes::from_static(b"\r\n"), None)).await;
         }
         let Some(mut body) = self.body.take() else {
             return self.finish_without_body();
         };
-        let key = self.deduplication.take().and_then(|deduplication| {
-            deduplication.finish(!body.summary().fields.message_id().is_empty())
-        });
+        let key = self
+            .deduplication
+            .take()
+            .and_then(|deduplication| deduplication.finish(!body.summary().fields.message_id().is_empty()));
         let result = match self.refused.take() {
             Some(refused) => Err(refused),
             None => {
@@ -385,9 +352,7 @@ impl Transaction {
         accounting::link(&self.span, &self.envelope.client, body.summary());
         accounting::record(&self.acceptor, &self.span, &self.envelope, &finished);
         match finished.result {
-            Ok(Submitted::Durable(durable) | Submitted::Repeated(durable)) => {
-                BodyOutcome::Durable(durable)
-            }
+            Ok(Submitted::Durable(durable) | Submitted::Repeated(durable)) => BodyOutcome::Durable(durable),
             Ok(Submitted::Unknown) => BodyOutcome::Unknown,
             Err(refused) => {
                 self.body = Some(body);
@@ -407,11 +372,7 @@ impl Transaction {
         BodyOutcome::Reply(reply)
     }
 
-    async fn submit(
-        &mut self,
-        body: &mut Body,
-        key: Option<IdempotencyKey>,
-    ) -> Result<Submitted, Refused> {
+    async fn submit(&mut self, body: &mut Body, key: Option<IdempotencyKey>) -> Result<Submitted, Refused> {
         let staged = body.take_staged();
         let mut message = Message {
             summary: body.summary(),
@@ -433,12 +394,7 @@ impl Transaction {
         message.entry.subject = subject(message.summary);
         message.entry.author = author(message.summary);
         message.entry.labels = message.summary.labels(message.entry.labels.take());
-        let Message {
-            staged,
-            envelope,
-            entry,
-            ..
-        } = message;
+        let Message { staged, envelope, entry, .. } = message;
         // Drop the checks, so that their memory is returned to the budget before we wait for the
         // queue.
         self.checks = Checks::default();
@@ -447,12 +403,7 @@ impl Transaction {
     }
 
     /// Returns the first answer in place of a refusal, if the message was accepted before.
-    async fn recall(
-        &mut self,
-        body: &mut Body,
-        key: &IdempotencyKey,
-        refused: Refused,
-    ) -> Result<Submitted, Refused> {
+    async fn recall(&mut self, body: &mut Body, key: &IdempotencyKey, refused: Refused) -> Result<Submitted, Refused> {
         // The queue has just been asked.
         if matches!(refused.why, Refusal::Queue | Refusal::KeyConflict) {
             return Err(refused);
@@ -471,13 +422,7 @@ impl Transaction {
     }
 
     /// Records for the search that a recipient was refused. `rule` may be empty.
-    pub(crate) fn note_refused_recipient(
-        &self,
-        mailbox: String,
-        reply: &Reply,
-        reason: &str,
-        rule: &str,
-    ) {
+    pub(crate) fn note_refused_recipient(&self, mailbox: String, reply: &Reply, reason: &str, rule: &str) {
         let sender = self.envelope.sender_address();
         self.acceptor.refusals.note(&RefusedMail {
             recipients: &[mailbox],
@@ -492,8 +437,7 @@ impl Transaction {
         let summary = self.body.as_deref().map(Body::summary);
         let message_id = summary.map(|summary| summary.fields.message_id());
         self.acceptor.refusals.note(&RefusedMail {
-            recipients: (self.late.as_ref())
-                .map_or(self.envelope.draft.named(), |late| &late.named),
+            recipients: (self.late.as_ref()).map_or(self.envelope.draft.named(), |late| &late.named),
             rule: &self.refusing_rule,
             message_id: &message_id.unwrap_or_default(),
             subject: &summary.map(subject).unwrap_or_default(),
@@ -522,10 +466,7 @@ impl Transaction {
     pub(crate) fn has_content(&self) -> bool {
         self.body.is_some()
             || self.late.is_some()
-            || self
-                .undecided
-                .as_ref()
-                .is_some_and(|undecided| undecided.has_content())
+            || self.undecided.as_ref().is_some_and(|undecided| undecided.has_content())
     }
 
     /// Ends a transaction whose content the transport itself has refused.

@@ -97,10 +97,7 @@ impl Authenticator {
             Some(secret) => (policy.submitters().api_key_with_secret(secret), None),
             None => {
                 let signed = SignedRequest::parse(head.into(), &SERVICES, now)?;
-                (
-                    policy.submitters().api_key(signed.key_id()),
-                    Some(Box::new(signed)),
-                )
+                (policy.submitters().api_key(signed.key_id()), Some(Box::new(signed)))
             }
         };
         // All unknown keys count as one, so that trying many is throttled like trying one.
@@ -115,11 +112,7 @@ impl Authenticator {
             self.throttle.record_login(from, &throttle_name(id), false);
             return Err(ApiAuthError::UnknownKey);
         };
-        Ok(ApiLogin {
-            from,
-            key: key.clone(),
-            signature,
-        })
+        Ok(ApiLogin { from, key: key.clone(), signature })
     }
 
     /// Whether the client has shown that it has the secret: as a bearer token, or by the previous
@@ -145,16 +138,8 @@ impl Authenticator {
         login: ApiLogin,
         body_sha256: &[u8; 32],
     ) -> Result<String, ApiAuthError> {
-        let ApiLogin {
-            from,
-            key,
-            signature,
-        } = login;
-        let current = policy.and_then(|policy| {
-            policy
-                .submitters()
-                .api_key_with_secret(key.secret.as_bytes())
-        });
+        let ApiLogin { from, key, signature } = login;
+        let current = policy.and_then(|policy| policy.submitters().api_key_with_secret(key.secret.as_bytes()));
         if current.is_none_or(|now| now.id != key.id || now.submitter != key.submitter) {
             self.throttle.record_login(from, &throttle_name(""), false);
             return Err(ApiAuthError::UnknownKey);

@@ -61,9 +61,7 @@ impl Authenticator {
         Ok(Self {
             // A verification takes about 50 ms of CPU and 19 MiB. Leave half of the processors for
             // mail.
-            permits: Arc::new(Semaphore::new(
-                std::thread::available_parallelism().map_or(1, |n| (n.get() / 2).max(1)),
-            )),
+            permits: Arc::new(Semaphore::new(std::thread::available_parallelism().map_or(1, |n| (n.get() / 2).max(1)))),
             dummy: dummy.into(),
             verified: cache::lru(MAX_CACHED_CREDENTIALS),
             key,
@@ -81,11 +79,7 @@ impl Authenticator {
 
     /// Returns the key and the verified names of a client certificate. Returns `None` if it is
     /// unusable, or no client CA is configured.
-    pub(crate) fn examine(
-        &self,
-        chain: &[CertificateDer<'_>],
-        role: Role,
-    ) -> Option<PresentedCertificate> {
+    pub(crate) fn examine(&self, chain: &[CertificateDer<'_>], role: Role) -> Option<PresentedCertificate> {
         self.client_ca.as_ref()?.examine(chain, role)
     }
 
@@ -101,9 +95,7 @@ impl Authenticator {
         name: String,
         password: Secret,
     ) -> AuthOutcome {
-        let called = policy
-            .as_ref()
-            .and_then(|policy| policy.submitters().called(&name));
+        let called = policy.as_ref().and_then(|policy| policy.submitters().called(&name));
         let name = called.map_or(name.clone(), str::to_owned);
         if !self.throttle.delay_login(from, &name).await {
             return AuthOutcome::Unavailable;
@@ -130,19 +122,14 @@ impl Authenticator {
         let Some(policy) = policy else {
             return AuthOutcome::Unavailable;
         };
-        let mut verifiers: Vec<Arc<str>> = policy
-            .submitters()
-            .verifiers(&name)
-            .map(Arc::from)
-            .collect();
+        let mut verifiers: Vec<Arc<str>> = policy.submitters().verifiers(&name).map(Arc::from).collect();
         let known = !verifiers.is_empty();
         verifiers.extend((!known).then(|| self.dummy.clone()));
         let fingerprint = self.fingerprint(&verifiers.join(" "), &name, &password);
         if known && self.verified.get(&fingerprint).is_some() {
             return AuthOutcome::Accepted(name);
         }
-        let Ok(Ok(permit)) = timeout(PERMIT_TIMEOUT, self.permits.clone().acquire_owned()).await
-        else {
+        let Ok(Ok(permit)) = timeout(PERMIT_TIMEOUT, self.permits.clone().acquire_owned()).await else {
             return AuthOutcome::Unavailable;
         };
         // Check the cache again: another connection with the same credentials may have verified
@@ -152,9 +139,7 @@ impl Authenticator {
         }
         let is_valid = tokio::task::spawn_blocking(move || {
             let is_valid = contain_sync(Scope::Connection, || {
-                verifiers
-                    .iter()
-                    .any(|verifier| verify_password(verifier, &password.0))
+                verifiers.iter().any(|verifier| verify_password(verifier, &password.0))
             });
             drop(permit);
             is_valid
@@ -184,11 +169,7 @@ impl Authenticator {
             h.update(part);
         }
         let inner = h.finalize();
-        Sha256::new()
-            .chain_update(self.key)
-            .chain_update(inner)
-            .finalize()
-            .into()
+        Sha256::new().chain_update(self.key).chain_update(inner).finalize().into()
     }
 }
 
@@ -206,16 +187,8 @@ mod tests {
             senders: vec!["*".into()],
             ..Default::default()
         };
-        let documents = vec![v1::Document {
-            kind: Some(Kind::Submitter(submitter)),
-        }];
-        Arc::new(
-            PolicySnapshot::from_wire(&v1::PolicySet {
-                revision,
-                documents,
-            })
-            .unwrap(),
-        )
+        let documents = vec![v1::Document { kind: Some(Kind::Submitter(submitter)) }];
+        Arc::new(PolicySnapshot::from_wire(&v1::PolicySet { revision, documents }).unwrap())
     }
 
     #[tokio::test]
@@ -223,37 +196,16 @@ mod tests {
         let a = fakes::authenticator();
         let secret = |s: &str| Secret(s.as_bytes().to_vec());
         let accepted = AuthOutcome::Accepted("alice".into());
-        assert_eq!(
-            a.verify(None, "alice".into(), secret("one")).await,
-            AuthOutcome::Unavailable
-        );
+        assert_eq!(a.verify(None, "alice".into(), secret("one")).await, AuthOutcome::Unavailable);
         let first = policy(1, "one");
         for _ in 0..3 {
-            assert_eq!(
-                a.verify(Some(first.clone()), "alice".into(), secret("one"))
-                    .await,
-                accepted
-            );
+            assert_eq!(a.verify(Some(first.clone()), "alice".into(), secret("one")).await, accepted);
         }
-        assert_eq!(
-            a.verify(Some(first.clone()), "alice".into(), secret("two"))
-                .await,
-            AuthOutcome::Rejected
-        );
-        assert_eq!(
-            a.verify(Some(first), "bob".into(), secret("one")).await,
-            AuthOutcome::Rejected
-        );
+        assert_eq!(a.verify(Some(first.clone()), "alice".into(), secret("two")).await, AuthOutcome::Rejected);
+        assert_eq!(a.verify(Some(first), "bob".into(), secret("one")).await, AuthOutcome::Rejected);
         let second = policy(2, "two");
-        assert_eq!(
-            a.verify(Some(second.clone()), "alice".into(), secret("one"))
-                .await,
-            AuthOutcome::Rejected
-        );
-        assert_eq!(
-            a.verify(Some(second), "alice".into(), secret("two")).await,
-            accepted
-        );
+        assert_eq!(a.verify(Some(second.clone()), "alice".into(), secret("one")).await, AuthOutcome::Rejected);
+        assert_eq!(a.verify(Some(second), "alice".into(), secret("two")).await, accepted);
     }
 
     #[tokio::test]
@@ -291,11 +243,7 @@ mod tests {
         // This password is wrong, so it can be accepted only through the cache entry that is
         // planted below.
         let secret = Secret(b"two".to_vec());
-        let fingerprint = a.fingerprint(
-            live.submitters().verifiers("alice").next().unwrap(),
-            "alice",
-            &secret,
-        );
+        let fingerprint = a.fingerprint(live.submitters().verifiers("alice").next().unwrap(), "alice", &secret);
         let permits = u32::try_from(a.permits.available_permits()).unwrap();
         let busy = a.permits.acquire_many(permits).await.unwrap();
         let another = async {

@@ -2,8 +2,7 @@
 //! certificate is validated afterwards, when it is needed, so a client with an untrusted
 //! certificate can still log in with a password.
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConnection,
-    SignatureScheme,
+    DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConnection, SignatureScheme,
     client::{danger::HandshakeSignatureValid, verify_server_cert_signed_by_trust_anchor},
     crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, UnixTime},
@@ -37,8 +36,7 @@ fn is_verifiable(certificate: &CertificateDer<'_>) -> bool {
 
 /// Returns the client's certificates, unless it has not proved that it has the key. Nothing may read them otherwise.
 pub(crate) fn proved_chain(tls: &ServerConnection) -> Option<&[CertificateDer<'static>]> {
-    tls.peer_certificates()
-        .filter(|chain| chain.first().is_some_and(is_verifiable))
+    tls.peer_certificates().filter(|chain| chain.first().is_some_and(is_verifiable))
 }
 
 /// A handshake verifier that requests an optional client certificate, and accepts any whose key
@@ -108,11 +106,7 @@ pub(crate) enum Role {
 impl Role {
     /// Returns the role of the clients of a listener.
     pub(crate) fn at(listener: Listener) -> Self {
-        if listener.is_submission() {
-            Self::Submitter
-        } else {
-            Self::MailServer
-        }
+        if listener.is_submission() { Self::Submitter } else { Self::MailServer }
     }
 }
 
@@ -134,8 +128,7 @@ impl ClientCaVerifier {
 
     pub(crate) fn with_roots(roots: RootCertStore) -> anyhow::Result<Self> {
         let roots = Arc::new(roots);
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), identity::provider());
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), identity::provider());
         let clients = builder.build()?;
         Ok(Self { roots, clients })
     }
@@ -147,24 +140,16 @@ impl ClientCaVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> bool {
-        let (roots, algorithms) = (
-            &self.roots,
-            identity::provider().signature_verification_algorithms.all,
-        );
+        let (roots, algorithms) = (&self.roots, identity::provider().signature_verification_algorithms.all);
         ParsedCertificate::try_from(own).is_ok_and(|own| {
-            verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, now, algorithms)
-                .is_ok()
+            verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, now, algorithms).is_ok()
         })
     }
 
     /// Returns the hash of the certificate's key and, if the chain leads to a configured CA, its
     /// alternative names. Returns `None` if the certificate cannot be parsed or is outside its
     /// validity period.
-    pub(crate) fn examine(
-        &self,
-        chain: &[CertificateDer<'_>],
-        role: Role,
-    ) -> Option<PresentedCertificate> {
+    pub(crate) fn examine(&self, chain: &[CertificateDer<'_>], role: Role) -> Option<PresentedCertificate> {
         let (own, intermediates) = chain.split_first()?;
         let (_, parsed) = X509Certificate::from_der(own).ok()?;
         let now = Duration::from_millis(world::now_ms());
@@ -175,27 +160,21 @@ impl ClientCaVerifier {
             return None;
         }
         let now = UnixTime::since_unix_epoch(now);
-        let is_trusted = self
-            .clients
-            .verify_client_cert(own, intermediates, now)
-            .is_ok()
+        let is_trusted = self.clients.verify_client_cert(own, intermediates, now).is_ok()
             || role == Role::MailServer && self.is_server_certificate(own, intermediates, now);
         let names = parsed.subject_alternative_name().ok().flatten();
         let names = names.filter(|_| is_trusted).map(|extension| {
             let all = extension.value.general_names.iter();
             let texts = all.filter_map(|name| match name {
-                GeneralName::DNSName(text)
-                | GeneralName::RFC822Name(text)
-                | GeneralName::URI(text) => Some((*text).to_owned()),
+                GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
+                    Some((*text).to_owned())
+                }
                 _ => None,
             });
             texts.collect()
         });
         let key = Sha256::digest(parsed.tbs_certificate.subject_pki.raw);
-        Some(PresentedCertificate {
-            key: data_encoding::HEXLOWER.encode(&key),
-            names: names.unwrap_or_default(),
-        })
+        Some(PresentedCertificate { key: data_encoding::HEXLOWER.encode(&key), names: names.unwrap_or_default() })
     }
 }
 
@@ -228,10 +207,8 @@ mod tests {
     #[test]
     fn a_server_certificate_names_a_mail_server_but_never_a_submitter() {
         use ExtendedKeyUsagePurpose::{Any, ClientAuth, CodeSigning, EmailProtection, ServerAuth};
-        let [root, namesake] =
-            [(); 2].map(|()| Authority::with(|p| pki::set_common_name(p, "root")));
-        let trusting =
-            |ca: &Authority| ClientCaVerifier::new(std::slice::from_ref(&ca.der)).unwrap();
+        let [root, namesake] = [(); 2].map(|()| Authority::with(|p| pki::set_common_name(p, "root")));
+        let trusting = |ca: &Authority| ClientCaVerifier::new(std::slice::from_ref(&ca.der)).unwrap();
         let (client_ca, unrelated) = (trusting(&root), trusting(&namesake));
         // Each case has the extended key usages of the intermediate and the leaf, and whether the
         // name is accepted for a mail server and for a submitter.
@@ -241,11 +218,7 @@ mod tests {
             (vec![], vec![ServerAuth, ClientAuth], [true, true]),
             (vec![], vec![ServerAuth], [true, false]),
             (vec![ServerAuth], vec![ServerAuth], [true, false]),
-            (
-                vec![ServerAuth],
-                vec![ServerAuth, ClientAuth],
-                [true, false],
-            ),
+            (vec![ServerAuth], vec![ServerAuth, ClientAuth], [true, false]),
             (vec![EmailProtection], vec![ServerAuth], [false, false]),
             (vec![], vec![EmailProtection, CodeSigning], [false, false]),
             (vec![], vec![Any], [false, false]),

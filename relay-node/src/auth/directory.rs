@@ -17,21 +17,14 @@ pub(crate) struct PasswordLogin {
 
 impl From<AuthOutcome> for PasswordLogin {
     fn from(outcome: AuthOutcome) -> Self {
-        Self {
-            outcome,
-            user: None,
-            reason: "",
-        }
+        Self { outcome, user: None, reason: "" }
     }
 }
 
 /// Whether directories verify the password for this name. A submitter's own password takes
 /// precedence, and is never sent to a directory.
 fn is_for_directories(policy: &PolicySnapshot, name: &str) -> bool {
-    let own = policy
-        .submitters()
-        .called(name)
-        .and_then(|name| policy.submitters().verifiers(name).next());
+    let own = policy.submitters().called(name).and_then(|name| policy.submitters().verifiers(name).next());
     own.is_none() && policy.directories().submitters().next().is_some()
 }
 
@@ -71,16 +64,11 @@ impl Authenticator {
         }
         let (mut has_failed, mut rejection) = (false, None);
         for (submitter, directory) in policy.directories().submitters() {
-            let asked = self
-                .directories
-                .log_in(policy, directory, name, &password.0, from);
+            let asked = self.directories.log_in(policy, directory, name, &password.0, from);
             match asked.await {
                 Ok(LoginAnswer::Accepted(user)) => {
                     self.throttle.record_login(from, &counted, true);
-                    return PasswordLogin {
-                        user: Some(user),
-                        ..AuthOutcome::Accepted(submitter.to_owned()).into()
-                    };
+                    return PasswordLogin { user: Some(user), ..AuthOutcome::Accepted(submitter.to_owned()).into() };
                 }
                 Ok(LoginAnswer::Rejected(reason)) => {
                     rejection = Some(reason);

@@ -5,9 +5,7 @@ use data_encoding::BASE64;
 use rand::Rng;
 use rustls::ServerConnection;
 use sealane_policy::{PolicySnapshot, PresentedCertificate};
-use sealane_sasl::{
-    Bearer, Binding, ClientFirst, Exchange, Fault, challenge, oauthbearer, xoauth2,
-};
+use sealane_sasl::{Bearer, Binding, ClientFirst, Exchange, Fault, challenge, oauthbearer, xoauth2};
 use sealane_smtp::server::{AuthOutcome, Mechanism};
 use std::{mem, net::IpAddr, sync::Arc};
 
@@ -52,21 +50,14 @@ pub(crate) struct Login {
 
 impl Login {
     /// Determines the mechanisms to offer on a connection whose TLS handshake is complete.
-    pub(crate) fn new(
-        tls: &ServerConnection,
-        policy: &PolicySnapshot,
-        authenticator: &Authenticator,
-    ) -> Self {
+    pub(crate) fn new(tls: &ServerConnection, policy: &PolicySnapshot, authenticator: &Authenticator) -> Self {
         // Offer channel binding only in TLS 1.3: in TLS 1.2 the exported value is not always unique
         // to the session (RFC 9266 section 4.2).
         let is_unique = tls.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
-        let exported = is_unique
-            .then(|| tls.export_keying_material(vec![0; 32], EXPORTER_LABEL, Some(&[])))
-            .and_then(Result::ok);
+        let exported =
+            is_unique.then(|| tls.export_keying_material(vec![0; 32], EXPORTER_LABEL, Some(&[]))).and_then(Result::ok);
         let shown = match super::client_certificates::proved_chain(tls) {
-            Some(chain) if policy.submitters().offers_external() => {
-                authenticator.examine(chain, Role::Submitter)
-            }
+            Some(chain) if policy.submitters().offers_external() => authenticator.examine(chain, Role::Submitter),
             _ => None,
         };
         let shown = shown.filter(|shown| policy.submitters().knows_certificate(shown));
@@ -78,12 +69,7 @@ impl Login {
             Mechanism::External => shown.is_some(),
             Mechanism::OauthBearer | Mechanism::Xoauth2 => tokens,
         });
-        Self {
-            offered,
-            exported,
-            shown,
-            ..Self::default()
-        }
+        Self { offered, exported, shown, ..Self::default() }
     }
 
     pub(crate) fn offered(&self) -> Vec<Mechanism> {
@@ -101,11 +87,7 @@ impl Login {
         from: IpAddr,
         message: ClientMessage<'_>,
     ) -> AuthOutcome {
-        let ClientMessage {
-            mechanism,
-            begins,
-            bytes: message,
-        } = message;
+        let ClientMessage { mechanism, begins, bytes: message } = message;
         let Some(policy) = policy else {
             return AuthOutcome::Unavailable;
         };
@@ -114,9 +96,7 @@ impl Login {
             self.user.clear();
             self.reason = "";
             let begun = match mechanism {
-                Mechanism::ScramSha256 | Mechanism::ScramSha256Plus => {
-                    self.scram(&policy, mechanism, message)
-                }
+                Mechanism::ScramSha256 | Mechanism::ScramSha256Plus => self.scram(&policy, mechanism, message),
                 Mechanism::External => self.external(&policy, message),
                 Mechanism::OauthBearer => self.token(authenticator, &policy, oauthbearer(message)),
                 Mechanism::Xoauth2 => self.token(authenticator, &policy, xoauth2(message)),
@@ -149,26 +129,16 @@ impl Login {
         }
     }
 
-    fn scram(
-        &mut self,
-        policy: &PolicySnapshot,
-        mechanism: Mechanism,
-        message: &[u8],
-    ) -> Result<AuthOutcome, Fault> {
+    fn scram(&mut self, policy: &PolicySnapshot, mechanism: Mechanism, message: &[u8]) -> Result<AuthOutcome, Fault> {
         let binding = match (&self.exported, mechanism) {
             (Some(exported), Mechanism::ScramSha256Plus) => Binding::Exporter(exported.clone()),
             _ => Binding::Absent(self.offered.contains(&Mechanism::ScramSha256Plus)),
         };
         let first = ClientFirst::parse(message, &binding)?;
         first.name().clone_into(&mut self.user);
-        let name = policy
-            .submitters()
-            .called(first.name())
-            .unwrap_or(first.name())
-            .to_owned();
+        let name = policy.submitters().called(first.name()).unwrap_or(first.name()).to_owned();
         let nonce = BASE64.encode(&rand::rng().random::<[u8; 18]>());
-        let (exchange, challenge) =
-            first.challenge(policy.submitters().scram_verifier(&name), &nonce);
+        let (exchange, challenge) = first.challenge(policy.submitters().scram_verifier(&name), &nonce);
         let exchange = exchange.or(policy.submitters().previous_scram_verifier(&name));
         self.progress = SaslState::Proof(exchange, name);
         Ok(AuthOutcome::Challenge(challenge.into_bytes()))

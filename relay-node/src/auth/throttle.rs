@@ -51,11 +51,7 @@ pub(crate) struct Throttle {
 
 impl Throttle {
     pub(crate) fn new(cluster: ThrottleClient) -> Self {
-        Self {
-            cluster,
-            trusted: cache::lru(MAX_TRUSTED_LOGINS),
-            failed: cache::lru(MAX_FAILED_ADDRESSES),
-        }
+        Self { cluster, trusted: cache::lru(MAX_TRUSTED_LOGINS), failed: cache::lru(MAX_FAILED_ADDRESSES) }
     }
 
     async fn ask(&self, about: About) -> Option<u64> {
@@ -67,11 +63,7 @@ impl Throttle {
     /// Counts a message against a rate limit. Returns the milliseconds until it would be allowed (0
     /// if it is allowed now), or `None` if the cluster does not answer.
     pub(crate) async fn tally(&self, tally: &RateCounter) -> Option<u64> {
-        let rate = v1::MailRate {
-            key: key("rate", &tally.key),
-            most: tally.most,
-            per_ms: tally.per_ms,
-        };
+        let rate = v1::MailRate { key: key("rate", &tally.key), most: tally.most, per_ms: tally.per_ms };
         self.ask(About::Rate(rate)).await
     }
 
@@ -142,11 +134,7 @@ impl Throttle {
 }
 
 fn step((network, name): LoginKey, step: Step) -> About {
-    About::Login(v1::LoginStep {
-        network: key("network", &network.to_string()),
-        name,
-        step: step.into(),
-    })
+    About::Login(v1::LoginStep { network: key("network", &network.to_string()), name, step: step.into() })
 }
 
 #[cfg(test)]

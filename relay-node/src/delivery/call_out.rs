@@ -57,15 +57,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             OutcomeKind::Delivered => CalloutResult::Accepted,
             // X.7.z is a policy rejection (RFC 3463 section 3.8), often of the null sender. Real
             // mail may still be accepted.
-            OutcomeKind::Failed if result.reply.enhanced.is_some_and(|e| e.1 == 7) => {
-                CalloutResult::Accepted
-            }
+            OutcomeKind::Failed if result.reply.enhanced.is_some_and(|e| e.1 == 7) => CalloutResult::Accepted,
             // Only a reply from the server counts. A local failure (code 0), such as a wrong route,
             // says nothing about the mailbox.
             OutcomeKind::Failed if result.reply.code != 0 => CalloutResult::Rejected(result.reply),
-            OutcomeKind::Failed
-                if matches!(result.reply.enhanced, Some(EnhancedStatus(5, 6, 7))) =>
-            {
+            OutcomeKind::Failed if matches!(result.reply.enhanced, Some(EnhancedStatus(5, 6, 7))) => {
                 CalloutResult::NeedsSmtpUtf8
             }
             _ => CalloutResult::Unknown(format!("{} {}", result.remote, result.reply)),

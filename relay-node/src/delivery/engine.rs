@@ -22,8 +22,8 @@ use super::{
     limits::{slots::SlotTable, warm_up::WarmUps},
     prepare::signing::Signing,
     send::{
-        connect::Connector, connection::Connection, dead_hosts::DeadHosts, login::RefusedLogins,
-        oauth::AccessTokens, pool::Pool,
+        connect::Connector, connection::Connection, dead_hosts::DeadHosts, login::RefusedLogins, oauth::AccessTokens,
+        pool::Pool,
     },
 };
 use crate::{
@@ -127,18 +127,8 @@ pub(crate) enum Ended {
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Creates the delivery engine. `hostname` is our name in EHLO.
-    pub(crate) fn new(
-        hostname: String,
-        options: DeliveryOptions,
-        control: C,
-        services: Services,
-    ) -> Self {
-        let Services {
-            resolver,
-            tls,
-            metrics,
-            ..
-        } = services;
+    pub(crate) fn new(hostname: String, options: DeliveryOptions, control: C, services: Services) -> Self {
+        let Services { resolver, tls, metrics, .. } = services;
         let tokens = AccessTokens::new(tls.roots().clone());
         let connector = Connector::new(hostname, tls, resolver.guard(), options.clone());
         let pool = Arc::new(Pool::new(options.idle.0));

@@ -71,8 +71,7 @@ impl Unprepared {
         match self {
             Self::Inspected(deferral) => {
                 let mut outcomes =
-                    HopFailure::own((4, 3, 0), "the message has not passed its checks yet")
-                        .for_all(&lease.envelope);
+                    HopFailure::own((4, 3, 0), "the message has not passed its checks yet").for_all(&lease.envelope);
                 for outcome in &mut outcomes {
                     outcome.deferral = deferral.clone();
                 }
@@ -98,12 +97,7 @@ impl<'a> Prepared<'a> {
             tracing::error!(message_id = %queued.key.id, "content lacks the encryption of its plan, and is not sent");
             return Err(rewrite::unavailable().into());
         }
-        Ok(Self {
-            queued,
-            rewritten: None,
-            signatures: None,
-            handling: BTreeMap::new(),
-        })
+        Ok(Self { queued, rewritten: None, signatures: None, handling: BTreeMap::new() })
     }
 
     /// Adopts the DKIM-Signature `fields` of the queue's copy, if that copy is what is sent.
@@ -115,8 +109,7 @@ impl<'a> Prepared<'a> {
     /// Returns what was done to the content for the recipient with this number, apart from DKIM.
     fn handling(&self, number: u32) -> v1::Handling {
         let mut handling = self.handling.get(&number).cloned().unwrap_or_default();
-        let was_planned =
-            (self.queued.plan.as_ref()).is_some_and(|plan| !plan.protecting_domain.is_empty());
+        let was_planned = (self.queued.plan.as_ref()).is_some_and(|plan| !plan.protecting_domain.is_empty());
         if was_planned && handling == v1::Handling::default() {
             handling.set_no_signature(Omission::NotAsked);
             handling.set_no_encryption(Omission::NotAsked);
@@ -132,9 +125,7 @@ impl<'a> Prepared<'a> {
 /// Returns the Protection document that learns from this message, which has to be incoming mail of its domain.
 fn learning_rule<'a>(lease: &Lease, policy: &'a PolicySnapshot) -> Option<&'a ProtectionRule> {
     let envelope = &lease.envelope;
-    let is_incoming = !lease.may_be_protected()
-        && !envelope.own
-        && policy.domains().serves(&envelope.destination);
+    let is_incoming = !lease.may_be_protected() && !envelope.own && policy.domains().serves(&envelope.destination);
     let rule = policy.protections().of(&envelope.destination)?;
     (is_incoming && rule.document().learning.is_some()).then_some(rule)
 }
@@ -153,12 +144,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         if outbound.is_some() && size > MAX_MESSAGE_BYTES {
             return Err(rewrite::too_long().into());
         }
-        if let Some(author) = lease
-            .envelope
-            .new_sender
-            .as_ref()
-            .filter(|_| lease.envelope.own)
-        {
+        if let Some(author) = lease.envelope.new_sender.as_ref().filter(|_| lease.envelope.own) {
             return Box::pin(self.with_author(lease, clock, author)).await;
         }
         let decrypts = decrypt::applies(lease, policy);
@@ -181,18 +167,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let (Opened::Unchanged(message, _) | Opened::Decrypted(message, _)) = &opened;
             Box::pin(self.protector.learn(policy, rule, message)).await;
         }
-        let as_it_is = |bytes, meets_plan| Protected {
-            bytes,
-            meets_plan,
-            handling: Vec::new(),
-        };
+        let as_it_is = |bytes, meets_plan| Protected { bytes, meets_plan, handling: Vec::new() };
         let is_served = policy.domains().serves(&lease.envelope.destination);
         let (protected, decryption) = match (opened, outbound) {
             (Opened::Unchanged(_, record), None) => (as_it_is(None, false), record),
-            (Opened::Unchanged(message, record), Some(outbound)) => (
-                self.protect(lease, policy, outbound, message).await?,
-                record,
-            ),
+            (Opened::Unchanged(message, record), Some(outbound)) => {
+                (self.protect(lease, policy, outbound, message).await?, record)
+            }
             // An archive outside is still owed its encryption, now for its own key.
             (Opened::Decrypted(plain, record), Some(outbound)) if !is_served => {
                 let mut protected = self.protect(lease, policy, outbound, plain.clone()).await?;
@@ -200,17 +181,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 (protected, Some(record))
             }
             // The plan is for the way to a served domain, which ends here.
-            (Opened::Decrypted(plain, record), _) => {
-                (as_it_is(Some(plain), is_served), Some(record))
-            }
+            (Opened::Decrypted(plain, record), _) => (as_it_is(Some(plain), is_served), Some(record)),
         };
         let mut prepared = Prepared::verify(lease, protected.meets_plan)?;
         let mut records = protected.handling.into_iter();
         for recipient in &lease.envelope.recipients {
-            let handling = v1::Handling {
-                decryption: decryption.clone().map(Box::new),
-                ..records.next().unwrap_or_default()
-            };
+            let handling =
+                v1::Handling { decryption: decryption.clone().map(Box::new), ..records.next().unwrap_or_default() };
             prepared.handling.insert(recipient.number, handling);
         }
         if let Some(bytes) = protected.bytes {
@@ -229,16 +206,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<Prepared<'a>, Unprepared> {
         let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
-        let message = self
-            .whole(lease, clock, true)
-            .await?
-            .ok_or_else(rewrite::unavailable)?;
-        let made = blocking::if_large(size, || {
-            self.rewritten(lease, with_author(message, author), reservation)
-        })?;
-        Ok(Prepared {
-            rewritten: Some(Box::new(made)),
-            ..Prepared::verify(lease, false)?
-        })
+        let message = self.whole(lease, clock, true).await?.ok_or_else(rewrite::unavailable)?;
+        let made = blocking::if_large(size, || self.rewritten(lease, with_author(message, author), reservation))?;
+        Ok(Prepared { rewritten: Some(Box::new(made)), ..Prepared::verify(lease, false)? })
     }
 }

@@ -40,11 +40,7 @@ pub(crate) struct Memory {
 
 impl Memory {
     pub(crate) fn new(bytes: u64, in_use: Gauge) -> Self {
-        Self {
-            bytes,
-            all: BodyBudget::new(bytes, in_use),
-            parts: Arc::default(),
-        }
+        Self { bytes, all: BodyBudget::new(bytes, in_use), parts: Arc::default() }
     }
 
     fn part(&self, destination: &DomainName) -> Arc<BodyBudget> {
@@ -53,21 +49,14 @@ impl Memory {
             return part;
         }
         parts.retain(|_, part| part.strong_count() > 0);
-        let part = Arc::new(BodyBudget::new(
-            self.bytes / DESTINATION_DIVISOR,
-            Gauge::default(),
-        ));
+        let part = Arc::new(BodyBudget::new(self.bytes / DESTINATION_DIVISOR, Gauge::default()));
         parts.insert(destination.clone(), Arc::downgrade(&part));
         part
     }
 
     /// Reserves memory from the destination's sub-budget and from the overall budget, or returns
     /// `None` on timeout. Dropping the result releases both.
-    async fn reserve(
-        &self,
-        destination: &DomainName,
-        bytes: usize,
-    ) -> Option<([Reservation; 2], Arc<BodyBudget>)> {
+    async fn reserve(&self, destination: &DomainName, bytes: usize) -> Option<([Reservation; 2], Arc<BodyBudget>)> {
         let part = self.part(destination);
         let reservation = timeout(MEMORY_TIMEOUT, async {
             let of_part = part.reserve(bytes, MEMORY_TIMEOUT).await?;
@@ -90,18 +79,8 @@ pub struct QueueControl {
 impl QueueControl {
     /// Creates the adapter. Bodies that are not cached in `kept` are fetched from the queue and
     /// charged to `memory`.
-    pub(crate) fn new(
-        client: DeliverClient,
-        transport: TransportClient,
-        memory: Memory,
-        kept: BodyCache,
-    ) -> Self {
-        Self {
-            client,
-            transport,
-            memory,
-            kept,
-        }
+    pub(crate) fn new(client: DeliverClient, transport: TransportClient, memory: Memory, kept: BodyCache) -> Self {
+        Self { client, transport, memory, kept }
     }
     /// Returns the underlying delivery client.
     pub(crate) fn client(&self) -> &DeliverClient {
@@ -122,18 +101,10 @@ impl ControlPlane for QueueControl {
                 })
                 .boxed());
         }
-        let needed =
-            usize::try_from(lease.content.size.min(MAX_IN_FLIGHT_BYTES)).unwrap_or(usize::MAX);
-        let reservation = self
-            .memory
-            .reserve(&lease.envelope.destination, needed)
-            .await;
+        let needed = usize::try_from(lease.content.size.min(MAX_IN_FLIGHT_BYTES)).unwrap_or(usize::MAX);
+        let reservation = self.memory.reserve(&lease.envelope.destination, needed).await;
         let reservation = reservation.ok_or(BodyError::NoMemory)?;
-        let pieces = self
-            .client
-            .fetch_body(key.id, key.epoch, trace)
-            .await
-            .map_err(|e| BodyError::Unavailable(e.0))?;
+        let pieces = self.client.fetch_body(key.id, key.epoch, trace).await.map_err(|e| BodyError::Unavailable(e.0))?;
         // The closure owns the memory reservation, so that it is released when the stream is
         // dropped.
         Ok(pieces
@@ -161,22 +132,14 @@ impl ControlPlane for QueueControl {
         self.client.until_recorded(key.id, key.epoch, max).await;
     }
     async fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) {
-        let lease = v1::LeaseRef {
-            id: key.id.as_bytes().to_vec().into(),
-            epoch: key.epoch,
-            until_ms: 0,
-        };
+        let lease = v1::LeaseRef { id: key.id.as_bytes().to_vec().into(), epoch: key.epoch, until_ms: 0 };
         match spent {
             Some(spent) => self.client.pass_on(lease, spent),
             None => self.client.give_back(vec![lease]),
         }
     }
     fn correct_provider(&self, key: LeaseKey, provider: String) {
-        let lease = v1::LeaseRef {
-            id: key.id.as_bytes().to_vec().into(),
-            epoch: key.epoch,
-            until_ms: 0,
-        };
+        let lease = v1::LeaseRef { id: key.id.as_bytes().to_vec().into(), epoch: key.epoch, until_ms: 0 };
         self.client.correct_provider(lease, provider);
     }
     async fn count_warm_up(&self, asked: v1::CountWarmUpRequest) -> Option<bool> {

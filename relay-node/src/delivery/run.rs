@@ -44,21 +44,9 @@ pub(crate) struct Channels {
 ///
 /// # Cancel safety
 /// All attempts end at once, as if the process died.
-pub(crate) async fn run(
-    config: &RelayNodeConfig,
-    services: Services,
-    channels: Channels,
-    shutdown: CancellationToken,
-) {
-    let Channels {
-        control: client,
-        kept,
-        ..
-    } = channels;
-    let memory = Memory::new(
-        config.body_budget.0 / 4,
-        services.metrics.body_bytes().clone(),
-    );
+pub(crate) async fn run(config: &RelayNodeConfig, services: Services, channels: Channels, shutdown: CancellationToken) {
+    let Channels { control: client, kept, .. } = channels;
+    let memory = Memory::new(config.body_budget.0 / 4, services.metrics.body_bytes().clone());
     let control = QueueControl::new(client.clone(), channels.transport, memory, kept.clone());
     let (hostname, options) = (config.hostname.clone(), config.delivery.clone());
     let engine = Arc::new(DeliveryEngine::new(hostname, options, control, services));
@@ -110,11 +98,7 @@ pub(crate) async fn run(
 }
 
 /// Spawns a task for each connection that closes it with QUIT.
-fn spawn_quits(
-    engine: &Arc<DeliveryEngine<QueueControl>>,
-    connections: Vec<Connection>,
-    closing: &mut JoinSet<()>,
-) {
+fn spawn_quits(engine: &Arc<DeliveryEngine<QueueControl>>, connections: Vec<Connection>, closing: &mut JoinSet<()>) {
     for connection in connections {
         let engine = Arc::clone(engine);
         closing.spawn(async move { engine.close(connection).await });
@@ -130,11 +114,7 @@ fn notice_retry(engine: &DeliveryEngine<QueueControl>) {
 
 fn start(engine: &Arc<DeliveryEngine<QueueControl>>, work: LeasedWork, attempts: &mut JoinSet<()>) {
     notice_retry(engine);
-    let reference = v1::LeaseRef {
-        id: work.lease.id.clone(),
-        epoch: work.lease.epoch,
-        until_ms: 0,
-    };
+    let reference = v1::LeaseRef { id: work.lease.id.clone(), epoch: work.lease.epoch, until_ms: 0 };
     match Lease::try_from(work.lease) {
         Ok(lease) => {
             let clock = LeaseClock::new(work.received, lease.length);
@@ -149,11 +129,7 @@ fn start(engine: &Arc<DeliveryEngine<QueueControl>>, work: LeasedWork, attempts:
     }
 }
 
-async fn drain(
-    engine: &DeliveryEngine<QueueControl>,
-    attempts: &mut JoinSet<()>,
-    timeout: Duration,
-) {
+async fn drain(engine: &DeliveryEngine<QueueControl>, attempts: &mut JoinSet<()>, timeout: Duration) {
     let end = Instant::now() + timeout;
     let client = engine.control.client();
     client.pause();
@@ -161,11 +137,7 @@ async fn drain(
     let late = async {
         // Return the leases that were already in flight when we paused.
         while let Some(work) = client.lease().await {
-            client.give_back(vec![v1::LeaseRef {
-                id: work.lease.id,
-                epoch: work.lease.epoch,
-                until_ms: 0,
-            }]);
+            client.give_back(vec![v1::LeaseRef { id: work.lease.id, epoch: work.lease.epoch, until_ms: 0 }]);
         }
         std::future::pending::<()>().await;
     };
@@ -181,18 +153,12 @@ async fn drain(
         () = tokio::time::sleep_until(end) => {}
     }
     if !attempts.is_empty() {
-        tracing::warn!(
-            attempts = attempts.len(),
-            "drain timeout: running attempts are cut off"
-        );
+        tracing::warn!(attempts = attempts.len(), "drain timeout: running attempts are cut off");
         attempts.shutdown().await;
     }
     let leases = client.unacknowledged();
     if leases > 0 {
-        tracing::warn!(
-            leases,
-            "drain timeout: delivery results are not recorded, so this mail may be delivered again"
-        );
+        tracing::warn!(leases, "drain timeout: delivery results are not recorded, so this mail may be delivered again");
     }
 }
 

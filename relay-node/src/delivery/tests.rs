@@ -39,11 +39,7 @@ use sealane_test_kit::pki::{Authority, ServerCertificate};
 const BOB: &str = "bob@dest.example";
 
 fn status(outcome: &RecipientOutcome) -> String {
-    outcome
-        .reply
-        .enhanced
-        .map(|e| e.to_string())
-        .unwrap_or_default()
+    outcome.reply.enhanced.map(|e| e.to_string()).unwrap_or_default()
 }
 
 /// Returns a CA, and a certificate from it that is valid for the address that the tests dial.

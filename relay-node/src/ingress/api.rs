@@ -79,10 +79,7 @@ impl Api {
             max_body_bytes: encoded.min(context.acceptor.max_request_bytes()),
             context,
             suppressions,
-            limits: Limits {
-                max_size,
-                max_recipients: config.sessions.recipients,
-            },
+            limits: Limits { max_size, max_recipients: config.sessions.recipients },
             requests,
         }
     }
@@ -110,12 +107,7 @@ impl Api {
     ///
     /// # Cancel safety
     /// After a cancelled call, the request's message may be in the queue.
-    pub(super) async fn serve(
-        &self,
-        version: Version,
-        request: Request<Incoming>,
-        peer: &Peer,
-    ) -> Response {
+    pub(super) async fn serve(&self, version: Version, request: Request<Incoming>, peer: &Peer) -> Response {
         let _in_progress = self.requests.token();
         let request_id = format!("{:032x}", rand::random::<u128>());
         let (head, mut body) = request.into_parts();
@@ -157,8 +149,7 @@ impl Api {
             let text = "No policy yet, try again later";
             return Err(self.refuse(Refusal::Policy, ErrorKind::Unavailable, text));
         };
-        let login =
-            authenticator.check_api_head(&policy, peer.address.ip(), head, Timestamp::now());
+        let login = authenticator.check_api_head(&policy, peer.address.ip(), head, Timestamp::now());
         let login = Box::pin(login).await;
         let login = login.map_err(|e| self.login_failed(peer, &e))?;
         let query = head.uri.query().unwrap_or_default();
@@ -169,24 +160,11 @@ impl Api {
             Route::Suppress | Route::Complete(_) => MAX_OTHER_BODY_BYTES,
         };
         let signature = login.signature();
-        let body::Received {
-            bytes,
-            sha256,
-            memory,
-        } = self
-            .receive(body, max_bytes, login, peer, submitter)
-            .await?;
+        let body::Received { bytes, sha256, memory } = self.receive(body, max_bytes, login, peer, submitter).await?;
         let name = submitter.as_str();
-        let sha256 = if bytes.is_empty() {
-            Sha256::digest(query).into()
-        } else {
-            sha256
-        };
-        let call = if bytes.len() > MAX_INLINE_BYTES {
-            blocking::in_place(|| route.call(bytes))
-        } else {
-            route.call(bytes)
-        };
+        let sha256 = if bytes.is_empty() { Sha256::digest(query).into() } else { sha256 };
+        let call =
+            if bytes.len() > MAX_INLINE_BYTES { blocking::in_place(|| route.call(bytes)) } else { route.call(bytes) };
         let (mail, answer) = match call? {
             Call::SendEmail(mail) => (mail, Answer::Email as fn(MessageId) -> Answer),
             Call::SendRawEmail(mail) => (mail, Answer::RawEmail as fn(MessageId) -> Answer),
@@ -199,8 +177,7 @@ impl Api {
             }
         };
         // The key of `deduplicate` is the better one, because it outlives a new signature.
-        let signature = signature
-            .filter(|_| !(policy.submitters().deduplicates(name) && mail.has_message_id()));
+        let signature = signature.filter(|_| !(policy.submitters().deduplicates(name) && mail.has_message_id()));
         let key = send::idempotency_key(&head.headers, name, &sha256, signature);
         // The type is erased, because a transaction nests too deeply for the compiler to prove it `Send` from
         // the listener.

@@ -17,9 +17,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use sealane_policy::{DirectoryUser, PresentedCertificate};
-use sealane_smtp::server::{
-    Action, AuthOutcome, Event, Listener, Mechanism, Phase, ServerConfig, ServerSession,
-};
+use sealane_smtp::server::{Action, AuthOutcome, Event, Listener, Mechanism, Phase, ServerConfig, ServerSession};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_buf, sink},
@@ -118,10 +116,7 @@ impl Connection {
             public_names: Vec::new(),
             mx_submitter: None,
             pace: Pace::new(),
-            progress: Progress {
-                at: Instant::now(),
-                lines: 0,
-            },
+            progress: Progress { at: Instant::now(), lines: 0 },
         }
     }
 
@@ -173,11 +168,8 @@ impl Connection {
     async fn read(&mut self, stream: &mut Stream) -> Result<(), Disconnect> {
         let limits = &self.context.limits;
         let data = self.session.phase() == Phase::Data;
-        let deadline = if data {
-            limits.data_timeout.0.saturating_sub(self.pace.silence())
-        } else {
-            self.left_for_a_line()
-        };
+        let deadline =
+            if data { limits.data_timeout.0.saturating_sub(self.pace.silence()) } else { self.left_for_a_line() };
         let (room, release) = match &mut self.transaction {
             Some(t) if data => (t.read_limit().await, t.release_timeout()),
             // A transaction also holds memory between two BDAT chunks, so its release timeout
@@ -210,9 +202,7 @@ impl Connection {
                 return Ok(());
             }
             Err(_) => {
-                self.context
-                    .metrics
-                    .refused(self.listener.as_str(), Refusal::Timeout);
+                self.context.metrics.refused(self.listener.as_str(), Refusal::Timeout);
                 self.session.handle(Event::Timeout);
                 return Ok(());
             }
@@ -221,9 +211,7 @@ impl Connection {
             self.progress.at = Instant::now();
             let rate = self.context.limits.minimum_rate;
             if !self.pace.came(bytes.len(), started.elapsed(), rate) {
-                self.context
-                    .metrics
-                    .refused(self.listener.as_str(), Refusal::Timeout);
+                self.context.metrics.refused(self.listener.as_str(), Refusal::Timeout);
                 self.session.handle(Event::Timeout);
                 return Ok(());
             }
@@ -239,17 +227,10 @@ impl Connection {
     fn left_for_a_line(&mut self) -> Duration {
         let lines = self.session.lines();
         if self.progress.lines != lines {
-            self.progress = Progress {
-                at: Instant::now(),
-                lines,
-            };
+            self.progress = Progress { at: Instant::now(), lines };
         }
         let limits = &self.context.limits;
-        let whole = if self.session.is_early() {
-            limits.early_timeout.0
-        } else {
-            limits.command_timeout.0
-        };
+        let whole = if self.session.is_early() { limits.early_timeout.0 } else { limits.command_timeout.0 };
         whole.saturating_sub(self.progress.at.elapsed())
     }
 
@@ -263,9 +244,7 @@ impl Connection {
         };
         let written = timeout(self.context.limits.data_timeout.0, write).await;
         self.out.clear();
-        written
-            .map_err(|_| Disconnect::Closed)?
-            .map_err(Disconnect::from)
+        written.map_err(|_| Disconnect::Closed)?.map_err(Disconnect::from)
     }
 
     async fn close(&mut self, stream: &mut Stream) -> Result<(), Disconnect> {
@@ -303,33 +282,13 @@ impl Connection {
                 self.client = None;
                 self.logged_in(login.outcome, &user, login.reason);
             }
-            Action::Respond {
-                mechanism,
-                begins,
-                message,
-            } => {
+            Action::Respond { mechanism, begins, message } => {
                 self.flush(stream).await?;
                 let mut login = std::mem::take(&mut self.login);
-                let message = ClientMessage {
-                    mechanism,
-                    begins,
-                    bytes: &message.0,
-                };
+                let message = ClientMessage { mechanism, begins, bytes: &message.0 };
                 let policy = self.context.policy();
-                let outcome = login
-                    .respond(
-                        &self.context.authenticator,
-                        policy.clone(),
-                        self.peer.ip(),
-                        message,
-                    )
-                    .await;
-                if begins
-                    && matches!(
-                        mechanism,
-                        Mechanism::ScramSha256 | Mechanism::ScramSha256Plus
-                    )
-                {
+                let outcome = login.respond(&self.context.authenticator, policy.clone(), self.peer.ip(), message).await;
+                if begins && matches!(mechanism, Mechanism::ScramSha256 | Mechanism::ScramSha256Plus) {
                     self.note_passwords(policy.as_deref(), &login.user);
                 } else if begins {
                     self.passwords = None;
@@ -337,17 +296,11 @@ impl Connection {
                 self.logged_in(outcome, &login.user, login.reason);
                 self.login = login;
             }
-            Action::CheckMail {
-                reverse_path,
-                parameters,
-            } => {
+            Action::CheckMail { reverse_path, parameters } => {
                 let verdict = self.mail(reverse_path, parameters).await;
                 self.session.handle(Event::Verdict(verdict));
             }
-            Action::CheckRcpt {
-                mailbox,
-                parameters,
-            } => {
+            Action::CheckRcpt { mailbox, parameters } => {
                 let checking = self.rcpt(mailbox, &parameters, stream);
                 let verdict = Box::pin(checking).await?;
                 self.session.handle(Event::Verdict(verdict));
@@ -357,10 +310,7 @@ impl Connection {
                 self.session.handle(Event::Verdict(verdict));
             }
             Action::BodyData(bytes) => self.write_content(bytes, None).await,
-            Action::ConvertedBodyData {
-                converted,
-                received,
-            } => self.write_content(converted, Some(&received)).await,
+            Action::ConvertedBodyData { converted, received } => self.write_content(converted, Some(&received)).await,
             Action::BodyEnd => {
                 self.flush(stream).await?;
                 let outcome = self.finish().await;
@@ -376,10 +326,7 @@ impl Connection {
     }
 
     fn logged_in(&mut self, outcome: AuthOutcome, user: &str, reason: &str) {
-        if !matches!(
-            outcome,
-            AuthOutcome::Accepted(_) | AuthOutcome::Challenge(_)
-        ) {
+        if !matches!(outcome, AuthOutcome::Accepted(_) | AuthOutcome::Challenge(_)) {
             self.passwords = None;
         }
         if outcome == AuthOutcome::Rejected {

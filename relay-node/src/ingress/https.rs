@@ -9,8 +9,7 @@ use super::{
     tls::PublicTls,
 };
 use crate::{
-    config::RelayNodeConfig, ingress::acme::ChallengeResponder, letters::pickup::pages::Download,
-    tls::tls_facts,
+    config::RelayNodeConfig, ingress::acme::ChallengeResponder, letters::pickup::pages::Download, tls::tls_facts,
 };
 use anyhow::Context;
 use axum::{Router, response::Response};
@@ -122,12 +121,7 @@ impl HttpsServer {
     }
 
     /// Accepts connections until `stop` is cancelled. Each then ends after its current request.
-    pub(crate) async fn serve(
-        self,
-        socket: TcpListener,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-    ) {
+    pub(crate) async fn serve(self, socket: TcpListener, tasks: TaskTracker, stop: CancellationToken) {
         let server = Arc::new(self);
         listener::log_listening(LISTENER, &socket);
         let serve = |tcp, from| server.clone().limit_lifetime(tcp, from, stop.clone());
@@ -135,12 +129,7 @@ impl HttpsServer {
         accept::run(LISTENER, next, max, &tasks, &stop, serve).await;
     }
 
-    async fn limit_lifetime(
-        self: Arc<Self>,
-        tcp: TcpStream,
-        from: SocketAddr,
-        stop: CancellationToken,
-    ) {
+    async fn limit_lifetime(self: Arc<Self>, tcp: TcpStream, from: SocketAddr, stop: CancellationToken) {
         let state = ConnectionState {
             opened_at: Instant::now(),
             is_extended: Arc::default(),
@@ -177,11 +166,7 @@ impl HttpsServer {
         let session = tls.get_ref().1;
         let mut facts = tls_facts(session);
         facts.server_name = session.server_name().unwrap_or_default().to_owned();
-        let peer = Peer {
-            address,
-            is_hidden: is_proxy && address == from,
-            tls: facts,
-        };
+        let peer = Peer { address, is_hidden: is_proxy && address == from, tls: facts };
         Box::pin(self.converse(&mut tls, &peer, stop, state)).await?;
         if state.has_unread_body.load(Ordering::Relaxed) {
             // Unread data would turn the close into a TCP reset. Most clients read the response only
@@ -200,8 +185,7 @@ impl HttpsServer {
         stop: &CancellationToken,
         state: &ConnectionState,
     ) -> hyper::Result<()> {
-        let service =
-            service_fn(move |request: Request<Incoming>| self.respond(request, peer, state));
+        let service = service_fn(move |request: Request<Incoming>| self.respond(request, peer, state));
         let http = Http1 {
             max_header_bytes: MAX_HEADER_BYTES,
             // Otherwise a client that disconnects would cancel its request, and a message that is on

@@ -96,14 +96,8 @@ impl ConnectionTask {
             return;
         };
         let _open = OpenSession::count(metrics, listener);
-        let connection = Connection::new(
-            self.context.clone(),
-            self.kind,
-            self.config.clone(),
-            peer,
-            hidden,
-            self.stop.clone(),
-        );
+        let connection =
+            Connection::new(self.context.clone(), self.kind, self.config.clone(), peer, hidden, self.stop.clone());
         Box::pin(connection.run(tcp)).await;
     }
 }

@@ -25,12 +25,7 @@ pub(super) struct Pace {
 impl Pace {
     /// Starts measuring a new message.
     pub(super) fn new() -> Self {
-        Self {
-            began: Instant::now(),
-            waited: Duration::ZERO,
-            arrived: 0,
-            silent: Duration::ZERO,
-        }
+        Self { began: Instant::now(), waited: Duration::ZERO, arrived: 0, silent: Duration::ZERO }
     }
 
     /// Returns the time spent waiting since bytes last arrived.

@@ -29,10 +29,7 @@ pub(super) enum NoClient {
 
 /// Reads the PROXY header and returns the client's address. If the header announces none, returns
 /// `own`, the proxy's address.
-pub(super) async fn client(
-    tcp: &mut (impl AsyncRead + Unpin),
-    own: SocketAddr,
-) -> Result<SocketAddr, NoClient> {
+pub(super) async fn client(tcp: &mut (impl AsyncRead + Unpin), own: SocketAddr) -> Result<SocketAddr, NoClient> {
     let announced = timeout(HEADER_TIMEOUT, header(tcp)).await;
     match announced.map_err(|_| NoClient::Slow)?? {
         ProxySource::Own => Ok(own),

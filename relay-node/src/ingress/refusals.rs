@@ -54,10 +54,7 @@ impl Refusals {
         metrics: &IngressMetrics,
     ) {
         let mut why = self.why.take();
-        let RefusingRule {
-            name: rule,
-            client_names: client_name,
-        } = self.rule.take().unwrap_or_default();
+        let RefusingRule { name: rule, client_names: client_name } = self.rule.take().unwrap_or_default();
         let sender = sender.unwrap_or_default();
         for refused in refused {
             let reason = match why.take() {

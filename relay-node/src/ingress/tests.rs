@@ -30,10 +30,7 @@ use crate::{
         crl_answers::{RequestInbox, Requests},
         tests::fake_queue::{FakeQueue, StoredMessage},
     },
-    config::{
-        ChecksConfig, Listeners, LoginConfig, PublicCertificate, RelayNodeConfig, ResolverConfig,
-        SessionLimits,
-    },
+    config::{ChecksConfig, Listeners, LoginConfig, PublicCertificate, RelayNodeConfig, ResolverConfig, SessionLimits},
     metrics::IngressMetrics,
     reports::{Arrived, Inbox},
     resolve::{Resolver, ResolverOptions},
@@ -45,8 +42,7 @@ use sealane_client::{Members, SubmitClient, ThrottleClient};
 use sealane_policy::{PolicySnapshot, hash_password};
 use sealane_smtp::server::Listener;
 use sealane_wire::v1::{
-    self, document::Kind as Document, queue_server::QueueServer, submit_outcome::Kind,
-    throttle_server::ThrottleServer,
+    self, document::Kind as Document, queue_server::QueueServer, submit_outcome::Kind, throttle_server::ThrottleServer,
 };
 use std::{
     net::SocketAddr,
@@ -96,11 +92,7 @@ struct Relay {
 }
 
 fn policy() -> PolicySnapshot {
-    let domain = v1::DomainDocument {
-        name: "served.example".into(),
-        tls_reports: "tls".into(),
-        ..Default::default()
-    };
+    let domain = v1::DomainDocument { name: "served.example".into(), tls_reports: "tls".into(), ..Default::default() };
     let submitter = v1::SubmitterDocument {
         name: "alice".into(),
         password_verifier: hash_password("secret", &[1; 16]).unwrap(),
@@ -108,26 +100,15 @@ fn policy() -> PolicySnapshot {
         ..Default::default()
     };
     let documents = vec![
-        v1::Document {
-            kind: Some(Document::Domain(domain)),
-        },
-        v1::Document {
-            kind: Some(Document::Submitter(submitter)),
-        },
+        v1::Document { kind: Some(Document::Domain(domain)) },
+        v1::Document { kind: Some(Document::Submitter(submitter)) },
     ];
-    PolicySnapshot::from_wire(&v1::PolicySet {
-        revision: 1,
-        documents,
-    })
-    .unwrap()
+    PolicySnapshot::from_wire(&v1::PolicySet { revision: 1, documents }).unwrap()
 }
 
 /// A resolver that asks this name server only.
 fn resolver(nameserver: SocketAddr) -> Arc<Resolver> {
-    let options = ResolverOptions {
-        nameservers: vec![nameserver],
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers: vec![nameserver], ..ResolverOptions::default() };
     Arc::new(Resolver::new(options).unwrap())
 }
 
@@ -147,11 +128,7 @@ impl Relay {
         Self::configured(nodes, listeners, LoginConfig::default()).await
     }
 
-    async fn configured(
-        nodes: Vec<(Kind, RangeInclusive<u32>)>,
-        listeners: Listeners,
-        login: LoginConfig,
-    ) -> Self {
+    async fn configured(nodes: Vec<(Kind, RangeInclusive<u32>)>, listeners: Listeners, login: LoginConfig) -> Self {
         Self::changed(nodes, listeners, login, None, |_, _| {}).await
     }
 
@@ -197,20 +174,17 @@ impl Relay {
 
         let files = tempfile::tempdir().unwrap();
         let made = rcgen::generate_simple_self_signed(vec!["relay.example".into()]).unwrap();
-        let certificate = PublicCertificate {
-            certificate: files.path().join("cert.pem"),
-            key: files.path().join("key.pem"),
-        };
+        let certificate =
+            PublicCertificate { certificate: files.path().join("cert.pem"), key: files.path().join("key.pem") };
         std::fs::write(&certificate.certificate, made.cert.pem()).unwrap();
         std::fs::write(&certificate.key, made.signing_key.serialize_pem()).unwrap();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();
-        let client =
-            rustls::ClientConfig::builder_with_provider(sealane_runtime::identity::provider())
-                .with_safe_default_protocol_versions()
-                .unwrap()
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        let client = rustls::ClientConfig::builder_with_provider(sealane_runtime::identity::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
 
         let mut config = RelayNodeConfig {
             trusted_cas: None,
@@ -248,9 +222,7 @@ impl Relay {
             metrics_listen: None,
             drain_timeout: sealane_runtime::config::ConfigSpan(Duration::from_secs(5)),
         };
-        let dial = |a: &str| {
-            Ok(tonic::transport::Endpoint::from_shared(format!("http://{a}"))?.connect_lazy())
-        };
+        let dial = |a: &str| Ok(tonic::transport::Endpoint::from_shared(format!("http://{a}"))?.connect_lazy());
         let members = Members::new(control_plane, Arc::new(dial));
         let (live, policy) = watch::channel(Some(Arc::new(policy())));
         let (inbox, arrived) = Inbox::new(policy.clone());
@@ -282,15 +254,11 @@ impl Relay {
         let web = HttpsServer::new(&config, context.tls.clone(), None, axum::Router::new());
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let https = socket.local_addr().unwrap();
-        tokio::spawn(
-            web.with_api(api)
-                .serve(socket, TaskTracker::new(), stop.clone()),
-        );
+        tokio::spawn(web.with_api(api).serve(socket, TaskTracker::new(), stop.clone()));
         let mx = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submission = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submissions = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (mx_address, submissions_address) =
-            (mx.local_addr().unwrap(), submissions.local_addr().unwrap());
+        let (mx_address, submissions_address) = (mx.local_addr().unwrap(), submissions.local_addr().unwrap());
         let submission_address = submission.local_addr().unwrap();
         let relays = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let smtps_relay = relays.local_addr().unwrap();
@@ -335,9 +303,7 @@ impl Relay {
 
     async fn encrypt(&self, tcp: TcpStream) -> Client<impl AsyncRead + AsyncWrite + Unpin + use<>> {
         let name = rustls::pki_types::ServerName::try_from("relay.example").unwrap();
-        Client(BufReader::new(
-            self.client.connect(name, tcp).await.unwrap(),
-        ))
+        Client(BufReader::new(self.client.connect(name, tcp).await.unwrap()))
     }
 
     /// Returns a client of the `mx` listener that has completed STARTTLS and EHLO.
@@ -359,10 +325,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     async fn reply(&mut self) -> (u16, String) {
         loop {
             let mut line = String::new();
-            let n = timeout(Duration::from_secs(40), self.0.read_line(&mut line))
-                .await
-                .unwrap()
-                .unwrap();
+            let n = timeout(Duration::from_secs(40), self.0.read_line(&mut line)).await.unwrap().unwrap();
             if n == 0 {
                 return (0, String::new());
             }
@@ -381,8 +344,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     }
     /// Sends a whole transaction, and returns the code and the text of the last reply.
     async fn mail(&mut self, from: &str, to: &str, body: &[u8]) -> (u16, String) {
-        self.send(format!("MAIL FROM:<{from}>\r\nRCPT TO:<{to}>\r\nDATA\r\n").as_bytes())
-            .await;
+        self.send(format!("MAIL FROM:<{from}>\r\nRCPT TO:<{to}>\r\nDATA\r\n").as_bytes()).await;
         for expected in [250, 250, 354] {
             let (code, text) = self.reply().await;
             if code != expected {
@@ -401,13 +363,7 @@ fn body(bytes: usize) -> Vec<u8> {
     b"Subject: x\r\n\r\n"
         .iter()
         .copied()
-        .chain(
-            b"0123456789abcdef\r\n"
-                .iter()
-                .copied()
-                .cycle()
-                .take(bytes / 18 * 18),
-        )
+        .chain(b"0123456789abcdef\r\n".iter().copied().cycle().take(bytes / 18 * 18))
         .collect()
 }
 
@@ -417,42 +373,29 @@ async fn mail_for_a_served_domain_is_kept_behind_our_trace_header() {
     let mut client = relay.mx().await;
     for size in [0, 3_000, (1 << 20) - 400, (1 << 20) + 7, 9 << 20] {
         let body = body(size);
-        let (code, text) = client
-            .mail("x@client.example", "bob@served.example", &body)
-            .await;
+        let (code, text) = client.mail("x@client.example", "bob@served.example", &body).await;
         assert_eq!(code, 250, "{text}");
         let (enqueue, stored) = relay.kept.lock().unwrap().pop().unwrap();
-        let id = sealane_types::MessageId::from_slice(&enqueue.id)
-            .unwrap()
-            .to_string();
+        let id = sealane_types::MessageId::from_slice(&enqueue.id).unwrap().to_string();
         assert!(text.contains(&id), "{text} {id}");
         assert!(stored.ends_with(&body), "{size}");
         let ahead = enqueue.chunks as usize - enqueue.last_chunks.len();
         assert_eq!(ahead, if size > 2 << 20 { 9 } else { 0 }, "{size}");
         let header = String::from_utf8(stored[..stored.len() - body.len()].to_vec()).unwrap();
-        assert!(header.starts_with(
-            "Received: from client.example ([127.0.0.1])\r\n\tby relay.example with ESMTPS\r\n\tid "
-        ));
         assert!(
-            header.contains(&format!(
-                "\r\n\tid {id}\r\n\tfor <bob@served.example>\r\n\ttls TLS_"
-            )),
-            "{header}"
+            header
+                .starts_with("Received: from client.example ([127.0.0.1])\r\n\tby relay.example with ESMTPS\r\n\tid ")
         );
+        assert!(header.contains(&format!("\r\n\tid {id}\r\n\tfor <bob@served.example>\r\n\ttls TLS_")), "{header}");
         let entry = enqueue.entry.unwrap();
-        assert_eq!(
-            (entry.listener.as_str(), entry.rule.as_str()),
-            ("mx", "Domain/served.example")
-        );
+        assert_eq!((entry.listener.as_str(), entry.rule.as_str()), ("mx", "Domain/served.example"));
         assert_eq!(entry.tls.unwrap().version, "TLSv1.3");
         assert_eq!(entry.message_id, "", "it has none, and gets none here");
     }
     // Exactly one command was refused for lack of TLS.
     assert_eq!(relay.figure(PLAINTEXT), 1);
     let body = b"Message-ID:\r\n <one@client.example>\r\n\r\n";
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", body)
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", body).await;
     assert_eq!(code, 250, "{text}");
     let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
     assert_eq!(enqueue.entry.unwrap().message_id, "one@client.example");
@@ -469,35 +412,17 @@ async fn no_relaying_no_loops_no_giants() {
     assert!(code == 550 && text.contains("5.7.1"), "{text}");
     assert_eq!(client.say("RSET").await, 250);
     let hops = |n| [b"Received: x\r\n".repeat(n), b"\r\nbody\r\n".to_vec()].concat();
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &hops(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &hops(100)).await;
     assert!(code == 250, "{text}");
     let looping = hops(101);
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &looping)
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &looping).await;
     assert!(code == 554 && text.contains("5.4.6"), "{text}");
     // A leading tab would make the first line a continuation of our own Received field.
-    let (code, text) = client
-        .mail(
-            "x@client.example",
-            "bob@served.example",
-            b"\t(by evil.example)\r\n",
-        )
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", b"\t(by evil.example)\r\n").await;
     assert!(code == 554 && text.contains("5.6.0"), "{text}");
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(13 << 20))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(13 << 20)).await;
     assert!(code == 552, "{text}");
-    assert_eq!(
-        client
-            .mail("x@client.example", "bob@served.example", &body(100))
-            .await
-            .0,
-        250
-    );
+    assert_eq!(client.mail("x@client.example", "bob@served.example", &body(100)).await.0, 250);
     assert_eq!(relay.kept.lock().unwrap().len(), 2);
 }
 
@@ -527,24 +452,16 @@ async fn submitters_authenticate_and_send_as_themselves() {
     assert_eq!(client.say("EHLO client.example").await, 250);
     assert_eq!(client.say("MAIL FROM:<alice@own.example>").await, 530);
     let plain = |password: &str| {
-        format!(
-            "AUTH PLAIN {}",
-            data_encoding::BASE64.encode(format!("\0alice\0{password}").as_bytes())
-        )
+        format!("AUTH PLAIN {}", data_encoding::BASE64.encode(format!("\0alice\0{password}").as_bytes()))
     };
     assert_eq!(client.say(&plain("wrong")).await, 535);
     assert_eq!(client.say(&plain("secret")).await, 235);
     assert_eq!(client.say("MAIL FROM:<bob@own.example>").await, 550);
-    let (code, text) = client
-        .mail("alice@own.example", "x@elsewhere.example", &body(100))
-        .await;
+    let (code, text) = client.mail("alice@own.example", "x@elsewhere.example", &body(100)).await;
     assert_eq!(code, 250, "{text}");
     let (enqueue, stored) = relay.kept.lock().unwrap().pop().unwrap();
     let entry = enqueue.entry.unwrap();
-    assert_eq!(
-        (entry.submitter.as_str(), entry.rule.as_str()),
-        ("alice", "Submitter/alice")
-    );
+    assert_eq!((entry.submitter.as_str(), entry.rule.as_str()), ("alice", "Submitter/alice"));
     // The message has no Message-ID, so the entry record must have the one that we added.
     let id = sealane_types::MessageId::from_slice(&enqueue.id).unwrap();
     assert_eq!(entry.message_id, format!("{id}@relay.example"));

@@ -55,10 +55,7 @@ impl PublicTls {
     }
 
     /// Returns a `Live` that begins with `pair`, and changes only by [`Live::replace`].
-    pub(crate) fn replaceable(
-        pair: Arc<CertifiedKey>,
-        figures: CertificateMetrics,
-    ) -> anyhow::Result<Arc<Live<Self>>> {
+    pub(crate) fn replaceable(pair: Arc<CertifiedKey>, figures: CertificateMetrics) -> anyhow::Result<Arc<Live<Self>>> {
         let first = move |_: &[PemFile], _: Option<&Self>| Self::single(pair.clone(), 0);
         Live::load(PUBLIC, Vec::new(), figures, first)
     }
@@ -82,9 +79,7 @@ pub fn public_tls(
     certificates: &[PublicCertificate],
     figures: CertificateMetrics,
 ) -> anyhow::Result<Arc<Live<PublicTls>>> {
-    let files = certificates
-        .iter()
-        .flat_map(|c| [c.certificate.clone(), c.key.clone()]);
+    let files = certificates.iter().flat_map(|c| [c.certificate.clone(), c.key.clone()]);
     Live::load(PUBLIC, files.collect(), figures, judge)
 }
 
@@ -126,8 +121,7 @@ fn judge(files: &[PemFile], old: Option<&PublicTls>) -> anyhow::Result<PublicTls
 fn configure(shown: Vec<OwnCertificate>, is_whole: bool) -> anyhow::Result<PublicTls> {
     let choice = Arc::new(Choice(shown.iter().map(|s| s.pair.clone()).collect()));
     let config = |versions: &[&'static SupportedProtocolVersion], asks: bool, alpn: &[&[u8]]| {
-        let builder = ServerConfig::builder_with_provider(identity::provider())
-            .with_protocol_versions(versions)?;
+        let builder = ServerConfig::builder_with_provider(identity::provider()).with_protocol_versions(versions)?;
         let builder = if asks {
             builder.with_client_cert_verifier(Arc::new(OptionalClientAuth::new()))
         } else {
@@ -174,10 +168,8 @@ mod tests {
     #[test]
     fn a_renewed_certificate_is_shown_and_a_bad_one_is_not() {
         let folder = tempfile::tempdir().unwrap();
-        let files = PublicCertificate {
-            certificate: folder.path().join("tls.crt"),
-            key: folder.path().join("tls.key"),
-        };
+        let files =
+            PublicCertificate { certificate: folder.path().join("tls.crt"), key: folder.path().join("tls.key") };
         let write = |(certificate, key): &(String, String)| {
             fs::write(&files.certificate, certificate).unwrap();
             fs::write(&files.key, key).unwrap();
@@ -189,10 +181,7 @@ mod tests {
         for (what, bad) in [
             ("a key of another one", (second.0.clone(), first.1.clone())),
             ("over", issued(2001)),
-            (
-                "half",
-                (second.0[..second.0.len() / 2].to_owned(), second.1.clone()),
-            ),
+            ("half", (second.0[..second.0.len() / 2].to_owned(), second.1.clone())),
             ("nothing", (String::new(), String::new())),
         ] {
             write(&bad);
@@ -222,13 +211,7 @@ mod tests {
         write(0, &over);
         write(1, &first);
         let live = public_tls(&files, Default::default()).unwrap();
-        let shown = || {
-            live.current()
-                .shown
-                .iter()
-                .map(|s| s.ends)
-                .collect::<Vec<_>>()
-        };
+        let shown = || live.current().shown.iter().map(|s| s.ends).collect::<Vec<_>>();
         let [a, b] = shown()[..] else { panic!() };
         let end = || live.figures().not_after(PUBLIC);
         assert_eq!(end(), a, "the first to end");

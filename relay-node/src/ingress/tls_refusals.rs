@@ -58,11 +58,7 @@ impl Attempt {
             None if self.refused => "never began TLS".to_owned(),
             None => return None,
         };
-        let helo = if self.helo.is_empty() {
-            helo
-        } else {
-            &self.helo
-        };
+        let helo = if self.helo.is_empty() { helo } else { &self.helo };
         let short = |text: &str| text.chars().take(MAX_TEXT_CHARS).collect();
         Some(v1::TlsRefusal {
             listener: listener.as_str().to_owned(),
@@ -87,11 +83,7 @@ impl TlsRefusals {
             return;
         }
         let known = all.entry(client).or_default();
-        let sender = if refusal.sender.is_empty() {
-            std::mem::take(&mut known.sender)
-        } else {
-            refusal.sender
-        };
+        let sender = if refusal.sender.is_empty() { std::mem::take(&mut known.sender) } else { refusal.sender };
         *known = v1::TlsRefusal {
             network: match client {
                 IpAddr::V6(a) if !a.is_loopback() => format!("{a}/64"),
@@ -112,10 +104,7 @@ impl TlsRefusals {
     /// whose upload fails is dropped.
     pub(crate) async fn upload(self, cluster: TransportClient, over: CancellationToken) {
         loop {
-            let ended = over
-                .run_until_cancelled(sleep(UPLOAD_INTERVAL))
-                .await
-                .is_none();
+            let ended = over.run_until_cancelled(sleep(UPLOAD_INTERVAL)).await.is_none();
             let clients = self.take();
             if !clients.is_empty()
                 && let Err(error) = cluster.note_tls_refusals(clients).await

@@ -19,37 +19,24 @@ pub(crate) struct Lifetime {
 
 impl Lifetime {
     pub(crate) fn of(lease: &Lease, length_ms: u64) -> Self {
-        let begins_ms = lease
-            .key
-            .id
-            .time_ms()
-            .max(lease.envelope.parameters.release_at_ms);
+        let begins_ms = lease.key.id.time_ms().max(lease.envelope.parameters.release_at_ms);
         let bounce_at = lease.envelope.parameters.deliver_by.filter(|by| !by.notify);
         let ends_ms = begins_ms.saturating_add(length_ms);
-        Self {
-            begins_ms,
-            ends_ms: bounce_at.map_or(ends_ms, |by| by.at_ms.min(ends_ms)),
-        }
+        Self { begins_ms, ends_ms: bounce_at.map_or(ends_ms, |by| by.at_ms.min(ends_ms)) }
     }
 
     /// Returns the time to answer or to read that begins at `from_ms`. It is three quarters of what is
     /// left. Delays may add an eighth, and the last eighth is for the attempt that acts on the outcome.
     pub(crate) fn period_from(self, from_ms: u64) -> v1::LetterPeriod {
         let eighth_ms = self.ends_ms.saturating_sub(from_ms) / 8;
-        v1::LetterPeriod {
-            length_ms: 6 * eighth_ms,
-            latest_end_ms: from_ms + 7 * eighth_ms,
-        }
+        v1::LetterPeriod { length_ms: 6 * eighth_ms, latest_end_ms: from_ms + 7 * eighth_ms }
     }
 
     /// Like [`Self::period_from`], but no longer than `max_ms`, unless that is 0.
     pub(crate) fn period_within(self, from_ms: u64, max_ms: u64) -> v1::LetterPeriod {
         match self.period_from(from_ms) {
             period if max_ms == 0 || period.length_ms <= max_ms => period,
-            _ => v1::LetterPeriod {
-                length_ms: max_ms,
-                latest_end_ms: from_ms + max_ms / 6 * 7,
-            },
+            _ => v1::LetterPeriod { length_ms: max_ms, latest_end_ms: from_ms + max_ms / 6 * 7 },
         }
     }
 
@@ -68,39 +55,21 @@ pub(crate) fn result(to: &Mailbox, letter: &Letter, now_ms: u64) -> HopFailure {
     let (status, text) = match letter.state() {
         State::Unspecified => ((4, 3, 0), "the control plane has no such letter".to_owned()),
         _ if is_open && is_offer => ((4, 7, 0), format!("certified: waits until {to} accepts it")),
-        _ if is_open && is_opened => (
-            (4, 7, 0),
-            format!("{opened}, and can read it until {until}"),
-        ),
-        _ if is_open => (
-            (4, 7, 0),
-            format!("pick-up: {to} can open it until {until}"),
-        ),
+        _ if is_open && is_opened => ((4, 7, 0), format!("{opened}, and can read it until {until}")),
+        _ if is_open => ((4, 7, 0), format!("pick-up: {to} can open it until {until}")),
         _ if letter.is_withdrawn => ((5, 0, 0), format!("{topic}: withdrawn at {until}")),
         _ if is_opened => {
-            return HopFailure {
-                kind: OutcomeKind::Delivered,
-                ..HopFailure::own((2, 0, 0), opened)
-            };
+            return HopFailure { kind: OutcomeKind::Delivered, ..HopFailure::own((2, 0, 0), opened) };
         }
         _ if letter.is_kept => {
             let text = format!("certified: {to} accepted it, but it was not delivered");
             return failure(text, letter.last_step(LetterStepKind::Kept));
         }
         State::Refused => ((5, 7, 1), format!("{to} refuses this certified message")),
-        State::Unknown => (
-            (5, 4, 7),
-            format!("{topic}: the outcome is unknown since a backup"),
-        ),
+        State::Unknown => ((5, 4, 7), format!("{topic}: the outcome is unknown since a backup")),
         _ if letter.obstacle().is_some() => return not_offered(topic, to, letter),
-        _ if is_offer => (
-            (5, 4, 7),
-            format!("{to} did not accept this certified message in time"),
-        ),
-        _ => (
-            (5, 4, 7),
-            format!("pick-up: {to} did not open it by {until}"),
-        ),
+        _ if is_offer => ((5, 4, 7), format!("{to} did not accept this certified message in time")),
+        _ => ((5, 4, 7), format!("pick-up: {to} did not open it by {until}")),
     };
     HopFailure::own(status, text)
 }
@@ -147,9 +116,7 @@ fn failure(text: String, cause: Option<&LetterStep>) -> HopFailure {
 /// Formats Unix milliseconds as in RFC 3339, to the second.
 fn date(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1000).unwrap_or_default();
-    jiff::Timestamp::from_second(seconds)
-        .unwrap_or_default()
-        .to_string()
+    jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
 }
 
 #[cfg(test)]
@@ -176,29 +143,14 @@ mod tests {
         for (mail, steps, now_ms, expected) in [
             (Offer, &[][..], 150, "4.7.0 certified: waits until"),
             (Offer, &[], 300, "5.4.7 certified: the offer did not reach"),
-            (
-                Offer,
-                &[MailDelivered],
-                150,
-                "5.4.7 b@b.example did not accept",
-            ),
+            (Offer, &[MailDelivered], 150, "5.4.7 b@b.example did not accept"),
             (Offer, &[MailDelivered, Held], 300, "5.4.7 certified: held"),
             (Offer, &[Refused], 2, "5.7.1 b@b.example refuses"),
             (Offer, &[Withdrawn], 2, "5.0.0 certified: withdrawn"),
-            (
-                Offer,
-                &[Accepted, Kept],
-                2,
-                "4.7.0 pick-up: b@b.example can",
-            ),
+            (Offer, &[Accepted, Kept], 2, "4.7.0 pick-up: b@b.example can"),
             (Offer, &[Accepted, Kept], 300, "but it was not delivered"),
             (Offer, &[Accepted, Kept, Opened], 300, "2.0.0 pick-up"),
-            (
-                Notice,
-                &[MailDelivered],
-                150,
-                "5.4.7 pick-up: b@b.example did",
-            ),
+            (Notice, &[MailDelivered], 150, "5.4.7 pick-up: b@b.example did"),
             (Notice, &[Opened], 2, "4.7.0 pick-up: b@b.example opened"),
             (Notice, &[Opened], 300, "2.0.0 pick-up: b@b.example opened"),
             (Notice, &[Opened, Withdrawn], 2, "5.0.0 pick-up: withdrawn"),
@@ -211,16 +163,8 @@ mod tests {
 
     #[test]
     fn a_bounced_offer_fails_its_message_with_the_status_of_the_address() {
-        for (given, expected) in [
-            ("5.1.1", "5.1.1"),
-            ("4.2.2", "5.2.2"),
-            ("4.4.1", "5.0.0"),
-            ("", "5.0.0"),
-        ] {
-            let bounce = v1::OfferBounce {
-                status: given.into(),
-                diagnostic: "no".into(),
-            };
+        for (given, expected) in [("5.1.1", "5.1.1"), ("4.2.2", "5.2.2"), ("4.4.1", "5.0.0"), ("", "5.0.0")] {
+            let bounce = v1::OfferBounce { status: given.into(), diagnostic: "no".into() };
             assert_eq!(
                 diagnostic(Offer, vec![bounce.to_step()], 2),
                 format!("{expected} certified: the offer bounced for b@b.example ({given}): no")
@@ -230,10 +174,7 @@ mod tests {
 
     #[test]
     fn a_period_ends_before_the_lifetime_however_late_it_begins() {
-        let lifetime = Lifetime {
-            begins_ms: 0,
-            ends_ms: 120,
-        };
+        let lifetime = Lifetime { begins_ms: 0, ends_ms: 120 };
         for (from_ms, expected) in [(0, (90, 105)), (104, (12, 118)), (130, (0, 130))] {
             let period = lifetime.period_from(from_ms);
             assert_eq!((period.length_ms, period.latest_end_ms), expected);

@@ -55,11 +55,7 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     /// Composes a message and submits it to the queue.
-    pub(crate) async fn send(
-        &self,
-        addressing: Addressing<'_>,
-        mail: ComposedMail,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn send(&self, addressing: Addressing<'_>, mail: ComposedMail) -> anyhow::Result<()> {
         Box::pin(queue(self, None, addressing, mail)).await
     }
 
@@ -88,12 +84,7 @@ async fn queue(
     addressing: Addressing<'_>,
     mail: ComposedMail,
 ) -> anyhow::Result<()> {
-    let Outbox {
-        relay,
-        hostname,
-        submit,
-        policy,
-    } = outbox;
+    let Outbox { relay, hostname, submit, policy } = outbox;
     let policy = policy.borrow().clone().context("there is no policy yet")?;
     let now = Timestamp::now();
     let id = match fixed_id {
@@ -119,10 +110,7 @@ async fn queue(
     };
     let body = Bytes::from(blocking::in_place(|| mail.write(&heading)));
     // Chunks that two attempts upload under one id could be mixed.
-    ensure!(
-        fixed_id.is_none() || body.len() <= CHUNK_SIZE,
-        "too large for a fixed id"
-    );
+    ensure!(fixed_id.is_none() || body.len() <= CHUNK_SIZE, "too large for a fixed id");
     // The bounce of an offer need not bring the encrypted message back.
     let dsn_return = match addressing.kind {
         CertifiedMail::Offer => v1::DsnReturn::Headers,
@@ -130,20 +118,14 @@ async fn queue(
     };
     let until = Instant::now() + SUBMIT_TIMEOUT;
     let flow = addressing.route.map(|route| v1::FlowDelivery {
-        routes: vec![v1::FlowRoute {
-            recipients: vec![0],
-            ..route.clone()
-        }],
+        routes: vec![v1::FlowRoute { recipients: vec![0], ..route.clone() }],
         ..Default::default()
     });
     let mut submission = Submission {
         id,
         envelope: v1::Envelope {
             reverse_path: addressing.reverse_path.to_owned(),
-            recipients: vec![v1::Recipient {
-                mailbox: addressing.to.to_owned(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::Recipient { mailbox: addressing.to.to_owned(), ..Default::default() }],
             body_type: v1::BodyType::BodyType7bit.into(),
             dsn_return: dsn_return.into(),
             require_tls: addressing.require_tls,

@@ -82,21 +82,10 @@ fn new_registration(lease: &Lease, recipient: u32) -> v1::PickupRegistration {
 }
 
 /// Returns the name and the style in which the mails and pages of a link speak of its sender.
-fn sender_of<'a>(
-    registration: &'a v1::PickupRegistration,
-    policy: &'a PolicySnapshot,
-) -> (&'a str, &'a Style) {
+fn sender_of<'a>(registration: &'a v1::PickupRegistration, policy: &'a PolicySnapshot) -> (&'a str, &'a Style) {
     match registration.domain.as_str() {
-        "" => (
-            &registration.sender,
-            policy.domains().wording_style(&registration.sender),
-        ),
-        domain => (
-            domain,
-            policy
-                .domains()
-                .wording_style(&format!("postmaster@{domain}")),
-        ),
+        "" => (&registration.sender, policy.domains().wording_style(&registration.sender)),
+        domain => (domain, policy.domains().wording_style(&format!("postmaster@{domain}"))),
     }
 }
 

@@ -78,10 +78,7 @@ struct Bodies {
 
 impl BodyCache {
     pub(crate) fn new(bytes: u64) -> Self {
-        Self {
-            budget: BodyBudget::new(bytes, Gauge::default()),
-            bodies: Arc::default(),
-        }
+        Self { budget: BodyBudget::new(bytes, Gauge::default()), bodies: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Bodies> {
@@ -121,25 +118,17 @@ impl BodyCache {
 
     /// Begins collecting a body that is being sent to the queue.
     pub(crate) fn collect(&self) -> Collected {
-        Collected {
-            kept: self.clone(),
-            pieces: Some(Vec::new()),
-            reservation: None,
-        }
+        Collected { kept: self.clone(), pieces: Some(Vec::new()), reservation: None }
     }
 
     /// Caches a collected body under `id`, unless its collection was abandoned.
     pub(crate) fn keep(&self, id: MessageId, body: &mut Collected) {
-        let (Some(pieces), Some(reservation)) = (body.pieces.take(), body.reservation.take())
-        else {
+        let (Some(pieces), Some(reservation)) = (body.pieces.take(), body.reservation.take()) else {
             return;
         };
         let mut bodies = self.lock();
         bodies.order.push_back((Instant::now(), id));
-        let cached = CachedBody {
-            pieces: pieces.into(),
-            reservation: Arc::new(reservation),
-        };
+        let cached = CachedBody { pieces: pieces.into(), reservation: Arc::new(reservation) };
         bodies.by_id.insert(id, cached);
     }
 
@@ -239,10 +228,7 @@ mod tests {
         let reservation = kept.reserve(6 << 10).unwrap();
         let reservation = kept.resize(reservation, (2 << 10) - 9).unwrap();
         let others = kept.reserve(6 << 10).unwrap();
-        assert!(
-            kept.resize(reservation, 3 << 10).is_none(),
-            "others have it"
-        );
+        assert!(kept.resize(reservation, 3 << 10).is_none(), "others have it");
         drop(others);
         // A body that exceeds the budget reserves the whole budget.
         let reservation = kept.reserve(9 << 10).unwrap();

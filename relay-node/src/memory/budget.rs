@@ -27,11 +27,7 @@ impl BodyBudget {
         let total = (usize::try_from(bytes).unwrap_or(usize::MAX) / BYTES_PER_PERMIT)
             .min(Semaphore::MAX_PERMITS)
             .min(u32::MAX as usize);
-        Self {
-            total,
-            units: Arc::new(Semaphore::new(total)),
-            in_use,
-        }
+        Self { total, units: Arc::new(Semaphore::new(total)), in_use }
     }
 
     /// Reserves `bytes` bytes, waiting at most `within`. Waiters are served in order. A request
@@ -41,14 +37,8 @@ impl BodyBudget {
         if let Some(reservation) = self.try_reserve(bytes) {
             return Some(reservation);
         }
-        let permit = tokio::time::timeout(within, self.units.clone().acquire_many_owned(units))
-            .await
-            .ok()?
-            .ok()?;
-        let reservation = Reservation {
-            permit,
-            in_use: self.in_use.clone(),
-        };
+        let permit = tokio::time::timeout(within, self.units.clone().acquire_many_owned(units)).await.ok()?.ok()?;
+        let reservation = Reservation { permit, in_use: self.in_use.clone() };
         reservation.in_use.inc_by(reservation.bytes());
         Some(reservation)
     }
@@ -64,10 +54,7 @@ impl BodyBudget {
     pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
         let units = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT).min(self.total)).ok()?;
         let permit = self.units.clone().try_acquire_many_owned(units).ok()?;
-        let reservation = Reservation {
-            permit,
-            in_use: self.in_use.clone(),
-        };
+        let reservation = Reservation { permit, in_use: self.in_use.clone() };
         reservation.in_use.inc_by(reservation.bytes());
         Some(reservation)
     }
@@ -85,10 +72,7 @@ impl Reservation {
 
     /// Shrinks the reservation to `bytes` bytes, and releases the rest.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
-        let more = self
-            .permit
-            .num_permits()
-            .saturating_sub(bytes.div_ceil(BYTES_PER_PERMIT));
+        let more = self.permit.num_permits().saturating_sub(bytes.div_ceil(BYTES_PER_PERMIT));
         let in_use = self.in_use.clone();
         let permit = self.permit.split(more);
         drop(permit.map(|permit| Reservation { permit, in_use }));

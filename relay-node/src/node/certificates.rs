@@ -34,11 +34,7 @@ pub(super) struct Renewal {
 }
 
 impl OwnCertificates {
-    pub(super) fn load(
-        config: &RelayNodeConfig,
-        identity: &Identity,
-        registry: &mut Registry,
-    ) -> anyhow::Result<Self> {
+    pub(super) fn load(config: &RelayNodeConfig, identity: &Identity, registry: &mut Registry) -> anyhow::Result<Self> {
         let figures = identity.figures().clone();
         figures.add_to(registry);
         let peer = (config.client_certificate.as_ref())
@@ -47,16 +43,11 @@ impl OwnCertificates {
             .context("clientCertificate")?;
         let (public, acme_metrics) = match &config.certificate {
             Certificates::Files(files) => (public_tls(files, figures), None),
-            Certificates::Acme(_) => (
-                acme::initial_tls(&config.hostname, figures),
-                Some(AcmeMetrics::register(registry)),
-            ),
+            Certificates::Acme(_) => {
+                (acme::initial_tls(&config.hostname, figures), Some(AcmeMetrics::register(registry)))
+            }
         };
-        Ok(Self {
-            public: public.context("certificate")?,
-            peer,
-            acme_metrics,
-        })
+        Ok(Self { public: public.context("certificate")?, peer, acme_metrics })
     }
 
     /// Keeps these certificates and the `identity` current until the last connection has closed.
@@ -74,18 +65,13 @@ impl OwnCertificates {
         }
         let (set_fetched, is_fetched) = watch::channel(self.acme_metrics.is_none());
         let mut challenges = None;
-        if let (Certificates::Acme(acme), Some(metrics)) = (&config.certificate, &self.acme_metrics)
-        {
+        if let (Certificates::Acme(acme), Some(metrics)) = (&config.certificate, &self.acme_metrics) {
             let client = AcmeClient::new(cluster.members.clone());
             challenges = Some(ChallengeResponder::new(client.clone())?);
-            let driver =
-                acme::Driver::new(config, acme, client, self.public.clone(), metrics.clone())?;
+            let driver = acme::Driver::new(config, acme, client, self.public.clone(), metrics.clone())?;
             tasks.spawn_until_end(driver.run(cluster.policy.clone(), set_fetched));
         }
-        Ok(Renewal {
-            is_fetched,
-            challenges,
-        })
+        Ok(Renewal { is_fetched, challenges })
     }
 
     /// Returns the connector for outbound TLS, which shows these certificates to servers that ask.

@@ -3,8 +3,7 @@ use super::Tasks;
 use crate::config::RelayNodeConfig;
 use anyhow::Context;
 use sealane_client::{
-    Members, PolicyWatch, RevokedNodesWatch, SubmitClient, SuppressionClient, TraceKeyWatch,
-    TransportClient, mtls,
+    Members, PolicyWatch, RevokedNodesWatch, SubmitClient, SuppressionClient, TraceKeyWatch, TransportClient, mtls,
 };
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -25,11 +24,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts the streams to the control plane, and waits for none of them.
-    pub(super) fn connect(
-        config: &RelayNodeConfig,
-        identity: Identity,
-        tasks: &Tasks,
-    ) -> anyhow::Result<Self> {
+    pub(super) fn connect(config: &RelayNodeConfig, identity: Identity, tasks: &Tasks) -> anyhow::Result<Self> {
         let (name, tracker) = (&config.name, tasks.tracker());
         let members = Members::new(config.control_plane.clone(), mtls(identity.clone()));
         let members = members.called(name).context("name")?;

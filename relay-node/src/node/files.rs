@@ -29,10 +29,7 @@ pub fn check_files(config: &RelayNodeConfig) -> Result<(), ConfigError> {
         Certificates::Acme(acme) => drop(acme_roots(acme, config)?),
         Certificates::Files(pairs) => {
             for pair in pairs {
-                blame(
-                    "certificate.certificate",
-                    identity::certificates(&pair.certificate),
-                )?;
+                blame("certificate.certificate", identity::certificates(&pair.certificate))?;
                 blame("certificate.key", identity::private_key(&pair.key))?;
             }
             let tls = public_tls(pairs, CertificateMetrics::default());
@@ -69,10 +66,7 @@ mod tests {
     fn a_name_is_of_the_file_or_of_the_command_line_and_has_a_form() {
         let listeners = "listeners: {mx: '127.0.0.1:25'}\n";
         let e = complaint(listeners, None);
-        assert!(
-            e.contains(": name: must not be empty") && e.contains("SEALANE_NAME"),
-            "{e}"
-        );
+        assert!(e.contains(": name: must not be empty") && e.contains("SEALANE_NAME"), "{e}");
         let e = complaint(&format!("name: a/b\n{listeners}"), None);
         assert!(e.contains("line 1: name: may only have"), "{e}");
         let e = complaint(&format!("name: fine\n{listeners}"), Some("a b"));
@@ -100,10 +94,7 @@ mod tests {
     fn insecure_zones_are_domain_names() {
         let with = |zones: &str| {
             let lines = "name: fine\nlisteners: {mx: '127.0.0.1:25'}\n";
-            complaint(
-                &format!("{lines}resolver: {{insecureZones: [{zones}]}}\n"),
-                None,
-            )
+            complaint(&format!("{lines}resolver: {{insecureZones: [{zones}]}}\n"), None)
         };
         for good in ["", "corp, Ad.Example.ORG."] {
             let e = with(good);
@@ -129,8 +120,7 @@ mod tests {
     #[test]
     fn proxies_are_networks() {
         let with = |networks: &str| {
-            let listeners =
-                format!("listeners: {{mx: '127.0.0.1:25', proxyProtocolFrom: [{networks}]}}\n");
+            let listeners = format!("listeners: {{mx: '127.0.0.1:25', proxyProtocolFrom: [{networks}]}}\n");
             complaint(&format!("name: fine\n{listeners}"), None)
         };
         let e = with("10.0.0.0/8, '2001:db8::/32'");
@@ -159,17 +149,11 @@ mod tests {
             assert!(e.contains(": identity.certificate: /none.crt"), "{e}");
         }
         for (certificate, expected) in [
-            (
-                format!("\n  - {good}\n  - {none}"),
-                ": certificate.certificate: /none.crt",
-            ),
+            (format!("\n  - {good}\n  - {none}"), ": certificate.certificate: /none.crt"),
             ("[]".to_owned(), "line 3: certificate: needs at least one"),
             ("/none.crt".to_owned(), "{certificate, key} or a list"),
             ("{ certificate: /a, kay: /b }".to_owned(), "line 3: kay: "),
-            (
-                "\n  - { certificate: /a, kay: /b }".to_owned(),
-                "line 4: kay: ",
-            ),
+            ("\n  - { certificate: /a, kay: /b }".to_owned(), "line 4: kay: "),
         ] {
             let e = with(&certificate);
             assert!(e.contains(expected), "{certificate}: {e}");

@@ -13,9 +13,7 @@ pub(super) async fn run(
     ready: watch::Sender<bool>,
     stop: CancellationToken,
 ) {
-    let Cluster {
-        submit, mut policy, ..
-    } = cluster;
+    let Cluster { submit, mut policy, .. } = cluster;
     let fetched = certificate_fetched.wait_for(|is_fetched| *is_fetched);
     drop(stop.run_until_cancelled(fetched).await);
     let mut leaders = submit.changes();
@@ -23,11 +21,7 @@ pub(super) async fn run(
         let now = policy.borrow_and_update().is_some() && submit.led_shards() > 0;
         let changed = ready.send_if_modified(|was| std::mem::replace(was, now) != now);
         if changed {
-            tracing::info!(
-                ready = now,
-                shards = submit.led_shards(),
-                "readiness changed"
-            );
+            tracing::info!(ready = now, shards = submit.led_shards(), "readiness changed");
         }
         tokio::select! {
             alive = leaders.changed() => if !alive { break },

@@ -27,9 +27,7 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use rustls::RootCertStore;
-use sealane_client::{
-    CoordinatorClient, DeliverClient, HealthClient, RefusalClient, ThrottleClient, UsageClient,
-};
+use sealane_client::{CoordinatorClient, DeliverClient, HealthClient, RefusalClient, ThrottleClient, UsageClient};
 use sealane_directory::{Directories, DirectoryMetrics};
 use std::sync::Arc;
 
@@ -118,9 +116,7 @@ impl Services {
         };
         let acceptor = Arc::new(Acceptor::new(config, accept));
         let refusals = acceptor.refusals.clone();
-        tasks.spawn_until_end(
-            refusals.upload(cluster.submit.clone(), RefusalClient::new(members())),
-        );
+        tasks.spawn_until_end(refusals.upload(cluster.submit.clone(), RefusalClient::new(members())));
         let health = HealthReporter {
             hostname: config.hostname.clone(),
             dnssec: config.resolver.dnssec,
@@ -181,11 +177,7 @@ impl Internet {
             ..ResolverOptions::default()
         };
         let resolver = Arc::new(Resolver::new(options).context("resolver")?);
-        Ok(Self {
-            roots,
-            web,
-            resolver,
-        })
+        Ok(Self { roots, web, resolver })
     }
 }
 
@@ -241,12 +233,7 @@ fn start_reports(
         dmarc,
     };
     let (inbox, arrived) = Inbox::new(cluster.policy.clone());
-    tasks.spawn(reports::run(
-        context,
-        cluster.members.clone(),
-        arrived,
-        tasks.end(),
-    ));
+    tasks.spawn(reports::run(context, cluster.members.clone(), arrived, tasks.end()));
     (sessions, inbox)
 }
 
@@ -254,12 +241,6 @@ fn start_reports(
 fn start_crl_answers(config: &RelayNodeConfig, cluster: &Cluster, tasks: &Tasks) -> RequestInbox {
     let (inbox, requests) = RequestInbox::new(cluster.policy.clone());
     let (name, hostname) = (config.name.clone(), config.hostname.clone());
-    tasks.spawn(crl_answers::run(
-        name,
-        hostname,
-        cluster.submit.clone(),
-        requests,
-        tasks.draining(),
-    ));
+    tasks.spawn(crl_answers::run(name, hostname, cluster.submit.clone(), requests, tasks.draining()));
     inbox
 }

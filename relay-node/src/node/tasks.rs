@@ -15,11 +15,7 @@ pub(super) struct Tasks {
 
 impl Tasks {
     pub(super) fn new(draining: CancellationToken) -> Self {
-        Self {
-            tracker: TaskTracker::new(),
-            draining,
-            end: CancellationToken::new(),
-        }
+        Self { tracker: TaskTracker::new(), draining, end: CancellationToken::new() }
     }
 
     pub(super) fn tracker(&self) -> &TaskTracker {

@@ -1,8 +1,6 @@
 //! One recipient of a message that a Protection document applies to.
 use sealane_content::Format;
-use sealane_policy::{
-    CanonicalAddress, Encryption, FinalRecipient, FormatChoice, Owed, PolicySnapshot,
-};
+use sealane_policy::{CanonicalAddress, Encryption, FinalRecipient, FormatChoice, Owed, PolicySnapshot};
 use sealane_types::Mailbox;
 use sealane_wire::v1::Omission;
 
@@ -39,10 +37,7 @@ pub(super) enum Learnt {
 impl Addressee {
     pub(super) fn new(policy: &PolicySnapshot, recipient: &FinalRecipient, owed: Owed) -> Self {
         let address = policy.domains().canonical(&recipient.mailbox);
-        let rule = owed
-            .documents
-            .first()
-            .and_then(|name| policy.protections().of(name));
+        let rule = owed.documents.first().and_then(|name| policy.protections().of(name));
         let chooses = |choice| rule.is_some_and(|rule| rule.chooses(choice, &address));
         let is_excepted = owed.is_excepted && owed.encryption == Encryption::Never;
         Self {
@@ -70,13 +65,10 @@ impl Addressee {
     /// Returns why its mail has to wait for a learnt certificate, if it has to.
     pub(crate) fn waits_for_key(&self) -> Option<String> {
         match &self.learnt {
-            Learnt::Unchecked(_, why) => Some(format!(
-                "the learnt certificate of {} cannot be checked: {why}",
-                self.named
-            )),
-            Learnt::Unreachable => {
-                Some("the control plane has not said which certificates were learnt".to_owned())
+            Learnt::Unchecked(_, why) => {
+                Some(format!("the learnt certificate of {} cannot be checked: {why}", self.named))
             }
+            Learnt::Unreachable => Some("the control plane has not said which certificates were learnt".to_owned()),
             Learnt::Nothing | Learnt::Invalid | Learnt::Usable(_) => None,
         }
     }

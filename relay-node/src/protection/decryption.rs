@@ -37,11 +37,7 @@ impl Protector {
             *cache = (policy.cache_key(), None);
         }
         let owners = cache.1.get_or_insert_with(|| owners(policy));
-        let listed: BTreeSet<_> = ids
-            .iter()
-            .filter_map(|id| owners.get(id))
-            .flatten()
-            .collect();
+        let listed: BTreeSet<_> = ids.iter().filter_map(|id| owners.get(id)).flatten().collect();
         listed.into_iter().cloned().collect()
     }
 

@@ -18,16 +18,8 @@ impl<'a> Demand<'a> {
     pub(super) fn all(policy: &'a PolicySnapshot, recipients: &'a [Addressee]) -> Vec<Self> {
         let mut all = Vec::new();
         for to in recipients {
-            let rules = to
-                .owed
-                .content_rules
-                .iter()
-                .filter_map(|name| policy.contents().get(name));
-            all.extend(
-                rules
-                    .map(ContentRule::document)
-                    .map(|rule| Self { rule, to }),
-            );
+            let rules = to.owed.content_rules.iter().filter_map(|name| policy.contents().get(name));
+            all.extend(rules.map(ContentRule::document).map(|rule| Self { rule, to }));
         }
         all
     }

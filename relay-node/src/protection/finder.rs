@@ -73,20 +73,14 @@ impl Found {
         let name = mailbox.to_string();
         let certificates = published.certificates.iter();
         Self {
-            certificates: certificates
-                .filter_map(|der| Recipients::discovered(&name, der).ok())
-                .collect(),
+            certificates: certificates.filter_map(|der| Recipients::discovered(&name, der).ok()).collect(),
             keys: usable(&name, published.openpgp),
             on_web: false,
         }
     }
 
     fn on_web(mailbox: &Mailbox, key: Option<Vec<u8>>) -> Self {
-        Self {
-            certificates: Recipients::default(),
-            keys: usable(&mailbox.to_string(), key),
-            on_web: true,
-        }
+        Self { certificates: Recipients::default(), keys: usable(&mailbox.to_string(), key), on_web: true }
     }
 
     fn is_empty(&self) -> bool {
@@ -97,24 +91,15 @@ impl Found {
     fn valid(&self, name: &str, now: u64) -> (Option<Certificate>, Option<Key>) {
         let certificate = self.certificates.find(name, now).map(<[u8]>::to_vec);
         let key = self.keys.iter().find_map(|k| k.find(name, now));
-        let source = if self.on_web {
-            Source::Wkd
-        } else {
-            Source::Openpgpkey
-        };
-        (
-            certificate.map(|c| (c, Source::Smimea)),
-            key.map(|key| (key, source)),
-        )
+        let source = if self.on_web { Source::Wkd } else { Source::Openpgpkey };
+        (certificate.map(|c| (c, Source::Smimea)), key.map(|key| (key, source)))
     }
 }
 
 /// Parses OpenPGP keys, and keeps those that name the mailbox or its whole domain (RFC 7929 section
 /// 5.3).
 fn usable(name: &str, keys: impl IntoIterator<Item = Vec<u8>>) -> Vec<Keyring> {
-    let keys = keys
-        .into_iter()
-        .filter_map(|key| Keyring::read_discovered(&key).ok());
+    let keys = keys.into_iter().filter_map(|key| Keyring::read_discovered(&key).ok());
     keys.filter(|key| key.names(name)).collect()
 }
 
@@ -184,12 +169,7 @@ pub(crate) struct KeyFinder {
 
 impl KeyFinder {
     /// Creates a finder whose work in the background ends with `stop`.
-    pub(crate) fn new(
-        resolver: Arc<Resolver>,
-        web: WebClient,
-        members: Members,
-        stop: CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(resolver: Arc<Resolver>, web: WebClient, members: Members, stop: CancellationToken) -> Self {
         Self {
             learnt: Some(LearntKeys {
                 table: LearntKeyClient::new(members),
@@ -203,11 +183,7 @@ impl KeyFinder {
     /// Returns a finder for which nobody has published a key.
     #[cfg(test)]
     pub(crate) fn finding_nothing() -> Self {
-        Self {
-            clients: None,
-            learnt: None,
-            entries: cache::lru(0),
-        }
+        Self { clients: None, learnt: None, entries: cache::lru(0) }
     }
 
     pub(super) async fn find(&self, mailboxes: Vec<Mailbox>) -> DiscoveredKeys {
@@ -217,9 +193,7 @@ impl KeyFinder {
             let late = || Err("no answer within 25 s".to_owned());
             (mailbox.to_string(), answer.unwrap_or_else(|_| late()))
         };
-        let all = stream::iter(mailboxes)
-            .map(one)
-            .buffer_unordered(MAX_CONCURRENT_LOOKUPS);
+        let all = stream::iter(mailboxes).map(one).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
         DiscoveredKeys(all.collect().await)
     }
 

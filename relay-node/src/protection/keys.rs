@@ -5,8 +5,8 @@ use super::{
     finder::{self, DiscoveredKeys, Source},
 };
 use sealane_content::{
-    ContentFormat, Format, Identities, Identity, Keyring, NotDecrypted, OpenpgpKey, ProtectError,
-    RecipientKey, Recipients, SignerRule, SigningKey, Trust, certificate_fingerprint, try_decrypt,
+    ContentFormat, Format, Identities, Identity, Keyring, NotDecrypted, OpenpgpKey, ProtectError, RecipientKey,
+    Recipients, SignerRule, SigningKey, Trust, certificate_fingerprint, try_decrypt,
 };
 use sealane_policy::{Entitlement, MailboxKeys, ProtectionRule};
 use sealane_seven_bit::{Converter, Survey};
@@ -45,17 +45,8 @@ impl ChosenKeys {
     }
 
     pub(super) fn fingerprints(&self) -> Vec<Vec<u8>> {
-        let certificate = self
-            .certificate
-            .iter()
-            .map(|(der, _)| certificate_fingerprint(der));
-        certificate
-            .chain(
-                self.openpgp
-                    .iter()
-                    .map(|(key, _)| key.fingerprint().to_vec()),
-            )
-            .collect()
+        let certificate = self.certificate.iter().map(|(der, _)| certificate_fingerprint(der));
+        certificate.chain(self.openpgp.iter().map(|(key, _)| key.fingerprint().to_vec())).collect()
     }
 }
 
@@ -77,11 +68,7 @@ pub(super) struct Signers<'a> {
 pub(super) struct KeyCache(Mutex<(u64, BTreeMap<String, Arc<Keys>>)>);
 
 impl KeyCache {
-    pub(super) fn of(
-        &self,
-        revision: u64,
-        rule: &ProtectionRule,
-    ) -> Result<Arc<Keys>, ProtectError> {
+    pub(super) fn of(&self, revision: u64, rule: &ProtectionRule) -> Result<Arc<Keys>, ProtectError> {
         let name = &rule.document().name;
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cache.0 != revision {
@@ -102,13 +89,8 @@ impl MessageKeys {
         (recipient.owed.documents.iter()).filter_map(|domain| Some(&**self.0.get(domain)?))
     }
 
-    fn find<'a, T>(
-        &'a self,
-        recipient: &'a Addressee,
-        find: impl Fn(&'a Keys, &str) -> Option<T>,
-    ) -> Option<T> {
-        (self.of(recipient))
-            .find_map(|keys| recipient.key_names().find_map(|name| find(keys, &name)))
+    fn find<'a, T>(&'a self, recipient: &'a Addressee, find: impl Fn(&'a Keys, &str) -> Option<T>) -> Option<T> {
+        (self.of(recipient)).find_map(|keys| recipient.key_names().find_map(|name| find(keys, &name)))
     }
 
     /// Chooses the keys of `recipient` that are valid at `now`: those of the policy, or else a learnt
@@ -120,53 +102,34 @@ impl MessageKeys {
         now: u64,
     ) -> Result<ChosenKeys, String> {
         let given = ChosenKeys {
-            certificate: self
-                .certificate(recipient, now)
-                .map(|der| (der, Source::Policy)),
-            openpgp: self
-                .openpgp_key(recipient, now)
-                .map(|key| (key, Source::Policy)),
+            certificate: self.certificate(recipient, now).map(|der| (der, Source::Policy)),
+            openpgp: self.openpgp_key(recipient, now).map(|key| (key, Source::Policy)),
         };
         let (certificate, openpgp) = match &recipient.learnt {
             _ if !given.is_empty() => return Ok(given),
-            Learnt::Usable(der) | Learnt::Unchecked(der, _) => {
-                (Some((der.clone(), Source::Learnt)), None)
-            }
+            Learnt::Usable(der) | Learnt::Unchecked(der, _) => (Some((der.clone(), Source::Learnt)), None),
             Learnt::Unreachable => return Err("the control plane does not answer".to_owned()),
-            Learnt::Nothing | Learnt::Invalid => {
-                discovered.first_valid(&recipient.lookup_addresses(), now)?
-            }
+            Learnt::Nothing | Learnt::Invalid => discovered.first_valid(&recipient.lookup_addresses(), now)?,
         };
-        Ok(ChosenKeys {
-            certificate,
-            openpgp,
-        })
+        Ok(ChosenKeys { certificate, openpgp })
     }
 
     /// Returns the first document of `recipient` that learns certificates, with its roots and settings.
-    pub(super) fn learning(
-        &self,
-        recipient: &Addressee,
-    ) -> Option<(&DomainName, &Trust, &v1::Learning)> {
+    pub(super) fn learning(&self, recipient: &Addressee) -> Option<(&DomainName, &Trust, &v1::Learning)> {
         recipient.owed.documents.iter().find_map(|domain| {
             let (domain, keys) = self.0.get_key_value(domain)?;
-            keys.learning()
-                .map(|(trust, settings)| (domain, trust, settings))
+            keys.learning().map(|(trust, settings)| (domain, trust, settings))
         })
     }
 
     /// Whether `recipient` gets preferred encryption even if others in its domain cannot.
     pub(super) fn is_separate(&self, recipient: &Addressee) -> bool {
-        self.of(recipient)
-            .next()
-            .is_some_and(|keys| keys.separately)
+        self.of(recipient).next().is_some_and(|keys| keys.separately)
     }
 
     /// Returns the certificate of `recipient` that is valid at `now`.
     fn certificate(&self, recipient: &Addressee, now: u64) -> Option<Vec<u8>> {
-        self.find(recipient, |keys, name| {
-            Some(keys.certificates.find(name, now)?.to_vec())
-        })
+        self.find(recipient, |keys, name| Some(keys.certificates.find(name, now)?.to_vec()))
     }
 
     /// Returns the OpenPGP key of `recipient` that is valid at `now`.
@@ -181,16 +144,13 @@ impl MessageKeys {
 
     /// Whether there is a certificate or key of `recipient`, valid or not.
     pub(super) fn lists(&self, recipient: &Addressee) -> bool {
-        let lists =
-            |keys: &Keys, name: &str| keys.certificates.names(name) || keys.keyring.names(name);
-        self.find(recipient, |keys, name| lists(keys, name).then_some(()))
-            .is_some()
+        let lists = |keys: &Keys, name: &str| keys.certificates.names(name) || keys.keyring.names(name);
+        self.find(recipient, |keys, name| lists(keys, name).then_some(())).is_some()
     }
 
     /// Whether a certificate of `recipient` has expired by `now`.
     pub(super) fn has_expired_certificate(&self, recipient: &Addressee, now: u64) -> bool {
-        let expired =
-            |keys: &Keys, name: &str| keys.certificates.has_expired(name, now).then_some(());
+        let expired = |keys: &Keys, name: &str| keys.certificates.has_expired(name, now).then_some(());
         self.find(recipient, expired).is_some()
     }
 
@@ -201,18 +161,17 @@ impl MessageKeys {
 
     /// Whether `recipient` may pick the message up if it has no key.
     pub(super) fn has_pickup(&self, recipient: &Addressee) -> bool {
-        self.of(recipient)
-            .next()
-            .is_some_and(|keys| keys.has_pickup)
+        self.of(recipient).next().is_some_and(|keys| keys.has_pickup)
     }
 }
 
 impl Keys {
     fn read(compiled: &ProtectionRule) -> Result<Self, ProtectError> {
         let rule = compiled.document();
-        let default = rule.smime.as_ref().map(|smime| {
-            Identity::from_pem(smime.certificate_pem.as_bytes(), smime.key_pem.as_bytes())
-        });
+        let default = rule
+            .smime
+            .as_ref()
+            .map(|smime| Identity::from_pem(smime.certificate_pem.as_bytes(), smime.key_pem.as_bytes()));
         let mut smime = Identities::new(&rule.name, default.transpose()?);
         for user in &rule.smime_users {
             smime.add_user(user.certificate_pem.as_bytes(), user.key_pem.as_bytes())?;
@@ -225,19 +184,14 @@ impl Keys {
         let mut certificates = Recipients::from_pem(rule.recipients_pem.as_bytes())?;
         certificates.revoke(&trust);
         let learning = match rule.learning.as_deref() {
-            Some(settings) => Some((
-                trust.with_roots(settings.roots_pem.as_bytes())?,
-                settings.clone(),
-            )),
+            Some(settings) => Some((trust.with_roots(settings.roots_pem.as_bytes())?, settings.clone())),
             None => None,
         };
         Ok(Self {
             learning,
             separately: rule.separately,
             smime,
-            openpgp: openpgp
-                .map(|openpgp| OpenpgpKey::read(openpgp.key.as_bytes()))
-                .transpose()?,
+            openpgp: openpgp.map(|openpgp| OpenpgpKey::read(openpgp.key.as_bytes())).transpose()?,
             certificates,
             keyring: if rule.recipient_keys.trim().is_empty() {
                 Keyring::default()
@@ -253,8 +207,7 @@ impl Keys {
     /// address, the most specific first.
     pub(super) fn signers(&self, author: &[String], now: u64) -> Result<Signers<'_>, ProtectError> {
         let smime = self.smime.signer(author, now)?;
-        let is_other =
-            |key: &&SigningKey| smime.is_some_and(|signing| !std::ptr::eq(*key, signing));
+        let is_other = |key: &&SigningKey| smime.is_some_and(|signing| !std::ptr::eq(*key, signing));
         Ok(Signers {
             smime,
             for_encryption: self.smime.for_encryption(author, now).filter(is_other),
@@ -263,30 +216,15 @@ impl Keys {
     }
 
     pub(super) fn learning(&self) -> Option<(&Trust, &v1::Learning)> {
-        self.learning
-            .as_ref()
-            .map(|(trust, settings)| (trust, settings))
+        self.learning.as_ref().map(|(trust, settings)| (trust, settings))
     }
 
     /// Returns the keys that decrypt for a mailbox of this domain that has these `names`.
     pub(super) fn of_mailbox(&self, names: &[String], now: u64) -> MailboxKeys {
-        let openpgp = self
-            .openpgp
-            .iter()
-            .filter(|key| key.can_decrypt())
-            .flat_map(|key| key.signing_fingerprint(now));
+        let openpgp = self.openpgp.iter().filter(|key| key.can_decrypt()).flat_map(|key| key.signing_fingerprint(now));
         MailboxKeys {
-            of_user: self
-                .smime
-                .decrypting_for_user(names)
-                .map(certificate_fingerprint)
-                .collect(),
-            of_domain: self
-                .smime
-                .decrypting_for_domain()
-                .map(certificate_fingerprint)
-                .chain(openpgp)
-                .collect(),
+            of_user: self.smime.decrypting_for_user(names).map(certificate_fingerprint).collect(),
+            of_domain: self.smime.decrypting_for_domain().map(certificate_fingerprint).chain(openpgp).collect(),
         }
     }
 
@@ -299,16 +237,9 @@ impl Keys {
         let has_domain_keys = recipients.iter().all(|own| own.has_domain_keys);
         let addresses: Vec<_> = recipients.iter().map(|own| own.addresses.clone()).collect();
         let smime = has_domain_keys.then(|| self.smime.decrypt_for_domain(message));
-        match smime
-            .flatten()
-            .or_else(|| self.smime.decrypt_for_users(message, &addresses))
-        {
+        match smime.flatten().or_else(|| self.smime.decrypt_for_users(message, &addresses)) {
             Some(decrypted) => Ok((ContentFormat::Smime, decrypted)),
-            None => try_decrypt(
-                message,
-                None,
-                self.openpgp.as_ref().filter(|_| has_domain_keys),
-            ),
+            None => try_decrypt(message, None, self.openpgp.as_ref().filter(|_| has_domain_keys)),
         }
     }
 }
@@ -321,9 +252,7 @@ impl Signers<'_> {
         now: u64,
     ) -> Result<Option<v1::AppliedKey>, ProtectError> {
         let fingerprint = match (kind, self.smime, self.openpgp) {
-            (Some(ContentFormat::Smime), Some(key), _) => {
-                key.check_signing(now).map(|()| key.fingerprint())?
-            }
+            (Some(ContentFormat::Smime), Some(key), _) => key.check_signing(now).map(|()| key.fingerprint())?,
             (Some(ContentFormat::Openpgp), _, Some(key)) => key.signing_fingerprint(now)?,
             _ => return Ok(None),
         };
@@ -355,9 +284,7 @@ impl Signers<'_> {
             (Some(ContentFormat::Smime), Some(key), _) => {
                 format.sign(&in_seven_bits(message), key, self.for_encryption, now)
             }
-            (Some(ContentFormat::Openpgp), _, Some(key)) => {
-                format.sign_openpgp(&in_seven_bits(message), key, now)
-            }
+            (Some(ContentFormat::Openpgp), _, Some(key)) => format.sign_openpgp(&in_seven_bits(message), key, now),
             _ => return Ok(None),
         };
         signed.map(Some)

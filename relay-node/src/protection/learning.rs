@@ -24,22 +24,12 @@ pub(super) struct LearntKeys {
 }
 
 fn entry(domain: &str, address: String) -> v1::LearntKey {
-    v1::LearntKey {
-        domain: domain.to_owned(),
-        address,
-        ..Default::default()
-    }
+    v1::LearntKey { domain: domain.to_owned(), address, ..Default::default() }
 }
 
 impl LearntKeys {
     /// Judges a stored certificate.
-    async fn judge(
-        &self,
-        stored: &v1::LearntKey,
-        trust: &Trust,
-        settings: &v1::Learning,
-        may_wait: bool,
-    ) -> Learnt {
+    async fn judge(&self, stored: &v1::LearntKey, trust: &Trust, settings: &v1::Learning, may_wait: bool) -> Learnt {
         let chain: Vec<&[u8]> = stored.chain.iter().map(|der| &der[..]).collect();
         let validate = |(own, issuers): (&&[u8], _)| {
             CertifiedPartner::new(&stored.address, own, issuers, trust, world::now_ms() / 1000)
@@ -53,11 +43,7 @@ impl LearntKeys {
             Standing::Unknown(why) => Learnt::Unchecked(certificate, why),
             Standing::Revoked => {
                 // Other relays, and this one after a restart, could be given an older list.
-                let revoked = v1::LearntKey {
-                    state: State::Revoked.into(),
-                    chain: Vec::new(),
-                    ..stored.clone()
-                };
+                let revoked = v1::LearntKey { state: State::Revoked.into(), chain: Vec::new(), ..stored.clone() };
                 if let Err(error) = self.table.learn(&revoked).await {
                     tracing::warn!(address = stored.address, %error, "the revocation of a learnt certificate is not recorded yet");
                 }
@@ -70,12 +56,7 @@ impl LearntKeys {
 impl Protector {
     /// Learns the certificate of the author of an incoming `message`, if `rule` allows that. A failure delays no mail:
     /// the partner's next message brings the certificate again.
-    pub(crate) async fn learn(
-        &self,
-        policy: &PolicySnapshot,
-        rule: &ProtectionRule,
-        message: &[u8],
-    ) {
+    pub(crate) async fn learn(&self, policy: &PolicySnapshot, rule: &ProtectionRule, message: &[u8]) {
         let (Ok(keys), Some(service)) = (self.keys(policy, rule), &self.finder.learnt) else {
             return;
         };
@@ -83,16 +64,12 @@ impl Protector {
             return;
         };
         let permit = self.permit(message.len()).await;
-        let found =
-            blocking::in_place(|| sealane_content::learn(message, trust, world::now_ms() / 1000));
+        let found = blocking::in_place(|| sealane_content::learn(message, trust, world::now_ms() / 1000));
         drop(permit);
         let Some((author, partner)) = found else {
             return;
         };
-        let Some(author) = Mailbox::parse(&author)
-            .ok()
-            .filter(|author| policy.is_outsider(author))
-        else {
+        let Some(author) = Mailbox::parse(&author).ok().filter(|author| policy.is_outsider(author)) else {
             return;
         };
         if service.lists.standing(&partner, settings, false).await == Standing::Revoked {
@@ -104,17 +81,10 @@ impl Protector {
             fingerprint: certificate_fingerprint(partner.certificate()).into(),
             not_before_ms: ms(partner.validity().0),
             not_after_ms: ms(partner.validity().1),
-            ..entry(
-                &rule.document().name,
-                policy.domains().canonical(&author).text(),
-            )
+            ..entry(&rule.document().name, policy.domains().canonical(&author).text())
         };
         match service.table.learn(&key).await {
-            Ok(true) => tracing::info!(
-                domain = key.domain,
-                address = key.address,
-                "certificate learnt"
-            ),
+            Ok(true) => tracing::info!(domain = key.domain, address = key.address, "certificate learnt"),
             Ok(false) => {}
             Err(error) => {
                 tracing::warn!(address = key.address, %error, "a certificate is not learnt")
@@ -129,27 +99,17 @@ impl Protector {
         outbound: &mut OutboundMessage,
         lookup: super::Lookup,
     ) {
-        let (Some(keys), Some(service)) = (self.usable_keys(policy, outbound), &self.finder.learnt)
-        else {
+        let (Some(keys), Some(service)) = (self.usable_keys(policy, outbound), &self.finder.learnt) else {
             return;
         };
         let now = world::now_ms() / 1000;
         let mut wanted = Vec::new();
-        for recipient in outbound
-            .recipients
-            .iter_mut()
-            .filter(|r| lookup.covers(r.owed.encryption))
-        {
+        for recipient in outbound.recipients.iter_mut().filter(|r| lookup.covers(r.owed.encryption)) {
             if let Some((domain, trust, settings)) = keys.learning(recipient)
                 && policy.is_outsider(&recipient.mailbox)
                 && !keys.has_key_of(recipient, now)
             {
-                wanted.push((
-                    entry(domain.as_str(), recipient.address.text()),
-                    trust,
-                    settings,
-                    recipient,
-                ));
+                wanted.push((entry(domain.as_str(), recipient.address.text()), trust, settings, recipient));
             }
         }
         let entries: Vec<_> = wanted.iter().map(|(key, ..)| key.clone()).collect();
@@ -157,25 +117,16 @@ impl Protector {
             Ok(found) => found,
             Err(error) => {
                 tracing::warn!(%error, "learnt certificates cannot be looked up");
-                return wanted
-                    .into_iter()
-                    .for_each(|(.., recipient)| recipient.learnt = Learnt::Unreachable);
+                return wanted.into_iter().for_each(|(.., recipient)| recipient.learnt = Learnt::Unreachable);
             }
         };
-        let found: HashMap<_, _> = found
-            .iter()
-            .map(|key| ((key.domain.as_str(), key.address.as_str()), key))
-            .collect();
-        let judged = wanted
-            .into_iter()
-            .filter_map(|(key, trust, settings, recipient)| {
-                let stored = *found.get(&(key.domain.as_str(), key.address.as_str()))?;
-                Some(async move {
-                    recipient.learnt = service
-                        .judge(stored, trust, settings, lookup == super::Lookup::Delivery)
-                        .await;
-                })
-            });
+        let found: HashMap<_, _> = found.iter().map(|key| ((key.domain.as_str(), key.address.as_str()), key)).collect();
+        let judged = wanted.into_iter().filter_map(|(key, trust, settings, recipient)| {
+            let stored = *found.get(&(key.domain.as_str(), key.address.as_str()))?;
+            Some(async move {
+                recipient.learnt = service.judge(stored, trust, settings, lookup == super::Lookup::Delivery).await;
+            })
+        });
         join_all(judged.collect::<Vec<_>>()).await;
     }
 }

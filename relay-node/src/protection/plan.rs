@@ -12,9 +12,7 @@ use super::{
 };
 use crate::memory::budget::Reservation;
 use bytes::Bytes;
-use sealane_content::{
-    Author, ContentFormat, Format, ProtectError, RecipientKey, certificate_fingerprint,
-};
+use sealane_content::{Author, ContentFormat, Format, ProtectError, RecipientKey, certificate_fingerprint};
 use sealane_mutants::mutant;
 use sealane_policy::{Encryption, Mail, PolicySnapshot, ProtectionPlan};
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -69,10 +67,7 @@ impl MessageFacts {
         let is_encrypted = sealane_content::is_encrypted(message);
         let visible = sealane_content::visible_recipients(message).to_lowercase();
         let words = visible.split(|c| c != '@' && !is_of_address(c));
-        let visible_addresses = words
-            .filter(|word| word.contains('@'))
-            .map(str::to_owned)
-            .collect();
+        let visible_addresses = words.filter(|word| word.contains('@')).map(str::to_owned).collect();
         Self {
             is_protected,
             is_encrypted,
@@ -87,21 +82,15 @@ impl MessageFacts {
     /// Returns the canonical names of the From address, which choose the key that signs.
     pub(super) fn author(&self, policy: &PolicySnapshot) -> Vec<String> {
         let from = self.from.iter().flatten().find_map(ReversePath::mailbox);
-        from.map_or_else(Vec::new, |from| {
-            policy.domains().canonical(from).names().collect()
-        })
+        from.map_or_else(Vec::new, |from| policy.domains().canonical(from).names().collect())
     }
 
     /// Whether the document of `domain` exempts such a message from its signature and from `prefer`.
     fn is_exempt(&self, policy: &PolicySnapshot, domain: &DomainName) -> bool {
-        policy
-            .protections()
-            .of(domain)
-            .map(|rule| rule.document())
-            .is_some_and(|document| {
-                (self.is_invitation && document.exempts_invitations)
-                    || (self.is_automatic_reply && document.exempts_automatic_replies)
-            })
+        policy.protections().of(domain).map(|rule| rule.document()).is_some_and(|document| {
+            (self.is_invitation && document.exempts_invitations)
+                || (self.is_automatic_reply && document.exempts_automatic_replies)
+        })
     }
 
     /// Whether the message is exempt from the encryption that is preferred for `recipient`.
@@ -109,21 +98,14 @@ impl MessageFacts {
         let owed = &recipient.owed;
         owed.encryption == Encryption::Preferred
             && !owed.is_asked
-            && owed
-                .documents
-                .first()
-                .is_some_and(|domain| self.is_exempt(policy, domain))
+            && owed.documents.first().is_some_and(|domain| self.is_exempt(policy, domain))
     }
 
     /// Whether the header shows this recipient, or an address by which the message was sent to it. A match
     /// inside a longer address does not count.
     fn shows(&self, recipient: &Addressee) -> bool {
-        let (named, mailbox) = (
-            &recipient.named,
-            recipient.mailbox.as_given().to_lowercase(),
-        );
-        let mut names =
-            (recipient.owed.names.iter().map(|name| &**name)).chain([&**named, &*mailbox]);
+        let (named, mailbox) = (&recipient.named, recipient.mailbox.as_given().to_lowercase());
+        let mut names = (recipient.owed.names.iter().map(|name| &**name)).chain([&**named, &*mailbox]);
         let has_quotes = named.contains(|c| c != '@' && !is_of_address(c));
         let is_whole = |(at, _): (usize, &str)| {
             let (before, after) = (&self.visible[..at], &self.visible[at + named.len()..]);
@@ -149,10 +131,7 @@ pub(crate) struct ProtectionFailure {
 
 impl ProtectionFailure {
     pub(super) fn temporary(text: String) -> Self {
-        Self {
-            is_permanent: false,
-            text,
-        }
+        Self { is_permanent: false, text }
     }
 
     /// Returns the enhanced status code X.7.5, "cryptographic failure" (RFC 3463 section 3.8).
@@ -238,9 +217,7 @@ impl OutboundMessage {
             is_signature_asked: plan.is_signature_asked,
             submitter: mail.submitter.to_owned(),
             is_outsiders_mail: policy.is_outsiders_mail(mail.submitter, mail.sender, mail.stored),
-            recipients: recipients
-                .map(|(r, owed)| Addressee::new(policy, r, owed))
-                .collect(),
+            recipients: recipients.map(|(r, owed)| Addressee::new(policy, r, owed)).collect(),
         }
     }
 
@@ -258,10 +235,7 @@ impl OutboundMessage {
 
     /// Takes the recipients that `is_selected` accepts out of the message, and returns the message to them.
     pub(crate) fn split_off(&mut self, is_selected: impl Fn(u32) -> bool) -> Self {
-        let selected = self
-            .recipients
-            .extract_if(.., |r| is_selected(r.number))
-            .collect();
+        let selected = self.recipients.extract_if(.., |r| is_selected(r.number)).collect();
         self.to(selected)
     }
 
@@ -277,11 +251,7 @@ impl OutboundMessage {
 
     /// Returns the name of the document that signs the message, if any does.
     pub(super) fn signer(&self, facts: &MessageFacts) -> &DomainName {
-        let author = facts
-            .from
-            .iter()
-            .flatten()
-            .find_map(|from| from.mailbox()?.domain());
+        let author = facts.from.iter().flatten().find_map(|from| from.mailbox()?.domain());
         (self.signers.iter().find(|own| Some(*own) == author)).unwrap_or(&self.domain)
     }
 
@@ -296,20 +266,12 @@ impl OutboundMessage {
     }
 
     /// Plans a message whose Protection document has left the policy. It waits if it is owed anything.
-    pub(super) fn plan_without_keys(
-        &self,
-        facts: &MessageFacts,
-    ) -> Result<Plan, ProtectionFailure> {
+    pub(super) fn plan_without_keys(&self, facts: &MessageFacts) -> Result<Plan, ProtectionFailure> {
         let lacks = |r: &Addressee| match r.owed.encryption {
             Encryption::Required if !facts.is_encrypted => Some("encrypted"),
-            _ => (r.owed.signature || (self.is_signature_asked && !facts.is_protected))
-                .then_some("signed"),
+            _ => (r.owed.signature || (self.is_signature_asked && !facts.is_protected)).then_some("signed"),
         };
-        let Some((to, what)) = self
-            .recipients
-            .iter()
-            .find_map(|r| Some((&r.named, lacks(r)?)))
-        else {
+        let Some((to, what)) = self.recipients.iter().find_map(|r| Some((&r.named, lacks(r)?))) else {
             return Ok(Plan::default());
         };
         Err(ProtectionFailure::temporary(format!(
@@ -320,10 +282,8 @@ impl OutboundMessage {
 
     /// Returns the addresses whose keys must be looked up, because the policy has none and none was learnt.
     pub(super) fn unknown(&self, keys: &MessageKeys, lookup: Lookup) -> Vec<Mailbox> {
-        let wanted = |r: &&Addressee| {
-            lookup.covers(r.owed.encryption)
-                && matches!(r.learnt, Learnt::Nothing | Learnt::Invalid)
-        };
+        let wanted =
+            |r: &&Addressee| lookup.covers(r.owed.encryption) && matches!(r.learnt, Learnt::Nothing | Learnt::Invalid);
         // An expired key in the policy also counts: the operator has to supply its successor, and a
         // published key must not replace it.
         let unknown = self.recipients.iter().filter(wanted);
@@ -342,32 +302,22 @@ impl OutboundMessage {
     ) -> Result<Plan, ProtectionFailure> {
         let mut plan = Plan::default();
         let demands = Demand::all(policy, &self.recipients);
-        let is_exempt = self
-            .recipients
-            .iter()
-            .all(|r| r.owed.encryption == Encryption::Never || facts.is_exempt_for(policy, r))
-            && !demands.iter().any(Demand::asks_for_encryption);
+        let is_exempt =
+            self.recipients.iter().all(|r| r.owed.encryption == Encryption::Never || facts.is_exempt_for(policy, r))
+                && !demands.iter().any(Demand::asks_for_encryption);
         if !facts.is_encrypted && !is_exempt {
-            (plan.encryption, plan.keys) =
-                self.encryption(&demands, keys, signers, facts, discovered, now)?;
+            (plan.encryption, plan.keys) = self.encryption(&demands, keys, signers, facts, discovered, now)?;
             let demanding = demands.iter().filter(|d| d.asks_for_encryption());
             let demanding = demanding.filter(|_| plan.encryption.is_some());
             plan.encrypted_for_rules = demanding.map(|d| d.to.number).collect();
-            let mut waiting = self
-                .recipients
-                .iter()
-                .filter(|r| plan.encryption.is_some() || r.learnt == Learnt::Unreachable);
+            let mut waiting =
+                self.recipients.iter().filter(|r| plan.encryption.is_some() || r.learnt == Learnt::Unreachable);
             let why = waiting.find_map(Addressee::waits_for_key);
-            plan.obstacle = why.map(|why| {
-                ProtectionFailure::temporary(format!("Protection of {}: {why}", self.domain))
-            });
+            plan.obstacle =
+                why.map(|why| ProtectionFailure::temporary(format!("Protection of {}: {why}", self.domain)));
         }
         // All recipients of a part have the same format.
-        plan.format = self
-            .recipients
-            .first()
-            .map(|r| r.format)
-            .unwrap_or_default();
+        plan.format = self.recipients.first().map(|r| r.format).unwrap_or_default();
         plan.format.hides_subject &= plan.encryption.is_some();
         if !facts.is_protected {
             self.add_signature(&mut plan, &demands, signers, facts, policy)?;
@@ -384,10 +334,8 @@ impl OutboundMessage {
         policy: &PolicySnapshot,
     ) -> Result<(), ProtectionFailure> {
         let is_owed = self.recipients.iter().any(|r| r.owed.signature);
-        let is_demanded =
-            is_owed || self.is_signature_asked || demands.iter().any(|d| !d.accepts_signed(None));
-        plan.is_exempt =
-            self.has_signers() && !is_demanded && facts.is_exempt(policy, self.signer(facts));
+        let is_demanded = is_owed || self.is_signature_asked || demands.iter().any(|d| !d.accepts_signed(None));
+        plan.is_exempt = self.has_signers() && !is_demanded && facts.is_exempt(policy, self.signer(facts));
         if plan.is_exempt {
             return Ok(());
         }
@@ -398,17 +346,12 @@ impl OutboundMessage {
         {
             return Err(ProtectionFailure {
                 is_permanent: true,
-                text: format!(
-                    "Protection of {}: the message cannot be signed, because {why}",
-                    self.domain
-                ),
+                text: format!("Protection of {}: the message cannot be signed, because {why}", self.domain),
             });
         }
         let usual = signers.signs(plan.encryption.as_ref().map(RecipientKeys::kind));
-        let others =
-            [ContentFormat::Smime, ContentFormat::Openpgp].map(|kind| signers.signs(Some(kind)));
-        let is_taken =
-            |kind: &Option<ContentFormat>| demands.iter().all(|d| d.accepts_signed(*kind));
+        let others = [ContentFormat::Smime, ContentFormat::Openpgp].map(|kind| signers.signs(Some(kind)));
+        let is_taken = |kind: &Option<ContentFormat>| demands.iter().all(|d| d.accepts_signed(*kind));
         let kind = [usual].into_iter().chain(others).find(is_taken);
         let kind = kind.unwrap_or(usual);
         plan.sign = kind.filter(|_| !self.is_outsiders_mail);
@@ -484,21 +427,15 @@ impl OutboundMessage {
             }
             let (who, to) = match demanded {
                 Some(d) => (format!("Content rule {}", d.rule.name), d.to),
-                None => (
-                    format!(
-                        "Protection of {}",
-                        strictest.owed.documents.first().unwrap_or(&self.domain)
-                    ),
-                    strictest,
-                ),
+                None => {
+                    (format!("Protection of {}", strictest.owed.documents.first().unwrap_or(&self.domain)), strictest)
+                }
             };
             let text = format!("{who}: mail to {} has to be encrypted, and {why}", to.named);
             // The operator who has changed the policy decides what becomes of such mail.
             let mut required = wishes().filter(|(_, wish)| *wish == Encryption::Required);
             let had_keys = self.recipients.iter().any(|r| r.owed.had_key);
-            if had_keys
-                || (demanded.is_none() && required.all(|(r, _)| r.owed.is_required_by_plan_only))
-            {
+            if had_keys || (demanded.is_none() && required.all(|(r, _)| r.owed.is_required_by_plan_only)) {
                 let text = format!("{text}. {OWED_SINCE_ACCEPTANCE}");
                 return Err(ProtectionFailure::temporary(text));
             }
@@ -510,10 +447,7 @@ impl OutboundMessage {
                 Ok(chosen) => chosen,
                 Err(why) => {
                     let name = &recipient.named;
-                    return without(
-                        false,
-                        format!("the keys of {name} cannot be looked up now: {why}"),
-                    );
+                    return without(false, format!("the keys of {name} cannot be looked up now: {why}"));
                 }
             };
             if chosen.is_empty() {
@@ -533,9 +467,7 @@ impl OutboundMessage {
         if self.recipients.len() > 1 && !hidden.is_empty() {
             // One who is owed encryption is here only if the key was not found a moment ago. The next
             // attempt makes a separate copy.
-            let is_permanent = hidden
-                .iter()
-                .any(|r| r.owed.encryption == Encryption::Never);
+            let is_permanent = hidden.iter().any(|r| r.owed.encryption == Encryption::Never);
             let why = "others would learn of blind copies. Send these separately";
             return without(is_permanent, why.to_owned());
         }
@@ -546,9 +478,8 @@ impl OutboundMessage {
         // Mail programs verify a signature only inside encryption of its own kind.
         let signs_only_openpgp = signers.signs(None) == Some(ContentFormat::Openpgp);
         if matches!(smime, Some(None)) && !(signs_only_openpgp && matches!(pgp, Some(None))) {
-            let record = |(der, source): &(Vec<u8>, _)| {
-                applied(ContentFormat::Smime, certificate_fingerprint(der), *source)
-            };
+            let record =
+                |(der, source): &(Vec<u8>, _)| applied(ContentFormat::Smime, certificate_fingerprint(der), *source);
             let records = certificates.iter().map(record).collect();
             let mut certificates: Vec<_> = certificates.into_iter().map(|(der, _)| der).collect();
             certificates.sort();
@@ -572,11 +503,7 @@ impl OutboundMessage {
 }
 
 fn applied(format: ContentFormat, fingerprint: Vec<u8>, source: Source) -> v1::AppliedKey {
-    v1::AppliedKey {
-        format: format.as_str().to_owned(),
-        fingerprint: fingerprint.into(),
-        source: source.to_string(),
-    }
+    v1::AppliedKey { format: format.as_str().to_owned(), fingerprint: fingerprint.into(), source: source.to_string() }
 }
 
 #[cfg(test)]

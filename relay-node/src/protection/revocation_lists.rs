@@ -49,17 +49,9 @@ struct State {
 impl State {
     /// Whether a fetch should begin. `now` is in seconds since 1970.
     fn is_due(&self, settings: &Learning, now: i64) -> bool {
-        let is_current = self.failure.is_none()
-            && self
-                .list
-                .as_ref()
-                .is_some_and(|list| now <= list.expires_at());
+        let is_current = self.failure.is_none() && self.list.as_ref().is_some_and(|list| now <= list.expires_at());
         let refresh = Duration::from_millis(settings.refresh_ms);
-        let interval = if is_current {
-            refresh
-        } else {
-            refresh.min(RETRY_INTERVAL)
-        };
+        let interval = if is_current { refresh } else { refresh.min(RETRY_INTERVAL) };
         !self.is_fetching && self.tried_at.is_none_or(|at| at.elapsed() >= interval)
     }
 
@@ -67,12 +59,7 @@ impl State {
     fn record(&mut self, fetched: Result<FetchedCrl, String>) {
         self.is_fetching = false;
         self.failure = match fetched {
-            Ok(new)
-                if self
-                    .list
-                    .as_ref()
-                    .is_some_and(|old| new.issued_at() < old.issued_at()) =>
-            {
+            Ok(new) if self.list.as_ref().is_some_and(|old| new.issued_at() < old.issued_at()) => {
                 Some("the server has an older list than before".to_owned())
             }
             Ok(new) => {
@@ -85,11 +72,7 @@ impl State {
 
     fn standing(&self, partner: &CertifiedPartner, settings: &Learning, now: i64) -> Standing {
         let grace = i64::try_from(settings.grace_ms / 1000).unwrap_or(i64::MAX);
-        let what = match self
-            .list
-            .as_ref()
-            .map(|list| (list.revokes(partner), list.expires_at()))
-        {
+        let what = match self.list.as_ref().map(|list| (list.revokes(partner), list.expires_at())) {
             Some((Some(true), _)) => return Standing::Revoked,
             Some((Some(false), expires_at)) if now <= expires_at.saturating_add(grace) => {
                 return Standing::Good;
@@ -129,9 +112,7 @@ impl RevocationLists {
             let bytes = entry.borrow().list.as_ref().map_or(0, FetchedCrl::size);
             u32::try_from(bytes + ENTRY_BYTES).unwrap_or(u32::MAX)
         };
-        let entries = Cache::builder()
-            .max_capacity(MAX_CACHED_BYTES)
-            .weigher(weigh);
+        let entries = Cache::builder().max_capacity(MAX_CACHED_BYTES).weigher(weigh);
         Self {
             resolver,
             web,
@@ -146,12 +127,7 @@ impl RevocationLists {
     ///
     /// # Cancel safety
     /// A fetch goes on.
-    pub(super) async fn standing(
-        &self,
-        partner: &CertifiedPartner,
-        settings: &Learning,
-        may_wait: bool,
-    ) -> Standing {
+    pub(super) async fn standing(&self, partner: &CertifiedPartner, settings: &Learning, may_wait: bool) -> Standing {
         let Some(source) = partner.crl_source() else {
             return Standing::Good;
         };
@@ -164,15 +140,8 @@ impl RevocationLists {
             is_due
         });
         if begins {
-            let fetch = self
-                .clone()
-                .fetch(source, settings.private_hosts.clone(), entry.clone());
-            tokio::spawn(
-                self.stop
-                    .clone()
-                    .run_until_cancelled_owned(fetch)
-                    .instrument(debug_span!("crl.fetch")),
-            );
+            let fetch = self.clone().fetch(source, settings.private_hosts.clone(), entry.clone());
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(fetch).instrument(debug_span!("crl.fetch")));
         }
         let (tried_at, has_failed) = {
             let state = entry.borrow();
@@ -180,15 +149,9 @@ impl RevocationLists {
         };
         let standing = || entry.borrow().standing(partner, settings, now());
         // While a server is down, mail that the old list allows does not wait for each new try.
-        if let Some(tried_at) =
-            tried_at.filter(|_| may_wait && !(has_failed && standing() == Standing::Good))
-        {
+        if let Some(tried_at) = tried_at.filter(|_| may_wait && !(has_failed && standing() == Standing::Good)) {
             let mut changes = entry.subscribe();
-            let _ = timeout_at(
-                tried_at + DELIVERY_WAIT,
-                changes.wait_for(|state| !state.is_fetching),
-            )
-            .await;
+            let _ = timeout_at(tried_at + DELIVERY_WAIT, changes.wait_for(|state| !state.is_fetching)).await;
         }
         standing()
     }
@@ -197,15 +160,10 @@ impl RevocationLists {
         let _turn = self.turns.acquire().await;
         let mut fetched = Err(String::new());
         for url in &source.urls {
-            let download = timeout(
-                FETCH_TIMEOUT,
-                Box::pin(self.resolver.download_crl(&self.web, url, &private_hosts)),
-            );
+            let download = timeout(FETCH_TIMEOUT, Box::pin(self.resolver.download_crl(&self.web, url, &private_hosts)));
             let reader = source.clone();
             let read = match download.await {
-                Ok(Ok(file)) => blocking::run(move || reader.read(&file))
-                    .await
-                    .unwrap_or_else(|e| Err(e.to_string())),
+                Ok(Ok(file)) => blocking::run(move || reader.read(&file)).await.unwrap_or_else(|e| Err(e.to_string())),
                 Ok(Err(why)) => Err(why),
                 Err(_) => Err(format!("no answer within {} s", FETCH_TIMEOUT.as_secs())),
             };

@@ -1,8 +1,6 @@
 //! Tests of how a message is protected at delivery, when keys and permissions may have changed
 //! since it was accepted.
-use super::{
-    DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, ProtectionFailure, RecipientKeys,
-};
+use super::{DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, ProtectionFailure, RecipientKeys};
 use crate::tests::fakes;
 use sealane_content::{ContentFormat, Recipients, SigningKey, encrypt, sign};
 use sealane_policy::{Entitlements, FinalRecipient, Mail, PolicySnapshot};
@@ -99,10 +97,7 @@ fn prefer_is_require_where_a_rule_demands_encryption() {
 #[test]
 fn a_rule_for_a_group_of_a_directory_applies_to_its_members() {
     let served = "---\nkind: Domain\nname: ad.example\nrecipients: { directory: corp }";
-    let policy = policy(
-        &format!("encrypt: {{require: board@ad.example}}\n{served}"),
-        "",
-    );
+    let policy = policy(&format!("encrypt: {{require: board@ad.example}}\n{served}"), "");
     let to = FinalRecipient::new(0, Mailbox::parse(CLERK).unwrap(), "rfc822;Board@ad.example");
     let from = ReversePath::parse("ann@shop.example").unwrap();
     let mail = Mail::new("shop", &from, vec![to]);
@@ -141,15 +136,11 @@ fn mail_that_the_relay_may_not_sign_is_deferred_where_a_rule_rejects_it() {
     let (certificate, key) = person("ann@shop.example");
     let protection = format!("sign: {{smime: {{certificate: {certificate:?}, key: {key:?}}}}}");
     let send = |message: &[u8], otherwise: &str| {
-        let rule =
-            format!("signed: smime\notherwise: {otherwise}\ntrust: {{rootsPem: {certificate:?}}}");
+        let rule = format!("signed: smime\notherwise: {otherwise}\ntrust: {{rootsPem: {certificate:?}}}");
         let policy = policy(&protection, &rule);
         leaves(&policy, message, "", &DiscoveredKeys::default(), NOW)
     };
-    assert_eq!(
-        send(PLAIN, "reject"),
-        Ok((Some(ContentFormat::Smime), None))
-    );
+    assert_eq!(send(PLAIN, "reject"), Ok((Some(ContentFormat::Smime), None)));
     let foreign = b"From: ceo@shop.example\r\n\r\nDear clerk\r\n";
     let waits = send(foreign, "reject").unwrap_err();
     assert_trouble(&waits, 4, "mail to clerk@law.example has to be signed");
@@ -163,10 +154,7 @@ fn a_certificate_signs_only_while_it_is_valid() {
     let policy = policy(&protection, "");
     let send = |message: &[u8], now| leaves(&policy, message, "", &DiscoveredKeys::default(), now);
     assert_eq!(send(PLAIN, END), Ok((Some(ContentFormat::Smime), None)));
-    for (now, why) in [
-        (END + 1, "expired on 2040-01-01"),
-        (0, "is not valid before 2020-01-01"),
-    ] {
+    for (now, why) in [(END + 1, "expired on 2040-01-01"), (0, "is not valid before 2020-01-01")] {
         let words = format!("the certificate of ann@shop.example {why}");
         assert_trouble(&send(PLAIN, now).unwrap_err(), 4, &words);
     }
@@ -196,13 +184,8 @@ fn no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear() {
             let outbound = OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![to]));
             assert_eq!(outbound.is_some(), is_required, "{from} {mailbox} {orcpt}");
             if let Some(outbound) = outbound {
-                let plan = protector.plan(
-                    &policy,
-                    &outbound,
-                    &MessageFacts::of(PLAIN),
-                    &DiscoveredKeys::default(),
-                    NOW,
-                );
+                let plan =
+                    protector.plan(&policy, &outbound, &MessageFacts::of(PLAIN), &DiscoveredKeys::default(), NOW);
                 assert_trouble(&plan.unwrap_err(), 5, "has to be encrypted");
             }
         }
@@ -215,34 +198,19 @@ fn a_given_key_is_found_for_every_spelling_of_its_mailbox() {
     let served = "---\nkind: Domain\nname: law.example\nrecipientDelimiter: '+'";
     let from = ReversePath::parse("ann@shop.example").unwrap();
     for (keys, kind) in [
-        (
-            format!("certificates: {certificate:?}"),
-            ContentFormat::Smime,
-        ),
-        (
-            format!("openpgpKeys: {CLERKS_KEY:?}"),
-            ContentFormat::Openpgp,
-        ),
+        (format!("certificates: {certificate:?}"), ContentFormat::Smime),
+        (format!("openpgpKeys: {CLERKS_KEY:?}"), ContentFormat::Openpgp),
     ] {
         let policy = policy(&format!("encrypt: {{prefer: '*', {keys}}}\n{served}"), "");
         // Use a new protector: it caches keys by policy revision, which is the same for both
         // policies.
         let protector = fakes::protector(None);
-        for (to, expected) in [
-            ("\"Clerk\"@law.example", Some(kind)),
-            ("clerk+x@law.example", Some(kind)),
-            ("clerks@law.example", None),
-        ] {
+        for (to, expected) in
+            [("\"Clerk\"@law.example", Some(kind)), ("clerk+x@law.example", Some(kind)), ("clerks@law.example", None)]
+        {
             let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
-            let outbound =
-                OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap();
-            let plan = protector.plan(
-                &policy,
-                &outbound,
-                &MessageFacts::of(PLAIN),
-                &DiscoveredKeys::default(),
-                NOW,
-            );
+            let outbound = OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap();
+            let plan = protector.plan(&policy, &outbound, &MessageFacts::of(PLAIN), &DiscoveredKeys::default(), NOW);
             assert_eq!(plan.unwrap().encryption.map(|e| e.kind()), expected, "{to}");
         }
     }
@@ -268,11 +236,8 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
         }
         let (policy, protector) = (policy(&documents, ""), fakes::protector(None));
         let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
-        let mut messages =
-            [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
-        let known = protector
-            .look_up(&policy, &mut messages, Lookup::Delivery)
-            .await;
+        let mut messages = [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
+        let known = protector.look_up(&policy, &mut messages, Lookup::Delivery).await;
         let known = known.with_published(&owner, CLERKS_KEY.as_bytes());
         let plan = protector.plan(&policy, &messages[0], &MessageFacts::of(PLAIN), &known, NOW);
         assert_eq!(plan.unwrap().encryption.is_some(), is_found, "{to}");
@@ -281,9 +246,7 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
 
 /// Returns `sign` with a list of these people's keys.
 fn users(people: &[&(String, String)]) -> String {
-    let entry = |(certificate, key): &&(String, String)| {
-        format!("{{certificate: {certificate:?}, key: {key:?}}}")
-    };
+    let entry = |(certificate, key): &&(String, String)| format!("{{certificate: {certificate:?}, key: {key:?}}}");
     let entries: Vec<String> = people.iter().map(entry).collect();
     format!("sign: {{smime: [{}]}}", entries.join(", "))
 }
@@ -293,25 +256,11 @@ fn the_canonical_from_address_chooses_the_certificate() {
     let (ann, bob) = (person("Ann@shop.example"), person("bob@shop.example"));
     let send = |protection: &str, from: &str| {
         let message = format!("From: {from}\r\n\r\nDear clerk\r\n");
-        leaves(
-            &policy(protection, ""),
-            message.as_bytes(),
-            "",
-            &DiscoveredKeys::default(),
-            NOW,
-        )
+        leaves(&policy(protection, ""), message.as_bytes(), "", &DiscoveredKeys::default(), NOW)
     };
     let both = users(&[&bob, &ann]);
-    for from in [
-        "ann@shop.example",
-        "\"ANN\"@Shop.example",
-        "Lee, Ann <ann@shop.example>",
-    ] {
-        assert_eq!(
-            send(&both, from),
-            Ok((Some(ContentFormat::Smime), None)),
-            "{from}"
-        );
+    for from in ["ann@shop.example", "\"ANN\"@Shop.example", "Lee, Ann <ann@shop.example>"] {
+        assert_eq!(send(&both, from), Ok((Some(ContentFormat::Smime), None)), "{from}");
     }
     // The submitter may send only as Ann.
     assert_eq!(send(&both, "bob@shop.example"), Ok((None, None)));
@@ -327,15 +276,8 @@ fn an_ambiguous_from_is_refused_only_where_the_domain_signs() {
         "ann@shop.example\r\nFrom: ann@shop.example",
     ] {
         let message = format!("From: {from}\r\n\r\nDear clerk\r\n");
-        let send = |protection: &str| {
-            leaves(
-                &policy(protection, ""),
-                message.as_bytes(),
-                "",
-                &DiscoveredKeys::default(),
-                NOW,
-            )
-        };
+        let send =
+            |protection: &str| leaves(&policy(protection, ""), message.as_bytes(), "", &DiscoveredKeys::default(), NOW);
         assert_trouble(&send(&signs).unwrap_err(), 5, "cannot be signed, because");
         assert_eq!(send("encrypt: {prefer: '*'}"), Ok((None, None)), "{from}");
     }
@@ -343,8 +285,7 @@ fn an_ambiguous_from_is_refused_only_where_the_domain_signs() {
 
 #[test]
 fn the_key_of_a_user_decrypts_for_nobody_else() {
-    let [ann, eve, team] =
-        ["ann", "eve", "team"].map(|name| person(&format!("{name}@shop.example")));
+    let [ann, eve, team] = ["ann", "eve", "team"].map(|name| person(&format!("{name}@shop.example")));
     let yaml = format!(
         "kind: Domain\nname: shop.example\nrecipientDelimiter: '+'\naliases: {{team: [ann@shop.example]}}\n---\n\
          kind: Protection\nname: shop.example\ndecrypt: true\n{}\n",
@@ -368,27 +309,16 @@ fn the_key_of_a_user_decrypts_for_nobody_else() {
         let message = encrypt(PLAIN, &[certificate]).unwrap();
         let recipients = mailboxes.iter().map(|name| {
             let mailbox = Mailbox::parse(&format!("{name}@shop.example")).unwrap();
-            FinalRecipient::new(
-                0,
-                mailbox,
-                &format!("rfc822;{}@shop.example", named.replace('+', "+2B")),
-            )
+            FinalRecipient::new(0, mailbox, &format!("rfc822;{}@shop.example", named.replace('+', "+2B")))
         });
         let sender = ReversePath::NULL;
         let mail = Mail::new("", &sender, recipients.collect());
         let listed = protector.listed_keys(&policy, &message);
         let mut entitlements = Entitlements::new(&policy, &mail, false, &listed);
         for address in entitlements.open_addresses() {
-            entitlements.expanded(
-                &policy,
-                &address,
-                &policy.domains().mailboxes(&address).unwrap(),
-            );
+            entitlements.expanded(&policy, &address, &policy.domains().mailboxes(&address).unwrap());
         }
-        let opened = protector
-            .decrypt(&policy, &entitlements, &message)
-            .unwrap()
-            .ok();
+        let opened = protector.decrypt(&policy, &entitlements, &message).unwrap().ok();
         assert_eq!(opened.is_some(), expected, "{owner} {mailboxes:?} {named}");
     }
 }
@@ -402,8 +332,7 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         let to = [CLERK, "bob@law.example", "eve@law.example"];
         let to = to.map(|to| FinalRecipient::new(0, Mailbox::parse(to).unwrap(), ""));
         let from = ReversePath::parse("ann@shop.example").unwrap();
-        let outbound =
-            OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
+        let outbound = OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
         let protector = fakes::protector(None);
         Vec::from_iter(protector.pickups(&policy, &outbound, &known, now))
     };
@@ -413,25 +342,12 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         (all, "", END + 1, &[0, 1, 2][..]),
         (all, "encrypted: smime\nto: bob@law.example", NOW, &[2][..]),
         ("require: '*'", "", NOW, &[][..]),
-        (
-            "require: bob@law.example, prefer: '*', otherwise: pickup",
-            "",
-            NOW,
-            &[1][..],
-        ),
+        ("require: bob@law.example, prefer: '*', otherwise: pickup", "", NOW, &[1][..]),
         // The clerk's copy is encrypted, and the others could not read it.
-        (
-            "require: clerk@law.example, otherwise: pickup",
-            "",
-            NOW,
-            &[1, 2][..],
-        ),
+        ("require: clerk@law.example, otherwise: pickup", "", NOW, &[1, 2][..]),
     ] {
         let found = pickups(fields, rule, DiscoveredKeys::default(), now);
         assert_eq!(found, expected, "{fields} {rule}");
     }
-    assert_eq!(
-        pickups(all, "", DiscoveredKeys::failed("bob@law.example"), NOW),
-        [2]
-    );
+    assert_eq!(pickups(all, "", DiscoveredKeys::failed("bob@law.example"), NOW), [2]);
 }

@@ -14,9 +14,7 @@ pub use result::{Deferral, DeliveryResult, OutcomeKind, RecipientOutcome};
 
 use crate::protection::RewrittenContent;
 use sealane_policy::{FinalRecipient, Mail};
-use sealane_types::{
-    DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext,
-};
+use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, MessageId, Notify, Returned, ReversePath, TraceContext};
 use sealane_wire::{
     BodyCheck, FieldError, message_id,
     v1::{self, CertifiedMail},
@@ -83,8 +81,7 @@ pub struct ContentFacts {
 impl Lease {
     /// Whether the message is a submission or an answer from the pick-up page. No other mail is signed or encrypted.
     pub(crate) fn may_be_protected(&self) -> bool {
-        !self.envelope.submitter.is_empty()
-            || self.plan.as_ref().is_some_and(|plan| plan.is_pickup_answer)
+        !self.envelope.submitter.is_empty() || self.plan.as_ref().is_some_and(|plan| plan.is_pickup_answer)
     }
 
     /// Returns how a mail that is sent on behalf of this message names it. The mail for a copy names no
@@ -96,15 +93,9 @@ impl Lease {
             kind: kind.into(),
             ..Default::default()
         };
-        if !self
-            .envelope
-            .flow
-            .as_ref()
-            .is_some_and(|flow| flow.is_copy(recipient))
-        {
+        if !self.envelope.flow.as_ref().is_some_and(|flow| flow.is_copy(recipient)) {
             let replaced = self.arrival.as_ref().and_then(|e| e.original_sender());
-            mail.sender =
-                replaced.map_or_else(|| self.envelope.reverse_path.to_string(), str::to_owned);
+            mail.sender = replaced.map_or_else(|| self.envelope.reverse_path.to_string(), str::to_owned);
             mail.submitter.clone_from(&self.envelope.submitter);
         }
         mail
@@ -119,27 +110,18 @@ impl Lease {
     /// Describes the message to the planner.
     pub(crate) fn mail(&self) -> Mail<'_> {
         let recipients = self.envelope.recipients.iter();
-        let recipients =
-            recipients.map(|r| FinalRecipient::new(r.number, r.mailbox.clone(), &r.orcpt));
+        let recipients = recipients.map(|r| FinalRecipient::new(r.number, r.mailbox.clone(), &r.orcpt));
         Mail {
             stored: self.plan.as_deref(),
-            ..Mail::new(
-                &self.envelope.submitter,
-                &self.envelope.reverse_path,
-                recipients.collect(),
-            )
+            ..Mail::new(&self.envelope.submitter, &self.envelope.reverse_path, recipients.collect())
         }
     }
 
     /// Returns the names of the Content rules that ask for the inner signature for any of the recipients.
     pub(crate) fn inner_signature_rules(&self) -> BTreeSet<&str> {
-        let plan = self
-            .plan
-            .iter()
-            .filter(|plan| !plan.inner_signatures.is_empty());
+        let plan = self.plan.iter().filter(|plan| !plan.inner_signatures.is_empty());
         let numbers = || self.envelope.recipients.iter().map(|r| r.number);
-        plan.flat_map(|plan| numbers().flat_map(|number| plan.inner_signature_rules(number)))
-            .collect()
+        plan.flat_map(|plan| numbers().flat_map(|number| plan.inner_signature_rules(number))).collect()
     }
 
     /// Returns the same lease for some of its recipients.
@@ -154,10 +136,7 @@ impl TryFrom<v1::Lease> for Lease {
     type Error = FieldError;
     fn try_from(l: v1::Lease) -> Result<Self, FieldError> {
         let certified = l.certified();
-        let key = LeaseKey {
-            id: message_id("lease.id", &l.id)?,
-            epoch: l.epoch,
-        };
+        let key = LeaseKey { id: message_id("lease.id", &l.id)?, epoch: l.epoch };
         if l.recipients.is_empty() || l.recipients.len() > MAX_RECIPIENTS {
             return Err(FieldError::new("lease.recipients", "empty or too many"));
         }
@@ -165,8 +144,7 @@ impl TryFrom<v1::Lease> for Lease {
             .recipients
             .into_iter()
             .map(|r| {
-                let mailbox = Mailbox::parse(&r.mailbox)
-                    .map_err(|e| FieldError::new("lease.recipients.mailbox", e))?;
+                let mailbox = Mailbox::parse(&r.mailbox).map_err(|e| FieldError::new("lease.recipients.mailbox", e))?;
                 Ok(LeasedRecipient {
                     number: r.recipient,
                     mailbox,
@@ -178,17 +156,13 @@ impl TryFrom<v1::Lease> for Lease {
                 })
             })
             .collect::<Result<Vec<LeasedRecipient>, _>>()?;
-        let reverse_path = ReversePath::parse(&l.reverse_path)
-            .map_err(|e| FieldError::new("lease.reverse_path", e))?;
+        let reverse_path = ReversePath::parse(&l.reverse_path).map_err(|e| FieldError::new("lease.reverse_path", e))?;
         // Only the addresses in this lease can require SMTPUTF8. Recipients at other destinations
         // do not.
         let sender = reverse_path.mailbox();
         let mut addresses = recipients.iter().map(|r| &r.mailbox).chain(sender);
         let smtputf8 = l.smtputf8 || addresses.any(Mailbox::is_international);
-        let flow = l
-            .flow
-            .as_ref()
-            .filter(|flow| l.own && !flow.author.is_empty());
+        let flow = l.flow.as_ref().filter(|flow| l.own && !flow.author.is_empty());
         let new_sender = flow.map(|flow| flow.author.clone());
         let parameters = Parameters {
             require_tls: l.require_tls,
@@ -210,8 +184,7 @@ impl TryFrom<v1::Lease> for Lease {
             assumed_provider: (!l.provider_is_settled).then_some(l.provider),
             trace: l.trace.map(Into::into).unwrap_or_default(),
             envelope: Envelope {
-                destination: DomainName::parse(&l.destination)
-                    .map_err(|e| FieldError::new("lease.destination", e))?,
+                destination: DomainName::parse(&l.destination).map_err(|e| FieldError::new("lease.destination", e))?,
                 reverse_path,
                 new_sender,
                 recipients,
@@ -227,10 +200,7 @@ impl TryFrom<v1::Lease> for Lease {
                 long_lines: l.long_lines,
                 priority_in_header: l.priority_in_header,
                 relay_trace: l.relay_trace,
-                check: BodyCheck {
-                    crc32c: l.crc32c,
-                    sha256: l.sha256,
-                },
+                check: BodyCheck { crc32c: l.crc32c, sha256: l.sha256 },
                 made: None,
             },
             plan: l.plan.map(Arc::from),
@@ -250,10 +220,7 @@ mod tests {
     #[test]
     fn a_lease_flags_long_lines_and_eight_bit_content() {
         let lease = |long_lines, body_type: v1::BodyType| {
-            let recipient = v1::LeasedRecipient {
-                mailbox: "bob@dest.example".into(),
-                ..Default::default()
-            };
+            let recipient = v1::LeasedRecipient { mailbox: "bob@dest.example".into(), ..Default::default() };
             let lease = Lease::try_from(v1::Lease {
                 id: vec![1; 16].into(),
                 destination: "dest.example".into(),
@@ -282,18 +249,11 @@ mod tests {
                 id: vec![1; 16].into(),
                 destination: "dest.example".into(),
                 reverse_path: reverse_path.into(),
-                recipients: vec![v1::LeasedRecipient {
-                    mailbox: mailbox.into(),
-                    ..Default::default()
-                }],
+                recipients: vec![v1::LeasedRecipient { mailbox: mailbox.into(), ..Default::default() }],
                 smtputf8: header,
                 ..Default::default()
             });
-            assert_eq!(
-                lease.unwrap().envelope.parameters.smtputf8,
-                expected,
-                "{mailbox}"
-            );
+            assert_eq!(lease.unwrap().envelope.parameters.smtputf8, expected, "{mailbox}");
         }
     }
 }

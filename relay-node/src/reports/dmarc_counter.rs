@@ -45,10 +45,7 @@ impl DmarcCounter {
         }
         let Counted { counts, positions } = domains.entry(key).or_insert_with(|| {
             *bytes += message.encoded_len();
-            Counted {
-                counts: message,
-                positions: HashMap::new(),
-            }
+            Counted { counts: message, positions: HashMap::new() }
         });
         if *bytes >= MAX_BYTES && !positions.contains_key(&encoded) {
             row = row.without_source();
@@ -84,11 +81,7 @@ mod tests {
     fn a_flood_of_domains_takes_bounded_room_and_a_known_domain_keeps_its_sum() {
         let message = |domain: String, n: u32| v1::DmarcCounts {
             domain,
-            rows: vec![v1::DmarcRow {
-                source_ip: format!("2001:db8::{n:x}"),
-                messages: 1,
-                ..Default::default()
-            }],
+            rows: vec![v1::DmarcRow { source_ip: format!("2001:db8::{n:x}"), messages: 1, ..Default::default() }],
             ..Default::default()
         };
         let counter = DmarcCounter::default();
@@ -98,9 +91,7 @@ mod tests {
         }
         let all: Vec<_> = counter.take().into_values().flatten().collect();
         assert!(all.iter().map(Message::encoded_len).sum::<usize>() < 3 * MAX_BYTES);
-        let partner = all
-            .iter()
-            .filter(|counts| counts.domain == "partner.example");
+        let partner = all.iter().filter(|counts| counts.domain == "partner.example");
         assert_eq!(partner.map(|c| messages(&c.rows)).sum::<u64>(), 50_000);
     }
 }

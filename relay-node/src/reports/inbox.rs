@@ -60,21 +60,13 @@ pub(crate) type Arrived = mpsc::Receiver<Arrival>;
 impl Inbox {
     pub(crate) fn new(policy: watch::Receiver<Option<Arc<PolicySnapshot>>>) -> (Self, Arrived) {
         let (reports, arrived) = mpsc::channel(CHANNEL_CAPACITY);
-        let inbox = Self {
-            policy,
-            reports,
-            bytes: Arc::new(Semaphore::new(MAX_UNREAD_BYTES)),
-        };
+        let inbox = Self { policy, reports, bytes: Arc::new(Semaphore::new(MAX_UNREAD_BYTES)) };
         (inbox, arrived)
     }
 
     /// Queues an accepted message for parsing if it is addressed to a report address. `pieces` is its
     /// content, unless that was too large to be kept.
-    pub(crate) fn offer(
-        &self,
-        submission: &Submission,
-        pieces: Option<&[Bytes]>,
-    ) -> Option<Reading> {
+    pub(crate) fn offer(&self, submission: &Submission, pieces: Option<&[Bytes]>) -> Option<Reading> {
         let policy = self.policy.borrow().clone()?;
         let mut reading = None;
         for kind in [ReportKind::Tls, ReportKind::Dmarc] {
@@ -98,11 +90,7 @@ impl Inbox {
                 kind,
                 domain,
                 reporter,
-                content: reserved
-                    .as_ref()
-                    .map_err(|cause| *cause)
-                    .and(pieces)
-                    .map(<[_]>::to_vec),
+                content: reserved.as_ref().map_err(|cause| *cause).and(pieces).map(<[_]>::to_vec),
                 policy: policy.clone(),
                 _bytes: reserved.ok(),
                 _done: done,
@@ -116,16 +104,10 @@ impl Inbox {
 }
 
 /// Returns the domain of the first recipient that is an address for reports of this kind.
-fn addressed_domain(
-    policy: &PolicySnapshot,
-    envelope: &v1::Envelope,
-    kind: ReportKind,
-) -> Option<String> {
+fn addressed_domain(policy: &PolicySnapshot, envelope: &v1::Envelope, kind: ReportKind) -> Option<String> {
     let domain = |text: &str| {
         let mailbox = Mailbox::parse(text).ok()?;
-        let domain = mailbox
-            .domain()
-            .filter(|_| policy.domains().takes_reports(&mailbox, kind));
+        let domain = mailbox.domain().filter(|_| policy.domains().takes_reports(&mailbox, kind));
         Some(domain?.as_str().to_owned())
     };
     // If the report address is an alias, it has been expanded and remains only in ORCPT.

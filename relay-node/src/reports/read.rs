@@ -22,15 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn keep(mut arrived: Arrived, store: &impl Store) {
     while let Some(arrival) = arrived.recv().await {
         let arrival = Arc::new(arrival);
-        let (
-            shared,
-            Arrival {
-                domain,
-                reporter,
-                message_id,
-                ..
-            },
-        ) = (arrival.clone(), &*arrival);
+        let (shared, Arrival { domain, reporter, message_id, .. }) = (arrival.clone(), &*arrival);
         let reading = pin!(blocking::run(move || match shared.kind {
             ReportKind::Tls => tls_requests(&shared),
             ReportKind::Dmarc => dmarc_requests(&shared),
@@ -67,11 +59,7 @@ async fn add(store: &impl Store, request: v1::AddTlsReportRequest) -> anyhow::Re
     store.add(request).await
 }
 
-fn tls_requests(
-    Arrival {
-        domain, content, ..
-    }: &Arrival,
-) -> Vec<v1::AddTlsReportRequest> {
+fn tls_requests(Arrival { domain, content, .. }: &Arrival) -> Vec<v1::AddTlsReportRequest> {
     let Ok(pieces) = content else {
         return Vec::new();
     };
@@ -87,10 +75,7 @@ fn tls_requests(
         }
         (sessions.domain == *domain).then(|| {
             tracing::info!(domain, from = report.organization, "TLS report received");
-            v1::AddTlsReportRequest {
-                report: Some(report),
-                dmarc: None,
-            }
+            v1::AddTlsReportRequest { report: Some(report), dmarc: None }
         })
     };
     reports.into_iter().filter_map(request).collect()
@@ -98,35 +83,21 @@ fn tls_requests(
 
 /// Returns a request for each report. One address may get the reports about all our domains.
 fn dmarc_requests(arrival: &Arrival) -> Vec<v1::AddTlsReportRequest> {
-    let Arrival {
-        domain,
-        reporter,
-        policy,
-        ..
-    } = arrival;
+    let Arrival { domain, reporter, policy, .. } = arrival;
     let cause = |error| {
         tracing::info!(domain, reporter, %error, "a message to the address for DMARC reports is not a valid report");
         dmarc::cause(&error)
     };
     let results = match &arrival.content {
-        Ok(pieces) => Vec::from_iter(
-            dmarc::read(&pieces.concat())
-                .into_iter()
-                .map(|r| r.map_err(cause)),
-        ),
+        Ok(pieces) => Vec::from_iter(dmarc::read(&pieces.concat()).into_iter().map(|r| r.map_err(cause))),
         Err(cause) => vec![Err(*cause)],
     };
     let request = |result: Result<v1::ReceivedDmarcReport, Cause>| {
         let owned = result.and_then(|report| {
-            let owner = policy
-                .report_owner(&report.domain)
-                .ok_or(Cause::OtherDomain)?;
+            let owner = policy.report_owner(&report.domain).ok_or(Cause::OtherDomain)?;
             Ok((owner, report))
         });
-        let mut received = v1::ReceivedDmarcDay {
-            reporter: reporter.clone(),
-            ..Default::default()
-        };
+        let mut received = v1::ReceivedDmarcDay { reporter: reporter.clone(), ..Default::default() };
         match owned {
             Ok((owner, mut report)) => {
                 report.rows = compact(report.rows, MAX_RECEIVED_BYTES);
@@ -134,17 +105,11 @@ fn dmarc_requests(arrival: &Arrival) -> Vec<v1::AddTlsReportRequest> {
                 received.reports.push(report);
             }
             Err(cause) => {
-                policy
-                    .report_owner(domain)
-                    .unwrap_or(domain)
-                    .clone_into(&mut received.domain);
+                policy.report_owner(domain).unwrap_or(domain).clone_into(&mut received.domain);
                 received.add_unread(cause, 1);
             }
         }
-        v1::AddTlsReportRequest {
-            report: None,
-            dmarc: Some(received),
-        }
+        v1::AddTlsReportRequest { report: None, dmarc: Some(received) }
     };
     results.into_iter().map(request).collect()
 }

@@ -33,36 +33,19 @@ enum Attempt {
 }
 
 /// Sends the reports of one kind that are due, one after the other.
-pub(crate) async fn send_due(
-    context: &Context,
-    store: &impl Store,
-    kind: ReportKind,
-) -> anyhow::Result<()> {
+pub(crate) async fn send_due(context: &Context, store: &impl Store, kind: ReportKind) -> anyhow::Result<()> {
     // Another relay may have a key for TLS reports. DMARC reports are switched off for all, and are then discarded.
     while kind == ReportKind::Dmarc || context.submitter(kind).is_some() {
         let shard = context.submit.choose_shard();
-        let id = context
-            .submit
-            .new_id(shard.context("no shard has a leader")?);
-        let request = v1::TakeTlsReportRequest {
-            message_id: id.as_bytes().to_vec().into(),
-            kind: kind.into(),
-        };
+        let id = context.submit.new_id(shard.context("no shard has a leader")?);
+        let request = v1::TakeTlsReportRequest { message_id: id.as_bytes().to_vec().into(), kind: kind.into() };
         let Some(record) = store.take(request).await? else {
             break;
         };
         // An older control plane answers with a TLS report whatever was asked for.
-        let attempt = match (
-            context.submitter(record.kind()),
-            &record.dmarc,
-            &record.sessions,
-        ) {
-            (Some(submitter), Some(counts), _) => {
-                send_dmarc(context, &record, counts, &submitter).await?
-            }
-            (Some(submitter), _, Some(sessions)) => {
-                send_tls(context, &record, sessions, &submitter).await?
-            }
+        let attempt = match (context.submitter(record.kind()), &record.dmarc, &record.sessions) {
+            (Some(submitter), Some(counts), _) => send_dmarc(context, &record, counts, &submitter).await?,
+            (Some(submitter), _, Some(sessions)) => send_tls(context, &record, sessions, &submitter).await?,
             (None, None, Some(_)) => Attempt::Deferred,
             _ => Attempt::Finished,
         };
@@ -99,10 +82,7 @@ async fn send_tls(
             return Ok(Attempt::Deferred);
         }
     }
-    mail(context, record, &to, |date| {
-        tls::message(&report, &to, date)
-    })
-    .await
+    mail(context, record, &to, |date| tls::message(&report, &to, date)).await
 }
 
 async fn send_dmarc(
@@ -116,16 +96,8 @@ async fn send_dmarc(
     };
     // A retry after the queue has forgotten the message id still has this id, so receivers count it once.
     let hash = Sha256::digest(format!("{} {} {submitter}", record.day, counts.domain));
-    let report = Report {
-        counts,
-        day: record.day,
-        id: &HEXLOWER.encode(&hash[..12]),
-        submitter,
-    };
-    mail(context, record, &to, |date| {
-        dmarc::message(&report, &to, date)
-    })
-    .await
+    let report = Report { counts, day: record.day, id: &HEXLOWER.encode(&hash[..12]), submitter };
+    mail(context, record, &to, |date| dmarc::message(&report, &to, date)).await
 }
 
 /// Posts a TLS report to the domain's HTTPS destinations until one accepts it (RFC 8460 section 3).
@@ -151,10 +123,7 @@ async fn post(context: &Context, report: &Report<'_, v1::TlsSessions>) -> anyhow
 async fn post_to(context: &Context, url: &str, body: Bytes) -> anyhow::Result<()> {
     let to: WebAddress = url.parse()?;
     let addresses = context.resolver.host_addresses(to.host()).await?;
-    Ok(context
-        .web
-        .post(&to, &addresses, tls::MEDIA_TYPE, body)
-        .await?)
+    Ok(context.web.post(&to, &addresses, tls::MEDIA_TYPE, body).await?)
 }
 
 /// Queues the message that `write` returns for a date in seconds since 1970.
@@ -197,13 +166,7 @@ fn name(kind: ReportKind) -> &'static str {
 }
 
 /// Builds the queue submission for a report. It has the null sender, so that it cannot bounce.
-fn submission(
-    id: MessageId,
-    record: &v1::TlsReportRecord,
-    to: &[Mailbox],
-    content: String,
-    relay: &str,
-) -> Submission {
+fn submission(id: MessageId, record: &v1::TlsReportRecord, to: &[Mailbox], content: String, relay: &str) -> Submission {
     let kind = record.kind();
     let (listener, priority) = match kind {
         ReportKind::Tls => (TLS_LISTENER, 0),

@@ -48,13 +48,7 @@ impl Sessions {
     /// Counts a success, or a failure with the RFC 8460 result type `result`. Without a `hop`, the
     /// failure concerns the whole domain. Static routes and `smtpsRelay` hops are ignored, because
     /// they say nothing about the domain's MX hosts.
-    pub(crate) fn add(
-        &self,
-        domain: &str,
-        hop: Option<&Hop>,
-        applied: &ReportedPolicy,
-        result: Option<&str>,
-    ) {
+    pub(crate) fn add(&self, domain: &str, hop: Option<&Hop>, applied: &ReportedPolicy, result: Option<&str>) {
         if hop.is_some_and(|hop| hop.source != HopSource::Exchange || hop.smtps_relay) {
             return;
         }
@@ -64,10 +58,8 @@ impl Sessions {
         if all.len() >= MAX_DOMAINS && !all.contains_key(&key) {
             return;
         }
-        let sessions = all.entry(key).or_insert_with(|| v1::TlsSessions {
-            domain: domain.to_owned(),
-            ..Default::default()
-        });
+        let sessions =
+            all.entry(key).or_insert_with(|| v1::TlsSessions { domain: domain.to_owned(), ..Default::default() });
         let kind = match applied.kind {
             PolicyKind::Tlsa => PolicyType::Tlsa,
             PolicyKind::Sts => PolicyType::Sts,
@@ -147,11 +139,7 @@ fn result(failure: &HopFailure) -> &'static str {
 
 /// Returns the result type for a session that is used although it violates the MTA-STS policy. Mode
 /// `testing` exists so that a domain learns of these (RFC 8461 section 5).
-fn unenforced_result(
-    hop: &Hop,
-    applied: &ReportedPolicy,
-    fault: Option<CertificateFault>,
-) -> Option<&'static str> {
+fn unenforced_result(hop: &Hop, applied: &ReportedPolicy, fault: Option<CertificateFault>) -> Option<&'static str> {
     if applied.kind != PolicyKind::Sts {
         return None;
     }
@@ -177,11 +165,7 @@ mod tests {
     use super::*;
 
     fn hop(source: HopSource) -> Hop {
-        Hop::new(
-            "mx.a.example".into(),
-            "127.0.0.1:25".parse().unwrap(),
-            source,
-        )
+        Hop::new("mx.a.example".into(), "127.0.0.1:25".parse().unwrap(), source)
     }
 
     #[tokio::test]
@@ -189,18 +173,11 @@ mod tests {
         let sessions = Sessions::default();
         let exchange = hop(HopSource::Exchange);
         let failed = |status, text: &str| HopFailure::own(status, text).tls_caused();
-        let rejected = |fault| HopFailure {
-            certificate_fault: Some(fault),
-            ..failed((4, 7, 5), "certificate not accepted")
-        };
+        let rejected =
+            |fault| HopFailure { certificate_fault: Some(fault), ..failed((4, 7, 5), "certificate not accepted") };
         let none = ReportedPolicy::default();
         sessions.note("a.example", &hop(HopSource::Route), &none, Ok(None));
-        sessions.note(
-            "a.example",
-            &exchange,
-            &none,
-            Ok(Some(CertificateFault::Expired)),
-        );
+        sessions.note("a.example", &exchange, &none, Ok(Some(CertificateFault::Expired)));
         let reasons = [
             failed((4, 7, 4), "no STARTTLS"),
             rejected(CertificateFault::Expired),

@@ -8,24 +8,15 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The storage for counts and reports.
 pub(crate) trait Store: Send + Sync {
-    fn count(
-        &self,
-        sessions: v1::CountTlsSessionsRequest,
-    ) -> impl Future<Output = anyhow::Result<()>> + Send;
+    fn count(&self, sessions: v1::CountTlsSessionsRequest) -> impl Future<Output = anyhow::Result<()>> + Send;
     /// Takes a report that is due to be sent, if there is one.
     fn take(
         &self,
         request: v1::TakeTlsReportRequest,
     ) -> impl Future<Output = anyhow::Result<Option<v1::TlsReportRecord>>> + Send;
-    fn finish(
-        &self,
-        request: v1::FinishTlsReportRequest,
-    ) -> impl Future<Output = anyhow::Result<()>> + Send;
+    fn finish(&self, request: v1::FinishTlsReportRequest) -> impl Future<Output = anyhow::Result<()>> + Send;
     /// Stores a report that another organization sent us.
-    fn add(
-        &self,
-        request: v1::AddTlsReportRequest,
-    ) -> impl Future<Output = anyhow::Result<()>> + Send;
+    fn add(&self, request: v1::AddTlsReportRequest) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
 /// Whether the control plane has refused a request, so that a repetition would be refused too.
@@ -57,10 +48,7 @@ impl Store for Cluster {
         self.ask(call).await.map(drop)
     }
 
-    async fn take(
-        &self,
-        request: v1::TakeTlsReportRequest,
-    ) -> anyhow::Result<Option<v1::TlsReportRecord>> {
+    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::TlsReportRecord>> {
         let call = |mut c: TransportClient<NodeChannel>| {
             let request = request.clone();
             async move { c.take_tls_report(request).await }

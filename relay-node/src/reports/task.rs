@@ -1,9 +1,6 @@
 //! The reporting task. It uploads counts to the control plane, sends the reports that are due, and
 //! parses incoming reports.
-use super::{
-    DmarcCounter, Sessions, inbox::Arrived, read::keep, send::send_due, store::Cluster,
-    upload::Uploader,
-};
+use super::{DmarcCounter, Sessions, inbox::Arrived, read::keep, send::send_due, store::Cluster, upload::Uploader};
 use crate::resolve::{Resolver, sts::WebClient};
 use sealane_client::{AnyNode, Members, SubmitClient};
 use sealane_policy::{PolicySnapshot, in_use};
@@ -45,26 +42,15 @@ impl Context {
         match kind {
             ReportKind::Tls => {
                 let document = policy.dkim_keys().of(&self.hostname)?;
-                document
-                    .keys
-                    .iter()
-                    .any(in_use)
-                    .then(|| self.hostname.clone())
+                document.keys.iter().any(in_use).then(|| self.hostname.clone())
             }
-            ReportKind::Dmarc => policy
-                .dmarc_report_submitter(&self.hostname)
-                .map(str::to_owned),
+            ReportKind::Dmarc => policy.dmarc_report_submitter(&self.hostname).map(str::to_owned),
         }
     }
 }
 
 /// Runs the task until `stop` is cancelled, and then uploads the last counts.
-pub(crate) async fn run(
-    context: Context,
-    members: Members,
-    arrived: Arrived,
-    stop: CancellationToken,
-) {
+pub(crate) async fn run(context: Context, members: Members, arrived: Arrived, stop: CancellationToken) {
     let store = Cluster(AnyNode::new(members));
     let mut uploader = Uploader::new();
     let upload = async {

@@ -40,19 +40,11 @@ pub(crate) struct Uploader {
 
 impl Uploader {
     pub(crate) fn new() -> Self {
-        Self {
-            session: rand::random(),
-            sequence: 0,
-            pending: VecDeque::new(),
-        }
+        Self { session: rand::random(), sequence: 0, pending: VecDeque::new() }
     }
 
     /// Uploads the counts for the domains that request reports, and discards the others.
-    pub(crate) async fn upload(
-        &mut self,
-        context: &Context,
-        store: &impl Store,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn upload(&mut self, context: &Context, store: &impl Store) -> anyhow::Result<()> {
         self.collect_tls(context).await;
         self.collect_dmarc(context).await;
         while self.pending.iter().map(Message::encoded_len).sum::<usize>() > MAX_PENDING_BYTES {
@@ -82,9 +74,7 @@ impl Uploader {
     async fn collect_dmarc(&mut self, context: &Context) {
         let counted = context.dmarc.take();
         if !counted.is_empty() && context.submitter(ReportKind::Dmarc).is_none() {
-            tracing::warn!(
-                "mail is not counted for DMARC reports, because no DKIM key would sign them"
-            );
+            tracing::warn!("mail is not counted for DMARC reports, because no DKIM key would sign them");
             return;
         }
         for (day, mut domains) in counted {
@@ -125,26 +115,14 @@ impl Uploader {
 }
 
 /// Asks DNS about several domains at a time, and returns those that `ask` keeps.
-async fn look_up<T, F: Future<Output = Option<T>>>(
-    domains: Vec<T>,
-    ask: impl Fn(T) -> F,
-) -> Vec<T> {
-    let asked = stream::iter(domains)
-        .map(ask)
-        .buffer_unordered(MAX_CONCURRENT_LOOKUPS);
-    asked
-        .collect::<Vec<_>>()
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+async fn look_up<T, F: Future<Output = Option<T>>>(domains: Vec<T>, ask: impl Fn(T) -> F) -> Vec<T> {
+    let asked = stream::iter(domains).map(ask).buffer_unordered(MAX_CONCURRENT_LOOKUPS);
+    asked.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
 /// Adds the report destinations (`rua`) that the domain publishes in DNS. A failed look-up gives none.
 async fn with_rua(resolver: &Resolver, mut sessions: v1::TlsSessions) -> Option<v1::TlsSessions> {
-    let texts = resolver
-        .texts(&format!("_smtp._tls.{}", sessions.domain))
-        .await;
+    let texts = resolver.texts(&format!("_smtp._tls.{}", sessions.domain)).await;
     let text = |record: &Vec<u8>| String::from_utf8_lossy(record).into_owned();
     let records: Vec<String> = texts.unwrap_or_default().iter().map(text).collect();
     sessions.rua = tls::destinations(&records);
@@ -163,12 +141,8 @@ async fn verified(resolver: &Resolver, mut counts: v1::DmarcCounts) -> Option<v1
         return None;
     }
     let hosts = to.iter().flatten().filter_map(Mailbox::domain);
-    let names = hosts
-        .map(|host| host.as_str())
-        .chain([counts.domain.as_str()]);
-    let organizations: BTreeSet<_> = names
-        .map(|name| registered_domain(name).to_owned())
-        .collect();
+    let names = hosts.map(|host| host.as_str()).chain([counts.domain.as_str()]);
+    let organizations: BTreeSet<_> = names.map(|name| registered_domain(name).to_owned()).collect();
     counts.organizations = organizations.into_iter().collect();
     counts.rows = compact(counts.rows, MAX_COUNTED_BYTES);
     Some(counts)

@@ -30,10 +30,7 @@ fn site(protection: &str) -> String {
 
 /// Submits a message from Ann whose header shows all `recipients`, and has these further `fields`.
 async fn submit(relay: &Relay, recipients: &[&str], fields: &str) -> Replies {
-    let content = format!(
-        "From: {ANN}\r\nTo: {}\r\n{fields}\r\n\r\nsecret\r\n",
-        recipients.join(", ")
-    );
+    let content = format!("From: {ANN}\r\nTo: {}\r\n{fields}\r\n\r\nsecret\r\n", recipients.join(", "));
     let recipients: Vec<_> = recipients.iter().map(|to| ((*to).to_owned(), "")).collect();
     Box::pin(relay.send(accept::tests::submitter(), ANN, &recipients, &content)).await
 }
@@ -52,10 +49,7 @@ async fn send(
     for left in leaving {
         for (index, to) in left.part.envelope.recipients.iter().enumerate() {
             let handling = left.handling.get(index).cloned().unwrap_or_default();
-            all.insert(
-                to.mailbox.as_given().to_owned(),
-                (left.content.clone(), handling),
-            );
+            all.insert(to.mailbox.as_given().to_owned(), (left.content.clone(), handling));
         }
     }
     Ok(all)
@@ -64,23 +58,15 @@ async fn send(
 /// Returns the local parts of those who get the message in clear, or the code of the refusal.
 async fn in_clear(relay: &Relay, recipients: &[&str], fields: &str) -> Result<String, u16> {
     let all = send(relay, recipients, fields).await?;
-    let clear = all
-        .iter()
-        .filter(|(_, (content, _))| content.contains("secret"));
+    let clear = all.iter().filter(|(_, (content, _))| content.contains("secret"));
     Ok(clear.map(|(to, _)| &to[..3]).collect::<Vec<_>>().join(" "))
 }
 
 #[tokio::test]
 async fn unprotect_leaves_the_encryption_that_the_sender_has_asked_for() {
     let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
-    relay.apply_yaml(&site(&format!(
-        "encrypt: {{ lookUp: false, certificates: {:?} }}",
-        pia.certificate
-    )));
-    let mut queued = submit(&relay, &[PIA], "Subject: [secure]")
-        .await
-        .queued
-        .unwrap();
+    relay.apply_yaml(&site(&format!("encrypt: {{ lookUp: false, certificates: {:?} }}", pia.certificate)));
+    let mut queued = submit(&relay, &[PIA], "Subject: [secure]").await.queued.unwrap();
     let plan = queued.enqueue.envelope.as_mut().unwrap().plan.as_mut();
     plan.unwrap().unprotect(|_| true);
     assert!(!relay.deliver(&queued).await.0[0].content.contains("secret"));
@@ -90,12 +76,9 @@ async fn unprotect_leaves_the_encryption_that_the_sender_has_asked_for() {
 async fn a_rule_adds_encryption_and_without_a_document_refuses_the_mail() {
     let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
     relay.apply_yaml(SITE);
-    for (subject, expected) in [
-        ("hello", Ok("pia")),
-        ("[try]", Ok("pia")),
-        ("[Secure]", Err(550)),
-        ("[sign]", Err(550)),
-    ] {
+    for (subject, expected) in
+        [("hello", Ok("pia")), ("[try]", Ok("pia")), ("[Secure]", Err(550)), ("[sign]", Err(550))]
+    {
         assert_eq!(
             in_clear(&relay, &[PIA], &format!("Subject: {subject}")).await,
             expected.map(str::to_owned),
@@ -113,54 +96,24 @@ async fn a_rule_adds_encryption_and_without_a_document_refuses_the_mail() {
         ("require: '*'", &[MAX], "[try]", Err(550)),
         ("except: '@law.example'", &[PIA, BOB], "[secure]", Ok("bob")),
         ("except: '@partner.example'", &[MAX], "[secure]", Err(550)),
-        (
-            "require: '*', except: '@law.example'",
-            &[PIA, BOB],
-            "hello",
-            Ok("bob"),
-        ),
-        (
-            "require: '*', except: '@law.example'",
-            &["desk@law.example"],
-            "hello",
-            Err(550),
-        ),
-        (
-            "require: '*', except: max@partner.example",
-            &[PIA, MAX],
-            "hello",
-            Ok("max"),
-        ),
+        ("require: '*', except: '@law.example'", &[PIA, BOB], "hello", Ok("bob")),
+        ("require: '*', except: '@law.example'", &["desk@law.example"], "hello", Err(550)),
+        ("require: '*', except: max@partner.example", &[PIA, MAX], "hello", Ok("max")),
         ("prefer: '*'", &[PIA, MAX], "hello", Ok("max pia")),
-        (
-            "prefer: '*', separately: true",
-            &[PIA, MAX],
-            "hello",
-            Ok("max"),
-        ),
+        ("prefer: '*', separately: true", &[PIA, MAX], "hello", Ok("max")),
     ] {
         relay.apply_yaml(&site(&format!("encrypt: {{ {keys}, {settings} }}")));
         let found = in_clear(&relay, recipients, &format!("Subject: {subject}")).await;
-        assert_eq!(
-            found,
-            expected.map(str::to_owned),
-            "{settings} {recipients:?} {subject}"
-        );
+        assert_eq!(found, expected.map(str::to_owned), "{settings} {recipients:?} {subject}");
     }
 }
 
 #[tokio::test]
 async fn what_was_asked_for_outlives_its_rule_and_its_document() {
     let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
-    let whole = site(&format!(
-        "encrypt: {{ certificates: {:?} }}",
-        pia.certificate
-    ));
+    let whole = site(&format!("encrypt: {{ certificates: {:?} }}", pia.certificate));
     relay.apply_yaml(&whole);
-    let queued = submit(&relay, &[PIA], "Subject: [secure]")
-        .await
-        .queued
-        .unwrap();
+    let queued = submit(&relay, &[PIA], "Subject: [secure]").await.queued.unwrap();
     relay.apply_yaml("kind: Domain\nname: law.example");
     assert!(relay.deliver(&queued).await.0.is_empty());
     relay.apply_yaml(&whole.replace("[secure]", "[other]"));
@@ -172,16 +125,11 @@ async fn a_signature_on_request_is_made_or_the_mail_is_refused() {
     let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
     let [ann, bob] = [ANN, BOB].map(Identity::new);
     let with = |user: &str, key: &Identity| {
-        site(&format!(
-            "sign: {{ when: asked }}\n---\nkind: UserKey\nname: {user}\nsmime: {}",
-            key.entry()
-        ))
+        site(&format!("sign: {{ when: asked }}\n---\nkind: UserKey\nname: {user}\nsmime: {}", key.entry()))
     };
     relay.apply_yaml(&with(ANN, &ann));
     for (subject, is_signed) in [("hello", false), ("[sign]", true)] {
-        let sent = send(&relay, &[PIA], &format!("Subject: {subject}"))
-            .await
-            .unwrap();
+        let sent = send(&relay, &[PIA], &format!("Subject: {subject}")).await.unwrap();
         assert_eq!(judges.verifies(&sent[PIA].0, &ann), is_signed, "{subject}");
     }
     relay.apply_yaml(&with(BOB, &bob));
@@ -199,32 +147,16 @@ async fn an_invitation_is_exempt_from_signatures_and_from_prefer_but_never_from_
             pia.certificate
         ))
     };
-    for fields in [
-        "Content-Type: text/calendar; method=REQUEST",
-        "Auto-Submitted: auto-replied",
-    ] {
+    for fields in ["Content-Type: text/calendar; method=REQUEST", "Auto-Submitted: auto-replied"] {
         relay.apply_yaml(&with("prefer"));
         let (content, handling) = &send(&relay, &[PIA], fields).await.unwrap()[PIA];
-        assert!(
-            content.contains("secret") && !content.contains("pkcs7"),
-            "{content}"
-        );
+        assert!(content.contains("secret") && !content.contains("pkcs7"), "{content}");
         assert_eq!(handling.no_encryption(), Omission::Exempt);
-        assert_eq!(
-            in_clear(&relay, &[PIA], &format!("{fields}\r\nSubject: [try]"))
-                .await
-                .unwrap(),
-            ""
-        );
+        assert_eq!(in_clear(&relay, &[PIA], &format!("{fields}\r\nSubject: [try]")).await.unwrap(), "");
 
         relay.apply_yaml(&with("require"));
         let sent = send(&relay, &[PIA], fields).await.unwrap();
-        assert!(
-            judges
-                .decrypt(&sent[PIA].0, &pia)
-                .unwrap()
-                .contains("secret")
-        );
+        assert!(judges.decrypt(&sent[PIA].0, &pia).unwrap().contains("secret"));
     }
 }
 
@@ -243,10 +175,7 @@ async fn mail_that_the_relay_would_decrypt_for_its_mailbox_is_not_encrypted_on_t
         let (content, handling) = &send(&relay, &[BOB], "Subject: [secure]").await.unwrap()[BOB];
         assert!(content.contains("secret"));
         assert_eq!(handling.no_encryption(), Omission::OwnMailbox);
-        assert_eq!(
-            in_clear(&relay, &["kim@law.example"], "Subject: x").await,
-            Err(550)
-        );
+        assert_eq!(in_clear(&relay, &["kim@law.example"], "Subject: x").await, Err(550));
     }
     // In the second case, only Bob's own mail program has the key.
     for (decrypts, known) in [(false, &bob), (true, &Identity::new(BOB))] {
@@ -261,10 +190,7 @@ fn rsa(judges: &Judges, address: &str) -> Identity {
     );
     let both = judges.run(&command, "").unwrap();
     let (key, certificate) = both.split_at(both.find("-----BEGIN CERTIFICATE").unwrap());
-    Identity {
-        certificate: certificate.to_owned(),
-        key: key.to_owned(),
-    }
+    Identity { certificate: certificate.to_owned(), key: key.to_owned() }
 }
 
 #[tokio::test]
@@ -274,60 +200,31 @@ async fn only_the_partners_that_are_named_get_newer_algorithms_and_a_hidden_subj
     relay.apply_yaml(&site(&format!(
         "{}encrypt: {{ require: '*', hideSubject: {PIA}, certificates: {:?} }}\nalgorithms: {{ aesGcm: {PIA}, rsaOaep: {PIA}, rsaPss: {PIA} }}",
         ann.sign_field(), format!("{}{}", pia.certificate, max.certificate))));
-    let sent = send(&relay, &[PIA, MAX], "Subject: Diagnosis")
-        .await
-        .unwrap();
-    let printed = |message: &str| {
-        judges
-            .run("openssl cms -cmsout -print -in in", message)
-            .unwrap()
-    };
+    let sent = send(&relay, &[PIA, MAX], "Subject: Diagnosis").await.unwrap();
+    let printed = |message: &str| judges.run("openssl cms -cmsout -print -in in", message).unwrap();
     for (address, key, is_named) in [(PIA, &pia, true), (MAX, &max, false)] {
         let outer = &sent[address].0;
         let inner = judges.decrypt(outer, key).unwrap();
-        assert!(
-            judges.verifies(&inner, &ann) && inner.contains("Subject: Diagnosis"),
-            "{inner}"
-        );
+        assert!(judges.verifies(&inner, &ann) && inner.contains("Subject: Diagnosis"), "{inner}");
         let both = printed(outer) + &printed(&inner);
         let found = ["aes-256-gcm", "rsaesOaep", "rsassaPss"].map(|name| both.contains(name));
-        assert_eq!(
-            (found, !outer.contains("Diagnosis")),
-            ([is_named; 3], is_named),
-            "{address}"
-        );
+        assert_eq!((found, !outer.contains("Diagnosis")), ([is_named; 3], is_named), "{address}");
         assert!(both.contains("S/MIME Capabilities"));
     }
 }
 
 #[tokio::test]
 async fn a_recipient_with_both_kinds_of_key_gets_the_kind_of_the_signature() {
-    let (relay, judges, pia) = (
-        Relay::start(|_| {}).await,
-        Judges::new(),
-        Identity::new(PIA),
-    );
+    let (relay, judges, pia) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(PIA));
     let _fingerprints = [ANN, PIA].map(|address| judges.openpgp_key(address));
-    let (own, partner) = (
-        judges.gpg(&format!("--export-secret-keys {ANN}"), ""),
-        judges.gpg(&format!("--export {PIA}"), ""),
-    );
-    let encrypt = format!(
-        "encrypt: {{ require: '*', certificates: {:?}, openpgpKeys: {partner:?} }}",
-        pia.certificate
-    );
+    let (own, partner) =
+        (judges.gpg(&format!("--export-secret-keys {ANN}"), ""), judges.gpg(&format!("--export {PIA}"), ""));
+    let encrypt = format!("encrypt: {{ require: '*', certificates: {:?}, openpgpKeys: {partner:?} }}", pia.certificate);
     for (sign, expected) in [
-        (
-            format!("sign: {{ openpgp: {{ key: {own:?} }} }}\n"),
-            "application/pgp-encrypted",
-        ),
+        (format!("sign: {{ openpgp: {{ key: {own:?} }} }}\n"), "application/pgp-encrypted"),
         (Identity::new(ANN).sign_field(), "application/pkcs7-mime"),
     ] {
         relay.apply_yaml(&site(&format!("{sign}{encrypt}")));
-        assert!(
-            send(&relay, &[PIA], "Subject: x").await.unwrap()[PIA]
-                .0
-                .contains(expected)
-        );
+        assert!(send(&relay, &[PIA], "Subject: x").await.unwrap()[PIA].0.contains(expected));
     }
 }

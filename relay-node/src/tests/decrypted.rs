@@ -54,8 +54,7 @@ impl Site {
         second["afterFlow"] = true.into();
         second["trustedClients"] = true.into();
         let mut config = fakes::config();
-        config.checks =
-            serde_json::from_value(json!({ "senders": false, "hooks": [hook, second] })).unwrap();
+        config.checks = serde_json::from_value(json!({ "senders": false, "hooks": [hook, second] })).unwrap();
         let inspector = Inspector::new(&config, fakes::resolver()).unwrap();
         let relay = Relay::start(|services| services.inspector = inspector).await;
 
@@ -95,20 +94,12 @@ impl Site {
 #[tokio::test]
 async fn an_inner_subject_gets_the_edits_of_rules_once() {
     let site = Site::start().await;
-    for (inner, subject, is_news) in [
-        (None, "Hello", false),
-        (Some("Lunch"), "Lunch", false),
-        (Some("News"), "News", true),
-    ] {
-        let content = site
-            .deliver(&site.accept(inner, "text").await)
-            .await
-            .unwrap();
+    for (inner, subject, is_news) in
+        [(None, "Hello", false), (Some("Lunch"), "Lunch", false), (Some("News"), "News", true)]
+    {
+        let content = site.deliver(&site.accept(inner, "text").await).await.unwrap();
         assert!(content.starts_with("Decrypted-By: "), "{content}");
-        assert!(
-            content.contains(&format!("\r\nSubject: [EXTERN] {subject}\r\n")),
-            "{content}"
-        );
+        assert!(content.contains(&format!("\r\nSubject: [EXTERN] {subject}\r\n")), "{content}");
         assert_eq!(content.matches("X-Origin: outside").count(), 1, "{content}");
         assert_eq!(content.contains("X-Class: news"), is_news, "{content}");
         assert_eq!(content.matches("x-scan=pass").count(), 2, "{content}");
@@ -119,18 +110,10 @@ async fn an_inner_subject_gets_the_edits_of_rules_once() {
 async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released() {
     let site = Site::start().await;
     for (subject, text, reason) in [
-        (
-            "Lunch",
-            "a virus",
-            "hook scan: virus found; hook second: virus found",
-        ),
+        ("Lunch", "a virus", "hook scan: virus found; hook second: virus found"),
         ("Wire transfer", "text", "rule office/look: look first"),
         ("Lottery", "text", "rule office/lottery: no games"),
-        (
-            "Invoice",
-            "text",
-            "rule office/bills: copyTo cannot be applied any more",
-        ),
+        ("Invoice", "text", "rule office/bills: copyTo cannot be applied any more"),
     ] {
         let mut message = site.accept(Some(subject), text).await;
         let outcome = site.deliver(&message).await.unwrap_err();
@@ -139,10 +122,7 @@ async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_rel
 
         message.0.envelope.recipients[0].is_released = true;
         let content = site.deliver(&message).await.unwrap();
-        assert!(
-            content.contains(&format!("Subject: [EXTERN] {subject}\r\n")),
-            "{content}"
-        );
+        assert!(content.contains(&format!("Subject: [EXTERN] {subject}\r\n")), "{content}");
         let verdict = content.split("x-scan=").nth(1).unwrap();
         assert_eq!(verdict.starts_with("fail"), text == "a virus", "{content}");
         let (leaving, _) = Box::pin(site.relay.delivery.deliver(&message.0, &message.1)).await;
@@ -155,10 +135,7 @@ async fn what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_rel
 #[tokio::test]
 async fn a_deferral_after_decryption_does_not_quote_the_hook() {
     let site = Site::start().await;
-    let outcome = site
-        .deliver(&site.accept(None, "a puzzle").await)
-        .await
-        .unwrap_err();
+    let outcome = site.deliver(&site.accept(None, "a puzzle").await).await.unwrap_err();
     assert_eq!(outcome.deferral, Deferral::RetryInSecret);
     assert!(!outcome.reply.text.contains("puzzle"), "{outcome:?}");
 }
@@ -167,10 +144,7 @@ async fn a_deferral_after_decryption_does_not_quote_the_hook() {
 async fn a_rule_for_a_nested_group_sees_the_inner_subject() {
     let site = Site::start().await;
     let policy = site.relay.policy.borrow().clone().unwrap();
-    let question = DirectoryQuestion {
-        directory: "corp".into(),
-        address: "all@corp.example".into(),
-    };
+    let question = DirectoryQuestion { directory: "corp".into(), address: "all@corp.example".into() };
     let listing = DirectoryAnswer::Listed(Arc::new(Listing {
         mailboxes: vec![Mailbox::parse(BOB).unwrap()],
         groups: vec![Mailbox::parse("finance@corp.example").unwrap()],
@@ -182,10 +156,7 @@ async fn a_rule_for_a_nested_group_sees_the_inner_subject() {
     site.deliver(&message).await.unwrap();
     message.0.envelope.recipients[0].orcpt = "rfc822;all@corp.example".into();
     let outcome = site.deliver(&message).await.unwrap_err();
-    assert_eq!(
-        outcome.deferral,
-        Deferral::Quarantine("rule office/pay: check it".into())
-    );
+    assert_eq!(outcome.deferral, Deferral::Quarantine("rule office/pay: check it".into()));
 }
 
 #[tokio::test]

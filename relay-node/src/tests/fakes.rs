@@ -16,9 +16,7 @@ use crate::{
     resolve::{Resolver, ResolverOptions},
 };
 use prometheus_client::registry::Registry;
-use sealane_client::{
-    DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient, UsageClient,
-};
+use sealane_client::{DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -52,10 +50,7 @@ pub(crate) fn no_cluster() -> (Members, CancellationToken) {
 }
 
 pub(crate) fn resolver() -> Arc<Resolver> {
-    let options = ResolverOptions {
-        nameservers: vec!["127.0.0.1:1".parse().unwrap()],
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers: vec!["127.0.0.1:1".parse().unwrap()], ..ResolverOptions::default() };
     Arc::new(Resolver::new(options).unwrap())
 }
 
@@ -76,11 +71,7 @@ pub(crate) fn protector(trace_key: Option<Arc<SigningKey>>) -> Protector {
 }
 
 /// Returns the services of an acceptor in the cluster of `members`. Their tasks run until `stop`.
-pub(crate) fn accept_services(
-    members: Members,
-    policy: Policy,
-    stop: &CancellationToken,
-) -> accept::Services {
+pub(crate) fn accept_services(members: Members, policy: Policy, stop: &CancellationToken) -> accept::Services {
     let (tasks, resolver) = (TaskTracker::new(), resolver());
     let submit = SubmitClient::start("relay-1", members.clone(), &tasks, stop.clone());
     let (nodes, stops) = (members.clone(), stop.clone());

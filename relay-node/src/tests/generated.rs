@@ -52,9 +52,7 @@ fn address(mailbox: &str) -> Address {
 fn answer_of_directory(address: Address) -> DirectoryAnswer {
     let listing = match GROUPS.into_iter().find(|(group, _)| *group == address) {
         Some((_, members)) => Some((members.to_vec(), vec![mailbox(address)])),
-        None => USERS
-            .contains(&address)
-            .then(|| (vec![address], Vec::new())),
+        None => USERS.contains(&address).then(|| (vec![address], Vec::new())),
     };
     listing.map_or(DirectoryAnswer::Unknown, |(members, groups)| {
         DirectoryAnswer::Listed(Arc::new(Listing {
@@ -81,8 +79,7 @@ impl Site {
     async fn start() -> Self {
         let identity = |address| {
             let identity = Identity::new(&text(address));
-            let key =
-                DecryptionKey::from_pem(identity.certificate.as_bytes(), identity.key.as_bytes());
+            let key = DecryptionKey::from_pem(identity.certificate.as_bytes(), identity.key.as_bytes());
             (identity, key.unwrap())
         };
         let key = v1::DkimKey {
@@ -90,11 +87,8 @@ impl Site {
             private_key: Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap(),
             ..Default::default()
         };
-        let dkim = Kind::DkimKey(v1::DkimKeyDocument {
-            name: "law.example".into(),
-            keys: vec![key],
-            ..Default::default()
-        });
+        let dkim =
+            Kind::DkimKey(v1::DkimKeyDocument { name: "law.example".into(), keys: vec![key], ..Default::default() });
         Self {
             relay: Relay::start(|_| {}).await,
             identities: (0..ADDRESSES).map(identity).collect(),
@@ -104,12 +98,8 @@ impl Site {
     }
 
     fn yaml(&self, rules: &Rules) -> String {
-        let aliases =
-            (rules.aliases.iter()).map(|(alias, to)| format!("u{alias}: {}", list(to.clone())));
-        let certificates = rules
-            .keys
-            .iter()
-            .map(|a| &*self.identities[*a].0.certificate);
+        let aliases = (rules.aliases.iter()).map(|(alias, to)| format!("u{alias}: {}", list(to.clone())));
+        let certificates = rules.keys.iter().map(|a| &*self.identities[*a].0.certificate);
         let mut yaml = format!(
             "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nforwards: {}\n\
              senders: ['@law.example', '@kanzlei.example']\n---\n\
@@ -119,18 +109,12 @@ impl Site {
              kind: Protection\nname: law.example\n\
              encrypt: {{ require: {}, prefer: {}, lookUp: false, certificates: {:?} }}\n",
             rules.forwards,
-            if rules.has_directory {
-                "{ directory: corp }"
-            } else {
-                "any"
-            },
+            if rules.has_directory { "{ directory: corp }" } else { "any" },
             aliases.collect::<Vec<_>>().join(", "),
             list(rules.require.clone()),
             // A document must ask for something.
             list(rules.prefer.iter().copied().chain([ADDRESSES])),
-            certificates
-                .chain([&*self.signer.certificate])
-                .collect::<String>(),
+            certificates.chain([&*self.signer.certificate]).collect::<String>(),
         );
         if rules.signs {
             yaml += &self.signer.sign_field();
@@ -138,23 +122,9 @@ impl Site {
         yaml += "---\nkind: Destination\nname: b.example\nroute: hub.example\nlimits: { connections: 3 }\n";
         let route = "route: new.example";
         for (kind, name, rule) in [
-            (
-                "Access",
-                "no",
-                rules
-                    .rejected
-                    .map(|a| format!("to: {}, then: reject", text(a))),
-            ),
-            (
-                "Flow",
-                "archive",
-                rules.archive.map(|a| format!("copyTo: {}", text(a))),
-            ),
-            (
-                "Flow",
-                "moved",
-                rules.moved.map(|a| format!("to: {}, {route}", text(a))),
-            ),
+            ("Access", "no", rules.rejected.map(|a| format!("to: {}, then: reject", text(a)))),
+            ("Flow", "archive", rules.archive.map(|a| format!("copyTo: {}", text(a)))),
+            ("Flow", "moved", rules.moved.map(|a| format!("to: {}, {route}", text(a)))),
         ] {
             if let Some(rule) = rule {
                 let rule = format!("{{ name: r, listener: [mx, submission], {rule} }}");
@@ -173,12 +143,7 @@ impl Site {
     }
 
     /// Like [`Self::policy`], with a directory that answers only for these addresses.
-    fn policy_of(
-        &self,
-        yaml: &str,
-        revision: u64,
-        answered: impl IntoIterator<Item = Address>,
-    ) -> Arc<PolicySnapshot> {
+    fn policy_of(&self, yaml: &str, revision: u64, answered: impl IntoIterator<Item = Address>) -> Arc<PolicySnapshot> {
         let documents = documents(yaml).into_iter().chain([self.dkim.clone()]);
         let policy = PolicySnapshot::new(revision, documents).unwrap();
         self.answer(&policy, answered);
@@ -188,14 +153,8 @@ impl Site {
     fn answer(&self, policy: &PolicySnapshot, addresses: impl IntoIterator<Item = Address>) {
         for address in addresses {
             let answer = answer_of_directory(address);
-            let question = DirectoryQuestion {
-                directory: "corp".into(),
-                address: text(address),
-            };
-            self.relay
-                .acceptor
-                .directories
-                .assume(policy, &question, &answer);
+            let question = DirectoryQuestion { directory: "corp".into(), address: text(address) };
+            self.relay.acceptor.directories.assume(policy, &question, &answer);
         }
     }
 
@@ -204,74 +163,46 @@ impl Site {
             true => accept::tests::submitter(),
             false => accept::tests::mx_client(),
         };
-        let recipients = letter
-            .recipients
-            .iter()
-            .map(|(a, orcpt)| (text(*a), *orcpt));
+        let recipients = letter.recipients.iter().map(|(a, orcpt)| (text(*a), *orcpt));
         let recipients: Vec<_> = recipients.collect();
         let shown: Vec<_> = letter.shown.iter().map(|a| text(*a)).collect();
         let (author, shown) = (letter.author, shown.join(", "));
         let content = format!("From: {author}\r\nTo: {shown}\r\nSubject: Offer\r\n\r\n{TEXT}\r\n");
-        Box::pin(
-            self.relay
-                .send(client, letter.sender, &recipients, &content),
-        )
-        .await
+        Box::pin(self.relay.send(client, letter.sender, &recipients, &content)).await
     }
 
     /// Delivers a message, and checks that each mailbox can read what it gets.
     async fn deliver(&self, queued: &Queued) -> (Fates, usize) {
         let (leaving, others) = self.relay.deliver(queued).await;
         let mut fates = Vec::new();
-        for Leaving {
-            part,
-            content,
-            way,
-            handling,
-        } in leaving
-        {
+        for Leaving { part, content, way, handling } in leaving {
             for (recipient, handling) in part.envelope.recipients.iter().zip(&handling) {
                 let address = address(recipient.mailbox.as_given());
                 let is_encrypted = !content.contains(TEXT);
                 let mut read = content.clone();
                 if is_encrypted {
-                    let opened =
-                        decrypt(content.as_bytes(), Some(&self.identities[address].1), None);
+                    let opened = decrypt(content.as_bytes(), Some(&self.identities[address].1), None);
                     read = String::from_utf8(opened.expect("its recipient can read it").1).unwrap();
                 }
                 assert!(read.contains(TEXT), "{read}");
                 let statement = queued.statement(recipient.number, Some(handling));
                 self.judge_record(address, (&content, &read), handling, &statement);
-                let route = part
-                    .envelope
-                    .flow
-                    .as_ref()
-                    .and_then(|f| f.route_of(recipient.number));
+                let route = part.envelope.flow.as_ref().and_then(|f| f.route_of(recipient.number));
                 let arrival = Arrival {
                     is_encrypted,
                     has_dkim: content.contains("DKIM-Signature:"),
                     has_smime_signature: read.contains("pkcs7-signature"),
                     has_flow_route: route.is_some(),
-                    way: (
-                        way.route.as_ref().map(|route| route.host.clone()),
-                        way.limits.connections,
-                    ),
+                    way: (way.route.as_ref().map(|route| route.host.clone()), way.limits.connections),
                 };
                 fates.push((recipient.number, address, Ok(arrival)));
             }
         }
-        fates.extend(
-            others
-                .into_iter()
-                .map(|(to, o)| (o.number, address(&to), Err(o.reply.text))),
-        );
+        fates.extend(others.into_iter().map(|(to, o)| (o.number, address(&to), Err(o.reply.text))));
         let count = fates.len();
         // A mailbox that a copy reaches again is judged by its lowest number.
         fates.sort_by_key(|(number, ..)| std::cmp::Reverse(*number));
-        (
-            fates.into_iter().map(|(_, to, fate)| (to, fate)).collect(),
-            count,
-        )
+        (fates.into_iter().map(|(_, to, fate)| (to, fate)).collect(), count)
     }
 }
 
@@ -293,21 +224,13 @@ impl Case {
             false => Rules::new(random, has_directory),
         };
         let letter = Letter::new(random);
-        Self {
-            letter,
-            before,
-            after,
-        }
+        Self { letter, before, after }
     }
 
     /// Checks all that `policy explain` says of the letter to its first recipient against what the relay does.
     async fn judge_explanation(&self, site: &Site, policy: &PolicySnapshot) {
         let to = self.letter.recipients[0].0;
-        let letter = Letter {
-            recipients: vec![(to, "")],
-            shown: [to].into(),
-            ..self.letter.clone()
-        };
+        let letter = Letter { recipients: vec![(to, "")], shown: [to].into(), ..self.letter.clone() };
         let question = Question {
             from: ReversePath::parse(letter.sender).unwrap(),
             author: Mailbox::parse(letter.author).ok(),
@@ -321,9 +244,7 @@ impl Case {
         let explanation: Explanation = {
             let keys = PolicyKeys::at(sealane_runtime::world::now_ms() / 1000);
             let given = Given {
-                recipients: (0..OWN)
-                    .map(|address| (text(address), answer_of_directory(address)))
-                    .collect(),
+                recipients: (0..OWN).map(|address| (text(address), answer_of_directory(address))).collect(),
                 meets_content_rules: Some(false),
                 keys: Some(&keys),
                 ..Given::default()
@@ -332,11 +253,7 @@ impl Case {
         };
         assert_eq!(explanation.open_facts().next(), None);
         let replies = site.send(&letter).await;
-        let early = replies
-            .mail
-            .iter()
-            .chain(replies.recipients.iter().flatten())
-            .next();
+        let early = replies.mail.iter().chain(replies.recipients.iter().flatten()).next();
         match (early, &replies.end) {
             (Some(reply), _) => return assert_eq!(explanation.refused, Some(line(reply))),
             // The relay's text also describes the content.
@@ -352,48 +269,23 @@ impl Case {
         let queued = replies.queued.unwrap();
         let shown = explanation.deliveries.iter().filter(|d| d.copy.is_none());
         let envelope = queued.enqueue.envelope.as_ref().unwrap();
-        let stored = (0..)
-            .zip(&envelope.recipients)
-            .filter(|(number, _)| !envelope.is_copy(*number));
-        assert!(
-            shown
-                .clone()
-                .map(|d| &d.mailbox)
-                .eq(stored.map(|(_, r)| &r.mailbox)),
-            "{explanation}"
-        );
+        let stored = (0..).zip(&envelope.recipients).filter(|(number, _)| !envelope.is_copy(*number));
+        assert!(shown.clone().map(|d| &d.mailbox).eq(stored.map(|(_, r)| &r.mailbox)), "{explanation}");
         let (fates, _) = site.deliver(&queued).await;
         for delivery in shown {
             let address = address(&delivery.mailbox);
-            let (arrival, owed) = (
-                fates[&address].as_ref().unwrap(),
-                delivery.protection.as_ref(),
-            );
-            let host = delivery
-                .next_hop
-                .as_ref()
-                .map(|hop| hop.trim_end_matches(":25").to_owned());
+            let (arrival, owed) = (fates[&address].as_ref().unwrap(), delivery.protection.as_ref());
+            let host = delivery.next_hop.as_ref().map(|hop| hop.trim_end_matches(":25").to_owned());
             assert_eq!(arrival.way, (host, delivery.connections), "{explanation}");
-            assert_eq!(
-                arrival.has_smime_signature,
-                owed.is_some_and(|owed| owed.signature),
-                "{explanation}"
-            );
+            assert_eq!(arrival.has_smime_signature, owed.is_some_and(|owed| owed.signature), "{explanation}");
             // The mailboxes of one domain share their content, which is encrypted for all of them or for none.
-            let is_alone = fates
-                .keys()
-                .filter(|other| domain(**other) == domain(address))
-                .count()
-                == 1;
+            let is_alone = fates.keys().filter(|other| domain(**other) == domain(address)).count() == 1;
             let is_encrypted = match owed.map_or("never", |owed| owed.encryption) {
                 "required" => true,
                 _ if !is_alone => continue,
                 encryption => encryption == "preferred" && self.before.keys.contains(&address),
             };
-            assert_eq!(
-                arrival.is_encrypted, is_encrypted,
-                "u{address}: {explanation}"
-            );
+            assert_eq!(arrival.is_encrypted, is_encrypted, "u{address}: {explanation}");
         }
     }
 
@@ -404,32 +296,17 @@ impl Case {
     }
 
     fn judge_fates(&self, replies: &Replies, fates: &Fates, count: usize) {
-        let Self {
-            letter,
-            before,
-            after,
-        } = self;
+        let Self { letter, before, after } = self;
         let accepted = letter.recipients.iter().zip(&replies.recipients);
         let accepted = accepted.filter(|(_, refusal)| refusal.is_none());
-        let paths: Vec<_> = accepted
-            .flat_map(|((to, _), _)| before.paths(*to, true))
-            .collect();
-        let ends = |paths: &[Vec<Address>]| {
-            Addresses::from_iter(paths.iter().flat_map(|p| p.last().copied()))
-        };
+        let paths: Vec<_> = accepted.flat_map(|((to, _), _)| before.paths(*to, true)).collect();
+        let ends = |paths: &[Vec<Address>]| Addresses::from_iter(paths.iter().flat_map(|p| p.last().copied()));
         let requested = ends(&paths);
         let copies = before.archive.iter().flat_map(|a| before.paths(*a, true));
         let all: Vec<_> = paths.iter().cloned().chain(copies).collect();
         let expected = ends(&all);
-        assert_eq!(
-            Addresses::from_iter(fates.keys().copied()),
-            expected,
-            "the mailboxes"
-        );
-        let has_group = all[paths.len()..]
-            .iter()
-            .flatten()
-            .any(|a| before.members(*a).is_some());
+        assert_eq!(Addresses::from_iter(fates.keys().copied()), expected, "the mailboxes");
+        let has_group = all[paths.len()..].iter().flatten().any(|a| before.members(*a).is_some());
         assert!(count == expected.len() || has_group, "a duplicate");
 
         let is_unchanged = before == after;
@@ -443,40 +320,20 @@ impl Case {
                 }
             };
             let is_required = self.is_named_by(&(&before.require | &after.require), &all, mailbox)
-                || self.is_named_by(
-                    &Addresses::from_iter(before.only_encrypted),
-                    &paths,
-                    mailbox,
-                );
-            assert!(
-                arrival.is_encrypted || !is_required,
-                "u{mailbox} is in clear"
-            );
-            let is_alone = expected
-                .iter()
-                .filter(|a| domain(**a) == domain(mailbox))
-                .count()
-                == 1;
+                || self.is_named_by(&Addresses::from_iter(before.only_encrypted), &paths, mailbox);
+            assert!(arrival.is_encrypted || !is_required, "u{mailbox} is in clear");
+            let is_alone = expected.iter().filter(|a| domain(**a) == domain(mailbox)).count() == 1;
             if is_alone && letter.is_from_our_domain() && after.keys.contains(&mailbox) {
                 let is_preferred = self.is_named_by(&before.prefer, &all, mailbox);
-                assert!(
-                    arrival.is_encrypted || !is_preferred,
-                    "u{mailbox} has a key"
-                );
+                assert!(arrival.is_encrypted || !is_preferred, "u{mailbox} has a key");
             }
             assert!(letter.is_submission || !arrival.is_encrypted);
 
             let is_entitled = letter.may_be_signed(before) && letter.may_be_signed(after);
             assert_eq!(arrival.has_dkim, is_entitled, "DKIM for u{mailbox}");
-            assert!(
-                is_entitled || !arrival.has_smime_signature,
-                "u{mailbox} gets a signature"
-            );
+            assert!(is_entitled || !arrival.has_smime_signature, "u{mailbox} gets a signature");
             if is_entitled && before.signs && letter.sender == ANN && !is_copy {
-                assert!(
-                    arrival.has_smime_signature,
-                    "u{mailbox} lacks its signature"
-                );
+                assert!(arrival.has_smime_signature, "u{mailbox} lacks its signature");
             }
             let is_moved = before.moved == Some(mailbox);
             assert_eq!(arrival.has_flow_route, is_moved, "the route of u{mailbox}");
@@ -487,10 +344,7 @@ impl Case {
     async fn judge_bounce(&self, site: &Site, policy: &PolicySnapshot, queued: &Queued) {
         let (to, _) = self.letter.recipients[0];
         let mut envelope = v1::Envelope::default();
-        envelope.recipients.push(v1::Recipient {
-            mailbox: text(to),
-            ..Default::default()
-        });
+        envelope.recipients.push(v1::Recipient { mailbox: text(to), ..Default::default() });
         policy.plan_own_mail(&mut envelope, Addressed::Named);
         let mut bounce = queued.clone();
         bounce.enqueue.envelope = Some(envelope);
@@ -498,11 +352,7 @@ impl Case {
         let (fates, _) = site.deliver(&bounce).await;
         let routed = |(to, fate): (_, Result<Arrival, _>)| (to, fate.unwrap().has_flow_route);
         let found: BTreeMap<_, _> = fates.into_iter().map(routed).collect();
-        let mailboxes = self
-            .after
-            .paths(to, true)
-            .into_iter()
-            .flat_map(|mut path| path.pop());
+        let mailboxes = self.after.paths(to, true).into_iter().flat_map(|mut path| path.pop());
         let expected = mailboxes.map(|to| (to, self.after.moved == Some(to)));
         assert_eq!(found, expected.collect(), "the bounce");
     }
@@ -543,11 +393,7 @@ async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
         case.judge_explanation(&site, &before).await;
         other.recipients.reverse();
         assert_eq!(replies.recipients, other.recipients);
-        assert_eq!(
-            replies.queued.is_some(),
-            other.queued.is_some(),
-            "the order decides"
-        );
+        assert_eq!(replies.queued.is_some(), other.queued.is_some(), "the order decides");
         let Some((queued, other)) = replies.queued.as_ref().zip(other.queued) else {
             continue;
         };
@@ -559,26 +405,16 @@ async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
         site.relay.apply(&after);
         let (fates, count) = site.deliver(queued).await;
         case.judge_fates(&replies, &fates, count);
-        let without_reasons =
-            |fates: &Fates| Vec::from_iter(fates.iter().map(|(to, fate)| (*to, fate.clone().ok())));
+        let without_reasons = |fates: &Fates| Vec::from_iter(fates.iter().map(|(to, fate)| (*to, fate.clone().ok())));
         let (other, _) = site.deliver(&other).await;
-        assert_eq!(
-            without_reasons(&fates),
-            without_reasons(&other),
-            "the order decides"
-        );
+        assert_eq!(without_reasons(&fates), without_reasons(&other), "the order decides");
         case.judge_bounce(&site, &after, queued).await;
-        compared += usize::from(
-            case.judge_action(&site, seed, &replies, &fates, &after)
-                .await,
-        );
+        compared += usize::from(case.judge_action(&site, seed, &replies, &fates, &after).await);
         accepted += 1;
         encrypted += usize::from(fates.values().flatten().any(|a| a.is_encrypted));
         waiting += usize::from(fates.values().any(Result::is_err));
     }
-    println!(
-        "{accepted} accepted, {encrypted} encrypted, {waiting} not sent to all, {compared} with a further action"
-    );
+    println!("{accepted} accepted, {encrypted} encrypted, {waiting} not sent to all, {compared} with a further action");
     if seeds() == SEEDS {
         assert!(accepted > 1000 && encrypted > 300 && waiting > 50 && compared > 300);
     }

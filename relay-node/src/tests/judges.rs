@@ -16,10 +16,7 @@ impl Judges {
         self.write("in", input);
         let mut words = command.split_whitespace();
         let mut command = Command::new(words.next().unwrap());
-        command
-            .args(words)
-            .current_dir(&self.0)
-            .env("GNUPGHOME", self.0.path());
+        command.args(words).current_dir(&self.0).env("GNUPGHOME", self.0.path());
         let output = command.output().unwrap();
         eprint!("{}", String::from_utf8_lossy(&output.stderr));
         let text = String::from_utf8_lossy(&output.stdout).replace("\r\n", "\n");
@@ -31,10 +28,7 @@ impl Judges {
     }
 
     fn openssl(&self, arguments: &str, input: &str, identity: &Identity) -> Option<String> {
-        self.write(
-            "own.pem",
-            &format!("{}{}", identity.certificate, identity.key),
-        );
+        self.write("own.pem", &format!("{}{}", identity.certificate, identity.key));
         self.run(&format!("openssl cms -in in {arguments}"), input)
     }
 
@@ -48,8 +42,7 @@ impl Judges {
     }
 
     pub(super) fn sign(&self, entity: &str, signer: &Identity, options: &str) -> String {
-        self.openssl(&format!("-sign -signer own.pem {options}"), entity, signer)
-            .unwrap()
+        self.openssl(&format!("-sign -signer own.pem {options}"), entity, signer).unwrap()
     }
 
     pub(super) fn decrypt(&self, message: &str, recipient: &Identity) -> Option<String> {
@@ -58,26 +51,17 @@ impl Judges {
 
     /// Whether `signer` has signed the message.
     pub(super) fn verifies(&self, message: &str, signer: &Identity) -> bool {
-        (self.openssl(
-            "-verify -noverify -nointern -certfile own.pem",
-            message,
-            signer,
-        ))
-        .is_some()
+        (self.openssl("-verify -noverify -nointern -certfile own.pem", message, signer)).is_some()
     }
 
     pub(super) fn gpg(&self, arguments: &str, input: &str) -> String {
         let options = "--batch --yes --pinentry-mode loopback --passphrase= --trust-model always --armor -o -";
-        self.run(&format!("gpg {options} {arguments}"), input)
-            .unwrap()
+        self.run(&format!("gpg {options} {arguments}"), input).unwrap()
     }
 
     /// Generates an OpenPGP key, and returns its fingerprint.
     pub(super) fn openpgp_key(&self, address: &str) -> String {
-        self.gpg(
-            &format!("--quick-generate-key {address} future-default default 0"),
-            "",
-        );
+        self.gpg(&format!("--quick-generate-key {address} future-default default 0"), "");
         let listed = self.gpg(&format!("--list-keys --with-colons {address}"), "");
         let line = listed.lines().find_map(|line| line.strip_prefix("fpr:"));
         line.unwrap().trim_matches(':').to_owned()

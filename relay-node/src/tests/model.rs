@@ -31,9 +31,7 @@ pub(super) fn text(address: Address) -> String {
 }
 
 fn some(random: &mut impl Rng, share: f64) -> Addresses {
-    (0..ADDRESSES)
-        .filter(|_| random.random_bool(share))
-        .collect()
+    (0..ADDRESSES).filter(|_| random.random_bool(share)).collect()
 }
 
 fn maybe(random: &mut impl Rng, share: f64) -> Option<Address> {
@@ -85,9 +83,7 @@ impl Rules {
 
     pub(super) fn members(&self, address: Address) -> Option<&'static [Address]> {
         let group = GROUPS.into_iter().find(|(group, _)| *group == address);
-        group
-            .filter(|_| self.has_directory)
-            .map(|(_, members)| members)
+        group.filter(|_| self.has_directory).map(|(_, members)| members)
     }
 
     /// Returns every path from `address` to a mailbox. Without `asks_directory`, a path ends at a group.
@@ -128,12 +124,8 @@ impl Letter {
             is_submission: random.random_bool(0.85),
             sender: [ANN, ANN, ANN, ANN_ELSEWHERE, OUTSIDER, ""][random.random_range(0..6)],
             author: [ANN, ANN, ANN, OUTSIDER][random.random_range(0..4)],
-            shown: (all.iter().copied())
-                .filter(|_| random.random_bool(0.7))
-                .collect(),
-            recipients: (all.into_iter())
-                .map(|a| (a, orcpts[random.random_range(0..4)]))
-                .collect(),
+            shown: (all.iter().copied()).filter(|_| random.random_bool(0.7)).collect(),
+            recipients: (all.into_iter()).map(|a| (a, orcpts[random.random_range(0..4)])).collect(),
         }
     }
 

@@ -25,17 +25,11 @@ recipients: { directory: corp }
 
 fn decrypting(domain: &str, users: &[&Identity]) -> String {
     let entries: Vec<_> = users.iter().map(|user| user.entry()).collect();
-    format!(
-        "kind: Protection\nname: {domain}\ndecrypt: true\nsign: {{ smime: [{}] }}\n",
-        entries.join(", ")
-    )
+    format!("kind: Protection\nname: {domain}\ndecrypt: true\nsign: {{ smime: [{}] }}\n", entries.join(", "))
 }
 
 async fn receive(relay: &Relay, recipients: &[(&str, &str)], entity: &str) -> Replies {
-    let recipients: Vec<_> = recipients
-        .iter()
-        .map(|(to, orcpt)| ((*to).to_owned(), *orcpt))
-        .collect();
+    let recipients: Vec<_> = recipients.iter().map(|(to, orcpt)| ((*to).to_owned(), *orcpt)).collect();
     let content = format!("From: {PIA}\r\nSubject: Hello\r\n{entity}");
     Box::pin(relay.send(accept::tests::mx_client(), PIA, &recipients, &content)).await
 }
@@ -44,26 +38,16 @@ async fn receive(relay: &Relay, recipients: &[(&str, &str)], entity: &str) -> Re
 async fn readers(relay: &Relay, replies: Replies) -> String {
     let (leaving, others) = relay.deliver(&replies.queued.unwrap()).await;
     assert!(others.is_empty(), "{others:?}");
-    let readable = leaving
-        .iter()
-        .filter(|left| left.content.contains("secret"));
+    let readable = leaving.iter().filter(|left| left.content.contains("secret"));
     let recipients = readable.flat_map(|left| &left.part.envelope.recipients);
-    recipients
-        .map(|to| to.mailbox.as_given())
-        .collect::<Vec<_>>()
-        .join(" ")
+    recipients.map(|to| to.mailbox.as_given()).collect::<Vec<_>>().join(" ")
 }
 
 #[tokio::test]
 async fn a_key_decrypts_for_the_mailboxes_that_its_address_leads_to_and_for_no_other() {
     let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
-    let [ann, desk, alias, second] = [
-        ANN,
-        "desk@law.example",
-        "bob@kanzlei.example",
-        "a.lee@corp.example",
-    ]
-    .map(Identity::new);
+    let [ann, desk, alias, second] =
+        [ANN, "desk@law.example", "bob@kanzlei.example", "a.lee@corp.example"].map(Identity::new);
     let both = Identity::with(&["joe@law.example", "joe@other.example"], 4000);
     let documents = [
         decrypting("law.example", &[&ann, &desk, &both]),
@@ -72,29 +56,18 @@ async fn a_key_decrypts_for_the_mailboxes_that_its_address_leads_to_and_for_no_o
     ];
     relay.apply_yaml(&format!("{DOMAINS}{DIRECTORY}{}", documents.join("---\n")));
     for (address, mailbox) in [("a.lee", "lee"), ("lee", "lee"), ("max", "max")] {
-        relay.list(
-            &format!("{address}@corp.example"),
-            &[&format!("{mailbox}@corp.example")],
-        );
+        relay.list(&format!("{address}@corp.example"), &[&format!("{mailbox}@corp.example")]);
     }
     let forged = "rfc822;a.lee@corp.example";
     for (key, recipients, expected) in [
-        (
-            &second,
-            &[("a.lee@corp.example", "")][..],
-            "lee@corp.example",
-        ),
+        (&second, &[("a.lee@corp.example", "")][..], "lee@corp.example"),
         (&second, &[("lee@corp.example", "")], "lee@corp.example"),
         (&second, &[("max@corp.example", forged)], ""),
         (&alias, &[("bob@kanzlei.example", "")], "bob@law.example"),
         (&alias, &[("bob@law.example", "")], "bob@law.example"),
         (&alias, &[("ann@kanzlei.example", "")], ""),
         (&desk, &[("desk@law.example", "")], "kim@other.example"),
-        (
-            &desk,
-            &[("max@other.example", "rfc822;desk@law.example")],
-            "",
-        ),
+        (&desk, &[("max@other.example", "rfc822;desk@law.example")], ""),
         (&both, &[("joe@other.example", "")], "joe@other.example"),
         (&ann, &[(ANN, ""), ("bob@law.example", "")], ANN),
     ] {
@@ -102,10 +75,7 @@ async fn a_key_decrypts_for_the_mailboxes_that_its_address_leads_to_and_for_no_o
         assert_eq!(readers(&relay, replies).await, expected, "{recipients:?}");
     }
 
-    let own = format!(
-        "kind: Protection\nname: law.example\ndecrypt: true\n{}",
-        ann.sign_field()
-    );
+    let own = format!("kind: Protection\nname: law.example\ndecrypt: true\n{}", ann.sign_field());
     relay.apply_yaml(&format!("{DOMAINS}{DIRECTORY}{own}"));
     for (recipient, expected) in [
         (("desk@law.example", ""), "kim@other.example"),
@@ -123,9 +93,7 @@ async fn up_to_three_signatures_around_the_encryption_are_opened_and_count_as_en
     let (ann, pia) = (Identity::new(ANN), Identity::new(PIA));
     let submitter = "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n";
     let own = decrypting("law.example", &[&ann]);
-    relay.apply_yaml(&format!(
-        "{DOMAINS}{DIRECTORY}{submitter}{own}encrypt: {{ require: '*' }}"
-    ));
+    relay.apply_yaml(&format!("{DOMAINS}{DIRECTORY}{submitter}{own}encrypt: {{ require: '*' }}"));
     for options in ["", "-nodetach"] {
         let mut entity = judges.encrypt(&judges.sign(PLAIN, &pia, ""), &[&ann]);
         for signatures in 1..=4 {
@@ -138,12 +106,7 @@ async fn up_to_three_signatures_around_the_encryption_are_opened_and_count_as_en
             let (client, to) = (accept::tests::submitter(), [(PIA.to_owned(), "")]);
             let content = format!("From: {ANN}\r\n{entity}");
             let replies = Box::pin(relay.send(client, ANN, &to, &content)).await;
-            assert_eq!(
-                replies.queued.is_some(),
-                signatures < 4,
-                "{:?}",
-                replies.end
-            );
+            assert_eq!(replies.queued.is_some(), signatures < 4, "{:?}", replies.end);
             if let Some(queued) = replies.queued {
                 assert!(relay.deliver(&queued).await.0[0].content.ends_with(&entity));
             }
@@ -163,60 +126,31 @@ async fn what_is_not_both_opened_and_verified_goes_into_the_same_quarantine() {
     let signed = judges.sign(PLAIN, &pia, "");
     let good = judges.encrypt(&signed, &[&ann]);
     relay.apply_yaml(&format!("{site}{rule}"));
-    assert_eq!(
-        receive(&relay, &[(ANN, "")], &good).await.end.unwrap().code,
-        550
-    );
+    assert_eq!(receive(&relay, &[(ANN, "")], &good).await.end.unwrap().code, 550);
 
     relay.apply_yaml(&format!("{site}{rule}signedInside: true"));
-    assert_eq!(
-        receive(&relay, &[(ANN, "")], PLAIN).await.end.unwrap().code,
-        550
-    );
-    assert_eq!(
-        readers(&relay, receive(&relay, &[(ANN, "")], &signed).await).await,
-        ANN
-    );
+    assert_eq!(receive(&relay, &[(ANN, "")], PLAIN).await.end.unwrap().code, 550);
+    assert_eq!(readers(&relay, receive(&relay, &[(ANN, "")], &signed).await).await, ANN);
     let queued = receive(&relay, &[(ANN, "")], &good).await.queued.unwrap();
     let sent = relay.deliver(&queued).await.0.remove(0);
     assert!(sent.content.contains("smime=pass") && judges.verifies(&sent.content, &pia));
-    assert_eq!(
-        sent.handling[0].decryption.as_ref().unwrap().content[0].signer,
-        PIA
-    );
+    assert_eq!(sent.handling[0].decryption.as_ref().unwrap().content[0].signer, PIA);
 
     let mut replies = Vec::new();
     for (entity, reason) in [
         (judges.encrypt(PLAIN, &[&ann]), "not signed"),
-        (
-            judges.sign(&judges.encrypt(PLAIN, &[&ann]), &pia, ""),
-            "not signed",
-        ),
-        (
-            judges.encrypt(&judges.sign(PLAIN, &forger, ""), &[&ann]),
-            "S/MIME: ",
-        ),
-        (
-            judges.encrypt(&signed.replace("secret", "forged"), &[&ann]),
-            "S/MIME: the content was changed",
-        ),
+        (judges.sign(&judges.encrypt(PLAIN, &[&ann]), &pia, ""), "not signed"),
+        (judges.encrypt(&judges.sign(PLAIN, &forger, ""), &[&ann]), "S/MIME: "),
+        (judges.encrypt(&signed.replace("secret", "forged"), &[&ann]), "S/MIME: the content was changed"),
         (judges.encrypt(&signed, &[&stranger]), "not decrypted"),
     ] {
-        let queued = receive(&relay, &[(ANN, ""), ("bob@law.example", "")], &entity)
-            .await
-            .queued
-            .unwrap();
+        let queued = receive(&relay, &[(ANN, ""), ("bob@law.example", "")], &entity).await.queued.unwrap();
         let (leaving, mut held) = relay.deliver(&queued).await;
-        assert_eq!(
-            (leaving.len(), held.len()),
-            (1, 1),
-            "the rule is not about Bob"
-        );
+        assert_eq!((leaving.len(), held.len()), (1, 1), "the rule is not about Bob");
         let (mailbox, outcome) = held.remove(0);
         let is_reason = |why: &String| why.starts_with(&format!("rule partner: {reason}"));
         assert!(
-            mailbox == ANN
-                && matches!(&outcome.deferral, Deferral::Quarantine(why) if is_reason(why)),
+            mailbox == ANN && matches!(&outcome.deferral, Deferral::Quarantine(why) if is_reason(why)),
             "{outcome:?}"
         );
         replies.push(outcome.reply);
@@ -225,10 +159,7 @@ async fn what_is_not_both_opened_and_verified_goes_into_the_same_quarantine() {
 
     relay.apply_yaml(&site);
     let (_, held) = relay.deliver(&queued).await;
-    assert!(
-        matches!(held[0].1.deferral, Deferral::Quarantine(_)),
-        "the rule is gone"
-    );
+    assert!(matches!(held[0].1.deferral, Deferral::Quarantine(_)), "the rule is gone");
 }
 
 #[tokio::test]
@@ -250,44 +181,24 @@ async fn a_signature_that_gpg_made_inside_the_encryption_is_verified() {
         );
         let queued = receive(&relay, &[(ANN, "")], &entity).await.queued.unwrap();
         let (leaving, _) = relay.deliver(&queued).await;
-        assert_eq!(
-            leaving
-                .iter()
-                .any(|left| left.content.contains("openpgp=pass")),
-            is_delivered
-        );
+        assert_eq!(leaving.iter().any(|left| left.content.contains("openpgp=pass")), is_delivered);
         assert_eq!(leaving.len(), usize::from(is_delivered));
     }
 }
 
 #[tokio::test]
 async fn encrypted_mail_waits_for_the_keys_that_a_restore_has_left_out() {
-    let (relay, judges, ann) = (
-        Relay::start(|_| {}).await,
-        Judges::new(),
-        Identity::new(ANN),
-    );
-    let of_domain = format!(
-        "kind: Protection\nname: law.example\ndecrypt: true\n{}",
-        ann.sign_field()
-    );
+    let (relay, judges, ann) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(ANN));
+    let of_domain = format!("kind: Protection\nname: law.example\ndecrypt: true\n{}", ann.sign_field());
     for own in [decrypting("law.example", &[&ann]), of_domain] {
         let whole = documents(&format!("{DOMAINS}{DIRECTORY}{own}"));
         let mut restored = whole.clone();
-        restored
-            .iter_mut()
-            .for_each(sealane_policy::hide_private_keys);
+        restored.iter_mut().for_each(sealane_policy::hide_private_keys);
         relay.apply_documents(restored);
-        assert_eq!(
-            readers(&relay, receive(&relay, &[(ANN, "")], PLAIN).await).await,
-            ANN
-        );
+        assert_eq!(readers(&relay, receive(&relay, &[(ANN, "")], PLAIN).await).await, ANN);
         let replies = receive(&relay, &[(ANN, "")], &judges.encrypt(PLAIN, &[&ann])).await;
         let (leaving, others) = relay.deliver(replies.queued.as_ref().unwrap()).await;
-        assert!(
-            leaving.is_empty() && others[0].1.kind == OutcomeKind::Deferred,
-            "{others:?}"
-        );
+        assert!(leaving.is_empty() && others[0].1.kind == OutcomeKind::Deferred, "{others:?}");
         relay.apply_documents(whole);
         assert_eq!(readers(&relay, replies).await, ANN);
     }
@@ -303,39 +214,22 @@ async fn only_the_archives_that_the_document_names_get_their_copy_decrypted() {
          copyTo: [archive@law.example, boss@law.example, vault@far.example] }}]\n---\n{}",
         decrypting("law.example", &[&ann])
     );
-    let (entity, named) = (
-        judges.encrypt(PLAIN, &[&ann]),
-        "decryptCopiesTo: [archive@law.example, vault@far.example]\n",
-    );
+    let (entity, named) =
+        (judges.encrypt(PLAIN, &[&ann]), "decryptCopiesTo: [archive@law.example, vault@far.example]\n");
     for (setting, to, expected) in [
         ("", ANN, ANN),
-        (
-            named,
-            ANN,
-            "vault@far.example ann@law.example archive@law.example",
-        ),
+        (named, ANN, "vault@far.example ann@law.example archive@law.example"),
         (named, "archive@law.example", "vault@far.example"),
     ] {
         relay.apply_yaml(&format!("{site}{setting}"));
-        assert_eq!(
-            readers(&relay, receive(&relay, &[(to, "")], &entity).await).await,
-            expected
-        );
+        assert_eq!(readers(&relay, receive(&relay, &[(to, "")], &entity).await).await, expected);
     }
 
-    let require = format!(
-        "encrypt: {{ require: '@far.example', certificates: {:?} }}",
-        vault.certificate
-    );
+    let require = format!("encrypt: {{ require: '@far.example', certificates: {:?} }}", vault.certificate);
     relay.apply_yaml(&format!("{site}{named}{require}"));
     let (client, to) = (accept::tests::submitter(), [(ANN.to_owned(), "")]);
     let content = format!("From: bob@law.example\r\n{entity}");
     let replies = Box::pin(relay.send(client, "bob@law.example", &to, &content)).await;
-    let copy = relay
-        .deliver(&replies.queued.unwrap())
-        .await
-        .0
-        .remove(0)
-        .content;
+    let copy = relay.deliver(&replies.queued.unwrap()).await.0.remove(0).content;
     assert!(!copy.contains("secret") && judges.decrypt(&copy, &vault).unwrap().contains("secret"));
 }

@@ -32,31 +32,22 @@ fn sources() -> Vec<(PathBuf, String)> {
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let source = fs::read_to_string(&path).unwrap();
             let lines = source.lines().take_while(|line| *line != "mod tests {");
-            let code: Vec<_> = lines
-                .filter(|l| !l.trim_start().starts_with("//"))
-                .collect();
-            found.push((
-                path.strip_prefix(&root).unwrap().to_owned(),
-                code.join("\n"),
-            ));
+            let code: Vec<_> = lines.filter(|l| !l.trim_start().starts_with("//")).collect();
+            found.push((path.strip_prefix(&root).unwrap().to_owned(), code.join("\n")));
         }
     }
     found
 }
 
 fn files_with(text: &str) -> Vec<PathBuf> {
-    let files = sources()
-        .into_iter()
-        .filter(|(_, code)| code.contains(text));
+    let files = sources().into_iter().filter(|(_, code)| code.contains(text));
     files.map(|(path, _)| path).collect()
 }
 
 /// Returns the names that follow `root` in `code`, which may be a list in braces.
 fn names_after<'a>(root: &str, code: &'a str) -> Vec<&'a str> {
     let name = |text: &'a str| {
-        let mut words = text
-            .trim_start()
-            .split(|c: char| c != '_' && !c.is_alphanumeric());
+        let mut words = text.trim_start().split(|c: char| c != '_' && !c.is_alphanumeric());
         words.next().filter(|word| !word.is_empty())
     };
     let mut names = Vec::new();
@@ -88,12 +79,7 @@ fn imports_run_only_rightwards() {
         let module = path.with_extension("");
         let own = module.iter().next().unwrap().to_str().unwrap();
         let up_to_root = "super::".repeat(module.iter().count());
-        for imported in [
-            names_after("crate::", &code),
-            names_after(&up_to_root, &code),
-        ]
-        .concat()
-        {
+        for imported in [names_after("crate::", &code), names_after(&up_to_root, &code)].concat() {
             let is_allowed = imported == own || row(imported) > row(own);
             assert!(is_allowed, "{} imports {imported}", path.display());
         }

@@ -6,7 +6,8 @@ use sealane_policy::TENANT_SECRET_FIELD;
 
 const ID: &str = "X-MS-Exchange-CrossTenant-Id: 3f2c1b7e-0a4d-4c58-9e61-7b2d8f0c5a13\r\n";
 const OTHER_ID: &str = "X-MS-Exchange-CrossTenant-Id: 9a1e5c20-77b3-4f0e-8d42-1c6b3e9f7d08\r\n";
-const WRITTEN_THERE: &str = "X-MS-Exchange-CrossTenant-AuthAs: Internal\r\nX-MS-Exchange-CrossTenant-FromEntityHeader: Hosted\r\n";
+const WRITTEN_THERE: &str =
+    "X-MS-Exchange-CrossTenant-AuthAs: Internal\r\nX-MS-Exchange-CrossTenant-FromEntityHeader: Hosted\r\n";
 const SECRET: &str = "5d41402abc4b2a76b9719d911017c592aa";
 const CEO: &str = "ceo@clinic.example";
 const FAR: &str = "pat@far.example";
@@ -39,31 +40,16 @@ async fn site() -> Relay {
         private_key: Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap(),
         ..Default::default()
     };
-    let dkim = v1::DkimKeyDocument {
-        name: "clinic.example".into(),
-        keys: vec![key],
-        ..Default::default()
-    };
+    let dkim = v1::DkimKeyDocument { name: "clinic.example".into(), keys: vec![key], ..Default::default() };
     let (relay, mut all) = (Relay::start(|_| {}).await, documents(SITE));
-    all.push(v1::Document {
-        kind: Some(v1::document::Kind::DkimKey(dkim)),
-    });
+    all.push(v1::Document { kind: Some(v1::document::Kind::DkimKey(dkim)) });
     relay.apply_documents(all);
     relay
 }
 
 /// Sends a message from the CEO with these further `fields`, by a client whose certificate has the name `provider`.
-async fn send(
-    relay: &Relay,
-    provider: &str,
-    sender: &str,
-    recipients: &[&str],
-    fields: &str,
-) -> Replies {
-    let client = Client {
-        public_names: vec![provider.to_owned()],
-        ..Client::clone(&accept::tests::mx_client())
-    };
+async fn send(relay: &Relay, provider: &str, sender: &str, recipients: &[&str], fields: &str) -> Replies {
+    let client = Client { public_names: vec![provider.to_owned()], ..Client::clone(&accept::tests::mx_client()) };
     let recipients: Vec<_> = recipients.iter().map(|to| ((*to).to_owned(), "")).collect();
     let content = format!("From: {CEO}\r\n{fields}\r\nHello\r\n");
     Box::pin(relay.send(Arc::new(client), sender, &recipients, &content)).await
@@ -79,17 +65,11 @@ async fn outcome(relay: &Relay, replies: Replies) -> String {
         };
     };
     assert!(!String::from_utf8_lossy(&queued.body).contains(SECRET));
-    let is_signed = relay.deliver(&queued).await.0[0]
-        .content
-        .contains("DKIM-Signature");
+    let is_signed = relay.deliver(&queued).await.0[0].content.contains("DKIM-Signature");
     let submitter = queued.enqueue.entry.unwrap().submitter;
     format!(
         "{}, {}",
-        if submitter.is_empty() {
-            "incoming"
-        } else {
-            &submitter
-        },
+        if submitter.is_empty() { "incoming" } else { &submitter },
         if is_signed { "signed" } else { "unsigned" }
     )
 }
@@ -99,93 +79,38 @@ async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
     const MICROSOFT: &str = "mail.protection.outlook.com";
     const REFUSED: &str = "550 after the content";
     let relay = site().await;
-    let (own, other) = (
-        format!("{ID}{WRITTEN_THERE}"),
-        format!("{OTHER_ID}{WRITTEN_THERE}"),
-    );
+    let (own, other) = (format!("{ID}{WRITTEN_THERE}"), format!("{OTHER_ID}{WRITTEN_THERE}"));
     let secret = format!("{TENANT_SECRET_FIELD}: {SECRET}\r\n");
     let filler = format!("X-Filler: {}\r\n", "x".repeat(900)).repeat(300);
     for (provider, sender, recipient, fields, expected) in [
         (MICROSOFT, CEO, FAR, own.clone(), "microsoft, signed"),
         (MICROSOFT, CEO, CEO, own.clone(), "microsoft, signed"),
         (MICROSOFT, "", FAR, own.clone(), "microsoft, unsigned"),
-        (
-            MICROSOFT,
-            "eve@far.example",
-            FAR,
-            ID.to_owned(),
-            "microsoft, unsigned",
-        ),
+        (MICROSOFT, "eve@far.example", FAR, ID.to_owned(), "microsoft, unsigned"),
         (MICROSOFT, CEO, FAR, ID.to_owned(), "microsoft, unsigned"),
-        (
-            MICROSOFT,
-            "ann+SRS=44ldt=IX=far.example=eve@clinic.example",
-            FAR,
-            own.clone(),
-            "microsoft, unsigned",
-        ),
+        (MICROSOFT, "ann+SRS=44ldt=IX=far.example=eve@clinic.example", FAR, own.clone(), "microsoft, unsigned"),
         (MICROSOFT, CEO, FAR, other.clone(), REFUSED),
         (MICROSOFT, "eve@far.example", FAR, other.clone(), REFUSED),
-        (
-            MICROSOFT,
-            "eve@far.example",
-            CEO,
-            other.clone(),
-            "incoming, unsigned",
-        ),
+        (MICROSOFT, "eve@far.example", CEO, other.clone(), "incoming, unsigned"),
         (MICROSOFT, "", CEO, other.clone(), "incoming, unsigned"),
-        (
-            MICROSOFT,
-            "spam@far.example",
-            CEO,
-            other.clone(),
-            "550 at RCPT",
-        ),
-        (
-            MICROSOFT,
-            FAR,
-            "nobody@clinic.example",
-            other.clone(),
-            "550 at RCPT",
-        ),
+        (MICROSOFT, "spam@far.example", CEO, other.clone(), "550 at RCPT"),
+        (MICROSOFT, FAR, "nobody@clinic.example", other.clone(), "550 at RCPT"),
         (MICROSOFT, CEO, FAR, WRITTEN_THERE.to_owned(), REFUSED),
         (MICROSOFT, CEO, FAR, format!("{ID}{other}"), REFUSED),
         (MICROSOFT, CEO, FAR, format!("{ID}{own}"), REFUSED),
         (MICROSOFT, CEO, FAR, format!("{filler}{own}"), REFUSED),
-        (
-            MICROSOFT,
-            CEO,
-            FAR,
-            format!("{own}{filler}{OTHER_ID}"),
-            REFUSED,
-        ),
+        (MICROSOFT, CEO, FAR, format!("{own}{filler}{OTHER_ID}"), REFUSED),
         (MICROSOFT, CEO, FAR, format!("\r\n{own}"), REFUSED),
         (MICROSOFT, CEO, FAR, secret.clone(), REFUSED),
         (MICROSOFT, CEO, "a@banned.example", own.clone(), REFUSED),
         ("mail.example", CEO, FAR, own.clone(), "550 at RCPT"),
-        (
-            "mail.example",
-            FAR,
-            CEO,
-            secret.clone(),
-            "incoming, unsigned",
-        ),
+        ("mail.example", FAR, CEO, secret.clone(), "incoming, unsigned"),
         ("smtp.gmail.com", CEO, FAR, own.clone(), REFUSED),
         ("smtp.gmail.com", CEO, FAR, secret.clone(), "google, signed"),
-        (
-            "smtp.gmail.com",
-            CEO,
-            FAR,
-            format!("Received-SPF: fail\r\n{secret}"),
-            "google, unsigned",
-        ),
+        ("smtp.gmail.com", CEO, FAR, format!("Received-SPF: fail\r\n{secret}"), "google, unsigned"),
     ] {
         let replies = send(&relay, provider, sender, &[recipient], &fields).await;
-        assert_eq!(
-            outcome(&relay, replies).await,
-            expected,
-            "{provider} <{sender}> {recipient} {fields:.200}"
-        );
+        assert_eq!(outcome(&relay, replies).await, expected, "{provider} <{sender}> {recipient} {fields:.200}");
     }
     let mixed = send(&relay, MICROSOFT, FAR, &[CEO, FAR], &other).await;
     assert_eq!(outcome(&relay, mixed).await, REFUSED);
@@ -194,26 +119,11 @@ async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
 #[tokio::test]
 async fn a_recipient_that_is_refused_after_its_250_bounces_and_the_others_get_the_message() {
     let relay = site().await;
-    let replies = send(
-        &relay,
-        "mail.protection.outlook.com",
-        CEO,
-        &["a@banned.example", FAR],
-        ID,
-    )
-    .await;
+    let replies = send(&relay, "mail.protection.outlook.com", CEO, &["a@banned.example", FAR], ID).await;
     assert_eq!(replies.recipients, [None, None]);
     let (leaving, others) = relay.deliver(&replies.queued.unwrap()).await;
-    let ([left], [(mailbox, outcome)]) = (&leaving[..], &others[..]) else {
-        panic!("{others:?}")
-    };
-    assert_eq!(
-        (
-            left.part.envelope.recipients[0].mailbox.as_given(),
-            mailbox.as_str()
-        ),
-        (FAR, "a@banned.example")
-    );
+    let ([left], [(mailbox, outcome)]) = (&leaving[..], &others[..]) else { panic!("{others:?}") };
+    assert_eq!((left.part.envelope.recipients[0].mailbox.as_given(), mailbox.as_str()), (FAR, "a@banned.example"));
     assert_eq!(outcome.kind, OutcomeKind::Failed);
 }
 
@@ -223,13 +133,7 @@ async fn an_outsiders_mail_reaches_the_tenant_without_the_fields_that_it_trusts(
     let forged = format!(
         "{ID}{WRITTEN_THERE}X-MS-Exchange-Organization-AuthAs: Internal\r\nx-ms-exchange-organization-SCL :\r\n -1\r\nX-Kept: 1\r\n"
     );
-    let queued = send(&relay, "mail.example", FAR, &[CEO], &forged)
-        .await
-        .queued
-        .unwrap();
+    let queued = send(&relay, "mail.example", FAR, &[CEO], &forged).await.queued.unwrap();
     let body = String::from_utf8_lossy(&queued.body).to_ascii_lowercase();
-    assert!(
-        !body.contains("x-ms-") && !body.contains(" -1\r") && body.contains("x-kept"),
-        "{body}"
-    );
+    assert!(!body.contains("x-ms-") && !body.contains(" -1\r") && body.contains("x-kept"), "{body}");
 }

@@ -58,42 +58,24 @@ impl CertificateRequirement {
             .iter()
             .map(|n| super::server_name(n).ok_or_else(|| RequirementError::Name(n.clone())))
             .collect::<Result<_, _>>()?;
-        let roots = if roots_pem.trim().is_empty() {
-            None
-        } else {
-            Some(Arc::new(read_roots(roots_pem)?))
-        };
-        Ok(Self::Secure {
-            names,
-            roots,
-            mutual: false,
-        })
+        let roots = if roots_pem.trim().is_empty() { None } else { Some(Arc::new(read_roots(roots_pem)?)) };
+        Ok(Self::Secure { names, roots, mutual: false })
     }
 
     /// Turns a [`Self::secure`] requirement into that for the level `peer`, where the server must
     /// also request our certificate.
     pub fn mutual(self) -> Self {
         match self {
-            Self::Secure { names, roots, .. } => Self::Secure {
-                names,
-                roots,
-                mutual: true,
-            },
+            Self::Secure { names, roots, .. } => Self::Secure { names, roots, mutual: true },
             other => other,
         }
     }
 
     /// Creates the requirement for the TLS level `fingerprint`.
     pub fn fingerprint<P: AsRef<[u8]>>(pins: &[P]) -> Result<Self, RequirementError> {
-        let pins: Vec<[u8; 32]> = pins
-            .iter()
-            .map(|p| p.as_ref().try_into().map_err(|_| RequirementError::Pins))
-            .collect::<Result<_, _>>()?;
-        if pins.is_empty() {
-            Err(RequirementError::Pins)
-        } else {
-            Ok(Self::Fingerprint { pins })
-        }
+        let pins: Vec<[u8; 32]> =
+            pins.iter().map(|p| p.as_ref().try_into().map_err(|_| RequirementError::Pins)).collect::<Result<_, _>>()?;
+        if pins.is_empty() { Err(RequirementError::Pins) } else { Ok(Self::Fingerprint { pins }) }
     }
 
     /// Returns a hash that identifies the requirement. A pooled connection is reused only under the
@@ -102,11 +84,7 @@ impl CertificateRequirement {
         let mut hash = Sha256::new();
         match self {
             Self::Any => hash.update(b"any"),
-            Self::Secure {
-                names,
-                roots,
-                mutual,
-            } => {
+            Self::Secure { names, roots, mutual } => {
                 hash.update(if *mutual { b"mutual" } else { b"secure" });
                 for name in names {
                     hash.update(name.to_str().as_bytes());
@@ -121,11 +99,7 @@ impl CertificateRequirement {
                 pins.iter().for_each(|p| hash.update(p));
             }
             Self::Dane { published, webpki } => {
-                hash.update(if *webpki {
-                    b"dane and webpki"
-                } else {
-                    &b"dane"[..]
-                });
+                hash.update(if *webpki { b"dane and webpki" } else { &b"dane"[..] });
                 for name in &published.names {
                     hash.update(name.to_str().as_bytes());
                     hash.update([0]);
@@ -141,8 +115,7 @@ impl CertificateRequirement {
 }
 
 fn read_roots(text: &str) -> Result<Roots, RequirementError> {
-    let certificates =
-        pem::certificates(text.as_bytes()).map_err(|e| RequirementError::Roots(e.to_string()))?;
+    let certificates = pem::certificates(text.as_bytes()).map_err(|e| RequirementError::Roots(e.to_string()))?;
     let roots = Roots::default().with(certificates);
     roots.map_err(|e| RequirementError::Roots(format!("{e:#}")))
 }

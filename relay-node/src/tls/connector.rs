@@ -1,7 +1,7 @@
 //! The client side of the handshake.
 use super::{
-    CertificateEvidence, CertificateFault, CertificateRequirement, CertificateVerifiers,
-    PeerCertificate, is_valid_for, peer_certificate::UsageWarning, tls_facts,
+    CertificateEvidence, CertificateFault, CertificateRequirement, CertificateVerifiers, PeerCertificate, is_valid_for,
+    peer_certificate::UsageWarning, tls_facts,
 };
 use rustls::{
     ClientConfig, Error, NamedGroup, RootCertStore, SignatureScheme, SupportedProtocolVersion,
@@ -83,11 +83,7 @@ impl TlsConnector {
     pub fn for_relays(&self) -> Self {
         let mut config = config(&[&version::TLS13]);
         config.alpn_protocols = vec![SMTPS_RELAY.to_vec()];
-        Self {
-            config: Arc::new(config),
-            for_relays: true,
-            ..self.clone()
-        }
+        Self { config: Arc::new(config), for_relays: true, ..self.clone() }
     }
 
     /// Sets the client certificate. It is presented on request to `smtpsRelay` ports and to hosts
@@ -112,48 +108,25 @@ impl TlsConnector {
     /// Returns a connector that offers the first of our certificates which is valid for `name`, or the usual client
     /// certificate if `name` is empty. Returns `None` if there is no such certificate.
     pub(crate) fn always_presenting(&self, name: &str) -> Option<Self> {
-        let usual = self
-            .for_peers
-            .iter()
-            .map(|live| live.current().pair())
-            .chain(self.own.iter().map(|own| own()));
+        let usual = self.for_peers.iter().map(|live| live.current().pair()).chain(self.own.iter().map(|own| own()));
         let mut all = usual.chain(self.listed.iter().flat_map(|listed| listed()));
         let chosen = match name {
             "" => all.next(),
             name => server_name(name).and_then(|name| all.find(|pair| is_valid_for(pair, &name))),
         };
-        Some(Self {
-            chosen: Some(chosen?),
-            ..self.clone()
-        })
+        Some(Self { chosen: Some(chosen?), ..self.clone() })
     }
 
     /// Returns a connector without post-quantum key exchange, whose ClientHello fits into one segment.
     pub(crate) fn with_small_hello(&self) -> Self {
         let mut provider = CryptoProvider::clone(self.provider());
-        let classical = [
-            NamedGroup::X25519,
-            NamedGroup::secp256r1,
-            NamedGroup::secp384r1,
-        ];
-        provider
-            .kx_groups
-            .retain(|group| classical.contains(&group.name()));
-        let versions: &[_] = if self.for_relays {
-            &[&version::TLS13]
-        } else {
-            &[&version::TLS13, &version::TLS12]
-        };
-        let mut config = ServerTrust::CheckedAfterHandshake
-            .builder_with(Arc::new(provider), versions)
-            .with_no_client_auth();
-        config
-            .alpn_protocols
-            .clone_from(&self.config.alpn_protocols);
-        Self {
-            config: Arc::new(config),
-            ..self.clone()
-        }
+        let classical = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
+        provider.kx_groups.retain(|group| classical.contains(&group.name()));
+        let versions: &[_] = if self.for_relays { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
+        let mut config =
+            ServerTrust::CheckedAfterHandshake.builder_with(Arc::new(provider), versions).with_no_client_auth();
+        config.alpn_protocols.clone_from(&self.config.alpn_protocols);
+        Self { config: Arc::new(config), ..self.clone() }
     }
 
     /// Returns the roots for WebPKI validation.
@@ -181,20 +154,15 @@ impl TlsConnector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let name = server_name(host)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a host name"))?;
+        let name = server_name(host).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a host name"))?;
         // Under DANE the SNI name is the TLSA base domain, so that the server presents the
         // certificate that the records describe (RFC 7672 section 8.1).
         let sni = match requirement {
             CertificateRequirement::Dane { published, .. } => published.base.as_str(),
             _ => host,
         };
-        let called = server_name(sni)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a host name"))?;
-        let is_mutual = matches!(
-            requirement,
-            CertificateRequirement::Secure { mutual: true, .. }
-        );
+        let called = server_name(sni).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not a host name"))?;
+        let is_mutual = matches!(requirement, CertificateRequirement::Secure { mutual: true, .. });
         let own = self.client_certificate(is_mutual);
         let shown = own.map(PresentedCertificate::new).map(Arc::new);
         let config = match &shown {
@@ -209,15 +177,12 @@ impl TlsConnector {
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         let chain = session.peer_certificates().unwrap_or_default();
-        let mut evidence = self
-            .verifiers
-            .examine(chain, &name, requirement, UnixTime::now());
+        let mut evidence = self.verifiers.examine(chain, &name, requirement, UnixTime::now());
         if is_mutual && evidence.passed.secure {
             let asked = shown.is_some_and(|s| s.asked.load(Ordering::Relaxed));
             evidence.passed.peer = asked;
             if !asked {
-                let why =
-                    CertificateFault::Other.because("the host does not ask for our certificate");
+                let why = CertificateFault::Other.because("the host does not ask for our certificate");
                 evidence = CertificateEvidence::new(evidence.passed, Err(why));
             }
         }
@@ -273,10 +238,7 @@ struct PresentedCertificate {
 
 impl PresentedCertificate {
     fn new(pair: Arc<CertifiedKey>) -> Self {
-        Self {
-            pair,
-            asked: AtomicBool::new(false),
-        }
+        Self { pair, asked: AtomicBool::new(false) }
     }
 }
 

@@ -43,11 +43,7 @@ impl Published {
         let all = std::iter::once(base).chain(others.iter().copied());
         let mut names: Vec<_> = all.filter_map(server_name).collect();
         names.dedup();
-        Self {
-            records,
-            base: base.to_owned(),
-            names,
-        }
+        Self { records, base: base.to_owned(), names }
     }
 }
 
@@ -68,11 +64,7 @@ pub(super) fn check(
         return Ok(());
     }
     let algorithms = provider.signature_verification_algorithms.all;
-    let parsed: Vec<_> = chain
-        .iter()
-        .take(MAX_CHAIN)
-        .filter_map(|c| Certificate::parse(c))
-        .collect();
+    let parsed: Vec<_> = chain.iter().take(MAX_CHAIN).filter_map(|c| Certificate::parse(c)).collect();
     let records: Vec<_> = of(DANE_TA).collect();
     let anchors = anchors(&records, issuers, &parsed, algorithms);
     if anchors.is_empty() {
@@ -84,9 +76,7 @@ pub(super) fn check(
         }
         _ => leads_to(own, issuers, &anchors, &published.names, provider, now),
     };
-    verdict.map_err(|Rejection { fault, text }| {
-        fault.because(format!("a TLSA record matches its CA, but {text}"))
-    })
+    verdict.map_err(|Rejection { fault, text }| fault.because(format!("a TLSA record matches its CA, but {text}")))
 }
 
 /// Validates the server's certificate with webpki: a path to one of the `anchors`, the validity
@@ -101,10 +91,9 @@ fn leads_to(
 ) -> Result<(), Rejection> {
     let mut roots = RootCertStore::empty();
     anchors.iter().for_each(|anchor| anchor.add_to(&mut roots));
-    let verifier =
-        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
-            .build()
-            .map_err(|_| Other.because("that is malformed"))?;
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
+        .build()
+        .map_err(|_| Other.because("that is malformed"))?;
     let mut why = Other.because("there is no name to compare");
     for name in names {
         match verifier.verify_server_cert(own, issuers, name, &[], now) {

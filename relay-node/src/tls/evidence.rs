@@ -44,9 +44,7 @@ impl CertificateVerifiers {
     ) -> Result<(), Rejection> {
         let names = std::slice::from_ref(name);
         let verified = self.webpki.verify(own, intermediates, names, now);
-        verified
-            .map(drop)
-            .map_err(|error| reason(&error, own, names))
+        verified.map(drop).map_err(|error| reason(&error, own, names))
     }
 
     /// Validates a server's `chain`, end-entity certificate first, against `requirement`.
@@ -61,26 +59,14 @@ impl CertificateVerifiers {
             return CertificateEvidence::failed(Other.because("no certificate"));
         };
         match requirement {
-            CertificateRequirement::Any => {
-                match self.webpki(own, intermediates, server_name, now) {
-                    Ok(()) => CertificateEvidence::new(
-                        Checks {
-                            webpki: true,
-                            ..Checks::default()
-                        },
-                        Ok("webpki"),
-                    ),
-                    Err(why) => CertificateEvidence::failed(why),
-                }
-            }
+            CertificateRequirement::Any => match self.webpki(own, intermediates, server_name, now) {
+                Ok(()) => CertificateEvidence::new(Checks { webpki: true, ..Checks::default() }, Ok("webpki")),
+                Err(why) => CertificateEvidence::failed(why),
+            },
             CertificateRequirement::Dane { published, webpki } => {
                 let dane = super::dane::check(chain, published, &self.provider, now);
                 let valid = self.webpki(own, intermediates, server_name, now);
-                let passed = Checks {
-                    dane: dane.is_ok(),
-                    webpki: valid.is_ok(),
-                    ..Checks::default()
-                };
+                let passed = Checks { dane: dane.is_ok(), webpki: valid.is_ok(), ..Checks::default() };
                 match (dane, valid) {
                     (Ok(()), Ok(())) => CertificateEvidence::new(passed, Ok("dane+webpki")),
                     (Ok(()), Err(why)) if *webpki => CertificateEvidence::new(passed, Err(why)),
@@ -96,16 +82,8 @@ impl CertificateVerifiers {
                 }
             }
             CertificateRequirement::Fingerprint { pins } => match is_pinned(own, pins) {
-                Some(true) => CertificateEvidence::new(
-                    Checks {
-                        fingerprint: true,
-                        ..Checks::default()
-                    },
-                    Ok("pinned"),
-                ),
-                Some(false) => {
-                    CertificateEvidence::failed(Other.because("public key is not pinned"))
-                }
+                Some(true) => CertificateEvidence::new(Checks { fingerprint: true, ..Checks::default() }, Ok("pinned")),
+                Some(false) => CertificateEvidence::failed(Other.because("public key is not pinned")),
                 None => CertificateEvidence::failed(Other.because("malformed certificate")),
             },
         }
@@ -125,10 +103,7 @@ impl CertificateEvidence {
     }
 
     fn secure(name: &ServerName<'_>) -> Self {
-        let passed = Checks {
-            secure: true,
-            ..Checks::default()
-        };
+        let passed = Checks { secure: true, ..Checks::default() };
         Self::new(passed, Ok(&format!("secure:{}", name.to_str())))
     }
 

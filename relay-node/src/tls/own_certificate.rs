@@ -1,9 +1,6 @@
 //! A certificate that this relay presents, and the rule for replacing it.
 use jiff::Timestamp;
-use rustls::{
-    client::verify_server_name, pki_types::ServerName, server::ParsedCertificate,
-    sign::CertifiedKey,
-};
+use rustls::{client::verify_server_name, pki_types::ServerName, server::ParsedCertificate, sign::CertifiedKey};
 use sealane_runtime::{
     pem::{self, PemFile},
     world,
@@ -21,11 +18,7 @@ pub(crate) struct OwnCertificate {
 impl OwnCertificate {
     /// Reads a certificate and its key. If it replaces a different certificate, `before`, it must be
     /// valid now.
-    pub(crate) fn read(
-        certificate: &PemFile,
-        key: &PemFile,
-        before: Option<&Self>,
-    ) -> anyhow::Result<Self> {
+    pub(crate) fn read(certificate: &PemFile, key: &PemFile, before: Option<&Self>) -> anyhow::Result<Self> {
         let pair = certificate.with_key(key)?;
         let (from, ends) = pem::validity(pair.end_entity_cert()?)?;
         if before.is_some_and(|before| before.pair.cert != pair.cert) {
@@ -38,10 +31,7 @@ impl OwnCertificate {
                 day(ends)
             );
         }
-        Ok(Self {
-            pair: Arc::new(pair),
-            ends,
-        })
+        Ok(Self { pair: Arc::new(pair), ends })
     }
 }
 

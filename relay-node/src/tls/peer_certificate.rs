@@ -18,10 +18,7 @@ pub(crate) struct PeerCertificate(OwnCertificate);
 
 impl PeerCertificate {
     /// Loads the certificate and its key. The caller runs [`Live::keep`] to pick up renewals.
-    pub(crate) fn load(
-        files: &PublicCertificate,
-        metrics: CertificateMetrics,
-    ) -> anyhow::Result<Arc<Live<Self>>> {
+    pub(crate) fn load(files: &PublicCertificate, metrics: CertificateMetrics) -> anyhow::Result<Arc<Live<Self>>> {
         let paths = vec![files.certificate.clone(), files.key.clone()];
         Live::load(CLIENT, paths, metrics, Self::read)
     }
@@ -53,8 +50,7 @@ impl UsageWarning {
     pub(super) fn is_due(&self, pair: &Arc<CertifiedKey>) -> bool {
         let mut checked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let previous = checked.replace(Arc::clone(pair));
-        previous.is_none_or(|previous| previous.cert != pair.cert)
-            && lists_client_auth(pair) == Some(false)
+        previous.is_none_or(|previous| previous.cert != pair.cert) && lists_client_auth(pair) == Some(false)
     }
 }
 

@@ -32,20 +32,13 @@ pub struct Rejection {
 
 impl CertificateFault {
     pub(super) fn because(self, text: impl Into<String>) -> Rejection {
-        Rejection {
-            fault: self,
-            text: text.into(),
-        }
+        Rejection { fault: self, text: text.into() }
     }
 }
 
 /// Returns the explanation of `error`, in printable ASCII of bounded length whatever the
 /// certificate contains. `wanted` are the names that were tried.
-pub(super) fn reason(
-    error: &Error,
-    certificate: &CertificateDer<'_>,
-    wanted: &[ServerName<'_>],
-) -> Rejection {
+pub(super) fn reason(error: &Error, certificate: &CertificateDer<'_>, wanted: &[ServerName<'_>]) -> Rejection {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return Other.because("malformed certificate");
     };
@@ -54,12 +47,8 @@ pub(super) fn reason(
     };
     let is_self_signed = parsed.issuer().as_raw() == parsed.subject().as_raw();
     match error {
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            Expired.because("expired")
-        }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            Expired.because("not valid yet")
-        }
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => Expired.because("expired"),
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => Expired.because("not valid yet"),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             let wanted: Vec<_> = wanted.iter().map(|n| n.to_str().into_owned()).collect();
             mismatch(&names(&parsed), &wanted)
@@ -87,10 +76,7 @@ pub(super) fn mismatch(names: &[String], wanted: &[String]) -> Rejection {
         let text = format!("the certificate has no subjectAltName with a host; wanted: {wanted}");
         return HostMismatch.because(text);
     }
-    HostMismatch.because(format!(
-        "the certificate is for {}; wanted: {wanted}",
-        list(names)
-    ))
+    HostMismatch.because(format!("the certificate is for {}; wanted: {wanted}", list(names)))
 }
 
 /// Returns the DNS names and IP addresses in the certificate's subjectAltName.
@@ -138,24 +124,15 @@ mod tests {
             mismatch(&named(&["a.example", "*.b.example", "192.0.2.1"]), &wanted).text,
             "the certificate is for a.example, *.b.example, 192.0.2.1; wanted: c.example"
         );
-        assert_eq!(
-            mismatch(&[], &wanted).text,
-            "the certificate has no subjectAltName with a host; wanted: c.example"
-        );
+        assert_eq!(mismatch(&[], &wanted).text, "the certificate has no subjectAltName with a host; wanted: c.example");
         let many = vec!["host.example".to_owned(); 300];
         let explanation = mismatch(&many, &many).text;
-        assert!(
-            explanation.contains(" and 289 more; wanted: host.example, "),
-            "{explanation}"
-        );
+        assert!(explanation.contains(" and 289 more; wanted: host.example, "), "{explanation}");
         let long = named(&[&"\r\n\u{7}é".repeat(9999), "x"]);
         let explanation = mismatch(&long, &long).text;
         for explanation in [explanation, mismatch(&many, &long).text] {
             assert!(explanation.len() < 400, "{explanation}");
-            assert!(
-                explanation.bytes().all(|b| (0x20..0x7f).contains(&b)),
-                "{explanation}"
-            );
+            assert!(explanation.bytes().all(|b| (0x20..0x7f).contains(&b)), "{explanation}");
         }
     }
 }

@@ -17,10 +17,7 @@ impl StsPolicyCache {
 }
 
 impl StsPolicyStore for StsPolicyCache {
-    fn stored_policy<'a>(
-        &'a self,
-        domain: &'a str,
-    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+    fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async move { from_answer(self.0.sts_policy(domain).await) })
     }
 
@@ -28,11 +25,7 @@ impl StsPolicyStore for StsPolicyCache {
         Box::pin(async move {
             if let Err(error) = self.0.keep_sts_policy(domain, to_record(policy)).await {
                 let error = format!("{error:#}");
-                tracing::warn!(
-                    domain,
-                    error,
-                    "the cluster does not keep the MTA-STS policy"
-                );
+                tracing::warn!(domain, error, "the cluster does not keep the MTA-STS policy");
             }
         })
     }
@@ -40,9 +33,7 @@ impl StsPolicyStore for StsPolicyCache {
 
 /// Converts the control plane's response. An older control plane, which does not implement the call
 /// or has no access rule for it, counts as having no policy.
-fn from_answer(
-    answer: anyhow::Result<Option<StsPolicyRecord>>,
-) -> Result<Option<StsPolicy>, String> {
+fn from_answer(answer: anyhow::Result<Option<StsPolicyRecord>>) -> Result<Option<StsPolicy>, String> {
     match answer {
         Ok(record) => Ok(record.map(from_record)),
         Err(error) => match error.downcast_ref().map(Status::code) {

@@ -18,11 +18,7 @@ const PAGE: usize = 100;
 fn queries(count: usize) -> [(&'static str, &'static [&'static str], usize); 9] {
     [
         ("all", &[], count),
-        (
-            "destination",
-            &["--destination", "d7.waiting.example"],
-            count / 1000,
-        ),
+        ("destination", &["--destination", "d7.waiting.example"], count / 1000),
         ("from", &["--from", "small@"], count / 10),
         ("to", &["--to", "m123@"], 2),
         ("reason", &["--reason", "deferred"], count),

@@ -34,9 +34,7 @@ pub(crate) struct BodyPrefix {
 impl BodyPrefix {
     pub(crate) fn new(message: &[u8]) -> Self {
         let data = BASE64.encode(message);
-        let json = format!(
-            r#"{{"FromEmailAddress":"{SENDER}","Content":{{"Raw":{{"Data":"{data}"}}}},"Destination":"#
-        );
+        let json = format!(r#"{{"FromEmailAddress":"{SENDER}","Content":{{"Raw":{{"Data":"{data}"}}}},"Destination":"#);
         let mut hash = digest::Context::new(&digest::SHA256);
         hash.update(json.as_bytes());
         Self { json, hash }
@@ -56,15 +54,8 @@ impl Connection {
     pub(crate) async fn open(address: SocketAddr, tls: &Arc<ClientConfig>) -> Result<Self> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
-        let stream = TlsConnector::from(Arc::clone(tls))
-            .connect(ServerName::from(address.ip()), tcp)
-            .await?;
-        Ok(Self {
-            stream,
-            host: address.to_string(),
-            buffer: Vec::new(),
-            is_closing: false,
-        })
+        let stream = TlsConnector::from(Arc::clone(tls)).connect(ServerName::from(address.ip()), tcp).await?;
+        Ok(Self { stream, host: address.to_string(), buffer: Vec::new(), is_closing: false })
     }
 
     /// Returns a signed request that sends a message to `recipient`. A retry must repeat the
@@ -87,10 +78,7 @@ impl Connection {
         let scope = format!("{}/us-east-1/ses/aws4_request", now.strftime("%Y%m%d"));
         let authorization = authorization(&headers, hash.finish(), &time, &scope);
         let lines = headers.map(|(name, value)| format!("{name}: {value}\r\n"));
-        let head = format!(
-            "POST {SEND_PATH} HTTP/1.1\r\n{}authorization: {authorization}\r\n\r\n",
-            lines.concat()
-        );
+        let head = format!("POST {SEND_PATH} HTTP/1.1\r\n{}authorization: {authorization}\r\n\r\n", lines.concat());
         [head.as_str(), prefix.json.as_str(), suffix.as_str()].concat()
     }
 
@@ -108,17 +96,13 @@ impl Connection {
             }
         };
         let head = String::from_utf8(self.buffer.drain(..body_start).collect())?;
-        let length = header(&head, "content-length")
-            .with_context(|| format!("no Content-Length in {head}"))?;
+        let length = header(&head, "content-length").with_context(|| format!("no Content-Length in {head}"))?;
         let length: usize = length.parse()?;
         while self.buffer.len() < length {
             read_more(&mut self.stream, &mut self.buffer).await?;
         }
         let body = String::from_utf8(self.buffer.drain(..length).collect())?;
-        ensure!(
-            head.starts_with("HTTP/1.1 200 ") && body.contains("\"MessageId\""),
-            "{head}{body}"
-        );
+        ensure!(head.starts_with("HTTP/1.1 200 ") && body.contains("\"MessageId\""), "{head}{body}");
         self.is_closing = header(&head, "connection") == Some("close");
         Ok(())
     }
@@ -146,34 +130,20 @@ fn uuid(number: u128) -> String {
 
 /// Returns the Authorization header of a POST to [`SEND_PATH`], with the demo submitter's key. All
 /// `headers` are signed. Their names must be in lower case, and sorted.
-fn authorization(
-    headers: &[(&str, &str)],
-    body_hash: digest::Digest,
-    time: &str,
-    scope: &str,
-) -> String {
+fn authorization(headers: &[(&str, &str)], body_hash: digest::Digest, time: &str, scope: &str) -> String {
     let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
     let names = names.join(";");
-    let lines: Vec<String> = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .collect();
-    let canonical_request = format!(
-        "POST\n{SEND_PATH}\n\n{}\n{names}\n{}",
-        lines.concat(),
-        HEXLOWER.encode(body_hash.as_ref())
-    );
+    let lines: Vec<String> = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
+    let canonical_request =
+        format!("POST\n{SEND_PATH}\n\n{}\n{names}\n{}", lines.concat(), HEXLOWER.encode(body_hash.as_ref()));
     let hash = digest::digest(&digest::SHA256, canonical_request.as_bytes());
     let hash = HEXLOWER.encode(hash.as_ref());
     let string_to_sign = format!("{ALGORITHM}\n{time}\n{scope}\n{hash}");
     let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
     let secret = key(format!("AWS4{API_SECRET}").as_bytes());
-    let signing_key = scope.split('/').fold(secret, |previous, part| {
-        key(hmac::sign(&previous, part.as_bytes()).as_ref())
-    });
+    let signing_key =
+        scope.split('/').fold(secret, |previous, part| key(hmac::sign(&previous, part.as_bytes()).as_ref()));
     let signature = hmac::sign(&signing_key, string_to_sign.as_bytes());
     let signature = HEXLOWER.encode(signature.as_ref());
-    format!(
-        "{ALGORITHM} Credential={API_KEY_ID}/{scope}, SignedHeaders={names}, Signature={signature}"
-    )
+    format!("{ALGORITHM} Credential={API_KEY_ID}/{scope}, SignedHeaders={names}, Signature={signature}")
 }

@@ -33,15 +33,9 @@ const MAX_IDLE_BYTES: u64 = 2 << 20;
 pub(crate) fn documents(sink: SocketAddr, hole: SocketAddr) -> String {
     let mut text = policy::demo(sink, "[2s]");
     for sender in SENDERS {
-        text += &format!(
-            "---\nkind: Submitter\nname: {sender}\npassword: {}\nsenders: [\"*\"]\n",
-            policy::PASSWORD
-        );
+        text += &format!("---\nkind: Submitter\nname: {sender}\npassword: {}\nsenders: [\"*\"]\n", policy::PASSWORD);
     }
-    for (name, next) in [
-        (format!(".{WAITING}"), sink),
-        (format!("d0.{WAITING}"), hole),
-    ] {
+    for (name, next) in [(format!(".{WAITING}"), sink), (format!("d0.{WAITING}"), hole)] {
         text += &format!(
             "---\nkind: Destination\nname: \"{name}\"\nroute: {{ host: {}, port: {} }}\n\
              tls: {{ level: encrypt }}\nretry: {{ delays: [4h], lifetime: 5d, tlsLifetime: 24h }}\n\
@@ -93,11 +87,7 @@ async fn submit_backlog(backlog: Arc<Backlog>, number: usize) -> Result<()> {
     let sender = usize::from(!number.is_multiple_of(10));
     let name = SENDERS[sender];
     let share = backlog.count / 10;
-    let max = if sender == 0 {
-        share
-    } else {
-        backlog.count - share
-    };
+    let max = if sender == 0 { share } else { backlog.count - share };
     let target = backlog.targets[number % backlog.targets.len()];
     let mut connection = Connection::open(target, &backlog.tls).await?;
     connection.log_in(name).await?;
@@ -108,9 +98,7 @@ async fn submit_backlog(backlog: Arc<Backlog>, number: usize) -> Result<()> {
             return Ok(());
         }
         let domain = n % DESTINATIONS;
-        let envelope = format!(
-            "MAIL FROM:<{name}@client.example>\r\nRCPT TO:<m{n}@d{domain}.{WAITING}>\r\nDATA\r\n"
-        );
+        let envelope = format!("MAIL FROM:<{name}@client.example>\r\nRCPT TO:<m{n}@d{domain}.{WAITING}>\r\nDATA\r\n");
         connection.send(envelope.as_bytes()).await?;
         connection.expect(b"250").await?;
         connection.expect(b"250").await?;
@@ -133,10 +121,7 @@ pub(crate) async fn attempted(bed: &Testbed, count: usize) -> Result<()> {
         if now > last {
             (last, since) = (now, Instant::now());
         }
-        ensure!(
-            since.elapsed() < STALL_TIMEOUT,
-            "{now} of {count} attempted, then nothing for {STALL_TIMEOUT:?}"
-        );
+        ensure!(since.elapsed() < STALL_TIMEOUT, "{now} of {count} attempted, then nothing for {STALL_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -145,9 +130,7 @@ pub(crate) async fn attempted(bed: &Testbed, count: usize) -> Result<()> {
 pub(crate) async fn until_idle(bed: &Testbed) -> Result<()> {
     let written = || -> Result<u64> {
         let pids = bed.pids()?;
-        pids.values()
-            .map(|pid| Ok(measure::usage(*pid)?.written))
-            .sum()
+        pids.values().map(|pid| Ok(measure::usage(*pid)?.written)).sum()
     };
     let began = Instant::now();
     let mut before = written()?;
@@ -167,9 +150,7 @@ pub(crate) async fn until_idle(bed: &Testbed) -> Result<()> {
 pub(crate) async fn waiting(bed: &Testbed) -> Result<u64> {
     let status = bed.cluster.admin_json(&["queue", "list"]).await?;
     let total = status.get("totalWaiting").or(status.get("total_waiting"));
-    total
-        .and_then(serde_json::Value::as_u64)
-        .with_context(|| format!("total waiting in {status}"))
+    total.and_then(serde_json::Value::as_u64).with_context(|| format!("total waiting in {status}"))
 }
 
 /// Returns the id of the message `offset` places after the middle of a backlog of `count` messages.
@@ -177,12 +158,7 @@ pub(crate) async fn middle(bed: &Testbed, count: usize, offset: usize) -> Result
     // Only the bulk sender's numbers go this far, so one message matches.
     let [_, bulk] = shares(count);
     let to = format!("m{}@", bulk / 2 + offset);
-    let list = bed
-        .cluster
-        .admin_json(&["queue", "list", "--to", &to])
-        .await?;
+    let list = bed.cluster.admin_json(&["queue", "list", "--to", &to]).await?;
     let id = list["messages"][0]["id"].as_str();
-    Ok(id
-        .with_context(|| format!("no message to {to}"))?
-        .to_owned())
+    Ok(id.with_context(|| format!("no message to {to}"))?.to_owned())
 }

@@ -114,45 +114,18 @@ const MX: Case = Case {
     ..BASE
 };
 
-const SUBMITTED: Case = Case {
-    name: "16k-submitted",
-    size: 16 << 10,
-    messages: 10_000,
-    submitted: true,
-    peer: false,
-    ..BASE
-};
+const SUBMITTED: Case =
+    Case { name: "16k-submitted", size: 16 << 10, messages: 10_000, submitted: true, peer: false, ..BASE };
 
-const SIGNED: Case = Case {
-    name: "16k-signed",
-    rules: Rules::Dkim,
-    peer: true,
-    ..SUBMITTED
-};
+const SIGNED: Case = Case { name: "16k-signed", rules: Rules::Dkim, peer: true, ..SUBMITTED };
 
-const LARGE: Case = Case {
-    name: "1m",
-    size: 1 << 20,
-    connections: 20,
-    messages: 2_000,
-    ..BASE
-};
+const LARGE: Case = Case { name: "1m", size: 1 << 20, connections: 20, messages: 2_000, ..BASE };
 
-const ONE_CONNECTION: Case = Case {
-    name: "1-connection",
-    connections: 1,
-    messages: 3_000,
-    ..BASE
-};
+const ONE_CONNECTION: Case = Case { name: "1-connection", connections: 1, messages: 3_000, ..BASE };
 
 /// Returns a case on what `sealane setup` installs: one replica, and one relay node.
 fn one_node(name: &'static str, case: Case) -> Case {
-    Case {
-        name,
-        nodes: 1,
-        relays: 1,
-        ..case
-    }
+    Case { name, nodes: 1, relays: 1, ..case }
 }
 
 /// Returns a case of `scale-out`, with `count` limited processes and a load in proportion to them.
@@ -176,152 +149,41 @@ fn limited(name: &'static str, tier: Tier, count: usize) -> Case {
 
 /// Returns a case in which each message goes to another of the `learnt` certificates.
 fn with_keys(name: &'static str, users: usize, learnt: usize) -> Case {
-    Case {
-        name,
-        messages: 2_000,
-        scattered: true,
-        rules: Rules::Keys { users, learnt },
-        ..SUBMITTED
-    }
+    Case { name, messages: 2_000, scattered: true, rules: Rules::Keys { users, learnt }, ..SUBMITTED }
 }
 
 /// Every case.
 pub(crate) fn all() -> Vec<Case> {
     vec![
         BASE,
-        Case {
-            name: "64k",
-            size: 64 << 10,
-            connections: 20,
-            messages: 6_000,
-            ..BASE
-        },
+        Case { name: "64k", size: 64 << 10, connections: 20, messages: 6_000, ..BASE },
         LARGE,
-        Case {
-            name: "64k-waits",
-            size: 64 << 10,
-            connections: 20,
-            messages: 6_000,
-            hold: true,
-            peer: false,
-            ..BASE
-        },
+        Case { name: "64k-waits", size: 64 << 10, connections: 20, messages: 6_000, hold: true, peer: false, ..BASE },
         ONE_CONNECTION,
-        Case {
-            name: "20-connections",
-            connections: 20,
-            messages: 20_000,
-            ..BASE
-        },
-        Case {
-            name: "1000-connections",
-            connections: 1000,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "1-message",
-            per_connection: 1,
-            messages: 6_000,
-            ..BASE
-        },
-        Case {
-            name: "1-shard",
-            shards: 1,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "4-shards",
-            shards: 4,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "12-shards",
-            shards: 12,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "24-shards",
-            shards: 24,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "slow-host",
-            messages: 12_000,
-            slow_host: true,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "10000-documents",
-            documents: 10_000,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "checked",
-            checked: true,
-            peer: false,
-            ..BASE
-        },
+        Case { name: "20-connections", connections: 20, messages: 20_000, ..BASE },
+        Case { name: "1000-connections", connections: 1000, peer: false, ..BASE },
+        Case { name: "1-message", per_connection: 1, messages: 6_000, ..BASE },
+        Case { name: "1-shard", shards: 1, peer: false, ..BASE },
+        Case { name: "4-shards", shards: 4, peer: false, ..BASE },
+        Case { name: "12-shards", shards: 12, peer: false, ..BASE },
+        Case { name: "24-shards", shards: 24, peer: false, ..BASE },
+        Case { name: "slow-host", messages: 12_000, slow_host: true, peer: false, ..BASE },
+        Case { name: "10000-documents", documents: 10_000, peer: false, ..BASE },
+        Case { name: "checked", checked: true, peer: false, ..BASE },
         MX,
-        Case {
-            name: "mx-reports",
-            rules: Rules::Reports,
-            peer: false,
-            ..MX
-        },
-        Case {
-            name: "flow-idle",
-            rules: Rules::FlowIdle,
-            peer: false,
-            ..BASE
-        },
-        Case {
-            name: "flow-edits",
-            rules: Rules::FlowEdits,
-            peer: false,
-            ..BASE
-        },
+        Case { name: "mx-reports", rules: Rules::Reports, peer: false, ..MX },
+        Case { name: "flow-idle", rules: Rules::FlowIdle, peer: false, ..BASE },
+        Case { name: "flow-edits", rules: Rules::FlowEdits, peer: false, ..BASE },
         SUBMITTED,
-        Case {
-            name: "api",
-            api: true,
-            ..SUBMITTED
-        },
-        Case {
-            name: "16k-scattered",
-            scattered: true,
-            ..SUBMITTED
-        },
-        Case {
-            name: "16k-scattered-slow",
-            messages: 20_000,
-            scattered: true,
-            slow_host: true,
-            ..SUBMITTED
-        },
+        Case { name: "api", api: true, ..SUBMITTED },
+        Case { name: "16k-scattered", scattered: true, ..SUBMITTED },
+        Case { name: "16k-scattered-slow", messages: 20_000, scattered: true, slow_host: true, ..SUBMITTED },
         SIGNED,
-        Case {
-            name: "16k-judged",
-            rules: Rules::Content,
-            ..SUBMITTED
-        },
+        Case { name: "16k-judged", rules: Rules::Content, ..SUBMITTED },
         with_keys("few-keys", 10, 2_000),
         with_keys("many-keys", 5_000, 100_000),
         one_node("1-node", BASE),
-        one_node(
-            "1-node-16k",
-            Case {
-                size: 16 << 10,
-                peer: false,
-                ..BASE
-            },
-        ),
+        one_node("1-node-16k", Case { size: 16 << 10, peer: false, ..BASE }),
         one_node("1-node-1m", LARGE),
         one_node("1-node-1-connection", ONE_CONNECTION),
         one_node("1-node-16k-signed", SIGNED),
@@ -411,8 +273,7 @@ impl Case {
     /// Returns whether `next` can run after this case on the same cluster.
     pub(crate) fn leaves_cluster_for(&self, next: &Self) -> bool {
         let is_plain = |case: &Self| !(case.checked || case.api || case.hold);
-        let changes_nothing =
-            self.rules == Rules::Demo && self.documents == 0 && !self.submitted && !self.slow_host;
+        let changes_nothing = self.rules == Rules::Demo && self.documents == 0 && !self.submitted && !self.slow_host;
         let size = |case: &Self| (case.nodes, case.relays, case.shards);
         changes_nothing && is_plain(self) && is_plain(next) && size(self) == size(next)
     }
@@ -444,11 +305,7 @@ impl Case {
             _ => format!("{count} {noun}s"),
         };
         let mut aspects = vec![
-            if self.size >= 1 << 20 {
-                format!("{} MiB", self.size >> 20)
-            } else {
-                format!("{} KiB", self.size >> 10)
-            },
+            if self.size >= 1 << 20 { format!("{} MiB", self.size >> 20) } else { format!("{} KiB", self.size >> 10) },
             counted(self.connections, "connection"),
             counted(self.per_connection, "message") + " a connection",
             counted(self.nodes, "node"),
@@ -494,8 +351,7 @@ impl Case {
         if self.rules == Rules::Dkim {
             return Some(Inspection::new(&["DKIM-Signature:"], self.messages));
         }
-        self.arrives_signed
-            .then(|| Inspection::new(results, self.messages))
+        self.arrives_signed.then(|| Inspection::new(results, self.messages))
     }
 
     /// Scales the number of messages to `percent` of the usual one.

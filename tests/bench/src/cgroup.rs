@@ -115,14 +115,8 @@ mod tests {
         let other = "cgroup /cg/cpuset cgroup rw,cpuset 0 0\n";
         assert_eq!(hierarchy(other), None);
         let unified = format!("{other}cgroup2 /cg/all cgroup2 rw 0 0\n");
-        assert_eq!(
-            hierarchy(&unified),
-            Some((Path::new("/cg/all"), Version::V2))
-        );
+        assert_eq!(hierarchy(&unified), Some((Path::new("/cg/all"), Version::V2)));
         let hybrid = format!("{unified}cgroup /cg/cpu cgroup rw,cpu,cpuacct 0 0\n");
-        assert_eq!(
-            hierarchy(&hybrid),
-            Some((Path::new("/cg/cpu"), Version::V1))
-        );
+        assert_eq!(hierarchy(&hybrid), Some((Path::new("/cg/cpu"), Version::V1)));
     }
 }

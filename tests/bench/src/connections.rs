@@ -52,19 +52,12 @@ pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
     let (_, max) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, max, max)?;
     let room = u32::try_from(2 * idle)?;
-    let bed = Testbed::start_with(3, 8, false, |cluster| {
-        cluster.relays(1).settings(|s| s.connections = room)
-    })?;
-    let case = Case {
-        connections: 1,
-        messages,
-        ..Case::base()
-    };
+    let bed = Testbed::start_with(3, 8, false, |cluster| cluster.relays(1).settings(|s| s.connections = room))?;
+    let case = Case { connections: 1, messages, ..Case::base() };
     let p99_ms = |name: &str| {
         let runs = (0..RUNS).map(|_| bed.measure(&case));
         let runs = runs.collect::<Result<Vec<report::Figures>>>()?;
-        runs.iter()
-            .for_each(|f| eprintln!("   {name}: {}", f.line()));
+        runs.iter().for_each(|f| eprintln!("   {name}: {}", f.line()));
         anyhow::Ok(waiting::median(&runs, |f| f.reply_ms.p99))
     };
     let p99_ms_alone = p99_ms("alone")?;
@@ -81,13 +74,7 @@ pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
     ensure!(ended.is_none(), "a slow connection ended: {ended:?}");
     others.block_on(drips.shutdown());
     bed.cluster.pass()?;
-    Ok(Figures {
-        idle,
-        memory,
-        slow,
-        p99_ms_alone,
-        p99_ms_beside,
-    })
+    Ok(Figures { idle, memory, slow, p99_ms_alone, p99_ms_beside })
 }
 
 async fn connect(relay: SocketAddr, count: usize) -> Result<Vec<Connection>> {
@@ -119,10 +106,7 @@ async fn slow_down(open: Vec<Connection>) -> Result<JoinSet<Result<()>>> {
             connection.send(b"Subject: slow\r\n\r\n").await?;
             "x".repeat(LINE - 2) + "\r\n"
         };
-        let mut turns = interval_at(
-            began + SLOW_WRITE_INTERVAL * number / count,
-            SLOW_WRITE_INTERVAL,
-        );
+        let mut turns = interval_at(began + SLOW_WRITE_INTERVAL * number / count, SLOW_WRITE_INTERVAL);
         drips.spawn(async move {
             loop {
                 turns.tick().await;

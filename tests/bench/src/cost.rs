@@ -94,18 +94,10 @@ pub(crate) struct Report {
 ///
 /// # Errors
 /// When a case is unknown, Valgrind is missing, or mail is lost.
-pub(crate) fn run(
-    names: &[String],
-    percent: u16,
-    bytes_only: bool,
-    build: &Path,
-    folder: &Path,
-) -> Result<Report> {
+pub(crate) fn run(names: &[String], percent: u16, bytes_only: bool, build: &Path, folder: &Path) -> Result<Report> {
     let defaults = DEFAULT_CASES.map(str::to_owned);
     let names = if names.is_empty() { &defaults } else { names };
-    let cases = names
-        .iter()
-        .map(|name| Ok(shortened(name)?.scaled(percent)));
+    let cases = names.iter().map(|name| Ok(shortened(name)?.scaled(percent)));
     let cases = cases.collect::<Result<Vec<_>>>()?;
     let probe = Probe::new(build)?;
     std::fs::create_dir_all(folder)?;
@@ -136,8 +128,7 @@ fn shortened(name: &str) -> Result<Case> {
     ensure!(case.limited.is_none(), "{name} is too slow to be counted");
     Ok(Case {
         messages: case.messages / DIVISOR,
-        connections: (case.connections.min(MAX_BYTES_IN_FLIGHT / case.size))
-            .clamp(1, MAX_CONNECTIONS),
+        connections: (case.connections.min(MAX_BYTES_IN_FLIGHT / case.size)).clamp(1, MAX_CONNECTIONS),
         relays: 1,
         shards: case.shards.min(SHARDS),
         ..case
@@ -148,11 +139,7 @@ fn count(bed: &Testbed, probe: &Probe, case: &Case, sender: &Sender, folder: &Pa
     bed.install(case, sender)?;
     if !case.hold {
         // What happens only once is left out, such as the check of a password and the parsing of a key.
-        let first = Case {
-            messages: 1,
-            connections: 1,
-            ..case.clone()
-        };
+        let first = Case { messages: 1, connections: 1, ..case.clone() };
         bed.send(&first, sender.messages(case)?)?;
     }
     let (pids, entries_before) = (bed.pids()?, entries(bed)?);
@@ -161,11 +148,7 @@ fn count(bed: &Testbed, probe: &Probe, case: &Case, sender: &Sender, folder: &Pa
     }
     bed.send(case, sender.messages(case)?)?;
     let messages = case.messages as f64;
-    let mut row = Row {
-        case: case.name,
-        size: case.size,
-        ..Row::default()
-    };
+    let mut row = Row { case: case.name, size: case.size, ..Row::default() };
     for (name, pid) in &pids {
         let program = match Tier::Relays.has(name) {
             true => &mut row.relay_node,
@@ -183,10 +166,7 @@ fn entries(bed: &Testbed) -> Result<u64> {
     let status = || bed.cluster.admin_json(&["cluster", "status"]);
     let status = (bed.main).block_on(wait::until("the status", STATUS_TIMEOUT, status))?;
     let groups = status["groups"].as_array().context("no groups")?;
-    Ok(groups
-        .iter()
-        .map(|group| number(group, "lastLogIndex"))
-        .sum())
+    Ok(groups.iter().map(|group| number(group, "lastLogIndex")).sum())
 }
 
 impl fmt::Display for Report {
@@ -196,28 +176,17 @@ impl fmt::Display for Report {
         let headings = Counts::default().columns().map(|(heading, _)| heading);
         table.set_header(["case", "program"].into_iter().chain(headings));
         for row in &self.rows {
-            let programs = [
-                ("relay-node", row.relay_node),
-                ("control-plane", row.control_plane),
-            ];
+            let programs = [("relay-node", row.relay_node), ("control-plane", row.control_plane)];
             for (program, mut counts) in programs {
                 let cells = counts.columns().map(|(_, count)| abbreviated(*count));
-                table.add_row(
-                    [row.case, program]
-                        .map(str::to_owned)
-                        .into_iter()
-                        .chain(cells),
-                );
+                table.add_row([row.case, program].map(str::to_owned).into_iter().chain(cells));
             }
         }
         for column in table.column_iter_mut().skip(2) {
             column.set_cell_alignment(CellAlignment::Right);
         }
         writeln!(f, "{table}\n")?;
-        write!(
-            f,
-            "Counts are for one message. Those of the control plane are summed over its nodes."
-        )
+        write!(f, "Counts are for one message. Those of the control plane are summed over its nodes.")
     }
 }
 

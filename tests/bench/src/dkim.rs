@@ -84,9 +84,7 @@ impl Key {
     pub(crate) fn document(&self) -> Result<String> {
         // A JSON string is a valid YAML scalar.
         let pem = serde_json::to_string(&fs::read_to_string(self.file())?)?;
-        Ok(format!(
-            "kind: DkimKey\nname: {DOMAIN}\nkeys: [{{ selector: {SELECTOR}, privateKey: {pem} }}]\n"
-        ))
+        Ok(format!("kind: DkimKey\nname: {DOMAIN}\nkeys: [{{ selector: {SELECTOR}, privateKey: {pem} }}]\n"))
     }
 
     /// Returns the messages, each with a signature in front.

@@ -40,12 +40,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// Returns a plan whose rounds are so frequent that each run of the base load meets one.
     pub(crate) fn full(backlogs: Vec<u32>) -> Self {
-        Self {
-            backlogs,
-            within: Duration::from_secs(20),
-            repeat: 3,
-            base: Case::base(),
-        }
+        Self { backlogs, within: Duration::from_secs(20), repeat: 3, base: Case::base() }
     }
 
     pub(crate) fn smoke() -> Self {
@@ -53,10 +48,7 @@ impl Plan {
             backlogs: vec![2],
             within: Duration::from_secs(10),
             repeat: 1,
-            base: Case {
-                shards: 2,
-                ..Case::base().small()
-            },
+            base: Case { shards: 2, ..Case::base().small() },
         }
     }
 }
@@ -165,12 +157,7 @@ fn measure_writes(plan: &Plan, megabytes: u32) -> Result<(Testbed, Writes)> {
         tokio::time::sleep(plan.within / 2).await;
         Ok(())
     })?;
-    let writes = Writes {
-        megabytes,
-        after_none,
-        after_deletion,
-        without_erasure,
-    };
+    let writes = Writes { megabytes, after_none, after_deletion, without_erasure };
     Ok((bed, writes))
 }
 
@@ -201,12 +188,7 @@ async fn next_round(bed: &Testbed) -> Result<()> {
 
 /// Runs `period` as often as the plan says, with the number of the turn. Returns what [`NODE`] wrote
 /// in each turn.
-fn windows(
-    bed: &Testbed,
-    what: &str,
-    plan: &Plan,
-    period: impl AsyncFn(usize) -> Result<()>,
-) -> Result<Vec<Window>> {
+fn windows(bed: &Testbed, what: &str, plan: &Plan, period: impl AsyncFn(usize) -> Result<()>) -> Result<Vec<Window>> {
     let pid = bed.cluster.pid(NODE)?;
     let measure_one = |turn| {
         let (began, before) = (Instant::now(), measure::usage(pid)?);

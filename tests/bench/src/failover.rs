@@ -42,10 +42,7 @@ pub(crate) fn run(kills: usize) -> Result<Figures> {
     for kill in 0..kills {
         let shard = 1 + (kill as u64 * 3) % 8;
         gaps.push(one(&mut bed, shard)?.as_secs_f64() * 1000.0);
-        eprintln!(
-            "   leader of shard {shard} killed: longest gap {:.0} ms",
-            gaps.last().copied().unwrap_or(0.0)
-        );
+        eprintln!("   leader of shard {shard} killed: longest gap {:.0} ms", gaps.last().copied().unwrap_or(0.0));
     }
     gaps.sort_by(f64::total_cmp);
     bed.cluster.pass()?;
@@ -54,10 +51,7 @@ pub(crate) fn run(kills: usize) -> Result<Figures> {
 
 fn one(bed: &mut Testbed, shard: u64) -> Result<Duration> {
     // Ask for more messages than can be sent. The load is cancelled when the measurement ends.
-    let case = Case {
-        messages: 1_000_000,
-        ..Case::base()
-    };
+    let case = Case { messages: 1_000_000, ..Case::base() };
     let times = Arc::new(Times::new(case.messages));
     bed.sink.record(Arc::clone(&times));
     times.begin();

@@ -31,14 +31,8 @@ pub(crate) struct Figures {
 /// # Errors
 /// When mail is lost or duplicated, or the replicas are not balanced after a step.
 pub(crate) fn run(smoke: bool) -> Result<Figures> {
-    let connections = if smoke {
-        SMOKE_CONNECTIONS
-    } else {
-        CONNECTIONS
-    };
-    let builder = Cluster::builder()
-        .default_shards()
-        .settings(|s| s.encryption = encryption_wanted());
+    let connections = if smoke { SMOKE_CONNECTIONS } else { CONNECTIONS };
+    let builder = Cluster::builder().default_shards().settings(|s| s.encryption = encryption_wanted());
     let resizing = membership::grow_and_shrink(builder, connections, PAUSE);
     let grown = runtime("main", 2)?.block_on(resizing)?;
     eprintln!("   {grown}");

@@ -30,20 +30,13 @@ pub(crate) fn run(period: Duration) -> Result<Figures> {
     std::thread::sleep(period / 4);
     let cores = bed.main.block_on(cores(&bed, period))?;
     bed.cluster.pass()?;
-    Ok(Figures {
-        seconds: period.as_secs(),
-        cores,
-    })
+    Ok(Figures { seconds: period.as_secs(), cores })
 }
 
 /// Returns the CPU use of each process over the next `period`, in cores.
 pub(crate) async fn cores(bed: &Testbed, period: Duration) -> Result<BTreeMap<String, f64>> {
     let pids = bed.pids()?;
-    let spent = || -> Result<Vec<f64>> {
-        pids.values()
-            .map(|pid| Ok(measure::usage(*pid)?.cpu_seconds))
-            .collect()
-    };
+    let spent = || -> Result<Vec<f64>> { pids.values().map(|pid| Ok(measure::usage(*pid)?.cpu_seconds)).collect() };
     let (began, before) = (Instant::now(), spent()?);
     tokio::time::sleep(period).await;
     let (seconds, after) = (began.elapsed().as_secs_f64(), spent()?);

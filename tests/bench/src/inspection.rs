@@ -29,11 +29,7 @@ struct Findings {
 impl Inspection {
     /// Prepares the inspection of a run of `messages` messages.
     pub(crate) fn new(required: &'static [&'static str], messages: usize) -> Self {
-        Self {
-            required,
-            sample_interval: messages.div_ceil(SAMPLES).max(1),
-            findings: Mutex::default(),
-        }
+        Self { required, sample_interval: messages.div_ceil(SAMPLES).max(1), findings: Mutex::default() }
     }
 
     /// Inspects a delivered message.
@@ -43,9 +39,7 @@ impl Inspection {
         let mut findings = self.findings();
         if !self.required.iter().all(contains) {
             findings.failed += 1;
-            findings
-                .first_failure
-                .get_or_insert_with(|| String::from_utf8_lossy(header).into_owned());
+            findings.first_failure.get_or_insert_with(|| String::from_utf8_lossy(header).into_owned());
         }
         if findings.inspected.is_multiple_of(self.sample_interval) {
             findings.samples.push(message.to_vec());

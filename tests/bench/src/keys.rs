@@ -6,10 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair,
-    SanType,
-};
+use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use sealane_client::{LearntKeyClient, Members, mtls};
 use sealane_runtime::identity::Identity;
 use sealane_tests::tools;
@@ -31,10 +28,7 @@ impl Authority {
         let mut root = CertificateParams::default();
         root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         root.distinguished_name.push(DnType::CommonName, "root");
-        Ok(Self {
-            issuer: CertifiedIssuer::self_signed(root, KeyPair::generate()?)?,
-            key: KeyPair::generate()?,
-        })
+        Ok(Self { issuer: CertifiedIssuer::self_signed(root, KeyPair::generate()?)?, key: KeyPair::generate()? })
     }
 
     fn issue(&self, address: &str, serial: usize) -> Result<Certificate> {
@@ -65,46 +59,22 @@ pub(crate) async fn install(bed: &Testbed, users: usize, learnt: usize) -> Resul
 
     let read = std::fs::read_to_string;
     let relay = &layout.relays[0].name;
-    let identity = Identity::from_pem(
-        &read(layout.certificate(relay))?,
-        &read(layout.key(relay))?,
-        &read(layout.ca())?,
-    )?;
-    let addresses = layout
-        .control_addresses()
-        .split(',')
-        .map(str::to_owned)
-        .collect();
+    let identity =
+        Identity::from_pem(&read(layout.certificate(relay))?, &read(layout.key(relay))?, &read(layout.ca())?)?;
+    let addresses = layout.control_addresses().split(',').map(str::to_owned).collect();
     let table = LearntKeyClient::new(Members::new(addresses, mtls(identity)));
     let learn = async |n| {
         let address = format!("m{n}@d{n}.example");
         let chain = vec![authority.issue(&address, users + n)?.der().to_vec().into()];
-        let entry = LearntKey {
-            domain: DOMAIN.to_owned(),
-            address,
-            chain,
-            not_after_ms: u64::MAX,
-            ..Default::default()
-        };
-        ensure!(
-            table.learn(&entry).await?,
-            "{} is not learnt",
-            entry.address
-        );
+        let entry =
+            LearntKey { domain: DOMAIN.to_owned(), address, chain, not_after_ms: u64::MAX, ..Default::default() };
+        ensure!(table.learn(&entry).await?, "{} is not learnt", entry.address);
         Ok(())
     };
-    stream::iter(0..learnt)
-        .map(learn)
-        .buffer_unordered(CONCURRENT_CALLS)
-        .try_collect::<()>()
-        .await?;
+    stream::iter(0..learnt).map(learn).buffer_unordered(CONCURRENT_CALLS).try_collect::<()>().await?;
 
-    let [pem, file, password] =
-        ["user.pem", "user.p12", "password"].map(|name| layout.root.join(name));
-    std::fs::write(
-        &pem,
-        authority.issue(&format!("bench@{DOMAIN}"), 0)?.pem() + &key,
-    )?;
+    let [pem, file, password] = ["user.pem", "user.p12", "password"].map(|name| layout.root.join(name));
+    std::fs::write(&pem, authority.issue(&format!("bench@{DOMAIN}"), 0)?.pem() + &key)?;
     std::fs::write(&password, "bench\n")?;
     tools::run(
         Command::new("openssl")
@@ -114,14 +84,7 @@ pub(crate) async fn install(bed: &Testbed, users: usize, learnt: usize) -> Resul
             .arg(&file),
     )?;
     let began = Instant::now();
-    tools::run(
-        layout
-            .admin()
-            .args(["keys", "add", "--password-file"])
-            .args([password, file]),
-    )?;
+    tools::run(layout.admin().args(["keys", "add", "--password-file"]).args([password, file]))?;
     eprintln!("   keys add: {:.2} s", began.elapsed().as_secs_f64());
-    bed.cluster
-        .apply_policy_and_wait("kind: Destination\nname: unused.example\n")
-        .await
+    bed.cluster.apply_policy_and_wait("kind: Destination\nname: unused.example\n").await
 }

@@ -49,11 +49,7 @@ struct Shared {
 impl Shared {
     /// Returns the domain of the recipient of message `n`.
     fn domain(&self, n: usize) -> Cow<'static, str> {
-        if self.case.scattered {
-            format!("d{n}.example").into()
-        } else {
-            policy::SERVED.into()
-        }
+        if self.case.scattered { format!("d{n}.example").into() } else { policy::SERVED.into() }
     }
 }
 
@@ -67,12 +63,7 @@ trait Transport: Sized + Send + 'static {
     fn connect(shared: &Shared, target: SocketAddr) -> impl Future<Output = Result<Self>> + Send;
 
     /// Sends message `n`, and succeeds if it is accepted.
-    fn offer(
-        &mut self,
-        shared: &Shared,
-        content: &Self::Content,
-        n: usize,
-    ) -> impl Future<Output = Result<()>> + Send;
+    fn offer(&mut self, shared: &Shared, content: &Self::Content, n: usize) -> impl Future<Output = Result<()>> + Send;
 
     /// Whether the server takes another message on this connection.
     fn is_reusable(&self) -> bool;
@@ -189,9 +180,7 @@ pub(crate) fn body(size: usize) -> Vec<u8> {
 }
 
 fn message(size: usize) -> Vec<u8> {
-    let mut out =
-        b"From: <bench@client.example>\r\nTo: <bench@served.example>\r\nSubject: bench\r\n\r\n"
-            .to_vec();
+    let mut out = b"From: <bench@client.example>\r\nTo: <bench@served.example>\r\nSubject: bench\r\n\r\n".to_vec();
     let mut random = [0; 54];
     while out.len() < size {
         rand::rng().fill_bytes(&mut random);
@@ -203,11 +192,7 @@ fn message(size: usize) -> Vec<u8> {
     out
 }
 
-async fn worker<T: Transport>(
-    shared: Arc<Shared>,
-    contents: Arc<[T::Content]>,
-    number: usize,
-) -> Result<()> {
+async fn worker<T: Transport>(shared: Arc<Shared>, contents: Arc<[T::Content]>, number: usize) -> Result<()> {
     let mut connection: Option<T> = None;
     let (mut at, mut sent) = (number, 0);
     loop {
@@ -288,9 +273,7 @@ impl Connection {
         tcp.write_all(b"STARTTLS\r\n").await?;
         expect(&mut tcp, &mut buffer, b"220").await?;
         let name = ServerName::try_from("relay.example")?;
-        let stream = TlsConnector::from(Arc::clone(tls))
-            .connect(name, tcp)
-            .await?;
+        let stream = TlsConnector::from(Arc::clone(tls)).connect(name, tcp).await?;
         let mut connection = Self { stream, buffer };
         connection.send(b"EHLO client.example\r\n").await?;
         connection.expect(b"250").await?;
@@ -300,8 +283,7 @@ impl Connection {
     /// Authenticates as the submitter `name`, with the demo policy's password.
     pub(crate) async fn log_in(&mut self, name: &str) -> Result<()> {
         let login = BASE64.encode(format!("\0{name}\0{}", policy::PASSWORD).as_bytes());
-        self.send(format!("AUTH PLAIN {login}\r\n").as_bytes())
-            .await?;
+        self.send(format!("AUTH PLAIN {login}\r\n").as_bytes()).await?;
         self.expect(b"235").await
     }
 
@@ -332,19 +314,11 @@ impl Connection {
 }
 
 /// Reads one reply and takes it out of the buffer.
-async fn expect(
-    stream: &mut (impl AsyncReadExt + Unpin),
-    buffer: &mut Vec<u8>,
-    code: &[u8],
-) -> Result<()> {
+async fn expect(stream: &mut (impl AsyncReadExt + Unpin), buffer: &mut Vec<u8>, code: &[u8]) -> Result<()> {
     loop {
         if let Some(end) = reply_end(buffer) {
             let right = buffer.starts_with(code);
-            let text = if right {
-                String::new()
-            } else {
-                String::from_utf8_lossy(&buffer[..end]).into_owned()
-            };
+            let text = if right { String::new() } else { String::from_utf8_lossy(&buffer[..end]).into_owned() };
             buffer.drain(..end);
             ensure!(right, "{text}");
             return Ok(());
@@ -354,10 +328,7 @@ async fn expect(
 }
 
 /// Appends the server's next bytes to `buffer`.
-pub(crate) async fn read_more(
-    stream: &mut (impl AsyncReadExt + Unpin),
-    buffer: &mut Vec<u8>,
-) -> Result<()> {
+pub(crate) async fn read_more(stream: &mut (impl AsyncReadExt + Unpin), buffer: &mut Vec<u8>) -> Result<()> {
     let read = tokio::time::timeout(REPLY_TIMEOUT, stream.read_buf(buffer)).await;
     let count = read.context("no reply in time")??;
     ensure!(count > 0, "connection closed");

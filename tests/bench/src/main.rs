@@ -125,22 +125,13 @@ fn main() -> Result<()> {
             cases::SCALE_OUT_NODES,
             cases::SCALE_OUT_RELAYS
         );
-        println!(
-            "{:<24} leaders killed with -9 while mail flows: the longest gap in acceptance",
-            cases::FAILOVER
-        );
-        println!(
-            "{:<24} 3 → 5 → 3 control-plane nodes while mail flows",
-            cases::GROWTH
-        );
+        println!("{:<24} leaders killed with -9 while mail flows: the longest gap in acceptance", cases::FAILOVER);
+        println!("{:<24} 3 → 5 → 3 control-plane nodes while mail flows", cases::GROWTH);
         println!(
             "{:<24} the memory of 10,000 idle clients, and an ordinary one beside 5,000 slow ones",
             cases::CONNECTIONS
         );
-        println!(
-            "{:<24} the CPU use of each process while no mail flows",
-            cases::IDLE
-        );
+        println!("{:<24} the CPU use of each process while no mail flows", cases::IDLE);
         println!(
             "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, and searches of as many delivered ones, then changes of the policy",
             cases::WAITING,
@@ -172,11 +163,7 @@ fn main() -> Result<()> {
     }
     if selected.connections {
         eprintln!("== {}", cases::CONNECTIONS);
-        let (idle, messages) = if args.smoke {
-            (100, 20)
-        } else {
-            (10_000, 3_000)
-        };
+        let (idle, messages) = if args.smoke { (100, 20) } else { (10_000, 3_000) };
         report.connections = Some(connections::run(idle, messages).context("case idle-and-slow")?);
         report.write(&args.report)?;
     }
@@ -187,22 +174,14 @@ fn main() -> Result<()> {
         report.write(&args.report)?;
     }
     if selected.waiting {
-        let (count, probe, ended) = if args.smoke {
-            (10_000, 200, 1000)
-        } else {
-            (args.waiting, 30_000, args.history)
-        };
+        let (count, probe, ended) = if args.smoke { (10_000, 200, 1000) } else { (args.waiting, 30_000, args.history) };
         eprintln!("== {} ({count} messages)", cases::WAITING);
         report.waiting = Some(waiting::run(count, probe, ended).context("case waiting")?);
         report.write(&args.report)?;
     }
     if selected.erasure {
         eprintln!("== {}", cases::ERASURE);
-        let plan = if args.smoke {
-            erasure::Plan::smoke()
-        } else {
-            erasure::Plan::full(args.backlogs)
-        };
+        let plan = if args.smoke { erasure::Plan::smoke() } else { erasure::Plan::full(args.backlogs) };
         report.erasure = Some(erasure::run(&plan).context("case erasure")?);
     }
     report.write(&args.report)?;

@@ -38,11 +38,8 @@ impl Usage {
 /// When the process no longer exists.
 pub(crate) fn usage(pid: u32) -> Result<Usage> {
     let io = fs::read_to_string(format!("/proc/{pid}/io")).context("io")?;
-    let written = io
-        .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "))
-        .and_then(|n| n.parse().ok())
-        .unwrap_or(0);
+    let written =
+        io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).and_then(|n| n.parse().ok()).unwrap_or(0);
     Ok(Usage {
         cpu_seconds: cpu(&format!("/proc/{pid}/stat"), true)?,
         written,
@@ -57,11 +54,7 @@ pub(crate) fn usage(pid: u32) -> Result<Usage> {
 pub(crate) fn tree(root: u32) -> Result<Usage> {
     let mut parents: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for entry in fs::read_dir("/proc")?.flatten() {
-        let Some(pid) = entry
-            .file_name()
-            .to_str()
-            .and_then(|n| n.parse::<u32>().ok())
-        else {
+        let Some(pid) = entry.file_name().to_str().and_then(|n| n.parse::<u32>().ok()) else {
             continue;
         };
         if let Some(parent) = fs::read_to_string(format!("/proc/{pid}/stat"))
@@ -106,12 +99,7 @@ fn cpu(path: &str, with_children: bool) -> Result<f64> {
     let fields = text.rsplit_once(") ").context("stat")?.1;
     // utime, stime, cutime, cstime are fields 14 to 17; the first one here is field 3.
     let count = if with_children { 4 } else { 2 };
-    let ticks: u64 = fields
-        .split(' ')
-        .skip(11)
-        .take(count)
-        .filter_map(|n| n.parse::<u64>().ok())
-        .sum();
+    let ticks: u64 = fields.split(' ').skip(11).take(count).filter_map(|n| n.parse::<u64>().ok()).sum();
     Ok(ticks as f64 / TICKS)
 }
 
@@ -128,13 +116,6 @@ pub(crate) struct Syncs {
 /// When the request fails.
 pub(crate) async fn syncs(metrics: SocketAddr) -> Result<Syncs> {
     let text = sealane_tests::cluster::http_get(metrics, "/metrics").await?;
-    let value = |name: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-            .unwrap_or(0)
-    };
-    Ok(Syncs {
-        syncs: value("sealane_store_syncs_total"),
-        writes: value("sealane_store_synced_writes_total"),
-    })
+    let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or(0);
+    Ok(Syncs { syncs: value("sealane_store_syncs_total"), writes: value("sealane_store_synced_writes_total") })
 }

@@ -53,14 +53,10 @@ impl OpenDkim {
 
     async fn start(settings: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let [config, socket, log] =
-            ["config", "socket", "log"].map(|name| folder.path().join(name));
+        let [config, socket, log] = ["config", "socket", "log"].map(|name| folder.path().join(name));
         // Postfix connects to the socket as another user.
         fs::set_permissions(folder.path(), Permissions::from_mode(0o755))?;
-        let basics = format!(
-            "Background no\nSocket local:{}\nUMask 000\n",
-            socket.display()
-        );
+        let basics = format!("Background no\nSocket local:{}\nUMask 000\n", socket.display());
         fs::write(&config, basics + settings)?;
         let spec = Spec {
             name: NAME.to_owned(),

@@ -32,18 +32,13 @@ pub(crate) struct Figures {
 pub(crate) async fn measure(bed: &Testbed, cases: usize) -> Result<Figures> {
     let path = bed.cluster.layout.root.join("change.yaml");
     let file = path.display().to_string();
-    let blocks = format!(
-        "kind: Access\nname: blocks\nrules: [{{ name: all, to: '@{SERVED}', then: reject }}]\n"
-    );
+    let blocks = format!("kind: Access\nname: blocks\nrules: [{{ name: all, to: '@{SERVED}', then: reject }}]\n");
     std::fs::write(&path, blocks)?;
     let (dry_run, answer) = ask(bed, "dry run", &["policy", "apply", "--dry-run", &file]).await?;
     ensure!(answer["replay"]["changed"].as_u64() > Some(0), "{answer}");
 
     let documents = cases * DOCUMENTS_PER_CASE;
-    let (mut domains, mut expectation) = (
-        String::new(),
-        "kind: Expectation\nname: all\ncases:\n".to_owned(),
-    );
+    let (mut domains, mut expectation) = (String::new(), "kind: Expectation\nname: all\ncases:\n".to_owned());
     for n in 0..documents {
         let domain = format!("d{n}.policy.example");
         writeln!(
@@ -63,36 +58,19 @@ pub(crate) async fn measure(bed: &Testbed, cases: usize) -> Result<Figures> {
         for n in changes.by_ref().take(TIMES) {
             std::fs::write(
                 &path,
-                format!(
-                    "kind: Destination\nname: changed.example\nlimits: {{ connections: {n} }}\n---\n{others}"
-                ),
+                format!("kind: Destination\nname: changed.example\nlimits: {{ connections: {n} }}\n---\n{others}"),
             )?;
             let began = Instant::now();
             let answer = bed.cluster.admin_json(&["policy", "apply", &file]).await?;
             seconds.push(began.elapsed().as_secs_f64());
-            ensure!(
-                answer["warnings"] == serde_json::json!([]),
-                "{}",
-                answer["warnings"]
-            );
+            ensure!(answer["warnings"] == serde_json::json!([]), "{}", answer["warnings"]);
             // Let all processes load this revision, so that they do not compete with the next change.
-            bed.cluster
-                .apply_policy_and_wait("kind: Destination\nname: unchanged.example\n")
-                .await?;
+            bed.cluster.apply_policy_and_wait("kind: Destination\nname: unchanged.example\n").await?;
         }
         seconds.sort_by(f64::total_cmp);
         anyhow::Ok(seconds[TIMES / 2])
     };
     let without = (apply(&domains).await?, apply("").await?);
-    let with = (
-        apply(&format!("{domains}{expectation}")).await?,
-        apply("").await?,
-    );
-    Ok(Figures {
-        dry_run,
-        cases,
-        documents,
-        whole_file: [without.0, with.0],
-        one_document: [without.1, with.1],
-    })
+    let with = (apply(&format!("{domains}{expectation}")).await?, apply("").await?);
+    Ok(Figures { dry_run, cases, documents, whole_file: [without.0, with.0], one_document: [without.1, with.1] })
 }

@@ -42,10 +42,7 @@ impl Meter for PostfixMeter {
         if let Some(pid) = self.milter {
             processes.insert(opendkim::NAME.to_owned(), measure::usage(pid)?);
         }
-        Ok(Reading {
-            processes,
-            syncs: BTreeMap::new(),
-        })
+        Ok(Reading { processes, syncs: BTreeMap::new() })
     }
 }
 
@@ -56,10 +53,7 @@ impl Meter for PostfixMeter {
 /// When it does not start, mail is lost, or the delivered mail fails its inspection.
 pub(crate) fn run(case: &Case) -> Result<Figures> {
     // Postfix trusts the load generator by its address, and is spared the login.
-    let case = &Case {
-        submitted: false,
-        ..case.clone()
-    };
+    let case = &Case { submitted: false, ..case.clone() };
     let main = runtime("main", 1)?;
     let sinks = runtime("sink", 1)?;
     let sink = sinks.block_on(Sink::start(Arc::new(Times::new(0)), case.hold))?;
@@ -69,10 +63,7 @@ pub(crate) fn run(case: &Case) -> Result<Figures> {
     let settings = format!("{SETTINGS}{}", milter_setting.unwrap_or_default());
     let folder = tempfile::Builder::new().prefix("sealane-").tempdir()?;
     let postfix = Postfix::start(&folder.path().join("postfix"), sink.address, &settings)?;
-    let meter = PostfixMeter {
-        master: postfix.master()?,
-        milter: milter.as_ref().map(OpenDkim::pid),
-    };
+    let meter = PostfixMeter { master: postfix.master()?, milter: milter.as_ref().map(OpenDkim::pid) };
     let inspection = case.inspection(RESULTS).map(|new| sink.inspect(new));
     let work = Work::new(case, sender.messages(case)?, &sink, vec![postfix.address]);
     let figures = work.measure(&main, &meter).with_context(|| {

@@ -45,10 +45,7 @@ impl Profile {
                 .context("running perf (Debian package linux-perf)")?;
             recorders.insert(name.clone(), recorder);
         }
-        Ok(Self {
-            folder: folder.to_owned(),
-            recorders,
-        })
+        Ok(Self { folder: folder.to_owned(), recorders })
     }
 
     /// Stops sampling, draws one SVG per process, and returns their paths. perf's own files are large,
@@ -73,10 +70,7 @@ impl Profile {
 }
 
 fn draw(folder: &Path, name: &str) -> Result<PathBuf> {
-    let (data, folded) = (
-        folder.join(format!("{name}.perf")),
-        folder.join(format!("{name}.folded")),
-    );
+    let (data, folded) = (folder.join(format!("{name}.perf")), folder.join(format!("{name}.folded")));
     // Skip inlined calls, because resolving them for every address takes minutes.
     let mut script = Command::new("perf")
         .args(["script", "--no-inline", "-i"])
@@ -89,11 +83,7 @@ fn draw(folder: &Path, name: &str) -> Result<PathBuf> {
     Folder::from(Collapsing::default()).collapse(stacks, &mut out)?;
     out.flush()?;
     script.wait()?;
-    ensure!(
-        out.metadata()?.len() > 0,
-        "no samples in {}",
-        data.display()
-    );
+    ensure!(out.metadata()?.len() > 0, "no samples in {}", data.display());
     let svg = folder.join(format!("{name}.svg"));
     let mut options = Drawing::default();
     options.title = name.to_owned();

@@ -46,22 +46,13 @@ impl Latency {
             let index = ((sorted.len() as f64 * q).ceil() as usize).saturating_sub(1);
             sorted.get(index).map_or(0.0, |us| *us as f64 / 1000.0)
         };
-        Self {
-            p50: at(0.5),
-            p90: at(0.9),
-            p99: at(0.99),
-            max: at(1.0),
-        }
+        Self { p50: at(0.5), p90: at(0.9), p99: at(0.99), max: at(1.0) }
     }
 }
 
 impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:.1} / {:.1} / {:.1} / {:.0}",
-            self.p50, self.p90, self.p99, self.max
-        )
+        write!(f, "{:.1} / {:.1} / {:.1} / {:.0}", self.p50, self.p90, self.p99, self.max)
     }
 }
 
@@ -130,10 +121,7 @@ impl Figures {
             sink_ms: Latency::of(&times.to_sink()),
             duplicates: times.duplicates(),
             cpu_per_1000_total: per_1000(processes.values().map(|u| u.cpu_seconds).sum()),
-            cpu_per_1000: processes
-                .iter()
-                .map(|(k, u)| (k.clone(), per_1000(u.cpu_seconds)))
-                .collect(),
+            cpu_per_1000: processes.iter().map(|(k, u)| (k.clone(), per_1000(u.cpu_seconds))).collect(),
             own_cpu_per_1000: own.into_iter().map(|(k, s)| (k, per_1000(s))).collect(),
             messages_per_sync: if max == 0 { 0.0 } else { per_node / max as f64 },
             quota_used: processes
@@ -143,10 +131,7 @@ impl Figures {
                 .collect(),
             syncs,
             written_per_body_byte: written / body,
-            peak_memory: processes
-                .iter()
-                .map(|(k, u)| (k.clone(), u.peak_memory))
-                .collect(),
+            peak_memory: processes.iter().map(|(k, u)| (k.clone(), u.peak_memory)).collect(),
             sink_connections,
             rsa_limit: None,
         }
@@ -247,13 +232,7 @@ impl Report {
         }
     }
 
-    pub(crate) fn add(
-        &mut self,
-        case: &Case,
-        sealane: Figures,
-        peer: Option<Figures>,
-        against: Option<Figures>,
-    ) {
+    pub(crate) fn add(&mut self, case: &Case, sealane: Figures, peer: Option<Figures>, against: Option<Figures>) {
         let ratio = |of: fn(&Figures) -> f64| peer.as_ref().map(|p| of(&sealane) / of(p));
         let mut row = Row {
             case: case.clone(),
@@ -299,12 +278,10 @@ impl fmt::Display for Report {
         ]);
         for row in &self.rows {
             let s = &row.sealane;
-            let peer = row.peer.as_ref().map_or_else(String::new, |p| {
-                format!(
-                    "{:.0} / {:.0}",
-                    p.accepted_per_second, p.delivered_per_second
-                )
-            });
+            let peer = row
+                .peer
+                .as_ref()
+                .map_or_else(String::new, |p| format!("{:.0} / {:.0}", p.accepted_per_second, p.delivered_per_second));
             table.add_row([
                 row.case.name.to_owned(),
                 format!("{:.0}", s.accepted_per_second),
@@ -354,12 +331,7 @@ impl Report {
         if let Some(idle) = &self.idle {
             let percent = |(name, cores): (&String, &f64)| format!("{name} {:.2}", cores * 100.0);
             let processes: Vec<String> = idle.cores.iter().map(percent).collect();
-            writeln!(
-                f,
-                "idle for {} s, in % of a core: {}",
-                idle.seconds,
-                processes.join(", ")
-            )?;
+            writeln!(f, "idle for {} s, in % of a core: {}", idle.seconds, processes.join(", "))?;
         }
         if let Some(failover) = &self.failover {
             writeln!(
@@ -390,10 +362,7 @@ impl Report {
             )?;
         }
         if let Some(w) = &self.waiting {
-            let storage_nodes = w
-                .memory
-                .iter()
-                .filter(|(name, _)| !name.starts_with("relay"));
+            let storage_nodes = w.memory.iter().filter(|(name, _)| !name.starts_with("relay"));
             let slowest = w.answers.values().copied().fold(0.0, f64::max);
             let memory = storage_nodes.map(|(_, m)| *m).max().unwrap_or(0) >> 20;
             writeln!(
@@ -424,13 +393,7 @@ impl Report {
             writeln!(
                 f,
                 "a dry run of the policy takes {:.1} s. With {} documents, {} cases raise an apply of all from {:.2} to {:.2} s, and of one from {:.2} to {:.2} s",
-                p.dry_run,
-                p.documents,
-                p.cases,
-                p.whole_file[0],
-                p.whole_file[1],
-                p.one_document[0],
-                p.one_document[1]
+                p.dry_run, p.documents, p.cases, p.whole_file[0], p.whole_file[1], p.one_document[0], p.one_document[1]
             )?;
         }
         if let Some(erasure) = &self.erasure {

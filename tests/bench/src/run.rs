@@ -37,11 +37,7 @@ const RESULTS: &[&str] = &["spf=pass", "dkim=pass", "dmarc=pass"];
 
 /// A runtime whose threads are named, so that their CPU can be told apart.
 pub(crate) fn runtime(name: &'static str, threads: usize) -> Result<Runtime> {
-    Ok(Builder::new_multi_thread()
-        .worker_threads(threads)
-        .thread_name(name)
-        .enable_all()
-        .build()?)
+    Ok(Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?)
 }
 
 /// A source of the resource usage of the system under test, by process.
@@ -67,8 +63,7 @@ impl Meter for SealaneMeter {
             out.processes.insert(name.clone(), measure::usage(*pid)?);
         }
         for (name, address) in &self.metrics {
-            out.syncs
-                .insert(name.clone(), measure::syncs(*address).await?);
+            out.syncs.insert(name.clone(), measure::syncs(*address).await?);
         }
         Ok(out)
     }
@@ -108,25 +103,15 @@ impl Testbed {
         let main = runtime("main", 1)?;
         let sinks = runtime("sink", 1)?;
         let sink = sinks.block_on(Sink::start(Arc::new(Times::new(0)), hold))?;
-        let builder = Cluster::builder()
-            .control_planes(nodes)
-            .relays(2)
-            .delays(DELAYS)
-            .next_hop(sink.address)
-            .settings(|s| {
+        let builder =
+            Cluster::builder().control_planes(nodes).relays(2).delays(DELAYS).next_hop(sink.address).settings(|s| {
                 s.shards = shards;
                 // The defaults of `sealane setup`. A volume key also switches all erasure on.
                 s.encryption = cluster::encryption_wanted();
                 "60s".clone_into(&mut s.lease);
             });
         let cluster = main.block_on(change(builder).start())?;
-        let bed = Self {
-            main,
-            sink,
-            cluster,
-            cgroups: Vec::new(),
-            _sinks: sinks,
-        };
+        let bed = Self { main, sink, cluster, cgroups: Vec::new(), _sinks: sinks };
         if nodes > bed.cluster.layout.replicas() {
             bed.main.block_on(bed.activate_spares())?;
         }
@@ -159,8 +144,7 @@ impl Testbed {
                 }
             }
             let (max, min) = (led.values().max(), led.values().min());
-            let spread = led.len() >= nodes.min(led.values().sum())
-                && max.zip(min).is_some_and(|(m, l)| m - l <= 1);
+            let spread = led.len() >= nodes.min(led.values().sum()) && max.zip(min).is_some_and(|(m, l)| m - l <= 1);
             ensure!(spread, "shards led by node: {led:?}");
             Ok(())
         })
@@ -235,8 +219,7 @@ impl Testbed {
 
     /// Applies the case's additions to the demo policy, such as served domains that get no mail.
     fn extend_policy(&self, case: &Case, sender: &Sender) -> Result<()> {
-        let served = (0..case.documents)
-            .map(|n| format!("kind: Domain\nname: d{n}.more.example\nrecipients: any\n"));
+        let served = (0..case.documents).map(|n| format!("kind: Domain\nname: d{n}.more.example\nrecipients: any\n"));
         let rules = match case.rules {
             Rules::Demo | Rules::Keys { .. } => None,
             Rules::FlowIdle => Some(include_str!("flow-idle.yaml").to_owned()),
@@ -246,10 +229,7 @@ impl Testbed {
                 "kind: Domain\nname: {}\nsendDmarcReports: true\n---\n{}",
                 sealane_tests::policy::SERVED,
                 // This key signs nothing but reports, because incoming mail is never signed.
-                sender
-                    .key()?
-                    .document()?
-                    .replace("client.example", sealane_tests::policy::SERVED)
+                sender.key()?.document()?.replace("client.example", sealane_tests::policy::SERVED)
             )),
             Rules::Content => {
                 let roots = std::fs::read_to_string(self.cluster.layout.ca())?;
@@ -289,9 +269,7 @@ impl Testbed {
     /// When a process is not running.
     pub(crate) fn pids(&self) -> Result<BTreeMap<String, u32>> {
         let names = self.cluster.layout.names();
-        let pids = names
-            .into_iter()
-            .map(|name| Ok((name.clone(), self.cluster.pid(&name)?)));
+        let pids = names.into_iter().map(|name| Ok((name.clone(), self.cluster.pid(&name)?)));
         pids.collect()
     }
 
@@ -307,10 +285,7 @@ impl Testbed {
     fn measure_with(&self, case: &Case, messages: Vec<Vec<u8>>) -> Result<Figures> {
         let pids = self.pids()?;
         let metrics = self.cluster.layout.control_planes.iter();
-        let meter = SealaneMeter {
-            pids,
-            metrics: metrics.map(|n| (n.name.clone(), n.metrics)).collect(),
-        };
+        let meter = SealaneMeter { pids, metrics: metrics.map(|n| (n.name.clone(), n.metrics)).collect() };
         self.work(case, messages).measure(&self.main, &meter)
     }
 
@@ -344,11 +319,7 @@ impl Testbed {
 /// Returns the document of the demo submitter, with the checks that `sealane setup` writes.
 fn strict_submitter(case: &Case) -> String {
     let (name, password) = (policy::SUBMITTER, policy::PASSWORD);
-    let key = if case.api {
-        policy::api_key_line()
-    } else {
-        String::new()
-    };
+    let key = if case.api { policy::api_key_line() } else { String::new() };
     format!(
         "kind: Submitter\nname: {name}\npassword: {password}\n{key}\
          senders: [\"@client.example\"]\nfrom: strict\n"
@@ -360,12 +331,7 @@ fn strict_submitter(case: &Case) -> String {
 ///
 /// # Errors
 /// When it does not start.
-pub(crate) fn start(
-    case: &Case,
-    build: &Path,
-    sender: &Sender,
-    control_lines: &str,
-) -> Result<Testbed> {
+pub(crate) fn start(case: &Case, build: &Path, sender: &Sender, control_lines: &str) -> Result<Testbed> {
     Testbed::start_with(case.nodes, case.shards, case.hold, |cluster| {
         let cluster = cluster.binaries(build.to_owned()).relays(case.relays);
         let cluster = if case.api { cluster.api() } else { cluster };
@@ -406,10 +372,8 @@ pub(crate) fn sealane(case: &Case, build: &Path, rsa_period: Duration) -> Result
     let mut figures = measure_and_inspect(case, build)?;
     // Take the higher rate, so that a slow moment of the machine cannot flatter the share.
     let signatures_per_second = before.max(rsa::signatures_per_second(rsa_period)?);
-    figures.rsa_limit = Some(rsa::Limit {
-        signatures_per_second,
-        share: figures.delivered_per_second / signatures_per_second,
-    });
+    figures.rsa_limit =
+        Some(rsa::Limit { signatures_per_second, share: figures.delivered_per_second / signatures_per_second });
     Ok(figures)
 }
 
@@ -434,12 +398,7 @@ pub(crate) fn measure_and_inspect(case: &Case, build: &Path) -> Result<Figures> 
 ///
 /// # Errors
 /// When there is no profiler, or mail is lost.
-pub(crate) fn profiled(
-    case: &Case,
-    build: &Path,
-    folder: &Path,
-    keep_samples: bool,
-) -> Result<Vec<PathBuf>> {
+pub(crate) fn profiled(case: &Case, build: &Path, folder: &Path, keep_samples: bool) -> Result<Vec<PathBuf>> {
     let sender = Sender::new(case)?;
     let (bed, messages) = (prepare(case, build, &sender)?, sender.messages(case)?);
     let profile = Profile::start(folder, &bed.pids()?)?;
@@ -459,21 +418,10 @@ pub(crate) struct Work<'a> {
 }
 
 impl<'a> Work<'a> {
-    pub(crate) fn new(
-        case: &'a Case,
-        messages: Vec<Vec<u8>>,
-        sink: &'a Sink,
-        targets: Vec<SocketAddr>,
-    ) -> Self {
+    pub(crate) fn new(case: &'a Case, messages: Vec<Vec<u8>>, sink: &'a Sink, targets: Vec<SocketAddr>) -> Self {
         let times = Arc::new(Times::new(case.messages));
         sink.record(Arc::clone(&times));
-        Self {
-            case,
-            messages,
-            times,
-            sink,
-            targets,
-        }
+        Self { case, messages, times, sink, targets }
     }
 
     pub(crate) fn measure(mut self, main: &Runtime, meter: &impl Meter) -> Result<Figures> {
@@ -504,11 +452,7 @@ impl<'a> Work<'a> {
                 (last, since) = (now, Instant::now());
             }
             if since.elapsed() > STALL_TIMEOUT {
-                bail!(
-                    "{} of {} delivered, then nothing for {STALL_TIMEOUT:?}",
-                    now,
-                    self.case.messages
-                );
+                bail!("{} of {} delivered, then nothing for {STALL_TIMEOUT:?}", now, self.case.messages);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -521,37 +465,18 @@ impl<'a> Work<'a> {
         own_before: &BTreeMap<String, f64>,
         own_after: &BTreeMap<String, f64>,
     ) -> Figures {
-        let used = |name: &String, now: &Usage| {
-            now.since(before.processes.get(name).copied().unwrap_or_default())
-        };
-        let processes: BTreeMap<String, Usage> = after
-            .processes
-            .iter()
-            .map(|(n, u)| (n.clone(), used(n, u)))
-            .collect();
+        let used = |name: &String, now: &Usage| now.since(before.processes.get(name).copied().unwrap_or_default());
+        let processes: BTreeMap<String, Usage> = after.processes.iter().map(|(n, u)| (n.clone(), used(n, u))).collect();
         let syncs: BTreeMap<String, Syncs> = after
             .syncs
             .iter()
             .map(|(n, s)| {
                 let b = before.syncs.get(n).copied().unwrap_or_default();
-                let d = Syncs {
-                    syncs: s.syncs - b.syncs,
-                    writes: s.writes - b.writes,
-                };
+                let d = Syncs { syncs: s.syncs - b.syncs, writes: s.writes - b.writes };
                 (n.clone(), d)
             })
             .collect();
-        let own = own_after
-            .iter()
-            .map(|(n, s)| (n.clone(), s - own_before.get(n).copied().unwrap_or(0.0)))
-            .collect();
-        Figures::new(
-            self.case,
-            &self.times,
-            processes,
-            syncs,
-            own,
-            self.sink.connections(),
-        )
+        let own = own_after.iter().map(|(n, s)| (n.clone(), s - own_before.get(n).copied().unwrap_or(0.0))).collect();
+        Figures::new(self.case, &self.times, processes, syncs, own, self.sink.connections())
     }
 }

@@ -58,13 +58,9 @@ async fn submit(target: SocketAddr, next: Arc<AtomicUsize>, ended: usize) -> Res
             return Ok(());
         }
         let (sender, domain) = (n % SENDERS, policy::SERVED);
-        let envelope = format!(
-            "MAIL FROM:<billing@shop{sender}.example>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n"
-        );
+        let envelope = format!("MAIL FROM:<billing@shop{sender}.example>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n");
         let (kind, order) = (["Invoice", "Reminder"][n % 2], n * 7919 % 1_000_003);
-        let fields = format!(
-            "Subject: {kind} {n} for your order {order}\r\nMessage-ID: <{n}@shop.example>\r\n"
-        );
+        let fields = format!("Subject: {kind} {n} for your order {order}\r\nMessage-ID: <{n}@shop.example>\r\n");
         connection.send(envelope.as_bytes()).await?;
         for code in [b"250", b"250", b"354"] {
             connection.expect(code).await?;
@@ -85,29 +81,13 @@ fn searches(waiting: usize, ended: usize) -> [(&'static str, &'static [&'static 
         ("deferred", &["--state", "deferred"], waiting / 2),
         ("part of subjects", &["--subject", "minder"], ended / 2),
         ("oldest delivered", &["--subject", "invoice 0 for"], 1),
-        (
-            "oldest waiting",
-            &["--to", "<m1@d1.waiting.example>", "--from", "bulk"],
-            1,
-        ),
+        ("oldest waiting", &["--to", "<m1@d1.waiting.example>", "--from", "bulk"], 1),
         ("Message-ID", &["<0@shop.example>"], 1),
         ("nobody", &["--to", "nobody@else.example"], 0),
         ("two letters", &["zq"], 0),
-        (
-            "common words in another order",
-            &["--subject", "order your"],
-            0,
-        ),
-        (
-            "common words that never meet",
-            &["for", "your", "invoice", "reminder"],
-            0,
-        ),
-        (
-            "common conditions that never meet",
-            &["--from", "billing@", "--to", "waiting"],
-            0,
-        ),
+        ("common words in another order", &["--subject", "order your"], 0),
+        ("common words that never meet", &["for", "your", "invoice", "reminder"], 0),
+        ("common conditions that never meet", &["--from", "billing@", "--to", "waiting"], 0),
         ("no client", &["--client", "192.0.2.0/24"], 0),
         ("no such state", &["--state", "held"], 0),
         ("no such day", &["--until", "2001-01-01"], 0),
@@ -115,11 +95,7 @@ fn searches(waiting: usize, ended: usize) -> [(&'static str, &'static [&'static 
 }
 
 /// Returns the run time of each search's command in seconds, by name.
-pub(crate) async fn seconds(
-    bed: &Testbed,
-    waiting: usize,
-    ended: usize,
-) -> Result<BTreeMap<String, f64>> {
+pub(crate) async fn seconds(bed: &Testbed, waiting: usize, ended: usize) -> Result<BTreeMap<String, f64>> {
     let (mut out, page) = (BTreeMap::new(), PAGE.to_string());
     for (name, filter, all) in searches(waiting, ended) {
         let args = [&["message", "list", "--limit", &page], filter].concat();

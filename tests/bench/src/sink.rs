@@ -111,8 +111,7 @@ async fn session(mut tcp: TcpStream, shared: &Shared) -> Result<()> {
     loop {
         let line = line(&mut tcp, &mut buffer).await?;
         if line.starts_with(b"EHLO") {
-            tcp.write_all(b"250-sink.example\r\n250 STARTTLS\r\n")
-                .await?;
+            tcp.write_all(b"250-sink.example\r\n250 STARTTLS\r\n").await?;
         } else if line.starts_with(b"STARTTLS") {
             tcp.write_all(b"220 2.0.0 go ahead\r\n").await?;
             break;
@@ -122,9 +121,7 @@ async fn session(mut tcp: TcpStream, shared: &Shared) -> Result<()> {
             tcp.write_all(b"530 5.7.0 STARTTLS first\r\n").await?;
         }
     }
-    let tls = TlsAcceptor::from(Arc::clone(&shared.tls))
-        .accept(tcp)
-        .await?;
+    let tls = TlsAcceptor::from(Arc::clone(&shared.tls)).accept(tcp).await?;
     shared.connections.fetch_add(1, Relaxed);
     mail(tls, shared).await
 }

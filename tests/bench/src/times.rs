@@ -31,10 +31,7 @@ impl Times {
             delivered: AtomicU64::new(NEVER),
             deliveries: AtomicU32::new(0),
         };
-        Self {
-            start: OnceLock::new(),
-            rows: std::iter::repeat_with(row).take(messages).collect(),
-        }
+        Self { start: OnceLock::new(), rows: std::iter::repeat_with(row).take(messages).collect() }
     }
 
     /// Starts the clock, unless it is already running.
@@ -64,9 +61,7 @@ impl Times {
     /// Records that message `n` arrived at the sink.
     pub(crate) fn delivered(&self, n: usize) {
         if let Some(row) = self.rows.get(n) {
-            let _first = row
-                .delivered
-                .compare_exchange(NEVER, self.now(), Relaxed, Relaxed);
+            let _first = row.delivered.compare_exchange(NEVER, self.now(), Relaxed, Relaxed);
             row.deliveries.fetch_add(1, Relaxed);
         }
     }

@@ -88,24 +88,16 @@ pub(crate) fn run(count: usize, probe: usize, ended: usize) -> Result<Figures> {
     bed.main.block_on(backlog::until_idle(&bed))?;
     let idle_processors = bed.main.block_on(idle(&bed))?;
     let answers = bed.main.block_on(answers::seconds(&bed, count))?;
-    let case = Case {
-        messages: probe,
-        ..Case::base()
-    };
+    let case = Case { messages: probe, ..Case::base() };
     let (empty, crowded) = measure_alternately(&bed, &case)?;
     let memory = resident(&bed)?;
     let waiting = bed.main.block_on(backlog::waiting(&bed))?;
-    ensure!(
-        waiting as usize == count,
-        "{waiting} messages wait, {count} were accepted for deferring destinations"
-    );
+    ensure!(waiting as usize == count, "{waiting} messages wait, {count} were accepted for deferring destinations");
     let (first, ready) = restart(&mut bed)?;
     bed.main.block_on(searches::fill_history(&bed, ended))?;
     let searches = bed.main.block_on(searches::seconds(&bed, count, ended))?;
     let memory_with_history = resident(&bed)?;
-    let policy_changes = bed
-        .main
-        .block_on(policy_changes::measure(&bed, (ended / 50).clamp(1, 1000)))?;
+    let policy_changes = bed.main.block_on(policy_changes::measure(&bed, (ended / 50).clamp(1, 1000)))?;
     bed.cluster.pass()?;
     Ok(Figures {
         waiting: count,
@@ -135,26 +127,18 @@ fn with_history(cluster: Builder, ended: usize) -> Builder {
 
 fn resident(bed: &Testbed) -> Result<BTreeMap<String, u64>> {
     let pids = bed.pids()?.into_iter();
-    pids.map(|(name, pid)| Ok((name, process::resident(pid)?)))
-        .collect()
+    pids.map(|(name, pid)| Ok((name, process::resident(pid)?))).collect()
 }
 
 /// Runs `case` alternately on an empty cluster and on `backlog`, and returns the figures of each,
 /// in that order.
-fn measure_alternately(
-    backlog: &Testbed,
-    case: &Case,
-) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
+fn measure_alternately(backlog: &Testbed, case: &Case) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
     let fresh = Testbed::start_with(3, 8, false, |cluster| with_history(cluster, 0))?;
     let (mut empty, mut crowded) = (Vec::new(), Vec::new());
     for pair in 0..PAIRS {
         for turn in 0..2 {
             let on_backlog = (pair + turn) % 2 == 1;
-            let (bed, name) = if on_backlog {
-                (backlog, "crowded")
-            } else {
-                (&fresh, "empty")
-            };
+            let (bed, name) = if on_backlog { (backlog, "crowded") } else { (&fresh, "empty") };
             let figures = bed.measure(case)?;
             eprintln!("   {name}: {}", figures.line());
             if on_backlog {
@@ -176,11 +160,7 @@ pub(crate) fn median(figures: &[report::Figures], of: impl Fn(&report::Figures) 
 }
 
 /// Returns the ratio of the medians of one figure in two series of runs.
-pub(crate) fn ratio(
-    above: &[report::Figures],
-    below: &[report::Figures],
-    of: impl Fn(&report::Figures) -> f64,
-) -> f64 {
+pub(crate) fn ratio(above: &[report::Figures], below: &[report::Figures], of: impl Fn(&report::Figures) -> f64) -> f64 {
     median(above, &of) / median(below, &of)
 }
 
@@ -194,13 +174,7 @@ async fn idle(bed: &Testbed) -> Result<f64> {
 /// Kills and restarts every control-plane node. Returns the time until the first 250, and until all
 /// nodes are ready.
 fn restart(bed: &mut Testbed) -> Result<(Duration, Duration)> {
-    let nodes: Vec<String> = bed
-        .cluster
-        .layout
-        .control_planes
-        .iter()
-        .map(|n| n.name.clone())
-        .collect();
+    let nodes: Vec<String> = bed.cluster.layout.control_planes.iter().map(|n| n.name.clone()).collect();
     for name in &nodes {
         bed.cluster.kill(name)?;
     }
@@ -214,10 +188,7 @@ fn restart(bed: &mut Testbed) -> Result<(Duration, Duration)> {
             if load::offer_one(target, policy::SERVED).await.is_ok() {
                 return anyhow::Ok(began.elapsed());
             }
-            ensure!(
-                began.elapsed() < RESTART_TIMEOUT,
-                "nothing accepted after {RESTART_TIMEOUT:?}"
-            );
+            ensure!(began.elapsed() < RESTART_TIMEOUT, "nothing accepted after {RESTART_TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })?;

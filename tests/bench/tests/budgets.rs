@@ -10,11 +10,7 @@ use serde_json::Value;
 /// For a message of 1 MiB: a program, one of its counts, and the passes that make it up.
 const BUDGETS: [(&str, &str, &[&str]); 4] = [
     ("relay_node", "hashed", &["the trace"]),
-    (
-        "relay_node",
-        "ciphered",
-        &["SMTP in", "to the leader", "SMTP out"],
-    ),
+    ("relay_node", "ciphered", &["SMTP in", "to the leader", "SMTP out"]),
     ("control_plane", "hashed", &[]),
     (
         "control_plane",
@@ -39,14 +35,7 @@ fn a_body_is_hashed_once_and_encrypted_only_for_each_wire_and_volume() -> Result
     let folder = tempfile::tempdir()?;
     let report = folder.path().join("report.json");
     let mut bench = Command::new(env!("CARGO_BIN_EXE_sealane-bench"));
-    bench.args([
-        "--cost",
-        "1m",
-        "--bytes-only",
-        "--percent",
-        "60",
-        "--report",
-    ]);
+    bench.args(["--cost", "1m", "--bytes-only", "--percent", "60", "--report"]);
     sealane_tests::tools::run(bench.arg(&report))?;
     let report: Value = serde_json::from_slice(&std::fs::read(report)?)?;
     let row = &report["rows"][0];

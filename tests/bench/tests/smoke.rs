@@ -14,10 +14,7 @@ const BENCH: &str = env!("CARGO_BIN_EXE_sealane-bench");
 fn smoke(command: &mut Command) -> Result<(Value, String)> {
     let folder = tempfile::tempdir()?;
     let report = folder.path().join("report.json");
-    let output = command
-        .args(["--smoke", "--report"])
-        .arg(&report)
-        .output()?;
+    let output = command.args(["--smoke", "--report"]).arg(&report).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{stderr}");
     let markdown = std::fs::read_to_string(report.with_extension("md"))?;
@@ -33,39 +30,20 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
             .args(["failover", "idle", "idle-and-slow", "waiting"])
             .args(["--peer", "postfix"]),
     )?;
-    ensure!(
-        report["smoke"] == Value::Bool(true),
-        "a smoke run does not say so"
-    );
+    ensure!(report["smoke"] == Value::Bool(true), "a smoke run does not say so");
     let rows = report["rows"].as_array().context("rows")?;
     ensure!(rows.len() == 6, "{} rows", rows.len());
     for row in rows {
         let name = &row["case"]["name"];
-        for figures in [Some(&row["sealane"]), row.get("peer")]
-            .into_iter()
-            .flatten()
-        {
-            ensure!(
-                figures["messages"] == row["case"]["messages"],
-                "{name}: {figures}"
-            );
-            ensure!(
-                figures["duplicates"] == 0,
-                "{name}: duplicates without a fault: {figures}"
-            );
-            for key in [
-                "accepted_per_second",
-                "delivered_per_second",
-                "cpu_per_1000_total",
-            ] {
+        for figures in [Some(&row["sealane"]), row.get("peer")].into_iter().flatten() {
+            ensure!(figures["messages"] == row["case"]["messages"], "{name}: {figures}");
+            ensure!(figures["duplicates"] == 0, "{name}: duplicates without a fault: {figures}");
+            for key in ["accepted_per_second", "delivered_per_second", "cpu_per_1000_total"] {
                 let value = figures[key].as_f64().unwrap_or(0.0);
                 ensure!(value > 0.0, "{name}: {key} is {value}");
             }
         }
-        ensure!(
-            row["sealane"]["messages_per_sync"].as_f64().unwrap_or(0.0) > 0.0,
-            "{name}: nothing was synced: {row}"
-        );
+        ensure!(row["sealane"]["messages_per_sync"].as_f64().unwrap_or(0.0) > 0.0, "{name}: nothing was synced: {row}");
     }
     let row = |name: &str| {
         let found = rows.iter().find(|row| row["case"]["name"] == name);
@@ -83,14 +61,9 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     let limit = &row("16k-signed")?["sealane"]["rsa_limit"];
     ensure!(limit["share"].as_f64() > Some(0.0), "RSA limit: {limit}");
     let idle = &report["idle"]["cores"];
+    ensure!(idle.as_object().is_some_and(|cores| cores.len() == 5), "not all idle processes were measured: {idle}");
     ensure!(
-        idle.as_object().is_some_and(|cores| cores.len() == 5),
-        "not all idle processes were measured: {idle}"
-    );
-    ensure!(
-        report["failover"]["gaps_ms"]
-            .as_array()
-            .is_some_and(|gaps| gaps.len() == 1),
+        report["failover"]["gaps_ms"].as_array().is_some_and(|gaps| gaps.len() == 1),
         "no leader was killed: {}",
         report["failover"]
     );
@@ -101,14 +74,8 @@ fn every_kind_of_case_runs_and_reports_what_it_did() -> Result<()> {
     );
     let waiting = &report["waiting"];
     ensure!(waiting["waiting"] == 10_000, "nothing waited: {waiting}");
-    ensure!(
-        waiting["restart_to_first_250"].as_f64().unwrap_or(0.0) > 0.0,
-        "no restart: {waiting}"
-    );
-    ensure!(
-        waiting["searches"]["oldest delivered"].as_f64() > Some(0.0),
-        "no search: {waiting}"
-    );
+    ensure!(waiting["restart_to_first_250"].as_f64().unwrap_or(0.0) > 0.0, "no restart: {waiting}");
+    ensure!(waiting["searches"]["oldest delivered"].as_f64() > Some(0.0), "no search: {waiting}");
     Ok(())
 }
 
@@ -149,17 +116,11 @@ fn the_case_erasure_measures_rounds_and_both_rates() -> Result<()> {
     let (report, _) = smoke(Command::new(BENCH).arg("erasure"))?;
     let erasure = &report["erasure"];
     let backlog = &erasure["backlogs"][0];
-    ensure!(
-        backlog["after_deletion"][0]["written"].as_u64() > Some(0),
-        "a deletion wrote nothing: {erasure}"
-    );
+    ensure!(backlog["after_deletion"][0]["written"].as_u64() > Some(0), "a deletion wrote nothing: {erasure}");
     for windows in ["after_none", "without_erasure"] {
         let seconds = backlog[windows][0]["seconds"].as_f64();
         ensure!(seconds > Some(0.0), "{windows}: {erasure}");
     }
-    ensure!(
-        erasure["delivered_ratio"].as_f64() > Some(0.0),
-        "no rates: {erasure}"
-    );
+    ensure!(erasure["delivered_ratio"].as_f64() > Some(0.0), "no rates: {erasure}");
     Ok(())
 }

@@ -65,18 +65,12 @@ struct Args {
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
     let args = Args::parse();
-    let seed = args
-        .seed
-        .unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
+    let seed = args.seed.unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
     ensure!(
         !args.lie || matches!(args.plan, Plan::Powerloss),
         "--lie is for --plan powerloss: only there the judge has to see what lying disks lose"
     );
-    ensure!(
-        matches!(args.replicas, 3 | 5),
-        "--replicas {}: there may be 3 or 5",
-        args.replicas
-    );
+    ensure!(matches!(args.replicas, 3 | 5), "--replicas {}: there may be 3 or 5", args.replicas);
     ensure!(
         args.replicas == 3 || matches!(args.plan, Plan::Mixed),
         "--replicas is for --plan mixed: the others have three copies"
@@ -84,13 +78,8 @@ async fn main() -> Result<ExitCode> {
     match args.plan {
         Plan::Mixed => {
             let time = std::time::Duration::from_secs(60 * args.minutes);
-            let plan = mixed::Plan {
-                seed,
-                time,
-                backlog: args.backlog,
-                replicas: args.replicas,
-                only: args.only.clone(),
-            };
+            let plan =
+                mixed::Plan { seed, time, backlog: args.backlog, replicas: args.replicas, only: args.only.clone() };
             Box::pin(mixed::run(&plan)).await?.hold()?;
         }
         Plan::Powerloss => {
@@ -99,19 +88,12 @@ async fn main() -> Result<ExitCode> {
                 (false, only) => chosen([1, 2, 3], |n| format!("{n}"), only)?,
             };
             let rounds = usize::from(args.rounds);
-            let stats = Box::pin(power::run(&power::Plan {
-                rounds,
-                together: together.clone(),
-                lie: args.lie,
-                seed,
-            }))
-            .await?;
+            let stats =
+                Box::pin(power::run(&power::Plan { rounds, together: together.clone(), lie: args.lie, seed })).await?;
             if args.lie {
                 let (lost, lies) = (stats.verdict.lost.len(), stats.disks.lies);
                 if lost == 0 || lies == 0 {
-                    eprintln!(
-                        "NO LOSS SEEN: disks lied {lies} times and all nodes lost power, so the judge is blind"
-                    );
+                    eprintln!("NO LOSS SEEN: disks lied {lies} times and all nodes lost power, so the judge is blind");
                     return Ok(ExitCode::from(2));
                 }
                 bail!("{lost} messages are lost after 250, as it has to be with disks that lie");
@@ -127,31 +109,16 @@ async fn main() -> Result<ExitCode> {
             Box::pin(damage::run(&damages)).await?.hold()?;
         }
         Plan::Space => {
-            let faults = [
-                DiskFault::Full,
-                DiskFault::Exhausted,
-                DiskFault::Slow(1000),
-                DiskFault::Slow(3000),
-            ];
-            let affected_nodes = [
-                AffectedNodes::Leader,
-                AffectedNodes::Follower,
-                AffectedNodes::Everywhere,
-            ];
+            let faults = [DiskFault::Full, DiskFault::Exhausted, DiskFault::Slow(1000), DiskFault::Slow(3000)];
+            let affected_nodes = [AffectedNodes::Leader, AffectedNodes::Follower, AffectedNodes::Everywhere];
             let more = [
                 (DiskFault::Full, AffectedNodes::Followers),
                 (DiskFault::Squeezed, AffectedNodes::Everywhere),
                 (DiskFault::Filled, AffectedNodes::Everywhere),
             ];
-            let all = affected_nodes
-                .into_iter()
-                .flat_map(|p| faults.map(|fault| (fault, p)));
+            let all = affected_nodes.into_iter().flat_map(|p| faults.map(|fault| (fault, p)));
             let all = all.chain(more);
-            let cases = chosen(
-                all,
-                |(fault, affected)| format!("{fault:?} {affected:?}"),
-                &args.only,
-            )?;
+            let cases = chosen(all, |(fault, affected)| format!("{fault:?} {affected:?}"), &args.only)?;
             Box::pin(space::run(&cases)).await?.hold()?;
         }
         Plan::Certified => {

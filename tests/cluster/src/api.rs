@@ -21,10 +21,7 @@ pub enum Credentials<'a> {
 
 impl Credentials<'static> {
     /// The key of [`policy::demo_with_api_key`].
-    pub const DEMO: Self = Self::Signed {
-        id: policy::API_KEY_ID,
-        secret: policy::API_SECRET,
-    };
+    pub const DEMO: Self = Self::Signed { id: policy::API_KEY_ID, secret: policy::API_SECRET };
 }
 
 /// Sends a short message from the demo submitter through the first relay node, and returns the
@@ -32,11 +29,7 @@ impl Credentials<'static> {
 ///
 /// # Errors
 /// When the cluster has no HTTPS listener, or no response arrives.
-pub async fn send(
-    layout: &Layout,
-    credentials: Credentials<'_>,
-    subject: &str,
-) -> Result<(u16, String)> {
+pub async fn send(layout: &Layout, credentials: Credentials<'_>, subject: &str) -> Result<(u16, String)> {
     post(layout, credentials, &message(subject)).await
 }
 
@@ -44,11 +37,7 @@ pub async fn send(
 ///
 /// # Errors
 /// As for [`send`].
-pub async fn post(
-    layout: &Layout,
-    credentials: Credentials<'_>,
-    request: &Value,
-) -> Result<(u16, String)> {
+pub async fn post(layout: &Layout, credentials: Credentials<'_>, request: &Value) -> Result<(u16, String)> {
     let url = layout.api_url().context("no HTTPS listener")?;
     let mut curl = Command::new(tools::find("curl").context("curl is missing")?);
     curl.args(["--silent", "--show-error", "--noproxy", "*"])
@@ -57,9 +46,9 @@ pub async fn post(
         .arg(layout.ca())
         .arg(format!("{url}{SEND_PATH}"));
     match credentials {
-        Credentials::Signed { id, secret } => curl
-            .args(["--aws-sigv4", "aws:amz:us-east-1:ses"])
-            .args(["--user", &format!("{id}:{secret}")]),
+        Credentials::Signed { id, secret } => {
+            curl.args(["--aws-sigv4", "aws:amz:us-east-1:ses"]).args(["--user", &format!("{id}:{secret}")])
+        }
         Credentials::Bearer(secret) => curl.args(["--oauth2-bearer", secret]),
     };
     let output = tokio::task::spawn_blocking(move || tools::run(&mut curl)).await??;

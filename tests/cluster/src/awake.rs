@@ -22,10 +22,7 @@ struct Watch {
 
 impl Watch {
     fn new(now: Instant) -> Self {
-        Self {
-            last: now,
-            frozen: Vec::new(),
-        }
+        Self { last: now, frozen: Vec::new() }
     }
 
     fn beat(&mut self, now: Instant) {
@@ -36,9 +33,7 @@ impl Watch {
     }
 
     fn frozen(&self, from: Instant, to: Instant) -> Duration {
-        let overlap = |&(began, ended): &(Instant, Instant)| {
-            ended.min(to).saturating_duration_since(began.max(from))
-        };
+        let overlap = |&(began, ended): &(Instant, Instant)| ended.min(to).saturating_duration_since(began.max(from));
         self.frozen.iter().map(overlap).sum()
     }
 }
@@ -69,8 +64,7 @@ pub fn frozen(from: Instant, to: Instant) -> Duration {
 /// Returns the time between `from` and `to`, excluding suspensions.
 #[must_use]
 pub fn between(from: Instant, to: Instant) -> Duration {
-    to.saturating_duration_since(from)
-        .saturating_sub(frozen(from, to))
+    to.saturating_duration_since(from).saturating_sub(frozen(from, to))
 }
 
 /// Returns the time since `from`, excluding suspensions.

@@ -33,17 +33,11 @@ impl Capture {
     /// # Errors
     /// When tcpdump is missing or may not capture (it needs root).
     pub async fn on(interface: &str, folder: &Path, ports: &[u16]) -> Result<Self> {
-        let program = tools::find("tcpdump")
-            .context("tcpdump is missing (make packages-test installs it)")?;
+        let program = tools::find("tcpdump").context("tcpdump is missing (make packages-test installs it)")?;
         let (file, log) = (folder.join("capture.pcap"), folder.join("tcpdump.log"));
-        let filter: Vec<String> = ports
-            .iter()
-            .map(|port| format!("tcp port {port}"))
-            .collect();
+        let filter: Vec<String> = ports.iter().map(|port| format!("tcp port {port}")).collect();
         let child = Command::new(program)
-            .args([
-                "-i", interface, "-s", "0", "-B", "65536", "-U", "-Z", "root", "-w",
-            ])
+            .args(["-i", interface, "-s", "0", "-B", "65536", "-U", "-Z", "root", "-w"])
             .arg(&file)
             .arg(filter.join(" or "))
             .stdin(Stdio::null())
@@ -51,11 +45,7 @@ impl Capture {
             .stderr(fs::File::create(&log)?)
             .spawn()
             .context("starting tcpdump")?;
-        let capture = Self {
-            process: Running::new(child),
-            file,
-            log,
-        };
+        let capture = Self { process: Running::new(child), file, log };
         wait::until("tcpdump listening", Duration::from_secs(10), || async {
             let log_text = fs::read_to_string(&capture.log)?;
             ensure!(log_text.contains("listening on"), "{log_text}");
@@ -79,10 +69,7 @@ impl Capture {
         })
         .await?;
         let log_text = fs::read_to_string(&self.log)?;
-        ensure!(
-            log_text.contains("\n0 packets dropped by kernel"),
-            "incomplete capture: {log_text}"
-        );
+        ensure!(log_text.contains("\n0 packets dropped by kernel"), "incomplete capture: {log_text}");
         Ok(fs::read(&self.file)?)
     }
 }

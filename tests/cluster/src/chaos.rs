@@ -38,19 +38,11 @@ pub fn suite_seed() -> Result<u64> {
 ///
 /// # Errors
 /// When a name is unknown. The error lists the valid names.
-pub fn chosen<T>(
-    all: impl IntoIterator<Item = T>,
-    name: impl Fn(&T) -> String,
-    only: &[String],
-) -> Result<Vec<T>> {
+pub fn chosen<T>(all: impl IntoIterator<Item = T>, name: impl Fn(&T) -> String, only: &[String]) -> Result<Vec<T>> {
     let all: Vec<T> = all.into_iter().collect();
     let names: Vec<String> = all.iter().map(&name).collect();
     let strange: Vec<&String> = only.iter().filter(|one| !names.contains(one)).collect();
-    ensure!(
-        strange.is_empty(),
-        "--only {strange:?}: there are {}",
-        names.join(", ")
-    );
+    ensure!(strange.is_empty(), "--only {strange:?}: there are {}", names.join(", "));
     let named = |one: &T| only.is_empty() || only.contains(&name(one));
     Ok(all.into_iter().filter(named).collect())
 }

@@ -36,11 +36,7 @@ pub fn prepare(layout: &Layout) -> Result<()> {
 /// When the file cannot be written.
 pub fn set(file: &Path, seconds: i64) -> Result<()> {
     // Write in place, because running processes have the file memory-mapped.
-    let file = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(file)?;
+    let file = File::options().create(true).truncate(false).write(true).open(file)?;
     if file.metadata()?.len() < SIZE {
         file.set_len(SIZE)?;
     }

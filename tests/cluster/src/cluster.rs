@@ -92,9 +92,7 @@ impl Cluster {
     }
 
     fn running(&self, name: &str) -> Result<&Running> {
-        self.processes
-            .get(name)
-            .with_context(|| format!("{name} does not run"))
+        self.processes.get(name).with_context(|| format!("{name} does not run"))
     }
 
     /// # Errors
@@ -117,15 +115,8 @@ impl Cluster {
     /// # Errors
     /// When the process is not running.
     pub fn kill(&mut self, name: &str) -> Result<()> {
-        let mut running = self
-            .processes
-            .remove(name)
-            .with_context(|| format!("{name} does not run"))?;
-        ensure!(
-            running.try_wait()?.is_none(),
-            "{name} had ended by itself: {}",
-            self.tail(name)
-        );
+        let mut running = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
+        ensure!(running.try_wait()?.is_none(), "{name} had ended by itself: {}", self.tail(name));
         running.kill_and_reap();
         Ok(())
     }
@@ -135,10 +126,7 @@ impl Cluster {
     /// # Errors
     /// When it does not end within `limit`, or ends with a failure.
     pub async fn terminate(&mut self, name: &str, limit: Duration) -> Result<()> {
-        let mut running = self
-            .processes
-            .remove(name)
-            .with_context(|| format!("{name} does not run"))?;
+        let mut running = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
         let (began, mut is_signalled) = (Instant::now(), false);
         loop {
             // The programs install the handler for SIGINT once that for SIGTERM is complete.
@@ -147,18 +135,10 @@ impl Cluster {
                 is_signalled = true;
             }
             if let Some(status) = running.try_wait()? {
-                ensure!(
-                    status.success(),
-                    "{name} ended with {status}: {}",
-                    self.tail(name)
-                );
+                ensure!(status.success(), "{name} ended with {status}: {}", self.tail(name));
                 return Ok(());
             }
-            ensure!(
-                awake::since(began) < limit,
-                "{name} did not end within {limit:?}: {}",
-                self.tail(name)
-            );
+            ensure!(awake::since(began) < limit, "{name} did not end within {limit:?}: {}", self.tail(name));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -193,14 +173,8 @@ impl Cluster {
     /// # Errors
     /// When it is not ready within `limit`.
     pub async fn ready(&mut self, name: &str, limit: Duration) -> Result<()> {
-        let address = self
-            .layout
-            .metrics(name)
-            .with_context(|| format!("no process is called {name}"))?;
-        let outcome = wait::until(&format!("{name} ready"), limit, || {
-            http_ok(address, "/readyz")
-        })
-        .await;
+        let address = self.layout.metrics(name).with_context(|| format!("no process is called {name}"))?;
+        let outcome = wait::until(&format!("{name} ready"), limit, || http_ok(address, "/readyz")).await;
         self.all_alive()?;
         outcome.with_context(|| self.tail(name))
     }
@@ -211,10 +185,7 @@ impl Cluster {
     /// # Errors
     /// When the process does not answer.
     pub async fn metric(&self, name: &str, series: &str) -> Result<u64> {
-        let address = self
-            .layout
-            .metrics(name)
-            .with_context(|| format!("no process is called {name}"))?;
+        let address = self.layout.metrics(name).with_context(|| format!("no process is called {name}"))?;
         let page = http_get(address, "/metrics").await?;
         let mut lines = page.lines();
         let value = lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
@@ -305,9 +276,7 @@ impl Cluster {
     pub async fn leader_and_follower(&self, group: u64) -> Result<(String, String)> {
         wait::until("a leader", ELECTION_TIMEOUT, || {
             let layout = self.layout.clone();
-            async move {
-                tokio::task::spawn_blocking(move || leader_and_follower(&layout, group)).await?
-            }
+            async move { tokio::task::spawn_blocking(move || leader_and_follower(&layout, group)).await? }
         })
         .await
     }
@@ -332,14 +301,10 @@ impl Cluster {
     /// All listeners.
     #[must_use]
     pub fn all_targets(&self) -> Vec<Target> {
-        [
-            ListenerKind::Mx,
-            ListenerKind::Submission,
-            ListenerKind::Submissions,
-        ]
-        .into_iter()
-        .flat_map(|kind| self.targets(kind))
-        .collect()
+        [ListenerKind::Mx, ListenerKind::Submission, ListenerKind::Submissions]
+            .into_iter()
+            .flat_map(|kind| self.targets(kind))
+            .collect()
     }
 
     /// Ends a test that has passed: checks that all processes are still running, then kills them
@@ -354,9 +319,7 @@ impl Cluster {
     }
 
     fn keep_folder(&mut self) -> PathBuf {
-        self.folder
-            .take()
-            .map_or_else(|| self.layout.root.clone(), TempDir::keep)
+        self.folder.take().map_or_else(|| self.layout.root.clone(), TempDir::keep)
     }
 }
 
@@ -366,10 +329,7 @@ impl Drop for Cluster {
         self.keep_damaged_volumes();
         self.disks.clear();
         if !self.passed || std::env::var_os("SEALANE_KEEP").is_some() {
-            println!(
-                "logs and configuration stay in {}",
-                self.keep_folder().display()
-            );
+            println!("logs and configuration stay in {}", self.keep_folder().display());
         }
     }
 }

@@ -12,12 +12,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use data_encoding::HEXLOWER;
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
-    TraceService, TraceServiceServer,
-};
-use opentelemetry_proto::tonic::collector::trace::v1::{
-    ExportTraceServiceRequest, ExportTraceServiceResponse,
-};
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
+use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -66,20 +62,12 @@ impl Collector {
         let signals = signals::Recorder::default();
         let routes = signals.routes().add_service(service);
         let task = tokio::spawn(async move {
-            let served = Server::builder()
-                .add_routes(routes)
-                .serve_with_incoming(TcpIncoming::from(listener))
-                .await;
+            let served = Server::builder().add_routes(routes).serve_with_incoming(TcpIncoming::from(listener)).await;
             if let Err(error) = served {
                 eprintln!("collector ended: {error}");
             }
         });
-        Ok(Self {
-            address,
-            spans,
-            signals,
-            task,
-        })
+        Ok(Self { address, spans, signals, task })
     }
 
     /// What goes into `telemetry.otlpEndpoint`.
@@ -91,10 +79,7 @@ impl Collector {
     /// All spans so far.
     #[must_use]
     pub fn spans(&self) -> Vec<Span> {
-        self.spans
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
-            .clone()
+        self.spans.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).clone()
     }
 
     /// All log records so far.
@@ -113,11 +98,7 @@ impl Collector {
     ///
     /// # Errors
     /// When none does within `limit`. The error shows the largest traces received.
-    pub async fn trace_with(
-        &self,
-        limit: Duration,
-        complete: impl Fn(&[Span]) -> bool,
-    ) -> Result<Vec<Span>> {
+    pub async fn trace_with(&self, limit: Duration, complete: impl Fn(&[Span]) -> bool) -> Result<Vec<Span>> {
         crate::wait::until("a complete trace", limit, || {
             let traces = self.traces();
             let found = traces.values().find(|spans| complete(spans)).cloned();
@@ -146,11 +127,7 @@ fn show(traces: &HashMap<String, Vec<Span>>) -> String {
     let mut traces: Vec<&Vec<Span>> = traces.values().collect();
     traces.sort_by_key(|spans| std::cmp::Reverse(spans.len()));
     let trees: Vec<String> = traces.iter().take(3).map(|spans| tree(spans)).collect();
-    format!(
-        "{} traces, the largest:\n{}",
-        traces.len(),
-        trees.join("--\n")
-    )
+    format!("{} traces, the largest:\n{}", traces.len(), trees.join("--\n"))
 }
 
 /// Formats one trace as an indented tree. Spans whose parent was not exported appear as roots.
@@ -166,12 +143,7 @@ pub fn tree(spans: &[Span]) -> String {
 }
 
 fn branch(spans: &[Span], span: &Span, depth: usize, out: &mut String) {
-    out.push_str(&format!(
-        "{}{} ({})\n",
-        "  ".repeat(depth),
-        span.name,
-        span.instance
-    ));
+    out.push_str(&format!("{}{} ({})\n", "  ".repeat(depth), span.name, span.instance));
     for child in spans.iter().filter(|other| other.parent == span.id) {
         branch(spans, child, depth + 1, out);
     }
@@ -186,38 +158,19 @@ impl TraceService for SpanRecorder {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let mut kept = self
-            .0
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut kept = self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         for resource in request.into_inner().resource_spans {
-            let about = attributes(
-                resource
-                    .resource
-                    .map(|resource| resource.attributes)
-                    .unwrap_or_default(),
-            );
-            for span in resource
-                .scope_spans
-                .into_iter()
-                .flat_map(|scope| scope.spans)
-            {
+            let about = attributes(resource.resource.map(|resource| resource.attributes).unwrap_or_default());
+            for span in resource.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 kept.push(Span {
                     service: about.get("service.name").cloned().unwrap_or_default(),
-                    instance: about
-                        .get("service.instance.id")
-                        .cloned()
-                        .unwrap_or_default(),
+                    instance: about.get("service.instance.id").cloned().unwrap_or_default(),
                     name: span.name,
                     trace: HEXLOWER.encode(&span.trace_id),
                     id: HEXLOWER.encode(&span.span_id),
                     parent: HEXLOWER.encode(&span.parent_span_id),
                     attributes: attributes(span.attributes),
-                    links: span
-                        .links
-                        .iter()
-                        .map(|link| HEXLOWER.encode(&link.trace_id))
-                        .collect(),
+                    links: span.links.iter().map(|link| HEXLOWER.encode(&link.trace_id)).collect(),
                 });
             }
         }
@@ -226,9 +179,7 @@ impl TraceService for SpanRecorder {
 }
 
 fn attributes(list: Vec<KeyValue>) -> HashMap<String, String> {
-    list.into_iter()
-        .map(|pair| (pair.key, pair.value.map_or_else(String::new, text)))
-        .collect()
+    list.into_iter().map(|pair| (pair.key, pair.value.map_or_else(String::new, text))).collect()
 }
 
 fn text(value: AnyValue) -> String {

@@ -16,8 +16,7 @@ use crate::{ports, tls, tools};
 const ACCOUNT: (&str, u32) = ("Debian-exim", 911);
 /// Shell code that bind-mounts `passwd` and `group` files with that account, which this machine may
 /// lack.
-const INSIDE: &str =
-    "mount --bind passwd /etc/passwd && mount --bind group /etc/group && exec \"$@\"";
+const INSIDE: &str = "mount --bind passwd /etc/passwd && mount --bind group /etc/group && exec \"$@\"";
 
 /// A running Exim that accepts mail only over TLS and relays it. Dropping it stops the server.
 #[derive(Debug)]
@@ -61,10 +60,7 @@ impl Exim {
             ("exim.conf", config),
             ("tls.pem", format!("{key}{certificate}")),
             ("passwd", passwd),
-            (
-                "group",
-                format!("root:x:0:\nmail:x:8:\n{account}:x:{id}:\n"),
-            ),
+            ("group", format!("root:x:0:\nmail:x:8:\n{account}:x:{id}:\n")),
         ] {
             fs::write(folder.path().join(name), text)?;
         }
@@ -74,9 +70,7 @@ impl Exim {
             chown(folder.path().join(name), Some(id), Some(id))?;
         }
         let server = Command::new("unshare")
-            .args([
-                "--mount", "sh", "-c", INSIDE, "inside", &program, "-bdf", "-q5s",
-            ])
+            .args(["--mount", "sh", "-c", INSIDE, "inside", &program, "-bdf", "-q5s"])
             .arg("-C")
             .arg(folder.path().join("exim.conf"))
             .args(["-oX", &format!("{}.{}", address.ip(), address.port())])
@@ -84,19 +78,14 @@ impl Exim {
             .stdin(Stdio::null())
             .spawn()
             .context("unshare")?;
-        Ok(Self {
-            address,
-            server,
-            folder,
-        })
+        Ok(Self { address, server, folder })
     }
 
     /// Returns Exim's main log and panic log.
     #[must_use]
     pub fn log(&self) -> String {
         let logs = ["mainlog", "paniclog"].map(|name| self.folder.path().join("spool").join(name));
-        logs.map(|log| fs::read_to_string(log).unwrap_or_default())
-            .concat()
+        logs.map(|log| fs::read_to_string(log).unwrap_or_default()).concat()
     }
 }
 

@@ -109,11 +109,7 @@ impl Records {
     fn enter(&mut self, event: Event) {
         match event {
             Event::Offer(offer) => {
-                let entry = Entry {
-                    outcomes: Vec::new(),
-                    accepted_ms: None,
-                    offer,
-                };
+                let entry = Entry { outcomes: Vec::new(), accepted_ms: None, offer };
                 self.entries.insert(entry.offer.token.clone(), entry);
             }
             Event::Outcome(token, outcome, at_ms) => {
@@ -145,10 +141,7 @@ impl Ledger {
     /// Creates a ledger for long runs, which deletes verified sink files to save disk space.
     #[must_use]
     pub fn pruning() -> Self {
-        Self {
-            pruning: true,
-            ..Self::default()
-        }
+        Self { pruning: true, ..Self::default() }
     }
 
     /// Records a message. Call it before sending any of the message.
@@ -174,21 +167,15 @@ impl Ledger {
     /// Returns the number of 250 replies after `moment`.
     #[must_use]
     pub fn accepted_since(&self, moment: Instant) -> usize {
-        locked(&self.accepted_at)
-            .iter()
-            .filter(|&&at| at > moment)
-            .count()
+        locked(&self.accepted_at).iter().filter(|&&at| at > moment).count()
     }
 
     /// Returns the longest gap without a 250 between `from` and `to`, excluding time in which this
     /// process was suspended.
     #[must_use]
     pub fn longest_gap(&self, from: Instant, to: Instant) -> Duration {
-        let mut moments: Vec<Instant> = locked(&self.accepted_at)
-            .iter()
-            .copied()
-            .filter(|&at| at > from && at < to)
-            .collect();
+        let mut moments: Vec<Instant> =
+            locked(&self.accepted_at).iter().copied().filter(|&at| at > from && at < to).collect();
         moments.push(to);
         moments.sort();
         let mut last = from;
@@ -213,12 +200,7 @@ impl Ledger {
     /// match `of_interest` and were accepted between the wall-clock times `from_ms` and `to_ms`. A
     /// message that has not arrived counts as arriving at `to_ms`.
     #[must_use]
-    pub fn delays(
-        &self,
-        from_ms: u64,
-        to_ms: u64,
-        of_interest: impl Fn(&Offer) -> bool,
-    ) -> Vec<u64> {
+    pub fn delays(&self, from_ms: u64, to_ms: u64, of_interest: impl Fn(&Offer) -> bool) -> Vec<u64> {
         let records = self.lock();
         let mut arrived: HashMap<&str, u64> = HashMap::new();
         for arrival in records.files.values() {
@@ -231,9 +213,7 @@ impl Ledger {
         let mut delays: Vec<u64> = entries
             .filter(|entry| of_interest(&entry.offer))
             .filter_map(|entry| {
-                let accepted = entry
-                    .accepted_ms
-                    .filter(|at| (from_ms..to_ms).contains(at))?;
+                let accepted = entry.accepted_ms.filter(|at| (from_ms..to_ms).contains(at))?;
                 let at = arrived.get(entry.offer.token.as_str()).unwrap_or(&to_ms);
                 Some(at.saturating_sub(accepted))
             })
@@ -251,9 +231,7 @@ impl Ledger {
         self.read_files(sink)?;
         let records = self.lock();
         let ids = records.files.values().filter_map(|arrival| match arrival {
-            Arrival::Checked {
-                queue_id, at_ms, ..
-            } if *at_ms > since_ms => shard_and_time(queue_id),
+            Arrival::Checked { queue_id, at_ms, .. } if *at_ms > since_ms => shard_and_time(queue_id),
             _ => None,
         });
         let new = ids.filter(|(_, created_ms)| *created_ms > since_ms);

@@ -60,10 +60,7 @@ pub struct Links {
 impl Links {
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            shared: Arc::default(),
-            tasks: JoinSet::new(),
-        }
+        Self { shared: Arc::default(), tasks: JoinSet::new() }
     }
 
     /// Starts the proxy for a node. It listens on `at`, which the node advertises, and forwards to
@@ -131,13 +128,7 @@ impl Default for Links {
     }
 }
 
-async fn pass(
-    shared: Arc<Shared>,
-    to_name: String,
-    stream: TcpStream,
-    peer: SocketAddr,
-    to: SocketAddr,
-) {
+async fn pass(shared: Arc<Shared>, to_name: String, stream: TcpStream, peer: SocketAddr, to: SocketAddr) {
     let Ok(proxy) = stream.local_addr() else {
         return;
     };
@@ -192,18 +183,14 @@ async fn copy(
                 Some(LinkFault::Cut) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
-        to.write_all(buffer.get(..length).unwrap_or_default())
-            .await?;
+        to.write_all(buffer.get(..length).unwrap_or_default()).await?;
     }
 }
 
 /// Returns the inode of the loopback socket that is connected from one port to the other. Both
 /// ports are compared, because connections to different servers may share a source port.
 fn inode_of(from_port: u16, to_port: u16) -> Option<String> {
-    let (from, to) = (
-        format!("0100007F:{from_port:04X}"),
-        format!(":{to_port:04X}"),
-    );
+    let (from, to) = (format!("0100007F:{from_port:04X}"), format!(":{to_port:04X}"));
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
     table.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
@@ -223,11 +210,7 @@ fn opened_by(shared: &Shared, peer: SocketAddr, proxy_port: u16) -> Option<Strin
     let pids = lock(&shared.pids).clone();
     pids.into_iter().find_map(|(pid, name)| {
         let open = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
-        let mut targets = open
-            .flatten()
-            .filter_map(|fd| fs::read_link(fd.path()).ok());
-        targets
-            .any(|target| target.as_os_str() == socket.as_str())
-            .then_some(name)
+        let mut targets = open.flatten().filter_map(|fd| fs::read_link(fd.path()).ok());
+        targets.any(|target| target.as_os_str() == socket.as_str()).then_some(name)
     })
 }

@@ -197,9 +197,7 @@ impl Worker {
                 let outcome = self.attempt(&to, &content).await;
                 let again = match &outcome {
                     Outcome::Accepted | Outcome::Permanent(_) => false,
-                    Outcome::Temporary(_) | Outcome::Unknown(_) | Outcome::Broken(_) => {
-                        self.load.retry
-                    }
+                    Outcome::Temporary(_) | Outcome::Unknown(_) | Outcome::Broken(_) => self.load.retry,
                 };
                 let accepted = outcome == Outcome::Accepted;
                 self.ledger.outcome(&token, outcome);
@@ -253,12 +251,7 @@ impl Worker {
 
     async fn connect(&mut self) -> Result<Client> {
         self.used = 0;
-        connect(
-            self.load.targets[self.target],
-            &self.load.user,
-            &self.load.password,
-        )
-        .await
+        connect(self.load.targets[self.target], &self.load.user, &self.load.password).await
     }
 }
 
@@ -317,9 +310,5 @@ async fn envelope(client: &mut Client, commands: &str, recipients: usize) -> Res
 /// Classifies a refusal as temporary or permanent.
 fn refusal(reply: &Reply) -> Outcome {
     let text = reply.to_string();
-    if reply.code < 500 {
-        Outcome::Temporary(text)
-    } else {
-        Outcome::Permanent(text)
-    }
+    if reply.code < 500 { Outcome::Temporary(text) } else { Outcome::Permanent(text) }
 }

@@ -25,10 +25,7 @@ pub async fn nodes(cluster: &Cluster) -> Result<BTreeMap<u64, Value>> {
     let answer = cluster.admin_json(&["node", "list"]).await?;
     let list = answer.get("nodes").and_then(Value::as_array);
     let list = list.context("nodes")?.iter().cloned();
-    Ok(list
-        .map(|node| (number(&node, "id"), node))
-        .filter(|(id, _)| *id != 0)
-        .collect())
+    Ok(list.map(|node| (number(&node, "id"), node)).filter(|(id, _)| *id != 0).collect())
 }
 
 fn text<'a>(node: &'a Value, key: &str) -> &'a str {
@@ -71,10 +68,7 @@ pub async fn joined(cluster: &Cluster, name: &str, as_what: &str) -> Result<u64>
 
 fn numbers(group: &Value, key: &str) -> BTreeSet<u64> {
     let list = group.get(key).and_then(Value::as_array);
-    list.into_iter()
-        .flatten()
-        .filter_map(Value::as_u64)
-        .collect()
+    list.into_iter().flatten().filter_map(Value::as_u64).collect()
 }
 
 fn even(counts: &[u64]) -> bool {
@@ -92,51 +86,30 @@ pub async fn balanced(cluster: &Cluster, names: &[&str]) -> Result<()> {
     let what = format!("balance over {names:?}");
     let counts = wait::until(&what, STEP_TIMEOUT, || async {
         let known = nodes(cluster).await?;
-        let active: BTreeMap<u64, &str> = known
-            .iter()
-            .filter(|(_, n)| text(n, "state") == "active")
-            .map(|(id, n)| (*id, text(n, "name")))
-            .collect();
+        let active: BTreeMap<u64, &str> =
+            known.iter().filter(|(_, n)| text(n, "state") == "active").map(|(id, n)| (*id, text(n, "name"))).collect();
         let active_names: BTreeSet<&str> = active.values().copied().collect();
-        ensure!(
-            active_names == names.iter().copied().collect(),
-            "{active:?}"
-        );
+        ensure!(active_names == names.iter().copied().collect(), "{active:?}");
         let status = cluster.admin_json(&["cluster", "status"]).await?;
-        let groups = status
-            .get("groups")
-            .and_then(Value::as_array)
-            .context("groups")?;
+        let groups = status.get("groups").and_then(Value::as_array).context("groups")?;
         let mut replicas: BTreeMap<u64, u64> = active.keys().map(|id| (*id, 0)).collect();
         let mut leaders = replicas.clone();
         for group in groups {
             let voters = numbers(group, "voters");
             ensure!(voters.len() == 3, "three different voters: {group}");
-            ensure!(
-                voters == numbers(group, "wanted"),
-                "not where it is to be: {group}"
-            );
+            ensure!(voters == numbers(group, "wanted"), "not where it is to be: {group}");
             if number(group, "group") == 0 {
                 continue;
             }
             ensure!(numbers(group, "learners").is_empty(), "{group}");
             for voter in voters {
-                *replicas
-                    .get_mut(&voter)
-                    .context("a voter that is not active")? += 1;
+                *replicas.get_mut(&voter).context("a voter that is not active")? += 1;
             }
-            *leaders
-                .get_mut(&number(group, "leader"))
-                .context("its leader")? += 1;
+            *leaders.get_mut(&number(group, "leader")).context("its leader")? += 1;
         }
-        let (replicas, leaders): (Vec<u64>, Vec<u64>) = (
-            replicas.into_values().collect(),
-            leaders.into_values().collect(),
-        );
-        ensure!(
-            even(&replicas) && even(&leaders),
-            "{replicas:?} {leaders:?}"
-        );
+        let (replicas, leaders): (Vec<u64>, Vec<u64>) =
+            (replicas.into_values().collect(), leaders.into_values().collect());
+        ensure!(even(&replicas) && even(&leaders), "{replicas:?} {leaders:?}");
         let shards = u64::from(cluster.layout.settings.shards);
         ensure!(replicas.iter().sum::<u64>() == 3 * shards);
         ensure!(leaders.iter().sum::<u64>() == shards);
@@ -177,21 +150,14 @@ pub struct ResizeResult {
 /// # Errors
 /// When mail is lost, damaged, doubled, refused for good or of unknown outcome; when replicas and
 /// leaders are not spread evenly after a step.
-pub async fn grow_and_shrink(
-    builder: Builder,
-    connections: usize,
-    pause: Duration,
-) -> Result<ResizeResult> {
+pub async fn grow_and_shrink(builder: Builder, connections: usize, pause: Duration) -> Result<ResizeResult> {
     let names: Vec<String> = (1..=5).map(|n| short(&n.to_string())).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut cluster = builder.control_planes(5).initial_nodes(3).start().await?;
     balanced(&cluster, &names[..3]).await?;
     let ledger = Arc::new(Ledger::default());
     let began = Instant::now();
-    let load = load::start(
-        Load::new(cluster.all_targets(), connections).pause(pause),
-        &ledger,
-    );
+    let load = load::start(Load::new(cluster.all_targets(), connections).pause(pause), &ledger);
     accepting(&ledger, 200).await?;
 
     for (n, name) in [(4, names[3]), (5, names[4])] {
@@ -220,10 +186,7 @@ pub async fn grow_and_shrink(
     wait::until("old replicas are deleted", STEP_TIMEOUT, || async {
         for name in &names[..3] {
             let log = cluster.log(name);
-            ensure!(
-                log.contains("a replica that was moved away is deleted"),
-                "{name}"
-            );
+            ensure!(log.contains("a replica that was moved away is deleted"), "{name}");
         }
         Ok(())
     })
@@ -237,11 +200,7 @@ pub async fn grow_and_shrink(
         ensure!(now == "removed", "{name} is {now}");
         balanced(&cluster, &names[left..]).await?;
         wait::until("it knows that it was removed", STEP_TIMEOUT, || async {
-            ensure!(
-                cluster
-                    .log(name)
-                    .contains("is no member of the cluster any more")
-            );
+            ensure!(cluster.log(name).contains("is no member of the cluster any more"));
             let metrics = cluster.layout.metrics(name).context("metrics")?;
             ensure!(http_ok(metrics, "/readyz").await.is_err(), "ready");
             Ok(())
@@ -271,22 +230,13 @@ pub async fn grow_and_shrink(
 
     let seconds = began.elapsed().as_secs_f64();
     load.stop().await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
     verdict.holds()?;
     ensure!(verdict.duplicates == 0, "{verdict}");
     ensure!(verdict.permanent == 0, "a 5xx for our own sake: {verdict}");
-    ensure!(
-        verdict.unknown == 0,
-        "a connection broke behind the final dot: {verdict}"
-    );
+    ensure!(verdict.unknown == 0, "a connection broke behind the final dot: {verdict}");
     cluster.pass()?;
-    Ok(ResizeResult {
-        seconds,
-        per_second: verdict.accepted as f64 / seconds,
-        verdict,
-    })
+    Ok(ResizeResult { seconds, per_second: verdict.accepted as f64 / seconds, verdict })
 }
 
 impl fmt::Display for ResizeResult {

@@ -80,34 +80,20 @@ pub async fn main(cli: Cli) -> Result<bool> {
         let run = catch::run(&built, catcher, Some(mutant.name)).await?;
         let mut verdict = catch::judge(mutant.name, catcher, &run);
         let catcher = catcher.narrowed(catch::failing_seed(catcher, &run));
-        if matches!(verdict, Verdict::Caught) && !is_sound(&built, &catcher, &mut baselines).await?
-        {
+        if matches!(verdict, Verdict::Caught) && !is_sound(&built, &catcher, &mut baselines).await? {
             verdict = Verdict::Unsound;
         }
         if cli.verbose || !matches!(verdict, Verdict::Caught) {
             println!("{} under {catcher}:\n{}", mutant.name, run.output);
         }
-        eprintln!(
-            "{}: {verdict}, {:.0} s, {catcher}",
-            mutant.name,
-            run.took.as_secs_f64()
-        );
-        lines.push(Line {
-            mutant,
-            catcher,
-            verdict,
-            took: run.took,
-        });
+        eprintln!("{}: {verdict}, {:.0} s, {catcher}", mutant.name, run.took.as_secs_f64());
+        lines.push(Line { mutant, catcher, verdict, took: run.took });
     }
     Ok(report(&lines, started.elapsed()))
 }
 
 /// Returns whether the catcher passes without a mutant. The result is cached in `baselines`.
-async fn is_sound(
-    built: &Built,
-    catcher: &Catcher,
-    baselines: &mut BTreeMap<String, bool>,
-) -> Result<bool> {
+async fn is_sound(built: &Built, catcher: &Catcher, baselines: &mut BTreeMap<String, bool>) -> Result<bool> {
     if let Some(known) = baselines.get(&catcher.run()) {
         return Ok(*known);
     }
@@ -127,19 +113,11 @@ fn report(lines: &[Line], took: Duration) -> bool {
             Verdict::Caught => line.catcher.to_string(),
             other => format!("NOT CAUGHT by {}: {other}", line.catcher),
         };
-        println!(
-            "{:<6}  {:<62}  {:>7.1}  {words}",
-            line.mutant.name,
-            line.mutant.breaks,
-            line.took.as_secs_f64()
-        );
+        println!("{:<6}  {:<62}  {:>7.1}  {words}", line.mutant.name, line.mutant.breaks, line.took.as_secs_f64());
     }
     let all: std::collections::BTreeSet<_> = lines.iter().map(|l| l.mutant.name).collect();
-    let missed: std::collections::BTreeSet<_> = lines
-        .iter()
-        .filter(|l| !matches!(l.verdict, Verdict::Caught))
-        .map(|l| l.mutant.name)
-        .collect();
+    let missed: std::collections::BTreeSet<_> =
+        lines.iter().filter(|l| !matches!(l.verdict, Verdict::Caught)).map(|l| l.mutant.name).collect();
     println!(
         "{} mutants, {} caught by every test that must, in {:.0} s",
         all.len(),

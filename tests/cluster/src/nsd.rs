@@ -16,8 +16,7 @@ use crate::{ports, tools, wait};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The SOA and NS records with which the root zone begins.
-pub const APEX: &str =
-    ". 60 IN SOA ns. admin. 1 3600 600 86400 60\n. 60 IN NS ns.\nns. 60 IN A 127.0.0.1\n";
+pub const APEX: &str = ". 60 IN SOA ns. admin. 1 3600 600 86400 60\n. 60 IN NS ns.\nns. 60 IN A 127.0.0.1\n";
 
 /// A running NSD. Dropping it stops the server.
 #[derive(Debug)]
@@ -41,14 +40,11 @@ impl Nsd {
              remote-control:\n  control-enable: no\nzone:\n  name: \".\"\n  zonefile: \"{zone}\"\n"
         );
         fs::write(folder.join("nsd.conf"), config)?;
-        let mut nsd =
-            Command::new(tools::find("nsd").context("nsd: `make packages-test` installs it")?);
+        let mut nsd = Command::new(tools::find("nsd").context("nsd: `make packages-test` installs it")?);
         nsd.args(["-d", "-c", "nsd.conf"]).current_dir(folder);
         let process = Running::new(nsd.spawn()?);
-        wait::until("an answer of nsd", START_TIMEOUT, || async {
-            Ok(TcpStream::connect(address).await.map(drop)?)
-        })
-        .await?;
+        wait::until("an answer of nsd", START_TIMEOUT, || async { Ok(TcpStream::connect(address).await.map(drop)?) })
+            .await?;
         Ok(Self { address, process })
     }
 

@@ -35,10 +35,7 @@ impl OpenSmtpd {
     /// When it cannot be unpacked or started.
     pub fn start(relay_to: SocketAddr) -> Result<Option<Self>> {
         let unpack = Path::new(env!("CARGO_MANIFEST_DIR")).join("../interop/debian-13/unpack");
-        let unpacked = Command::new(unpack)
-            .arg("opensmtpd")
-            .stderr(Stdio::inherit())
-            .output()?;
+        let unpacked = Command::new(unpack).arg("opensmtpd").stderr(Stdio::inherit()).output()?;
         if unpacked.status.code() == Some(EXIT_UNAVAILABLE) {
             return Ok(None);
         }
@@ -62,8 +59,7 @@ impl OpenSmtpd {
             address.port()
         );
         let accounts = [("root", 0), ("opensmtpd", 911), ("opensmtpq", 912)];
-        let passwd =
-            accounts.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
+        let passwd = accounts.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
         let group = accounts.map(|(name, id)| format!("{name}:x:{id}:\n"));
         for (name, text) in [
             ("smtpd.conf", &config),
@@ -88,11 +84,7 @@ impl OpenSmtpd {
             .stderr(log)
             .spawn()
             .context("unshare")?;
-        Ok(Some(Self {
-            address,
-            server,
-            folder,
-        }))
+        Ok(Some(Self { address, server, folder }))
     }
 
     /// Returns the server's log.

@@ -67,12 +67,7 @@ impl Pebble {
         })
         .await?;
         fs::write(&root, issuer.stdout)?;
-        Ok(Self {
-            directory,
-            server_ca,
-            root,
-            process,
-        })
+        Ok(Self { directory, server_ca, root, process })
     }
 
     /// Sends a signal to the server, for example SIGSTOP or SIGCONT.

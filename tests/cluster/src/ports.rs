@@ -29,10 +29,7 @@ struct Block {
 impl Block {
     fn reserve(first: u16) -> std::io::Result<Self> {
         let name = unix::SocketAddr::from_abstract_name(format!("sealane-test-ports-{first}"))?;
-        Ok(Self {
-            unused: first..first + BLOCK_LENGTH,
-            _reservation: UnixDatagram::bind_addr(&name)?,
-        })
+        Ok(Self { unused: first..first + BLOCK_LENGTH, _reservation: UnixDatagram::bind_addr(&name)? })
     }
 
     fn take(&mut self, length: u16) -> Option<u16> {

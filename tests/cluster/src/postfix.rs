@@ -46,15 +46,9 @@ tlsproxy unix - - n - 0 tlsproxy
 /// Returns `main` without the settings that `extra` has too, followed by `extra`. Postfix warns of
 /// each repeated setting, and its `postlogd` blocks for good if it has too much to log to itself.
 fn overridden(main: &str, extra: &str) -> String {
-    let name = |line: &str| {
-        line.split_once('=')
-            .map(|(name, _)| name.trim_end().to_owned())
-    };
+    let name = |line: &str| line.split_once('=').map(|(name, _)| name.trim_end().to_owned());
     let is_kept = |line: &&str| extra.lines().all(|other| name(other) != name(line));
-    main.split_inclusive('\n')
-        .filter(is_kept)
-        .collect::<String>()
-        + extra
+    main.split_inclusive('\n').filter(is_kept).collect::<String>() + extra
 }
 
 /// A Postfix of this test's own; stopped when dropped.
@@ -80,31 +74,18 @@ impl Postfix {
     ///
     /// # Errors
     /// As for [`Self::start`].
-    pub fn with_services(
-        folder: &Path,
-        relay_to: SocketAddr,
-        extra: &str,
-        services: &str,
-    ) -> Result<Self> {
+    pub fn with_services(folder: &Path, relay_to: SocketAddr, extra: &str, services: &str) -> Result<Self> {
         let config = folder.join("etc");
         for name in ["etc", "queue", "data", "mail"] {
             fs::create_dir_all(folder.join(name))?;
         }
         // Postfix's daemons drop root, and must still be able to traverse the parent folders.
-        let parents = folder
-            .ancestors()
-            .take_while(|path| *path != Path::new("/tmp") && *path != Path::new("/"));
+        let parents = folder.ancestors().take_while(|path| *path != Path::new("/tmp") && *path != Path::new("/"));
         for path in parents {
             fs::set_permissions(path, Permissions::from_mode(0o755))?;
         }
-        tools::run(
-            Command::new("chown")
-                .arg("postfix:")
-                .args([folder.join("data"), folder.join("mail")]),
-        )?;
-        let id = String::from_utf8(tools::run(Command::new("id").args(["-u", "postfix"]))?.stdout)?
-            .trim()
-            .to_owned();
+        tools::run(Command::new("chown").arg("postfix:").args([folder.join("data"), folder.join("mail")]))?;
+        let id = String::from_utf8(tools::run(Command::new("id").args(["-u", "postfix"]))?.stdout)?.trim().to_owned();
         let (certificate, key) = tls::self_signed_pem(&["postfix.example".to_owned()])?;
         fs::write(config.join("tls.pem"), format!("{key}{certificate}"))?;
         let address = ports::free()?;
@@ -124,15 +105,8 @@ impl Postfix {
             relay_to.port()
         );
         fs::write(config.join("main.cf"), overridden(&main, extra))?;
-        fs::write(
-            config.join("master.cf"),
-            format!("{address} inet n - n - - smtpd\n{SERVICES}{services}"),
-        )?;
-        let postfix = Self {
-            config,
-            folder: folder.to_owned(),
-            address,
-        };
+        fs::write(config.join("master.cf"), format!("{address} inet n - n - - smtpd\n{SERVICES}{services}"))?;
+        let postfix = Self { config, folder: folder.to_owned(), address };
         postfix.start_again()?;
         Ok(postfix)
     }
@@ -155,10 +129,7 @@ impl Postfix {
         let process = ProcessId::of(master).context("the master of Postfix does not run")?;
         // The master leads the process group of its daemons.
         signal::killpg(Pid::from_raw(i32::try_from(master)?), Signal::SIGKILL)?;
-        ensure!(
-            process.wait_gone(EXIT_TIMEOUT),
-            "Postfix runs after SIGKILL"
-        );
+        ensure!(process.wait_gone(EXIT_TIMEOUT), "Postfix runs after SIGKILL");
         Ok(())
     }
 
@@ -187,11 +158,7 @@ impl Postfix {
             .args(["-i", "-f", from, to])
             .stdin(Stdio::piped())
             .spawn()?;
-        child
-            .stdin
-            .take()
-            .context("stdin")?
-            .write_all(message.as_bytes())?;
+        child.stdin.take().context("stdin")?.write_all(message.as_bytes())?;
         ensure!(child.wait()?.success(), "sendmail");
         Ok(())
     }
@@ -209,10 +176,7 @@ impl Postfix {
     /// Messages in its mailbox.
     #[must_use]
     pub fn inbox(&self) -> Vec<String> {
-        let files = fs::read_dir(self.folder.join("mail/inbox/new"))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let files = fs::read_dir(self.folder.join("mail/inbox/new")).into_iter().flatten().flatten();
         files
             .filter_map(|entry| fs::read(entry.path()).ok())
             .map(|o| String::from_utf8_lossy(&o).into_owned())

@@ -97,21 +97,13 @@ impl Disk {
             .stderr(log)
             .spawn()
             .context("starting sealane-powerloss-fs")?;
-        let mut disk = Self {
-            child,
-            mount: mount.to_owned(),
-            control,
-        };
+        let mut disk = Self { child, mount: mount.to_owned(), control };
         let began = Instant::now();
         while UnixStream::connect(&disk.control).is_err() {
             if let Some(status) = disk.child.try_wait()? {
                 bail!("sealane-powerloss-fs ended with {status}: {}", disk.log());
             }
-            ensure!(
-                awake::since(began) < START_TIMEOUT,
-                "not mounted: {}",
-                disk.log()
-            );
+            ensure!(awake::since(began) < START_TIMEOUT, "not mounted: {}", disk.log());
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(disk)
@@ -133,8 +125,8 @@ impl Disk {
     /// # Errors
     /// When it does not answer or refuses.
     pub fn command(&self, line: &str) -> Result<Statistics> {
-        let mut stream = UnixStream::connect(&self.control)
-            .with_context(|| format!("{line}: {}", self.control.display()))?;
+        let mut stream =
+            UnixStream::connect(&self.control).with_context(|| format!("{line}: {}", self.control.display()))?;
         writeln!(stream, "{line}")?;
         let mut answer = String::new();
         BufReader::new(stream).read_line(&mut answer)?;

@@ -95,12 +95,7 @@ impl S3Server {
         command.env_clear().env("HOME", folder.path());
         command.current_dir(folder.path()).stdin(Stdio::null());
         command.stderr(File::create(folder.path().join("log"))?);
-        Ok(Self {
-            address,
-            process: Running::new(command.spawn()?),
-            sockets,
-            folder,
-        })
+        Ok(Self { address, process: Running::new(command.spawn()?), sockets, folder })
     }
 
     /// Sets the `AWS_*` variables of `command` for this server, which it reaches at `address`.

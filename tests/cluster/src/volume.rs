@@ -61,12 +61,7 @@ impl Record {
             Some((&encoding @ PLAIN..=OWN_KEY, payload)) => (encoding, payload),
             _ => (PLAIN, value),
         };
-        Self {
-            family,
-            key,
-            encoding,
-            payload: payload.to_vec(),
-        }
+        Self { family, key, encoding, payload: payload.to_vec() }
     }
 
     /// Opens the payload, if it is sealed and there is a key.
@@ -109,20 +104,14 @@ impl VolumeCopy {
 
     async fn take(volume: &Path, data_key: Option<&DataKey>) -> Result<Self> {
         // A compaction may be writing one file, and may delete another.
-        wait::until("a copy of the volume", COPY_TIMEOUT, || async {
-            Self::read(volume, data_key)
-        })
-        .await
+        wait::until("a copy of the volume", COPY_TIMEOUT, || async { Self::read(volume, data_key) }).await
     }
 
     fn read(volume: &Path, data_key: Option<&DataKey>) -> Result<Self> {
         let (mut parts, mut records) = (Vec::new(), Vec::new());
         for path in files(volume)? {
             let name = path.strip_prefix(volume)?.display().to_string();
-            ensure!(
-                !name.starts_with("snapshot-"),
-                "{name} is not installed yet"
-            );
+            ensure!(!name.starts_with("snapshot-"), "{name} is not installed yet");
             let bytes = fs::read(&path).with_context(|| name.clone())?;
             for record in records_in(&name, &bytes).with_context(|| name.clone())? {
                 let place = format!("{name}, {} {}", record.family, HEXLOWER.encode(&record.key));

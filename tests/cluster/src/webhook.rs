@@ -74,8 +74,7 @@ impl Endpoint {
     pub async fn start(listen: SocketAddr) -> Result<Self> {
         let listener = TcpListener::bind(listen).await?;
         let address = listener.local_addr()?;
-        let (config, certificate_pem) =
-            tls::self_signed_server_with_pem(&address.ip().to_string())?;
+        let (config, certificate_pem) = tls::self_signed_server_with_pem(&address.ip().to_string())?;
         let state = Arc::new(Mutex::new(State {
             script: Box::new(|_| Answer::Accept),
             seen: BTreeMap::new(),
@@ -84,12 +83,7 @@ impl Endpoint {
             faults: BTreeSet::new(),
         }));
         let server = tokio::spawn(serve(listener, TlsAcceptor::from(config), state.clone()));
-        Ok(Self {
-            address,
-            certificate_pem,
-            state,
-            _server: AbortOnDropHandle::new(server),
-        })
+        Ok(Self { address, certificate_pem, state, _server: AbortOnDropHandle::new(server) })
     }
 
     /// Returns a Webhook document for this endpoint, to which further fields can be appended.

@@ -13,8 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLICY_HOST: &str = "mta-sts.served.example";
 const RELAYS: [&str; 2] = ["relay-node-1.test.example", "relay-node-2.test.example"];
 /// Each relay has an address of its own, so the one that does not order must answer a challenge too.
-const HOSTS: &str =
-    "relay-node-1.test.example. A 127.0.0.1\nrelay-node-2.test.example. A 127.0.0.2\n";
+const HOSTS: &str = "relay-node-1.test.example. A 127.0.0.1\nrelay-node-2.test.example. A 127.0.0.2\n";
 
 /// Starts a cluster whose relays use `pebble`, and serve HTTPS on `port`.
 async fn start(pebble: &Pebble, port: u16) -> Result<Cluster> {
@@ -53,9 +52,8 @@ async fn issued(cluster: &Cluster, names: &[&str]) -> Result<Value> {
     wait::until("the certificate", TIMEOUT, || async {
         let state = cluster.admin_json(&["certificate", "show"]).await?;
         let found = state["certificate"]["names"].as_array();
-        let is_complete = found.is_some_and(|found| {
-            found.len() == names.len() && names.iter().all(|name| found.contains(&json!(name)))
-        });
+        let is_complete = found
+            .is_some_and(|found| found.len() == names.len() && names.iter().all(|name| found.contains(&json!(name))));
         ensure!(is_complete && state["order"].is_null(), "{state}");
         Ok(state)
     })
@@ -72,10 +70,7 @@ async fn serves(pebble: &Pebble, n: u8, port: u16, state: &Value) -> Result<()> 
         let output = tools::run(
             curl(&pebble.root)
                 .args(["--resolve", &format!("{POLICY_HOST}:{port}:127.0.0.{n}")])
-                .args([
-                    "--pinnedpubkey",
-                    &format!("sha256//{}", BASE64.encode(&key)),
-                ])
+                .args(["--pinnedpubkey", &format!("sha256//{}", BASE64.encode(&key))])
                 .args(["--write-out", "%{certs}", &url]),
         )?;
         let text = String::from_utf8(output.stdout)?;
@@ -136,10 +131,7 @@ async fn records_are_found(cluster: &Cluster, nsd: &Nsd, folder: &Path, key: &st
         let failure = "mta-sts.not-in-dns.example was not validated";
         ensure!(text.contains(failure), "{text}");
         let missing = format!("it lacks {}, the host name of a relay", RELAYS[1]);
-        ensure!(
-            text.contains(&missing) && !output.status.success(),
-            "{text}"
-        );
+        ensure!(text.contains(&missing) && !output.status.success(), "{text}");
         Ok(())
     })
     .await
@@ -169,8 +161,7 @@ async fn restored(source: Cluster, folder: &Path) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_keeps_its_key_through_renewals_with_nodes_down_and_a_restore() -> Result<()>
-{
+async fn a_certificate_keeps_its_key_through_renewals_with_nodes_down_and_a_restore() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     let zone = format!("{APEX}{HOSTS}{POLICY_HOST}. CNAME {}.\n", RELAYS[0]);

@@ -40,12 +40,7 @@ const FROM: &str = "backup@client.example";
 async fn sink(folder: &Path) -> Result<Sink> {
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let sink = Sink::start(SinkConfig::at(anywhere, folder.join("sink"))).await?;
-    let rule = |stage, containing: &str, act| Rule {
-        stage,
-        containing: containing.to_owned(),
-        act,
-        times: None,
-    };
+    let rule = |stage, containing: &str, act| Rule { stage, containing: containing.to_owned(), act, times: None };
     let busy = Action::Reply("450 4.2.1 mailbox busy".to_owned());
     sink.script().add(rule(Stage::Rcpt, "deferred", busy));
     let long = Action::Delay(Duration::from_secs(600));
@@ -59,9 +54,7 @@ async fn offer(cluster: &Cluster, ledger: &Ledger, to: &[&str], size: usize) -> 
     let content = load::content(&token, FROM, &to, size);
     ledger.offer(Offer::of(&token, FROM, &to, &content));
     let target = cluster.targets(ListenerKind::Mx)[0];
-    let mut client = load::connect(target, "", "")
-        .await?
-        .timeout(Duration::from_secs(60));
+    let mut client = load::connect(target, "", "").await?.timeout(Duration::from_secs(60));
     let reply = client.transaction(FROM, &to, &content).await?;
     ensure!(reply.code == 250, "{reply}");
     ledger.outcome(&token, Outcome::Accepted);
@@ -78,13 +71,8 @@ const STUCK: usize = 2;
 
 /// Returns the queued messages from [`FROM`], as `queue list` prints them.
 async fn waiting(cluster: &Cluster) -> Result<Vec<Value>> {
-    let list = cluster
-        .admin_json(&["queue", "list", "--limit", "1000"])
-        .await?;
-    let all = list
-        .get("messages")
-        .and_then(Value::as_array)
-        .context("messages")?;
+    let list = cluster.admin_json(&["queue", "list", "--limit", "1000"]).await?;
+    let all = list.get("messages").and_then(Value::as_array).context("messages")?;
     let ours = |m: &&Value| m.get("reversePath").and_then(Value::as_str) == Some(FROM);
     Ok(all.iter().filter(ours).cloned().collect())
 }
@@ -106,14 +94,8 @@ async fn listing(cluster: &Cluster) -> Result<BTreeMap<String, Value>> {
 /// epochs.
 fn preserved_fields(shown: &Value) -> Value {
     let mut shown = shown.clone();
-    let recipients = shown
-        .pointer_mut("/message/recipients")
-        .and_then(Value::as_array_mut);
-    for r in recipients
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_object_mut)
-    {
+    let recipients = shown.pointer_mut("/message/recipients").and_then(Value::as_array_mut);
+    for r in recipients.into_iter().flatten().filter_map(Value::as_object_mut) {
         r.remove("leaseHolder");
         r.remove("epoch");
     }
@@ -122,9 +104,7 @@ fn preserved_fields(shown: &Value) -> Value {
 
 /// Returns the recipients of a message from `queue list` or `queue show`.
 fn recipients(m: &Value) -> impl Iterator<Item = &Value> {
-    let all = m
-        .pointer("/message/recipients")
-        .or_else(|| m.get("recipients"));
+    let all = m.pointer("/message/recipients").or_else(|| m.get("recipients"));
     all.and_then(Value::as_array).into_iter().flatten()
 }
 
@@ -150,14 +130,8 @@ async fn cli(layout: &Layout, args: &[&str]) -> Result<Output> {
 async fn refused(layout: &Layout, args: &[&str], expected: &str) -> Result<()> {
     let output = cli(layout, args).await?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(
-        !output.status.success(),
-        "{args:?} was not refused: {stderr}"
-    );
-    ensure!(
-        stderr.contains(expected),
-        "{args:?} does not say {expected:?}: {stderr}"
-    );
+    ensure!(!output.status.success(), "{args:?} was not refused: {stderr}");
+    ensure!(stderr.contains(expected), "{args:?} does not say {expected:?}: {stderr}");
     Ok(())
 }
 
@@ -170,19 +144,7 @@ fn damage(backup: &Path) -> Result<Vec<PathBuf>> {
     let whole = fs::read(backup)?;
     let n = whole.len();
     let mut copies = Vec::new();
-    for at in [
-        0,
-        9,
-        13,
-        40,
-        n / 7,
-        n / 3,
-        n / 2,
-        n * 3 / 4,
-        n - 60,
-        n - 20,
-        n - 1,
-    ] {
+    for at in [0, 9, 13, 40, n / 7, n / 3, n / 2, n * 3 / 4, n - 60, n - 20, n - 1] {
         let mut flipped = whole.clone();
         flipped[at] ^= 0x10;
         copies.push((format!("flipped-{at}"), flipped));
@@ -202,15 +164,9 @@ fn damage(backup: &Path) -> Result<Vec<PathBuf>> {
 
 async fn untouched(cluster: &Cluster) -> Result<()> {
     let status = cluster.admin_json(&["cluster", "status"]).await?;
-    ensure!(
-        number(&status, "policyRevision") == 0,
-        "a policy appeared: {status}"
-    );
+    ensure!(number(&status, "policyRevision") == 0, "a policy appeared: {status}");
     let list = cluster.admin_json(&["queue", "list"]).await?;
-    ensure!(
-        number(&list, "totalWaiting") == 0,
-        "messages appeared: {list}"
-    );
+    ensure!(number(&list, "totalWaiting") == 0, "messages appeared: {list}");
     Ok(())
 }
 
@@ -224,13 +180,7 @@ async fn park(cluster: &Cluster, ledger: &Ledger) -> Result<BTreeMap<String, Val
         offer(cluster, ledger, &[&ok, &not], 3000).await?;
     }
     for n in 0..LARGE {
-        offer(
-            cluster,
-            ledger,
-            &[&format!("deferred-large{n}")],
-            3 * MIB + n * 1000,
-        )
-        .await?;
+        offer(cluster, ledger, &[&format!("deferred-large{n}")], 3 * MIB + n * 1000).await?;
     }
     for _ in 0..STUCK {
         offer(cluster, ledger, &["stuck"], 1500).await?;
@@ -248,11 +198,7 @@ async fn park(cluster: &Cluster, ledger: &Ledger) -> Result<BTreeMap<String, Val
     })
     .await?;
     let all = listing(cluster).await?;
-    let held = all
-        .iter()
-        .filter(|(_, m)| !to(m, "stuck"))
-        .map(|(id, _)| id.as_str())
-        .take(3);
+    let held = all.iter().filter(|(_, m)| !to(m, "stuck")).map(|(id, _)| id.as_str()).take(3);
     let held: Vec<&str> = held.collect();
     change(cluster, &["hold", "--reason", "a look"], &held).await?;
     listing(cluster).await
@@ -261,10 +207,7 @@ async fn park(cluster: &Cluster, ledger: &Ledger) -> Result<BTreeMap<String, Val
 async fn change(cluster: &Cluster, what: &[&str], ids: &[&str]) -> Result<()> {
     let args = [&["queue"], what, ids].concat();
     let done = cluster.admin_json(&args).await?;
-    let changed = done
-        .get("changed")
-        .and_then(Value::as_array)
-        .map_or(0, Vec::len);
+    let changed = done.get("changed").and_then(Value::as_array).map_or(0, Vec::len);
     ensure!(changed == ids.len(), "{done}");
     Ok(())
 }
@@ -276,10 +219,7 @@ fn compare(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>) ->
             continue;
         }
         let restored = after.get(id).with_context(|| format!("{id} is missing"))?;
-        ensure!(
-            preserved_fields(shown) == preserved_fields(restored),
-            "was {shown}\nis  {restored}"
-        );
+        ensure!(preserved_fields(shown) == preserved_fields(restored), "was {shown}\nis  {restored}");
         compared += 1;
     }
     Ok(compared)
@@ -293,13 +233,8 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     let first = folder.path().join("first.sealane");
     let second = folder.path().join("second.sealane");
 
-    let mut source = Cluster::builder()
-        .default_shards()
-        .relays(1)
-        .next_hop(sink.address())
-        .delays("[1s, 1s, 1h]")
-        .start()
-        .await?;
+    let mut source =
+        Cluster::builder().default_shards().relays(1).next_hop(sink.address()).delays("[1s, 1s, 1h]").start().await?;
     let parked = park(&source, &ledger).await?;
     let flow = Arc::new(Ledger::default());
     let load = load::start(Load::new(source.all_targets(), 8), &flow);
@@ -320,61 +255,33 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     let layout = source.layout.clone();
     let (leader, _) = source.leader_and_follower(5).await?;
     let again = second.clone();
-    let making =
-        tokio::spawn(
-            async move { cli(&layout, &["backup", "create", "--to", text(&again)]).await },
-        );
+    let making = tokio::spawn(async move { cli(&layout, &["backup", "create", "--to", text(&again)]).await });
     tokio::time::sleep(Duration::from_millis(120)).await;
     source.kill(&leader)?;
     source.start(&leader)?;
     let made = making.await??;
-    ensure!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
+    ensure!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     refused_to_viewers(&source).await?;
 
     for file in [&first, &second] {
-        let found = source
-            .admin_json(&["backup", "inspect", text(file)])
-            .await?;
+        let found = source.admin_json(&["backup", "inspect", text(file)]).await?;
         println!("inspect: {found}");
         ensure!(number(&found, "messages") >= PARKED as u64, "{found}");
         ensure!(number(&found, "policyRevision") == 1, "{found}");
-        let groups = found
-            .get("groups")
-            .and_then(Value::as_array)
-            .context("groups")?;
+        let groups = found.get("groups").and_then(Value::as_array).context("groups")?;
         let sum = |key: &str| groups.iter().map(|g| number(g, key)).sum::<u64>();
         ensure!(groups.len() == 8 && sum("held") == 3, "{found}");
-        ensure!(
-            sum("leasedRecipients") >= 2 && sum("bodyOctets") >= 12 * MIB as u64,
-            "{found}"
-        );
+        ensure!(sum("leasedRecipients") >= 2 && sum("bodyOctets") >= 12 * MIB as u64, "{found}");
     }
-    refused(
-        &source.layout,
-        &["restore", text(&first), "--yes"],
-        "the one that the backup was made of",
-    )
-    .await?;
+    refused(&source.layout, &["restore", text(&first), "--yes"], "the one that the backup was made of").await?;
     load.stop().await;
     let verdict = flow.settle(sink.store(), Duration::from_secs(60)).await?;
     println!("flow: {verdict}");
-    ensure!(
-        verdict.lost.is_empty() && verdict.accepted > 100,
-        "{verdict}"
-    );
+    ensure!(verdict.lost.is_empty() && verdict.accepted > 100, "{verdict}");
     source.pass()?;
 
     // The source cluster is gone, so bootstrap a new one.
-    let mut target = Cluster::builder()
-        .default_shards()
-        .relays(1)
-        .bare()
-        .start()
-        .await?;
+    let mut target = Cluster::builder().default_shards().relays(1).bare().start().await?;
     let damaged = damage(&first)?;
     for copy in &damaged {
         let restore = ["restore", text(copy), "--yes"];
@@ -389,32 +296,17 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     sink.script().clear();
     let kills = restore_interrupted(&target, &first).await?;
     println!("restore: killed {kills} times, then done");
-    let again = target
-        .admin_json(&["restore", text(&first), "--yes"])
-        .await?;
-    ensure!(
-        again.get("restoredBefore") == Some(&Value::Bool(true)),
-        "{again}"
-    );
-    refused(
-        &target.layout,
-        &["restore", text(&second), "--yes"],
-        "another backup",
-    )
-    .await?;
-    target
-        .ready("relay-node-1", Duration::from_secs(30))
-        .await?;
+    let again = target.admin_json(&["restore", text(&first), "--yes"]).await?;
+    ensure!(again.get("restoredBefore") == Some(&Value::Bool(true)), "{again}");
+    refused(&target.layout, &["restore", text(&second), "--yes"], "another backup").await?;
+    target.ready("relay-node-1", Duration::from_secs(30)).await?;
     let there = listing(&target).await?;
     let compared = compare(&parked, &there)?;
     ensure!(compared == PARKED - STUCK, "compared {compared}");
     println!("{compared} messages are as they were; {} wait", there.len());
 
     // All restored mail must be delivered unchanged.
-    let still = there
-        .iter()
-        .filter(|(_, m)| !to(m, "stuck"))
-        .map(|(id, _)| id.as_str());
+    let still = there.iter().filter(|(_, m)| !to(m, "stuck")).map(|(id, _)| id.as_str());
     let still: Vec<&str> = still.collect();
     change(&target, &["hold", "--reason", "all together"], &still).await?;
     change(&target, &["release"], &still).await?;
@@ -422,18 +314,9 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     let verdict = ledger.settle(sink.store(), Duration::from_secs(10)).await?;
     println!("parked: {verdict}");
     // Ignore phantoms, because the messages of the other load arrived at the same sink.
-    ensure!(
-        verdict.lost.is_empty() && verdict.damaged.is_empty(),
-        "{verdict}"
-    );
-    ensure!(
-        verdict.delivered == PARKED && verdict.accepted == PARKED,
-        "{verdict}"
-    );
-    ensure!(
-        verdict.duplicates <= 2,
-        "only what was leased may come twice: {verdict}"
-    );
+    ensure!(verdict.lost.is_empty() && verdict.damaged.is_empty(), "{verdict}");
+    ensure!(verdict.delivered == PARKED && verdict.accepted == PARKED, "{verdict}");
+    ensure!(verdict.duplicates <= 2, "only what was leased may come twice: {verdict}");
     target.pass()
 }
 
@@ -452,10 +335,7 @@ async fn refused_to_viewers(cluster: &Cluster) -> Result<()> {
     let mut command: Command = cluster.layout.cli_as("looker");
     command.args(["backup", "create", "--to", text(&to)]);
     let output = tokio::task::spawn_blocking(move || command.output()).await??;
-    ensure!(
-        !output.status.success() && !to.exists(),
-        "a viewer made a backup"
-    );
+    ensure!(!output.status.success() && !to.exists(), "a viewer made a backup");
     Ok(())
 }
 
@@ -466,10 +346,7 @@ async fn restore_interrupted(target: &Cluster, backup: &Path) -> Result<usize> {
     for round in 0..60 {
         let mut command = target.layout.admin();
         command.args(["restore", text(backup), "--yes"]);
-        let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()?;
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let deadline = Instant::now() + Duration::from_millis(150 + round * 60);
         let mut status = None;
         while status.is_none() && Instant::now() < deadline {
@@ -484,11 +361,7 @@ async fn restore_interrupted(target: &Cluster, backup: &Path) -> Result<usize> {
             continue;
         }
         let output = tokio::task::spawn_blocking(move || child.wait_with_output()).await??;
-        ensure!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         ensure!(half_way > 0, "it was never killed half-way");
         return Ok(half_way);
     }
@@ -511,60 +384,31 @@ async fn restored_mail_can_be_held_and_only_a_fresh_cluster_accepts_a_restore() 
     for n in 0..6 {
         offer(&source, &ledger, &[&format!("deferred{n}")], 2000).await?;
     }
-    source
-        .admin_json(&["backup", "create", "--to", text(&backup)])
-        .await?;
+    source.admin_json(&["backup", "create", "--to", text(&backup)]).await?;
     let parked = listing(&source).await?;
     ensure!(parked.len() == 6, "{parked:?}");
     source.pass()?;
 
-    let used = Cluster::builder()
-        .control_planes(1)
-        .relays(0)
-        .settings(|s| s.shards = 2)
-        .start()
-        .await?;
+    let used = Cluster::builder().control_planes(1).relays(0).settings(|s| s.shards = 2).start().await?;
     refused(&used.layout, &["restore", text(&backup), "--yes"], "in use").await?;
     used.pass()?;
-    let small = Cluster::builder()
-        .control_planes(1)
-        .relays(0)
-        .settings(|s| s.shards = 1)
-        .bare()
-        .start()
-        .await?;
-    refused(
-        &small.layout,
-        &["restore", text(&backup), "--yes"],
-        "cluster.shards: 2",
-    )
-    .await?;
+    let small = Cluster::builder().control_planes(1).relays(0).settings(|s| s.shards = 1).bare().start().await?;
+    refused(&small.layout, &["restore", text(&backup), "--yes"], "cluster.shards: 2").await?;
     untouched(&small).await?;
     small.pass()?;
 
     // The target may have more shards than the backup.
-    let mut target = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .settings(|s| s.shards = 3)
-        .bare()
-        .start()
-        .await?;
+    let mut target = Cluster::builder().control_planes(1).relays(1).settings(|s| s.shards = 3).bare().start().await?;
     sink.script().clear();
     let restore = ["restore", text(&backup), "--hold", "look first", "--yes"];
     let done = target.admin_json(&restore).await?;
     ensure!(number(&done, "messages") == 6, "{done}");
-    target
-        .ready("relay-node-1", Duration::from_secs(30))
-        .await?;
+    target.ready("relay-node-1", Duration::from_secs(30)).await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
     let there = listing(&target).await?;
     ensure!(there.keys().eq(parked.keys()), "{there:?}");
     for (id, shown) in &there {
-        ensure!(
-            shown.get("hold").and_then(Value::as_str) == Some("look first"),
-            "{shown}"
-        );
+        ensure!(shown.get("hold").and_then(Value::as_str) == Some("look first"), "{shown}");
         ensure!(recipients(shown).all(|r| is(r, "held")), "{shown}");
         let before = parked.get(id).context("an id")?;
         let expiry = |v: &Value| v.get("expiresAt").cloned();
@@ -575,10 +419,7 @@ async fn restored_mail_can_be_held_and_only_a_fresh_cluster_accepts_a_restore() 
     change(&target, &["release"], &ids).await?;
     let verdict = ledger.settle(sink.store(), Duration::from_secs(30)).await?;
     verdict.holds()?;
-    ensure!(
-        verdict.delivered == 6 && verdict.duplicates == 0,
-        "{verdict}"
-    );
+    ensure!(verdict.delivered == 6 && verdict.duplicates == 0, "{verdict}");
     tools::run(target.layout.admin().args(["backup", "--help"]))?;
     target.pass()
 }

@@ -14,19 +14,13 @@ async fn private_keys_come_back_from_a_backup_with_its_passphrase_only() -> Resu
     let (good, bad) = (file("good")?, file("bad")?);
     std::fs::write(&good, "correct horse\n")?;
     std::fs::write(&bad, "battery staple\n")?;
-    let source = Cluster::builder()
-        .control_planes(1)
-        .relays(0)
-        .start()
-        .await?;
+    let source = Cluster::builder().control_planes(1).relays(0).start().await?;
     let key = format!("kind: DkimKey\nname: {SERVED}\nkeys:\n- selector: a\n");
     source.apply_policy(&key).await?;
     let named = json!([format!("DkimKey/{SERVED}")]);
     let without = |answer: &Value| answer.get("withoutKeys").cloned().unwrap_or_default();
     let (sealed, plain) = (file("sealed")?, file("plain")?);
-    let made = source
-        .admin_json(&["backup", "create", "--to", &plain])
-        .await?;
+    let made = source.admin_json(&["backup", "create", "--to", &plain]).await?;
     ensure!(without(&made) == named, "{made}");
     let create = ["backup", "create", "--to", &sealed, "--passphrase-file"];
     let made = source.admin_json(&[&create[..], &[&good]].concat()).await?;
@@ -38,12 +32,7 @@ async fn private_keys_come_back_from_a_backup_with_its_passphrase_only() -> Resu
     }
     source.pass()?;
 
-    let target = Cluster::builder()
-        .control_planes(1)
-        .relays(0)
-        .bare()
-        .start()
-        .await?;
+    let target = Cluster::builder().control_planes(1).relays(0).bare().start().await?;
     let restore = ["restore", &sealed, "--yes"];
     for wrong in [&[][..], &["--passphrase-file", &bad]] {
         let refused = target.admin_json(&[&restore[..], wrong].concat()).await;
@@ -54,9 +43,7 @@ async fn private_keys_come_back_from_a_backup_with_its_passphrase_only() -> Resu
     ensure!(without(&done) == json!([]), "{done}");
     // The key is back in the cluster, so a backup without a passphrase reports that it omits it.
     let again = file("again")?;
-    let made = target
-        .admin_json(&["backup", "create", "--to", &again])
-        .await?;
+    let made = target.admin_json(&["backup", "create", "--to", &again]).await?;
     ensure!(without(&made) == named, "{made}");
     target.pass()
 }

@@ -19,24 +19,13 @@ async fn a_message_of_50_mib_passes() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     let ledger = Arc::new(Ledger::default());
     let began = Instant::now();
-    let load = Load::new(cluster.targets(ListenerKind::Submissions), 1)
-        .messages(1)
-        .size(50 * MIB..=50 * MIB)
-        .once();
+    let load = Load::new(cluster.targets(ListenerKind::Submissions), 1).messages(1).size(50 * MIB..=50 * MIB).once();
     load::run(load, &ledger).await;
     let accepted = began.elapsed();
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(90))
-        .await?;
-    println!(
-        "{verdict}; accepted after {accepted:.1?}, delivered after {:.1?}",
-        began.elapsed()
-    );
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(90)).await?;
+    println!("{verdict}; accepted after {accepted:.1?}, delivered after {:.1?}", began.elapsed());
     verdict.holds()?;
-    ensure!(
-        verdict.delivered == 1 && verdict.duplicates == 0,
-        "{verdict}"
-    );
+    ensure!(verdict.delivered == 1 && verdict.duplicates == 0, "{verdict}");
     cluster.pass()
 }
 
@@ -55,11 +44,7 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
         .await?;
     let ledger = Arc::new(Ledger::default());
     // Warm the relay up, so that its baseline memory does not count as growth.
-    load::run(
-        Load::new(cluster.targets(ListenerKind::Mx), 20).messages(100),
-        &ledger,
-    )
-    .await;
+    load::run(Load::new(cluster.targets(ListenerKind::Mx), 20).messages(100), &ledger).await;
     let pid = cluster.pid("relay-node-1")?;
     let before = process::resident(pid)?;
 
@@ -83,9 +68,7 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
         }
     }
     let sent = began.elapsed();
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(180))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(180)).await?;
     peak = peak.max(process::peak_resident(pid)?);
     let grown = (peak - before) / MIB as u64;
     println!(
@@ -99,14 +82,8 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
         failures.first()
     );
     verdict.holds()?;
-    ensure!(
-        verdict.accepted > 100 + CONNECTIONS / 2,
-        "too few were accepted to prove anything: {verdict}"
-    );
-    ensure!(
-        grown < (3 * BUDGET / MIB) as u64,
-        "the relay grew by {grown} MiB"
-    );
+    ensure!(verdict.accepted > 100 + CONNECTIONS / 2, "too few were accepted to prove anything: {verdict}");
+    ensure!(grown < (3 * BUDGET / MIB) as u64, "the relay grew by {grown} MiB");
     cluster.pass()
 }
 
@@ -122,10 +99,7 @@ async fn one(target: Target, body: Arc<Vec<u8>>, ledger: Arc<Ledger>) -> Result<
     let token = load::token();
     let to = vec!["big@served.example".to_owned()];
     let head = format!("Subject: big\r\nX-Ledger: {token}\r\n\r\n");
-    let digest = Sha256::new()
-        .chain_update(&head)
-        .chain_update(body.as_slice())
-        .finalize();
+    let digest = Sha256::new().chain_update(&head).chain_update(body.as_slice()).finalize();
     ledger.offer(Offer {
         failing: Vec::new(),
         token: token.clone(),
@@ -134,16 +108,9 @@ async fn one(target: Target, body: Arc<Vec<u8>>, ledger: Arc<Ledger>) -> Result<
         bytes: head.len() + body.len(),
         sha256: digest.into(),
     });
-    let mut client = load::connect(target, "", "")
-        .await
-        .context("connect")?
-        .timeout(Duration::from_secs(240));
-    client
-        .command_expecting("MAIL FROM:<big@client.example>", 250)
-        .await?;
-    client
-        .command_expecting("RCPT TO:<big@served.example>", 250)
-        .await?;
+    let mut client = load::connect(target, "", "").await.context("connect")?.timeout(Duration::from_secs(240));
+    client.command_expecting("MAIL FROM:<big@client.example>", 250).await?;
+    client.command_expecting("RCPT TO:<big@served.example>", 250).await?;
     client.command_expecting("DATA", 354).await?;
     client.send(head.as_bytes()).await?;
     for piece in body.chunks(64 * 1024) {

@@ -27,8 +27,7 @@ async fn a_node_that_comes_back_keeps_its_bodies_and_delivers_them() -> Result<(
         s.shards = 1;
         for n in 1..=3 {
             let short_log = "raft: { keepEntries: 16 }\n".to_owned();
-            s.control_lines
-                .insert(format!("control-plane-{n}"), short_log);
+            s.control_lines.insert(format!("control-plane-{n}"), short_log);
         }
     });
     let mut cluster = builder.start().await?;
@@ -48,18 +47,11 @@ async fn a_node_that_comes_back_keeps_its_bodies_and_delivers_them() -> Result<(
     cluster.terminate(&away, STEP_TIMEOUT).await?;
     let left_at = shard_field(&cluster, "appliedIndex").await?;
     load::run(mail(), &ledger).await;
-    wait::until(
-        "a log without what the node lacks",
-        STEP_TIMEOUT,
-        || async {
-            let purged = shard_field(&cluster, "purgedIndex").await?;
-            ensure!(
-                purged > left_at + MESSAGES as u64 / 2,
-                "purged up to {purged}"
-            );
-            Ok(())
-        },
-    )
+    wait::until("a log without what the node lacks", STEP_TIMEOUT, || async {
+        let purged = shard_field(&cluster, "purgedIndex").await?;
+        ensure!(purged > left_at + MESSAGES as u64 / 2, "purged up to {purged}");
+        Ok(())
+    })
     .await?;
     let from = cluster.log_length(&away);
     cluster.start(&away)?;
@@ -106,11 +98,7 @@ async fn a_leader_that_crashed_counts_as_a_replica_again() -> Result<()> {
     cluster.kill(&crashed)?;
     let leader = wait::until("a leader that has given up", STEP_TIMEOUT, || async {
         let (leader, _) = cluster.leader_and_follower(1).await?;
-        ensure!(
-            cluster
-                .log(&leader)
-                .contains("only within the limits group=1 ")
-        );
+        ensure!(cluster.log(&leader).contains("only within the limits group=1 "));
         Ok(leader)
     })
     .await?;
@@ -134,8 +122,7 @@ async fn a_full_follower_stays_up_is_reported_and_catches_up_when_it_has_room() 
         s.shards = 1;
         for n in 1..=3 {
             let no_ballast = "diskBallast: 0\n".to_owned();
-            s.control_lines
-                .insert(format!("control-plane-{n}"), no_ballast);
+            s.control_lines.insert(format!("control-plane-{n}"), no_ballast);
         }
     });
     let mut cluster = builder.start().await?;
@@ -147,18 +134,11 @@ async fn a_full_follower_stays_up_is_reported_and_catches_up_when_it_has_room() 
         Ok(cluster.leader_and_follower(1).await?.1)
     })
     .await?;
-    cluster
-        .disk(&full)?
-        .command(&format!("space {}", 16 << 20))?;
+    cluster.disk(&full)?.command(&format!("space {}", 16 << 20))?;
     let probes = cluster.layout.metrics(&full).context("no metrics")?;
     wait::until("the follower is reported", STEP_TIMEOUT, || async {
         let status = cluster.admin_json(&["cluster", "status"]).await?;
-        ensure!(
-            status["groups"][1]["replicas"]
-                .to_string()
-                .contains("no-space"),
-            "{status}"
-        );
+        ensure!(status["groups"][1]["replicas"].to_string().contains("no-space"), "{status}");
         ensure!(status["toleratedFailures"] == 0, "{status}");
         ensure!(http_ok(probes, "/readyz").await.is_err(), "it is ready");
         Ok(())

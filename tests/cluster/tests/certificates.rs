@@ -44,10 +44,7 @@ struct Volume {
 impl Volume {
     /// Converts a folder of regular files to this layout.
     fn of(root: &Path) -> Result<Self> {
-        let mut volume = Self {
-            root: root.to_owned(),
-            version: 0,
-        };
+        let mut volume = Self { root: root.to_owned(), version: 0 };
         let mut files = Vec::new();
         for entry in fs::read_dir(root)? {
             let entry = entry?;
@@ -109,27 +106,15 @@ impl NewCa {
         let mut names = vec!["admin".to_owned()];
         pki(&["issue", "--role", "admin", "--name", "admin"])?;
         for node in &layout.control_planes {
-            pki(&[
-                "issue", "--role", "control", "--days", "30", "--name", &node.name,
-            ])?;
+            pki(&["issue", "--role", "control", "--days", "30", "--name", &node.name])?;
             names.push(node.name.clone());
         }
         for relay in &layout.relays {
-            pki(&[
-                "issue",
-                "--role",
-                "relay",
-                "--days",
-                "30",
-                "--name",
-                &relay.name,
-            ])?;
+            pki(&["issue", "--role", "relay", "--days", "30", "--name", &relay.name])?;
             names.push(relay.name.clone());
             let name = public(&relay.name);
             let host = format!("{}.{}.example", relay.name, layout.cluster);
-            pki(&[
-                "issue", "--public", "--days", "30", "--name", &name, "--dns", &host,
-            ])?;
+            pki(&["issue", "--public", "--days", "30", "--name", &name, "--dns", &host])?;
             names.push(name);
         }
         Ok(Self { folder, names })
@@ -140,13 +125,8 @@ impl NewCa {
     }
 
     fn leaves(&self) -> Result<Vec<(String, Vec<u8>)>> {
-        let files = self
-            .names
-            .iter()
-            .flat_map(|name| [format!("{name}.crt"), format!("{name}.key")]);
-        files
-            .map(|file| Ok((file.clone(), self.read(&file)?)))
-            .collect()
+        let files = self.names.iter().flat_map(|name| [format!("{name}.crt"), format!("{name}.key")]);
+        files.map(|file| Ok((file.clone(), self.read(&file)?))).collect()
     }
 }
 
@@ -232,29 +212,18 @@ async fn every_certificate_is_replaced_while_mail_flows() -> Result<()> {
     volume.swap(&[("ca.crt".to_owned(), new_ca.clone())])?;
     wait_for_metric(&layout, "reloads_total", "identity", 3.0).await?;
     let after = presented_certificate(relay.submissions).await?;
-    ensure!(
-        after == certificate(&successor.read(&public_file)?)?,
-        "not the new one"
-    );
+    ensure!(after == certificate(&successor.read(&public_file)?)?, "not the new one");
 
     // With invalid files, every process keeps its current certificates and logs the problem.
     let good: Vec<(String, Vec<u8>)> = ["ca.crt".to_owned(), public_file.clone()]
         .into_iter()
         .map(|file| Ok((file.clone(), volume.read(&file)?)))
         .collect::<Result<_>>()?;
-    let bad: Vec<(String, Vec<u8>)> = good
-        .iter()
-        .map(|(file, bytes)| (file.clone(), half(bytes.clone())))
-        .collect();
+    let bad: Vec<(String, Vec<u8>)> = good.iter().map(|(file, bytes)| (file.clone(), half(bytes.clone()))).collect();
     volume.swap(&bad)?;
     wait_for_metric(&layout, "reload_failures_total", "identity", 2.0).await?;
-    ensure!(
-        certificate_metric(&layout, &relay.name, "reload_failures_total", "public").await? >= 1.0
-    );
-    ensure!(
-        presented_certificate(relay.submissions).await? == after,
-        "a bad file is shown"
-    );
+    ensure!(certificate_metric(&layout, &relay.name, "reload_failures_total", "public").await? >= 1.0);
+    ensure!(presented_certificate(relay.submissions).await? == after, "a bad file is shown");
     volume.swap(&good)?;
     tokio::time::sleep(TWO_RELOAD_INTERVALS).await;
 
@@ -267,20 +236,14 @@ async fn every_certificate_is_replaced_while_mail_flows() -> Result<()> {
     ensure!(verdict.duplicates == 0, "{verdict}");
     for (name, start) in names.iter().zip(starts) {
         let log = cluster.log_since(name, start);
-        let trouble = log
-            .lines()
-            .find(|l| CONNECTION_ERRORS.iter().any(|t| l.contains(t)));
+        let trouble = log.lines().find(|l| CONNECTION_ERRORS.iter().any(|t| l.contains(t)));
         ensure!(trouble.is_none(), "{name}: {trouble:?}");
         let complaints = log.matches("cannot be used: the old ones stay").count();
         let files = if *name == relay.name { 2 } else { 1 };
-        ensure!(
-            complaints == files,
-            "{name} complained {complaints} times, not {files}"
-        );
+        ensure!(complaints == files, "{name} complained {complaints} times, not {files}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
         for kind in ["identity", "ca"] {
-            let days = (certificate_metric(&layout, name, "not_after_seconds", kind).await? - now)
-                / 86_400.0;
+            let days = (certificate_metric(&layout, name, "not_after_seconds", kind).await? - now) / 86_400.0;
             let expected = if kind == "ca" { 3650.0 } else { 30.0 };
             ensure!((days - expected).abs() < 2.0, "{name}: {kind} {days}");
         }
@@ -296,16 +259,8 @@ async fn every_certificate_is_replaced_while_mail_flows() -> Result<()> {
         .env("SEALANE_KEY", old_admin.join("admin.key"))
         .env("SEALANE_CA", layout.ca())
         .output()?;
-    ensure!(
-        !old_client.status.success(),
-        "the old authority still counts"
-    );
-    let control = layout
-        .control_planes
-        .first()
-        .context("a node")?
-        .name
-        .clone();
+    ensure!(!old_client.status.success(), "the old authority still counts");
+    let control = layout.control_planes.first().context("a node")?.name.clone();
     for name in [control, relay.name.clone()] {
         cluster.terminate(&name, Duration::from_secs(30)).await?;
         cluster.start(&name)?;

@@ -42,9 +42,7 @@ async fn random_faults_lose_nothing() -> Result<()> {
     let ledger = Arc::new(Ledger::default());
     let small = load::start(Load::new(cluster.all_targets(), 12), &ledger);
     let large = load::start(
-        Load::new(cluster.all_targets(), 2)
-            .size((1 << 20)..=(4 << 20))
-            .pause(Duration::from_millis(300)),
+        Load::new(cluster.all_targets(), 2).size((1 << 20)..=(4 << 20)).pause(Duration::from_millis(300)),
         &ledger,
     );
     let names = cluster.layout.names();
@@ -97,14 +95,8 @@ async fn random_faults_lose_nothing() -> Result<()> {
     let verdict = cluster.releasing_held(settled).await?;
     println!("faults={FAULTS} {verdict}");
     verdict.holds()?;
-    ensure!(
-        verdict.duplicates <= verdict.unknown + FAULTS * IN_FLIGHT,
-        "too many duplicates: {verdict}"
-    );
+    ensure!(verdict.duplicates <= verdict.unknown + FAULTS * IN_FLIGHT, "too many duplicates: {verdict}");
     ensure!(verdict.accepted > 100, "hardly anything flowed: {verdict}");
-    ensure!(
-        verdict.permanent == 0,
-        "a fault of ours became a 5xx: {verdict}"
-    );
+    ensure!(verdict.permanent == 0, "a fault of ours became a 5xx: {verdict}");
     cluster.pass()
 }

@@ -40,11 +40,7 @@ async fn with_five_replicas_two_nodes_may_go_at_once() -> Result<()> {
 /// Recipients accept, refuse, do both at once, or never answer, while nodes are killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn certified_mail_loses_no_evidence_and_none_contradicts_another() -> Result<()> {
-    let plan = certified::Plan {
-        seed: chaos::suite_seed()?,
-        time: Duration::from_secs(30),
-        only: Vec::new(),
-    };
+    let plan = certified::Plan { seed: chaos::suite_seed()?, time: Duration::from_secs(30), only: Vec::new() };
     Box::pin(certified::run(&plan)).await
 }
 
@@ -64,26 +60,14 @@ async fn api_requests_are_accepted_once_and_events_and_statements_equal_the_ledg
 async fn a_partitioned_follower_is_not_ready_and_deposes_no_leader() -> Result<()> {
     const STEP_TIMEOUT: Duration = Duration::from_secs(60);
     // With two groups and three nodes, at least one node leads no group.
-    let mut cluster = Cluster::builder()
-        .alone()
-        .relays(1)
-        .settings(|settings| settings.shards = 1)
-        .links()
-        .start()
-        .await?;
+    let mut cluster =
+        Cluster::builder().alone().relays(1).settings(|settings| settings.shards = 1).links().start().await?;
     let names: Vec<String> = {
         let nodes = cluster.layout.control_planes.iter();
         nodes.map(|node| node.name.clone()).collect()
     };
-    let leaders = [
-        cluster.leader_and_follower(0).await?.0,
-        cluster.leader_and_follower(1).await?.0,
-    ];
-    let follower = names
-        .iter()
-        .find(|name| !leaders.contains(name))
-        .context("a node that leads nothing")?
-        .clone();
+    let leaders = [cluster.leader_and_follower(0).await?.0, cluster.leader_and_follower(1).await?.0];
+    let follower = names.iter().find(|name| !leaders.contains(name)).context("a node that leads nothing")?.clone();
     let metrics = cluster.layout.metrics(&follower).context("metrics")?;
     cluster.ready(&follower, STEP_TIMEOUT).await?;
     let terms = chaos::terms(&cluster).await?;
@@ -106,9 +90,6 @@ async fn a_partitioned_follower_is_not_ready_and_deposes_no_leader() -> Result<(
     let passed = chaos::terms(&cluster).await? - terms;
     // Without pre-vote, each group would gain about one term per second. Allow a few for unrelated
     // elections.
-    ensure!(
-        passed <= 5,
-        "{passed} terms passed: whoever comes back disturbs those who are there"
-    );
+    ensure!(passed <= 5, "{passed} terms passed: whoever comes back disturbs those who are there");
     cluster.pass()
 }

@@ -24,21 +24,10 @@ struct Trace {
 
 impl Trace {
     async fn attach(pid: u32, folder: &Path) -> Result<Self> {
-        let strace =
-            tools::find("strace").context("strace is missing (make packages-test installs it)")?;
-        let (file, log) = (
-            folder.join(format!("strace.{pid}")),
-            folder.join(format!("strace.{pid}.log")),
-        );
+        let strace = tools::find("strace").context("strace is missing (make packages-test installs it)")?;
+        let (file, log) = (folder.join(format!("strace.{pid}")), folder.join(format!("strace.{pid}.log")));
         let child = Command::new(strace)
-            .args([
-                "-f",
-                "-ttt",
-                "-T",
-                "-e",
-                "trace=fdatasync,fsync,sync_file_range,sendto,sendmsg,write,writev",
-                "-o",
-            ])
+            .args(["-f", "-ttt", "-T", "-e", "trace=fdatasync,fsync,sync_file_range,sendto,sendmsg,write,writev", "-o"])
             .arg(&file)
             .args(["-p", &pid.to_string()])
             .stdin(Stdio::null())
@@ -51,10 +40,7 @@ impl Trace {
             Ok(())
         })
         .await?;
-        Ok(Self {
-            process: Running::new(child),
-            file,
-        })
+        Ok(Self { process: Running::new(child), file })
     }
 
     /// Detaches strace and returns the completed syncs.
@@ -89,29 +75,20 @@ fn syncs(text: &str) -> Vec<Sync> {
             continue;
         };
         let call = words.collect::<Vec<_>>().join(" ");
-        let is_sync = ["fdatasync", "fsync"].iter().any(|name| {
-            call.starts_with(&format!("{name}("))
-                || call.starts_with(&format!("<... {name} resumed>"))
-        });
+        let is_sync = ["fdatasync", "fsync"]
+            .iter()
+            .any(|name| call.starts_with(&format!("{name}(")) || call.starts_with(&format!("<... {name} resumed>")));
         if !is_sync {
             continue;
         }
         if call.ends_with("<unfinished ...>") {
             begun.insert(thread, time);
         } else if call.contains(" = 0 ") {
-            let took: f64 = call
-                .rsplit_once('<')
-                .and_then(|(_, tail)| tail.trim_end_matches('>').parse().ok())
-                .unwrap_or(0.0);
+            let took: f64 =
+                call.rsplit_once('<').and_then(|(_, tail)| tail.trim_end_matches('>').parse().ok()).unwrap_or(0.0);
             done.push(match begun.remove(thread) {
-                Some(begin) => Sync {
-                    begin,
-                    end: begin + took,
-                },
-                None => Sync {
-                    begin: time,
-                    end: time + took,
-                },
+                Some(begin) => Sync { begin, end: begin + took },
+                None => Sync { begin: time, end: time + took },
             });
         }
     }
@@ -119,10 +96,7 @@ fn syncs(text: &str) -> Vec<Sync> {
 }
 
 fn now() -> f64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs_f64()
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
 #[test]
@@ -133,19 +107,7 @@ fn only_completed_syncs_count() {
                 8 102.0 <... fsync resumed>) = 0 <1.5>\n\
                 9 103.0 fdatasync(6) = -1 EIO (Input/output error) <0.1>\n\
                 9 104.0 fdatasync(6 <unfinished ...>\n";
-    assert_eq!(
-        syncs(text),
-        [
-            Sync {
-                begin: 100.0,
-                end: 100.25
-            },
-            Sync {
-                begin: 101.0,
-                end: 102.5
-            }
-        ]
-    );
+    assert_eq!(syncs(text), [Sync { begin: 100.0, end: 100.25 }, Sync { begin: 101.0, end: 102.5 }]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,31 +117,18 @@ async fn two_nodes_sync_before_every_250() -> Result<()> {
     // Send one message before tracing, so that connections are open and files exist.
     let to = vec!["me@served.example".to_owned()];
     let content = load::content(&load::token(), "a@client.example", &to, 3000);
-    ensure!(
-        client
-            .transaction("a@client.example", &to, &content)
-            .await?
-            .code
-            == 250,
-        "warm-up"
-    );
+    ensure!(client.transaction("a@client.example", &to, &content).await?.code == 250, "warm-up");
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     let mut traces = Vec::new();
     for node in &cluster.layout.control_planes {
-        traces.push((
-            node.name.clone(),
-            Trace::attach(cluster.pid(&node.name)?, &cluster.layout.root).await?,
-        ));
+        traces.push((node.name.clone(), Trace::attach(cluster.pid(&node.name)?, &cluster.layout.root).await?));
     }
     let quiet = now();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mut windows = Vec::new();
     for _ in 0..10 {
-        for command in [
-            "MAIL FROM:<a@client.example>",
-            "RCPT TO:<me@served.example>",
-        ] {
+        for command in ["MAIL FROM:<a@client.example>", "RCPT TO:<me@served.example>"] {
             client.command_expecting(command, 250).await?;
         }
         client.command_expecting("DATA", 354).await?;
@@ -204,29 +153,16 @@ async fn two_nodes_sync_before_every_250() -> Result<()> {
     }
     let first = windows.first().map_or(0.0, |window| window.0);
     for (name, syncs) in &nodes {
-        let idle = syncs
-            .iter()
-            .filter(|sync| sync.begin >= quiet && sync.end < first)
-            .count();
-        println!(
-            "{name}: {} syncs in all, {idle} while no mail was sent",
-            syncs.len()
-        );
+        let idle = syncs.iter().filter(|sync| sync.begin >= quiet && sync.end < first).count();
+        println!("{name}: {} syncs in all, {idle} while no mail was sent", syncs.len());
     }
     for (number, (dot, replied)) in windows.iter().enumerate() {
         let covering: Vec<&str> = nodes
             .iter()
-            .filter(|(_, syncs)| {
-                syncs
-                    .iter()
-                    .any(|sync| sync.begin >= *dot && sync.end <= *replied)
-            })
+            .filter(|(_, syncs)| syncs.iter().any(|sync| sync.begin >= *dot && sync.end <= *replied))
             .map(|(name, _)| name.as_str())
             .collect();
-        println!(
-            "message {number}: 250 after {:.1} ms, synced before on {covering:?}",
-            (replied - dot) * 1000.0
-        );
+        println!("message {number}: 250 after {:.1} ms, synced before on {covering:?}", (replied - dot) * 1000.0);
         ensure!(covering.len() >= 2, "250 with a sync on {covering:?} only");
     }
     ensure!(windows.len() == 10, "{} messages", windows.len());

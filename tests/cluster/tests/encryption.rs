@@ -52,9 +52,7 @@ async fn store_secrets(cluster: &Cluster) -> Result<Arc<Ledger>> {
     });
     let policy = fs::read_to_string(cluster.layout.config("policy"))?;
     let key = format!("---\nkind: DkimKey\nname: {SERVED}\nkeys:\n- selector: a\n");
-    cluster
-        .apply_policy(&(policy + &key + &login(PASSWORD)))
-        .await?;
+    cluster.apply_policy(&(policy + &key + &login(PASSWORD))).await?;
     let ledger = Arc::new(Ledger::default());
     load::run(Load::new(cluster.all_targets(), 2).messages(10), &ledger).await;
     Ok(ledger)
@@ -66,15 +64,9 @@ async fn deliver(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
 }
 
 /// Checks what can be done with the `revision` of [`store_secrets`] once its secrets are erased.
-async fn only_a_rollback_misses_the_erased_secrets(
-    cluster: &Cluster,
-    revision: &str,
-) -> Result<()> {
+async fn only_a_rollback_misses_the_erased_secrets(cluster: &Cluster, revision: &str) -> Result<()> {
     let diff = cluster.admin_json(&["policy", "diff", revision]).await?;
-    ensure!(
-        diff["removed"].as_array().map(Vec::len) == Some(2),
-        "{diff}"
-    );
+    ensure!(diff["removed"].as_array().map(Vec::len) == Some(2), "{diff}");
 
     // The same login with another password must not pass for the erased one.
     cluster.apply_policy(&login("another")).await?;
@@ -148,10 +140,7 @@ async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows(
         fs::write(file, new_volume_key() + &fs::read_to_string(file)?)?;
     }
     let rotated = cluster.admin_json(&["encryption", "rotate"]).await?;
-    ensure!(
-        column(&rotated, "replaced") == column(&before, "fingerprint"),
-        "{rotated}"
-    );
+    ensure!(column(&rotated, "replaced") == column(&before, "fingerprint"), "{rotated}");
     let audit = cluster.admin_json(&["audit"]).await?.to_string();
     ensure!(audit.contains("encryption.rotate"), "{audit}");
 
@@ -160,14 +149,8 @@ async fn existing_volumes_are_encrypted_and_their_keys_rotated_while_mail_flows(
     cluster.kill(NODES[0])?;
     let volume = contents(&cluster.layout.data(NODES[0]))?;
     let log = failed_start(&mut cluster, NODES[0]).await?;
-    ensure!(
-        log.contains("encrypted with another key") && !log.contains("damage"),
-        "{log}"
-    );
-    ensure!(
-        contents(&cluster.layout.data(NODES[0]))? == volume,
-        "a file was changed"
-    );
+    ensure!(log.contains("encrypted with another key") && !log.contains("damage"), "{log}");
+    ensure!(contents(&cluster.layout.data(NODES[0]))? == volume, "a file was changed");
     fs::write(&files[0], both.replace(&old_key, ""))?;
     cluster.start(NODES[0])?;
     cluster.ready(NODES[0], TIMEOUT).await?;
@@ -204,8 +187,7 @@ async fn doctor_reports_a_lost_key_and_a_rotation_rescues_the_volume() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delivered_mail_and_removed_secrets_leave_every_idle_volume_though_a_member_is_down()
--> Result<()> {
+async fn delivered_mail_and_removed_secrets_leave_every_idle_volume_though_a_member_is_down() -> Result<()> {
     let builder = Cluster::builder().relays(1).settings(|s| {
         s.shards = 1;
         s.encryption = false;

@@ -15,10 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const NODE: &str = "control-plane-1";
 const OTHER: &str = "control-plane-2";
 /// A volume that belongs to [`NODE`].
-const FORMAT_1: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../fixtures/format-1/volume.tar.gz"
-);
+const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/format-1/volume.tar.gz");
 
 /// Returns the content of every file below `folder`, except for the large ballast.
 pub(crate) fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {

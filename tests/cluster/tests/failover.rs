@@ -19,11 +19,7 @@ const WATCH: Duration = Duration::from_secs(6);
 async fn accepting(ledger: &Ledger, more: usize) -> Result<()> {
     let now = Instant::now();
     wait::until("mail accepted", Duration::from_secs(60), || async {
-        ensure!(
-            ledger.accepted_since(now) >= more,
-            "{} of {more}",
-            ledger.accepted_since(now)
-        );
+        ensure!(ledger.accepted_since(now) >= more, "{} of {more}", ledger.accepted_since(now));
         Ok(())
     })
     .await
@@ -34,20 +30,9 @@ async fn gap(ledger: &Ledger, fault: Instant, what: &str) -> Result<()> {
     tokio::time::sleep(WATCH).await;
     let gap = ledger.longest_gap(fault, Instant::now());
     let count = ledger.accepted_since(fault);
-    println!(
-        "{what}: longest gap {:.2} s, {count} accepted in the {} s after",
-        gap.as_secs_f32(),
-        WATCH.as_secs()
-    );
-    ensure!(
-        count > 0,
-        "{what}: nothing accepted for {} s",
-        WATCH.as_secs()
-    );
-    ensure!(
-        gap <= Duration::from_secs(3),
-        "{what}: acceptance stood still for {gap:?}"
-    );
+    println!("{what}: longest gap {:.2} s, {count} accepted in the {} s after", gap.as_secs_f32(), WATCH.as_secs());
+    ensure!(count > 0, "{what}: nothing accepted for {} s", WATCH.as_secs());
+    ensure!(gap <= Duration::from_secs(3), "{what}: acceptance stood still for {gap:?}");
     Ok(())
 }
 
@@ -76,29 +61,16 @@ async fn whatever_got_250_survives_kill_9() -> Result<()> {
     cluster.kill("relay-node-1")?;
     gap(&ledger, fault, "relay-node-1 killed").await?;
     cluster.start("relay-node-1")?;
-    cluster
-        .ready("relay-node-1", Duration::from_secs(30))
-        .await?;
+    cluster.ready("relay-node-1", Duration::from_secs(30)).await?;
     accepting(&ledger, 50).await?;
 
     load.stop().await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
     let bound = verdict.unknown + 3 * IN_FLIGHT;
-    println!(
-        "faults=3 {verdict}\nduplicates {} of at most {bound}",
-        verdict.duplicates
-    );
+    println!("faults=3 {verdict}\nduplicates {} of at most {bound}", verdict.duplicates);
     verdict.holds()?;
-    ensure!(
-        verdict.duplicates <= bound,
-        "too many duplicates: {verdict}"
-    );
-    ensure!(
-        verdict.permanent == 0,
-        "a fault of ours became a 5xx: {verdict}"
-    );
+    ensure!(verdict.duplicates <= bound, "too many duplicates: {verdict}");
+    ensure!(verdict.permanent == 0, "a fault of ours became a 5xx: {verdict}");
     cluster.pass()
 }
 
@@ -108,12 +80,7 @@ async fn nothing_acknowledged_is_missing_after_the_whole_control_plane_was_kille
     let ledger = Arc::new(Ledger::default());
     let load = load::start(Load::new(cluster.all_targets(), 20), &ledger);
     accepting(&ledger, 150).await?;
-    let names: Vec<String> = cluster
-        .layout
-        .control_planes
-        .iter()
-        .map(|node| node.name.clone())
-        .collect();
+    let names: Vec<String> = cluster.layout.control_planes.iter().map(|node| node.name.clone()).collect();
     let before = ledger.judge(cluster.sink.store())?;
     for name in &names {
         cluster.kill(name)?;
@@ -121,27 +88,16 @@ async fn nothing_acknowledged_is_missing_after_the_whole_control_plane_was_kille
     let fault = Instant::now();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let meanwhile = ledger.accepted_since(fault + Duration::from_millis(500));
-    ensure!(
-        meanwhile == 0,
-        "{meanwhile} messages got 250 without any control plane"
-    );
+    ensure!(meanwhile == 0, "{meanwhile} messages got 250 without any control plane");
     for name in &names {
         cluster.start(name)?;
     }
     cluster.control_plane_ready(Duration::from_secs(60)).await?;
     accepting(&ledger, 50).await?;
     load.stop().await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
-    println!(
-        "waiting at the kill: {}; faults=3 (at once) {verdict}",
-        before.lost.len()
-    );
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
+    println!("waiting at the kill: {}; faults=3 (at once) {verdict}", before.lost.len());
     verdict.holds()?;
-    ensure!(
-        verdict.duplicates <= verdict.unknown + 2 * IN_FLIGHT,
-        "too many duplicates: {verdict}"
-    );
+    ensure!(verdict.duplicates <= verdict.unknown + 2 * IN_FLIGHT, "too many duplicates: {verdict}");
     cluster.pass()
 }

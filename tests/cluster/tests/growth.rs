@@ -8,47 +8,29 @@ use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, http_ok};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
-use sealane_tests::membership::{
-    STEP_TIMEOUT, balanced, grow_and_shrink, ids, joined, nodes, state,
-};
+use sealane_tests::membership::{STEP_TIMEOUT, balanced, grow_and_shrink, ids, joined, nodes, state};
 use sealane_tests::wait;
 
 async fn mail_flows(cluster: &Cluster) -> Result<()> {
     let ledger = Arc::new(Ledger::default());
     load::run(Load::new(cluster.all_targets(), 4).messages(40), &ledger).await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
     // Ignore phantoms, because the sink also holds the mail of earlier calls.
-    ensure!(
-        verdict.lost.is_empty() && verdict.damaged.is_empty() && verdict.accepted == 40,
-        "{verdict}"
-    );
+    ensure!(verdict.lost.is_empty() && verdict.damaged.is_empty() && verdict.accepted == 40, "{verdict}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_become_five_and_three_again_under_load() -> Result<()> {
-    let grown = grow_and_shrink(
-        Cluster::builder().default_shards(),
-        30,
-        Duration::from_millis(40),
-    )
-    .await?;
+    let grown = grow_and_shrink(Cluster::builder().default_shards(), 30, Duration::from_millis(40)).await?;
     println!("{grown}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -> Result<()> {
-    let mut cluster = Cluster::builder()
-        .default_shards()
-        .alone()
-        .control_planes(4)
-        .initial_nodes(3)
-        .relays(1)
-        .start()
-        .await?;
+    let mut cluster =
+        Cluster::builder().default_shards().alone().control_planes(4).initial_nodes(3).relays(1).start().await?;
     mail_flows(&cluster).await?;
     let name = "control-plane-3";
     let [old] = ids(&cluster, name).await?[..] else {
@@ -56,10 +38,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     };
 
     // With an empty volume it is a new node, which takes over the replicas of the old one.
-    let (data, kept) = (
-        cluster.layout.data(name),
-        cluster.layout.root.join("old-volume"),
-    );
+    let (data, kept) = (cluster.layout.data(name), cluster.layout.root.join("old-volume"));
     cluster.kill(name)?;
     std::fs::rename(&data, &kept)?;
     cluster.start(name)?;
@@ -86,22 +65,13 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     wait::until("it says that it was removed", STEP_TIMEOUT, || async {
         let log = cluster.log(name);
         let log = log.get(lines..).unwrap_or_default();
-        ensure!(
-            log.contains("is no member of the cluster any more"),
-            "{log}"
-        );
-        ensure!(
-            log.contains("empty dataDir") || log.contains("empty \\"),
-            "what to do: {log}"
-        );
+        ensure!(log.contains("is no member of the cluster any more"), "{log}");
+        ensure!(log.contains("empty dataDir") || log.contains("empty \\"), "what to do: {log}");
         Ok(())
     })
     .await?;
     let metrics = cluster.layout.metrics(name).context("metrics")?;
-    ensure!(
-        http_ok(metrics, "/readyz").await.is_err(),
-        "a removed node is ready"
-    );
+    ensure!(http_ok(metrics, "/readyz").await.is_err(), "a removed node is ready");
     ensure!(nodes(&cluster).await?.len() == before, "it joined again");
     ensure!(state(&cluster, old).await? == "removed");
     mail_flows(&cluster).await?;
@@ -120,13 +90,7 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     };
     cluster.kill("control-plane-2")?;
     std::fs::remove_dir_all(cluster.layout.data("control-plane-2"))?;
-    let args = [
-        "node",
-        "replace",
-        "control-plane-2",
-        "--with",
-        "control-plane-4",
-    ];
+    let args = ["node", "replace", "control-plane-2", "--with", "control-plane-4"];
     let done = cluster.admin_json(&args).await?;
     println!("replaced: {done}");
     ensure!(state(&cluster, lost).await? == "removed");

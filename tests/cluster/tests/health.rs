@@ -54,10 +54,7 @@ async fn logged_once(cluster: &Cluster, parts: &[&str]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_nodes_are_shown_and_a_lost_quorum_is_one_error() -> Result<()> {
-    let mut cluster = Cluster::builder()
-        .settings(|s| s.shards = 2)
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().settings(|s| s.shards = 2).start().await?;
     listed_as_unreachable(&cluster, &[]).await?;
     ensure!(count_lines(&cluster, &["node unreachable"]) == 0);
 
@@ -81,10 +78,7 @@ async fn dead_nodes_are_shown_and_a_lost_quorum_is_one_error() -> Result<()> {
     logged_once(&cluster, &[" ERROR ", "quorum lost"]).await?;
     logged_once(&cluster, &[" WARN ", "node unreachable", VICTIMS[1]]).await?;
     let doctor = Diagnosis::of(&cluster).await?;
-    doctor.shows(
-        "node",
-        &[VICTIMS[1], "unreachable since 20", "control-plane salvage"],
-    )?;
+    doctor.shows("node", &[VICTIMS[1], "unreachable since 20", "control-plane salvage"])?;
     doctor.shows("quorum", &["fail: "])?;
     ensure!(doctor.exit_code == Some(1), "{doctor:?}");
 
@@ -112,10 +106,7 @@ async fn counted_as_out_of_sync(cluster: &Cluster, missing: usize) -> Result<()>
     for node in &cluster.layout.control_planes {
         metrics += &http_get(node.metrics, "/metrics").await?;
     }
-    for (name, value) in [
-        ("sealane_replicas_out_of_sync", missing),
-        ("sealane_tolerated_failures", tolerated),
-    ] {
+    for (name, value) in [("sealane_replicas_out_of_sync", missing), ("sealane_tolerated_failures", tolerated)] {
         let series = format!("{name}{{group=\"1\"}} ");
         let values = metrics.lines().filter_map(|l| l.strip_prefix(&series));
         let values: Vec<&str> = values.collect();

@@ -27,9 +27,7 @@ apiKeys: [{ id: SEALSHOP, secret: the-secret-of-the-shop-for-this-test-only }]
 /// Returns a curl command for `path` at the relay with this index. It prints the body, and the
 /// status on a line of its own.
 fn curl(cluster: &Cluster, relay: usize, path: &str) -> Result<Command> {
-    let address = cluster.layout.relays[relay]
-        .https
-        .context("no HTTPS port")?;
+    let address = cluster.layout.relays[relay].https.context("no HTTPS port")?;
     let mut curl = Command::new("curl");
     curl.args(["-sS", "--noproxy", "*", "--max-time", "50"]);
     curl.args(["--write-out", "\n%{http_code}", "--cacert"]);
@@ -50,9 +48,7 @@ fn signed(cluster: &Cluster, relay: usize, path: &str) -> Result<Command> {
 fn expect(status: u16, curl: &mut Command) -> Result<String> {
     let output = String::from_utf8(tools::run(curl)?.stdout)?;
     let body = output.strip_suffix(&format!("\n{status}"));
-    Ok(body
-        .with_context(|| format!("expected {status}: {output}"))?
-        .to_owned())
+    Ok(body.with_context(|| format!("expected {status}: {output}"))?.to_owned())
 }
 
 fn expect_json(status: u16, curl: &mut Command) -> Result<Value> {
@@ -63,9 +59,7 @@ fn expect_json(status: u16, curl: &mut Command) -> Result<Value> {
 async fn delivered(cluster: &Cluster) -> Result<Vec<String>> {
     cluster.drained(TIMEOUT).await?;
     let all = cluster.sink.store().list()?;
-    all.iter()
-        .map(|one| Ok(String::from_utf8(one.bytes()?)?))
-        .collect()
+    all.iter().map(|one| Ok(String::from_utf8(one.bytes()?)?)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,10 +73,7 @@ async fn both_versions_deliver_and_a_retry_at_another_relay_sends_once() -> Resu
     };
     let mut request = message("by version 2");
     request["Destination"]["BccAddresses"] = json!(["hidden@remote.example"]);
-    let first = wait::until("keys can be stored", TIMEOUT, || async {
-        send(0, 200, &request)
-    })
-    .await?;
+    let first = wait::until("keys can be stored", TIMEOUT, || async { send(0, 200, &request) }).await?;
     ensure!(send(1, 200, &request)? == first, "another id than {first}");
     send(1, 409, &message("something else"))?;
 
@@ -98,10 +89,7 @@ async fn both_versions_deliver_and_a_retry_at_another_relay_sends_once() -> Resu
     let id = first["MessageId"].as_str().context("no MessageId")?;
     let simple = all.iter().find(|text| text.contains("by version 2"));
     let simple = simple.context("the first message is missing")?;
-    ensure!(
-        simple.contains(&format!("with HTTPS\r\n\tid {id}")),
-        "{simple}"
-    );
+    ensure!(simple.contains(&format!("with HTTPS\r\n\tid {id}")), "{simple}");
     ensure!(!simple.contains("hidden@"), "{simple}");
     let converted = format!("{}\r\n", raw.replace('\n', "\r\n"));
     ensure!(all.iter().any(|text| text.ends_with(&converted)), "{all:?}");
@@ -121,10 +109,8 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
         }
         expect_json(status, &mut curl)
     };
-    let account = wait::until("the relay has the key", TIMEOUT, || async {
-        shop(200, "GET", "/v2/email/account", None)
-    })
-    .await?;
+    let account =
+        wait::until("the relay has the key", TIMEOUT, || async { shop(200, "GET", "/v2/email/account", None) }).await?;
     ensure!(account["SendQuota"]["Max24HourSend"] == 500, "{account}");
 
     let with_key = || -> Result<Value> {
@@ -139,10 +125,7 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
     shop(200, "PUT", ADDRESSES, Some(entry))?;
     let one = format!("{ADDRESSES}/you%40remote.example");
     let found = shop(200, "GET", &one, None)?;
-    ensure!(
-        found["SuppressedDestination"]["Reason"] == "COMPLAINT",
-        "{found}"
-    );
+    ensure!(found["SuppressedDestination"]["Reason"] == "COMPLAINT", "{found}");
     let page = shop(200, "GET", ADDRESSES, None)?;
     let listed = &page["SuppressedDestinationSummaries"][0]["EmailAddress"];
     ensure!(*listed == "you@remote.example", "{page}");
@@ -151,10 +134,7 @@ async fn a_submitter_sees_its_quota_and_manages_its_own_suppression_list() -> Re
 
     ensure!(with_key()? == first, "a retry got another id than {first}");
     let refused = shop(400, "POST", SEND_PATH, Some(message("suppressed")))?;
-    ensure!(
-        refused.to_string().contains("Recipient you@remote.example"),
-        "{refused}"
-    );
+    ensure!(refused.to_string().contains("Recipient you@remote.example"), "{refused}");
     shop(200, "DELETE", &one, None)?;
     shop(404, "DELETE", &one, None)?;
     shop(200, "POST", SEND_PATH, Some(message("allowed")))?;
@@ -171,18 +151,9 @@ async fn a_request_in_progress_is_answered_during_a_shutdown() -> Result<()> {
     // The body comes from a pipe, so the request stays open until the test writes it.
     let mut command = curl(&cluster, 0, SEND_PATH)?;
     command.args(["--oauth2-bearer", API_SECRET, "--request", "POST"]);
-    command.args([
-        "--upload-file",
-        "-",
-        "--header",
-        "Transfer-Encoding:",
-        "--header",
-    ]);
+    command.args(["--upload-file", "-", "--header", "Transfer-Encoding:", "--header"]);
     command.arg(format!("Content-Length: {}", body.len()));
-    let mut client = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut client = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     wait::until("memory is reserved for the body", TIMEOUT, || async {
         let metrics = http_get(relay.metrics, "/metrics").await?;
         ensure!(metrics.contains("\nsealane_relay_body_bytes 1024\n"));
@@ -204,11 +175,7 @@ async fn a_request_in_progress_is_answered_during_a_shutdown() -> Result<()> {
     };
     tokio::try_join!(cluster.terminate(&relay.name, TIMEOUT), finish)?;
     let mut output = String::new();
-    client
-        .stdout
-        .take()
-        .context("no pipe")?
-        .read_to_string(&mut output)?;
+    client.stdout.take().context("no pipe")?.read_to_string(&mut output)?;
     client.wait()?;
     ensure!(output.ends_with("\n200"), "{output}");
     cluster.pass()

@@ -31,9 +31,7 @@ fn messages(name: &str) -> Vec<Message> {
 
 /// Returns the shard of a message, which is the first byte of its id in base32.
 fn shard_of(id: &str) -> Result<u64> {
-    let mut digits = id
-        .chars()
-        .map(|c| "0123456789abcdefghjkmnpqrstvwxyz".find(c));
+    let mut digits = id.chars().map(|c| "0123456789abcdefghjkmnpqrstvwxyz".find(c));
     let (Some(Some(high)), Some(Some(low))) = (digits.next(), digits.next()) else {
         bail!("not a message id: {id}");
     };
@@ -44,9 +42,7 @@ fn shard_of(id: &str) -> Result<u64> {
 async fn send(relay: Target, message: &Message) -> Result<String> {
     wait::until("a message accepted", TIMEOUT, || async {
         let mut client = load::connect(relay, SUBMITTER, PASSWORD).await?;
-        let reply = client
-            .transaction(FROM, &message.to, &message.content)
-            .await?;
+        let reply = client.transaction(FROM, &message.to, &message.content).await?;
         client.quit().await;
         ensure!(reply.code == 250, "{reply}");
         let text = reply.text();
@@ -63,10 +59,7 @@ async fn send_twice(cluster: &Cluster, messages: &[Message]) -> Result<Vec<Strin
     let (first, last) = (relays[0], relays[relays.len() - 1]);
     let mut ids = Vec::new();
     for message in messages {
-        let (one, other) = tokio::try_join!(
-            Box::pin(send(first, message)),
-            Box::pin(send(last, message))
-        )?;
+        let (one, other) = tokio::try_join!(Box::pin(send(first, message)), Box::pin(send(last, message)))?;
         ensure!(one == other, "accepted as {one} and as {other}");
         ids.push(one);
     }
@@ -74,19 +67,15 @@ async fn send_twice(cluster: &Cluster, messages: &[Message]) -> Result<Vec<Strin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_gets_the_first_id_on_any_relay_after_a_failover_and_after_a_restore() -> Result<()>
-{
+async fn a_retry_gets_the_first_id_on_any_relay_after_a_failover_and_after_a_restore() -> Result<()> {
     let mut cluster = Cluster::builder().start().await?;
-    let submitter = format!(
-        "kind: Submitter\nname: {SUBMITTER}\npassword: {PASSWORD}\nsenders: [\"*\"]\ndeduplicate: true\n"
-    );
+    let submitter =
+        format!("kind: Submitter\nname: {SUBMITTER}\npassword: {PASSWORD}\nsenders: [\"*\"]\ndeduplicate: true\n");
     let folder = tempfile::tempdir()?;
     let policy = folder.path().join("policy.yaml");
     std::fs::write(&policy, submitter)?;
     let policy = policy.to_str().context("a path")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", policy])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", policy]).await?;
     let (early, late) = (messages("early"), messages("late"));
     let early_ids = send_twice(&cluster, &early).await?;
     // A delivery that the failover interrupts could be repeated, which is not the subject here.
@@ -109,16 +98,11 @@ async fn a_retry_gets_the_first_id_on_any_relay_after_a_failover_and_after_a_res
     cluster.ready(&leader, TIMEOUT).await?;
     cluster.drained(TIMEOUT).await?;
     let delivered = cluster.sink.store().count()?;
-    ensure!(
-        delivered == sent,
-        "{delivered} deliveries of {sent} messages"
-    );
+    ensure!(delivered == sent, "{delivered} deliveries of {sent} messages");
 
     let backup = folder.path().join("backup.sealane");
     let backup = backup.to_str().context("a path")?;
-    cluster
-        .admin_json(&["backup", "create", "--to", backup])
-        .await?;
+    cluster.admin_json(&["backup", "create", "--to", backup]).await?;
     cluster.pass()?;
     let builder = Cluster::builder().control_planes(1).relays(1).bare();
     // With more shards, most keys have another home than before.

@@ -18,8 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn strings(list: Option<&Value>, key: &str) -> BTreeSet<String> {
     let list = list.and_then(Value::as_array).into_iter().flatten();
-    list.filter_map(|one| Some(one.get(key)?.as_str()?.to_owned()))
-        .collect()
+    list.filter_map(|one| Some(one.get(key)?.as_str()?.to_owned())).collect()
 }
 
 /// Returns the names of the relay nodes that hold a lease.
@@ -34,16 +33,9 @@ async fn holders(cluster: &Cluster) -> Result<BTreeSet<String>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn relays_with_one_certificate_are_two_nodes_with_leases_of_their_own() -> Result<()> {
-    let cluster = Cluster::builder()
-        .settings(|s| s.relay_group = Some(GROUP.to_owned()))
-        .start()
-        .await?;
-    let expected: BTreeSet<String> = cluster
-        .layout
-        .relays
-        .iter()
-        .map(|relay| format!("{GROUP}/{}", relay.name))
-        .collect();
+    let cluster = Cluster::builder().settings(|s| s.relay_group = Some(GROUP.to_owned())).start().await?;
+    let expected: BTreeSet<String> =
+        cluster.layout.relays.iter().map(|relay| format!("{GROUP}/{}", relay.name)).collect();
     let nodes = cluster.admin_json(&["node", "list"]).await?;
     let mut listed = nodes.get("nodes").cloned().context("nodes")?;
     if let Some(list) = listed.as_array_mut() {

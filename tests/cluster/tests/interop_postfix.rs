@@ -47,8 +47,7 @@ async fn postfix_logs_in(cluster: &Cluster, postfix: &Postfix) -> Result<()> {
         let outcome = wait::until(&to, Duration::from_secs(30), || async {
             let all = cluster.sink.store().list()?;
             let mut all = all.iter().filter_map(|one| one.bytes().ok());
-            all.find(|bytes| ledger::token(bytes).as_ref() == Some(&token))
-                .context("not there")
+            all.find(|bytes| ledger::token(bytes).as_ref() == Some(&token)).context("not there")
         })
         .await;
         let text = String::from_utf8(outcome.with_context(|| postfix.log())?)?;
@@ -64,10 +63,7 @@ async fn postfix_alone_passes_the_same_checks() -> Result<()> {
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let sink = Sink::start(SinkConfig::at(anywhere, folder.path().join("sink"))).await?;
     let postfix = Postfix::start(&folder.path().join("postfix"), sink.address(), "")?;
-    let target = Target {
-        address: postfix.address,
-        kind: ListenerKind::Mx,
-    };
+    let target = Target { address: postfix.address, kind: ListenerKind::Mx };
     let ledger = Arc::new(Ledger::default());
     let mut load = Load::new(vec![target], 4).messages(40);
     load.domain = "remote.example".to_owned();
@@ -75,10 +71,7 @@ async fn postfix_alone_passes_the_same_checks() -> Result<()> {
     let verdict = ledger.settle(sink.store(), Duration::from_secs(30)).await?;
     println!("{verdict}");
     verdict.holds().with_context(|| postfix.log())?;
-    ensure!(
-        verdict.accepted == 40 && verdict.duplicates == 0,
-        "{verdict}"
-    );
+    ensure!(verdict.accepted == 40 && verdict.duplicates == 0, "{verdict}");
     Ok(())
 }
 
@@ -104,36 +97,21 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
         postfix.inject("a@postfix.example", "you@served.example", &message)?;
         tokens.push(token);
     }
-    let outcome = wait::until(
-        "mail of Postfix in the sink",
-        Duration::from_secs(30),
-        || async {
-            let all = cluster.sink.store().list()?;
-            let there: Vec<String> = all
-                .iter()
-                .filter_map(|one| ledger::token(&one.bytes().ok()?))
-                .collect();
-            ensure!(
-                tokens.iter().all(|token| there.contains(token)),
-                "{} of {}",
-                there.len(),
-                tokens.len()
-            );
-            ensure!(
-                all.iter().all(|one| one
-                    .bytes()
-                    .is_ok_and(|o| String::from_utf8_lossy(&o).contains("\r\n.\r\n..\r\nline "))),
-                "body"
-            );
-            Ok(all.len())
-        },
-    )
+    let outcome = wait::until("mail of Postfix in the sink", Duration::from_secs(30), || async {
+        let all = cluster.sink.store().list()?;
+        let there: Vec<String> = all.iter().filter_map(|one| ledger::token(&one.bytes().ok()?)).collect();
+        ensure!(tokens.iter().all(|token| there.contains(token)), "{} of {}", there.len(), tokens.len());
+        ensure!(
+            all.iter()
+                .all(|one| one.bytes().is_ok_and(|o| String::from_utf8_lossy(&o).contains("\r\n.\r\n..\r\nline "))),
+            "body"
+        );
+        Ok(all.len())
+    })
     .await;
     let arrived = outcome.with_context(|| postfix.log())?;
     ensure!(
-        postfix
-            .log()
-            .contains("Untrusted TLS connection established to")
+        postfix.log().contains("Untrusted TLS connection established to")
             || postfix.log().contains("TLS connection established to"),
         "{}",
         postfix.log()
@@ -148,34 +126,16 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
         "From: demo@served.example\r\nDate: Mon, 23 Nov 2026 10:00:00 +0000\r\nMessage-ID: <{token}@served.example>\r\n\
          Subject: to Postfix\r\nX-Ledger: {token}\r\n\r\n.\r\n..\r\nthe end\r\n"
     );
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     let to = vec!["inbox@postfix.example".to_owned()];
-    let reply = client
-        .transaction("demo@served.example", &to, content.as_bytes())
-        .await?;
+    let reply = client.transaction("demo@served.example", &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
-    let outcome = wait::until(
-        "our mail in Postfix's mailbox",
-        Duration::from_secs(30),
-        || async {
-            postfix
-                .inbox()
-                .into_iter()
-                .find(|text| text.contains(&token))
-                .context("not there")
-        },
-    )
+    let outcome = wait::until("our mail in Postfix's mailbox", Duration::from_secs(30), || async {
+        postfix.inbox().into_iter().find(|text| text.contains(&token)).context("not there")
+    })
     .await;
     let text = outcome.with_context(|| postfix.log())?;
-    ensure!(
-        text.ends_with(&content.replace("\r\n", "\n")),
-        "changed:\n{text}"
-    );
+    ensure!(text.ends_with(&content.replace("\r\n", "\n")), "changed:\n{text}");
     ensure!(text.contains("using TLSv1.3"), "not over TLS:\n{text}");
     client.quit().await;
     println!("Postfix -> cluster {arrived} messages, cluster -> Postfix 1");

@@ -51,10 +51,7 @@ fn within_rate(what: &str, moments: &[Instant], per_minute: u64) -> Result<()> {
         let allowed = per_minute * (seconds + BURST + OBSERVATION_DELAY) / 60 + 1;
         let found = max_in_window(moments, Duration::from_secs(seconds));
         println!("{what}: {found} of at most {allowed} in {seconds} s");
-        ensure!(
-            found as u64 <= allowed,
-            "{what}: {found} in {seconds} s, {allowed} are allowed"
-        );
+        ensure!(found as u64 <= allowed, "{what}: {found} in {seconds} s, {allowed} are allowed");
     }
     Ok(())
 }
@@ -66,8 +63,7 @@ struct Flow {
 
 fn flow(cluster: &Cluster, domain: &str, connections: usize, messages: usize) -> Flow {
     let ledger = Arc::new(Ledger::default());
-    let mut load =
-        Load::new(cluster.targets(ListenerKind::Submission), connections).messages(messages);
+    let mut load = Load::new(cluster.targets(ListenerKind::Submission), connections).messages(messages);
     domain.clone_into(&mut load.domain);
     let running = load::start(load, &ledger);
     Flow { ledger, running }
@@ -89,15 +85,9 @@ async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Resul
     // This destination accepts connections but never responds.
     let hole = std::net::TcpListener::bind("127.0.0.1:0")?;
     let pace = format!("connections: 6, messagesPerMinute: {MESSAGES_PER_MINUTE}");
-    let dials = format!(
-        "connections: 6, messagesPerConnection: 2, connectionsPerMinute: {CONNECTIONS_PER_MINUTE}"
-    );
+    let dials = format!("connections: 6, messagesPerConnection: 2, connectionsPerMinute: {CONNECTIONS_PER_MINUTE}");
     let policy = [
-        destination(
-            NARROW,
-            narrow.address(),
-            &format!("connections: {MAX_CONNECTIONS}"),
-        ),
+        destination(NARROW, narrow.address(), &format!("connections: {MAX_CONNECTIONS}")),
         destination(PACED, paced.address(), &pace),
         destination(DIALED, dialed.address(), &dials),
         destination(HOLE, hole.local_addr()?, "connections: 5"),
@@ -141,34 +131,20 @@ async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Resul
         flow.running.finish().await;
         let began = Instant::now();
         let verdict = flow.ledger.settle(store, TIMEOUT).await?;
-        println!(
-            "{name}: {verdict}, settled {:.1} s after the last offer",
-            began.elapsed().as_secs_f32()
-        );
+        println!("{name}: {verdict}, settled {:.1} s after the last offer", began.elapsed().as_secs_f32());
         verdict.holds()?;
     }
 
     let peak = narrow.traffic().peak();
     println!("{NARROW}: {peak} connections at once, {MAX_CONNECTIONS} are allowed");
-    ensure!(
-        peak <= MAX_CONNECTIONS,
-        "{peak} connections, {MAX_CONNECTIONS} are allowed"
-    );
+    ensure!(peak <= MAX_CONNECTIONS, "{peak} connections, {MAX_CONNECTIONS} are allowed");
     ensure!(peak > 1, "both relays deliver there");
     for (name, sink) in [(PACED, &paced), (DIALED, &dialed)] {
         let peak = sink.traffic().peak();
         ensure!(peak <= 6, "{name}: {peak} connections, 6 are allowed");
     }
-    within_rate(
-        "connections per minute",
-        &dialed.traffic().connections(),
-        CONNECTIONS_PER_MINUTE,
-    )?;
-    within_rate(
-        "messages per minute",
-        &paced.traffic().messages(),
-        MESSAGES_PER_MINUTE,
-    )?;
+    within_rate("connections per minute", &dialed.traffic().connections(), CONNECTIONS_PER_MINUTE)?;
+    within_rate("messages per minute", &paced.traffic().messages(), MESSAGES_PER_MINUTE)?;
     // Idle connections must be closed eventually.
     wait::until("connections closed", TIMEOUT, || async {
         let open = narrow.traffic().open() + paced.traffic().open();

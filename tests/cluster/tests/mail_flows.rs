@@ -53,11 +53,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 async fn arrived(cluster: &Cluster, token: &str) -> Result<Received> {
     wait::until(&format!("{token} in the sink"), TIMEOUT, || async {
         let mut all = cluster.sink.store().list()?.into_iter();
-        all.find(|one| {
-            one.bytes()
-                .is_ok_and(|bytes| ledger::token(&bytes).as_deref() == Some(token))
-        })
-        .context("not there")
+        all.find(|one| one.bytes().is_ok_and(|bytes| ledger::token(&bytes).as_deref() == Some(token)))
+            .context("not there")
     })
     .await
 }
@@ -71,11 +68,7 @@ fn complete(token: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_listener_delivers_byte_for_byte() -> Result<()> {
     let cluster = Cluster::builder().start().await?;
-    for kind in [
-        ListenerKind::Mx,
-        ListenerKind::Submission,
-        ListenerKind::Submissions,
-    ] {
+    for kind in [ListenerKind::Mx, ListenerKind::Submission, ListenerKind::Submissions] {
         for target in cluster.targets(kind) {
             let token = load::token();
             let to = vec![format!("a@{SERVED}"), format!("b@{SERVED}")];
@@ -86,31 +79,17 @@ async fn every_listener_delivers_byte_for_byte() -> Result<()> {
             );
             let offer = Offer::of(&token, "demo@client.example", &to, content.as_bytes());
             let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-            let reply = client
-                .transaction(&offer.reverse_path, &to, content.as_bytes())
-                .await?;
+            let reply = client.transaction(&offer.reverse_path, &to, content.as_bytes()).await?;
             ensure!(reply.is(250, "2.0.0"), "{kind:?}: {reply}");
             client.quit().await;
             let received = arrived(&cluster, &token).await?;
-            ensure!(
-                received.envelope.reverse_path == offer.reverse_path,
-                "{:?}",
-                received.envelope
-            );
-            ensure!(
-                received.envelope.recipients == to,
-                "{:?}",
-                received.envelope
-            );
+            ensure!(received.envelope.reverse_path == offer.reverse_path, "{:?}", received.envelope);
+            ensure!(received.envelope.recipients == to, "{:?}", received.envelope);
             let bytes = received.bytes()?;
             ledger::check_content_after_trace(&bytes, &offer)?;
             let trace = String::from_utf8_lossy(&bytes[..bytes.len() - content.len()]).into_owned();
             println!("{kind:?} via {}:\n{trace}", target.address);
-            let protocol = if kind == ListenerKind::Mx {
-                "ESMTPS"
-            } else {
-                "ESMTPSA"
-            };
+            let protocol = if kind == ListenerKind::Mx { "ESMTPS" } else { "ESMTPSA" };
             ensure!(trace.contains(protocol), "no `with {protocol}`");
             ensure!(trace.contains("TLS"), "no TLS facts (RFC 8314 section 4.3)");
         }
@@ -124,38 +103,18 @@ async fn swaks_and_openssl_deliver() -> Result<()> {
     let relay = &cluster.layout.relays[0];
 
     let token = load::token();
-    let swaks =
-        tools::find("swaks").context("swaks is missing (make packages-test installs it)")?;
+    let swaks = tools::find("swaks").context("swaks is missing (make packages-test installs it)")?;
     let mut command = Command::new(swaks);
     command
-        .args([
-            "--server",
-            &relay.submission.to_string(),
-            "--tls",
-            "--auth",
-            "PLAIN",
-        ])
+        .args(["--server", &relay.submission.to_string(), "--tls", "--auth", "PLAIN"])
         .args(["--auth-user", SUBMITTER, "--auth-password", PASSWORD])
-        .args([
-            "--from",
-            "demo@served.example",
-            "--to",
-            "you@remote.example",
-        ])
-        .args([
-            "--header",
-            &format!("X-Ledger: {token}"),
-            "--body",
-            "Hello over STARTTLS",
-        ]);
+        .args(["--from", "demo@served.example", "--to", "you@remote.example"])
+        .args(["--header", &format!("X-Ledger: {token}"), "--body", "Hello over STARTTLS"]);
     let output = tools::run(command.stdin(Stdio::null()))?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     ensure!(stdout.contains("250 2.0.0"), "{stdout}");
     let received = arrived(&cluster, &token).await?;
-    ensure!(
-        String::from_utf8_lossy(&received.bytes()?).contains("\r\nHello over STARTTLS\r\n"),
-        "body"
-    );
+    ensure!(String::from_utf8_lossy(&received.bytes()?).contains("\r\nHello over STARTTLS\r\n"), "body");
     println!("swaks: {}", received.envelope.bytes);
 
     let token = load::token();
@@ -190,18 +149,10 @@ async fn without_faults_nothing_is_lost_and_nothing_comes_twice() -> Result<()> 
     let began = std::time::Instant::now();
     load::run(Load::new(cluster.all_targets(), 20).messages(600), &ledger).await;
     let took = began.elapsed();
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
-    println!(
-        "{verdict}\nrate={:.0}/s",
-        verdict.accepted as f64 / took.as_secs_f64()
-    );
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
+    println!("{verdict}\nrate={:.0}/s", verdict.accepted as f64 / took.as_secs_f64());
     verdict.holds()?;
-    ensure!(
-        verdict.accepted == 600 && verdict.attempts == 600,
-        "{verdict}"
-    );
+    ensure!(verdict.accepted == 600 && verdict.attempts == 600, "{verdict}");
     ensure!(verdict.duplicates == 0, "{verdict}");
     cluster.drained(TIMEOUT).await?;
     cluster.pass()
@@ -210,97 +161,36 @@ async fn without_faults_nothing_is_lost_and_nothing_comes_twice() -> Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     let cluster = Cluster::builder().delays("[1s, 1s, 1s]").start().await?;
-    let always = |stage, containing: &str, act| Rule {
-        stage,
-        containing: containing.to_owned(),
-        act,
-        times: None,
-    };
-    let once = |stage, containing: &str, act| Rule {
-        stage,
-        containing: containing.to_owned(),
-        act,
-        times: Some(1),
-    };
+    let always = |stage, containing: &str, act| Rule { stage, containing: containing.to_owned(), act, times: None };
+    let once = |stage, containing: &str, act| Rule { stage, containing: containing.to_owned(), act, times: Some(1) };
     let script = cluster.sink.script();
-    script.add(always(
-        Stage::Rcpt,
-        "nobody@",
-        Action::Reply("550 5.1.1 no such user".to_owned()),
-    ));
-    script.add(once(
-        Stage::Mail,
-        "",
-        Action::Reply("451 4.3.2 come back".to_owned()),
-    ));
-    script.add(once(
-        Stage::Rcpt,
-        "grey@",
-        Action::Reply("450 4.2.0 greylisted".to_owned()),
-    ));
-    script.add(once(
-        Stage::Data,
-        "",
-        Action::Reply("451 4.3.2 not now".to_owned()),
-    ));
-    script.add(once(
-        Stage::Dot,
-        "grey@",
-        Action::Reply("452 4.2.2 full".to_owned()),
-    ));
+    script.add(always(Stage::Rcpt, "nobody@", Action::Reply("550 5.1.1 no such user".to_owned())));
+    script.add(once(Stage::Mail, "", Action::Reply("451 4.3.2 come back".to_owned())));
+    script.add(once(Stage::Rcpt, "grey@", Action::Reply("450 4.2.0 greylisted".to_owned())));
+    script.add(once(Stage::Data, "", Action::Reply("451 4.3.2 not now".to_owned())));
+    script.add(once(Stage::Dot, "grey@", Action::Reply("452 4.2.2 full".to_owned())));
 
     let ledger = Ledger::default();
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     let token = load::token();
-    let good = [
-        "grey@remote.example".to_owned(),
-        "fine@remote.example".to_owned(),
-    ];
-    let all: Vec<String> = good
-        .iter()
-        .cloned()
-        .chain(["nobody@remote.example".to_owned()])
-        .collect();
+    let good = ["grey@remote.example".to_owned(), "fine@remote.example".to_owned()];
+    let all: Vec<String> = good.iter().cloned().chain(["nobody@remote.example".to_owned()]).collect();
     let content = load::content(&token, "sender@client.example", &all, 2000);
-    let bad: Vec<String> = all
-        .iter()
-        .filter(|one| !good.contains(one))
-        .cloned()
-        .collect();
+    let bad: Vec<String> = all.iter().filter(|one| !good.contains(one)).cloned().collect();
     ledger.offer(Offer::of(&token, "sender@client.example", &all, &content).failing(&bad));
-    let reply = client
-        .transaction("sender@client.example", &all, &content)
-        .await?;
+    let reply = client.transaction("sender@client.example", &all, &content).await?;
     ensure!(reply.code == 250, "{reply}");
     ledger.outcome(&token, Outcome::Accepted);
 
     // A failed message with a null reverse-path is dropped without a bounce.
     let mut peer = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
-    let reply = peer
-        .transaction(
-            "",
-            &[format!("nobody@{SERVED}")],
-            b"Subject: x\r\n\r\nx\r\n",
-        )
-        .await?;
+    let reply = peer.transaction("", &[format!("nobody@{SERVED}")], b"Subject: x\r\n\r\nx\r\n").await?;
     ensure!(reply.code == 250, "{reply}");
 
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(30))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(30)).await?;
     verdict.holds()?;
     let dsn = wait::until("the report", TIMEOUT, || async {
-        let mut bounces = cluster
-            .sink
-            .store()
-            .list()?
-            .into_iter()
-            .filter(|one| one.envelope.reverse_path.is_empty());
+        let mut bounces = cluster.sink.store().list()?.into_iter().filter(|one| one.envelope.reverse_path.is_empty());
         bounces.next_back().context("none")
     })
     .await?;
@@ -309,16 +199,9 @@ async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     cluster.drained(TIMEOUT).await?;
     let verdict = ledger.judge(cluster.sink.store())?;
     println!("{verdict} scripted={:?}", cluster.sink.counts().scripted);
-    ensure!(
-        verdict.dsns == 1,
-        "one failed recipient of one message makes one report: {verdict}"
-    );
+    ensure!(verdict.dsns == 1, "one failed recipient of one message makes one report: {verdict}");
     ensure!(verdict.duplicates == 0, "{verdict}");
-    ensure!(
-        dsn.envelope.recipients == ["sender@client.example"],
-        "{:?}",
-        dsn.envelope
-    );
+    ensure!(dsn.envelope.recipients == ["sender@client.example"], "{:?}", dsn.envelope);
     let text = String::from_utf8_lossy(&dsn.bytes()?).into_owned();
     for part in [
         "multipart/report",
@@ -330,10 +213,7 @@ async fn refusals_of_the_next_hop_are_retried_or_bounced() -> Result<()> {
     ] {
         ensure!(text.contains(part), "no {part} in\n{text}");
     }
-    ensure!(
-        !text.contains("fine@remote.example\r\nAction"),
-        "delivered recipients are not reported"
-    );
+    ensure!(!text.contains("fine@remote.example\r\nAction"), "delivered recipients are not reported");
     client.quit().await;
     cluster.pass()
 }
@@ -343,16 +223,9 @@ async fn a_next_hop_without_tls_gets_nothing_in_clear_until_it_offers_tls() -> R
     let cluster = Cluster::builder().start().await?;
     let ledger = Arc::new(Ledger::default());
     cluster.sink.script().offer_starttls(false);
-    load::run(
-        Load::new(cluster.targets(ListenerKind::Mx), 2).messages(5),
-        &ledger,
-    )
-    .await;
+    load::run(Load::new(cluster.targets(ListenerKind::Mx), 2).messages(5), &ledger).await;
     wait::until("attempts without STARTTLS", TIMEOUT, || async {
-        ensure!(
-            sealane_tests::sink::Counts::get(&cluster.sink.counts().connections) >= 2,
-            "no attempt yet"
-        );
+        ensure!(sealane_tests::sink::Counts::get(&cluster.sink.counts().connections) >= 2, "no attempt yet");
         Ok(())
     })
     .await?;
@@ -361,19 +234,11 @@ async fn a_next_hop_without_tls_gets_nothing_in_clear_until_it_offers_tls() -> R
     // A next hop that injects plaintext between its reply to STARTTLS and the handshake gets no
     // mail either.
     cluster.sink.script().clear();
-    cluster
-        .sink
-        .script()
-        .inject_behind_starttls("250 sink.example\r\n");
+    cluster.sink.script().inject_behind_starttls("250 sink.example\r\n");
     tokio::time::sleep(Duration::from_secs(4)).await;
-    ensure!(
-        cluster.sink.store().count()? == 0,
-        "delivered after an injection"
-    );
+    ensure!(cluster.sink.store().count()? == 0, "delivered after an injection");
     cluster.sink.script().clear();
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(40))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(40)).await?;
     let clear = sealane_tests::sink::Counts::get(&cluster.sink.counts().clear_commands);
     println!("{verdict} clear-commands={clear}");
     verdict.holds()?;
@@ -389,17 +254,11 @@ async fn capabilities_are_those_of_the_listener() -> Result<()> {
         let mut client = Client::connect(address).await?;
         client.expect(220).await?;
         let clear = client.command_expecting("EHLO me.example", 250).await?;
-        ensure!(
-            clear.offers("STARTTLS") && !clear.offers("AUTH"),
-            "in clear: {clear}"
-        );
+        ensure!(clear.offers("STARTTLS") && !clear.offers("AUTH"), "in clear: {clear}");
         client.command_expecting("STARTTLS", 220).await?;
         let mut client = client.upgrade().await?;
         let inside = client.command_expecting("EHLO me.example", 250).await?;
-        ensure!(
-            !inside.offers("STARTTLS") && inside.offers("AUTH") == auth,
-            "inside: {inside}"
-        );
+        ensure!(!inside.offers("STARTTLS") && inside.offers("AUTH") == auth, "inside: {inside}");
         for capability in ["PIPELINING", "SIZE", "8BITMIME", "ENHANCEDSTATUSCODES"] {
             ensure!(inside.offers(capability), "no {capability}: {inside}");
         }
@@ -413,10 +272,7 @@ async fn capabilities_are_those_of_the_listener() -> Result<()> {
     ensure!(reply.is(535, "5.7.8"), "wrong password: {reply}");
     let reply = client.auth_plain("nobody", PASSWORD).await?;
     ensure!(reply.is(535, "5.7.8"), "unknown user: {reply}");
-    ensure!(
-        client.auth_plain(SUBMITTER, PASSWORD).await?.code == 235,
-        "right password"
-    );
+    ensure!(client.auth_plain(SUBMITTER, PASSWORD).await?.code == 235, "right password");
     client.quit().await;
     cluster.pass()
 }
@@ -425,11 +281,7 @@ async fn capabilities_are_those_of_the_listener() -> Result<()> {
 /// was not renewed. That takes at most a third of the lease duration.
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_that_expires_during_an_attempt_bounces_before_its_lease_ends() -> Result<()> {
-    let cluster = Cluster::builder()
-        .settings(|s| s.lease = "60s".to_owned())
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().settings(|s| s.lease = "60s".to_owned()).relays(1).start().await?;
     let sink = cluster.sink.address();
     cluster
         .apply_policy(&format!(
@@ -445,16 +297,9 @@ async fn mail_that_expires_during_an_attempt_bounces_before_its_lease_ends() -> 
         act: Action::Delay(Duration::from_secs(300)),
         times: None,
     });
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     let to = ["a@silent.example".to_owned()];
-    let reply = client
-        .transaction("sender@client.example", &to, b"Subject: x\r\n\r\nx\r\n")
-        .await?;
+    let reply = client.transaction("sender@client.example", &to, b"Subject: x\r\n\r\nx\r\n").await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
     // Allow a third of the lease plus a margin. Waiting for the end of the lease would take at
@@ -464,10 +309,7 @@ async fn mail_that_expires_during_an_attempt_bounces_before_its_lease_ends() -> 
     })
     .await?;
     let text = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
-    ensure!(
-        bounce.envelope.reverse_path.is_empty() && text.contains("Status: 4.4.7"),
-        "{text}"
-    );
+    ensure!(bounce.envelope.reverse_path.is_empty() && text.contains("Status: 4.4.7"), "{text}");
     cluster.drained(TIMEOUT).await?;
     cluster.pass()
 }
@@ -494,20 +336,10 @@ async fn expired_mail_is_bounced() -> Result<()> {
         act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     for domain in ["slow.example", "strict.example"] {
-        let reply = client
-            .transaction(
-                "sender@client.example",
-                &[format!("a@{domain}")],
-                b"Subject: x\r\n\r\nx\r\n",
-            )
-            .await?;
+        let reply =
+            client.transaction("sender@client.example", &[format!("a@{domain}")], b"Subject: x\r\n\r\nx\r\n").await?;
         ensure!(reply.code == 250, "{reply}");
     }
     client.quit().await;
@@ -517,10 +349,7 @@ async fn expired_mail_is_bounced() -> Result<()> {
         Ok(all)
     })
     .await?;
-    for (domain, status) in [
-        ("slow.example", "Status: 4.2.0"),
-        ("strict.example", "Status: 4.7."),
-    ] {
+    for (domain, status) in [("slow.example", "Status: 4.2.0"), ("strict.example", "Status: 4.7.")] {
         let mut found = false;
         for bounce in &bounces {
             let text = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
@@ -547,33 +376,16 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
             sink.port()
         )
     };
-    cluster
-        .apply_policy(
-            &["one.example", "two.example"]
-                .map(destination)
-                .join("---\n"),
-        )
-        .await?;
+    cluster.apply_policy(&["one.example", "two.example"].map(destination).join("---\n")).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "@".to_owned(),
         act: Action::Reply("450 4.2.0 not now".to_owned()),
         times: None,
     });
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     for to in ["a@one.example", "b@one.example", "c@two.example"] {
-        let reply = client
-            .transaction(
-                "sender@client.example",
-                &[to.to_owned()],
-                b"Subject: x\r\n\r\nx\r\n",
-            )
-            .await?;
+        let reply = client.transaction("sender@client.example", &[to.to_owned()], b"Subject: x\r\n\r\nx\r\n").await?;
         ensure!(reply.code == 250, "{reply}");
     }
     client.quit().await;
@@ -581,33 +393,18 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
     let list = wait::until("three deferred messages", TIMEOUT, || async {
         let list = cluster.admin_json(&queue(&["list"])).await?;
         let text = list.to_string();
-        ensure!(
-            text.matches("\"state\":\"deferred\"").count() == 3,
-            "{text}"
-        );
+        ensure!(text.matches("\"state\":\"deferred\"").count() == 3, "{text}");
         Ok(list)
     })
     .await?;
     let to = list["messages"].as_array().context("messages")?.iter();
-    let to: Vec<&str> = to
-        .filter_map(|m| m["recipients"][0]["mailbox"].as_str())
-        .collect();
-    ensure!(
-        to == ["a@one.example", "b@one.example", "c@two.example"],
-        "oldest first: {to:?}"
-    );
+    let to: Vec<&str> = to.filter_map(|m| m["recipients"][0]["mailbox"].as_str()).collect();
+    ensure!(to == ["a@one.example", "b@one.example", "c@two.example"], "oldest first: {to:?}");
     let changed = |reply: &serde_json::Value| reply["changed"].as_array().map_or(0, Vec::len);
 
     let one = ["--destination", "one.example"];
-    let held = cluster
-        .admin_json(&queue(
-            &[
-                &["hold", "--reason", "their server is being mended"][..],
-                &one,
-            ]
-            .concat(),
-        ))
-        .await?;
+    let held =
+        cluster.admin_json(&queue(&[&["hold", "--reason", "their server is being mended"][..], &one].concat())).await?;
     ensure!(changed(&held) == 2, "{held}");
     cluster.sink.script().clear();
     let tried = cluster.admin_json(&queue(&["retry", "--all"])).await?;
@@ -629,12 +426,8 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
     let records = audit["records"].as_array().context("records")?;
     let who = |action: &'static str| records.iter().filter(move |r| r["action"] == action);
     for action in ["policy.apply", "hold", "retry", "release"] {
-        let by_admin =
-            |r: &serde_json::Value| r["actor"].as_str().is_some_and(|a| a.contains("/admin/"));
-        ensure!(
-            who(action).next().is_some_and(by_admin),
-            "{action}: {audit}"
-        );
+        let by_admin = |r: &serde_json::Value| r["actor"].as_str().is_some_and(|a| a.contains("/admin/"));
+        ensure!(who(action).next().is_some_and(by_admin), "{action}: {audit}");
     }
     cluster.pass()
 }

@@ -32,12 +32,7 @@ fn dev(folder: &Path, arguments: &[&str]) -> Result<Command> {
 /// Returns the variables of `cluster.env`, as a shell reads them.
 fn variables(folder: &Path) -> Result<BTreeMap<String, String>> {
     let script = ". \"$1\"/cluster.env && set";
-    let output = tools::run(
-        Command::new("sh")
-            .env_clear()
-            .args(["-c", script, "sh"])
-            .arg(folder),
-    )?;
+    let output = tools::run(Command::new("sh").env_clear().args(["-c", script, "sh"]).arg(folder))?;
     Ok(String::from_utf8(output.stdout)?
         .lines()
         .filter_map(|line| line.split_once('='))
@@ -48,11 +43,7 @@ fn variables(folder: &Path) -> Result<BTreeMap<String, String>> {
 fn pid(folder: &Path, name: &str) -> Result<Option<u32>> {
     let all = variables(folder)?;
     let text = all.get(name).with_context(|| format!("no {name}"))?;
-    Ok(if text.is_empty() {
-        None
-    } else {
-        Some(text.parse()?)
-    })
+    Ok(if text.is_empty() { None } else { Some(text.parse()?) })
 }
 
 fn runs(pid: Option<u32>) -> bool {
@@ -65,20 +56,13 @@ fn swaks(all: &BTreeMap<String, String>, body: &str) -> Result<Output> {
         Ok(list.split(',').next().unwrap_or_default().to_owned())
     };
     tools::run(
-        Command::new(
-            tools::find("swaks").context("swaks is missing (make packages-test installs it)")?,
-        )
-        .args(["--server", &address("SUBMISSION_ADDR")?, "--tls"])
-        .args(["--auth", "PLAIN", "--auth-user", &all["SUBMITTER"]])
-        .args(["--auth-password", &all["PASSWORD"]])
-        .args([
-            "--from",
-            "demo@served.example",
-            "--to",
-            "you@remote.example",
-        ])
-        .args(["--body", body])
-        .stdin(Stdio::null()),
+        Command::new(tools::find("swaks").context("swaks is missing (make packages-test installs it)")?)
+            .args(["--server", &address("SUBMISSION_ADDR")?, "--tls"])
+            .args(["--auth", "PLAIN", "--auth-user", &all["SUBMITTER"]])
+            .args(["--auth-password", &all["PASSWORD"]])
+            .args(["--from", "demo@served.example", "--to", "you@remote.example"])
+            .args(["--body", body])
+            .stdin(Stdio::null()),
     )
 }
 
@@ -92,9 +76,7 @@ fn in_sink(folder: &Path, text: &str) -> Result<()> {
 
 /// Signs in to the console with the one-time link in `output`, and returns the page at `path`.
 fn console_page(output: &str, path: &str) -> Result<String> {
-    let link = output
-        .split_whitespace()
-        .find(|word| word.contains("/login?token="));
+    let link = output.split_whitespace().find(|word| word.contains("/login?token="));
     let link = link.with_context(|| format!("no link to the console: {output}"))?;
     let mut curl = Command::new(tools::find("curl").context("curl is missing")?);
     curl.args(["--silent", "--show-error", "--fail", "--location"])
@@ -129,10 +111,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     let probe = tokio::time::timeout(Duration::from_secs(10), name_server.recv_from(&mut query));
     probe.await.context("no relay probed the name server")??;
     let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
-    ensure!(
-        stdout.contains("swaks --server") && stdout.contains("demo-secret"),
-        "no command to paste: {stdout}"
-    );
+    ensure!(stdout.contains("swaks --server") && stdout.contains("demo-secret"), "no command to paste: {stdout}");
 
     let page = console_page(&stdout, "/cluster")?;
     for text in ["control-plane-3", "relay-node-2", "Shard 1"] {
@@ -169,10 +148,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
         ensure!(Path::new(&all[file]).is_file(), "{file} is no file");
     }
     swaks(&all, "before the kill")?;
-    wait::until("the first message", Duration::from_secs(60), || async {
-        in_sink(&sink, "before the kill")
-    })
-    .await?;
+    wait::until("the first message", Duration::from_secs(60), || async { in_sink(&sink, "before the kill") }).await?;
 
     // The banner's command for the API works as it is printed.
     let mut paragraphs = stdout.split("\n\n");
@@ -193,10 +169,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     ensure!(runs(victim), "control-plane-1 does not run");
     tools::run(&mut dev(&folder, &["kill", "control-plane-1"])?)?;
     ensure!(!runs(victim), "control-plane-1 survived");
-    ensure!(
-        pid(&folder, "PID_CONTROL_PLANE_1")?.is_none(),
-        "the file names a dead process"
-    );
+    ensure!(pid(&folder, "PID_CONTROL_PLANE_1")?.is_none(), "the file names a dead process");
     swaks(&all, "with two of three")?;
     tools::run(&mut dev(&folder, &["start", "control-plane-1"])?)?;
     ensure!(runs(pid(&folder, "PID_CONTROL_PLANE_1")?), "not started");
@@ -209,10 +182,7 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     // Stop one process gracefully.
     let victim = pid(&folder, "PID_RELAY_NODE_2")?;
     tools::run(&mut dev(&folder, &["stop", "relay-node-2"])?)?;
-    ensure!(
-        !runs(victim) && pid(&folder, "PID_RELAY_NODE_2")?.is_none(),
-        "relay-node-2 runs"
-    );
+    ensure!(!runs(victim) && pid(&folder, "PID_RELAY_NODE_2")?.is_none(), "relay-node-2 runs");
     tools::run(&mut dev(&folder, &["start", "relay-node-2"])?)?;
 
     // A process that was killed from outside can be started too.
@@ -226,15 +196,11 @@ async fn a_local_cluster_survives_kills_and_restarts_and_stops() -> Result<()> {
     tools::run(&mut dev(&folder, &["start", "control-plane-2"])?)?;
     let unknown = dev(&folder, &["kill", "postfix"])?.output()?;
     ensure!(
-        !unknown.status.success()
-            && String::from_utf8_lossy(&unknown.stderr).contains("control-plane-1"),
+        !unknown.status.success() && String::from_utf8_lossy(&unknown.stderr).contains("control-plane-1"),
         "no list of names"
     );
 
-    wait::until("both messages", Duration::from_secs(60), || async {
-        in_sink(&sink, "with two of three")
-    })
-    .await?;
+    wait::until("both messages", Duration::from_secs(60), || async { in_sink(&sink, "with two of three") }).await?;
     let before = variables(&folder)?;
     tools::run(&mut dev(&folder, &["stop"])?)?;
     for (name, value) in before {
@@ -262,23 +228,14 @@ async fn in_the_foreground_deliveries_are_shown_and_ctrl_c_stops_all() -> Result
     let seen = |text: &'static str| {
         let shown = &shown;
         async move {
-            ensure!(
-                fs::read_to_string(shown)?.contains(text),
-                "{text:?} not shown"
-            );
+            ensure!(fs::read_to_string(shown)?.contains(text), "{text:?} not shown");
             Ok(())
         }
     };
-    wait::until("the banner", Duration::from_secs(60), || {
-        seen("Send a message")
-    })
-    .await?;
+    wait::until("the banner", Duration::from_secs(60), || seen("Send a message")).await?;
     let all = variables(&folder)?;
     swaks(&all, "hello")?;
-    wait::until("a line per message", Duration::from_secs(60), || {
-        seen("delivered")
-    })
-    .await?;
+    wait::until("a line per message", Duration::from_secs(60), || seen("delivered")).await?;
     send(child.id(), Signal::SIGINT);
     let status = tokio::task::spawn_blocking(move || child.wait()).await??;
     ensure!(status.success(), "ended with {status}");

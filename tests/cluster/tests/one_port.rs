@@ -57,9 +57,7 @@ async fn fill_all_shards(cluster: &Cluster) -> Result<()> {
         for _ in 0..SHARDS {
             let to = ["you@remote.example".to_owned()];
             let content = b"Message-ID: <one@client.example>\r\n\r\ntext\r\n";
-            let reply = client
-                .transaction("me@client.example", &to, content)
-                .await?;
+            let reply = client.transaction("me@client.example", &to, content).await?;
             ensure!(reply.code == 250, "{reply}");
         }
         let list = cluster.admin_json(&["queue", "list"]).await?;
@@ -100,10 +98,7 @@ async fn placement(cluster: &Cluster) -> Result<(u64, Vec<u64>)> {
         let shards = items(&status, "groups").skip(1);
         let foreign = shards.filter(|group| items(group, "voters").all(|voter| voter != id));
         let foreign: Vec<u64> = foreign.map(|group| number(group, "group")).collect();
-        ensure!(
-            leader != 0 && *id != leader && !foreign.is_empty(),
-            "{status}"
-        );
+        ensure!(leader != 0 && *id != leader && !foreign.is_empty(), "{status}");
         Ok((leader, foreign))
     })
     .await
@@ -112,23 +107,16 @@ async fn placement(cluster: &Cluster) -> Result<(u64, Vec<u64>)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_port_serves_the_whole_cluster_with_the_callers_rights() -> Result<()> {
     let (mut cluster, laptop) = start(4, 1).await?;
-    cluster
-        .apply_policy(&policy::demo(cluster.sink.address(), "[1h]"))
-        .await?;
+    cluster.apply_policy(&policy::demo(cluster.sink.address(), "[1h]")).await?;
     let (leader, foreign_shards) = placement(&cluster).await?;
     fill_all_shards(&cluster).await?;
     let other = cluster.layout.control_planes[0].listen;
-    let direct = laptop
-        .run("alice", &format!("node list --control {other}"))
-        .await?;
+    let direct = laptop.run("alice", &format!("node list --control {other}")).await?;
     ensure!(direct.status.code() == Some(69), "{other} is reachable");
 
     let queued = ids(&laptop.sees_all("queue list").await?);
     let is_foreign = |id: &&String| shard_of(id) == foreign_shards.first().copied();
-    let id = queued
-        .iter()
-        .find(is_foreign)
-        .context("a foreign message")?;
+    let id = queued.iter().find(is_foreign).context("a foreign message")?;
     let summary = laptop.sees_all("queue summary").await?;
     ensure!(summary["waiting"] == queued.len(), "{summary}");
     for line in [
@@ -148,8 +136,7 @@ async fn one_port_serves_the_whole_cluster_with_the_callers_rights() -> Result<(
     ensure!(reachable.count() == 4, "{nodes}");
     let doctor = laptop.run("alice", "doctor --no-dns").await?.stdout;
     let doctor = String::from_utf8(doctor)?;
-    let is_content =
-        doctor.contains("all 5 groups have a majority") && !doctor.contains("not reached");
+    let is_content = doctor.contains("all 5 groups have a majority") && !doctor.contains("not reached");
     ensure!(is_content, "{doctor}");
 
     // A stream and a change, both in a shard that the node does not hold.
@@ -175,9 +162,7 @@ async fn one_port_serves_the_whole_cluster_with_the_callers_rights() -> Result<(
     let actions = |name: &str| -> BTreeSet<&str> {
         let by_name = |record: &&Value| record["actor"].as_str().is_some_and(|a| a.contains(name));
         let records = items(&audit, "records").filter(by_name);
-        records
-            .filter_map(|record| record["action"].as_str())
-            .collect()
+        records.filter_map(|record| record["action"].as_str()).collect()
     };
     let expected = BTreeSet::from(["backup.export", "hold", "read", "release"]);
     ensure!(actions("/admin/alice").is_superset(&expected), "{audit}");

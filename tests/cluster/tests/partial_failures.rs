@@ -49,16 +49,12 @@ async fn mail_flows_although_nobody_can_call_the_leader_of_group_0() -> Result<(
     diagnosis.shows("node", &[&leader, "unreachable"])?;
     links.heal();
     mail.stop().await;
-    ledger
-        .settle(cluster.sink.store(), 2 * TIMEOUT)
-        .await?
-        .holds()?;
+    ledger.settle(cluster.sink.store(), 2 * TIMEOUT).await?.holds()?;
     cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_without_a_link_to_the_coordinator_delivers_and_doctor_names_the_link() -> Result<()>
-{
+async fn a_relay_without_a_link_to_the_coordinator_delivers_and_doctor_names_the_link() -> Result<()> {
     let cluster = Cluster::builder().links().default_shards().start().await?;
     let ledger = Arc::new(Ledger::default());
     let (leader, _) = cluster.leader_and_follower(0).await?;
@@ -70,16 +66,10 @@ async fn a_relay_without_a_link_to_the_coordinator_delivers_and_doctor_names_the
     }
     let mail = steady_mail(&cluster, &ledger);
     let diagnosis = doctor::compare(&cluster, &ledger, true).await?;
-    diagnosis.shows(
-        "link",
-        &["warn", &format!("{} cannot reach {leader}", RELAYS[0])],
-    )?;
+    diagnosis.shows("link", &["warn", &format!("{} cannot reach {leader}", RELAYS[0])])?;
     links.heal();
     mail.stop().await;
-    ledger
-        .settle(cluster.sink.store(), 2 * TIMEOUT)
-        .await?
-        .holds()?;
+    ledger.settle(cluster.sink.store(), 2 * TIMEOUT).await?.holds()?;
     cluster.pass()
 }
 
@@ -89,26 +79,17 @@ async fn a_relay_resumes_after_its_clone_has_gone() -> Result<()> {
     cluster.terminate(RELAYS[1], TIMEOUT).await?;
     let config = cluster.layout.config(RELAYS[1]);
     let mut cloned = std::fs::read_to_string(&config)?;
-    for own in [
-        "name: relay-node-2\n",
-        "relay-node-2.crt",
-        "relay-node-2.key",
-    ] {
+    for own in ["name: relay-node-2\n", "relay-node-2.crt", "relay-node-2.key"] {
         cloned = cloned.replace(own, &own.replace('2', "1"));
     }
     std::fs::write(&config, cloned)?;
     cluster.start(RELAYS[1])?;
     wait::until("doctor names the clone", TIMEOUT, || async {
-        Diagnosis::of(&cluster)
-            .await?
-            .shows("relay node", &["2 processes run as", RELAYS[0]])
+        Diagnosis::of(&cluster).await?.shows("relay node", &["2 processes run as", RELAYS[0]])
     })
     .await?;
     delivers_within(&cluster, Duration::from_secs(20)).await?;
-    let opened = cluster
-        .log(RELAYS[0])
-        .matches("delivery stream open")
-        .count();
+    let opened = cluster.log(RELAYS[0]).matches("delivery stream open").count();
     ensure!(opened == 1, "the original was evicted {opened} times");
     cluster.kill(RELAYS[1])?;
     delivers_within(&cluster, Duration::from_secs(20)).await?;
@@ -139,23 +120,13 @@ async fn a_source_address_that_gets_no_greeting_delays_no_other_submitter_for_lo
         "\n---\nkind: Submitter\nname: ignored\npassword: {PASSWORD}\nsenders: '*'\negress: {{address: 127.0.0.9}}\n"
     );
     cluster.apply_policy_and_wait(&documents).await?;
-    let host = tokio::spawn(ignore_source(
-        listener,
-        cluster.sink.address(),
-        [127, 0, 0, 9].into(),
-    ));
-    let load =
-        || Load::new(cluster.targets(ListenerKind::Submission), 2).to_domain("shared.example");
-    let ignored = Load {
-        user: "ignored".to_owned(),
-        ..load().messages(60)
-    };
+    let host = tokio::spawn(ignore_source(listener, cluster.sink.address(), [127, 0, 0, 9].into()));
+    let load = || Load::new(cluster.targets(ListenerKind::Submission), 2).to_domain("shared.example");
+    let ignored = Load { user: "ignored".to_owned(), ..load().messages(60) };
     load::run(ignored, &Arc::default()).await;
     let ledger = Arc::new(Ledger::default());
     load::run(load().messages(6), &ledger).await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(45))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(45)).await?;
     verdict.holds()?;
     host.abort();
     cluster.pass()
@@ -174,11 +145,7 @@ async fn a_cluster_that_rebuilt_machines_bootstrap_is_not_merged_and_gets_no_rel
         cluster.start(node)?;
     }
     wait::until("the relay ignores the second cluster", TIMEOUT, || async {
-        ensure!(
-            cluster
-                .log(RELAYS[0])
-                .contains("belongs to another cluster")
-        );
+        ensure!(cluster.log(RELAYS[0]).contains("belongs to another cluster"));
         Ok(())
     })
     .await?;
@@ -189,22 +156,11 @@ async fn a_cluster_that_rebuilt_machines_bootstrap_is_not_merged_and_gets_no_rel
         let Err(refusal) = cluster.admin_json(&["cluster", "status"]).await else {
             anyhow::bail!("a status was shown");
         };
-        ensure!(
-            [old, new]
-                .iter()
-                .all(|id| format!("{refusal:#}").contains(id)),
-            "{refusal:#}"
-        );
-        Diagnosis::of(&cluster)
-            .await?
-            .shows("cluster", &["fail", old, new])
+        ensure!([old, new].iter().all(|id| format!("{refusal:#}").contains(id)), "{refusal:#}");
+        Diagnosis::of(&cluster).await?.shows("cluster", &["fail", old, new])
     })
     .await?;
-    ensure!(
-        !cluster
-            .log(RELAYS[0])
-            .contains("following this incarnation")
-    );
+    ensure!(!cluster.log(RELAYS[0]).contains("following this incarnation"));
     cluster.pass()
 }
 

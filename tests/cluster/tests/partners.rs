@@ -37,9 +37,7 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [format!("ann@{SERVED}")];
     let content = b"Subject: to a partner\r\n\r\nHello\r\n";
-    let reply = client
-        .transaction("bob@client.example", &to, content)
-        .await?;
+    let reply = client.transaction("bob@client.example", &to, content).await?;
     ensure!(reply.is(250, "2.0.0"), "{reply}");
     client.quit().await;
     let received = wait::until("the message behind both", TIMEOUT, || async {
@@ -60,20 +58,14 @@ async fn mail_between_clusters_uses_the_smtps_relay_listener() -> Result<()> {
 
     let mut old = Client::connect(target.address).await?;
     old.expect(220).await?;
-    old.command_expecting("MAIL FROM:<scan@own.example>", 530)
-        .await?;
+    old.command_expecting("MAIL FROM:<scan@own.example>", 530).await?;
     drop(old);
     // The relay reports its latest refusals when it shuts down, instead of at the next full minute.
     here.terminate(RELAY, TIMEOUT).await?;
     let log = here.log(RELAY);
     let line = log.lines().rfind(|line| line.contains("command refused"));
     let line = line.with_context(|| format!("no refusal in {log}"))?;
-    for part in [
-        "peer=127.0.0.1",
-        "reverse_path=scan@own.example",
-        "reason=plaintext",
-        r#"reply="530 "#,
-    ] {
+    for part in ["peer=127.0.0.1", "reverse_path=scan@own.example", "reason=plaintext", r#"reply="530 "#] {
         ensure!(line.contains(part), "no {part} in {line}");
     }
     let refused = here.admin_json(&["tls", "refused"]).await?;

@@ -98,10 +98,7 @@ async fn requiretls_mail_for_a_self_signed_server_delays_no_other_mail() -> Resu
     let row = overtake(&cluster, demanding, &[ordinary]).await?;
     ensure!(row["cause"] == "tls", "{row}");
     ensure!(row["reason"].to_string().contains("REQUIRETLS"), "{row}");
-    let findings = cluster
-        .admin_json(&["doctor", "--no-dns"])
-        .await?
-        .to_string();
+    let findings = cluster.admin_json(&["doctor", "--no-dns"]).await?.to_string();
     ensure!(!findings.contains("mailbox server"), "{findings}");
     cluster.pass()
 }
@@ -109,8 +106,7 @@ async fn requiretls_mail_for_a_self_signed_server_delays_no_other_mail() -> Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sender_that_fails_spf_delays_no_other_sender() -> Result<()> {
     let cluster = start().await?;
-    let reply =
-        "421 4.7.27 Your email has been rate limited because SPF authentication didn't pass";
+    let reply = "421 4.7.27 Your email has been rate limited because SPF authentication didn't pass";
     reply_at(&cluster, Stage::Dot, "spf@", reply);
     let failing = Mail(ListenerKind::Submission, "<a@bad.example>", "spf@a.example");
     let others = ["bob@a.example", "bob@b.example"];

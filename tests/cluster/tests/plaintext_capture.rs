@@ -15,19 +15,9 @@ use sealane_tests::policy::{PASSWORD, SUBMITTER};
 #[tokio::test(flavor = "multi_thread")]
 async fn no_mail_crosses_the_wire_in_clear() -> Result<()> {
     let cluster = Cluster::builder().start().await?;
-    let mut ports: Vec<u16> = cluster
-        .all_targets()
-        .iter()
-        .map(|target| target.address.port())
-        .collect();
+    let mut ports: Vec<u16> = cluster.all_targets().iter().map(|target| target.address.port()).collect();
     ports.push(cluster.sink.address().port());
-    ports.extend(
-        cluster
-            .layout
-            .control_planes
-            .iter()
-            .map(|node| node.listen.port()),
-    );
+    ports.extend(cluster.layout.control_planes.iter().map(|node| node.listen.port()));
     let capture = Capture::start(&cluster.layout.root, &ports).await?;
 
     let ledger = Arc::new(Ledger::default());
@@ -38,9 +28,7 @@ async fn no_mail_crosses_the_wire_in_clear() -> Result<()> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     cluster.sink.script().clear();
     load::run(Load::new(cluster.all_targets(), 6).messages(60), &ledger).await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(40))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(40)).await?;
     verdict.holds()?;
 
     let bytes = capture.stop().await?;
@@ -57,22 +45,10 @@ async fn no_mail_crosses_the_wire_in_clear() -> Result<()> {
         "Received: ",
         "@served.example",
     ];
-    let found: Vec<(&str, usize)> = secrets
-        .iter()
-        .map(|secret| (*secret, occurrences(&bytes, secret)))
-        .collect();
+    let found: Vec<(&str, usize)> = secrets.iter().map(|secret| (*secret, occurrences(&bytes, secret))).collect();
     let control = occurrences(&bytes, "STARTTLS");
-    println!(
-        "{verdict}\ncaptured {} bytes, STARTTLS in clear {control} times, secrets {found:?}",
-        bytes.len()
-    );
-    ensure!(
-        control > 10,
-        "the capture saw no SMTP session: it proves nothing"
-    );
-    ensure!(
-        found.iter().all(|(_, count)| *count == 0),
-        "in clear: {found:?}"
-    );
+    println!("{verdict}\ncaptured {} bytes, STARTTLS in clear {control} times, secrets {found:?}", bytes.len());
+    ensure!(control > 10, "the capture saw no SMTP session: it proves nothing");
+    ensure!(found.iter().all(|(_, count)| *count == 0), "in clear: {found:?}");
     cluster.pass()
 }

@@ -70,9 +70,7 @@ fn acknowledged_and_lost(program: Program) -> Result<usize> {
     let at_stake = disk.statistics()?;
     let after = disk.lose_power(PowerLoss::Clean)?;
     let lost = (0..RECORDS)
-        .filter(|number| {
-            fs::read(root.join(number.to_string())).ok() != Some(number.to_string().into_bytes())
-        })
+        .filter(|number| fs::read(root.join(number.to_string())).ok() != Some(number.to_string().into_bytes()))
         .count();
     println!("{program:?}: {RECORDS} acknowledged, {lost} lost; {at_stake:?} then {after:?}");
     Ok(lost)
@@ -150,25 +148,14 @@ fn rocksdb_lost(sync: bool, how: PowerLoss) -> Result<usize> {
     for key in &keys {
         lost += usize::from(db.get(key)?.is_none());
     }
-    println!(
-        "RocksDB, sync {sync}, {how:?}: {} acknowledged, {lost} lost; {:?}",
-        keys.len(),
-        disk.statistics()?
-    );
+    println!("RocksDB, sync {sync}, {how:?}: {} acknowledged, {lost} lost; {:?}", keys.len(), disk.statistics()?);
     Ok(lost)
 }
 
 #[test]
 fn a_rocksdb_that_syncs_keeps_all_and_one_that_does_not_loses() -> Result<()> {
-    ensure!(
-        rocksdb_lost(false, PowerLoss::Clean)? > 0,
-        "it lost nothing"
-    );
-    for how in [
-        PowerLoss::Clean,
-        PowerLoss::Torn(1),
-        PowerLoss::Reordered(2),
-    ] {
+    ensure!(rocksdb_lost(false, PowerLoss::Clean)? > 0, "it lost nothing");
+    for how in [PowerLoss::Clean, PowerLoss::Torn(1), PowerLoss::Reordered(2)] {
         ensure!(rocksdb_lost(true, how)? == 0, "{how:?}");
     }
     Ok(())
@@ -194,10 +181,7 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     disk.command(line)?;
 
     let ledger = Arc::new(Ledger::default());
-    let target = Target {
-        address: postfix.address,
-        kind: ListenerKind::Mx,
-    };
+    let target = Target { address: postfix.address, kind: ListenerKind::Mx };
     let mut load = Load::new(vec![target], 6);
     load.domain = "remote.example".to_owned();
     let running = load::start(load, &ledger);
@@ -212,10 +196,7 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     disk.command("cut")?;
     postfix.crash(master)?;
     let before = ledger.accepted();
-    ensure!(
-        sink.store().count()? == 0,
-        "delivered before the power loss"
-    );
+    ensure!(sink.store().count()? == 0, "delivered before the power loss");
     disk.command("lie off")?;
     disk.command("on")?;
     sink.script().clear();
@@ -229,10 +210,7 @@ async fn postfix_after_a_power_loss(line: &str) -> Result<Verdict> {
     .with_context(|| postfix.log())?;
     running.stop().await;
     let verdict = ledger.settle(sink.store(), Duration::from_secs(20)).await?;
-    println!(
-        "Postfix, {line}: {before} accepted before the power loss; {verdict}; {:?}",
-        disk.statistics()?
-    );
+    println!("Postfix, {line}: {before} accepted before the power loss; {verdict}; {:?}", disk.statistics()?);
     Ok(verdict)
 }
 

@@ -108,9 +108,7 @@ fn response(query: &[u8]) -> Option<Vec<u8>> {
 fn policy() -> String {
     let mut documents = vec![
         "kind: Destination\nname: .hosted.example\nroute: mx\n".to_owned(),
-        format!(
-            "kind: Submitter\nname: {BULK_SUBMITTER}\npassword: {PASSWORD}\nsenders: ['*']\npriority: bulk\n"
-        ),
+        format!("kind: Submitter\nname: {BULK_SUBMITTER}\npassword: {PASSWORD}\nsenders: ['*']\npriority: bulk\n"),
     ];
     for provider in &PROVIDERS {
         let (name, connections) = (provider.name, provider.connections);
@@ -129,9 +127,7 @@ async fn submit(target: Target, user: &str, recipients: Vec<String>) -> Result<(
     for part in recipients.chunks(MESSAGES_PER_SESSION) {
         let mut client = load::connect(target, user, PASSWORD).await?;
         for to in part.chunks(1) {
-            let reply = client
-                .transaction("ann@client.example", to, content)
-                .await?;
+            let reply = client.transaction("ann@client.example", to, content).await?;
             ensure!(reply.code == 250, "{reply}");
         }
         client.quit().await;
@@ -140,28 +136,17 @@ async fn submit(target: Target, user: &str, recipients: Vec<String>) -> Result<(
 }
 
 async fn hold(cluster: &Cluster, name: &str) -> Result<()> {
-    let args = [
-        "queue",
-        "hold",
-        "--destination",
-        name,
-        "--new",
-        "--reason",
-        "test",
-    ];
+    let args = ["queue", "hold", "--destination", name, "--new", "--reason", "test"];
     cluster.admin_json(&args).await.map(drop)
 }
 
 /// Waits until `queue summary` names the provider of a domain, with a reason that contains `text`.
 async fn until_summary_has(cluster: &Cluster, provider: &str, text: &str) -> Result<()> {
     wait::until(text, TIMEOUT, || async {
-        let summary = cluster
-            .admin_json(&["queue", "summary", "--limit", "5000"])
-            .await?;
+        let summary = cluster.admin_json(&["queue", "summary", "--limit", "5000"]).await?;
         let mut rows = summary["destinations"].as_array().into_iter().flatten();
-        let is_found = rows.any(|row| {
-            row["provider"] == provider && row["reason"].as_str().is_some_and(|r| r.contains(text))
-        });
+        let is_found =
+            rows.any(|row| row["provider"] == provider && row["reason"].as_str().is_some_and(|r| r.contains(text)));
         ensure!(is_found, "{summary}");
         Ok(())
     })
@@ -197,9 +182,7 @@ async fn overtake(cluster: &Cluster, provider: &Provider, messages: usize) -> Re
     until_summary_has(cluster, name, &format!("the provider {name} is held")).await?;
     ensure!(sink.traffic().connections().is_empty(), "{name} is held");
 
-    cluster
-        .admin_json(&["queue", "release", "--destination", name])
-        .await?;
+    cluster.admin_json(&["queue", "release", "--destination", name]).await?;
     wait::until("bulk mail at the provider", TIMEOUT, || async {
         ensure!(sink.store().count()? >= 20);
         Ok(())
@@ -229,10 +212,7 @@ async fn overtake(cluster: &Cluster, provider: &Provider, messages: usize) -> Re
     if let Some(rate) = provider.messages_per_minute {
         // Two seconds, the burst of three seconds, and one second for the delay of observation.
         let found = max_in_window(&sink.traffic().messages(), Duration::from_secs(2));
-        ensure!(
-            found <= rate * 6 / 60 + 1,
-            "{name}: {found} messages in 2 s"
-        );
+        ensure!(found <= rate * 6 / 60 + 1, "{name}: {found} messages in 2 s");
     }
     hold(cluster, name).await
 }
@@ -248,10 +228,7 @@ async fn domains_share_the_limits_of_their_provider_and_bulk_mail_delays_no_othe
         "checks: {{ senders: false }}\nallowPrivateDestinations: true\n\
          resolver: {{ nameservers: [\"{dns}\"], dnssec: ignore }}\n"
     );
-    let builder = Cluster::builder()
-        .default_shards()
-        .alone()
-        .settings(|s| s.relay_lines = lines);
+    let builder = Cluster::builder().default_shards().alone().settings(|s| s.relay_lines = lines);
     let cluster = builder.start().await?;
     let file = cluster.layout.root.join("providers.yaml");
     std::fs::write(&file, policy())?;
@@ -276,9 +253,7 @@ async fn other_mail_overtakes_the_bulk_mail_that_was_queued_before_it() -> Resul
     cluster.apply_policy_and_wait(&policy).await?;
     let hold = ["queue", "hold", "--new", "--reason", "test"];
     let destination = ["--destination", DOMAIN];
-    cluster
-        .admin_json(&[&hold[..], &destination].concat())
-        .await?;
+    cluster.admin_json(&[&hold[..], &destination].concat()).await?;
 
     let target = cluster.targets(ListenerKind::Submission)[0];
     let readers = (0..BULK).map(|n| format!("reader-{n}@{DOMAIN}"));

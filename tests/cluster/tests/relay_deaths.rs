@@ -65,9 +65,7 @@ async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Resu
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = ["you@remote.example".to_owned()];
     let content = b"Subject: suspect\r\n\r\ntext\r\n";
-    let reply = client
-        .transaction("me@client.example", &to, content)
-        .await?;
+    let reply = client.transaction("me@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
 

@@ -100,9 +100,7 @@ async fn submit(cluster: &Cluster) -> Result<()> {
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
         let to = ["you@remote.example".to_owned()];
         let content = b"Subject: test\r\n\r\ntext\r\n";
-        let reply = client
-            .transaction("me@client.example", &to, content)
-            .await?;
+        let reply = client.transaction("me@client.example", &to, content).await?;
         ensure!(reply.code == 250, "{reply}");
         Ok(())
     })

@@ -57,10 +57,7 @@ struct ChangeQueueRequest {
     all: bool,
 }
 
-const RELEASE_ALL: ChangeQueueRequest = ChangeQueueRequest {
-    action: 2,
-    all: true,
-};
+const RELEASE_ALL: ChangeQueueRequest = ChangeQueueRequest { action: 2, all: true };
 
 /// Sends a message as an unauthenticated client, and returns its queue id.
 async fn receive(cluster: &Cluster, name: &str, from: &str, to: &[&str]) -> Result<String> {
@@ -104,12 +101,7 @@ fn count(list: &Value) -> usize {
 
 /// Calls a method of `ClusterAdmin` on the first node with the certificate `name`, and returns all
 /// its replies. A refusal is an error of the type [`Status`].
-async fn call<T, U>(
-    cluster: &Cluster,
-    name: &str,
-    method: &str,
-    request: Request<T>,
-) -> Result<Vec<U>>
+async fn call<T, U>(cluster: &Cluster, name: &str, method: &str, request: Request<T>) -> Result<Vec<U>>
 where
     T: Message + 'static,
     U: Message + Default + 'static,
@@ -133,12 +125,7 @@ where
 }
 
 /// Returns the code with which a method refuses an empty request.
-async fn refusal(
-    cluster: &Cluster,
-    name: &str,
-    method: &str,
-    request: Request<()>,
-) -> Result<Code> {
+async fn refusal(cluster: &Cluster, name: &str, method: &str, request: Request<()>) -> Result<Code> {
     let error = call::<(), ()>(cluster, name, method, request).await.err();
     let error = error.with_context(|| format!("{method} was not refused"))?;
     Ok(error.downcast::<Status>()?.code())
@@ -181,10 +168,7 @@ fn sees_only_its_own(cluster: &Cluster, shared: &str, foreign: &str) -> Result<(
     let page = cluster.layout.root.join("proof.html");
     let proof = format!("message proof --to {}", page.display());
     let (code, text) = desk(cluster, &format!("{proof} {shared}"))?;
-    ensure!(
-        code == Some(0) && !text.contains("only the statement"),
-        "{text}"
-    );
+    ensure!(code == Some(0) && !text.contains("only the statement"), "{text}");
     let page = fs::read_to_string(&page)?;
     let leaks = [BOB, ARCHIVE, "relay-trace"].map(|text| page.contains(text));
     ensure!(page.contains(ANN) && leaks == [false; 3], "{page}");

@@ -19,10 +19,7 @@ async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
     });
     let mut cluster = builder.start().await?;
     let ledger = Arc::new(Ledger::default());
-    let load = load::start(
-        Load::new(cluster.all_targets(), 10).pause(Duration::from_millis(50)),
-        &ledger,
-    );
+    let load = load::start(Load::new(cluster.all_targets(), 10).pause(Duration::from_millis(50)), &ledger);
     let mut restarts = 0;
     for name in cluster.layout.names() {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -44,17 +41,12 @@ async fn a_rolling_restart_loses_nothing_and_repeats_nothing() -> Result<()> {
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     load.stop().await;
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(60))
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(60)).await?;
     println!("restarts={restarts} {verdict}");
     verdict.holds()?;
     ensure!(restarts == 5, "restarted {restarts}");
     ensure!(verdict.permanent == 0, "a 5xx under restarts: {verdict}");
-    ensure!(
-        verdict.unknown == 0,
-        "a connection broke behind the final dot: {verdict}"
-    );
+    ensure!(verdict.unknown == 0, "a connection broke behind the final dot: {verdict}");
     ensure!(verdict.duplicates == 0, "{verdict}");
     for node in &cluster.layout.control_planes {
         let log = cluster.log(&node.name);

@@ -23,9 +23,7 @@ async fn submit(target: Target, recipients: &[String]) -> Result<()> {
     let content = b"From: ann@client.example\r\nSubject: x\r\n\r\nHello\r\n";
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     for to in recipients.chunks(1) {
-        let reply = client
-            .transaction("ann@client.example", to, content)
-            .await?;
+        let reply = client.transaction("ann@client.example", to, content).await?;
         ensure!(reply.code == 250, "{reply}");
     }
     client.quit().await;

@@ -240,10 +240,7 @@ async fn rotation_in_s3_deletes_only_earlier_backups_of_its_own_series() -> Resu
         "mail/backup-b-20200101T000000Z.sealane",
         "mail/backup-old/backup-20200101T000000Z.sealane",
     ];
-    let expired = [
-        "mail/backup-20200101T000000Z.sealane",
-        "mail/backup-20200102T000000Z.sealane",
-    ];
+    let expired = ["mail/backup-20200101T000000Z.sealane", "mail/backup-20200102T000000Z.sealane"];
     for key in kept.iter().chain(&expired) {
         site.server.put(key, "content")?;
     }
@@ -257,10 +254,7 @@ async fn rotation_in_s3_deletes_only_earlier_backups_of_its_own_series() -> Resu
     site.holds_only(&kept)?;
     let list = site.sealane(&cluster, &["backup", "list", "--dir", &url("mail")]);
     let (listed, _) = succeeds(spawn(list)?).await?;
-    ensure!(
-        listed["backups"].as_array().map(Vec::len) == Some(4),
-        "{listed}"
-    );
+    ensure!(listed["backups"].as_array().map(Vec::len) == Some(4), "{listed}");
     let restore = site.sealane(&cluster, &["restore", &url("mail/latest")]);
     fails(spawn(restore)?, "include backup-29990101T000000Z.sealane, ").await?;
 

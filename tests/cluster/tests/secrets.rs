@@ -99,8 +99,7 @@ impl Secret {
     fn may_reach(&self, role: &str, output: &str) -> bool {
         match self.kind.as_str() {
             "VERIFIER" | "PASSWORD" => {
-                matches!(role, "relay" | "admin" | "operator")
-                    || (role == "backup" && output.contains("Backup/"))
+                matches!(role, "relay" | "admin" | "operator") || (role == "backup" && output.contains("Backup/"))
             }
             "PRIVATE_KEY" => role == "relay",
             _ => false,
@@ -111,8 +110,7 @@ impl Secret {
 /// Reads the schema, and returns its secret fields and the paths of its methods.
 fn schema() -> Result<(Vec<Secret>, Vec<String>)> {
     let (mut secrets, mut methods, mut owner) = (Vec::new(), Vec::new(), String::new());
-    for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/sealane/v1"))?
-    {
+    for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/sealane/v1"))? {
         for line in fs::read_to_string(file?.path())?.lines() {
             let words: Vec<&str> = line.split([' ', '(', ']']).collect();
             match words[..] {
@@ -144,10 +142,8 @@ fn shell(folder: &Path, script: &str) -> Result<String> {
 fn policy(secrets: &mut [Secret]) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let run = |script| shell(folder.path(), script);
-    let certificate = run(
-        "openssl req -x509 -newkey rsa:2048 -nodes -keyout smime.key -subj /CN=a \
-         -addext subjectAltName=email:a@keys.example -addext basicConstraints=CA:false",
-    )?;
+    let certificate = run("openssl req -x509 -newkey rsa:2048 -nodes -keyout smime.key -subj /CN=a \
+         -addext subjectAltName=email:a@keys.example -addext basicConstraints=CA:false")?;
     let mut policy = POLICY.replace("CERTIFICATE", &format!("{certificate:?}"));
     for secret in secrets.iter_mut().filter(|s| POLICY.contains(&s.field)) {
         let value = run(match secret.field.as_str() {
@@ -221,9 +217,7 @@ async fn call(channel: Channel, path: &str, request: Vec<u8>) -> String {
         grpc.ready().await?;
         let mut request = Request::new(tokio_stream::once(request));
         // A relay gets no policy that is too new for the version that it announces.
-        request
-            .metadata_mut()
-            .insert("sealane-relay-version", u32::MAX.into());
+        request.metadata_mut().insert("sealane-relay-version", u32::MAX.into());
         let response = grpc.streaming(request, path.parse()?, Raw).await?;
         let mut messages = response.into_inner();
         while let Some(message) = messages.message().await? {
@@ -236,11 +230,7 @@ async fn call(channel: Channel, path: &str, request: Vec<u8>) -> String {
 }
 
 /// Returns all that a role gets, each with the method or command that gave it.
-async fn outputs(
-    cluster: &Cluster,
-    role: &str,
-    methods: &[String],
-) -> Result<Vec<(String, String)>> {
+async fn outputs(cluster: &Cluster, role: &str, methods: &[String]) -> Result<Vec<(String, String)>> {
     let mut all = Vec::new();
     for line in COMMANDS {
         let mut command = cluster.layout.cli_as(&format!("a-{role}"));
@@ -277,11 +267,8 @@ async fn every_secret_of_the_schema_reaches_only_its_readers() -> Result<()> {
     let stored = call(relay, "/sealane.v1.Policy/Watch", Vec::new()).await;
     for secret in secrets.iter_mut().filter(|s| s.marker.is_empty()) {
         let before = match secret.field.as_str() {
-            "SubmitterDocument.password_verifier"
-            | "SubmitterDocument.previous_password_verifier" => "$argon2id$",
-            "SubmitterDocument.scram_verifier" | "SubmitterDocument.previous_scram_verifier" => {
-                "SCRAM-SHA-256$"
-            }
+            "SubmitterDocument.password_verifier" | "SubmitterDocument.previous_password_verifier" => "$argon2id$",
+            "SubmitterDocument.scram_verifier" | "SubmitterDocument.previous_scram_verifier" => "SCRAM-SHA-256$",
             // The key of field 1, and a length of 64.
             "Srs.secret" | "PickupAnswers.secret" => "\n@",
             field => anyhow::bail!("{field} has no value in POLICY"),
@@ -298,10 +285,7 @@ async fn every_secret_of_the_schema_reaches_only_its_readers() -> Result<()> {
         for (output, text) in outputs(&cluster, role, &methods).await? {
             for secret in secrets.iter().filter(|s| text.contains(&s.marker)) {
                 let field = &secret.field;
-                ensure!(
-                    secret.may_reach(role, &output),
-                    "{role} got {field} from {output}"
-                );
+                ensure!(secret.may_reach(role, &output), "{role} got {field} from {output}");
                 seen.insert(field);
             }
         }
@@ -311,10 +295,7 @@ async fn every_secret_of_the_schema_reaches_only_its_readers() -> Result<()> {
         let has_readers = secret.kind != "CONTROL_PLANE_KEY";
         ensure!(seen.contains(field) == has_readers, "vacuous: {field}");
         for name in cluster.layout.names() {
-            ensure!(
-                !cluster.log(&name).contains(&secret.marker),
-                "{name} logs {field}"
-            );
+            ensure!(!cluster.log(&name).contains(&secret.marker), "{name} logs {field}");
         }
     }
     ensure!(secrets.len() >= 13 && methods.len() >= 100, "vacuous");

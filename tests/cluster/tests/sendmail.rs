@@ -27,31 +27,18 @@ struct Machine {
 
 impl Machine {
     async fn start() -> Result<Self> {
-        let cluster = Cluster::builder()
-            .control_planes(1)
-            .relays(1)
-            .start()
-            .await?;
+        let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
         let (layout, folder) = (&cluster.layout, cluster.layout.root.join("image"));
         let mut setup = Command::new(layout.sealane());
-        setup.args([
-            "setup",
-            "--hostname=mx.clinic.example",
-            "--domain=clinic.example",
-        ]);
+        setup.args(["setup", "--hostname=mx.clinic.example", "--domain=clinic.example"]);
         tools::run(setup.args(["--sendmail", "--root"]).arg(&folder))?;
         let read = |name: &str| fs::read_to_string(folder.join("etc/sealane").join(name));
-        cluster
-            .apply_policy_and_wait(&read("sendmail-submitter.yaml")?)
-            .await?;
+        cluster.apply_policy_and_wait(&read("sendmail-submitter.yaml")?).await?;
 
         let account = String::from_utf8(tools::run(Command::new("id").arg("-un"))?.stdout)?;
         let aliases = folder.join("aliases");
         fs::write(&aliases, "root: it@remote.example\n")?;
-        fs::set_permissions(
-            &aliases,
-            std::os::unix::fs::PermissionsExt::from_mode(0o644),
-        )?;
+        fs::set_permissions(&aliases, std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
         let config = read("sendmail.yaml")?
             .replace("127.0.0.1:587", &layout.relays[0].submission.to_string())
             .replace("  names: [", "  names: [localhost, ")
@@ -82,15 +69,8 @@ impl Machine {
     fn send(&self, arguments: &[&str], message: &str, exit_code: i32) -> Result<()> {
         let input = self.folder.join("input");
         fs::write(&input, message)?;
-        let output = self
-            .command()
-            .args(arguments)
-            .stdin(File::open(input)?)
-            .output()?;
-        ensure!(
-            output.status.code() == Some(exit_code),
-            "{arguments:?}: {output:?}"
-        );
+        let output = self.command().args(arguments).stdin(File::open(input)?).output()?;
+        ensure!(output.status.code() == Some(exit_code), "{arguments:?}: {output:?}");
         Ok(())
     }
 
@@ -152,12 +132,8 @@ async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Re
     machine.mailq_shows("(refused: 5").await?;
     wait::until("the notice to root", TIMEOUT, || async {
         let delivered = machine.delivered().await?;
-        let is_notice =
-            |text: &String| text.contains("Refused mail is kept") && !text.contains("secret");
-        ensure!(
-            delivered.len() == 2 && delivered.iter().any(is_notice),
-            "{delivered:?}"
-        );
+        let is_notice = |text: &String| text.contains("Refused mail is kept") && !text.contains("secret");
+        ensure!(delivered.len() == 2 && delivered.iter().any(is_notice), "{delivered:?}");
         Ok(())
     })
     .await?;
@@ -172,10 +148,7 @@ async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Res
     machine.send(&["-t", "-i"], "To: root@mx.clinic.example\n\nDirect\n", 0)?;
     machine.send(&FOREIGN, "", 69)?;
     let delivered = machine.delivered().await?;
-    ensure!(
-        matches!(&delivered[..], [one] if one.ends_with("Direct\r\n")),
-        "{delivered:?}"
-    );
+    ensure!(matches!(&delivered[..], [one] if one.ends_with("Direct\r\n")), "{delivered:?}");
 
     // Without the cluster's CA, the relay's certificate does not verify.
     let path = machine.folder.join("sendmail.yaml");

@@ -19,9 +19,7 @@ async fn send_as(cluster: &Cluster, (user, password): (&str, &str), to: &[&str])
     let mut client = load::connect(target, user, password).await?;
     let to: Vec<String> = to.iter().map(|to| (*to).to_owned()).collect();
     let content = b"Subject: s\r\n\r\ntext\r\n";
-    let reply = client
-        .transaction("me@client.example", &to, content)
-        .await?;
+    let reply = client.transaction("me@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     Ok(())
 }
@@ -31,20 +29,11 @@ async fn send(cluster: &Cluster, to: &[&str]) -> Result<()> {
 }
 
 fn answer(cluster: &Cluster, containing: &str, act: Action) {
-    cluster.sink.script().add(Rule {
-        stage: Stage::Rcpt,
-        containing: containing.to_owned(),
-        act,
-        times: None,
-    });
+    cluster.sink.script().add(Rule { stage: Stage::Rcpt, containing: containing.to_owned(), act, times: None });
 }
 
 fn defer_all(cluster: &Cluster) {
-    answer(
-        cluster,
-        "",
-        Action::Reply("450 4.2.1 Mailbox busy".to_owned()),
-    );
+    answer(cluster, "", Action::Reply("450 4.2.1 Mailbox busy".to_owned()));
 }
 
 /// Waits until the unfinished recipients in the queue are exactly `expected`, each as "mailbox state".
@@ -55,9 +44,7 @@ async fn queue_is(cluster: &Cluster, expected: &[&str]) -> Result<()> {
         let recipients = messages.flat_map(|m| m["recipients"].as_array().into_iter().flatten());
         let open = recipients.filter(|r| r["reasonKind"] != "finished");
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let mut found: Vec<String> = open
-            .map(|r| text(&r["mailbox"]) + " " + &text(&r["state"]))
-            .collect();
+        let mut found: Vec<String> = open.map(|r| text(&r["mailbox"]) + " " + &text(&r["state"])).collect();
         found.sort();
         ensure!(found == expected, "{found:?}");
         Ok(())
@@ -75,21 +62,13 @@ fn count(list: &Value) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replacing_the_wrong_node_is_refused_and_replacing_the_right_one_is_no_outage() -> Result<()>
-{
+async fn replacing_the_wrong_node_is_refused_and_replacing_the_right_one_is_no_outage() -> Result<()> {
     let mut cluster = Cluster::builder().relays(1).start().await?;
     cluster.kill("control-plane-3")?;
-    let wrong = cluster
-        .admin_json(&["node", "replace", "control-plane-2"])
-        .await;
+    let wrong = cluster.admin_json(&["node", "replace", "control-plane-2"]).await;
     let refusal = format!("{:#}", wrong.err().context("it was replaced")?);
-    ensure!(
-        refusal.contains("no majority in sync") && refusal.contains("control-plane-3"),
-        "{refusal}"
-    );
-    cluster
-        .admin_json(&["node", "replace", "control-plane-3"])
-        .await?;
+    ensure!(refusal.contains("no majority in sync") && refusal.contains("control-plane-3"), "{refusal}");
+    cluster.admin_json(&["node", "replace", "control-plane-3"]).await?;
     send(&cluster, &["you@remote.example"]).await?;
     wait::until("a true warning", TIMEOUT, || async {
         let diagnosis = Diagnosis::of(&cluster).await?;
@@ -101,9 +80,7 @@ async fn replacing_the_wrong_node_is_refused_and_replacing_the_right_one_is_no_o
     cluster.empty_volume("control-plane-3")?;
     cluster.start("control-plane-3")?;
     cluster.ready("control-plane-3", TIMEOUT).await?;
-    let again = cluster
-        .admin_json(&["node", "replace", "control-plane-3"])
-        .await;
+    let again = cluster.admin_json(&["node", "replace", "control-plane-3"]).await;
     let refusal = format!("{:#}", again.err().context("it was replaced again")?);
     ensure!(refusal.contains("replaced already"), "{refusal}");
     // Naming a spare is a new request, which here fails only for lack of that spare.
@@ -115,17 +92,9 @@ async fn replacing_the_wrong_node_is_refused_and_replacing_the_right_one_is_no_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_spam_of_a_stolen_password_is_selected_and_the_password_rotated() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1h]")
-        .start()
-        .await?;
-    let shop =
-        |passwords: &str| format!("kind: Submitter\nname: shop\nsenders: '*'\n{passwords}\n");
-    cluster
-        .apply_policy_and_wait(&shop("password: new\npreviousPassword: old"))
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1h]").start().await?;
+    let shop = |passwords: &str| format!("kind: Submitter\nname: shop\nsenders: '*'\n{passwords}\n");
+    cluster.apply_policy_and_wait(&shop("password: new\npreviousPassword: old")).await?;
     defer_all(&cluster);
     send_as(&cluster, ("shop", "old"), &["a@remote.example"]).await?;
     send_as(&cluster, ("shop", "new"), &["b@remote.example"]).await?;
@@ -135,64 +104,32 @@ async fn the_spam_of_a_stolen_password_is_selected_and_the_password_rotated() ->
     ensure!(summary["destinations"][0]["waiting"] == 2, "{summary}");
     ensure!(count(&changed(&cluster, "delete --submitter sho --yes").await?["changed"]) == 0);
     changed(&cluster, "hold --submitter shop --reason spam").await?;
-    queue_is(
-        &cluster,
-        &[
-            "a@remote.example held",
-            "b@remote.example held",
-            "c@remote.example deferred",
-        ],
-    )
-    .await?;
+    queue_is(&cluster, &["a@remote.example held", "b@remote.example held", "c@remote.example deferred"]).await?;
     changed(&cluster, "delete --submitter shop --yes").await?;
     queue_is(&cluster, &["c@remote.example deferred"]).await?;
-    cluster
-        .apply_policy_and_wait(&shop("password: new"))
-        .await?;
-    ensure!(
-        send_as(&cluster, ("shop", "old"), &["d@remote.example"])
-            .await
-            .is_err()
-    );
+    cluster.apply_policy_and_wait(&shop("password: new")).await?;
+    ensure!(send_as(&cluster, ("shop", "old"), &["d@remote.example"]).await.is_err());
     cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn extended_mail_outlives_its_lifetime_held_or_not() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let (host, port) = (cluster.sink.address().ip(), cluster.sink.address().port());
     let destination = |name| {
         format!(
             "kind: Destination\nname: {name}\nroute: {{host: {host}, port: {port}}}\nretry: {{delays: [1s], lifetime: 12s}}\n"
         )
     };
-    cluster
-        .apply_policy_and_wait(
-            &["down.example", "other.example"]
-                .map(destination)
-                .join("---\n"),
-        )
-        .await?;
-    answer(
-        &cluster,
-        "you",
-        Action::Reply("450 4.2.1 Mailbox busy".to_owned()),
-    );
+    cluster.apply_policy_and_wait(&["down.example", "other.example"].map(destination).join("---\n")).await?;
+    answer(&cluster, "you", Action::Reply("450 4.2.1 Mailbox busy".to_owned()));
     send(&cluster, &["you-held@down.example"]).await?;
     changed(&cluster, "hold --all --reason waiting").await?;
     send(&cluster, &["you@down.example", "you@other.example"]).await?;
     let extended = changed(&cluster, "extend --destination down.example --for 7d").await?;
     ensure!(count(&extended["changed"]) == 2, "{extended}");
     // The recipient in the other domain expires on time.
-    queue_is(
-        &cluster,
-        &["you-held@down.example held", "you@down.example deferred"],
-    )
-    .await?;
+    queue_is(&cluster, &["you-held@down.example held", "you@down.example deferred"]).await?;
     cluster.sink.script().clear();
     changed(&cluster, "release --all").await?;
     queue_is(&cluster, &[]).await?;
@@ -200,24 +137,15 @@ async fn extended_mail_outlives_its_lifetime_held_or_not() -> Result<()> {
     let delivered = delivered.iter().flat_map(|m| &m.envelope.recipients);
     ensure!(delivered.filter(|to| to.ends_with("@down.example")).count() == 2);
     let audit = cluster.admin_json(&["audit"]).await?.to_string();
-    ensure!(
-        audit.contains("extend") && audit.contains("for 168 hours"),
-        "{audit}"
-    );
+    ensure!(audit.contains("extend") && audit.contains("for 168 hours"), "{audit}");
     cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bulk_command_reaches_mail_in_delivery_unless_that_succeeds() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1h]")
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1h]").start().await?;
     let domains = ["deleted", "held", "returned", "wins"];
-    let documents = domains
-        .map(|name| policy::elsewhere(&format!("{name}.example"), cluster.sink.address(), "[1h]"));
+    let documents = domains.map(|name| policy::elsewhere(&format!("{name}.example"), cluster.sink.address(), "[1h]"));
     cluster.apply_policy_and_wait(&documents.concat()).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Mail,
@@ -225,22 +153,9 @@ async fn a_bulk_command_reaches_mail_in_delivery_unless_that_succeeds() -> Resul
         act: Action::Delay(Duration::from_secs(10)),
         times: None,
     });
-    answer(
-        &cluster,
-        "fails@deleted",
-        Action::Reply("550 5.1.1 No such user".to_owned()),
-    );
-    answer(
-        &cluster,
-        "fails",
-        Action::Reply("450 4.2.1 Mailbox busy".to_owned()),
-    );
-    let to = [
-        "fails@deleted.example",
-        "fails@held.example",
-        "fails@returned.example",
-        "you@wins.example",
-    ];
+    answer(&cluster, "fails@deleted", Action::Reply("550 5.1.1 No such user".to_owned()));
+    answer(&cluster, "fails", Action::Reply("450 4.2.1 Mailbox busy".to_owned()));
+    let to = ["fails@deleted.example", "fails@held.example", "fails@returned.example", "you@wins.example"];
     send(&cluster, &to).await?;
     let leased = to.map(|to| format!("{to} leased"));
     queue_is(&cluster, &leased.each_ref().map(String::as_str)).await?;
@@ -255,69 +170,34 @@ async fn a_bulk_command_reaches_mail_in_delivery_unless_that_succeeds() -> Resul
     }
     queue_is(&cluster, &["fails@held.example held"]).await?;
     let list = changed(&cluster, "list").await?;
-    ensure!(
-        list["messages"][0]["recipients"][3]["state"] == "delivered",
-        "{list}"
-    );
+    ensure!(list["messages"][0]["recipients"][3]["state"] == "delivered", "{list}");
     let all = cluster.sink.store().list()?;
-    let bounces: Vec<_> = all
-        .iter()
-        .filter(|m| m.envelope.recipients == ["me@client.example"])
-        .collect();
+    let bounces: Vec<_> = all.iter().filter(|m| m.envelope.recipients == ["me@client.example"]).collect();
     ensure!(bounces.len() == 1, "{} bounces", bounces.len());
     let bounce = String::from_utf8(bounces[0].bytes()?)?;
-    ensure!(
-        bounce.contains(to[2]) && !bounce.contains(to[0]),
-        "{bounce}"
-    );
+    ensure!(bounce.contains(to[2]) && !bounce.contains(to[0]), "{bounce}");
     cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rebuilt_cluster_keeps_the_old_backups_and_releases_only_what_its_restore_held()
--> Result<()> {
+async fn a_rebuilt_cluster_keeps_the_old_backups_and_releases_only_what_its_restore_held() -> Result<()> {
     const NODE: &str = "control-plane-1";
-    let mut cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1h]")
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().control_planes(1).relays(1).delays("[1h]").start().await?;
     defer_all(&cluster);
     send(&cluster, &["spam@remote.example"]).await?;
     changed(&cluster, "hold --all --reason spam").await?;
     send(&cluster, &["good@remote.example", "part@partly.example"]).await?;
     send(&cluster, &["later@later.example"]).await?;
     changed(&cluster, "hold --destination partly.example --reason r").await?;
-    changed(
-        &cluster,
-        "hold --destination closed.example --new --reason r",
-    )
-    .await?;
+    changed(&cluster, "hold --destination closed.example --new --reason r").await?;
     let folder = tempfile::tempdir()?;
-    let (dir, passphrase) = (
-        folder.path().display().to_string(),
-        folder.path().join("passphrase"),
-    );
+    let (dir, passphrase) = (folder.path().display().to_string(), folder.path().join("passphrase"));
     std::fs::write(&passphrase, "a passphrase that is long enough\n")?;
     let passphrase = passphrase.display().to_string();
-    let rotate = [
-        "backup",
-        "rotate",
-        "--dir",
-        &dir,
-        "--keep",
-        "1",
-        "--passphrase-file",
-        &passphrase,
-    ];
+    let rotate = ["backup", "rotate", "--dir", &dir, "--keep", "1", "--passphrase-file", &passphrase];
     let backups = async |cluster: &Cluster| {
-        let list = cluster
-            .admin_json(&["backup", "list", "--dir", &dir])
-            .await?;
-        anyhow::Ok(serde_json::from_value::<Vec<String>>(
-            list["backups"].clone(),
-        )?)
+        let list = cluster.admin_json(&["backup", "list", "--dir", &dir]).await?;
+        anyhow::Ok(serde_json::from_value::<Vec<String>>(list["backups"].clone())?)
     };
     cluster.admin_json(&rotate).await?;
     let good = backups(&cluster).await?.pop().context("a backup")?;
@@ -340,53 +220,23 @@ async fn a_rebuilt_cluster_keeps_the_old_backups_and_releases_only_what_its_rest
     ensure!(left.len() == 2 && left[0] == good, "{left:?}");
 
     let file = format!("{dir}/{good}");
-    let restore = [
-        "restore",
-        &file,
-        "--passphrase-file",
-        &passphrase,
-        "--hold",
-        "restored",
-        "--yes",
-    ];
+    let restore = ["restore", &file, "--passphrase-file", &passphrase, "--hold", "restored", "--yes"];
     cluster.admin_json(&restore).await?;
-    changed(
-        &cluster,
-        "hold --destination later.example --reason suspect",
-    )
-    .await?;
+    changed(&cluster, "hold --destination later.example --reason suspect").await?;
     cluster.sink.script().clear();
     let released = changed(&cluster, "release --recovered").await?;
-    ensure!(
-        count(&released["changed"]) == 1 && count(&released["destinations"]) == 0,
-        "{released}"
-    );
-    let held = [
-        "later@later.example held",
-        "part@partly.example held",
-        "spam@remote.example held",
-    ];
+    ensure!(count(&released["changed"]) == 1 && count(&released["destinations"]) == 0, "{released}");
+    let held = ["later@later.example held", "part@partly.example held", "spam@remote.example held"];
     queue_is(&cluster, &held).await?;
-    ensure!(
-        changed(&cluster, "summary")
-            .await?
-            .to_string()
-            .contains("closed.example")
-    );
-    let again = cluster
-        .admin_json(&["queue", "release", "--recovered"])
-        .await?;
+    ensure!(changed(&cluster, "summary").await?.to_string().contains("closed.example"));
+    let again = cluster.admin_json(&["queue", "release", "--recovered"]).await?;
     ensure!(count(&again["changed"]) == 0, "{again}");
     cluster.pass()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_sees_a_dead_hook_a_bad_edit_and_silent_name_servers() -> Result<()> {
-    let mut cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let config = cluster.layout.config(RELAY);
     let hooks = format!(
         "checks: {{ hooks: [{{name: spam, protocol: rspamd, url: 'http://{}/checkv2', submissions: true}}],",
@@ -405,27 +255,18 @@ async fn doctor_sees_a_dead_hook_a_bad_edit_and_silent_name_servers() -> Result<
     // From another machine, the relay's report shows it.
     send(&cluster, &["you@remote.example"]).await?;
     wait::until("the relay reports its hook", TIMEOUT, || async {
-        Diagnosis::of(&cluster)
-            .await?
-            .shows("hook", &["warn", "spam", RELAY])
+        Diagnosis::of(&cluster).await?.shows("hook", &["warn", "spam", RELAY])
     })
     .await?;
 
     std::fs::write(&config, format!("{text}maxMesageSize: 10MiB\n"))?;
     let diagnosis = Diagnosis::with(&cluster, &local).await?;
-    diagnosis.shows(
-        "configuration",
-        &["warn", "next start would fail", "maxMesageSize"],
-    )?;
+    diagnosis.shows("configuration", &["warn", "next start would fail", "maxMesageSize"])?;
 
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
     let (server, began) = (silent.local_addr()?.to_string(), Instant::now());
     let diagnosis = Diagnosis::with(&cluster, &["--name-server", &server]).await?;
     diagnosis.shows("DNS", &["fail"])?;
-    ensure!(
-        began.elapsed() < Duration::from_secs(25),
-        "{:?}",
-        began.elapsed()
-    );
+    ensure!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
     cluster.pass()
 }

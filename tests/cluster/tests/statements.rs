@@ -98,23 +98,14 @@ async fn fill_the_quota(cluster: &Cluster) -> Result<()> {
 
 /// Checks that today's statement verifies with the cluster's keys, and a changed one does not.
 fn verify_offline(cluster: &Cluster) -> Result<()> {
-    let (file, keys) = (
-        cluster.layout.root.join("statement"),
-        cluster.layout.root.join("trace-keys"),
-    );
+    let (file, keys) = (cluster.layout.root.join("statement"), cluster.layout.root.join("trace-keys"));
     let fetch = ["statement", "--day", "today", "--submitter", SHOP, "--out"];
     tools::run(cluster.layout.admin().args(fetch).arg(&file))?;
     let listed = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;
     fs::write(&keys, listed.stdout)?;
     let note = fs::read_to_string(&file)?;
-    ensure!(
-        note.contains("\nstate: open\n") && !note.contains("submitter demo"),
-        "{note}"
-    );
-    for (text, expected) in [
-        (note.clone(), 0),
-        (note.replace("state: open", "state: closed"), 1),
-    ] {
+    ensure!(note.contains("\nstate: open\n") && !note.contains("submitter demo"), "{note}");
+    for (text, expected) in [(note.clone(), 0), (note.replace("state: open", "state: closed"), 1)] {
         fs::write(&file, text)?;
         let mut command = cluster.layout.admin();
         command.args(["statement", "verify"]).arg(&file);
@@ -125,8 +116,7 @@ fn verify_offline(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_statement_equals_what_clients_were_told_and_a_quota_holds_across_relays() -> Result<()>
-{
+async fn the_statement_equals_what_clients_were_told_and_a_quota_holds_across_relays() -> Result<()> {
     let first_day = utc_day()?;
     let mut cluster = Cluster::builder().relays(2).start().await?;
     cluster.sink.script().add_standing(Rule {
@@ -138,9 +128,7 @@ async fn the_statement_equals_what_clients_were_told_and_a_quota_holds_across_re
     let policy = cluster.layout.root.join("shop.yaml");
     fs::write(&policy, POLICY)?;
     let policy = policy.to_str().context("path")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", policy])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", policy]).await?;
 
     fill_the_quota(&cluster).await?;
     let mixed = ["ann@far.example", "bob@far.example", "nobody@far.example"];
@@ -161,19 +149,12 @@ async fn the_statement_equals_what_clients_were_told_and_a_quota_holds_across_re
 
     let (leader, _) = cluster.leader_and_follower(1).await?;
     cluster.kill(&leader)?;
-    let found = wait::until("a statement without a node", TIMEOUT, || {
-        totals(&cluster, first_day, SHOP)
-    });
+    let found = wait::until("a statement without a node", TIMEOUT, || totals(&cluster, first_day, SHOP));
     let found = found.await?;
     ensure!(found == [6, 0, 0, 0, 6], "{found:?}");
 
-    cluster
-        .admin_json(&["queue", "delete", "--destination", "held.example", "--yes"])
-        .await?;
-    wait::until("the quota free again", TIMEOUT, || {
-        send(&cluster, 0, SHOP, &["ann@held.example"])
-    })
-    .await?;
+    cluster.admin_json(&["queue", "delete", "--destination", "held.example", "--yes"]).await?;
+    wait::until("the quota free again", TIMEOUT, || send(&cluster, 0, SHOP, &["ann@held.example"])).await?;
     let found = totals(&cluster, first_day, SHOP).await?;
     ensure!(found == [7, 0, 0, 6, 1], "{found:?}");
     tokio::task::block_in_place(|| verify_offline(&cluster))?;

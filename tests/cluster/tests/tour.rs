@@ -22,11 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Read-only commands. They are retried until the mail is in the expected state, as a reader would
 /// do.
-const READ_ONLY_COMMANDS: [&str; 3] = [
-    "sealane message show",
-    "sealane queue list",
-    "sealane queue summary",
-];
+const READ_ONLY_COMMANDS: [&str; 3] = ["sealane message show", "sealane queue list", "sealane queue summary"];
 
 /// A block of commands, with the output that the page shows for it.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -45,10 +41,7 @@ fn steps(page: &str) -> Vec<CodeBlock> {
         let inside = lines.by_ref().take_while(|l| *l != "```");
         let block = inside.collect::<Vec<_>>().join("\n");
         match (line, steps.last_mut()) {
-            ("```sh", _) => steps.push(CodeBlock {
-                commands: block,
-                shown: None,
-            }),
+            ("```sh", _) => steps.push(CodeBlock { commands: block, shown: None }),
             ("```text", Some(step)) => step.shown = Some(block),
             _ => {}
         }
@@ -98,9 +91,7 @@ fn same_line(shown: &str, printed: &str) -> bool {
 fn same(shown: &[&str], printed: &[&str]) -> bool {
     match (shown.split_first(), printed.split_first()) {
         (None, _) => printed.is_empty(),
-        (Some((&"…", rest)), _) => {
-            (0..=printed.len()).any(|skipped| same(rest, &printed[skipped..]))
-        }
+        (Some((&"…", rest)), _) => (0..=printed.len()).any(|skipped| same(rest, &printed[skipped..])),
         (Some((line, rest)), Some((first, others))) => same_line(line, first) && same(rest, others),
         (Some(_), None) => false,
     }
@@ -147,12 +138,7 @@ impl Shell {
         let mut input = process.stdin.take().context("standard input")?;
         input.write_all(b"exec 2>&1; set -e\n").await?;
         let output = process.stdout.take().context("standard output")?;
-        Ok(Self {
-            _process: process,
-            _name_server: name_server,
-            input,
-            output: BufReader::new(output).lines(),
-        })
+        Ok(Self { _process: process, _name_server: name_server, input, output: BufReader::new(output).lines() })
     }
 
     async fn run(&mut self, commands: &str) -> Result<String> {
@@ -185,31 +171,18 @@ impl Drop for StopGuard<'_> {
 async fn the_tour_of_the_manual_is_true() -> Result<()> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/tour.md");
     let steps = steps(&fs::read_to_string(page)?);
-    ensure!(
-        steps.iter().any(|s| s.shown.is_some()),
-        "the page shows nothing"
-    );
+    ensure!(steps.iter().any(|s| s.shown.is_some()), "the page shows nothing");
     let home = tempfile::tempdir()?;
     let shell = Mutex::new(Shell::open(home.path()).await?);
     let _stop = StopGuard(home.path());
     for CodeBlock { commands, shown } in &steps {
-        let is_read_only = commands
-            .lines()
-            .all(|line| READ_ONLY_COMMANDS.iter().any(|look| line.starts_with(look)));
-        let timeout = if is_read_only {
-            DELIVERY_TIMEOUT
-        } else {
-            Duration::ZERO
-        };
+        let is_read_only = commands.lines().all(|line| READ_ONLY_COMMANDS.iter().any(|look| line.starts_with(look)));
+        let timeout = if is_read_only { DELIVERY_TIMEOUT } else { Duration::ZERO };
         wait::until("docs/tour.md is true", timeout, || async {
             let printed = shell.lock().await.run(commands).await?;
             let Some(shown) = shown else { return Ok(()) };
-            let (expected, got): (Vec<_>, Vec<_>) =
-                (shown.lines().collect(), printed.lines().collect());
-            ensure!(
-                same(&expected, &got),
-                "the page shows\n{shown}\nand printed is\n{printed}"
-            );
+            let (expected, got): (Vec<_>, Vec<_>) = (shown.lines().collect(), printed.lines().collect());
+            ensure!(same(&expected, &got), "the page shows\n{shown}\nand printed is\n{printed}");
             Ok(())
         })
         .await?;
@@ -219,12 +192,7 @@ async fn the_tour_of_the_manual_is_true() -> Result<()> {
 
 #[test]
 fn only_ids_times_and_elided_text_may_differ() {
-    let shown = [
-        "revision 3",
-        "…",
-        "ID  AGE",
-        "04cr9wb2dtk0g4z2mx5yqh7n8e 3s <a@b…> to",
-    ];
+    let shown = ["revision 3", "…", "ID  AGE", "04cr9wb2dtk0g4z2mx5yqh7n8e 3s <a@b…> to"];
     let last = "04cr9wb2dtk0g4z2mx5yqh7n8f   12s  <a@b.example> to ";
     assert!(same(&shown, &["revision 3", "x", "y", "ID AGE", last]));
     assert!(same(&shown, &["revision 3", "ID AGE", last]));

@@ -76,9 +76,7 @@ impl Faults {
             let Ok(page) = http_get(node.metrics, "/metrics").await else {
                 continue;
             };
-            let line = page
-                .lines()
-                .find_map(|line| line.strip_prefix("sealane_enqueues_repeated_total "));
+            let line = page.lines().find_map(|line| line.strip_prefix("sealane_enqueues_repeated_total "));
             if let Some(value) = line.and_then(|text| text.trim().parse().ok()) {
                 self.repeated.entry(node.name.clone()).or_default().1 = value;
             }
@@ -86,10 +84,7 @@ impl Faults {
     }
 
     fn repeated(&self) -> u64 {
-        self.repeated
-            .values()
-            .map(|(before, now)| before + now)
-            .sum()
+        self.repeated.values().map(|(before, now)| before + now).sum()
     }
 
     async fn kill(&mut self, cluster: &mut Cluster, name: &str) -> Result<()> {
@@ -153,16 +148,8 @@ async fn replies_stay_correct_when_leaders_die_between_commit_and_reply() -> Res
         .start()
         .await?;
     let ledger = Arc::new(Ledger::default());
-    let load = load::start(
-        Load::new(cluster.all_targets(), CONNECTIONS).once(),
-        &ledger,
-    );
-    let mut faults = Faults {
-        rng: StdRng::seed_from_u64(seed),
-        kills: 0,
-        pauses: 0,
-        repeated: BTreeMap::new(),
-    };
+    let load = load::start(Load::new(cluster.all_targets(), CONNECTIONS).once(), &ledger);
+    let mut faults = Faults { rng: StdRng::seed_from_u64(seed), kills: 0, pauses: 0, repeated: BTreeMap::new() };
     let began = Instant::now();
     for (round, fault) in ROUND.into_iter().cycle().enumerate() {
         // Wait until mail flows again, so that the fault hits messages in every state.
@@ -191,15 +178,9 @@ async fn replies_stay_correct_when_leaders_die_between_commit_and_reply() -> Res
     cluster.drained(Duration::from_secs(120)).await?;
     faults.count(&cluster).await;
 
-    let verdict = ledger
-        .settle(cluster.sink.store(), Duration::from_secs(10))
-        .await?;
-    let at_the_dot: usize = verdict
-        .refusals
-        .iter()
-        .filter(|(text, _)| text.starts_with(AT_THE_DOT))
-        .map(|(_, times)| times)
-        .sum();
+    let verdict = ledger.settle(cluster.sink.store(), Duration::from_secs(10)).await?;
+    let at_the_dot: usize =
+        verdict.refusals.iter().filter(|(text, _)| text.starts_with(AT_THE_DOT)).map(|(_, times)| times).sum();
     println!(
         "kills={} pauses={} in {lasted:.1?}; enqueues durable before their answer was lost: {}; 4xx at the final dot: \
          {at_the_dot}; closed without a reply: {}, of which arrived: {}\n{verdict}",
@@ -210,22 +191,13 @@ async fn replies_stay_correct_when_leaders_die_between_commit_and_reply() -> Res
         verdict.unanswered_arrivals
     );
     verdict.holds()?;
-    ensure!(
-        verdict.permanent == 0,
-        "a fault of ours became a 5xx: {verdict}"
-    );
+    ensure!(verdict.permanent == 0, "a fault of ours became a 5xx: {verdict}");
     ensure!(faults.kills >= 15, "only {} kills", faults.kills);
     let bound = verdict.unknown + (faults.kills + faults.pauses) * IN_FLIGHT;
-    ensure!(
-        verdict.duplicates <= bound,
-        "more than {bound} duplicates: {verdict}"
-    );
+    ensure!(verdict.duplicates <= bound, "more than {bound} duplicates: {verdict}");
     // Check that the faults had their intended effects: a commit without a reply, a withdrawal, and
     // an unknown outcome.
-    ensure!(
-        faults.repeated() > 0,
-        "no kill fell between commit and reply"
-    );
+    ensure!(faults.repeated() > 0, "no kill fell between commit and reply");
     ensure!(at_the_dot > 0, "nothing was ever withdrawn");
     ensure!(verdict.unknown > 0, "no outcome was ever unknown");
     cluster.pass()

@@ -181,22 +181,13 @@ async fn check_relay_left_behind(cluster: &mut Cluster, name: &str) -> Result<()
     let refused = refused.context("a new field was accepted beside an old relay")?;
     ensure!(refused.to_string().contains(name), "{refused}");
     cluster.terminate(name, TIMEOUT).await?;
-    wait::until("the new field", TIMEOUT, || async {
-        apply(cluster, NEW_POLICY)
-    })
-    .await?;
+    wait::until("the new field", TIMEOUT, || async { apply(cluster, NEW_POLICY) }).await?;
     Build::Old.start(cluster, name)?;
     wait::until("the doctor's finding", TIMEOUT, || async {
-        let output = Build::New
-            .admin(cluster)?
-            .args(["doctor", "--no-dns"])
-            .output()?;
+        let output = Build::New.admin(cluster)?.args(["doctor", "--no-dns"]).output()?;
         let printed = String::from_utf8_lossy(&output.stdout);
         let mut lines = printed.lines();
-        ensure!(
-            lines.any(|line| line.contains(name) && line.contains("version")),
-            "{printed}"
-        );
+        ensure!(lines.any(|line| line.contains(name) && line.contains("version")), "{printed}");
         Ok(())
     })
     .await?;
@@ -310,24 +301,17 @@ async fn every_command_gives_scripts_what_it_gave_before() -> Result<()> {
     let [first, with_old_cluster, second] = runs(&cluster)?;
 
     let load = start_mail(&cluster, &ledger);
-    New.install(&mut cluster, &[&NODES[..], &RELAYS].concat(), &ledger)
-        .await?;
+    New.install(&mut cluster, &[&NODES[..], &RELAYS].concat(), &ledger).await?;
     stop_mail(&cluster, load, HELD_MESSAGES).await?;
     leaders_in_place(&mut cluster).await?;
     let [third, upgraded, fourth] = runs(&cluster)?;
     let lost = [
-        (
-            "new sealane, old cluster",
-            scripts::lost_results([&first, &second], &with_old_cluster),
-        ),
+        ("new sealane, old cluster", scripts::lost_results([&first, &second], &with_old_cluster)),
         (
             "new sealane, new cluster",
             scripts::except_reading_backups(scripts::lost_results([&third, &fourth], &upgraded)),
         ),
-        (
-            "old sealane, new cluster",
-            scripts::except_reading_backups(scripts::lost_shapes([&first, &second], &third)),
-        ),
+        ("old sealane, new cluster", scripts::except_reading_backups(scripts::lost_shapes([&first, &second], &third))),
     ];
     ensure!(lost.iter().all(|(_, lost)| lost.is_empty()), "{lost:#?}");
     cluster.pass()

@@ -34,9 +34,7 @@ async fn submit(cluster: &Cluster, recipients: &BTreeSet<String>) -> Result<()> 
         let to = std::slice::from_ref(recipient);
         let content = b"From: app@served.example\r\nSubject: hello\r\n\r\nHello\r\n";
         for attempt in 1.. {
-            let reply = client
-                .transaction("app@served.example", to, content)
-                .await?;
+            let reply = client.transaction("app@served.example", to, content).await?;
             if reply.code == 250 {
                 break;
             }
@@ -129,17 +127,12 @@ async fn no_event_is_lost_to_a_failing_endpoint_or_a_failover() -> Result<()> {
     arrived(&endpoint, "Delivery", &expected).await?;
     arrived(&endpoint, "Bounce", &BTreeSet::from([UNKNOWN.to_owned()])).await?;
     let bounces = endpoint.events("Bounce");
-    ensure!(
-        bounces.len() == 1 && bounces[0]["bounce"]["bounceSubType"] == "NoEmail",
-        "{bounces:?}"
-    );
+    ensure!(bounces.len() == 1 && bounces[0]["bounce"]["bounceSubType"] == "NoEmail", "{bounces:?}");
     listed(&cluster, 2).await?;
 
     // A changed document keeps the secrets that it omits, and its retries are due at once.
     endpoint.answer_with(|_| Answer::Accept);
-    let changed = document
-        .replace(CREDENTIALS, "***")
-        .replace("/events", "/v2");
+    let changed = document.replace(CREDENTIALS, "***").replace("/events", "/v2");
     let changed = changed.replace(&format!("secret: whsec_{SECRET}\n"), "");
     cluster.apply_policy(&changed).await?;
     expected.insert(REFUSED.to_owned());
@@ -155,10 +148,7 @@ async fn no_event_is_lost_to_a_failing_endpoint_or_a_failover() -> Result<()> {
     let test: Value = serde_json::from_slice(&done.stdout)?;
     ensure!(test["nodes"][1]["delivered"] == true, "{test}");
     ensure!(test["nodes"][2]["delivered"] == false, "{test}");
-    ensure!(
-        endpoint.requests() == before + 2,
-        "one from each living node"
-    );
+    ensure!(endpoint.requests() == before + 2, "one from each living node");
     for command in [&["policy", "get"][..], &["audit"], &["webhook", "list"]] {
         let shown = cluster.admin_json(command).await?.to_string();
         let has_secret = shown.contains(SECRET) || shown.contains(CREDENTIALS);

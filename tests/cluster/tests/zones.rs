@@ -29,16 +29,9 @@ async fn doctor_says(cluster: &Cluster, words: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_spread_over_zones_that_nodes_get_later() -> Result<()> {
-    let builder = Cluster::builder()
-        .default_shards()
-        .control_planes(4)
-        .initial_nodes(3);
+    let builder = Cluster::builder().default_shards().control_planes(4).initial_nodes(3);
     let mut cluster = builder.relays(1).start().await?;
-    for (name, zone) in [
-        ("control-plane-1", "a"),
-        ("control-plane-2", "A"),
-        ("control-plane-3", "b"),
-    ] {
+    for (name, zone) in [("control-plane-1", "a"), ("control-plane-2", "A"), ("control-plane-3", "b")] {
         configure_zone(&cluster, name, zone)?;
         cluster.terminate(name, TIMEOUT).await?;
         cluster.start(name)?;

@@ -2,8 +2,8 @@
 use sealane_evidence::{
     Hash, Keys, SigningKey,
     certified::{
-        DomainAnswer, OFFER_FILE, Offer, OfferDsn, Proof, ReplyText, SEALED_FILE, answered,
-        parse_tx, read_offer, tx, verify, word,
+        DomainAnswer, OFFER_FILE, Offer, OfferDsn, Proof, ReplyText, SEALED_FILE, answered, parse_tx, read_offer, tx,
+        verify, word,
     },
 };
 use sealane_wording::{DomainAcceptance, Heading, Style};
@@ -21,13 +21,7 @@ pub(crate) fn offer(bytes: &[u8]) {
     let mut again = DomainAcceptance { domain, recipient }.compose(&Style::default());
     again.attach(OFFER_FILE, note.clone().into_bytes());
     again.attach(SEALED_FILE, sealed.clone());
-    let again = again.write(&Heading {
-        from: recipient,
-        to: recipient,
-        message_id: recipient,
-        date: 0,
-        fields: &[],
-    });
+    let again = again.write(&Heading { from: recipient, to: recipient, message_id: recipient, date: 0, fields: &[] });
     assert_eq!(read_offer(&again), Some((note, sealed)));
 }
 
@@ -42,10 +36,7 @@ pub(crate) fn reply(bytes: &[u8]) {
     }
     assert_eq!(word(&text, &[0x5c; 32]), None, "it answers another offer");
     let text = text.into_owned();
-    for reply in [
-        ReplyText::new(Some(text.clone()), None),
-        ReplyText::new(None, Some(text)),
-    ] {
+    for reply in [ReplyText::new(Some(text.clone()), None), ReplyText::new(None, Some(text))] {
         // A verifier must find the answer that a relay records.
         if let Some(accepts) = reply.intent().filter(|_| reply.names(&OFFER)) {
             assert_eq!(reply.answer(&OFFER), Some(accepts));

@@ -39,10 +39,7 @@ pub(crate) fn edits(message: &[u8]) {
 /// A mailbox that was read from a list is read the same when it stands alone.
 pub(crate) fn address_list(input: &[u8]) {
     let value = &*String::from_utf8_lossy(input);
-    for mailbox in address::parse(value)
-        .into_iter()
-        .flat_map(|list| list.mailboxes)
-    {
+    for mailbox in address::parse(value).into_iter().flat_map(|list| list.mailboxes) {
         let again = address::parse(&format!("<{mailbox}>")).unwrap();
         assert_eq!(again.mailboxes, [mailbox]);
     }

@@ -13,11 +13,7 @@
 //! | certificates that TLS peers show | x509-parser and webpki read them; `PEM files` has their parser too |
 //! | Raft messages, records on disk | they come from nodes with a certificate of the cluster, and carry checksums |
 #![forbid(unsafe_code)]
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a panic is how a target reports"
-)]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a panic is how a target reports")]
 
 mod certified;
 mod header;
@@ -87,26 +83,11 @@ impl Fuzzer {
 
 /// All fuzzers. The script `run` lists their names too.
 pub const FUZZERS: &[Fuzzer] = &[
-    Fuzzer {
-        name: "smtp",
-        targets: SMTP,
-    },
-    Fuzzer {
-        name: "header",
-        targets: HEADER,
-    },
-    Fuzzer {
-        name: "content",
-        targets: CONTENT,
-    },
-    Fuzzer {
-        name: "reencode",
-        targets: REENCODE,
-    },
-    Fuzzer {
-        name: "records",
-        targets: RECORDS,
-    },
+    Fuzzer { name: "smtp", targets: SMTP },
+    Fuzzer { name: "header", targets: HEADER },
+    Fuzzer { name: "content", targets: CONTENT },
+    Fuzzer { name: "reencode", targets: REENCODE },
+    Fuzzer { name: "records", targets: RECORDS },
 ];
 
 const SMTP: &[Target] = &[
@@ -119,24 +100,12 @@ const SMTP: &[Target] = &[
     target("xtext", parsers::xtext, samples::XTEXT),
     target("SCRAM", parsers::scram, samples::SCRAM),
     target("tokens", parsers::tokens, samples::TOKENS),
-    target(
-        "milter",
-        sealane_mail_checks::fuzzing::read_milter_packets,
-        samples::MILTERS,
-    ),
+    target("milter", sealane_mail_checks::fuzzing::read_milter_packets, samples::MILTERS),
     target("API requests", ses::request, ses::REQUESTS),
     target("LDAP", directory::read_ldap_replies, samples::LDAP),
     target("Dovecot", directory::read_dovecot_replies, samples::DOVECOT),
-    target(
-        "socketmap",
-        directory::read_socketmap_reply,
-        samples::SOCKETMAP,
-    ),
-    target(
-        "policy delegation",
-        sealane_mail_checks::fuzzing::read_policy_reply,
-        samples::POLICY_REPLIES,
-    ),
+    target("socketmap", directory::read_socketmap_reply, samples::SOCKETMAP),
+    target("policy delegation", sealane_mail_checks::fuzzing::read_policy_reply, samples::POLICY_REPLIES),
 ];
 
 const HEADER: &[Target] = &[
@@ -167,18 +136,10 @@ const REENCODE: &[Target] = &[target("7-bit", parsers::seven_bit, samples::CONTE
 const RECORDS: &[Target] = &[
     target("certified offer", certified::offer, samples::OFFERS),
     target("reply to an offer", certified::reply, samples::REPLIES),
-    target(
-        "answer of a domain",
-        certified::domain_answer,
-        samples::DOMAIN_ANSWERS,
-    ),
+    target("answer of a domain", certified::domain_answer, samples::DOMAIN_ANSWERS),
     target("receipt", certified::receipt, samples::RECEIPTS),
     target("TLS report", parsers::tls_report, samples::REPORTS),
-    target(
-        "DMARC report",
-        parsers::dmarc_report,
-        samples::DMARC_REPORTS,
-    ),
+    target("DMARC report", parsers::dmarc_report, samples::DMARC_REPORTS),
     target("TXT records", parsers::txt_records, samples::TXT),
     target("MTA-STS policy", parsers::sts_policy, samples::STS),
     target("PEM files", parsers::pem, samples::PEM),

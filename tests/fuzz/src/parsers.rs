@@ -8,9 +8,7 @@ use sealane_policy::ScramVerifier;
 use sealane_records::v1;
 use sealane_sasl::{Algorithm, Binding, ClientFirst, Issuer, KeySet};
 use sealane_smtp::{proxy, xtext as text};
-use sealane_types::{
-    DomainName, Mailbox, Network, Notify, ReversePath, message_id_field, sanitize,
-};
+use sealane_types::{DomainName, Mailbox, Network, Notify, ReversePath, message_id_field, sanitize};
 use std::sync::LazyLock;
 
 /// An arbitrary fixed time, in seconds since the Unix epoch.
@@ -47,10 +45,7 @@ pub(crate) fn addresses(bytes: &[u8]) {
     let _ = input_text.parse::<Network>();
     message_id_field(bytes);
     let clean = sanitize(bytes, 80);
-    assert!(
-        clean.len() <= 80 && clean.bytes().all(|b| matches!(b, b' '..=b'~')),
-        "{clean:?}"
-    );
+    assert!(clean.len() <= 80 && clean.bytes().all(|b| matches!(b, b' '..=b'~')), "{clean:?}");
 }
 
 pub(crate) fn xtext(bytes: &[u8]) {
@@ -58,19 +53,13 @@ pub(crate) fn xtext(bytes: &[u8]) {
     if let Some(decoded) = text::decode(&input_text) {
         assert_eq!(text::decode(&text::encode(&decoded)), Some(decoded));
     }
-    let ascii = [
-        text::in_ascii(&input_text),
-        text::original_recipient(&input_text),
-    ];
+    let ascii = [text::in_ascii(&input_text), text::original_recipient(&input_text)];
     assert!(ascii.iter().all(|t| t.is_ascii()), "{ascii:?}");
 }
 
 pub(crate) fn scram(bytes: &[u8]) {
     static VERIFIER: LazyLock<ScramVerifier> = LazyLock::new(|| ScramVerifier::of("x", &[1; 16]));
-    let end = bytes
-        .iter()
-        .position(|b| *b == b'\n')
-        .unwrap_or(bytes.len());
+    let end = bytes.iter().position(|b| *b == b'\n').unwrap_or(bytes.len());
     let (first, last) = bytes.split_at(end);
     let exported = Binding::Exporter(vec![7; 32]);
     for binding in [Binding::Absent(false), Binding::Absent(true), exported] {
@@ -93,10 +82,7 @@ pub(crate) fn tokens(bytes: &[u8]) {
         algorithms: vec![Algorithm::EdDsa, Algorithm::Rs256],
         claim: "sub".into(),
     };
-    let read = [
-        sealane_sasl::oauthbearer(bytes),
-        sealane_sasl::xoauth2(bytes),
-    ];
+    let read = [sealane_sasl::oauthbearer(bytes), sealane_sasl::xoauth2(bytes)];
     for bearer in read.into_iter().flatten() {
         assert!(sealane_sasl::subject(&bearer.token, [(&issuer, &*KEYS)], NOW).is_err());
     }
@@ -127,9 +113,7 @@ pub(crate) fn seven_bit(bytes: &[u8]) {
     };
     let (size, mut out) = (plan.size(), Vec::new());
     let mut converter = sealane_seven_bit::Converter::new(plan);
-    message
-        .chunks(13)
-        .for_each(|piece| converter.push(piece, &mut out));
+    message.chunks(13).for_each(|piece| converter.push(piece, &mut out));
     converter.finish(&mut out);
     assert!(out.len() as u64 <= size && out.is_ascii());
     let mut lines = out.split(|b| *b == b'\n');
@@ -202,10 +186,7 @@ pub(crate) fn txt_records(bytes: &[u8]) {
 pub(crate) fn sts_policy(bytes: &[u8]) {
     if let Ok(policy) = StsPolicy::parse(bytes, "1", 0) {
         policy.matches_host("mx.mail.example.");
-        assert!(
-            !policy.matches_host("a.b.mail.example")
-                || policy.mx.iter().any(|mx| mx.contains("b."))
-        );
+        assert!(!policy.matches_host("a.b.mail.example") || policy.mx.iter().any(|mx| mx.contains("b.")));
     }
 }
 

@@ -3,8 +3,7 @@
 use crate::parsers::{NOW, clean};
 use data_encoding::BASE64_MIME;
 use sealane_content::{
-    DecryptionKey, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, check, decrypt, encrypt,
-    encrypt_openpgp,
+    DecryptionKey, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, check, decrypt, encrypt, encrypt_openpgp,
 };
 use std::sync::LazyLock;
 
@@ -28,16 +27,11 @@ pub(crate) const PACKETS: &[&[u8]] = &[
     PUBLIC_KEY,
 ];
 
-static SMIME_KEY: LazyLock<DecryptionKey> = LazyLock::new(|| {
-    DecryptionKey::from_pem(CERTIFICATE, include_bytes!("../fixtures/clerk.key")).unwrap()
-});
+static SMIME_KEY: LazyLock<DecryptionKey> =
+    LazyLock::new(|| DecryptionKey::from_pem(CERTIFICATE, include_bytes!("../fixtures/clerk.key")).unwrap());
 static OPENPGP_KEY: LazyLock<OpenpgpKey> =
     LazyLock::new(|| OpenpgpKey::read(include_bytes!("../fixtures/clerk.asc")).unwrap());
-static TRUST: LazyLock<Trust> = LazyLock::new(|| {
-    Trust::new(SignerRule::Domain)
-        .with_keys(PUBLIC_KEY)
-        .unwrap()
-});
+static TRUST: LazyLock<Trust> = LazyLock::new(|| Trust::new(SignerRule::Domain).with_keys(PUBLIC_KEY).unwrap());
 
 /// Verifies and decrypts a message, as the relay does for a protected domain.
 fn open(message: &[u8]) -> Option<Vec<u8>> {
@@ -58,11 +52,8 @@ fn two_parts(subtype: &str, protocol: &str, first: &str, second: &str) -> Vec<u8
 /// Reads the input as a CMS object: as the whole content, and as a detached signature.
 pub(crate) fn cms(input: &[u8]) {
     let object = BASE64_MIME.encode(input);
-    let entity = |subtype| {
-        format!(
-            "Content-Type: application/{subtype}\r\nContent-Transfer-Encoding: base64\r\n\r\n{object}"
-        )
-    };
+    let entity =
+        |subtype| format!("Content-Type: application/{subtype}\r\nContent-Transfer-Encoding: base64\r\n\r\n{object}");
     open(format!("From: {MAILBOX}\r\n{}", entity("pkcs7-mime")).as_bytes());
     let (protocol, signature) = ("application/pkcs7-signature", entity("pkcs7-signature"));
     open(&two_parts("signed", protocol, SIGNED_PART, &signature));
@@ -90,8 +81,7 @@ pub(crate) fn packets(input: &[u8]) {
 /// Encrypts the input and decrypts it again. A sender chooses the plaintext too, and no mutation of
 /// a ciphertext passes the integrity check.
 pub(crate) fn round_trip(input: &[u8]) {
-    static RECIPIENTS: LazyLock<Recipients> =
-        LazyLock::new(|| Recipients::from_pem(CERTIFICATE).unwrap());
+    static RECIPIENTS: LazyLock<Recipients> = LazyLock::new(|| Recipients::from_pem(CERTIFICATE).unwrap());
     static KEYRING: LazyLock<Keyring> = LazyLock::new(|| Keyring::read(PUBLIC_KEY).unwrap());
     let message = clean(input);
     let encrypted = if message.len().is_multiple_of(2) {
@@ -112,18 +102,11 @@ mod tests {
     #[test]
     fn the_samples_are_decrypted() {
         let object = BASE64_MIME.encode(CMS[0]);
-        let smime = format!(
-            "Content-Type: application/pkcs7-mime\r\nContent-Transfer-Encoding: base64\r\n\r\n{object}"
-        );
+        let smime =
+            format!("Content-Type: application/pkcs7-mime\r\nContent-Transfer-Encoding: base64\r\n\r\n{object}");
         let text = BASE64_MIME.encode(PACKETS[0]);
-        let armored =
-            format!("\r\n-----BEGIN PGP MESSAGE-----\r\n\r\n{text}-----END PGP MESSAGE-----\r\n");
-        let openpgp = two_parts(
-            "encrypted",
-            "application/pgp-encrypted",
-            "\r\nVersion: 1",
-            &armored,
-        );
+        let armored = format!("\r\n-----BEGIN PGP MESSAGE-----\r\n\r\n{text}-----END PGP MESSAGE-----\r\n");
+        let openpgp = two_parts("encrypted", "application/pgp-encrypted", "\r\nVersion: 1", &armored);
         for message in [smime.into_bytes(), openpgp] {
             let decrypted = String::from_utf8(open(&message).unwrap()).unwrap();
             assert!(decrypted.contains("Dear clerk"), "{decrypted}");

@@ -31,8 +31,6 @@ pub(crate) fn read(bytes: &[u8]) {
             text: &failure.text,
             ..Facts::default()
         };
-        assert!(
-            facts.verdict().bounce == Bounce::Transient || !failure.enhanced.starts_with("5.7.")
-        );
+        assert!(facts.verdict().bounce == Bounce::Transient || !failure.enhanced.starts_with("5.7."));
     }
 }

@@ -112,15 +112,11 @@ pub(crate) const POLICIES: &[&[u8]] = &[
     b"\xef\xbb\xbfkind: Content\r\nname: a.example\r\nincoming:\r\n  signature: demand\r\n",
 ];
 
-pub(crate) const BACKUPS: &[&[u8]] = &[
-    b"SEALBKUP\0\0\0\x01\x01\0\0\0\0\0\0\0\0",
-    b"SEALBKUP\0\0\0\x01\x01\xff\xff\xff\xff",
-];
+pub(crate) const BACKUPS: &[&[u8]] =
+    &[b"SEALBKUP\0\0\0\x01\x01\0\0\0\0\0\0\0\0", b"SEALBKUP\0\0\0\x01\x01\xff\xff\xff\xff"];
 
-pub(crate) const RECORDS: &[&[u8]] = &[
-    b"\x0a\x09\x0a\x07relay-1",
-    b"\x1a\x20\x0a\x101234567890123456\x12\x0c\x0a\x03a@b\x12\x05\x0a\x03c@d",
-];
+pub(crate) const RECORDS: &[&[u8]] =
+    &[b"\x0a\x09\x0a\x07relay-1", b"\x1a\x20\x0a\x101234567890123456\x12\x0c\x0a\x03a@b\x12\x05\x0a\x03c@d"];
 
 /// What milters send: on each line a command byte and its data.
 pub(crate) const MILTERS: &[&[u8]] = &[

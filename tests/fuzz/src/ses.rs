@@ -11,8 +11,7 @@ pub(crate) const REQUESTS: &[&[u8]] = &[
 /// Whatever is accepted has CRLF line ends, a recipient, and no Bcc field.
 pub(crate) fn request(bytes: &[u8]) {
     for route in [Route::Form, Route::SendEmail, Route::Suppress] {
-        let Ok(Call::SendEmail(mail) | Call::SendRawEmail(mail)) = route.call(bytes.to_vec())
-        else {
+        let Ok(Call::SendEmail(mail) | Call::SendRawEmail(mail)) = route.call(bytes.to_vec()) else {
             continue;
         };
         let mut lines = mail.content.split_inclusive(|b| *b == b'\n');

@@ -5,10 +5,7 @@ use bytes::BytesMut;
 use sealane_smtp::{
     Durable,
     client::{self, ClientConfig, ClientSession, DotStuffer, Needs, PeerKind, RecipientOutcome},
-    server::{
-        Action, AuthOutcome, BodyOutcome, Event, Listener, Mechanism, ServerConfig, ServerSession,
-        Verdict,
-    },
+    server::{Action, AuthOutcome, BodyOutcome, Event, Listener, Mechanism, ServerConfig, ServerSession, Verdict},
 };
 use sealane_types::{MessageId, Reply, ShardId, TlsFacts};
 use std::sync::Arc;
@@ -88,10 +85,8 @@ impl Server {
                 Action::StartTls => {
                     assert!(!self.secure);
                     self.secure = true;
-                    self.session
-                        .handle(Event::TlsEstablished(TlsFacts::default()));
-                    self.session
-                        .handle(Event::Mechanisms(Mechanism::ALL.to_vec()));
+                    self.session.handle(Event::TlsEstablished(TlsFacts::default()));
+                    self.session.handle(Event::Mechanisms(Mechanism::ALL.to_vec()));
                 }
                 Action::Authenticate { .. } | Action::Respond { .. } => {
                     assert!(self.secure && !self.authenticated);
@@ -144,8 +139,7 @@ pub(crate) fn server(bytes: &[u8]) {
     let [mode, cut, wire_bytes @ ..] = bytes else {
         return;
     };
-    let listener =
-        [Listener::Mx, Listener::Submission, Listener::Submissions][usize::from(mode % 3)];
+    let listener = [Listener::Mx, Listener::Submission, Listener::Submissions][usize::from(mode % 3)];
     let mut server = Server::new(listener, !0 ^ (u32::from(mode / 6) << 3));
     server.run();
     if mode % 6 > 2 && listener != Listener::Submissions {
@@ -174,24 +168,14 @@ const RECIPIENTS: [&str; 3] = ["bob@b.example", "\"eve x\"@b.example", "ann@b.ex
 
 impl Client {
     fn new(logs_in: bool, content: Vec<u8>) -> Self {
-        let login = client::Login {
-            username: "app".into(),
-            secret: client::Secret::Password("correct horse".into()),
-        };
+        let login = client::Login { username: "app".into(), secret: client::Secret::Password("correct horse".into()) };
         let config = ClientConfig {
             hostname: "us.example".into(),
             implicit_tls: false,
             peer: PeerKind::Smarthost,
             login: logs_in.then(|| Arc::new(login)),
         };
-        Self {
-            session: ClientSession::new(config),
-            secure: false,
-            closed: false,
-            begun: 0,
-            done: Vec::new(),
-            content,
-        }
+        Self { session: ClientSession::new(config), secure: false, closed: false, begun: 0, done: Vec::new(), content }
     }
 
     fn begin(&mut self) {
@@ -199,17 +183,11 @@ impl Client {
             return self.session.quit();
         }
         self.begun += 1;
-        let to = |address: &str| client::Recipient {
-            address: address.into(),
-            ..Default::default()
-        };
+        let to = |address: &str| client::Recipient { address: address.into(), ..Default::default() };
         self.session.begin(client::Transaction {
             reverse_path: "ann@us.example".into(),
             recipients: RECIPIENTS.map(to).into(),
-            needs: Needs {
-                size: self.content.len() as u64,
-                ..Default::default()
-            },
+            needs: Needs { size: self.content.len() as u64, ..Default::default() },
             ..Default::default()
         });
     }
@@ -222,8 +200,7 @@ impl Client {
             match action {
                 client::Action::Send(bytes) => {
                     let text = String::from_utf8_lossy(&bytes);
-                    let in_clear =
-                        |line: &str| ["EHLO us.example", "STARTTLS", "QUIT"].contains(&line);
+                    let in_clear = |line: &str| ["EHLO us.example", "STARTTLS", "QUIT"].contains(&line);
                     // INV-1: only EHLO, STARTTLS and QUIT may be sent without TLS.
                     assert!(self.secure || text.lines().all(in_clear), "{text}");
                     wire_bytes.extend_from_slice(&bytes);
@@ -280,18 +257,12 @@ pub(crate) fn client(bytes: &[u8]) {
 pub(crate) fn delivery(bytes: &[u8]) {
     let mut content = clean(&bytes[..bytes.len().min(MAX_CONTENT_BYTES)]);
     let cut = bytes.len() % 50 + 1;
-    let (mut client, mut server) = (
-        Client::new(false, content.clone()),
-        Server::new(Listener::Mx, !0),
-    );
+    let (mut client, mut server) = (Client::new(false, content.clone()), Server::new(Listener::Mx, !0));
     let mut replies = server.run();
     while !replies.is_empty() {
         client.session.input(&replies);
         let wire_bytes = client.run();
-        replies = wire_bytes
-            .chunks(cut)
-            .flat_map(|piece| server.receive(piece))
-            .collect();
+        replies = wire_bytes.chunks(cut).flat_map(|piece| server.receive(piece)).collect();
     }
     if !content.is_empty() && !content.ends_with(b"\n") {
         content.extend_from_slice(b"\r\n");

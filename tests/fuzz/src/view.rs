@@ -18,11 +18,9 @@ pub(crate) fn html(bytes: &[u8]) {
     message(&[b"Content-Type: text/html\r\n\r\n", bytes].concat());
 }
 
-pub(crate) const FORMS: &[&[u8]] = &[
-    b"--b\r\nContent-Disposition: form-data; name=\"text\"\r\n\r\nThank you\r\n\
+pub(crate) const FORMS: &[&[u8]] = &[b"--b\r\nContent-Disposition: form-data; name=\"text\"\r\n\r\nThank you\r\n\
       --b\r\nContent-Disposition: form-data; name=\"files\"; filename=\"a%22\\\"\xc3\xa4.pdf\"\r\n\
-      Content-Type: application/pdf; x=y\r\n\r\n%PDF\r\n--b--\r\n",
-];
+      Content-Type: application/pdf; x=y\r\n\r\n%PDF\r\n--b--\r\n"];
 
 pub(crate) fn answer(bytes: &[u8]) {
     let form = AnswerForm::parse("multipart/form-data; boundary=b", bytes.to_vec().into());

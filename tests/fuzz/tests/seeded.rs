@@ -28,10 +28,7 @@ fn no_bytes_break_a_rule_or_panic() {
 fn inputs_that_libfuzzer_found_are_handled() {
     let findings = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("findings");
     for fuzzer in FUZZERS {
-        for file in fs::read_dir(findings.join(fuzzer.name))
-            .into_iter()
-            .flatten()
-        {
+        for file in fs::read_dir(findings.join(fuzzer.name)).into_iter().flatten() {
             let path = file.unwrap().path();
             let input = fs::read(&path).unwrap();
             assert!(catch_unwind(|| fuzzer.run(&input)).is_ok(), "{path:?}");

@@ -121,29 +121,18 @@ impl Dovecot {
     pub fn lmtp(authority: &Authority) -> (Self, LmtpPorts) {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [starttls, implicit_tls] = listeners.map(|free| free.local_addr().unwrap().port());
-        let settings = LMTP
-            .replace("STARTTLS", &starttls.to_string())
-            .replace("IMPLICIT", &implicit_tls.to_string());
+        let settings = LMTP.replace("STARTTLS", &starttls.to_string()).replace("IMPLICIT", &implicit_tls.to_string());
         let own = authority.issue(&["127.0.0.1"]);
-        let files = [
-            ("users", LMTP_USERS, 0o644),
-            ("certificate.pem", &own.certificate, 0o644),
-            ("key.pem", &own.key, 0o644),
-        ];
-        let ports = LmtpPorts {
-            starttls,
-            implicit_tls,
-        };
+        let files =
+            [("users", LMTP_USERS, 0o644), ("certificate.pem", &own.certificate, 0o644), ("key.pem", &own.key, 0o644)];
+        let ports = LmtpPorts { starttls, implicit_tls };
         (Self::start(&settings, &files), ports)
     }
 
     /// Serves Postfix's policy protocol on the socket `quota-status`, with further `settings`. Its only user,
     /// `kim@served.example`, has a mailbox of 100 KiB.
     pub fn quota_status(settings: &str) -> Self {
-        Self::start(
-            &format!("{QUOTA_STATUS}{settings}"),
-            &[("users", "kim@served.example:::::::\n", 0o644)],
-        )
+        Self::start(&format!("{QUOTA_STATUS}{settings}"), &[("users", "kim@served.example:::::::\n", 0o644)])
     }
 
     /// Writes `files` (name, text and mode), starts Dovecot, and blocks until it listens.
@@ -163,10 +152,7 @@ impl Dovecot {
         let mut command = Command::new("/usr/sbin/dovecot");
         command.args(["-F", "-c"]).arg(path("config"));
         let process = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-        let mut dovecot = Self {
-            process: process.expect("Dovecot is installed: run make packages-test"),
-            folder,
-        };
+        let mut dovecot = Self { process: process.expect("Dovecot is installed: run make packages-test"), folder };
         // It logs its start once it listens, and closes the pipe if it cannot start.
         let mut log = BufReader::new(dovecot.process.stderr.take().unwrap());
         let mut text = String::new();
@@ -200,9 +186,7 @@ impl Dovecot {
 impl Drop for Dovecot {
     fn drop(&mut self) {
         // After SIGTERM the master process also ends its children.
-        let _ = Command::new("kill")
-            .arg(self.process.id().to_string())
-            .status();
+        let _ = Command::new("kill").arg(self.process.id().to_string()).status();
         let _ = self.process.wait();
     }
 }

@@ -1,7 +1,5 @@
 //! Certificate authorities, and the certificates that they issue.
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PublicKeyData, SanType,
-};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PublicKeyData, SanType};
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -103,12 +101,7 @@ impl Authority {
         let own = Issued::sign(&params, &key, parent);
         let mut roots = RootCertStore::empty();
         roots.add(own.der.clone()).unwrap();
-        Self {
-            pem: own.certificate,
-            der: own.der,
-            roots,
-            issuer: Issuer::new(params, key),
-        }
+        Self { pem: own.certificate, der: own.der, roots, issuer: Issuer::new(params, key) }
     }
 
     /// Issues a certificate for these host names or addresses.
@@ -117,11 +110,7 @@ impl Authority {
     }
 
     /// Like [`Self::issue`], and applies `change` to the certificate.
-    pub fn issue_with(
-        &self,
-        names: &[&str],
-        change: impl FnOnce(&mut CertificateParams),
-    ) -> Issued {
+    pub fn issue_with(&self, names: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let key = KeyPair::generate().unwrap();
         Issued::sign(&parameters(names, change), &key, Some(self))
     }
@@ -168,9 +157,6 @@ impl Issued {
             .with_client_cert_verifier(clients)
             .with_single_cert(vec![self.der.clone()], self.key_der())
             .unwrap();
-        ServerCertificate {
-            config: Arc::new(config),
-            pin: self.pin,
-        }
+        ServerCertificate { config: Arc::new(config), pin: self.pin }
     }
 }

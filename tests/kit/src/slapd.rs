@@ -66,13 +66,7 @@ impl Slapd {
         assert!(loaded.status.success(), "{errors}");
         let free = ["ldaps", "ldap"].map(|s| (s, TcpListener::bind("127.0.0.1:0").unwrap()));
         let [ldaps, ldap] = free.map(|(s, port)| format!("{s}://{}", port.local_addr().unwrap()));
-        Self {
-            process: serve(folder.path(), &ldaps, &ldap),
-            ldaps,
-            ldap,
-            ca: authority.pem.clone(),
-            folder,
-        }
+        Self { process: serve(folder.path(), &ldaps, &ldap), ldaps, ldap, ca: authority.pem.clone(), folder }
     }
 
     /// Returns a Directory document named `corp` for this server. `more` are further lines of YAML.
@@ -119,14 +113,7 @@ fn configuration(folder: &Path) -> String {
 fn serve(folder: &Path, ldaps: &str, ldap: &str) -> Child {
     // The debug level `none` keeps slapd in the foreground, and prints only the important lines.
     let mut process = Command::new("/usr/sbin/slapd")
-        .args([
-            "-d",
-            "none",
-            "-f",
-            "slapd.conf",
-            "-h",
-            &format!("{ldaps} {ldap}"),
-        ])
+        .args(["-d", "none", "-f", "slapd.conf", "-h", &format!("{ldaps} {ldap}")])
         .current_dir(folder)
         .stderr(Stdio::piped())
         .spawn()

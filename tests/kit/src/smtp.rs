@@ -99,12 +99,7 @@ impl Script {
             name: "fake.example",
             starttls,
             clear: &[],
-            secure: &[
-                "PIPELINING",
-                "8BITMIME",
-                "ENHANCEDSTATUSCODES",
-                "SIZE 104857600",
-            ],
+            secure: &["PIPELINING", "8BITMIME", "ENHANCEDSTATUSCODES", "SIZE 104857600"],
             login: None,
             mail: "250 2.1.0 ok",
             rcpt: |_| "250 2.1.5 ok",
@@ -168,10 +163,7 @@ impl FakeServer {
                 let _ = stream.set_nodelay(true);
                 shared.lock().unwrap().connections += 1;
                 shared.lock().unwrap().peers.push(peer);
-                let session = Session {
-                    script: script.clone(),
-                    seen: Arc::clone(&shared),
-                };
+                let session = Session { script: script.clone(), seen: Arc::clone(&shared) };
                 tokio::spawn(async move {
                     let _ = session.run(stream).await;
                 });
@@ -208,9 +200,7 @@ impl Session {
     /// Runs the plaintext phase up to STARTTLS, and records all bytes received.
     async fn clear(&self, stream: &mut TcpStream) -> std::io::Result<Option<ServerCertificate>> {
         tokio::time::sleep(self.script.greets_after).await;
-        stream
-            .write_all(format!("{}\r\n", self.script.greeting).as_bytes())
-            .await?;
+        stream.write_all(format!("{}\r\n", self.script.greeting).as_bytes()).await?;
         let mut buffer = BytesMut::new();
         loop {
             let Some(line) = self.line(stream, &mut buffer, true).await? else {
@@ -235,11 +225,7 @@ impl Session {
                         // answer to it.
                         let mut hello = [0; 1024];
                         let n = stream.read(&mut hello).await?;
-                        self.seen
-                            .lock()
-                            .unwrap()
-                            .clear
-                            .extend_from_slice(&hello[..n]);
+                        self.seen.lock().unwrap().clear.extend_from_slice(&hello[..n]);
                         stream.write_all(bytes).await?;
                         while stream.read(&mut hello).await? > 0 {}
                         return Ok(None);
@@ -260,15 +246,9 @@ impl Session {
         }
     }
 
-    async fn secure(
-        &self,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        greet: bool,
-    ) -> std::io::Result<()> {
+    async fn secure(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, greet: bool) -> std::io::Result<()> {
         if greet {
-            stream
-                .write_all(format!("{}\r\n", self.script.greeting).as_bytes())
-                .await?;
+            stream.write_all(format!("{}\r\n", self.script.greeting).as_bytes()).await?;
         }
         let mut buffer = BytesMut::new();
         let mut messages = 0;
@@ -307,9 +287,7 @@ impl Session {
                     accepted = 0;
                     format!("{}\r\n", self.script.mail)
                 }
-                "RCPT" if accepted >= self.script.at_most => {
-                    "452 4.5.3 too many recipients\r\n".into()
-                }
+                "RCPT" if accepted >= self.script.at_most => "452 4.5.3 too many recipients\r\n".into(),
                 "RCPT" => {
                     let reply = (self.script.rcpt)(&line);
                     accepted += usize::from(reply.starts_with('2'));
@@ -318,17 +296,14 @@ impl Session {
                 }
                 "DATA" if accepted == 0 => "503 5.5.1 no recipients\r\n".into(),
                 "DATA" if self.script.data.starts_with('3') => {
-                    stream
-                        .write_all(format!("{}\r\n", self.script.data).as_bytes())
-                        .await?;
+                    stream.write_all(format!("{}\r\n", self.script.data).as_bytes()).await?;
                     if let Some(refusal) = self.script.midway {
                         stream.read_buf(&mut buffer).await?;
                         stream.write_all(refusal.as_bytes()).await?;
                         stream.flush().await?;
                         std::future::pending::<()>().await;
                     }
-                    if !self.content(&mut stream, &mut buffer).await? || self.script.dot.is_empty()
-                    {
+                    if !self.content(&mut stream, &mut buffer).await? || self.script.dot.is_empty() {
                         return Ok(());
                     }
                     if let Some(mut count) = self.script.dot_after.clone() {
@@ -424,9 +399,7 @@ impl Session {
             return Ok("235 2.7.0 welcome\r\n".to_owned());
         }
         let error = BASE64.encode(br#"{"status":"invalid_token"}"#);
-        stream
-            .write_all(format!("334 {error}\r\n").as_bytes())
-            .await?;
+        stream.write_all(format!("334 {error}\r\n").as_bytes()).await?;
         stream.flush().await?;
         assert_eq!(self.line(stream, buffer, false).await?.unwrap(), dummy);
         Ok("535 5.7.3 Authentication unsuccessful\r\n".to_owned())
@@ -449,21 +422,13 @@ impl Session {
                 return Ok(None);
             }
             if clear {
-                self.seen
-                    .lock()
-                    .unwrap()
-                    .clear
-                    .extend_from_slice(&buffer[before..]);
+                self.seen.lock().unwrap().clear.extend_from_slice(&buffer[before..]);
             }
         }
     }
 
     /// Content up to and including CRLF.CRLF (or the dot line of an empty message).
-    async fn content(
-        &self,
-        stream: &mut (impl AsyncRead + Unpin),
-        buffer: &mut BytesMut,
-    ) -> std::io::Result<bool> {
+    async fn content(&self, stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> std::io::Result<bool> {
         let mut kept = Vec::new();
         let mut tail: Vec<u8> = b"\r\n".to_vec();
         loop {
@@ -481,11 +446,7 @@ impl Session {
             }
             tail.extend_from_slice(&chunk);
             if let Some(end) = tail.windows(5).position(|w| w == b"\r\n.\r\n") {
-                assert_eq!(
-                    end + 5,
-                    tail.len(),
-                    "nothing is sent behind the final dot before its reply"
-                );
+                assert_eq!(end + 5, tail.len(), "nothing is sent behind the final dot before its reply");
                 self.seen.lock().unwrap().contents.push(kept);
                 return Ok(true);
             }
@@ -503,9 +464,5 @@ fn ehlo(name: &str, keywords: &[&str]) -> String {
     let mut lines = vec![greeting.as_str()];
     lines.extend(keywords);
     let last = lines.len() - 1;
-    lines
-        .iter()
-        .enumerate()
-        .map(|(i, l)| format!("250{}{l}\r\n", if i == last { ' ' } else { '-' }))
-        .collect()
+    lines.iter().enumerate().map(|(i, l)| format!("250{}{l}\r\n", if i == last { ' ' } else { '-' })).collect()
 }

@@ -24,15 +24,11 @@ impl Socketmap {
 
     /// Like [`Self::start`], but closes each connection after `count` replies.
     pub fn hanging_up_after(count: usize, replies: &[(&str, &str)]) -> Self {
-        let server = Self {
-            folder: tempfile::tempdir().unwrap(),
-        };
+        let server = Self { folder: tempfile::tempdir().unwrap() };
         let listener = UnixListener::bind(server.socket()).unwrap();
         fs::set_permissions(server.folder.path(), Permissions::from_mode(0o755)).unwrap();
         fs::set_permissions(server.socket(), Permissions::from_mode(0o666)).unwrap();
-        let replies = replies
-            .iter()
-            .map(|&(request, reply)| (request.to_owned(), reply.to_owned()));
+        let replies = replies.iter().map(|&(request, reply)| (request.to_owned(), reply.to_owned()));
         let replies: HashMap<_, _> = replies.collect();
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -61,17 +57,9 @@ impl Socketmap {
 fn answer(stream: &mut BufReader<UnixStream>, replies: &HashMap<String, String>) -> Option<()> {
     let mut length = Vec::new();
     stream.read_until(b':', &mut length).ok()?;
-    let length: u64 = String::from_utf8(length)
-        .ok()?
-        .strip_suffix(':')?
-        .parse()
-        .ok()?;
+    let length: u64 = String::from_utf8(length).ok()?.strip_suffix(':')?.parse().ok()?;
     let mut request = String::new();
-    stream
-        .by_ref()
-        .take(length + 1)
-        .read_to_string(&mut request)
-        .ok()?;
+    stream.by_ref().take(length + 1).read_to_string(&mut request).ok()?;
     let reply = replies.get(&request.strip_suffix(',')?.to_lowercase());
     let reply = reply.map_or("NOTFOUND ", String::as_str);
     write!(stream.get_mut(), "{}:{reply},", reply.len()).ok()

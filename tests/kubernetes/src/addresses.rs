@@ -96,8 +96,7 @@ impl Directory {
         if let Some(address) = self.lock().open.get(&key) {
             return Ok(*address);
         }
-        let listener =
-            std::net::TcpListener::bind(ports::free()?).context("a Service's listener")?;
+        let listener = std::net::TcpListener::bind(ports::free()?).context("a Service's listener")?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let listener = TcpListener::from_std(listener)?;
@@ -124,21 +123,14 @@ impl Directory {
         let facts = endpoints.services.get(service)?;
         let target = facts.ports.get(&port)?;
         let fits = |pod: &&ReadyPod| {
-            pod.name.0 == service.0
-                && facts
-                    .selector
-                    .iter()
-                    .all(|(k, v)| pod.labels.get(k) == Some(v))
+            pod.name.0 == service.0 && facts.selector.iter().all(|(k, v)| pod.labels.get(k) == Some(v))
         };
         let addresses: Vec<SocketAddr> = endpoints
             .ready
             .iter()
             .filter(fits)
             .filter_map(|pod| {
-                let number = target
-                    .parse()
-                    .ok()
-                    .or_else(|| pod.ports.get(target).copied())?;
+                let number = target.parse().ok().or_else(|| pod.ports.get(target).copied())?;
                 endpoints.pods.get(&(pod.name.clone(), number)).copied()
             })
             .collect();
@@ -173,10 +165,7 @@ impl Directory {
         let mut out = String::with_capacity(text.len());
         let mut rest = text;
         loop {
-            let found = DNS_SUFFIXES
-                .iter()
-                .filter_map(|end| Some((rest.find(end)?, *end)))
-                .min();
+            let found = DNS_SUFFIXES.iter().filter_map(|end| Some((rest.find(end)?, *end))).min();
             let Some((at, end)) = found else {
                 out.push_str(rest);
                 return Ok(out);
@@ -184,9 +173,7 @@ impl Directory {
             let (before, behind) = rest.split_at(at);
             let behind = behind.get(end.len()..).unwrap_or_default();
             let of_host = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-            let host = before
-                .get(before.trim_end_matches(of_host).len()..)
-                .unwrap_or_default();
+            let host = before.get(before.trim_end_matches(of_host).len()..).unwrap_or_default();
             let digits: String = behind.chars().take_while(char::is_ascii_digit).collect();
             let parts: Vec<&str> = host.split('.').collect();
             let address = match (parts.as_slice(), digits.parse()) {
@@ -230,16 +217,11 @@ mod tests {
         let directory = Directory::default();
         let pod = directory.pod("ns", "mail-control-1", 7000).unwrap();
         let own = directory.pod("ns", "mail-control-0", 7000).unwrap();
-        let service = directory
-            .service("ns", "mail-control-client", 7000)
-            .unwrap();
+        let service = directory.service("ns", "mail-control-client", 7000).unwrap();
         let text = "listen: 0.0.0.0:7000\npeers: [\"mail-control-1.mail-control.ns.svc:7000\", mail-control-client.ns.svc:7000]\nx: a.svc:1 .svc: y";
         let name = ("ns".to_owned(), "mail-control-0".to_owned());
         let out = directory.rewrite(text, &name, &[7000]).unwrap();
-        assert_eq!(
-            out,
-            format!("listen: {own}\npeers: [\"{pod}\", {service}]\nx: a.svc:1 .svc: y")
-        );
+        assert_eq!(out, format!("listen: {own}\npeers: [\"{pod}\", {service}]\nx: a.svc:1 .svc: y"));
     }
 
     #[tokio::test]
@@ -252,10 +234,7 @@ mod tests {
             labels: label(app),
             ports: BTreeMap::from([("mx".to_owned(), 2525)]),
         };
-        let service = Service {
-            selector: label("relay"),
-            ports: BTreeMap::from([(25, "mx".to_owned())]),
-        };
+        let service = Service { selector: label("relay"), ports: BTreeMap::from([(25, "mx".to_owned())]) };
         let services = HashMap::from([(name("smtp"), service)]);
         directory.update(vec![pod("a", "relay"), pod("b", "other")], services.clone());
         let a = directory.pod("ns", "a", 2525).unwrap();

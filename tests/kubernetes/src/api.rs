@@ -48,40 +48,20 @@ impl Api {
         Ok(Self(Client::try_from(config)?))
     }
 
-    async fn text(
-        &self,
-        method: &str,
-        path: &str,
-        kind: &str,
-        body: Option<&Value>,
-    ) -> Result<String> {
+    async fn text(&self, method: &str, path: &str, kind: &str, body: Option<&Value>) -> Result<String> {
         let bytes = match body {
             Some(body) => serde_json::to_vec(body)?,
             None => Vec::new(),
         };
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(CONTENT_TYPE, kind)
-            .body(bytes)?;
+        let request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, kind).body(bytes)?;
         match self.0.request_text(request).await {
             Ok(text) => Ok(text),
-            Err(kube::Error::Api(status)) => Err(Refused {
-                code: status.code,
-                message: status.message.clone(),
-            }
-            .into()),
+            Err(kube::Error::Api(status)) => Err(Refused { code: status.code, message: status.message.clone() }.into()),
             Err(error) => Err(error).with_context(|| format!("{method} {path}")),
         }
     }
 
-    async fn ask(
-        &self,
-        method: &str,
-        path: &str,
-        kind: &str,
-        body: Option<&Value>,
-    ) -> Result<Value> {
+    async fn ask(&self, method: &str, path: &str, kind: &str, body: Option<&Value>) -> Result<Value> {
         let text = self.text(method, path, kind, body).await?;
         serde_json::from_str(&text).with_context(|| format!("{method} {path}: {text}"))
     }
@@ -128,8 +108,7 @@ impl Api {
     /// # Errors
     /// [`Refused`], or when the server is unreachable.
     pub async fn post(&self, path: &str, object: &Value) -> Result<Value> {
-        self.ask("POST", path, "application/json", Some(object))
-            .await
+        self.ask("POST", path, "application/json", Some(object)).await
     }
 
     /// Applies a JSON merge patch (RFC 7386).
@@ -137,8 +116,7 @@ impl Api {
     /// # Errors
     /// [`Refused`], or when the server is unreachable.
     pub async fn merge(&self, path: &str, patch: &Value) -> Result<Value> {
-        self.ask("PATCH", path, "application/merge-patch+json", Some(patch))
-            .await
+        self.ask("PATCH", path, "application/merge-patch+json", Some(patch)).await
     }
 
     /// Deletes an object without a grace period, if it still has this uid. It is not an error if
@@ -153,10 +131,7 @@ impl Api {
             "gracePeriodSeconds": 0,
             "preconditions": { "uid": uid },
         });
-        match self
-            .text("DELETE", path, "application/json", Some(&options))
-            .await
-        {
+        match self.text("DELETE", path, "application/json", Some(&options)).await {
             Ok(_) => Ok(()),
             Err(error) if matches!(code(&error), Some(404 | 409)) => Ok(()),
             Err(error) => Err(error),

@@ -8,13 +8,7 @@ use anyhow::{Context, Result, ensure};
 const FOLDER: &str = "KUBEBUILDER_ASSETS";
 
 /// Programs that the tests use.
-const PROGRAMS: [&str; 5] = [
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kubectl",
-    "helm",
-];
+const PROGRAMS: [&str; 5] = ["etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm"];
 
 /// Returns the folder with the Kubernetes binaries.
 ///
@@ -40,12 +34,9 @@ pub fn folder() -> Result<PathBuf> {
 /// # Errors
 /// When this was not started by Cargo.
 pub fn clone() -> Result<PathBuf> {
-    let here = std::env::var_os("CARGO_MANIFEST_DIR")
-        .context("CARGO_MANIFEST_DIR: start this with cargo test")?;
+    let here = std::env::var_os("CARGO_MANIFEST_DIR").context("CARGO_MANIFEST_DIR: start this with cargo test")?;
     let root = Path::new(&here).ancestors().nth(2);
-    Ok(root
-        .context("the folder above tests/kubernetes")?
-        .to_owned())
+    Ok(root.context("the folder above tests/kubernetes")?.to_owned())
 }
 
 /// Returns the folder of the Helm chart.

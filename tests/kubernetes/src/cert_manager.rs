@@ -46,11 +46,9 @@ impl CertManager {
             },
         });
         cluster.apply(&[crd]).await?;
-        wait::until(
-            "certificates are served",
-            Duration::from_secs(30),
-            || async { cluster.api.list(CERTIFICATES).await },
-        )
+        wait::until("certificates are served", Duration::from_secs(30), || async {
+            cluster.api.list(CERTIFICATES).await
+        })
         .await?;
         Ok(Self(Mutex::new(Authority::new())))
     }
@@ -73,11 +71,7 @@ impl CertManager {
     ///
     /// # Errors
     /// Those of `work`, or when a Certificate cannot be issued.
-    pub async fn run_during<T>(
-        &self,
-        cluster: &Cluster,
-        work: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
+    pub async fn run_during<T>(&self, cluster: &Cluster, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             done = work => done,
             error = self.run(cluster) => Err(error),
@@ -102,9 +96,7 @@ impl CertManager {
             if by == Some(BASE64.encode(self.ca().as_bytes())) {
                 continue;
             }
-            let issued = self
-                .issue(&certificate)
-                .with_context(|| format!("{certificate}"))?;
+            let issued = self.issue(&certificate).with_context(|| format!("{certificate}"))?;
             cluster.apply(&[issued]).await?;
         }
         Ok(())
@@ -112,59 +104,31 @@ impl CertManager {
 
     /// Builds the Secret for a Certificate, with exactly the names and usages that it requests.
     fn issue(&self, certificate: &Value) -> Result<Value> {
-        ensure!(
-            text(certificate, "/spec/issuerRef/name") == ISSUER,
-            "whose?"
-        );
+        ensure!(text(certificate, "/spec/issuerRef/name") == ISSUER, "whose?");
         let names: Vec<String> = strings(certificate, "/spec/dnsNames");
         let mut params = CertificateParams::new(names)?;
         for uri in strings(certificate, "/spec/uris") {
             let uri = SanType::URI(uri.as_str().try_into()?);
             params.subject_alt_names.push(uri);
         }
-        ensure!(
-            !params.subject_alt_names.is_empty(),
-            "nobody's: cert-manager refuses it"
-        );
+        ensure!(!params.subject_alt_names.is_empty(), "nobody's: cert-manager refuses it");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         for usage in strings(certificate, "/spec/usages") {
             match usage.as_str() {
-                "server auth" => params
-                    .extended_key_usages
-                    .push(ExtendedKeyUsagePurpose::ServerAuth),
-                "client auth" => params
-                    .extended_key_usages
-                    .push(ExtendedKeyUsagePurpose::ClientAuth),
+                "server auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth),
+                "client auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth),
                 _ => {}
             }
         }
-        let hours: u64 = text(certificate, "/spec/duration")
-            .strip_suffix('h')
-            .context("spec.duration")?
-            .parse()?;
-        set_validity(
-            &mut params,
-            Duration::ZERO,
-            Duration::from_secs(3600 * hours),
-        );
+        let hours: u64 = text(certificate, "/spec/duration").strip_suffix('h').context("spec.duration")?.parse()?;
+        set_validity(&mut params, Duration::ZERO, Duration::from_secs(3600 * hours));
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let ca = self.0.lock().expect("no panic while held");
         let leaf = params.signed_by(&key, &ca.issuer)?.pem();
-        let data = [
-            ("tls.crt", leaf.as_str()),
-            ("tls.key", &key.serialize_pem()),
-            ("ca.crt", &ca.pem),
-        ];
-        let mut issued = secret(
-            text(certificate, "/spec/secretName"),
-            "kubernetes.io/tls",
-            &data,
-        );
-        issued["metadata"]["labels"] = certificate
-            .pointer("/spec/secretTemplate/labels")
-            .cloned()
-            .unwrap_or_default();
+        let data = [("tls.crt", leaf.as_str()), ("tls.key", &key.serialize_pem()), ("ca.crt", &ca.pem)];
+        let mut issued = secret(text(certificate, "/spec/secretName"), "kubernetes.io/tls", &data);
+        issued["metadata"]["labels"] = certificate.pointer("/spec/secretTemplate/labels").cloned().unwrap_or_default();
         Ok(issued)
     }
 }

@@ -67,13 +67,7 @@ impl Cluster {
         let pki = Pki::make(root.join("pki"))?;
         let server = format!("https://{}", ports::free()?);
         let admin = root.join("admin.kubeconfig");
-        kubeconfig(
-            &admin,
-            &server,
-            &pki.ca(),
-            "default",
-            &Credentials::Certificate(&pki, "admin"),
-        )?;
+        kubeconfig(&admin, &server, &pki.ca(), "default", &Credentials::Certificate(&pki, "admin"))?;
         let mut cluster = Self {
             api: Api::new(&admin).await?,
             root,
@@ -85,11 +79,7 @@ impl Cluster {
             passed: false,
         };
         cluster.start_servers().await?;
-        println!(
-            "Kubernetes up after {:.1} s in {}",
-            began.elapsed().as_secs_f32(),
-            cluster.root.display()
-        );
+        println!("Kubernetes up after {:.1} s in {}", began.elapsed().as_secs_f32(), cluster.root.display());
         Ok(cluster)
     }
 
@@ -97,18 +87,15 @@ impl Cluster {
         let store = self.etcd()?;
         self.api_server(&store)?;
         let api = self.api.clone();
-        let outcome = wait::until("the API server is ready", START_TIMEOUT, || async {
-            api.plain("/readyz").await
-        })
-        .await;
+        let outcome =
+            wait::until("the API server is ready", START_TIMEOUT, || async { api.plain("/readyz").await }).await;
         self.all_alive()?;
         outcome?;
         self.controllers()?;
         self.create_node_and_storage_class().await?;
         let outcome = wait::until("the controllers work", START_TIMEOUT, || async {
             // This account exists once the service account controller is running.
-            api.get("/api/v1/namespaces/default/serviceaccounts/default")
-                .await
+            api.get("/api/v1/namespaces/default/serviceaccounts/default").await
         })
         .await;
         self.all_alive()?;
@@ -116,10 +103,7 @@ impl Cluster {
     }
 
     fn etcd(&mut self) -> Result<String> {
-        let (clients, peers) = (
-            format!("http://{}", ports::free()?),
-            format!("http://{}", ports::free()?),
-        );
+        let (clients, peers) = (format!("http://{}", ports::free()?), format!("http://{}", ports::free()?));
         let args = [
             format!("--data-dir={}", self.root.join("etcd").display()),
             format!("--listen-client-urls={clients}"),
@@ -147,14 +131,8 @@ impl Cluster {
             format!("--tls-cert-file={}", pki.certificate("server").display()),
             format!("--tls-private-key-file={}", pki.key("server").display()),
             format!("--client-ca-file={}", pki.ca().display()),
-            format!(
-                "--service-account-key-file={}",
-                pki.certificate("tokens").display()
-            ),
-            format!(
-                "--service-account-signing-key-file={}",
-                pki.key("tokens").display()
-            ),
+            format!("--service-account-key-file={}", pki.certificate("tokens").display()),
+            format!("--service-account-signing-key-file={}", pki.key("tokens").display()),
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
             "--service-cluster-ip-range=10.0.0.0/16,fd00::/108".to_owned(),
@@ -180,8 +158,7 @@ impl Cluster {
 
     /// Creates the only Node, and a default StorageClass that allows volume expansion.
     async fn create_node_and_storage_class(&self) -> Result<()> {
-        let machine =
-            json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": NODE_NAME } });
+        let machine = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": NODE_NAME } });
         self.api.post("/api/v1/nodes", &machine).await?;
         let class = json!({
             "apiVersion": "storage.k8s.io/v1",
@@ -194,9 +171,7 @@ impl Cluster {
             "allowVolumeExpansion": true,
             "volumeBindingMode": "Immediate",
         });
-        self.api
-            .post("/apis/storage.k8s.io/v1/storageclasses", &class)
-            .await?;
+        self.api.post("/apis/storage.k8s.io/v1/storageclasses", &class).await?;
         Ok(())
     }
 
@@ -211,8 +186,7 @@ impl Cluster {
             log: self.root.join(format!("{program}.log")),
         };
         let child = spec.spawn(Lifetime::WithParent)?;
-        self.processes
-            .push((program.to_owned(), Running::new(child)));
+        self.processes.push((program.to_owned(), Running::new(child)));
         Ok(())
     }
 
@@ -223,12 +197,9 @@ impl Cluster {
     pub fn all_alive(&mut self) -> Result<()> {
         for (name, running) in &mut self.processes {
             if let Some(status) = running.try_wait()? {
-                let log =
-                    fs::read_to_string(self.root.join(format!("{name}.log"))).unwrap_or_default();
+                let log = fs::read_to_string(self.root.join(format!("{name}.log"))).unwrap_or_default();
                 let lines: Vec<&str> = log.lines().collect();
-                let tail = lines
-                    .get(lines.len().saturating_sub(15)..)
-                    .unwrap_or(&lines);
+                let tail = lines.get(lines.len().saturating_sub(15)..).unwrap_or(&lines);
                 bail!("{name} ended by itself with {status}:\n{}", tail.join("\n"));
             }
         }
@@ -289,13 +260,7 @@ impl Cluster {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
         let file = self.write("applied.json", &list.to_string())?;
         let file = file.display().to_string();
-        let mut args = vec![
-            "apply",
-            "--server-side",
-            "--force-conflicts",
-            "-f",
-            file.as_str(),
-        ];
+        let mut args = vec!["apply", "--server-side", "--force-conflicts", "-f", file.as_str()];
         args.extend(more);
         self.kubectl(&args).await
     }

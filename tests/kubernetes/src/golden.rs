@@ -23,18 +23,8 @@ pub fn updating() -> bool {
 #[must_use]
 pub fn normalized(object: &Value) -> Value {
     let mut object = object.clone();
-    if let Some(meta) = object
-        .pointer_mut("/metadata")
-        .and_then(Value::as_object_mut)
-    {
-        for made in [
-            "uid",
-            "resourceVersion",
-            "creationTimestamp",
-            "managedFields",
-            "generation",
-            "selfLink",
-        ] {
+    if let Some(meta) = object.pointer_mut("/metadata").and_then(Value::as_object_mut) {
+        for made in ["uid", "resourceVersion", "creationTimestamp", "managedFields", "generation", "selfLink"] {
             meta.remove(made);
         }
         if let Some(Value::Array(owners)) = meta.get_mut("ownerReferences") {
@@ -46,19 +36,14 @@ pub fn normalized(object: &Value) -> Value {
         }
     }
     let kind = text(&object, "/kind").to_owned();
-    if let Some(meta) = object
-        .pointer_mut("/metadata")
-        .and_then(Value::as_object_mut)
-    {
+    if let Some(meta) = object.pointer_mut("/metadata").and_then(Value::as_object_mut) {
         let notes = meta.get_mut("annotations").and_then(Value::as_object_mut);
         let none_left = notes.is_some_and(|notes| {
             // The Deployment controller adds this annotation asynchronously.
             notes.remove("deployment.kubernetes.io/revision");
             if kind == "Secret" {
                 // A Secret's annotations contain fingerprints and timestamps.
-                notes
-                    .values_mut()
-                    .for_each(|value| *value = json!("(value)"));
+                notes.values_mut().for_each(|value| *value = json!("(value)"));
             }
             notes.is_empty()
         });
@@ -70,11 +55,7 @@ pub fn normalized(object: &Value) -> Value {
         fields.remove("status");
         if kind == "Secret" {
             let keys = fields.get("data").and_then(Value::as_object);
-            let keys: Vec<String> = keys
-                .into_iter()
-                .flatten()
-                .map(|(key, _)| key.clone())
-                .collect();
+            let keys: Vec<String> = keys.into_iter().flatten().map(|(key, _)| key.clone()).collect();
             fields.insert("data".to_owned(), json!(keys));
         }
     }
@@ -88,12 +69,7 @@ pub fn normalized(object: &Value) -> Value {
             }
         }
         spec.remove("healthCheckNodePort");
-        for port in spec
-            .get_mut("ports")
-            .and_then(Value::as_array_mut)
-            .into_iter()
-            .flatten()
-        {
+        for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
             if let Some(port) = port.as_object_mut() {
                 port.remove("nodePort");
             }
@@ -113,19 +89,12 @@ pub fn compare(name: &str, objects: &[Value]) -> Result<()> {
     let file = file(name)?;
     if updating() {
         fs::create_dir_all(file.parent().context("golden/")?)?;
-        fs::write(
-            &file,
-            format!("{}\n", serde_json::to_string_pretty(&found)?),
-        )?;
+        fs::write(&file, format!("{}\n", serde_json::to_string_pretty(&found)?))?;
         println!("wrote {}", file.display());
         return Ok(());
     }
-    let text = fs::read_to_string(&file).with_context(|| {
-        format!(
-            "{}: missing? {UPDATE}=1 make test-k8s writes it",
-            file.display()
-        )
-    })?;
+    let text = fs::read_to_string(&file)
+        .with_context(|| format!("{}: missing? {UPDATE}=1 make test-k8s writes it", file.display()))?;
     let expected: Vec<Value> = serde_json::from_str(&text)?;
     let titles = |list: &[Value]| list.iter().map(title).collect::<Vec<_>>();
     ensure!(
@@ -138,11 +107,7 @@ pub fn compare(name: &str, objects: &[Value]) -> Result<()> {
     for (expected, found) in expected.iter().zip(&found) {
         let mut paths = Vec::new();
         difference("", expected, found, &mut paths);
-        differences.extend(
-            paths
-                .into_iter()
-                .map(|path| format!("{}{path}", title(expected))),
-        );
+        differences.extend(paths.into_iter().map(|path| format!("{}{path}", title(expected))));
     }
     ensure!(
         differences.is_empty(),
@@ -154,9 +119,7 @@ pub fn compare(name: &str, objects: &[Value]) -> Result<()> {
 }
 
 fn file(name: &str) -> Result<PathBuf> {
-    Ok(assets::clone()?
-        .join("tests/kubernetes/golden")
-        .join(format!("{name}.json")))
+    Ok(assets::clone()?.join("tests/kubernetes/golden").join(format!("{name}.json")))
 }
 
 fn difference(path: &str, expected: &Value, found: &Value, out: &mut Vec<String>) {
@@ -166,10 +129,7 @@ fn difference(path: &str, expected: &Value, found: &Value, out: &mut Vec<String>
             keys.sort();
             keys.dedup();
             for key in keys {
-                let (a, b) = (
-                    a.get(key).unwrap_or(&Value::Null),
-                    b.get(key).unwrap_or(&Value::Null),
-                );
+                let (a, b) = (a.get(key).unwrap_or(&Value::Null), b.get(key).unwrap_or(&Value::Null));
                 difference(&format!("{path}.{key}"), a, b, out);
             }
         }

@@ -91,11 +91,7 @@ impl Kubelet {
         });
         let state = Arc::new(Mutex::new(State::default()));
         let task = tokio::spawn(run(Arc::clone(&context), Arc::clone(&state), scope));
-        Ok(Self {
-            context,
-            state,
-            task,
-        })
+        Ok(Self { context, state, task })
     }
 
     /// Returns the loopback addresses of pods and Services.
@@ -109,20 +105,13 @@ impl Kubelet {
     pub async fn kill(&self, namespace: &str, pod: &str) -> bool {
         let mut state = self.state.lock().await;
         let named = |p: &&mut LocalPod| p.name.0 == namespace && p.name.1 == pod;
-        state
-            .pods
-            .values_mut()
-            .find(named)
-            .is_some_and(LocalPod::kill)
+        state.pods.values_mut().find(named).is_some_and(LocalPod::kill)
     }
 
     /// Names of the pods of a namespace that have a process here.
     pub async fn running(&self, namespace: &str) -> Vec<String> {
         let state = self.state.lock().await;
-        let here = state
-            .pods
-            .values()
-            .filter(|p| p.name.0 == namespace && p.runs());
+        let here = state.pods.values().filter(|p| p.name.0 == namespace && p.runs());
         here.map(|p| p.name.1.clone()).collect()
     }
 
@@ -196,9 +185,7 @@ async fn pass(context: &KubeletContext, state: &mut State, scope: Scope) -> Resu
     }
     // Kill the pods that were force-deleted, which the API server no longer lists.
     state.pods.retain(|uid, _| there.contains(uid));
-    context
-        .directory
-        .update(ready, services.iter().map(service).collect());
+    context.directory.update(ready, services.iter().map(service).collect());
     match failures.into_iter().next() {
         None => Ok(()),
         Some(first) => Err(first),
@@ -206,8 +193,7 @@ async fn pass(context: &KubeletContext, state: &mut State, scope: Scope) -> Resu
 }
 
 fn in_scope(pod: &Value, scope: Scope) -> bool {
-    scope == Scope::Everything
-        || text(pod, "/metadata/labels/app.kubernetes.io~1name") == "sealane-operator"
+    scope == Scope::Everything || text(pod, "/metadata/labels/app.kubernetes.io~1name") == "sealane-operator"
 }
 
 fn title(pod: &Value) -> String {
@@ -215,20 +201,11 @@ fn title(pod: &Value) -> String {
 }
 
 pub(super) fn path(pod: &Value) -> String {
-    format!(
-        "/api/v1/namespaces/{}/pods/{}",
-        text(pod, "/metadata/namespace"),
-        text(pod, "/metadata/name")
-    )
+    format!("/api/v1/namespaces/{}/pods/{}", text(pod, "/metadata/namespace"), text(pod, "/metadata/name"))
 }
 
 /// Advances one pod: binds, starts, probes or stops it.
-async fn reconcile(
-    context: &KubeletContext,
-    state: &mut State,
-    pod: &Value,
-    uid: &str,
-) -> Result<()> {
+async fn reconcile(context: &KubeletContext, state: &mut State, pod: &Value, uid: &str) -> Result<()> {
     let phase = text(pod, "/status/phase");
     if matches!(phase, "Succeeded" | "Failed") && !state.pods.contains_key(uid) {
         return Ok(());
@@ -245,14 +222,10 @@ async fn reconcile(
     let local = match state.pods.entry(uid.to_owned()) {
         Entry::Occupied(known) => known.into_mut(),
         Entry::Vacant(_) if going => return context.api.delete_now(&path(pod), uid).await,
-        Entry::Vacant(free) => {
-            free.insert(LocalPod::new(context, pod).context("cannot be run here")?)
-        }
+        Entry::Vacant(free) => free.insert(LocalPod::new(context, pod).context("cannot be run here")?),
     };
     if going {
-        let grace = pod
-            .pointer("/metadata/deletionGracePeriodSeconds")
-            .and_then(Value::as_u64);
+        let grace = pod.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_u64);
         if local.stop(pod, Duration::from_secs(grace.unwrap_or(30))) {
             context.api.delete_now(&path(pod), uid).await?;
             state.pods.remove(uid);
@@ -284,16 +257,11 @@ async fn bind(context: &KubeletContext, pod: &Value) -> Result<()> {
 
 fn strings(object: Option<&Value>) -> BTreeMap<String, String> {
     let pairs = object.and_then(Value::as_object).into_iter().flatten();
-    pairs
-        .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-        .collect()
+    pairs.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))).collect()
 }
 
 fn name(object: &Value) -> Name {
-    (
-        text(object, "/metadata/namespace").to_owned(),
-        text(object, "/metadata/name").to_owned(),
-    )
+    (text(object, "/metadata/namespace").to_owned(), text(object, "/metadata/name").to_owned())
 }
 
 fn number(object: &Value, path: &str) -> Option<u16> {
@@ -305,9 +273,7 @@ fn facts(pod: &Value) -> ReadyPod {
     ReadyPod {
         name: name(pod),
         labels: strings(pod.pointer("/metadata/labels")),
-        ports: ports
-            .filter_map(|p| Some((text(p, "/name").to_owned(), number(p, "/containerPort")?)))
-            .collect(),
+        ports: ports.filter_map(|p| Some((text(p, "/name").to_owned(), number(p, "/containerPort")?))).collect(),
     }
 }
 
@@ -321,9 +287,6 @@ fn service(object: &Value) -> (Name, Service) {
         };
         Some((number, target))
     });
-    let service = Service {
-        selector: strings(object.pointer("/spec/selector")),
-        ports: ports.collect(),
-    };
+    let service = Service { selector: strings(object.pointer("/spec/selector")), ports: ports.collect() };
     (name(object), service)
 }

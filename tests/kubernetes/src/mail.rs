@@ -38,11 +38,7 @@ pub const PATH: &str = "/apis/sealane.io/v1alpha1/namespaces/mail/relayclusters/
 pub const POLICIES: &str = "/apis/sealane.io/v1alpha1/namespaces/mail/relaypolicies";
 
 /// Secrets with the identities of all workloads.
-pub const IDENTITIES: [&str; 3] = [
-    "mail-control-identity",
-    "mail-relay-identity",
-    "mail-operator-identity",
-];
+pub const IDENTITIES: [&str; 3] = ["mail-control-identity", "mail-relay-identity", "mail-operator-identity"];
 
 /// The number of control-plane nodes for which addresses are reserved.
 const NODES: u32 = 7;
@@ -50,10 +46,8 @@ const NODES: u32 = 7;
 /// Builds a Secret in [`NAMESPACE`].
 #[must_use]
 pub fn secret(name: &str, kind: &str, data: &[(&str, &str)]) -> Value {
-    let data: serde_json::Map<String, Value> = data
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), json!(BASE64.encode(value.as_bytes()))))
-        .collect();
+    let data: serde_json::Map<String, Value> =
+        data.iter().map(|(key, value)| ((*key).to_owned(), json!(BASE64.encode(value.as_bytes())))).collect();
     json!({
         "apiVersion": "v1",
         "kind": "Secret",
@@ -79,10 +73,7 @@ pub async fn secret_value(cluster: &Cluster, secret: &str, key: &str) -> Result<
 /// The base64 of the first certificate of a PEM text, however its lines are broken.
 #[must_use]
 pub fn pem_body(pem: &str) -> String {
-    let inside = pem
-        .lines()
-        .skip_while(|l| !l.starts_with("-----BEGIN"))
-        .skip(1);
+    let inside = pem.lines().skip_while(|l| !l.starts_with("-----BEGIN")).skip(1);
     inside.take_while(|l| !l.starts_with("-----END")).collect()
 }
 
@@ -100,13 +91,8 @@ pub fn certificate() -> Result<Value> {
 pub(super) fn set_validity(params: &mut CertificateParams, since: Duration, life: Duration) {
     let now = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC);
     let today = now.date();
-    let midnight = rcgen::date_time_ymd(
-        today.year().into(),
-        today.month().unsigned_abs(),
-        today.day().unsigned_abs(),
-    );
-    let [hours, minutes, seconds] =
-        [now.hour(), now.minute(), now.second()].map(|n| u64::from(n.unsigned_abs()));
+    let midnight = rcgen::date_time_ymd(today.year().into(), today.month().unsigned_abs(), today.day().unsigned_abs());
+    let [hours, minutes, seconds] = [now.hour(), now.minute(), now.second()].map(|n| u64::from(n.unsigned_abs()));
     let of_today = Duration::from_secs(hours * 3600 + minutes * 60 + seconds);
     params.not_before = midnight + of_today - since;
     params.not_after = params.not_before + life;
@@ -125,9 +111,7 @@ pub async fn age_authority(cluster: &Cluster) -> Result<String> {
     let name = format!("{NAME}-ca");
     let key = KeyPair::from_pem(&secret_value(cluster, &name, "tls.key").await?)?;
     let mut params = CertificateParams::default();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, format!("Sealane CA {NAME}.{NAMESPACE}"));
+    params.distinguished_name.push(DnType::CommonName, format!("Sealane CA {NAME}.{NAMESPACE}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, AGED_CA_VALIDITY * 2 / 3, AGED_CA_VALIDITY);
@@ -268,21 +252,9 @@ pub fn spec() -> Value {
 /// # Errors
 /// When helm refuses.
 pub async fn install(cluster: &Cluster, values: &Value) -> Result<String> {
-    let file = cluster
-        .write("values.json", &values.to_string())?
-        .display()
-        .to_string();
+    let file = cluster.write("values.json", &values.to_string())?.display().to_string();
     let chart = assets::chart()?.display().to_string();
-    let args = [
-        "upgrade",
-        "--install",
-        NAME,
-        &chart,
-        "--namespace",
-        NAMESPACE,
-        "--values",
-        &file,
-    ];
+    let args = ["upgrade", "--install", NAME, &chart, "--namespace", NAMESPACE, "--values", &file];
     cluster.helm(&args).await
 }
 
@@ -316,12 +288,7 @@ impl Rotation {
     pub async fn begin(kubelet: &Kubelet) -> Result<Self> {
         let ledger = Arc::new(Ledger::default());
         let load = Load::new(targets(kubelet)?, 6).pause(Duration::from_millis(50));
-        Ok(Self {
-            load: load::start(load, &ledger),
-            ledger,
-            pods: running(kubelet).await,
-            began: Instant::now(),
-        })
+        Ok(Self { load: load::start(load, &ledger), ledger, pods: running(kubelet).await, began: Instant::now() })
     }
 
     /// Waits until the CA `old` is no longer trusted anywhere, and mail flows with the new
@@ -329,27 +296,14 @@ impl Rotation {
     ///
     /// # Errors
     /// When that takes too long, a session failed, a message is lost, or a pod was restarted.
-    pub async fn end(
-        self,
-        cluster: &Cluster,
-        kubelet: &Kubelet,
-        sink: &Sink,
-        old: &str,
-    ) -> Result<()> {
-        wait::until(
-            "the old CA is trusted nowhere",
-            ROTATION_TIMEOUT,
-            || async {
-                for name in IDENTITIES {
-                    let trusted: String = secret_value(cluster, name, "ca.crt")
-                        .await?
-                        .lines()
-                        .collect();
-                    ensure!(!trusted.contains(&pem_body(old)), "{name} trusts it");
-                }
-                Ok(())
-            },
-        )
+    pub async fn end(self, cluster: &Cluster, kubelet: &Kubelet, sink: &Sink, old: &str) -> Result<()> {
+        wait::until("the old CA is trusted nowhere", ROTATION_TIMEOUT, || async {
+            for name in IDENTITIES {
+                let trusted: String = secret_value(cluster, name, "ca.crt").await?.lines().collect();
+                ensure!(!trusted.contains(&pem_body(old)), "{name} trusts it");
+            }
+            Ok(())
+        })
         .await?;
         let exchanged = Instant::now() + RELOAD_DELAY;
         wait::until("mail with the new certificates", WAIT_TIMEOUT, || async {
@@ -365,19 +319,13 @@ impl Rotation {
         let took = self.began.elapsed().as_secs_f32();
         println!("all certificates replaced in {took:.1} s: {verdict}");
         // Unexpected messages are not a failure, because the sink also has mail from other ledgers.
-        ensure!(
-            verdict.lost.is_empty() && verdict.damaged.is_empty(),
-            "{verdict}"
-        );
+        ensure!(verdict.lost.is_empty() && verdict.damaged.is_empty(), "{verdict}");
         ensure!(
             verdict.temporary + verdict.permanent + verdict.unknown + verdict.broken == 0,
             "a session failed: {verdict}"
         );
         let (before, after) = (self.pods, running(kubelet).await);
-        ensure!(
-            after == before,
-            "a pod was restarted: {before:?}, {after:?}"
-        );
+        ensure!(after == before, "a pod was restarted: {before:?}, {after:?}");
         Ok(())
     }
 }
@@ -395,15 +343,10 @@ async fn running(kubelet: &Kubelet) -> Vec<String> {
 pub async fn until(cluster: &Cluster, kind: &str, status: &str, limit: Duration) -> Result<Value> {
     wait::until(&format!("{kind}={status}"), limit, || async {
         let object = cluster.api.get(PATH).await?;
-        let current =
-            object.pointer("/status/observedGeneration") == object.pointer("/metadata/generation");
+        let current = object.pointer("/status/observedGeneration") == object.pointer("/metadata/generation");
         let found = condition(&object, kind);
         let is = found.is_some_and(|(now, ..)| now == status);
-        ensure!(
-            current && is,
-            "{:#}",
-            object.pointer("/status").cloned().unwrap_or_default()
-        );
+        ensure!(current && is, "{:#}", object.pointer("/status").cloned().unwrap_or_default());
         Ok(object)
     })
     .await
@@ -416,22 +359,11 @@ pub async fn until(cluster: &Cluster, kind: &str, status: &str, limit: Duration)
 pub async fn settled(cluster: &Cluster, limit: Duration) -> Result<Value> {
     wait::until("the RelayCluster is settled", limit, || async {
         let object = cluster.api.get(PATH).await?;
-        let current =
-            object.pointer("/status/observedGeneration") == object.pointer("/metadata/generation");
-        let wanted = [
-            ("Available", "True"),
-            ("QuorumHealthy", "True"),
-            ("Progressing", "False"),
-            ("Degraded", "False"),
-        ];
-        let all = wanted
-            .iter()
-            .all(|(kind, status)| condition(&object, kind).is_some_and(|(now, ..)| now == *status));
-        ensure!(
-            current && all,
-            "{:#}",
-            object.pointer("/status").cloned().unwrap_or_default()
-        );
+        let current = object.pointer("/status/observedGeneration") == object.pointer("/metadata/generation");
+        let wanted =
+            [("Available", "True"), ("QuorumHealthy", "True"), ("Progressing", "False"), ("Degraded", "False")];
+        let all = wanted.iter().all(|(kind, status)| condition(&object, kind).is_some_and(|(now, ..)| now == *status));
+        ensure!(current && all, "{:#}", object.pointer("/status").cloned().unwrap_or_default());
         Ok(object)
     })
     .await
@@ -442,17 +374,11 @@ pub async fn settled(cluster: &Cluster, limit: Duration) -> Result<Value> {
 /// # Errors
 /// When no port is free.
 pub fn targets(kubelet: &Kubelet) -> Result<Vec<Target>> {
-    let kinds = [
-        (ListenerKind::Mx, 25),
-        (ListenerKind::Submission, 587),
-        (ListenerKind::Submissions, 465),
-    ];
+    let kinds = [(ListenerKind::Mx, 25), (ListenerKind::Submission, 587), (ListenerKind::Submissions, 465)];
     kinds
         .into_iter()
         .map(|(kind, port)| {
-            let address = kubelet
-                .directory()
-                .service(NAMESPACE, &format!("{NAME}-smtp"), port)?;
+            let address = kubelet.directory().service(NAMESPACE, &format!("{NAME}-smtp"), port)?;
             Ok(Target { kind, address })
         })
         .collect()
@@ -477,32 +403,17 @@ impl Admin {
         let folder = cluster.root.join("admin");
         fs::create_dir_all(&folder)?;
         for (key, file) in [("tls.crt", "ca.crt"), ("tls.key", "ca.key")] {
-            let value = found
-                .pointer("/data")
-                .and_then(|d| d.get(key))
-                .and_then(Value::as_str);
-            let bytes =
-                BASE64.decode(value.with_context(|| format!("{path} {key}"))?.as_bytes())?;
+            let value = found.pointer("/data").and_then(|d| d.get(key)).and_then(Value::as_str);
+            let bytes = BASE64.decode(value.with_context(|| format!("{path} {key}"))?.as_bytes())?;
             fs::write(folder.join(file), bytes)?;
         }
         fs::write(folder.join("cluster"), format!("{NAME}.{NAMESPACE}"))?;
         let binary = tools::folder()?.join("sealane");
         let mut issue = Command::new(&binary);
-        issue
-            .args([
-                "pki", "issue", "--role", "admin", "--name", "test", "--force", "--dir",
-            ])
-            .arg(&folder);
+        issue.args(["pki", "issue", "--role", "admin", "--name", "test", "--force", "--dir"]).arg(&folder);
         tools::run(&mut issue)?;
-        let client =
-            kubelet
-                .directory()
-                .service(NAMESPACE, &format!("{NAME}-control-client"), 7000)?;
-        Ok(Self {
-            binary,
-            folder,
-            control: client.to_string(),
-        })
+        let client = kubelet.directory().service(NAMESPACE, &format!("{NAME}-control-client"), 7000)?;
+        Ok(Self { binary, folder, control: client.to_string() })
     }
 
     /// Runs the CLI with `-o json`, and parses its output.
@@ -536,23 +447,13 @@ pub async fn children(cluster: &Cluster) -> Result<Vec<Value>> {
         ("/api/v1", "v1", "persistentvolumeclaims"),
         ("/apis/apps/v1", "apps/v1", "deployments"),
         ("/apis/apps/v1", "apps/v1", "statefulsets"),
-        (
-            "/apis/autoscaling/v2",
-            "autoscaling/v2",
-            "horizontalpodautoscalers",
-        ),
-        (
-            "/apis/networking.k8s.io/v1",
-            "networking.k8s.io/v1",
-            "networkpolicies",
-        ),
+        ("/apis/autoscaling/v2", "autoscaling/v2", "horizontalpodautoscalers"),
+        ("/apis/networking.k8s.io/v1", "networking.k8s.io/v1", "networkpolicies"),
         ("/apis/policy/v1", "policy/v1", "poddisruptionbudgets"),
     ];
     let mut all = Vec::new();
     for (root, version, kind) in LISTS {
-        let path = format!(
-            "{root}/namespaces/{NAMESPACE}/{kind}?labelSelector=sealane.io/cluster%3D{NAME}"
-        );
+        let path = format!("{root}/namespaces/{NAMESPACE}/{kind}?labelSelector=sealane.io/cluster%3D{NAME}");
         let list = cluster.api.get(&path).await?;
         // The items of a list have no `kind`, so derive it from the list's.
         let name = text(&list, "/kind").trim_end_matches("List").to_owned();

@@ -17,17 +17,12 @@ pub fn parse(text: &str) -> Result<Vec<Value>> {
             last.push('\n');
         }
     }
-    let written = |text: &String| {
-        text.lines()
-            .any(|l| !l.trim().is_empty() && !l.starts_with('#'))
-    };
+    let written = |text: &String| text.lines().any(|l| !l.trim().is_empty() && !l.starts_with('#'));
     documents
         .iter()
         .filter(|text| written(text))
         .map(|text| {
-            serde_saphyr::from_str(text)
-                .map_err(|error| anyhow::anyhow!("{error}"))
-                .with_context(|| text.clone())
+            serde_saphyr::from_str(text).map_err(|error| anyhow::anyhow!("{error}")).with_context(|| text.clone())
         })
         .collect()
 }
@@ -35,29 +30,18 @@ pub fn parse(text: &str) -> Result<Vec<Value>> {
 /// Text at a path such as `/metadata/name`; empty if there is none.
 #[must_use]
 pub fn text<'a>(object: &'a Value, path: &str) -> &'a str {
-    object
-        .pointer(path)
-        .and_then(Value::as_str)
-        .unwrap_or_default()
+    object.pointer(path).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// `Kind/name`.
 #[must_use]
 pub fn title(object: &Value) -> String {
-    format!(
-        "{}/{}",
-        text(object, "/kind"),
-        text(object, "/metadata/name")
-    )
+    format!("{}/{}", text(object, "/kind"), text(object, "/metadata/name"))
 }
 
 /// Items of a list at a path; none if there is no list.
 pub fn items<'a>(object: &'a Value, path: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
-    object
-        .pointer(path)
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
+    object.pointer(path).and_then(Value::as_array).into_iter().flatten()
 }
 
 /// The pod that an object makes or is: `spec` of its template.
@@ -65,9 +49,7 @@ pub fn items<'a>(object: &'a Value, path: &str) -> impl Iterator<Item = &'a Valu
 pub fn pod_spec(object: &Value) -> Option<&Value> {
     match text(object, "/kind") {
         "Pod" => object.pointer("/spec"),
-        "Deployment" | "StatefulSet" | "DaemonSet" | "Job" | "ReplicaSet" => {
-            object.pointer("/spec/template/spec")
-        }
+        "Deployment" | "StatefulSet" | "DaemonSet" | "Job" | "ReplicaSet" => object.pointer("/spec/template/spec"),
         "CronJob" => object.pointer("/spec/jobTemplate/spec/template/spec"),
         _ => None,
     }
@@ -88,10 +70,8 @@ mod tests {
 
     #[test]
     fn comment_only_documents_are_skipped() {
-        let objects = parse(
-            "---\n# Source: a\nkind: A\nmetadata: {name: x}\n---\n# Source: b\n\n---\nkind: B\n",
-        )
-        .unwrap();
+        let objects =
+            parse("---\n# Source: a\nkind: A\nmetadata: {name: x}\n---\n# Source: b\n\n---\nkind: B\n").unwrap();
         assert_eq!(objects.iter().map(title).collect::<Vec<_>>(), ["A/x", "B/"]);
     }
 }

@@ -36,15 +36,10 @@ impl MembershipHistory {
         let mut leaving = Vec::new();
         for node in items(list, "/nodes").filter(|n| text(n, "/kind") == "control-plane") {
             let (id, name) = (number(node, "id"), text(node, "/name").to_owned());
-            let state = text(node, "/state")
-                .split(' ')
-                .next()
-                .unwrap_or_default()
-                .to_owned();
+            let state = text(node, "/state").split(' ').next().unwrap_or_default().to_owned();
             let known = self.ids.entry(id).or_insert_with(|| name.clone());
             if *known != name {
-                self.violations
-                    .insert(format!("the id {id} was {known}, and is {name}"));
+                self.violations.insert(format!("the id {id} was {known}, and is {name}"));
             }
             match state.as_str() {
                 "active" => active += 1,
@@ -53,14 +48,12 @@ impl MembershipHistory {
                     self.removed.insert(id);
                 }
                 "lost" => {
-                    self.violations
-                        .insert(format!("{name} ({id}) was declared lost"));
+                    self.violations.insert(format!("{name} ({id}) was declared lost"));
                 }
                 _ => {}
             }
             if state != "removed" && self.removed.contains(&id) {
-                self.violations
-                    .insert(format!("{name} ({id}) was removed, and is {state} again"));
+                self.violations.insert(format!("{name} ({id}) was removed, and is {state} again"));
             }
             let transition = (name, state);
             if !self.transitions.contains(&transition) {
@@ -68,13 +61,10 @@ impl MembershipHistory {
             }
         }
         if leaving.len() > 1 {
-            self.violations
-                .insert(format!("{leaving:?} are leaving at the same time"));
+            self.violations.insert(format!("{leaving:?} are leaving at the same time"));
         }
         if active + leaving.len() < replication_factor {
-            self.violations.insert(format!(
-                "{active} active members for {replication_factor} copies"
-            ));
+            self.violations.insert(format!("{active} active members for {replication_factor} copies"));
         }
     }
 }
@@ -115,17 +105,8 @@ impl Watch {
     /// When either check fails. The error lists the observed transitions.
     pub fn judge(&self, expected: &[(&str, &str)]) -> Result<()> {
         let history = lock(&self.history);
-        ensure!(
-            history.samples > 10,
-            "vacuous: looked {} times",
-            history.samples
-        );
-        ensure!(
-            history.violations.is_empty(),
-            "{:?}\nstory: {:?}",
-            history.violations,
-            history.transitions
-        );
+        ensure!(history.samples > 10, "vacuous: looked {} times", history.samples);
+        ensure!(history.violations.is_empty(), "{:?}\nstory: {:?}", history.violations, history.transitions);
         let mut rest = history.transitions.iter();
         for (name, state) in expected {
             ensure!(
@@ -134,12 +115,7 @@ impl Watch {
                 history.transitions
             );
         }
-        println!(
-            "{} looks, {} ids, story: {:?}",
-            history.samples,
-            history.ids.len(),
-            history.transitions
-        );
+        println!("{} looks, {} ids, story: {:?}", history.samples, history.ids.len(), history.transitions);
         Ok(())
     }
 
@@ -179,38 +155,14 @@ mod tests {
         let mut history = MembershipHistory::default();
         let three = [("a", 1, "active"), ("b", 2, "active"), ("c", 3, "active")];
         history.record(&list(&three), 3);
-        history.record(
-            &list(&[
-                ("a", 1, "active"),
-                ("b", 2, "leaving (2 replicas left)"),
-                ("c", 3, "active"),
-            ]),
-            3,
-        );
+        history.record(&list(&[("a", 1, "active"), ("b", 2, "leaving (2 replicas left)"), ("c", 3, "active")]), 3);
         assert!(history.violations.is_empty(), "{:?}", history.violations);
-        history.record(
-            &list(&[
-                ("a", 1, "leaving (1)"),
-                ("b", 2, "leaving (2)"),
-                ("c", 3, "active"),
-            ]),
-            3,
-        );
+        history.record(&list(&[("a", 1, "leaving (1)"), ("b", 2, "leaving (2)"), ("c", 3, "active")]), 3);
         assert_eq!(history.violations.len(), 1, "{:?}", history.violations);
-        history.record(
-            &list(&[("x", 1, "active"), ("b", 2, "removed"), ("c", 3, "active")]),
-            3,
-        );
+        history.record(&list(&[("x", 1, "active"), ("b", 2, "removed"), ("c", 3, "active")]), 3);
         assert_eq!(history.violations.len(), 3, "{:?}", history.violations);
-        history.record(
-            &list(&[("b", 2, "active"), ("c", 3, "active"), ("d", 4, "active")]),
-            3,
-        );
+        history.record(&list(&[("b", 2, "active"), ("c", 3, "active"), ("d", 4, "active")]), 3);
         assert_eq!(history.violations.len(), 4, "{:?}", history.violations);
-        assert!(
-            history
-                .transitions
-                .contains(&("b".to_owned(), "leaving".to_owned()))
-        );
+        assert!(history.transitions.contains(&("b".to_owned(), "leaving".to_owned())));
     }
 }

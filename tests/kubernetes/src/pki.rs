@@ -24,18 +24,14 @@ impl Pki {
 
         let names = ["127.0.0.1", "localhost", "kubernetes.default.svc"].map(str::to_owned);
         let mut server = CertificateParams::new(names)?;
-        server
-            .distinguished_name
-            .push(DnType::CommonName, "kube-apiserver");
+        server.distinguished_name.push(DnType::CommonName, "kube-apiserver");
         server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         pki.issue("server", server, &ca)?;
 
         // Members of `system:masters` bypass all authorization.
         let mut admin = CertificateParams::default();
         admin.distinguished_name.push(DnType::CommonName, "admin");
-        admin
-            .distinguished_name
-            .push(DnType::OrganizationName, "system:masters");
+        admin.distinguished_name.push(DnType::OrganizationName, "system:masters");
         admin.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         pki.issue("admin", admin, &ca)?;
 
@@ -80,13 +76,7 @@ pub(super) enum Credentials<'a> {
 }
 
 /// Writes a kubeconfig.
-pub(super) fn kubeconfig(
-    file: &Path,
-    server: &str,
-    ca: &Path,
-    namespace: &str,
-    who: &Credentials<'_>,
-) -> Result<()> {
+pub(super) fn kubeconfig(file: &Path, server: &str, ca: &Path, namespace: &str, who: &Credentials<'_>) -> Result<()> {
     let user = match who {
         Credentials::Certificate(pki, name) => serde_json::json!({
             "client-certificate": pki.certificate(name),

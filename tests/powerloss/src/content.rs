@@ -58,14 +58,7 @@ impl std::fmt::Debug for Content {
 impl Content {
     /// Creates an empty file, with `path` as its backing file.
     pub(crate) fn new(path: PathBuf) -> Self {
-        Self {
-            path,
-            file: None,
-            size: 0,
-            durable_size: 0,
-            floor: 0,
-            blocks: BTreeMap::new(),
-        }
+        Self { path, file: None, size: 0, durable_size: 0, floor: 0, blocks: BTreeMap::new() }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -74,11 +67,7 @@ impl Content {
 
     /// Returns the bytes that a power cut would discard, in whole sectors.
     pub(crate) fn unsynced(&self) -> u64 {
-        let sectors: usize = self
-            .blocks
-            .values()
-            .map(|block| block.dirty().count())
-            .sum();
+        let sectors: usize = self.blocks.values().map(|block| block.dirty().count()).sum();
         (sectors * SECTOR) as u64
     }
 
@@ -94,12 +83,7 @@ impl Content {
 
     fn file(&mut self) -> io::Result<&File> {
         if self.file.is_none() {
-            let file = File::options()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(&self.path)?;
+            let file = File::options().read(true).write(true).create(true).truncate(false).open(&self.path)?;
             self.file = Some(file);
         }
         self.file.as_ref().ok_or_else(|| io::Error::other("closed"))
@@ -143,15 +127,11 @@ impl Content {
                 if inside.len() < BLOCK {
                     self.read_durable(number * BLOCK as u64, &mut old[..])?;
                 }
-                let block = Block {
-                    bytes: old,
-                    sectors: [Sector::Clean; SECTORS],
-                };
+                let block = Block { bytes: old, sectors: [Sector::Clean; SECTORS] };
                 self.blocks.insert(number, block);
             }
             if let Some(block) = self.blocks.get_mut(&number) {
-                block.sectors[inside.start / SECTOR..=(inside.end - 1) / SECTOR]
-                    .fill(Sector::Dirty);
+                block.sectors[inside.start / SECTOR..=(inside.end - 1) / SECTOR].fill(Sector::Dirty);
                 block.bytes[inside].copy_from_slice(&bytes[outside]);
             }
         }
@@ -191,9 +171,7 @@ impl Content {
         for (number, block) in &mut blocks {
             for sector in 0..SECTORS {
                 let at = number * BLOCK as u64 + (sector * SECTOR) as u64;
-                let length = usize::try_from(size.saturating_sub(at))
-                    .unwrap_or(SECTOR)
-                    .min(SECTOR);
+                let length = usize::try_from(size.saturating_sub(at)).unwrap_or(SECTOR).min(SECTOR);
                 if block.sectors[sector] != Sector::Dirty || length == 0 || !reached(at) {
                     continue;
                 }
@@ -210,8 +188,7 @@ impl Content {
         self.file()?.set_len(durable)?;
         self.floor = durable;
         self.blocks = blocks;
-        self.blocks
-            .retain(|_, block| block.sectors.iter().any(|one| *one != Sector::Clean));
+        self.blocks.retain(|_, block| block.sectors.iter().any(|one| *one != Sector::Clean));
         Ok(written)
     }
 
@@ -253,9 +230,7 @@ impl Content {
             .iter()
             .flat_map(|(number, block)| {
                 let start = number * BLOCK as u64;
-                block
-                    .dirty()
-                    .map(move |sector| start + (sector * SECTOR) as u64)
+                block.dirty().map(move |sector| start + (sector * SECTOR) as u64)
             })
             .collect()
     }
@@ -264,10 +239,7 @@ impl Content {
     pub(crate) fn flip(&mut self, offset: u64, bit: u8) -> io::Result<()> {
         let mask = 1u8.checked_shl(u32::from(bit)).unwrap_or(1);
         if offset >= self.size {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                format!("offset {offset} of {} bytes", self.size),
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("offset {offset} of {} bytes", self.size)));
         }
         if offset < self.floor.min(self.durable_size) {
             let mut byte = [0];
@@ -286,9 +258,7 @@ impl Block {
     /// Numbers of the sectors that the next sync writes.
     fn dirty(&self) -> impl Iterator<Item = usize> {
         let numbered = self.sectors.iter().enumerate();
-        numbered
-            .filter(|(_, sector)| **sector == Sector::Dirty)
-            .map(|(number, _)| number)
+        numbered.filter(|(_, sector)| **sector == Sector::Dirty).map(|(number, _)| number)
     }
 }
 
@@ -304,8 +274,5 @@ fn overlap(number: u64, offset: u64, length: usize) -> (Range<usize>, Range<usiz
     let from = offset.max(start);
     let to = (offset + length as u64).min(start + BLOCK as u64);
     let at = |position: u64, base: u64| (position - base) as usize;
-    (
-        at(from, start)..at(to, start),
-        at(from, offset)..at(to, offset),
-    )
+    (at(from, start)..at(to, start), at(from, offset)..at(to, offset))
 }

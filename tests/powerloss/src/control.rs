@@ -63,9 +63,7 @@ pub fn execute(line: &str, volume: &Shared) -> Result<Statistics> {
         ["stats"] => {}
         ["cut"] => volume.cut(PowerCut::Lose),
         ["cut", "torn", seed] => volume.cut(PowerCut::Torn(seed.parse().context("seed")?)),
-        ["cut", "reordered", seed] => {
-            volume.cut(PowerCut::Reordered(seed.parse().context("seed")?))
-        }
+        ["cut", "reordered", seed] => volume.cut(PowerCut::Reordered(seed.parse().context("seed")?)),
         ["on"] => volume.power_on(),
         ["lie", "on"] => volume.lie(true),
         ["lie", "off"] => volume.lie(false),
@@ -75,13 +73,8 @@ pub fn execute(line: &str, volume: &Shared) -> Result<Statistics> {
         ["space", free] => volume.limit(Some(free.parse().context("bytes")?)),
         ["slow", time] => volume.slow(Duration::from_millis(time.parse().context("time")?)),
         ["flip", path, offset, bit] => {
-            let (offset, bit) = (
-                offset.parse().context("offset")?,
-                bit.parse().context("bit")?,
-            );
-            volume
-                .flip(Path::new(path), offset, bit)
-                .with_context(|| format!("{path} at {offset}"))?;
+            let (offset, bit) = (offset.parse().context("offset")?, bit.parse().context("bit")?);
+            volume.flip(Path::new(path), offset, bit).with_context(|| format!("{path} at {offset}"))?;
         }
         ["sync"] => volume.sync_all().context("sync")?,
         _ => bail!("{line:?} is not known"),

@@ -9,10 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem,
-    FopenFlags, Generation, INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr,
-    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
-    ReplyWrite, Request, SessionACL, TimeOrNow, WriteFlags,
+    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SessionACL, TimeOrNow, WriteFlags,
 };
 
 use crate::volume::{Attributes, FileKind, Ino, Volume};
@@ -60,15 +59,10 @@ impl Mounted {
         let mut config = Config::default();
         config.acl = SessionACL::All;
         config.n_threads = Some(2);
-        config.mount_options = vec![
-            MountOption::FSName("sealane-powerloss".to_owned()),
-            MountOption::DefaultPermissions,
-        ];
+        config.mount_options =
+            vec![MountOption::FSName("sealane-powerloss".to_owned()), MountOption::DefaultPermissions];
         let session = fuser::spawn_mount(Driver(volume.clone()), at, &config)?;
-        Ok(Self {
-            at: at.to_owned(),
-            session: Some(session),
-        })
+        Ok(Self { at: at.to_owned(), session: Some(session) })
     }
 }
 
@@ -126,10 +120,7 @@ impl Driver {
     ) -> Result<FileAttr, Errno> {
         let mode = u16::try_from(mode & 0o7777).unwrap_or(0);
         let attributes = Attributes::new(mode, request.uid(), request.gid());
-        let made = self
-            .0
-            .lock()
-            .make(parent.0, name, kind, attributes, target.map(Path::to_owned));
+        let made = self.0.lock().make(parent.0, name, kind, attributes, target.map(Path::to_owned));
         self.attributes(made.map_err(code)?)
     }
 
@@ -236,16 +227,7 @@ impl Filesystem for Driver {
         }
     }
 
-    fn mknod(
-        &self,
-        request: &Request,
-        parent: INodeNo,
-        name: &OsStr,
-        mode: u32,
-        _: u32,
-        _: u32,
-        reply: ReplyEntry,
-    ) {
+    fn mknod(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, _: u32, reply: ReplyEntry) {
         let kind = match mode & TYPE {
             FIFO => FileKind::Fifo,
             SOCKET => FileKind::Socket,
@@ -255,38 +237,13 @@ impl Filesystem for Driver {
         entry(self.make(request, parent, name, kind, mode, None), reply);
     }
 
-    fn mkdir(
-        &self,
-        request: &Request,
-        parent: INodeNo,
-        name: &OsStr,
-        mode: u32,
-        _: u32,
-        reply: ReplyEntry,
-    ) {
+    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
         let made = self.make(request, parent, name, FileKind::Folder, mode, None);
         entry(made, reply);
     }
 
-    fn symlink(
-        &self,
-        request: &Request,
-        parent: INodeNo,
-        name: &OsStr,
-        target: &Path,
-        reply: ReplyEntry,
-    ) {
-        entry(
-            self.make(
-                request,
-                parent,
-                name,
-                FileKind::Symlink,
-                0o777,
-                Some(target),
-            ),
-            reply,
-        );
+    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+        entry(self.make(request, parent, name, FileKind::Symlink, 0o777, Some(target)), reply);
     }
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -327,29 +284,16 @@ impl Filesystem for Driver {
         }
     }
 
-    fn create(
-        &self,
-        request: &Request,
-        parent: INodeNo,
-        name: &OsStr,
-        mode: u32,
-        _: u32,
-        _: i32,
-        reply: ReplyCreate,
-    ) {
+    fn create(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, _: u32, _: i32, reply: ReplyCreate) {
         let made = self.make(request, parent, name, FileKind::Regular, mode, None);
         let opened = made.and_then(|attributes| {
             let generation = self.0.lock().open(attributes.ino.0).map_err(code)?;
             Ok((attributes, generation))
         });
         match opened {
-            Ok((attributes, generation)) => reply.created(
-                &TTL,
-                &attributes,
-                Generation(0),
-                FileHandle(generation),
-                FopenFlags::FOPEN_DIRECT_IO,
-            ),
+            Ok((attributes, generation)) => {
+                reply.created(&TTL, &attributes, Generation(0), FileHandle(generation), FopenFlags::FOPEN_DIRECT_IO)
+            }
             Err(error) => reply.error(error),
         }
     }
@@ -424,14 +368,7 @@ impl Filesystem for Driver {
         }
     }
 
-    fn readdir(
-        &self,
-        _: &Request,
-        ino: INodeNo,
-        _: FileHandle,
-        offset: u64,
-        mut reply: ReplyDirectory,
-    ) {
+    fn readdir(&self, _: &Request, ino: INodeNo, _: FileHandle, offset: u64, mut reply: ReplyDirectory) {
         let names = match self.0.lock().list(ino.0) {
             Ok(names) => names,
             Err(error) => return reply.error(code(error)),
@@ -448,14 +385,7 @@ impl Filesystem for Driver {
         reply.ok();
     }
 
-    fn releasedir(
-        &self,
-        _: &Request,
-        ino: INodeNo,
-        fh: FileHandle,
-        _: OpenFlags,
-        reply: ReplyEmpty,
-    ) {
+    fn releasedir(&self, _: &Request, ino: INodeNo, fh: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
         self.0.lock().close(ino.0, fh.0);
         reply.ok();
     }
@@ -471,16 +401,7 @@ impl Filesystem for Driver {
         let capacity = capacity.unwrap_or(used + LARGE);
         let block = u64::from(BLOCK);
         let free = capacity.saturating_sub(used) / block;
-        reply.statfs(
-            capacity / block,
-            free,
-            free,
-            1 << 20,
-            1 << 20,
-            BLOCK,
-            255,
-            BLOCK,
-        );
+        reply.statfs(capacity / block, free, free, 1 << 20, 1 << 20, BLOCK, 255, BLOCK);
     }
 
     fn fallocate(

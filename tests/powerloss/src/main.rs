@@ -30,20 +30,13 @@ fn main() -> Result<()> {
         std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
     }
     let volume = Shared::new(Volume::new(args.backing));
-    let mounted = Mounted::new(&volume, &args.mount)
-        .with_context(|| format!("mounting {}", args.mount.display()))?;
+    let mounted = Mounted::new(&volume, &args.mount).with_context(|| format!("mounting {}", args.mount.display()))?;
     // Bind the socket last, so that a successful connection means that the file system is mounted.
-    let listener = UnixListener::bind(&args.control)
-        .with_context(|| format!("control: {}", args.control.display()))?;
+    let listener = UnixListener::bind(&args.control).with_context(|| format!("control: {}", args.control.display()))?;
     std::thread::spawn(move || control::serve(&listener, &volume));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_io()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
-        let (mut terminate, mut interrupt) = (
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
-        );
+        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}

@@ -54,13 +54,7 @@ impl Namespace {
 
     /// Moves an entry, replacing any existing entry at `to`.
     pub(crate) fn rename(&mut self, from: (Ino, &OsStr), to: (Ino, &OsStr), ino: Ino) {
-        self.change(
-            ino,
-            vec![
-                (from.0, from.1.to_owned(), None),
-                (to.0, to.1.to_owned(), Some(ino)),
-            ],
-        );
+        self.change(ino, vec![(from.0, from.1.to_owned(), None), (to.0, to.1.to_owned(), Some(ino))]);
     }
 
     fn change(&mut self, about: Ino, sets: Vec<(Ino, OsString, Option<Ino>)>) {
@@ -89,10 +83,7 @@ impl Namespace {
                     || change.sets.iter().any(|(folder, _, _)| *folder == ino)
                     || folders.contains(&change.about);
                 // An earlier change of the same entry must become durable no later than this one.
-                let earlier = change
-                    .sets
-                    .iter()
-                    .any(|(folder, name, _)| keys.contains(&(*folder, name.clone())));
+                let earlier = change.sets.iter().any(|(folder, name, _)| keys.contains(&(*folder, name.clone())));
                 if asked || earlier {
                     chosen.insert(at);
                     for (folder, name, _) in &change.sets {
@@ -135,18 +126,12 @@ impl Namespace {
     /// Returns the inodes that have a visible name for which `is` returns true.
     pub(crate) fn like(&self, is: impl Fn(&[u8]) -> bool) -> HashSet<Ino> {
         let all = self.now.values().flatten();
-        all.filter(|(name, _)| is(name.as_encoded_bytes()))
-            .map(|(_, ino)| *ino)
-            .collect()
+        all.filter(|(name, _)| is(name.as_encoded_bytes())).map(|(_, ino)| *ino).collect()
     }
 
     /// Returns the inodes that have a visible name.
     pub(crate) fn now(&self) -> HashSet<Ino> {
-        self.now
-            .values()
-            .flat_map(BTreeMap::values)
-            .copied()
-            .collect()
+        self.now.values().flat_map(BTreeMap::values).copied().collect()
     }
 
     /// Returns the inodes that have a visible, durable or pending name.

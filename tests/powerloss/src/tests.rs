@@ -15,18 +15,13 @@ struct Disk {
 
 fn disk() -> Disk {
     let folder = tempfile::tempdir().unwrap();
-    Disk {
-        volume: Volume::new(folder.path().to_owned()),
-        _folder: folder,
-    }
+    Disk { volume: Volume::new(folder.path().to_owned()), _folder: folder }
 }
 
 impl Disk {
     fn make(&mut self, folder: Ino, name: &str, kind: FileKind) -> Ino {
         let attributes = Attributes::new(0o600, 0, 0);
-        self.volume
-            .make(folder, OsStr::new(name), kind, attributes, None)
-            .unwrap()
+        self.volume.make(folder, OsStr::new(name), kind, attributes, None).unwrap()
     }
 
     fn file(&mut self, folder: Ino, name: &str, bytes: &[u8]) -> Ino {
@@ -64,9 +59,7 @@ impl Disk {
     fn rename(&mut self, from: (Ino, &str), to: (Ino, &str)) {
         let name = |place: &(Ino, &str)| (place.0, OsStr::new(place.1).to_owned());
         let (from, to) = (name(&from), name(&to));
-        self.volume
-            .rename((from.0, &from.1), (to.0, &to.1), true)
-            .unwrap();
+        self.volume.rename((from.0, &from.1), (to.0, &to.1), true).unwrap();
     }
 }
 
@@ -82,14 +75,7 @@ fn a_power_cut_discards_only_unsynced_data() {
     assert_eq!(disk.read("kept").unwrap(), b"first");
     assert_eq!(disk.read("never synced"), None);
     let counted = disk.volume.statistics();
-    assert_eq!(
-        (
-            counted.power_losses,
-            counted.discarded,
-            counted.discarded_names
-        ),
-        (1, 1024, 1)
-    );
+    assert_eq!((counted.power_losses, counted.discarded, counted.discarded_names), (1, 1024, 1));
 }
 
 #[test]
@@ -148,10 +134,7 @@ fn a_rename_is_durable_by_the_folder_or_by_the_file_and_never_by_half() {
     disk.rename((ROOT, "a"), (ROOT, "b"));
     disk.sync(file).unwrap();
     disk.cut(PowerCut::Lose);
-    assert_eq!(
-        (disk.read("a"), disk.read("b").unwrap()),
-        (None, b"x".to_vec())
-    );
+    assert_eq!((disk.read("a"), disk.read("b").unwrap()), (None, b"x".to_vec()));
 }
 
 #[test]
@@ -207,10 +190,7 @@ fn a_power_cut_fails_all_operations_and_invalidates_handles() {
     disk.volume.cut(PowerCut::Lose);
     assert_eq!(disk.volume.open(file), Err(Errno::EIO));
     disk.volume.power_on();
-    assert_eq!(
-        disk.volume.write(file, generation, 0, b"y"),
-        Err(Errno::EIO)
-    );
+    assert_eq!(disk.volume.write(file, generation, 0, b"y"), Err(Errno::EIO));
     assert_eq!(disk.volume.sync(file, generation), Err(Errno::EIO));
     assert_eq!(disk.read("a").unwrap(), b"x");
 }
@@ -221,14 +201,9 @@ fn a_full_disk_refuses_growth_and_takes_what_is_deleted_back() {
     let file = disk.file(ROOT, "a", &[1; 1000]);
     disk.volume.limit(Some(100));
     let generation = disk.volume.open(file).unwrap();
-    assert_eq!(
-        disk.volume.write(file, generation, 1000, &[2; 101]),
-        Err(Errno::ENOSPC)
-    );
+    assert_eq!(disk.volume.write(file, generation, 1000, &[2; 101]), Err(Errno::ENOSPC));
     disk.volume.write(file, generation, 0, &[3; 1000]).unwrap();
-    disk.volume
-        .write(file, generation, 1000, &[2; 100])
-        .unwrap();
+    disk.volume.write(file, generation, 1000, &[2; 100]).unwrap();
     disk.volume.close(file, generation);
     disk.volume.unlink(ROOT, OsStr::new("a")).unwrap();
     disk.file(ROOT, "b", &[1; 1100]);

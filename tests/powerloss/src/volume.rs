@@ -47,13 +47,7 @@ impl Attributes {
     #[must_use]
     pub fn new(mode: u16, uid: u32, gid: u32) -> Self {
         let now = SystemTime::now();
-        Self {
-            mode,
-            uid,
-            gid,
-            atime: now,
-            mtime: now,
-        }
+        Self { mode, uid, gid, atime: now, mtime: now }
     }
 }
 
@@ -203,12 +197,7 @@ impl Volume {
         Ok(())
     }
 
-    pub fn rename(
-        &mut self,
-        from: (Ino, &OsStr),
-        to: (Ino, &OsStr),
-        replace: bool,
-    ) -> Result<(), Errno> {
+    pub fn rename(&mut self, from: (Ino, &OsStr), to: (Ino, &OsStr), replace: bool) -> Result<(), Errno> {
         let ino = self.lookup(from.0, from.1)?;
         self.folder(to.0)?;
         if let Some(there) = self.names.get(to.0, to.1) {
@@ -238,9 +227,7 @@ impl Volume {
     pub fn list(&mut self, folder: Ino) -> Result<Vec<(OsString, Ino, FileKind)>, Errno> {
         self.folder(folder)?;
         let names = self.names.list(folder);
-        Ok(names
-            .filter_map(|(name, ino)| Some((name.clone(), ino, self.inodes.get(&ino)?.kind)))
-            .collect())
+        Ok(names.filter_map(|(name, ino)| Some((name.clone(), ino, self.inodes.get(&ino)?.kind))).collect())
     }
 
     /// Resolves a path relative to the root.
@@ -270,12 +257,7 @@ impl Volume {
         Ok((inode.kind, inode.attributes, size, links + own))
     }
 
-    pub fn set(
-        &mut self,
-        ino: Ino,
-        change: impl FnOnce(&mut Attributes),
-        size: Option<u64>,
-    ) -> Result<(), Errno> {
+    pub fn set(&mut self, ino: Ino, change: impl FnOnce(&mut Attributes), size: Option<u64>) -> Result<(), Errno> {
         let old = self.get(ino)?.content.size();
         let new = size.unwrap_or(old);
         self.check_space(new.saturating_sub(old))?;
@@ -311,27 +293,12 @@ impl Volume {
         }
     }
 
-    pub fn read(
-        &mut self,
-        ino: Ino,
-        generation: u64,
-        offset: u64,
-        length: usize,
-    ) -> Result<Vec<u8>, Errno> {
+    pub fn read(&mut self, ino: Ino, generation: u64, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
         let inode = self.handle(ino, generation)?;
-        inode
-            .content
-            .read(offset, length)
-            .map_err(|error| backing_error(&error))
+        inode.content.read(offset, length).map_err(|error| backing_error(&error))
     }
 
-    pub fn write(
-        &mut self,
-        ino: Ino,
-        generation: u64,
-        offset: u64,
-        bytes: &[u8],
-    ) -> Result<(), Errno> {
+    pub fn write(&mut self, ino: Ino, generation: u64, offset: u64, bytes: &[u8]) -> Result<(), Errno> {
         let old = self.handle(ino, generation)?.content.size();
         if self.faults.failing_writes > 0 {
             self.faults.failing_writes -= 1;
@@ -342,10 +309,7 @@ impl Volume {
         let growth = end.saturating_sub(old);
         self.check_space(growth)?;
         let inode = self.get(ino)?;
-        inode
-            .content
-            .write(offset, bytes)
-            .map_err(|error| backing_error(&error))?;
+        inode.content.write(offset, bytes).map_err(|error| backing_error(&error))?;
         inode.attributes.mtime = SystemTime::now();
         self.statistics.written += bytes.len() as u64;
         self.statistics.used += growth;
@@ -395,10 +359,7 @@ impl Volume {
         let inode = self.get(ino)?;
         inode.durable = inode.attributes;
         if inode.kind == FileKind::Regular {
-            let written = inode
-                .content
-                .sync()
-                .map_err(|error| backing_error(&error))?;
+            let written = inode.content.sync().map_err(|error| backing_error(&error))?;
             if inode.handles == 0 {
                 inode.content.close();
             }
@@ -547,10 +508,6 @@ impl Volume {
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let unsynced = self.inodes.values().map(|inode| inode.content.unsynced());
-        Statistics {
-            unsynced: unsynced.sum(),
-            unsynced_names: self.names.unsynced() as u64,
-            ..self.statistics
-        }
+        Statistics { unsynced: unsynced.sum(), unsynced_names: self.names.unsynced() as u64, ..self.statistics }
     }
 }

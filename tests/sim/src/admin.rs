@@ -7,10 +7,7 @@ use crate::{
 use sealane_runtime::{grpc, identity::Identity};
 use sealane_wire::{
     RELAY_DEATH_HOLD,
-    v1::{
-        self, admin_client::AdminClient, change_messages_request::Action,
-        policy_client::PolicyClient,
-    },
+    v1::{self, admin_client::AdminClient, change_messages_request::Action, policy_client::PolicyClient},
 };
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -82,24 +79,15 @@ async fn check_in_sync(identity: &Identity, nodes: usize, shards: u32) -> anyhow
         let mut client = AdminClient::new(grpc::channel(&node::address(n), identity)?);
         let call = client.cluster_status(v1::ClusterStatusRequest {});
         let status = tokio::time::timeout(CALL_TIMEOUT, call).await??;
-        for v1::GroupStatus {
-            group, replicas, ..
-        } in status.into_inner().groups
-        {
+        for v1::GroupStatus { group, replicas, .. } in status.into_inner().groups {
             for replica in replicas {
                 let is_in_sync = replica.state() == v1::replica_status::State::InSync;
-                anyhow::ensure!(
-                    is_in_sync,
-                    "the leader of group {group} reports {replica:?}"
-                );
+                anyhow::ensure!(is_in_sync, "the leader of group {group} reports {replica:?}");
                 leaderless.retain(|other| *other != group);
             }
         }
     }
-    anyhow::ensure!(
-        leaderless.is_empty(),
-        "groups {leaderless:?} have no leader"
-    );
+    anyhow::ensure!(leaderless.is_empty(), "groups {leaderless:?} have no leader");
     Ok(())
 }
 
@@ -118,20 +106,13 @@ pub(crate) async fn release_held(identity: Identity, nodes: usize, busy: &Atomic
 
 async fn release_at(n: usize, identity: &Identity) -> anyhow::Result<()> {
     let mut client = AdminClient::new(grpc::channel(&node::address(n), identity)?);
-    let mut request = v1::ListQueueRequest {
-        hold: RELAY_DEATH_HOLD.to_owned(),
-        ..Default::default()
-    };
+    let mut request = v1::ListQueueRequest { hold: RELAY_DEATH_HOLD.to_owned(), ..Default::default() };
     loop {
         let page = client.list_queue(request.clone()).await?.into_inner();
         let ids: Vec<String> = page.messages.into_iter().map(|m| m.id).collect();
         if !ids.is_empty() {
             crate::note!("the operator releases {ids:?}");
-            let release = v1::ChangeMessagesRequest {
-                ids,
-                action: Action::Release.into(),
-                ..Default::default()
-            };
+            let release = v1::ChangeMessagesRequest { ids, action: Action::Release.into(), ..Default::default() };
             client.change_messages(release).await?;
         }
         if page.next_page_token.is_empty() {

@@ -116,11 +116,7 @@ impl GroupData {
             let bytes = volume.decoder.body(key, record, row);
             hasher.update(&bytes.map_err(|e| e.to_string())?);
         }
-        if check.matches(&hasher.finish()) {
-            Ok(())
-        } else {
-            Err("the body is another one".into())
-        }
+        if check.matches(&hasher.finish()) { Ok(()) } else { Err("the body is another one".into()) }
     }
 }
 
@@ -142,13 +138,8 @@ impl Audit {
     /// Returns whether at least `replicas` nodes have applied a membership of this group with
     /// `replicas` voters.
     pub(crate) fn settled(&self, group: u32, replicas: usize) -> bool {
-        let seen = self
-            .members
-            .iter()
-            .filter(|((_, g), _)| *g == GroupId(group));
-        let whole = seen.filter(|(_, m)| {
-            m.configs.len() == 1 && m.configs.iter().all(|c| c.voters.len() == replicas)
-        });
+        let seen = self.members.iter().filter(|((_, g), _)| *g == GroupId(group));
+        let whole = seen.filter(|(_, m)| m.configs.len() == 1 && m.configs.iter().all(|c| c.voters.len() == replicas));
         whole.count() >= replicas
     }
 
@@ -189,15 +180,9 @@ impl Audit {
         for (message, record) in &group.messages {
             let key = (node.to_owned(), message.clone());
             if self.verified.contains(&key) {
-                let missing = record
-                    .body
-                    .iter()
-                    .any(|p| !group.bodies.contains_key(&p.log_index));
+                let missing = record.body.iter().any(|p| !group.bodies.contains_key(&p.log_index));
                 if missing {
-                    wrong.push(format!(
-                        "I7: {node} lost the body of {} in group {id}",
-                        hex(message)
-                    ));
+                    wrong.push(format!("I7: {node} lost the body of {} in group {id}", hex(message)));
                 }
                 continue;
             }
@@ -206,10 +191,7 @@ impl Audit {
                 Err(e) => wrong.push(format!("I7: {} in group {id} on {node}: {e}", hex(message))),
             }
         }
-        let left = group
-            .bodies
-            .keys()
-            .filter(|i| **i <= group.purged && !group.referred.contains(i));
+        let left = group.bodies.keys().filter(|i| **i <= group.purged && !group.referred.contains(i));
         for index in left {
             wrong.push(format!(
                 "body rule: {node} keeps the body of entry {index} in group {id}, purged to {}",
@@ -219,16 +201,12 @@ impl Audit {
         for (index, (_, record)) in &group.bodies {
             let has_own_key = record.first() == Some(&(Encoding::OwnKey as u8));
             if has_own_key && !group.body_keys.contains(index) {
-                wrong.push(format!(
-                    "I7: {node} lost the key of the body of entry {index} in group {id}"
-                ));
+                wrong.push(format!("I7: {node} lost the key of the body of entry {index} in group {id}"));
             }
         }
         let keys = group.body_keys.iter();
         for index in keys.filter(|index| !group.bodies.contains_key(index)) {
-            wrong.push(format!(
-                "body rule: {node} keeps the key of the deleted body of entry {index} in group {id}"
-            ));
+            wrong.push(format!("body rule: {node} keeps the key of the deleted body of entry {index} in group {id}"));
         }
         wrong
     }
@@ -242,11 +220,7 @@ impl Audit {
         let mut whole = BTreeSet::new();
         for (group, _) in groups.values() {
             let messages = group.messages.iter();
-            whole.extend(
-                messages
-                    .filter(|(_, record)| group.body(&volume, record).is_ok())
-                    .map(|(id, _)| id.clone()),
-            );
+            whole.extend(messages.filter(|(_, record)| group.body(&volume, record).is_ok()).map(|(id, _)| id.clone()));
         }
         whole
     }

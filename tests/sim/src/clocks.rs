@@ -14,10 +14,7 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, filter::filter_fn, layer::Context, registry::LookupSpan};
 
-static CLOCKS: Mutex<Clocks> = Mutex::new(Clocks {
-    current: String::new(),
-    skew_ms: BTreeMap::new(),
-});
+static CLOCKS: Mutex<Clocks> = Mutex::new(Clocks { current: String::new(), skew_ms: BTreeMap::new() });
 
 struct Clocks {
     current: String,
@@ -32,11 +29,7 @@ pub(crate) fn skew(host: &str, ms: i64) {
 
 /// Returns the name of the host that is running.
 pub(crate) fn host() -> String {
-    CLOCKS
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .current
-        .clone()
+    CLOCKS.lock().unwrap_or_else(PoisonError::into_inner).current.clone()
 }
 
 pub(crate) fn skewed(now: Duration) -> Duration {

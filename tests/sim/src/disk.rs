@@ -138,11 +138,7 @@ pub(crate) struct Disk {
 
 impl Volume {
     pub(crate) fn alive(&self, generation: u64) -> Result<(), StoreError> {
-        if self.generation == generation {
-            Ok(())
-        } else {
-            Err(io("this process is dead"))
-        }
+        if self.generation == generation { Ok(()) } else { Err(io("this process is dead")) }
     }
 
     /// Returns a record of one of this volume's images, unless it is missing or damaged.
@@ -234,14 +230,8 @@ impl Disk {
         let mut v = self.lock();
         v.generation += 1;
         v.failed = false;
-        let engine = engine::SimEngine {
-            disk: self.clone(),
-            generation: v.generation,
-        };
-        let files = crate::files::SimFiles {
-            disk: self.clone(),
-            generation: v.generation,
-        };
+        let engine = engine::SimEngine { disk: self.clone(), generation: v.generation };
+        let files = crate::files::SimFiles { disk: self.clone(), generation: v.generation };
         (engine, files)
     }
 
@@ -253,11 +243,7 @@ impl Disk {
         v.generation += 1;
         let (waiting, mut kept, mut lost) = (v.wal.len(), 0, 0);
         let bytes: usize = v.wal.iter().map(|(_, bytes)| bytes).sum();
-        let cut = if v.rng.random_bool(0.5) {
-            0
-        } else {
-            v.rng.random_range(0..=bytes)
-        };
+        let cut = if v.rng.random_bool(0.5) { 0 } else { v.rng.random_range(0..=bytes) };
         let mut end = 0;
         for (changes, bytes) in std::mem::take(&mut v.wal) {
             let begin = end;
@@ -281,18 +267,11 @@ impl Disk {
         v.states = States::of(&v.live, &v.decoder);
         v.mark = None;
         v.dies_in = 0;
-        v.faults = Faults {
-            fail_sync: false,
-            fail_write: false,
-            ..v.faults
-        };
+        v.faults = Faults { fail_sync: false, fail_write: false, ..v.faults };
         if how == Death::Power {
             v.files.lose_power(&mut v.rng);
         }
-        note!(
-            "disk {} {how:?}: {waiting} batches waited, {kept} survive, {lost} bytes lost",
-            v.name
-        );
+        note!("disk {} {how:?}: {waiting} batches waited, {kept} survive, {lost} bytes lost", v.name);
     }
 
     /// Cuts the power during a snapshot installation. Sometimes it arms a second power failure, for
@@ -399,8 +378,7 @@ impl Disk {
             (v.name.clone(), v.lost_vote)
         };
         if lost {
-            self.witness
-                .broken(format!("P14: {name} opened a volume whose vote is damaged"));
+            self.witness.broken(format!("P14: {name} opened a volume whose vote is damaged"));
         }
     }
 

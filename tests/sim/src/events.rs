@@ -33,10 +33,8 @@ impl EventBalance {
     /// Describes the messages whose recipients are not either in the `queue` or ended by exactly one
     /// event.
     pub(crate) fn disagreements(&self, queue: &[(Vec<u8>, v1::MessageRecord)]) -> Vec<String> {
-        let open: BTreeMap<&[u8], usize> = queue
-            .iter()
-            .map(|(id, message)| (id.as_slice(), message.open_recipients as usize))
-            .collect();
+        let open: BTreeMap<&[u8], usize> =
+            queue.iter().map(|(id, message)| (id.as_slice(), message.open_recipients as usize)).collect();
         let mut wrong = Vec::new();
         for (id, &(accepted, ended)) in &self.messages {
             let open = open.get(id.as_slice()).copied().unwrap_or(0);
@@ -66,14 +64,8 @@ mod tests {
             ..Default::default()
         };
         let mut balance = EventBalance::default();
-        balance.add(&v1::EventRow {
-            events: kinds.iter().map(event).collect(),
-            at_ms: 0,
-        });
-        let message = v1::MessageRecord {
-            open_recipients,
-            ..Default::default()
-        };
+        balance.add(&v1::EventRow { events: kinds.iter().map(event).collect(), at_ms: 0 });
+        let message = v1::MessageRecord { open_recipients, ..Default::default() };
         balance.disagreements(&[(ID.to_vec(), message)]).is_empty()
     }
 

@@ -35,11 +35,7 @@ impl FileTable {
     /// and each unsynced creation or deletion may be undone.
     pub(crate) fn lose_power(&mut self, rng: &mut StdRng) {
         for file in self.0.values_mut() {
-            let exists = if file.live.is_some() == file.named {
-                file.named
-            } else {
-                rng.random_bool(0.5)
-            };
+            let exists = if file.live.is_some() == file.named { file.named } else { rng.random_bool(0.5) };
             let mut content = std::mem::take(&mut file.synced);
             for (at, data) in std::mem::take(&mut file.writes) {
                 match rng.random_range(0..3) {
@@ -51,12 +47,8 @@ impl FileTable {
                     }
                 }
             }
-            *file = FileState {
-                live: exists.then(|| content.clone()),
-                synced: content,
-                writes: Vec::new(),
-                named: exists,
-            };
+            *file =
+                FileState { live: exists.then(|| content.clone()), synced: content, writes: Vec::new(), named: exists };
         }
         self.0.retain(|_, f| f.named);
     }
@@ -102,11 +94,7 @@ impl Files for SimFiles {
                 file.writes.clear();
             }
         }
-        Ok(Box::new(SimFile {
-            disk: self.disk.clone(),
-            generation: self.generation,
-            name: name.to_owned(),
-        }))
+        Ok(Box::new(SimFile { disk: self.disk.clone(), generation: self.generation, name: name.to_owned() }))
     }
     fn names(&self) -> io::Result<Vec<String>> {
         let v = self.disk.lock();
@@ -136,11 +124,7 @@ impl Files for SimFiles {
     }
     fn free_bytes(&self) -> io::Result<u64> {
         let faults = self.disk.lock().faults;
-        Ok(if faults.full || faults.scarce {
-            SCARCE
-        } else {
-            PLENTY
-        })
+        Ok(if faults.full || faults.scarce { SCARCE } else { PLENTY })
     }
 }
 

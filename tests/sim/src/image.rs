@@ -32,10 +32,7 @@ pub(crate) fn apply(image: &mut Image, change: &Change) {
         Change::Delete(f, k) => drop(image.entry(f).or_default().remove(k)),
         Change::DeleteRange(f, from, to) => {
             let rows = image.entry(f).or_default();
-            let over: Vec<Vec<u8>> = rows
-                .range::<[u8], _>(keys(from, to))
-                .map(|(k, _)| k.clone())
-                .collect();
+            let over: Vec<Vec<u8>> = rows.range::<[u8], _>(keys(from, to)).map(|(k, _)| k.clone()).collect();
             over.iter().for_each(|k| drop(rows.remove(k)));
         }
     }
@@ -77,9 +74,7 @@ impl States {
     /// Adds a row to its group's digest, or removes it if it is already included.
     fn turn(&mut self, decoder: &Decoder, key: &[u8], value: &[u8]) {
         // A row that does not open is damaged, and a damaged volume is not compared.
-        if let Ok((group, Record::Row(table, key, value))) =
-            decoder.record(inspect::ROWS, key, value)
-        {
+        if let Ok((group, Record::Row(table, key, value))) = decoder.record(inspect::ROWS, key, value) {
             *self.0.entry(group).or_default() ^= digest(table, &key, &value);
         }
     }
@@ -101,9 +96,7 @@ impl States {
             }
             Change::DeleteRange(family, from, to) if *family == inspect::ROWS => {
                 let over = rows.map(|r| r.range::<[u8], _>(keys(from, to)));
-                over.into_iter()
-                    .flatten()
-                    .for_each(|(k, v)| self.turn(decoder, k, v));
+                over.into_iter().flatten().for_each(|(k, v)| self.turn(decoder, k, v));
             }
             _ => {}
         }

@@ -127,9 +127,7 @@ impl Ledger {
             withdrawn: self.answered(Answer::Withdrawn),
             silent: self.answered(Answer::Silence) + self.answered(Answer::None),
             delivered: recipients().filter(|r| r.delivered > 0).count() as u64,
-            duplicates: recipients()
-                .map(|r| u64::from(r.delivered.saturating_sub(1)))
-                .sum(),
+            duplicates: recipients().map(|r| u64::from(r.delivered.saturating_sub(1))).sum(),
             returned: recipients().filter(|r| r.returned).count() as u64,
             ..self.counts
         }
@@ -145,18 +143,8 @@ impl Ledger {
         for (n, m) in mailboxes.iter().enumerate() {
             self.by_mailbox.insert(m.clone(), (id, n));
         }
-        let recipients = mailboxes.into_iter().map(|mailbox| Recipient {
-            mailbox,
-            ..Default::default()
-        });
-        self.offers.insert(
-            id,
-            Offer {
-                answer: Answer::None,
-                digest,
-                recipients: recipients.collect(),
-            },
-        );
+        let recipients = mailboxes.into_iter().map(|mailbox| Recipient { mailbox, ..Default::default() });
+        self.offers.insert(id, Offer { answer: Answer::None, digest, recipients: recipients.collect() });
     }
 
     /// Records the reply that the client got.
@@ -167,10 +155,7 @@ impl Ledger {
         };
         o.answer = answer;
         if answer.refuses() && o.recipients.iter().any(|r| r.delivered > 0) {
-            self.broken(format!(
-                "I3: {} was refused after it was delivered",
-                hex(&id)
-            ));
+            self.broken(format!("I3: {} was refused after it was delivered", hex(&id)));
         }
     }
 
@@ -191,12 +176,7 @@ impl Ledger {
 
     /// Records a node's response to a delivery result with a stale epoch. Accepting it is a
     /// violation.
-    pub(crate) fn stale_result_answered(
-        &mut self,
-        believed: bool,
-        epoch: u64,
-        id: impl std::fmt::Display,
-    ) {
+    pub(crate) fn stale_result_answered(&mut self, believed: bool, epoch: u64, id: impl std::fmt::Display) {
         self.counts.lies += 1;
         if believed {
             self.broken(format!("I6: the old epoch {epoch} of {id} was believed"));
@@ -218,20 +198,8 @@ impl Ledger {
     }
 
     /// Records a delivery, at the final dot, after which the remote server has the message.
-    pub(crate) fn deliver(
-        &mut self,
-        id: Id,
-        recipient: u32,
-        mailbox: &str,
-        by: HeldLease,
-        now_ms: u64,
-    ) {
-        note!(
-            "deliver {} {mailbox} epoch {} by {:?}",
-            hex(&id),
-            by.epoch,
-            by.relay
-        );
+    pub(crate) fn deliver(&mut self, id: Id, recipient: u32, mailbox: &str, by: HeldLease, now_ms: u64) {
+        note!("deliver {} {mailbox} epoch {} by {:?}", hex(&id), by.epoch, by.relay);
         let rivals: Vec<HeldLease> = self
             .holdings
             .get(&(id, recipient))
@@ -241,10 +209,7 @@ impl Ledger {
             .copied()
             .collect();
         if !rivals.is_empty() {
-            self.broken(format!(
-                "I6: {mailbox} of {} is leased twice at {now_ms}: {by:?} and {rivals:?}",
-                hex(&id)
-            ));
+            self.broken(format!("I6: {mailbox} of {} is leased twice at {now_ms}: {by:?} and {rivals:?}", hex(&id)));
         }
         let Some(o) = self.offers.get_mut(&id) else {
             return;
@@ -259,16 +224,10 @@ impl Ledger {
                     self.broken(format!("DSN: {mailbox} was returned and delivered"));
                 }
             }
-            None => self.broken(format!(
-                "{mailbox} is no recipient {recipient} of {}",
-                hex(&id)
-            )),
+            None => self.broken(format!("{mailbox} is no recipient {recipient} of {}", hex(&id))),
         }
         if refused {
-            self.broken(format!(
-                "I3: {} was delivered after it was refused",
-                hex(&id)
-            ));
+            self.broken(format!("I3: {} was delivered after it was refused", hex(&id)));
         }
     }
 
@@ -301,11 +260,7 @@ impl Ledger {
         let Some((id, n)) = self.by_mailbox.get(mailbox).copied() else {
             return self.broken(format!("a report names {mailbox}, whom nobody wrote to"));
         };
-        let Some(r) = self
-            .offers
-            .get_mut(&id)
-            .and_then(|o| o.recipients.get_mut(n))
-        else {
+        let Some(r) = self.offers.get_mut(&id).and_then(|o| o.recipients.get_mut(n)) else {
             return;
         };
         r.reports.insert(report);
@@ -314,9 +269,7 @@ impl Ledger {
         if !failed {
             // No simulated message reaches its lifetime, so this bounce is wrong even if a node's
             // clock is skewed.
-            self.broken(format!(
-                "DSN: {mailbox} was returned, and nobody had refused it"
-            ));
+            self.broken(format!("DSN: {mailbox} was returned, and nobody had refused it"));
         }
         if reports > 1 {
             self.broken(format!("DSN: {mailbox} failed with {reports} reports"));
@@ -340,16 +293,10 @@ impl Ledger {
 
     /// Returns the recipients of accepted messages that are neither delivered nor bounced.
     pub(crate) fn open(&self) -> Vec<(Id, String)> {
-        let accepted = self
-            .offers
-            .iter()
-            .filter(|(_, o)| o.answer == Answer::Accepted);
+        let accepted = self.offers.iter().filter(|(_, o)| o.answer == Answer::Accepted);
         accepted
             .flat_map(|(id, o)| {
-                let open = o
-                    .recipients
-                    .iter()
-                    .filter(|r| r.delivered == 0 && !r.returned);
+                let open = o.recipients.iter().filter(|r| r.delivered == 0 && !r.returned);
                 open.map(|r| (*id, r.mailbox.clone()))
             })
             .collect()

@@ -123,9 +123,7 @@ fn one(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
     let (mut steps, mut silent) = (0, 0);
     let report = loop {
         if run.is_finished() {
-            break run
-                .join()
-                .map_err(|_| anyhow::anyhow!("the simulation panicked"))??;
+            break run.join().map_err(|_| anyhow::anyhow!("the simulation panicked"))??;
         }
         std::thread::sleep(PULSE);
         let now = run::steps();
@@ -134,10 +132,7 @@ fn one(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
         if silent >= STUCK {
             break report::Report {
                 seed,
-                violations: vec![format!(
-                    "a task goes round without time passing, since {} ms",
-                    trace::now()
-                )],
+                violations: vec![format!("a task goes round without time passing, since {} ms", trace::now())],
                 ..Default::default()
             };
         }

@@ -41,10 +41,7 @@ fn simulate(arguments: &Arguments, job: Job, print: bool) -> anyhow::Result<Repo
         .env(CHANCE, seed.to_string())
         .env("TMPDIR", folder.path())
         .stdout(Stdio::piped());
-    for (yes, flag) in [
-        (arguments.lies, "--lies"),
-        (job.wild_clocks, "--wild-clocks"),
-    ] {
+    for (yes, flag) in [(arguments.lies, "--lies"), (job.wild_clocks, "--wild-clocks")] {
         if yes {
             command.arg(flag);
         }
@@ -55,8 +52,7 @@ fn simulate(arguments: &Arguments, job: Job, print: bool) -> anyhow::Result<Repo
     let out = command.spawn()?.wait_with_output()?;
     let text = String::from_utf8_lossy(&out.stdout);
     let last = text.lines().last().unwrap_or_default();
-    serde_json::from_str(last)
-        .with_context(|| format!("seed {seed}: {} without a report", out.status))
+    serde_json::from_str(last).with_context(|| format!("seed {seed}: {} without a report", out.status))
 }
 
 /// Runs a seed twice and compares the runs. If `print` is set, the first run prints its events.
@@ -64,11 +60,7 @@ fn twice(arguments: &Arguments, job: Job, print: bool) -> Report {
     let seed = job.seed;
     let run = |print| match simulate(arguments, job, print) {
         Ok(report) => report,
-        Err(e) => Report {
-            seed,
-            violations: vec![format!("{e:#}")],
-            ..Report::default()
-        },
+        Err(e) => Report { seed, violations: vec![format!("{e:#}")], ..Report::default() },
     };
     let mut first = run(print);
     if arguments.once {
@@ -92,23 +84,15 @@ fn regressions(arguments: &Arguments) -> anyhow::Result<Vec<Job>> {
         return Ok(Vec::new());
     };
     let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
-    let seeds = text
-        .lines()
-        .map(|l| l.split('#').next().unwrap_or_default().trim())
-        .filter(|l| !l.is_empty());
+    let seeds = text.lines().map(|l| l.split('#').next().unwrap_or_default().trim()).filter(|l| !l.is_empty());
     seeds
         .map(|l| {
             let (number, wild) = match l.strip_suffix(WILD) {
                 Some(number) => (number.trim(), true),
                 None => (l, false),
             };
-            let seed = number
-                .parse()
-                .with_context(|| format!("{}: {l:?}", path.display()))?;
-            Ok(Job {
-                seed,
-                wild_clocks: wild || arguments.wild_clocks,
-            })
+            let seed = number.parse().with_context(|| format!("{}: {l:?}", path.display()))?;
+            Ok(Job { seed, wild_clocks: wild || arguments.wild_clocks })
         })
         .collect()
 }
@@ -116,10 +100,7 @@ fn regressions(arguments: &Arguments) -> anyhow::Result<Vec<Job>> {
 /// Runs the requested seeds, and returns true if all passed.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if let Some(seed) = arguments.seed {
-        let job = Job {
-            seed,
-            wild_clocks: arguments.wild_clocks,
-        };
+        let job = Job { seed, wild_clocks: arguments.wild_clocks };
         let report = twice(arguments, job, true);
         println!("{}", line(seed, &report));
         print_violations(seed, &report);
@@ -134,36 +115,23 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         n => n,
     };
     let mut seeds: VecDeque<Job> = regressions(arguments)?.into();
-    seeds.extend((first..first + arguments.seeds).map(|seed| Job {
-        seed,
-        wild_clocks: arguments.wild_clocks,
-    }));
+    seeds.extend((first..first + arguments.seeds).map(|seed| Job { seed, wild_clocks: arguments.wild_clocks }));
     let count = seeds.len();
-    println!(
-        "{count} seeds, each {}; new ones begin at {first}",
-        if arguments.once { "once" } else { "twice" }
-    );
+    println!("{count} seeds, each {}; new ones begin at {first}", if arguments.once { "once" } else { "twice" });
     let started = Instant::now();
     let (queue, done) = (Mutex::new(seeds), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
                 loop {
-                    let next = queue
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .pop_front();
+                    let next = queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
                     let Some(job) = next else { return };
                     let report = twice(arguments, job, false);
                     if arguments.first_red && !report.violations.is_empty() {
                         queue.lock().unwrap_or_else(PoisonError::into_inner).clear();
                     }
                     let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-                    println!(
-                        "{:>5} of {count}: {}",
-                        done.len() + 1,
-                        line(job.seed, &report)
-                    );
+                    println!("{:>5} of {count}: {}", done.len() + 1, line(job.seed, &report));
                     print_violations(job.seed, &report);
                     if !report.violations.is_empty() {
                         println!("replay: {}", replay(job));
@@ -178,11 +146,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     done.iter().for_each(|r| sum.add(r));
     print(&sum, count);
     println!("{:>12.0} s of real time", started.elapsed().as_secs_f64());
-    let mut red: Vec<u64> = done
-        .iter()
-        .filter(|r| !r.violations.is_empty())
-        .map(|r| r.seed)
-        .collect();
+    let mut red: Vec<u64> = done.iter().filter(|r| !r.violations.is_empty()).map(|r| r.seed).collect();
     red.sort_unstable();
     if !red.is_empty() {
         println!("FAILED seeds: {red:?}");
@@ -212,11 +176,7 @@ fn repeated(sum: &Report) -> Option<String> {
 
 /// Returns the command that replays a seed and prints its events.
 fn replay(job: Job) -> String {
-    let wild = if job.wild_clocks {
-        " ARGS=--wild-clocks"
-    } else {
-        ""
-    };
+    let wild = if job.wild_clocks { " ARGS=--wild-clocks" } else { "" };
     format!("make sim SEED={}{wild}", job.seed)
 }
 
@@ -234,11 +194,7 @@ fn line(seed: u64, report: &Report) -> String {
         report.number("acknowledged"),
         report.faults(),
         report.hash,
-        if report.violations.is_empty() {
-            "all well"
-        } else {
-            "RED"
-        }
+        if report.violations.is_empty() { "all well" } else { "RED" }
     )
 }
 

@@ -65,10 +65,7 @@ impl Host {
             files.key.display(),
             files.ca.display(),
             n == 0,
-            peers
-                .map(|p| format!("'{p}'"))
-                .collect::<Vec<_>>()
-                .join(", "),
+            peers.map(|p| format!("'{p}'")).collect::<Vec<_>>().join(", "),
             plan.shards,
             plan.replicas,
             plan.lease.as_millis(),
@@ -78,14 +75,7 @@ impl Host {
             plan.keep_entries,
         );
         let config = sealane_runtime::config::parse(&text, "simulation", |_| Ok(()), |_| Ok(()))?;
-        Ok(Self {
-            name: name(n),
-            disk,
-            identity,
-            config,
-            dying: Arc::default(),
-            ended: Arc::default(),
-        })
+        Ok(Self { name: name(n), disk, identity, config, dying: Arc::default(), ended: Arc::default() })
     }
 
     /// Returns whether the node's storage has failed fatally since the last call.
@@ -95,10 +85,7 @@ impl Host {
 
     /// Returns why the node exited by itself, if it has since the last call.
     pub(crate) fn take_ended(&self) -> Option<String> {
-        self.ended
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     fn end(&self, why: String) {
@@ -135,12 +122,7 @@ impl Host {
         if let Some(pump) = store.pump() {
             tokio::task::spawn_local(sync(pump, self.disk.clone(), woken));
         }
-        let node = Box::pin(node::serve_on(
-            &self.config,
-            self.identity.clone(),
-            store,
-            CancellationToken::new(),
-        ));
+        let node = Box::pin(node::serve_on(&self.config, self.identity.clone(), store, CancellationToken::new()));
         match node.await {
             Ok(()) => self.end("stopped".into()),
             Err(e) => self.end(format!("{e:#}")),

@@ -1,8 +1,6 @@
 //! Identities of the simulated processes.
 use anyhow::Context;
-use rcgen::{
-    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType,
-};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, SanType};
 use sealane_runtime::identity::{CONTROL_SERVER_NAME, Identity, IdentityConfig, Role, WorkloadId};
 use sealane_test_kit::pki::{self, Authority};
 use std::path::Path;
@@ -32,26 +30,13 @@ impl<'a> Pki<'a> {
     }
 
     /// Issues an identity, and returns it with the paths of its files.
-    pub(crate) fn issue(
-        &self,
-        role: Role,
-        name: &str,
-    ) -> anyhow::Result<(Identity, IdentityConfig)> {
+    pub(crate) fn issue(&self, role: Role, name: &str) -> anyhow::Result<(Identity, IdentityConfig)> {
         let mut params = CertificateParams::new(vec![CONTROL_SERVER_NAME.to_owned()])?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        let id = WorkloadId {
-            cluster: CLUSTER.to_owned(),
-            role,
-            name: name.to_owned(),
-        };
-        params
-            .subject_alt_names
-            .push(SanType::URI(id.to_string().as_str().try_into()?));
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let id = WorkloadId { cluster: CLUSTER.to_owned(), role, name: name.to_owned() };
+        params.subject_alt_names.push(SanType::URI(id.to_string().as_str().try_into()?));
         let key = KeyPair::generate()?;
         let cert = params.signed_by(&key, &self.authority.issuer)?;
         let config = IdentityConfig {

@@ -141,11 +141,7 @@ impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
         let mut r = StdRng::seed_from_u64(seed);
         let nodes = if r.random_bool(0.7) { 3 } else { 5 };
-        let replicas = if nodes == 5 && r.random_bool(0.5) {
-            5
-        } else {
-            3
-        };
+        let replicas = if nodes == 5 && r.random_bool(0.5) { 5 } else { 3 };
         let heartbeat_ms = r.random_range(50..=150);
         let election_min_ms = heartbeat_ms * r.random_range(4..=6);
         let storm = Duration::from_secs(r.random_range(8..=20));
@@ -215,14 +211,7 @@ impl Plan {
 
     /// Begins the storm with a long outage of a leader, during which the other faults go on.
     fn outage(&mut self, variant: u32) {
-        let outage = Fault {
-            at: Duration::ZERO,
-            length: OUTAGE,
-            kind: FaultKind::Outage,
-            whom: 0,
-            other: 0,
-            variant,
-        };
+        let outage = Fault { at: Duration::ZERO, length: OUTAGE, kind: FaultKind::Outage, whom: 0, other: 0, variant };
         self.faults.insert(0, outage);
         self.storm = self.storm.max(OUTAGE);
         self.keep_entries = 16;
@@ -233,14 +222,7 @@ impl Plan {
     fn split(&mut self) {
         let longest = Duration::from_secs(8);
         let at = self.storm + longest;
-        self.faults.push(Fault {
-            at,
-            length: SPLIT,
-            kind: FaultKind::Split,
-            whom: 0,
-            other: 0,
-            variant: 0,
-        });
+        self.faults.push(Fault { at, length: SPLIT, kind: FaultKind::Split, whom: 0, other: 0, variant: 0 });
         self.storm = at + SPLIT + longest;
         self.timeout = SPLIT + longest;
     }

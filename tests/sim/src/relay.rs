@@ -14,9 +14,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sealane_client::{
-    DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError, mtls,
-};
+use sealane_client::{DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError, mtls};
 use sealane_runtime::identity::Identity;
 use sealane_types::{CHUNK_SIZE, MessageId, ShardId, TraceContext};
 use sealane_wire::v1;
@@ -127,14 +125,7 @@ impl Relay {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let name = name(self.n);
         let submit = SubmitClient::start(&name, members.clone(), &tasks, stop.clone());
-        let deliver = DeliverClient::start(
-            &name,
-            members.clone(),
-            submit.clone(),
-            CREDITS,
-            &tasks,
-            stop.clone(),
-        );
+        let deliver = DeliverClient::start(&name, members.clone(), submit.clone(), CREDITS, &tasks, stop.clone());
         let seed = self.plan.seed ^ ((self.n as u64 + 1) << 40) ^ (life << 48);
         let clients = self.plan.clients;
         let process = Rc::new(Process {
@@ -182,10 +173,7 @@ impl Process {
         let (least, most) = self.relay.plan.think_ms;
         loop {
             sleep(Duration::from_millis(self.pick(least, most))).await;
-            if self
-                .outside()
-                .busy
-                .load(std::sync::atomic::Ordering::Relaxed)
+            if self.outside().busy.load(std::sync::atomic::Ordering::Relaxed)
                 && let Some(shard) = self.submit.choose_shard()
             {
                 self.transaction(self.random_draft(shard)).await;
@@ -201,12 +189,7 @@ impl Process {
             if !is_requested || self.submit.leader(shard).is_none() {
                 continue;
             }
-            let draft = Draft {
-                shard,
-                destinations: vec!["good.example"],
-                size: 60,
-                timeout: self.relay.plan.timeout,
-            };
+            let draft = Draft { shard, destinations: vec!["good.example"], size: 60, timeout: self.relay.plan.timeout };
             if self.transaction(draft).await == Answer::Accepted
                 && let Some(left) = self.outside().probes().messages.get_mut(&shard.get())
             {
@@ -220,26 +203,14 @@ impl Process {
         loop {
             sleep(Duration::from_millis(500)).await;
             let wanted = self.outside().probes().trickle_to;
-            let Some((domain, shard)) =
-                wanted.and_then(|domain| Some((domain, self.submit.choose_shard()?)))
-            else {
+            let Some((domain, shard)) = wanted.and_then(|domain| Some((domain, self.submit.choose_shard()?))) else {
                 continue;
             };
-            let draft = Draft {
-                shard,
-                destinations: vec![domain],
-                size: 60,
-                timeout: self.relay.plan.timeout,
-            };
+            let draft = Draft { shard, destinations: vec![domain], size: 60, timeout: self.relay.plan.timeout };
             let process = self.clone();
             spawn_local(async move {
                 if process.transaction(draft).await == Answer::Accepted {
-                    *process
-                        .outside()
-                        .probes()
-                        .trickled
-                        .entry(domain)
-                        .or_default() += 1;
+                    *process.outside().probes().trickled.entry(domain).or_default() += 1;
                 }
             });
         }
@@ -268,9 +239,7 @@ impl Process {
         let recipients = 0..self.pick(1, 3);
         Draft {
             shard,
-            destinations: recipients
-                .map(|_| Sink::destination(self.pick(0, 99)))
-                .collect(),
+            destinations: recipients.map(|_| Sink::destination(self.pick(0, 99))).collect(),
             size,
             timeout: self.timeout(),
         }
@@ -289,17 +258,13 @@ impl Process {
         let mut body = format!("Subject: {serial}\r\nMessage-ID: <{id}@sim>\r\n\r\n").into_bytes();
         body.resize(body.len() + draft.size, b'x');
         let digest: [u8; 32] = Sha256::digest(&body).into();
-        self.outside()
-            .ledger()
-            .offer(raw, digest, mailboxes.clone());
+        self.outside().ledger().offer(raw, digest, mailboxes.clone());
         let total = body.len() as u64;
         let mut hasher = self.submit.body_hasher(id.shard());
         hasher.update(&body);
         let Ok(content) = self.submit.upload(id, body.into(), deadline).await else {
             // Only chunks were sent, so nothing was proposed that could be delivered.
-            self.outside()
-                .ledger()
-                .answer(raw, Answer::Refused, "upload");
+            self.outside().ledger().answer(raw, Answer::Refused, "upload");
             return Answer::Refused;
         };
         let submission = Submission {
@@ -308,22 +273,14 @@ impl Process {
                 reverse_path: format!("s{}-{}-{serial}@senders.example", self.relay.n, self.life),
                 recipients: mailboxes
                     .iter()
-                    .map(|m| v1::Recipient {
-                        mailbox: m.clone(),
-                        orcpt: String::new(),
-                        ..Default::default()
-                    })
+                    .map(|m| v1::Recipient { mailbox: m.clone(), orcpt: String::new(), ..Default::default() })
                     .collect(),
                 body_type: v1::BodyType::BodyType7bit.into(),
                 envid: String::new(),
                 long_lines: false,
                 ..Default::default()
             },
-            entry: v1::EntryRecord {
-                listener: "submission".into(),
-                relay: name(self.relay.n),
-                ..Default::default()
-            },
+            entry: v1::EntryRecord { listener: "submission".into(), relay: name(self.relay.n), ..Default::default() },
             trace: TraceContext::default(),
             size: total,
             check: hasher.finish(),
@@ -335,10 +292,7 @@ impl Process {
         let outcome = self.submit.submit(submission, deadline).await;
         if let Some(again) = again.filter(|_| outcome.is_ok()) {
             // Repeat the request as if its reply had been lost. That must change nothing.
-            let repeated = self
-                .submit
-                .submit(again, deadline + self.relay.plan.timeout)
-                .await;
+            let repeated = self.submit.submit(again, deadline + self.relay.plan.timeout).await;
             if let Err(e @ (SubmitError::Transient(_) | SubmitError::Rejected(_))) = repeated {
                 let what = format!("I1: {id} was accepted, and asked again it is not: {e}");
                 self.outside().ledger().violate(what);
@@ -377,11 +331,7 @@ impl Process {
                     .recipients
                     .into_iter()
                     .zip(0u32..)
-                    .map(|(r, n)| v1::LeasedRecipient {
-                        recipient: n,
-                        mailbox: r.mailbox,
-                        ..Default::default()
-                    })
+                    .map(|(r, n)| v1::LeasedRecipient { recipient: n, mailbox: r.mailbox, ..Default::default() })
                     .collect(),
                 size: total,
                 ..Default::default()
@@ -394,8 +344,8 @@ impl Process {
     // ---- mail out
 
     fn holding(&self, work: &LeasedWork) -> HeldLease {
-        let left = (work.received + Duration::from_millis(work.lease.lease_ms))
-            .saturating_duration_since(Instant::now());
+        let left =
+            (work.received + Duration::from_millis(work.lease.lease_ms)).saturating_duration_since(Instant::now());
         HeldLease {
             relay: self.who(),
             epoch: work.lease.epoch,
@@ -455,17 +405,10 @@ impl Process {
     /// Simulates one delivery attempt, from receiving the lease to reporting the result.
     async fn attempt(self: Rc<Self>, mut work: LeasedWork) {
         let Ok(id) = MessageId::from_slice(&work.lease.id) else {
-            return self
-                .outside()
-                .ledger()
-                .violate("a lease without message id".into());
+            return self.outside().ledger().violate("a lease without message id".into());
         };
         let epoch = work.lease.epoch;
-        let reference = v1::LeaseRef {
-            id: work.lease.id.clone(),
-            epoch,
-            until_ms: 0,
-        };
+        let reference = v1::LeaseRef { id: work.lease.id.clone(), epoch, until_ms: 0 };
         let until = |w: &LeasedWork| w.received + Duration::from_millis(w.lease.lease_ms);
         let body = async {
             self.slot().await?;
@@ -545,21 +488,12 @@ impl Process {
     }
 
     /// Checks a message that no client offered, which must be a bounce generated by the cluster.
-    fn bounce_arrived(
-        &self,
-        ledger: &mut Ledger,
-        id: MessageId,
-        work: &LeasedWork,
-        body: &[u8],
-        delivered: bool,
-    ) {
+    fn bounce_arrived(&self, ledger: &mut Ledger, id: MessageId, work: &LeasedWork, body: &[u8], delivered: bool) {
         if !work.lease.reverse_path.is_empty() {
             return ledger.violate(format!("{id} was never offered and is no report"));
         }
         let text = String::from_utf8_lossy(body);
-        let failed = text
-            .lines()
-            .filter_map(|l| l.strip_prefix("Final-Recipient: rfc822; "));
+        let failed = text.lines().filter_map(|l| l.strip_prefix("Final-Recipient: rfc822; "));
         for mailbox in failed {
             note!("report {id} returns {mailbox}");
             ledger.report(*id.as_bytes(), mailbox.trim(), delivered);
@@ -567,11 +501,7 @@ impl Process {
     }
 
     async fn body(&self, id: MessageId, epoch: u64) -> Option<Bytes> {
-        let mut pieces = self
-            .deliver
-            .fetch_body(id, epoch, TraceContext::default())
-            .await
-            .ok()?;
+        let mut pieces = self.deliver.fetch_body(id, epoch, TraceContext::default()).await.ok()?;
         let mut body = BytesMut::new();
         while let Some(piece) = pieces.next().await {
             match piece {

@@ -107,9 +107,7 @@ impl Report {
     /// Returns the counters that are zero although `runs` runs should have increased them.
     pub(crate) fn missing(&self, runs: usize) -> Vec<&'static str> {
         let of_many = NEEDED.into_iter().filter(|_| runs >= MANY);
-        let of_very_many = NEEDED_OF_VERY_MANY
-            .into_iter()
-            .filter(|_| runs >= VERY_MANY);
+        let of_very_many = NEEDED_OF_VERY_MANY.into_iter().filter(|_| runs >= VERY_MANY);
         let never = |what: &&str| self.number(what) == 0;
         of_many.chain(of_very_many).filter(never).collect()
     }

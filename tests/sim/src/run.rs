@@ -160,14 +160,8 @@ impl Simulation<'_> {
             let (identity, _) = pki.issue(Role::Relay, &relay::name(n))?;
             let lives = Rc::new(Cell::new(0));
             relays.push(lives.clone());
-            let relay = Relay {
-                n,
-                plan: plan.clone(),
-                identity,
-                zombie: zombie.clone(),
-                outside: outside.clone(),
-                lives,
-            };
+            let relay =
+                Relay { n, plan: plan.clone(), identity, zombie: zombie.clone(), outside: outside.clone(), lives };
             sim.host(relay::name(n), move || {
                 let relay = relay.clone();
                 async move {
@@ -211,9 +205,7 @@ impl Simulation<'_> {
     pub(crate) fn step(&mut self) -> anyhow::Result<()> {
         trace::at(u64::try_from(self.sim.elapsed().as_millis()).unwrap_or(u64::MAX));
         STEPS.fetch_add(1, Ordering::Relaxed);
-        self.sim
-            .step()
-            .map_err(|e| anyhow::anyhow!("a host failed: {e}"))?;
+        self.sim.step().map_err(|e| anyhow::anyhow!("a host failed: {e}"))?;
         for n in 0..self.hosts.len() {
             let Some(host) = self.hosts.get(n).cloned() else {
                 continue;
@@ -244,12 +236,7 @@ impl Simulation<'_> {
             }
         }
         let now = self.sim.elapsed();
-        let due: Vec<usize> = self
-            .restarts
-            .iter()
-            .filter(|(_, at)| **at <= now)
-            .map(|(n, _)| *n)
-            .collect();
+        let due: Vec<usize> = self.restarts.iter().filter(|(_, at)| **at <= now).map(|(n, _)| *n).collect();
         due.into_iter().for_each(|n| self.up(n));
         if self.sim.elapsed() >= self.next_audit {
             self.next_audit = self.sim.elapsed() + AUDIT_INTERVAL;
@@ -295,11 +282,7 @@ impl Simulation<'_> {
         self.sim.bounce(node::name(n));
     }
 
-    fn until(
-        &mut self,
-        limit: Duration,
-        mut done: impl FnMut(&mut Self) -> bool,
-    ) -> anyhow::Result<bool> {
+    fn until(&mut self, limit: Duration, mut done: impl FnMut(&mut Self) -> bool) -> anyhow::Result<bool> {
         let end = self.sim.elapsed() + limit;
         while self.sim.elapsed() < end && self.sound() {
             self.step()?;
@@ -315,13 +298,10 @@ impl Simulation<'_> {
         let replicas = usize::try_from(self.plan.replicas).unwrap_or(usize::MAX);
         let groups = self.plan.shards + 1;
         let whole = self.until(BOOTSTRAP_TIMEOUT, |s| {
-            (0..groups).all(|g| s.audit.settled(g, replicas))
-                && s.hosts.iter().all(|host| host.disk.is_converted())
+            (0..groups).all(|g| s.audit.settled(g, replicas)) && s.hosts.iter().all(|host| host.disk.is_converted())
         })?;
         if !whole {
-            self.broken(
-                "the cluster is not whole and converted after a minute without faults".into(),
-            );
+            self.broken("the cluster is not whole and converted after a minute without faults".into());
         }
         note!("the cluster is whole");
         self.witness.steady(true);
@@ -392,27 +372,19 @@ impl Simulation<'_> {
         let mut waiting = self.outside.ledger().open();
         // The latest probes may be only in the logs so far. They must still arrive below.
         waiting.retain(|(_, mailbox)| mailbox.ends_with("@hole.example"));
-        self.report
-            .count("recipients that waited at the scan", waiting.len() as u64);
+        self.report.count("recipients that waited at the scan", waiting.len() as u64);
         // Scan each volume only once, however many messages are queued.
-        let (flipped, sound): (Vec<_>, Vec<_>) =
-            (self.hosts.iter()).partition(|h| h.disk.counts().flips > 0);
+        let (flipped, sound): (Vec<_>, Vec<_>) = (self.hosts.iter()).partition(|h| h.disk.counts().flips > 0);
         let volumes: Vec<_> = sound.iter().map(|h| Audit::whole(&h.disk)).collect();
         let damaged = !flipped.is_empty();
         let majority = usize::try_from(self.plan.replicas).unwrap_or(1) / 2 + 1;
         for (id, mailbox) in &waiting {
             let holders = volumes.iter().filter(|v| v.contains(id.as_slice())).count();
             if holders < majority - usize::from(damaged) {
-                self.broken(format!(
-                    "I1: {mailbox} was accepted and waits, but {holders} disks have it"
-                ));
+                self.broken(format!("I1: {mailbox} was accepted and waits, but {holders} disks have it"));
             }
         }
-        self.outside
-            .sink
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-            .open = true;
+        self.outside.sink.lock().unwrap_or_else(std::sync::PoisonError::into_inner).open = true;
         let all = self.until(RECOVERY_TIMEOUT, |s| s.outside.ledger().open().is_empty())?;
         if !all && self.sound() {
             let open = self.outside.ledger().open();

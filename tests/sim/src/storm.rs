@@ -45,13 +45,7 @@ pub(crate) struct Storm {
 impl Storm {
     /// Creates the injector, with no fault active.
     pub(crate) fn new(plan: Rc<Plan>) -> Self {
-        Self {
-            plan,
-            next: 0,
-            active_faults: Vec::new(),
-            down: BTreeSet::new(),
-            flipped: false,
-        }
+        Self { plan, next: 0, active_faults: Vec::new(), down: BTreeSet::new(), flipped: false }
     }
 
     /// Arms the power failure during snapshot installation, which cannot be scheduled for a fixed
@@ -64,9 +58,7 @@ impl Storm {
 
     /// Injects and heals the faults that are due. `now` is relative to the start of the storm.
     pub(crate) fn act(&mut self, s: &mut Simulation<'_>, now: Duration) {
-        let (over, rest) = std::mem::take(&mut self.active_faults)
-            .into_iter()
-            .partition(|(until, _)| *until <= now);
+        let (over, rest) = std::mem::take(&mut self.active_faults).into_iter().partition(|(until, _)| *until <= now);
         self.active_faults = rest;
         for (_, active_fault) in over {
             self.heal(s, active_fault);
@@ -90,8 +82,7 @@ impl Storm {
     }
 
     fn active_fault(&mut self, fault: Fault, active_fault: ActiveFault) {
-        self.active_faults
-            .push((fault.at + fault.length, active_fault));
+        self.active_faults.push((fault.at + fault.length, active_fault));
     }
 
     fn any_host(&self, n: usize) -> String {
@@ -213,12 +204,7 @@ impl Storm {
                     host.disk.lock().spoils_snapshot = true;
                     return;
                 }
-                let families = [
-                    inspect::METAS,
-                    inspect::LOGS,
-                    inspect::ROWS,
-                    inspect::BODIES,
-                ];
+                let families = [inspect::METAS, inspect::LOGS, inspect::ROWS, inspect::BODIES];
                 let family = families[fault.variant as usize % families.len()];
                 if family == inspect::METAS {
                     // Kill the node first: it reads its vote only at start, and could overwrite it
@@ -240,10 +226,7 @@ impl Storm {
                 let host = self.any_host(fault.whom);
                 let max = self.plan.skew_ms;
                 let mut ms = i64::from(fault.variant) % (2 * max + 1) - max;
-                let others = self
-                    .active_faults
-                    .iter()
-                    .any(|(_, w)| matches!(w, ActiveFault::Clock(_)));
+                let others = self.active_faults.iter().any(|(_, w)| matches!(w, ActiveFault::Clock(_)));
                 if max == WILD_MS && !others && fault.variant.is_multiple_of(3) {
                     ms = if ms < 0 { -YEARS_MS } else { YEARS_MS };
                     s.report.count("clocks set wrong by years", 1);
@@ -285,10 +268,7 @@ impl Storm {
                 if let Some(host) = s.hosts.get(n) {
                     let lies = self.plan.lies;
                     host.disk.set(|f| {
-                        *f = crate::disk::Faults {
-                            lies,
-                            ..Default::default()
-                        };
+                        *f = crate::disk::Faults { lies, ..Default::default() };
                     });
                 }
             }

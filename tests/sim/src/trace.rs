@@ -5,12 +5,7 @@ use std::{
 };
 
 /// The trace is global, because a process runs only one simulation.
-static TRACE: Mutex<Trace> = Mutex::new(Trace {
-    hash: 0xcbf2_9ce4_8422_2325,
-    events: 0,
-    print: false,
-    at_ms: 0,
-});
+static TRACE: Mutex<Trace> = Mutex::new(Trace { hash: 0xcbf2_9ce4_8422_2325, events: 0, print: false, at_ms: 0 });
 
 #[derive(Debug)]
 struct Trace {

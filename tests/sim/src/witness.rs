@@ -170,10 +170,7 @@ impl Witness {
                 _ => false,
             })
         };
-        nodes.len() == disks.len()
-            && disks
-                .iter()
-                .all(|d| (0..groups).map(GroupId).all(|g| knows_all(d, g)))
+        nodes.len() == disks.len() && disks.iter().all(|d| (0..groups).map(GroupId).all(|g| knows_all(d, g)))
     }
 
     /// Snapshots whose install began.
@@ -218,8 +215,7 @@ impl Witness {
 
     /// Records the messages that were enqueued or withdrawn.
     fn applied_row(&self, decoder: &Decoder, key: &[u8], value: &[u8]) {
-        let Ok((_, Record::Row(table, id, value))) = decoder.record(inspect::ROWS, key, value)
-        else {
+        let Ok((_, Record::Row(table, id, value))) = decoder.record(inspect::ROWS, key, value) else {
             return;
         };
         let Ok(id) = Id::try_from(id.as_ref()) else {
@@ -242,10 +238,7 @@ impl Witness {
             return Err(format!("I1: {} was acknowledged and is void", hex(&id)));
         }
         if !w.stored.contains(&id) {
-            return Err(format!(
-                "I1: {} was acknowledged before any node applied it",
-                hex(&id)
-            ));
+            return Err(format!("I1: {} was acknowledged before any node applied it", hex(&id)));
         }
         Ok(())
     }
@@ -268,9 +261,7 @@ impl Witness {
     fn voted(&self, disk: &Disk, group: GroupId, vote: VoteRecord) {
         let last = Durable::of(disk, group, 0).and_then(|d| d.vote);
         if let Some(last) = last.filter(|last| *last > vote) {
-            self.broken(format!(
-                "I7: a vote of group {group} goes back from {last:?} to {vote:?}"
-            ));
+            self.broken(format!("I7: a vote of group {group} goes back from {last:?} to {vote:?}"));
         }
     }
 
@@ -293,16 +284,9 @@ impl Witness {
         let Some(members) = Self::membership(disk, group) else {
             return;
         };
-        let granted = VoteRecord {
-            committed: false,
-            ..vote
-        };
-        let for_it: BTreeSet<u64> = self
-            .durable(group, 0)
-            .iter()
-            .filter(|d| d.vote >= Some(granted))
-            .map(|d| d.node)
-            .collect();
+        let granted = VoteRecord { committed: false, ..vote };
+        let for_it: BTreeSet<u64> =
+            self.durable(group, 0).iter().filter(|d| d.vote >= Some(granted)).map(|d| d.node).collect();
         if !majority(&members, &for_it) {
             self.broken(format!(
                 "vote: node {me} leads group {group} in term {}, but only {for_it:?} have that vote on disk",
@@ -339,20 +323,12 @@ impl Witness {
     fn applied(&self, disk: &Disk, group: GroupId, applied: &Applied) {
         let Some(at) = applied.last else { return };
         self.compare(disk, group, at.index);
-        if let Some(Record::Entry(_, record)) =
-            live_record(disk, inspect::entry_key(group, at.index))
-        {
-            let seen = AppliedEntry {
-                position: at,
-                record,
-            };
+        if let Some(Record::Entry(_, record)) = live_record(disk, inspect::entry_key(group, at.index)) {
+            let seen = AppliedEntry { position: at, record };
             let other = {
                 let mut w = self.lock();
                 let known = w.committed.entry(group).or_default();
-                known
-                    .entry(at.index)
-                    .or_insert_with(|| seen.clone())
-                    .clone()
+                known.entry(at.index).or_insert_with(|| seen.clone()).clone()
             };
             if other != seen {
                 self.broken(format!(
@@ -368,16 +344,10 @@ impl Witness {
             return;
         };
         self.lock().commits += 1;
-        let holders: BTreeSet<u64> = self
-            .durable(group, at.index)
-            .iter()
-            .filter(|d| d.holds(at))
-            .map(|d| d.node)
-            .collect();
+        let holders: BTreeSet<u64> =
+            self.durable(group, at.index).iter().filter(|d| d.holds(at)).map(|d| d.node).collect();
         if !majority(&members, &holders) {
-            self.broken(format!(
-                "commit: group {group} applied {at:?}, but only {holders:?} have it on disk"
-            ));
+            self.broken(format!("commit: group {group} applied {at:?}, but only {holders:?} have it on disk"));
         }
     }
 }
@@ -409,10 +379,7 @@ mod tests {
     /// Stores `voters` as the applied membership of groups 0 and 1 on this node's disk.
     fn knows(disk: &Disk, node: u64, voters: &[u64]) {
         let voters = voters.to_vec();
-        let membership = v1::Membership {
-            configs: vec![v1::VoterSet { voters }],
-            ..Default::default()
-        };
+        let membership = v1::Membership { configs: vec![v1::VoterSet { voters }], ..Default::default() };
         let store = open(disk).unwrap();
         belongs_to(&store, node);
         for group in [0, 1].map(GroupId) {

@@ -46,21 +46,12 @@ impl Accept for SimListener {
 /// Switches this process to the simulated network and the per-host wall clocks.
 pub(crate) fn enter() -> anyhow::Result<()> {
     use tracing_subscriber::layer::SubscriberExt;
-    anyhow::ensure!(
-        sealane_runtime::world::enter(Box::new(Turmoil)),
-        "one simulation per process"
-    );
+    anyhow::ensure!(sealane_runtime::world::enter(Box::new(Turmoil)), "one simulation per process");
     let filter = std::env::var("SEALANE_SIM_LOG").unwrap_or_else(|_| "off".into());
-    let log_layer = tracing_subscriber::fmt::layer()
-        .with_writer(io::stderr)
-        .without_time()
-        .with_ansi(false);
+    let log_layer = tracing_subscriber::fmt::layer().with_writer(io::stderr).without_time().with_ansi(false);
     let subscriber = tracing_subscriber::registry()
         .with(clocks::current_host())
-        .with(tracing_subscriber::Layer::with_filter(
-            log_layer,
-            tracing_subscriber::EnvFilter::new(filter),
-        ));
+        .with(tracing_subscriber::Layer::with_filter(log_layer, tracing_subscriber::EnvFilter::new(filter)));
     tracing::subscriber::set_global_default(subscriber)?;
     Ok(())
 }

@@ -11,22 +11,15 @@ pub(crate) async fn tell(identity: Identity, address: String, report: v1::Report
     let mut client = QueueClient::new(grpc::channel(&address, &identity).ok()?);
     let (frames, queued) = mpsc::channel(4);
     let relay = "zombie".to_owned();
-    for frame in [
-        Frame::Hello(v1::DeliverHello {
-            relay,
-            ..v1::DeliverHello::default()
-        }),
-        Frame::Report(report),
-    ] {
-        let request = v1::DeliverRequest {
-            frame: Some(frame),
-            ..v1::DeliverRequest::default()
-        };
+    for frame in [Frame::Hello(v1::DeliverHello { relay, ..v1::DeliverHello::default() }), Frame::Report(report)] {
+        let request = v1::DeliverRequest { frame: Some(frame), ..v1::DeliverRequest::default() };
         frames.send(request).await.ok()?;
     }
-    let requests = futures_util::stream::unfold(queued, |mut queued| async move {
-        queued.recv().await.map(|frame| (frame, queued))
-    });
+    let requests =
+        futures_util::stream::unfold(
+            queued,
+            |mut queued| async move { queued.recv().await.map(|frame| (frame, queued)) },
+        );
     let mut events = client.deliver(requests).await.ok()?.into_inner();
     while let Some(event) = events.message().await.ok()? {
         if let Some(deliver_event::Frame::Ack(ack)) = event.frame

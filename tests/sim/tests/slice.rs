@@ -2,18 +2,11 @@
 use std::process::{Command, Output};
 
 fn simulate(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_sealane-sim"))
-        .args(arguments)
-        .output()
-        .expect("the simulator starts")
+    Command::new(env!("CARGO_BIN_EXE_sealane-sim")).args(arguments).output().expect("the simulator starts")
 }
 
 fn text(out: &Output) -> String {
-    format!(
-        "{}{}",
-        String::from_utf8_lossy(&out.stdout),
-        String::from_utf8_lossy(&out.stderr)
-    )
+    format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr))
 }
 
 /// Runs the seeds that once failed, and then four fixed ones, each twice to compare hashes.

@@ -60,13 +60,7 @@ const DRIVERS: &[&str] = &[
     "sealane-sendmail",
 ];
 
-const PROGRAMS: &[&str] = &[
-    "relay-node",
-    "control-plane",
-    "sealane",
-    "sealane-local",
-    "operator",
-];
+const PROGRAMS: &[&str] = &["relay-node", "control-plane", "sealane", "sealane-local", "operator"];
 
 const TESTS: &[&str] = &[
     "sealane-test-kit",
@@ -128,17 +122,9 @@ struct Dependency {
 
 /// Runs Cargo in this workspace, and returns its output.
 pub(super) fn cargo(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO"))
-        .args(arguments)
-        .arg("--locked")
-        .current_dir(super::root())
-        .output()
-        .unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output =
+        Command::new(env!("CARGO")).args(arguments).arg("--locked").current_dir(super::root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -213,11 +199,7 @@ fn every_crate_has_a_layer() {
 #[test]
 fn pure_crates_link_no_network_and_no_database() {
     let paths = impure_paths(PURE);
-    assert!(
-        paths.is_empty(),
-        "pure crates must not link {IMPURE:?}:\n{}",
-        paths.join("\n")
-    );
+    assert!(paths.is_empty(), "pure crates must not link {IMPURE:?}:\n{}", paths.join("\n"));
     // The check must notice a crate that does link one.
     assert!(impure_paths(&["sealane-wire"]).contains(&"sealane-wire > tonic".to_owned()));
 }
@@ -249,10 +231,7 @@ fn only_tests_import_programs() {
     for program in PROGRAMS {
         let mut importers = direct_users(program);
         importers.retain(|name| !TESTS.contains(&name.as_str()));
-        assert!(
-            importers.is_empty(),
-            "{program} is imported by {importers:?}"
-        );
+        assert!(importers.is_empty(), "{program} is imported by {importers:?}");
     }
 }
 
@@ -268,25 +247,16 @@ fn libraries_stay_with_their_owners() {
 fn proto_holds_exactly_the_crates_that_programs_of_different_folders_share() {
     let members = members();
     let programs = members.iter().filter(|m| PROGRAMS.contains(&&*m.name));
-    let programs: Vec<_> = programs
-        .map(|program| (program.folder(), linked_by(&program.name, &members)))
-        .collect();
+    let programs: Vec<_> = programs.map(|program| (program.folder(), linked_by(&program.name, &members))).collect();
     for member in members.iter().filter(|m| !TESTS.contains(&&*m.name)) {
         let users = programs.iter().filter(|(_, l)| l.contains(&member.name));
-        let folders: Vec<_> = BTreeSet::from_iter(users.map(|(folder, _)| folder.as_str()))
-            .into_iter()
-            .collect();
+        let folders: Vec<_> = BTreeSet::from_iter(users.map(|(folder, _)| folder.as_str())).into_iter().collect();
         let expected = match folders[..] {
             [] => panic!("no program links {}", member.name),
             [only] => only,
             _ => "proto",
         };
-        assert_eq!(
-            member.folder(),
-            expected,
-            "{} is linked by programs in {folders:?}",
-            member.name
-        );
+        assert_eq!(member.folder(), expected, "{} is linked by programs in {folders:?}", member.name);
     }
 }
 
@@ -296,9 +266,7 @@ fn no_shipped_program_is_built_from_tests() {
     let is_shipping = |line: &&str| line.starts_with("LOCAL :=") || line.contains("release-of,");
     let options = makefile.lines().filter(is_shipping);
     let names = options.flat_map(|line| line.split("--bin ").skip(1));
-    let shipped: BTreeSet<&str> = names
-        .filter_map(|name| name.split([' ', ')']).next())
-        .collect();
+    let shipped: BTreeSet<&str> = names.filter_map(|name| name.split([' ', ')']).next()).collect();
     assert!(shipped.contains("sealane-dev") && shipped.contains("sealane-probe"));
 
     let members = members();

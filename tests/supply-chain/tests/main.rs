@@ -105,11 +105,7 @@ fn rules() -> Rules {
 fn packages() -> Vec<Package> {
     let answer = layers::cargo(&["metadata", "--format-version", "1"]);
     let metadata: Metadata = serde_json::from_str(&answer).unwrap();
-    assert!(
-        metadata.packages.len() > 100,
-        "only {} packages",
-        metadata.packages.len()
-    );
+    assert!(metadata.packages.len() > 100, "only {} packages", metadata.packages.len());
     metadata.packages
 }
 
@@ -123,10 +119,7 @@ fn compiled() -> BTreeSet<(String, String)> {
         .lines()
         .filter_map(|line| {
             let mut words = line.split(' ');
-            Some((
-                words.next()?.to_owned(),
-                words.next()?.strip_prefix('v')?.to_owned(),
-            ))
+            Some((words.next()?.to_owned(), words.next()?.strip_prefix('v')?.to_owned()))
         })
         .collect();
     assert!(found.len() > 100, "only {} packages", found.len());
@@ -135,10 +128,7 @@ fn compiled() -> BTreeSet<(String, String)> {
 
 /// Whether an SPDX expression can be satisfied with the allowed licences.
 fn satisfied(expression: &str, allowed: &BTreeSet<String>) -> bool {
-    let spaced = expression
-        .replace('(', " ( ")
-        .replace(')', " ) ")
-        .replace('/', " OR ");
+    let spaced = expression.replace('(', " ( ").replace(')', " ) ").replace('/', " OR ");
     let words: Vec<&str> = spaced.split_whitespace().collect();
     let mut at = 0;
     let ok = any_of(&words, &mut at, allowed);
@@ -193,24 +183,10 @@ fn every_licence_is_allowed() {
     };
     let bad: Vec<String> = packages()
         .iter()
-        .filter(|package| {
-            !package
-                .license
-                .as_deref()
-                .is_some_and(|text| satisfied(text, &allowed(package)))
-        })
-        .map(|package| {
-            format!(
-                "{} {}: {:?}",
-                package.name, package.version, package.license
-            )
-        })
+        .filter(|package| !package.license.as_deref().is_some_and(|text| satisfied(text, &allowed(package))))
+        .map(|package| format!("{} {}: {:?}", package.name, package.version, package.license))
         .collect();
-    assert!(
-        bad.is_empty(),
-        "licences that deny.toml does not allow:\n{}",
-        bad.join("\n")
-    );
+    assert!(bad.is_empty(), "licences that deny.toml does not allow:\n{}", bad.join("\n"));
 }
 
 #[test]
@@ -241,60 +217,33 @@ fn every_source_is_allowed() {
         .filter(|package| match &package.source {
             None => false, // a member of this workspace
             Some(source) => {
-                let registry = source
-                    .strip_prefix("registry+")
-                    .or_else(|| source.strip_prefix("sparse+"));
-                !registry
-                    .is_some_and(|one| sources.allow_registry.iter().any(|allowed| allowed == one))
-                    && !sources
-                        .allow_git
-                        .iter()
-                        .any(|allowed| source.starts_with(&format!("git+{allowed}")))
+                let registry = source.strip_prefix("registry+").or_else(|| source.strip_prefix("sparse+"));
+                !registry.is_some_and(|one| sources.allow_registry.iter().any(|allowed| allowed == one))
+                    && !sources.allow_git.iter().any(|allowed| source.starts_with(&format!("git+{allowed}")))
             }
         })
         .map(|package| format!("{} {}: {:?}", package.name, package.version, package.source))
         .collect();
-    assert!(
-        bad.is_empty(),
-        "sources that deny.toml does not allow:\n{}",
-        bad.join("\n")
-    );
+    assert!(bad.is_empty(), "sources that deny.toml does not allow:\n{}", bad.join("\n"));
 }
 
 #[test]
 fn the_rules_can_fail() {
     let allowed: BTreeSet<String> = ["MIT", "Apache-2.0"].map(str::to_owned).into();
-    for good in [
-        "MIT",
-        "MIT OR GPL-3.0",
-        "MIT/Apache-2.0",
-        "(GPL-3.0 OR MIT) AND Apache-2.0",
-        "Apache-2.0 WITH LLVM-exception",
-    ] {
+    for good in
+        ["MIT", "MIT OR GPL-3.0", "MIT/Apache-2.0", "(GPL-3.0 OR MIT) AND Apache-2.0", "Apache-2.0 WITH LLVM-exception"]
+    {
         assert!(satisfied(good, &allowed), "{good}");
     }
-    for bad in [
-        "GPL-3.0",
-        "MIT AND GPL-3.0",
-        "(MIT AND GPL-3.0) OR AGPL-3.0",
-        "",
-    ] {
+    for bad in ["GPL-3.0", "MIT AND GPL-3.0", "(MIT AND GPL-3.0) OR AGPL-3.0", ""] {
         assert!(!satisfied(bad, &allowed), "{bad}");
     }
     let ban = |spec: &str, version: &str| {
-        let ban = Ban {
-            spec: spec.to_owned(),
-            reason: String::new(),
-        };
+        let ban = Ban { spec: spec.to_owned(), reason: String::new() };
         ban.covers("openraft", version)
     };
     let alphas = "openraft@>=0.10.0-alpha.0, <0.10.0-alpha.37";
     assert!(ban("openraft@<0.9.25", "0.9.24") && !ban("openraft@<0.9.25", "0.9.25"));
-    assert!(
-        ban(alphas, "0.10.0-alpha.36") && !ban(alphas, "0.10.0-alpha.37") && !ban(alphas, "0.10.0")
-    );
-    assert!(
-        ban("openraft", "0.10.0-alpha.37"),
-        "a ban without a version covers pre-releases"
-    );
+    assert!(ban(alphas, "0.10.0-alpha.36") && !ban(alphas, "0.10.0-alpha.37") && !ban(alphas, "0.10.0"));
+    assert!(ban("openraft", "0.10.0-alpha.37"), "a ban without a version covers pre-releases");
 }

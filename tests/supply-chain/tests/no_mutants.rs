@@ -51,17 +51,10 @@ fn cargo(arguments: &[&str], target: &Path) -> Output {
 /// The feature may be enabled only on the command line.
 #[test]
 fn no_manifest_turns_the_mutants_on() {
-    let output = cargo(
-        &["metadata", "--format-version", "1", "--no-deps"],
-        &std::env::temp_dir(),
-    );
+    let output = cargo(&["metadata", "--format-version", "1", "--no-deps"], &std::env::temp_dir());
     assert!(output.status.success(), "{output:?}");
     let metadata: Metadata = serde_json::from_slice(&output.stdout).unwrap();
-    let ours: Vec<_> = metadata
-        .packages
-        .iter()
-        .filter(|p| p.source.is_none())
-        .collect();
+    let ours: Vec<_> = metadata.packages.iter().filter(|p| p.source.is_none()).collect();
     let of_the_crate = ours.iter().find(|p| p.name == CRATE).unwrap();
     let feature = BTreeMap::from([("mutants".to_owned(), Vec::new())]);
     assert_eq!(of_the_crate.features, feature, "and no default");
@@ -111,17 +104,11 @@ fn a_release_build_with_mutants_is_refused() {
 #[test]
 fn product_binaries_contain_no_mutants() {
     let source = fs::read_to_string(root().join("proto/mutants/src/lib.rs")).unwrap();
-    assert!(
-        source.contains(&format!("\"{MARKER}\"")),
-        "it is another one"
-    );
+    assert!(source.contains(&format!("\"{MARKER}\"")), "it is another one");
     let debug = sealane_local::tools::folder().unwrap();
     let release = debug.parent().unwrap().join("release");
     let mut seen = 0;
-    for file in [&debug, &release]
-        .map(|f| PRODUCT.map(|name| f.join(name)))
-        .concat()
-    {
+    for file in [&debug, &release].map(|f| PRODUCT.map(|name| f.join(name))).concat() {
         let Ok(bytes) = fs::read(&file) else {
             continue;
         };

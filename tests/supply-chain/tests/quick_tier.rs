@@ -43,31 +43,20 @@ fn subjects() -> Vec<String> {
 #[test]
 fn every_invariant_and_every_page_has_a_test_in_the_quick_tier() {
     let config: Value = basic_toml::from_str(&read(".config/nextest.toml")).unwrap();
-    let filter = config["profile"]["quick"]["default-filter"]
-        .as_str()
-        .unwrap();
-    let listed: BTreeSet<&str> = (filter.lines())
-        .filter_map(|line| line.strip_prefix("| test(")?.strip_suffix(')'))
-        .collect();
+    let filter = config["profile"]["quick"]["default-filter"].as_str().unwrap();
+    let listed: BTreeSet<&str> =
+        (filter.lines()).filter_map(|line| line.strip_prefix("| test(")?.strip_suffix(')')).collect();
     let marked = ["browser/test_first_message.py", "postfix/test_reports.py"];
-    let marked = marked
-        .map(|file| read(&format!("tests/interop/{file}")))
-        .concat();
-    let is_quick = |test: &&str| {
-        listed.contains(test) || marked.contains(&format!("@pytest.mark.quick\ndef {test}("))
-    };
+    let marked = marked.map(|file| read(&format!("tests/interop/{file}"))).concat();
+    let is_quick = |test: &&str| listed.contains(test) || marked.contains(&format!("@pytest.mark.quick\ndef {test}("));
 
     let table = read("tests/README.md");
     let subjects = subjects();
     assert!(subjects.len() > 60, "{subjects:?}");
     for subject in subjects {
         let row = table.lines().find(|row| row.contains(&subject));
-        let tests =
-            named(row.unwrap_or_else(|| panic!("tests/README.md has no row for {subject}")));
+        let tests = named(row.unwrap_or_else(|| panic!("tests/README.md has no row for {subject}")));
         assert!(!tests.is_empty(), "no test for {subject}");
-        assert!(
-            tests.iter().all(is_quick),
-            "not in the profile `quick`: {tests:?}"
-        );
+        assert!(tests.iter().all(is_quick), "not in the profile `quick`: {tests:?}");
     }
 }

@@ -12,17 +12,11 @@ fn cipher() -> BackupCipher {
 }
 
 fn has_secret(value: &[u8]) -> bool {
-    value
-        .windows(SECRET.len())
-        .any(|part| part == SECRET.as_bytes())
+    value.windows(SECRET.len()).any(|part| part == SECRET.as_bytes())
 }
 
 fn trace_key() -> v1::TraceKeyRecord {
-    v1::TraceKeyRecord {
-        name: "mail/trace".into(),
-        seed: SECRET.into(),
-        ..Default::default()
-    }
+    v1::TraceKeyRecord { name: "mail/trace".into(), seed: SECRET.into(), ..Default::default() }
 }
 
 /// Returns a record as a backup of all records has it, and as it is restored with its passphrase.
@@ -36,8 +30,7 @@ fn backed_up<R: Message + Default>(table: Table, key: &[u8], record: &R) -> (R, 
         value: exporter.convert(Some(table), key, record.encode_to_vec().into(), &|_| None),
     };
     assert!(!has_secret(&row.value), "{table:?}");
-    let [public, whole] =
-        [None, Some(&cipher)].map(|cipher| BackupCipher::unseal(cipher, &row).unwrap());
+    let [public, whole] = [None, Some(&cipher)].map(|cipher| BackupCipher::unseal(cipher, &row).unwrap());
     assert_eq!(crate::keys(&public), crate::PrivateKeys::Complete);
     (R::decode(public).unwrap(), R::decode(whole).unwrap())
 }
@@ -49,10 +42,7 @@ fn the_private_trace_key_is_in_no_backup_but_its_signature_of_a_checkpoint_is() 
     assert!(restored.seed.is_empty());
     assert_eq!(evidence::public_key(&restored).as_ref(), Some(key.public()));
 
-    let head = v1::CheckpointRecord {
-        text: "mail/trace\n1\nroot\n".into(),
-        ..Default::default()
-    };
+    let head = v1::CheckpointRecord { text: "mail/trace\n1\nroot\n".into(), ..Default::default() };
     let (_, head) = backed_up(Table::Checkpoint, &[0; 9], &head);
     let signed = signer::published(&MemoryTables::default(), &head).unwrap();
     assert!(note::open(&signed, &Keys::from(key.public().clone())).is_some());
@@ -60,27 +50,18 @@ fn the_private_trace_key_is_in_no_backup_but_its_signature_of_a_checkpoint_is() 
 
 #[test]
 fn the_key_of_a_letter_and_the_secrets_of_the_policy_history_need_the_passphrase() {
-    let letter = v1::CertifiedRecord {
-        key: SECRET.into(),
-        state: State::Offered.into(),
-        ..Default::default()
-    };
+    let letter = v1::CertifiedRecord { key: SECRET.into(), state: State::Offered.into(), ..Default::default() };
     let (public, whole) = backed_up(Table::Certified, &[1], &letter);
     assert_eq!((public.state(), whole), (State::Offered, letter));
 
     let destination = v1::DestinationDocument {
         route: Some(v1::Route {
-            login: Some(v1::RouteLogin {
-                password: SECRET.into(),
-                ..Default::default()
-            }),
+            login: Some(v1::RouteLogin { password: SECRET.into(), ..Default::default() }),
             ..Default::default()
         }),
         ..Default::default()
     };
-    let document = v1::Document {
-        kind: Some(v1::document::Kind::Destination(destination)),
-    };
+    let document = v1::Document { kind: Some(v1::document::Kind::Destination(destination)) };
     let (public, whole) = backed_up(Table::PolicyHistory, &[1; 10], &document);
     assert!(public.kind.is_some() && whole == document);
 }
@@ -88,10 +69,7 @@ fn the_key_of_a_letter_and_the_secrets_of_the_policy_history_need_the_passphrase
 #[test]
 fn even_the_passphrase_gives_no_code_and_no_session_of_a_link() {
     let kept = v1::PickupRecord {
-        registration: Some(v1::PickupRegistration {
-            secret: SECRET.into(),
-            ..Default::default()
-        }),
+        registration: Some(v1::PickupRegistration { secret: SECRET.into(), ..Default::default() }),
         codes_sent: 3,
         ..Default::default()
     };
@@ -110,30 +88,14 @@ fn no_kind_of_backup_has_the_content_of_a_mail_with_a_code() {
     let (cipher, meta) = (cipher(), MemoryTables::default());
     for scope in [Scope::Queue(None), Scope::AllRecords(&cipher)] {
         let exporter = Exporter::new(scope, &meta).unwrap();
-        for (log_index, rule, has_content) in
-            [(1, "pick-up code x-1", false), (2, "pick-up x-1", true)]
-        {
+        for (log_index, rule, has_content) in [(1, "pick-up code x-1", false), (2, "pick-up x-1", true)] {
             let mail = v1::MessageRecord {
-                entry: Some(v1::EntryRecord {
-                    rule: rule.into(),
-                    ..Default::default()
-                }),
-                body: vec![v1::BodyPart {
-                    log_index,
-                    length: 32,
-                }],
+                entry: Some(v1::EntryRecord { rule: rule.into(), ..Default::default() }),
+                body: vec![v1::BodyPart { log_index, length: 32 }],
                 ..Default::default()
             };
-            let record = exporter.convert(
-                Some(Table::Message),
-                &[1; 16],
-                mail.encode_to_vec().into(),
-                &|_| None,
-            );
-            assert_eq!(
-                v1::MessageRecord::decode(record).unwrap() == mail,
-                has_content
-            );
+            let record = exporter.convert(Some(Table::Message), &[1; 16], mail.encode_to_vec().into(), &|_| None);
+            assert_eq!(v1::MessageRecord::decode(record).unwrap() == mail, has_content);
             let body = exporter.convert(None, &log_index.to_be_bytes(), SECRET.into(), &|_| None);
             assert_eq!(has_secret(&body), has_content);
         }
@@ -142,20 +104,10 @@ fn no_kind_of_backup_has_the_content_of_a_mail_with_a_code() {
 
 #[test]
 fn a_message_gets_the_sha_256_of_its_body_unless_that_is_damaged() {
-    let (meta, both) = (
-        MemoryTables::default(),
-        sealane_records::BodyCheck::of(b"mail"),
-    );
+    let (meta, both) = (MemoryTables::default(), sealane_records::BodyCheck::of(b"mail"));
     let exporter = Exporter::new(Scope::Queue(None), &meta).unwrap();
-    let part = |log_index| v1::BodyPart {
-        log_index,
-        length: 2,
-    };
-    let mail = v1::MessageRecord {
-        body: vec![part(0), part(1)],
-        crc32c: both.crc32c,
-        ..Default::default()
-    };
+    let part = |log_index| v1::BodyPart { log_index, length: 2 };
+    let mail = v1::MessageRecord { body: vec![part(0), part(1)], crc32c: both.crc32c, ..Default::default() };
     let exported = |pieces: [&'static str; 2]| {
         let read_body = |index| Some(pieces[usize::from(index == 1)].into());
         let record = mail.encode_to_vec().into();
@@ -169,20 +121,12 @@ fn a_message_gets_the_sha_256_of_its_body_unless_that_is_damaged() {
 #[test]
 fn a_backup_of_all_records_ends_with_group_0_and_has_a_version_that_older_programs_refuse() {
     let cipher = BackupCipher::new(b"horse", [7; SALT_LEN]).unwrap();
-    let header = Scope::AllRecords(&cipher).describe(v1::BackupHeader {
-        shards: 2,
-        ..Default::default()
-    });
+    let header = Scope::AllRecords(&cipher).describe(v1::BackupHeader { shards: 2, ..Default::default() });
     let mut writer = Writer::new(Vec::new(), &header).unwrap();
     assert!(writer.group(&v1::BackupGroup::default()).is_err());
     for (position, group) in (0..).zip([1, 2, 0]) {
         assert_eq!(group_at(&header, position), group);
-        writer
-            .group(&v1::BackupGroup {
-                group,
-                ..Default::default()
-            })
-            .unwrap();
+        writer.group(&v1::BackupGroup { group, ..Default::default() }).unwrap();
         writer.end_local_group().unwrap();
     }
     let (file, _) = writer.finish().unwrap();

@@ -45,21 +45,15 @@ impl Ability {
     /// Returns the methods that it needs.
     fn methods(self) -> &'static [&'static str] {
         match self {
-            Self::SeeCluster => &[
-                "/sealane.v1.Admin/ClusterStatus",
-                "/sealane.v1.Admin/ListNodes",
-                "/sealane.v1.Admin/ListPeers",
-            ],
-            Self::SeeQueue => &[
-                "/sealane.v1.Admin/ListQueue",
-                "/sealane.v1.Admin/SummarizeQueue",
-                "/sealane.v1.Admin/ShowMessage",
-            ],
-            Self::SeeMessage => &[
-                "/sealane.v1.History/Find",
-                "/sealane.v1.Search/ListMessages",
-                "/sealane.v1.EventLog/ListShardEvents",
-            ],
+            Self::SeeCluster => {
+                &["/sealane.v1.Admin/ClusterStatus", "/sealane.v1.Admin/ListNodes", "/sealane.v1.Admin/ListPeers"]
+            }
+            Self::SeeQueue => {
+                &["/sealane.v1.Admin/ListQueue", "/sealane.v1.Admin/SummarizeQueue", "/sealane.v1.Admin/ShowMessage"]
+            }
+            Self::SeeMessage => {
+                &["/sealane.v1.History/Find", "/sealane.v1.Search/ListMessages", "/sealane.v1.EventLog/ListShardEvents"]
+            }
             Self::SeeProof => &["/sealane.v1.Evidence/OpenEvidence"],
             Self::ReadContent => &["/sealane.v1.Admin/ReadMessage"],
             Self::Change(_) => &["/sealane.v1.Admin/ChangeMessages"],
@@ -72,19 +66,16 @@ impl Ability {
             ],
             Self::SeeDmarc => &["/sealane.v1.Transport/ListDmarcReports"],
             Self::SeeAudit => &["/sealane.v1.Admin/ListAudit"],
-            Self::SeePolicy => &[
-                "/sealane.v1.Policy/Get",
-                "/sealane.v1.Policy/History",
-                "/sealane.v1.Policy/GetRevision",
-            ],
+            Self::SeePolicy => {
+                &["/sealane.v1.Policy/Get", "/sealane.v1.Policy/History", "/sealane.v1.Policy/GetRevision"]
+            }
             Self::ChangePolicy => &["/sealane.v1.Policy/Apply", "/sealane.v1.Policy/Rollback"],
             Self::SeeWebhooks => &["/sealane.v1.Webhooks/ListWebhooks"],
             Self::TestWebhook => &["/sealane.v1.Webhooks/TestWebhook"],
             Self::SeeSuppressions => &["/sealane.v1.Suppressions/ListSuppressions"],
-            Self::ChangeSuppressions => &[
-                "/sealane.v1.Suppressions/AddSuppressions",
-                "/sealane.v1.Suppressions/RemoveSuppressions",
-            ],
+            Self::ChangeSuppressions => {
+                &["/sealane.v1.Suppressions/AddSuppressions", "/sealane.v1.Suppressions/RemoveSuppressions"]
+            }
         }
     }
 }
@@ -131,9 +122,8 @@ pub fn check_action(role: Role, scope: &AccessScope, action: Action) -> Result<(
 mod tests {
     use super::*;
     use Ability::{
-        Change, ChangePolicy, ChangeSuppressions, HoldDestination, ReadContent, SeeAudit,
-        SeeCluster, SeeFailingRoutes, SeeMessage, SeePolicy, SeeProof, SeeQueue, SeeSuppressions,
-        SeeTls, SeeWebhooks, TestWebhook,
+        Change, ChangePolicy, ChangeSuppressions, HoldDestination, ReadContent, SeeAudit, SeeCluster, SeeFailingRoutes,
+        SeeMessage, SeePolicy, SeeProof, SeeQueue, SeeSuppressions, SeeTls, SeeWebhooks, TestWebhook,
     };
 
     /// Each ability, and who has it: admin, viewer and helpdesk, in capitals if only without limits.
@@ -170,16 +160,8 @@ mod tests {
 
     #[test]
     fn each_role_has_the_abilities_that_the_manual_lists() {
-        let (all, team) = (
-            AccessScope::UNLIMITED,
-            AccessScope::new([""; 0], ["app"]).unwrap(),
-        );
-        let roles = [
-            (Role::Admin, 'a'),
-            (Role::Viewer, 'v'),
-            (Role::Helpdesk, 'h'),
-            (Role::Console, 'c'),
-        ];
+        let (all, team) = (AccessScope::UNLIMITED, AccessScope::new([""; 0], ["app"]).unwrap());
+        let roles = [(Role::Admin, 'a'), (Role::Viewer, 'v'), (Role::Helpdesk, 'h'), (Role::Console, 'c')];
         for (ability, who) in EXPECTED {
             for (role, letter) in roles {
                 let found = (may(role, &all, ability), may(role, &team, ability));

@@ -39,12 +39,7 @@ pub(super) struct Merge {
 
 impl Merge {
     pub(super) fn new(order: Order, positions: Vec<Option<u64>>) -> Self {
-        let shard = |position| Shard {
-            position,
-            events: VecDeque::new(),
-            end: 0,
-            has_more: true,
-        };
+        let shard = |position| Shard { position, events: VecDeque::new(), end: 0, has_more: true };
         let shards = positions.into_iter().map(shard).collect();
         Self { order, shards }
     }

@@ -29,10 +29,7 @@ impl Cluster {
         let mut reader = reader.await?;
         let deadline = Instant::now() + SEARCH_TIME;
         let mut events = Vec::new();
-        let mut gaps = v1::Gaps {
-            missing_shards: Vec::new(),
-            unreached: reader.unreached(),
-        };
+        let mut gaps = v1::Gaps { missing_shards: Vec::new(), unreached: reader.unreached() };
         loop {
             for failure in reader.fetch(limit).await? {
                 reader.merge.set_aside(failure.shard);
@@ -53,11 +50,7 @@ impl Cluster {
         let is_last = reader.merge.is_drained();
         Ok(v1::RecentEvents {
             events,
-            next_page_token: if is_last {
-                String::new()
-            } else {
-                reader.cursor()
-            },
+            next_page_token: if is_last { String::new() } else { reader.cursor() },
             gaps: Some(gaps),
         })
     }

@@ -32,10 +32,7 @@ pub struct EventStream {
 
 impl Cluster {
     /// Opens the stream of the events after the request's cursor.
-    pub async fn list_events(
-        &self,
-        request: &v1::ListEventsRequest,
-    ) -> Result<EventStream, CallError> {
+    pub async fn list_events(&self, request: &v1::ListEventsRequest) -> Result<EventStream, CallError> {
         let filter = request.filter.clone();
         let reader = ShardReader::open(self, Order::OldestFirst, filter, "after", &request.after);
         Ok(EventStream {

@@ -41,11 +41,7 @@ fn page(state: &State, node: u64, r: &v1::ListShardEventsRequest) -> Result<v1::
     if start < state.expired {
         return Err(Code::OutOfRange);
     }
-    let event = |sequence: u64| v1::Event {
-        sequence,
-        at_ms: log[sequence as usize - 1],
-        ..Default::default()
-    };
+    let event = |sequence: u64| v1::Event { sequence, at_ms: log[sequence as usize - 1], ..Default::default() };
     let events = sequences.into_iter().map(event);
     Ok(v1::ShardEvents {
         events: events.filter(|e| e.at_ms.is_multiple_of(2)).collect(),
@@ -92,11 +88,7 @@ fn times(events: &[v1::ListedEvent]) -> Vec<u64> {
 }
 
 async fn open(cluster: &Cluster, after: &str, follow: bool) -> EventStream {
-    let request = v1::ListEventsRequest {
-        filter: None,
-        after: after.to_owned(),
-        follow,
-    };
+    let request = v1::ListEventsRequest { filter: None, after: after.to_owned(), follow };
     cluster.list_events(&request).await.unwrap()
 }
 
@@ -162,11 +154,7 @@ async fn a_stream_fails_rather_than_leave_a_gap() {
 }
 
 async fn recent(cluster: &Cluster, token: &str, limit: u32) -> v1::RecentEvents {
-    let request = v1::ListRecentEventsRequest {
-        filter: None,
-        limit,
-        page_token: token.to_owned(),
-    };
+    let request = v1::ListRecentEventsRequest { filter: None, limit, page_token: token.to_owned() };
     cluster.list_recent_events(&request).await.unwrap()
 }
 

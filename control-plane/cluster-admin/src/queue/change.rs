@@ -7,9 +7,7 @@ use crate::{CallError, Cluster, NODE_TIMEOUT, cluster::within, states::Recipient
 use sealane_types::MessageId;
 use sealane_wire::{
     domain_of,
-    v1::{
-        self, admin_client::AdminClient, change_messages_request::Action, queued_recipient::Reason,
-    },
+    v1::{self, admin_client::AdminClient, change_messages_request::Action, queued_recipient::Reason},
 };
 use std::collections::BTreeMap;
 
@@ -61,10 +59,7 @@ pub struct Batch {
 impl Selection {
     /// Selects messages by their ids.
     pub fn of_ids(ids: &[String]) -> Result<Self, CallError> {
-        let mut selection = Self {
-            is_by_ids: true,
-            ..Self::default()
-        };
+        let mut selection = Self { is_by_ids: true, ..Self::default() };
         for id in ids {
             selection.add(parse_id("ids", id)?, false);
         }
@@ -88,21 +83,14 @@ impl Selection {
         let mut batches = Vec::new();
         for (&scope, ids) in &self.ids {
             let chunks = ids.chunks(MAX_PAGE_SIZE).map(<[_]>::to_vec);
-            batches.extend(chunks.map(|ids| Batch {
-                scope,
-                ids,
-                is_by_ids: self.is_by_ids,
-            }));
+            batches.extend(chunks.map(|ids| Batch { scope, ids, is_by_ids: self.is_by_ids }));
         }
         batches
     }
 
     fn add(&mut self, id: MessageId, is_partial: bool) {
         let shard = id.shard().get();
-        self.ids
-            .entry(Scope { shard, is_partial })
-            .or_default()
-            .push(id);
+        self.ids.entry(Scope { shard, is_partial }).or_default().push(id);
     }
 }
 
@@ -112,10 +100,7 @@ impl Cluster {
     pub async fn select(&self, change: &Change) -> Result<Selection, CallError> {
         let survey = self.reach().await?;
         let holders = survey.shard_holders(&[]);
-        let mut selection = Selection {
-            gaps: survey.gaps(&[], holders.keys().copied()),
-            ..Selection::default()
-        };
+        let mut selection = Selection { gaps: survey.gaps(&[], holders.keys().copied()), ..Selection::default() };
         let filter = v1::ListQueueRequest {
             destination: change.destination.clone(),
             submitter: change.submitter.clone(),
@@ -137,18 +122,10 @@ impl Cluster {
 
     /// Changes one batch of messages. Any node can do that, except for a partial bounce, which the
     /// others decline until the leader is asked.
-    pub async fn change(
-        &self,
-        change: &Change,
-        batch: &Batch,
-    ) -> Result<v1::ChangeMessagesReply, CallError> {
+    pub async fn change(&self, change: &Change, batch: &Batch) -> Result<v1::ChangeMessagesReply, CallError> {
         // Omit the destination where the whole message changes, because older control planes
         // support only that.
-        let destination = if batch.scope.is_partial {
-            change.destination.as_str()
-        } else {
-            ""
-        };
+        let destination = if batch.scope.is_partial { change.destination.as_str() } else { "" };
         let request = v1::ChangeMessagesRequest {
             ids: batch.ids.iter().map(MessageId::to_string).collect(),
             action: change.action.into(),
@@ -181,14 +158,8 @@ impl Cluster {
         for (index, (_, channel)) in self.nodes.iter().enumerate() {
             let mut client = AdminClient::new(channel.clone());
             let status = client.cluster_status(v1::ClusterStatusRequest {});
-            let groups = within(NODE_TIMEOUT, status)
-                .await
-                .unwrap_or_default()
-                .groups;
-            if groups
-                .iter()
-                .any(|group| group.group == shard && group.held)
-            {
+            let groups = within(NODE_TIMEOUT, status).await.unwrap_or_default().groups;
+            if groups.iter().any(|group| group.group == shard && group.held) {
                 nodes.swap(0, index);
                 break;
             }
@@ -207,15 +178,11 @@ impl Change {
     }
 
     fn is_held(&self, m: &v1::QueuedMessage) -> bool {
-        let is_spared = |r: &v1::QueuedRecipient| {
-            !self.destination.is_empty() && domain_of(&r.mailbox) != self.destination
-        };
+        let is_spared =
+            |r: &v1::QueuedRecipient| !self.destination.is_empty() && domain_of(&r.mailbox) != self.destination;
         m.recipients.iter().all(|r| {
             let state = RecipientState::of(r);
-            is_spared(r)
-                || !state.is_pending()
-                || state == RecipientState::Held
-                || r.is_held_after_attempt
+            is_spared(r) || !state.is_pending() || state == RecipientState::Held || r.is_held_after_attempt
         })
     }
 }
@@ -224,14 +191,10 @@ impl Change {
 fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
     let is = |state| m.recipients.iter().any(|r| RecipientState::of(r) == state);
     match action {
-        Action::Release => {
-            is(RecipientState::Held) || m.recipients.iter().any(|r| r.is_held_after_attempt)
-        }
+        Action::Release => is(RecipientState::Held) || m.recipients.iter().any(|r| r.is_held_after_attempt),
         Action::Retry => {
             // The connections may be waiting for a silent host, and a retry replaces those.
-            let is_blocked = |r: &v1::QueuedRecipient| {
-                matches!(r.reason_kind(), Reason::Paused | Reason::Connections)
-            };
+            let is_blocked = |r: &v1::QueuedRecipient| matches!(r.reason_kind(), Reason::Paused | Reason::Connections);
             is(RecipientState::Deferred) || m.recipients.iter().any(is_blocked)
         }
         Action::Unprotect => m.recipients.iter().any(|r| r.owed.is_some()),
@@ -242,9 +205,7 @@ fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
 /// Whether the message has a pending recipient in a domain other than `destination`.
 fn has_pending_in_other_domain(m: &v1::QueuedMessage, destination: &str) -> bool {
     !destination.is_empty()
-        && m.recipients
-            .iter()
-            .any(|r| RecipientState::of(r).is_pending() && domain_of(&r.mailbox) != destination)
+        && m.recipients.iter().any(|r| RecipientState::of(r).is_pending() && domain_of(&r.mailbox) != destination)
 }
 
 #[cfg(test)]
@@ -256,25 +217,15 @@ mod tests {
     #[tokio::test]
     async fn changes_are_batched_by_shard_and_a_missing_shard_is_named() {
         let to = |shard, at_ms, mailbox: &str| v1::QueuedMessage {
-            recipients: vec![v1::QueuedRecipient {
-                mailbox: mailbox.into(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::QueuedRecipient { mailbox: mailbox.into(), ..Default::default() }],
             ..queued(shard, at_ms)
         };
         let shard = |n| leader(n, vec![to(n, 1, "a@a"), to(n, 2, "b@b"), to(n, 3, "c@a")]);
-        let change = Change {
-            action: Action::Return,
-            reason: String::new(),
-            destination: "a".into(),
-            ..Default::default()
-        };
+        let change =
+            Change { action: Action::Return, reason: String::new(), destination: "a".into(), ..Default::default() };
         let selection = cluster([shard(1), shard(2)]).select(&change).await.unwrap();
         let batches = selection.batches();
-        let sizes: Vec<_> = batches
-            .iter()
-            .map(|b| (b.ids.len(), b.scope.is_partial))
-            .collect();
+        let sizes: Vec<_> = batches.iter().map(|b| (b.ids.len(), b.scope.is_partial)).collect();
         assert_eq!(sizes, [(2, false), (1, true), (2, false), (1, true)]);
         assert_eq!(selection.gaps.missing_shards, [3]);
         let mut confirmed = selection;
@@ -287,10 +238,7 @@ mod tests {
     async fn a_deletion_goes_to_a_node_that_holds_the_shard() {
         let message = queued(2, 1);
         let cluster = cluster([leader(1, Vec::new()), leader(2, vec![message.clone()])]);
-        let change = Change {
-            action: Action::Delete,
-            ..Default::default()
-        };
+        let change = Change { action: Action::Delete, ..Default::default() };
         let ids = vec![message.id];
         let batches = Selection::of_ids(&ids).unwrap().batches();
         let reply = cluster.change(&change, &batches[0]).await.unwrap();
@@ -305,10 +253,7 @@ mod tests {
             ..Default::default()
         };
         let mut m = v1::QueuedMessage {
-            recipients: vec![
-                recipient("a@A.example", "due"),
-                recipient("b@b.example", "failed"),
-            ],
+            recipients: vec![recipient("a@A.example", "due"), recipient("b@b.example", "failed")],
             ..Default::default()
         };
         assert!(!has_pending_in_other_domain(&m, "a.example"));
@@ -340,11 +285,7 @@ mod tests {
                 ..Default::default()
             };
             let message = v1::QueuedMessage {
-                recipients: ["x@a", "x@b"]
-                    .into_iter()
-                    .zip(states)
-                    .map(recipient)
-                    .collect(),
+                recipients: ["x@a", "x@b"].into_iter().zip(states).map(recipient).collect(),
                 ..Default::default()
             };
             let change = Change {

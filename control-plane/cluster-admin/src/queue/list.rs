@@ -34,12 +34,7 @@ pub(super) struct ShardReader {
 }
 
 impl ShardReader {
-    pub(super) fn new(
-        node: &SurveyedNode,
-        shard: u32,
-        filter: &v1::ListQueueRequest,
-        limit: usize,
-    ) -> Self {
+    pub(super) fn new(node: &SurveyedNode, shard: u32, filter: &v1::ListQueueRequest, limit: usize) -> Self {
         Self {
             shard,
             address: node.address.clone(),
@@ -67,11 +62,7 @@ impl ShardReader {
         let reply = reply.and_then(|reply| {
             // The replica may have moved to another node since the survey.
             let moved = || Status::unavailable(format!("it no longer holds shard {}", self.shard));
-            reply
-                .shards
-                .contains(&self.shard)
-                .then_some(reply)
-                .ok_or_else(moved)
+            reply.shards.contains(&self.shard).then_some(reply).ok_or_else(moved)
         });
         let reply = reply.map_err(|status| {
             if is_transient(&status) {
@@ -121,12 +112,7 @@ impl Cluster {
         for (shard, node) in survey.shard_holders(&filter.shards) {
             readers.push(ShardReader::new(node, shard, filter, limit));
         }
-        try_join_all(
-            readers
-                .iter_mut()
-                .map(|r| r.fill(limit, usize::MAX, &wanted)),
-        )
-        .await?;
+        try_join_all(readers.iter_mut().map(|r| r.fill(limit, usize::MAX, &wanted))).await?;
         Ok(v1::QueuePage {
             messages: merge(&mut readers, limit, usize::MAX, &mut BTreeMap::new()),
             next_page_token: String::new(),
@@ -137,11 +123,7 @@ impl Cluster {
 
     /// Returns the page of up to `limit` messages that follows the request's page token. A shard
     /// that is missing from one page continues on the next page that reaches it.
-    pub async fn list_queue(
-        &self,
-        request: &v1::ListQueueRequest,
-        limit: usize,
-    ) -> Result<v1::QueuePage, CallError> {
+    pub async fn list_queue(&self, request: &v1::ListQueueRequest, limit: usize) -> Result<v1::QueuePage, CallError> {
         let limit = limit.min(MAX_PAGE_SIZE);
         let mut cursors = parse_token(&request.page_token)?;
         let mut survey = self.reach().await?;
@@ -178,10 +160,7 @@ impl Cluster {
 /// Returns the id of the last listed message of each shard.
 fn parse_token(token: &str) -> Result<BTreeMap<u32, String>, CallError> {
     let cursor = |text: &str| Ok((parse_id("page_token", text)?.shard().get(), text.to_owned()));
-    token
-        .split_terminator(TOKEN_SEPARATOR)
-        .map(cursor)
-        .collect()
+    token.split_terminator(TOKEN_SEPARATOR).map(cursor).collect()
 }
 
 /// Takes the oldest buffered messages, until there are `limit` or they take `max_bytes`, and moves
@@ -199,8 +178,7 @@ fn merge(
     while messages.len() < limit && bytes < max_bytes {
         let begun = readers.iter_mut().filter(|r| !r.buffer.is_empty());
         let oldest = begun.min_by(|a, b| a.buffer.front().map(age).cmp(&b.buffer.front().map(age)));
-        let Some((shard, message)) = oldest.and_then(|r| Some((r.shard, r.buffer.pop_front()?)))
-        else {
+        let Some((shard, message)) = oldest.and_then(|r| Some((r.shard, r.buffer.pop_front()?))) else {
             break;
         };
         bytes += message.encoded_len();
@@ -223,11 +201,7 @@ mod tests {
     }
 
     fn three_shards() -> [NodeChannel; 3] {
-        [
-            shard(1, &[1, 2, 3, 4, 9]),
-            shard(2, &[5, 8]),
-            shard(3, &[6, 7]),
-        ]
+        [shard(1, &[1, 2, 3, 4, 9]), shard(2, &[5, 8]), shard(3, &[6, 7])]
     }
 
     fn times(page: &v1::QueuePage) -> Vec<u64> {
@@ -235,10 +209,7 @@ mod tests {
     }
 
     async fn page(cluster: &Cluster, token: &str, limit: usize) -> v1::QueuePage {
-        let request = v1::ListQueueRequest {
-            page_token: token.to_owned(),
-            ..Default::default()
-        };
+        let request = v1::ListQueueRequest { page_token: token.to_owned(), ..Default::default() };
         cluster.list_queue(&request, limit).await.unwrap()
     }
 
@@ -281,10 +252,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_messages_end_a_page_early() {
-        let large = |at_ms| v1::QueuedMessage {
-            submitter: "x".repeat(MAX_PAGE_BYTES / 2),
-            ..queued(1, at_ms)
-        };
+        let large = |at_ms| v1::QueuedMessage { submitter: "x".repeat(MAX_PAGE_BYTES / 2), ..queued(1, at_ms) };
         let cluster = cluster([leader(1, (1..=3).map(large).collect()), shard(2, &[4])]);
         assert_eq!(pages(&cluster, String::new(), 9).await, [[1, 2], [3, 4]]);
     }

@@ -13,11 +13,7 @@ impl Cluster {
     }
 
     /// Like [`Self::summarize_queue`], for the mail of one Submitter unless the name is empty.
-    pub async fn summarize_queue_of(
-        &self,
-        submitter: &str,
-        limit: u32,
-    ) -> Result<v1::QueueSummary, CallError> {
+    pub async fn summarize_queue_of(&self, submitter: &str, limit: u32) -> Result<v1::QueueSummary, CallError> {
         // Ask each node for more than `limit`: a destination may rank low on each node and still
         // rank high in total.
         let request = v1::SummarizeQueueRequest {
@@ -58,11 +54,7 @@ fn add(all: &mut v1::DestinationSummary, mut other: v1::DestinationSummary) {
         (_, 0) => all.next_try_at_ms,
         _ => all.next_try_at_ms.min(other.next_try_at_ms),
     };
-    let v1::DestinationSummary {
-        waiting,
-        oldest_at_ms,
-        ..
-    } = other;
+    let v1::DestinationSummary { waiting, oldest_at_ms, .. } = other;
     let oldest_at_ms = earliest(all.oldest_at_ms, oldest_at_ms);
     let sum = all.waiting + waiting;
     if waiting > all.waiting {
@@ -121,16 +113,10 @@ mod tests {
 
     #[test]
     fn counts_are_summed_and_the_largest_supplies_the_reason() {
-        let replies = vec![
-            reply(1, "b.example", 2, 70),
-            reply(2, "a.example", 4, 60),
-            reply(3, "b.example", 3, 50),
-        ];
+        let replies = vec![reply(1, "b.example", 2, 70), reply(2, "a.example", 4, 60), reply(3, "b.example", 3, 50)];
         let s = merge(replies, 9);
         assert_eq!(s.waiting, 9);
-        let [b, a] = &s.destinations[..] else {
-            unreachable!("two destinations")
-        };
+        let [b, a] = &s.destinations[..] else { unreachable!("two destinations") };
         assert_eq!((b.waiting, a.waiting), (5, 4));
         assert_eq!((b.oldest_at_ms, b.next_try_at_ms), (10, 50));
         assert_eq!(b.reason, "as node 3 says");

@@ -114,9 +114,6 @@ mod tests {
         assert_eq!(text.matches("\r\n").count(), 2);
         let mut reader = csv::Reader::from_reader(text.as_bytes());
         let line = reader.records().next().unwrap().unwrap();
-        assert_eq!(
-            [&line[1], &line[2], &line[6]],
-            ["1970-01-01T00:00:01.5Z", "refused", "'=\"Grüße\", Ann"]
-        );
+        assert_eq!([&line[1], &line[2], &line[6]], ["1970-01-01T00:00:01.5Z", "refused", "'=\"Grüße\", Ann"]);
     }
 }

@@ -4,9 +4,7 @@ use crate::{
     CallError, Cluster, NODE_TIMEOUT, NodeChannel,
     cluster::{is_transient, within},
 };
-use sealane_wire::v1::{
-    self, search_client::SearchClient, suppressions_client::SuppressionsClient,
-};
+use sealane_wire::v1::{self, search_client::SearchClient, suppressions_client::SuppressionsClient};
 use std::time::Duration;
 use tonic::{Code, Status};
 
@@ -22,10 +20,7 @@ impl Cluster {
     ///
     /// # Cancel safety
     /// A cancelled call may have deleted some of the records. Repeating it deletes the rest.
-    pub async fn forget_address(
-        &self,
-        request: &v1::ForgetAddressRequest,
-    ) -> Result<v1::ForgottenRecords, CallError> {
+    pub async fn forget_address(&self, request: &v1::ForgetAddressRequest) -> Result<v1::ForgottenRecords, CallError> {
         let mut survey = self.reach().await?;
         let (mut total, mut outcomes) = (v1::ForgottenRecords::default(), Vec::new());
         for (shard, node) in survey.shard_holders(&[]) {
@@ -61,8 +56,7 @@ impl Cluster {
                 Ok(done) => return Some(done.changed),
                 Err(CallError::Refused(status)) => {
                     // A cluster with an older node has no lists, and that node knows no such call.
-                    let is_older =
-                        matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
+                    let is_older = matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
                     return is_older.then_some(0);
                 }
                 Err(CallError::Unreachable(_)) => {}
@@ -136,14 +130,8 @@ mod tests {
 
     #[test]
     fn one_part_from_an_older_node_marks_the_whole_run() {
-        let older = v1::ForgetInShardReply {
-            removed: 2,
-            ..Default::default()
-        };
-        let current = v1::ForgetInShardReply {
-            details: Some(v1::ForgetDetails::default()),
-            ..older.clone()
-        };
+        let older = v1::ForgetInShardReply { removed: 2, ..Default::default() };
+        let current = v1::ForgetInShardReply { details: Some(v1::ForgetDetails::default()), ..older.clone() };
         let mut total = v1::ForgottenRecords::default();
         let marks = [&current, &older, &current].map(|part| {
             add(&mut total, part);

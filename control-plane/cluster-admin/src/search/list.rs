@@ -29,10 +29,7 @@ fn position(id: MessageId) -> Position {
 impl Cluster {
     /// Returns the page of queued, finished and refused mail that follows the request's page token.
     /// It is short without being the last if a node is still building its index.
-    pub async fn list_messages(
-        &self,
-        request: &v1::ListMessagesRequest,
-    ) -> Result<v1::MessagePage, CallError> {
+    pub async fn list_messages(&self, request: &v1::ListMessagesRequest) -> Result<v1::MessagePage, CallError> {
         let limit = match request.limit {
             0 => DEFAULT_LIMIT,
             limit => limit.min(MAX_MESSAGES_PER_PAGE),
@@ -50,9 +47,7 @@ impl Cluster {
                 shard,
                 // One more shows whether another page follows.
                 limit: limit + 1,
-                before: before
-                    .map_or(Vec::new(), |id| id.as_bytes().to_vec())
-                    .into(),
+                before: before.map_or(Vec::new(), |id| id.as_bytes().to_vec()).into(),
             };
             let client = SearchClient::new(node.channel.clone());
             let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
@@ -65,10 +60,7 @@ impl Cluster {
         let outcomes = join_all(calls).await;
         let replies = replies(&mut survey, outcomes)?;
         let gaps = survey.gaps(&[], replies.keys().copied());
-        Ok(v1::MessagePage {
-            gaps: Some(gaps),
-            ..merge(replies.into_values(), limit as usize)
-        })
+        Ok(v1::MessagePage { gaps: Some(gaps), ..merge(replies.into_values(), limit as usize) })
     }
 }
 
@@ -140,10 +132,7 @@ mod tests {
             let mut page = v1::ShardMessages::default();
             for (examined, id) in (1..).zip(older) {
                 if id.time_ms().is_multiple_of(2) {
-                    page.messages.push(v1::MessageSummary {
-                        id: id.to_string(),
-                        ..Default::default()
-                    });
+                    page.messages.push(v1::MessageSummary { id: id.to_string(), ..Default::default() });
                 }
                 if budget == examined || page.messages.len() == r.limit as usize {
                     page.next = id.as_bytes().to_vec().into();
@@ -155,11 +144,7 @@ mod tests {
     }
 
     async fn page(cluster: &Cluster, token: &str, limit: u32) -> v1::MessagePage {
-        let request = v1::ListMessagesRequest {
-            filter: None,
-            limit,
-            page_token: token.to_owned(),
-        };
+        let request = v1::ListMessagesRequest { filter: None, limit, page_token: token.to_owned() };
         cluster.list_messages(&request).await.unwrap()
     }
 

@@ -13,34 +13,26 @@ pub(super) fn event(f: &Outcome<'_>) -> Option<Event> {
     let letter = reply.to_letter()?;
     match f.end {
         Disposition::Relayed => (reply.is_pickup()).then(|| Event::PickedUp(pickup_cause(&letter))),
-        Disposition::Delayed(_) if !letter.is_certified || letter.state() == State::Accepted => {
-            None
-        }
+        Disposition::Delayed(_) if !letter.is_certified || letter.state() == State::Accepted => None,
         Disposition::Delayed(_) => match letter.obstacle() {
             Some(LetterObstacle::Offer) => Some(Event::OfferDelayed),
             Some(LetterObstacle::Hold) => None,
             _ => Some(Event::OfferOpen(f.answer_by_ms.map(|ms| ms / 1000))),
         },
-        Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin => {
-            failure(f, reply, &letter)
-        }
+        Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin => failure(f, reply, &letter),
     }
 }
 
 fn failure(f: &Outcome<'_>, reply: &v1::Reply, letter: &Letter) -> Option<Event> {
     if letter.opened_at_ms > 0 {
         let opening = letter.last_step(LetterStepKind::Opened);
-        return Some(Event::OpenedBeforeReturn(
-            opening.map(|step| step.at_ms / 1000),
-        ));
+        return Some(Event::OpenedBeforeReturn(opening.map(|step| step.at_ms / 1000)));
     }
     let is_returned = f.end == Disposition::BouncedByAdmin;
     Some(match (letter.state(), letter.is_certified) {
         // Whatever has happened since, the lost cluster may have delivered the message.
         _ if letter.last_step(LetterStepKind::Restored).is_some() => Event::Unknown,
-        (State::Accepted, _) if reply.is_pickup() => {
-            Event::AcceptedNotPickedUp(pickup_cause(letter))
-        }
+        (State::Accepted, _) if reply.is_pickup() => Event::AcceptedNotPickedUp(pickup_cause(letter)),
         (State::Accepted, _) => Event::AcceptedNotDelivered(remote_problem(f, reply)),
         (State::Refused, _) => Event::OfferRefused,
         (State::Unknown, _) => Event::Unknown,
@@ -68,9 +60,7 @@ fn pickup_cause(letter: &Letter) -> PickupCause {
 
 fn obstacle(f: &Outcome<'_>, letter: &Letter) -> Obstacle {
     match letter.obstacle() {
-        Some(LetterObstacle::Offer) => {
-            Obstacle::Announcement(mail_problem(f, letter, letter.awaited_mail()))
-        }
+        Some(LetterObstacle::Offer) => Obstacle::Announcement(mail_problem(f, letter, letter.awaited_mail())),
         Some(LetterObstacle::Code) => Obstacle::Code,
         Some(LetterObstacle::Hold) => Obstacle::Hold,
         Some(LetterObstacle::TooLate) | None => Obstacle::TooLittleTime,
@@ -88,9 +78,6 @@ fn mail_problem(f: &Outcome<'_>, letter: &Letter, mail: LetterMailKind) -> Optio
 
 /// Classifies a failure, unless the cluster has given that reply itself.
 fn remote_problem(f: &Outcome<'_>, reply: &v1::Reply) -> Option<Problem> {
-    let status = status(&Outcome {
-        reply: Some(reply),
-        ..*f
-    });
+    let status = status(&Outcome { reply: Some(reply), ..*f });
     Some(problem(status, reply.effective_origin())).filter(|problem| *problem != Problem::Local)
 }

@@ -35,11 +35,7 @@ impl CertifiedAnswer {
         let mut logged = proof.log.iter().flat_map(|step| lines(&step.entry));
         let is_accepted = logged.any(|line| line == ("step", "accept"));
         let finding = read(file, is_accepted).ok()?;
-        Some(Self {
-            recipient: finding.offer.to.clone(),
-            outcome: finding.outcome,
-            assurance: finding.assurance,
-        })
+        Some(Self { recipient: finding.offer.to.clone(), outcome: finding.outcome, assurance: finding.assurance })
     }
 }
 
@@ -56,20 +52,13 @@ impl Acceptance {
         let finding = match read(&receipt.file, receipt.is_accepted) {
             Ok(finding) => finding,
             Err(why) => {
-                return Self {
-                    rows: vec![Row::new(LABEL, &format!("no valid receipt: {why}"))],
-                    is_received: false,
-                };
+                return Self { rows: vec![Row::new(LABEL, &format!("no valid receipt: {why}"))], is_received: false };
             }
         };
         let mut rows = Vec::new();
         // Where there is no answer, the statement says more than the receipt, and may be newer.
         if let Some(assurance) = finding.assurance {
-            let answer = if receipt.is_accepted {
-                "accepted"
-            } else {
-                "refused"
-            };
+            let answer = if receipt.is_accepted { "accepted" } else { "refused" };
             rows.push(Row::new(LABEL, answer));
             rows.push(Row::new("\u{2013} answered by", &finding.signer));
             rows.push(Row::new("\u{2013} answer counted at", &date(finding.at)));
@@ -78,10 +67,7 @@ impl Acceptance {
         if let Some(period) = finding.unknown {
             rows.push(Row::new("\u{2013} restored", &restore_caveat(period)));
         }
-        Self {
-            rows,
-            is_received: finding.outcome == Outcome::Received,
-        }
+        Self { rows, is_received: finding.outcome == Outcome::Received }
     }
 }
 

@@ -14,10 +14,7 @@ const MESSAGE: Labels = &[
     ("accepted", "Taken from the sender"),
     ("message-id", "Message-ID"),
     ("size", "Size in bytes"),
-    (
-        "forgotten-recipients",
-        "Further recipients, whose records were removed",
-    ),
+    ("forgotten-recipients", "Further recipients, whose records were removed"),
     ("clock", "The server's clock"),
     ("restored", "The server's records were restored"),
 ];
@@ -100,13 +97,8 @@ pub(super) fn date(seconds: u64) -> String {
 
 /// Returns the row for a line of the statement.
 fn row(label: &'static str, name: &str, value: &str) -> Row {
-    let is_time = matches!(
-        name,
-        "accepted" | "at" | "attempt-at" | "letter-opened" | "letter-deadline"
-    );
-    if let Some((at, what)) = value
-        .split_once(' ')
-        .filter(|_| matches!(name, "step" | "decision"))
+    let is_time = matches!(name, "accepted" | "at" | "attempt-at" | "letter-opened" | "letter-deadline");
+    if let Some((at, what)) = value.split_once(' ').filter(|_| matches!(name, "step" | "decision"))
         && let Ok(at) = at.parse()
     {
         return Row::new(label, &format!("{}: {what}", readable(at)));
@@ -115,9 +107,7 @@ fn row(label: &'static str, name: &str, value: &str) -> Row {
     match (value.parse::<Timestamp>(), address) {
         (Ok(at), _) if is_time => Row::new(label, &readable(at)),
         (_, Some("")) if name == "from" => Row::new(label, "none: the message is a notification"),
-        (_, Some(address)) if matches!(name, "from" | "given-from" | "given-author") => {
-            Row::new(label, address)
-        }
+        (_, Some(address)) if matches!(name, "from" | "given-from" | "given-author") => Row::new(label, address),
         _ if name.ends_with("verification") => Row::new(label, &identity(value)),
         _ => Row::new(label, value),
     }
@@ -155,15 +145,8 @@ pub(super) fn of_arrival(message: &Section) -> Vec<Row> {
 
 /// Returns the rows about a recipient. `added` follows the outcome.
 pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
-    let outcome = if recipient.has("letter") {
-        "letter"
-    } else {
-        "state"
-    };
-    let mut rows = vec![
-        Row::new("Recipient", recipient.get("to")),
-        Row::new("Outcome", recipient.get(outcome)),
-    ];
+    let outcome = if recipient.has("letter") { "letter" } else { "state" };
+    let mut rows = vec![Row::new("Recipient", recipient.get("to")), Row::new("Outcome", recipient.get(outcome))];
     rows.extend(by_label(recipient, RECIPIENT));
     if recipient.is_pickup() {
         let way = "pick-up on a web page of this server, instead of mail";
@@ -179,11 +162,7 @@ pub(super) fn of_recipient(recipient: &Section, added: Vec<Row>) -> Vec<Row> {
     rows.extend(added);
     // The lines about each kind of protection say more than their short form.
     let is_repeated = |row: &Row| recipient.has("dkim") && row.label == SHORT_FORM;
-    rows.extend(
-        by_label(recipient, details)
-            .into_iter()
-            .filter(|row| !is_repeated(row)),
-    );
+    rows.extend(by_label(recipient, details).into_iter().filter(|row| !is_repeated(row)));
     // The attempts of a pick-up only record its result. A refusal that led to it is among the steps.
     let has_attempts = !recipient.is_pickup();
     let is_shown = |(name, _): &(&str, &str)| has_attempts || !name.starts_with("attempt-");

@@ -3,14 +3,10 @@ use crate::{Section, Statement};
 
 /// Returns the title. `received` are the recipients whose receipt is in the page.
 pub(super) fn title(statement: &Statement, received: &[&str]) -> String {
-    let (copies, asked): (Vec<_>, Vec<_>) =
-        statement.recipients.iter().partition(|r| r.has("copy"));
+    let (copies, asked): (Vec<_>, Vec<_>) = statement.recipients.iter().partition(|r| r.has("copy"));
     let is_restored = statement.message.has("restored");
     if asked.is_empty() && !copies.is_empty() {
-        return format!(
-            "Proof of {} (of a copy only)",
-            claim(&copies, received, is_restored)
-        );
+        return format!("Proof of {} (of a copy only)", claim(&copies, received, is_restored));
     }
     format!("Proof of {}", claim(&asked, received, is_restored))
 }
@@ -50,10 +46,7 @@ fn claim(recipients: &[&Section], received: &[&str], is_restored: bool) -> Strin
 fn letter_outcomes(recipients: &[&Section]) -> Option<String> {
     let mut outcomes = Vec::new();
     for recipient in recipients {
-        if matches!(
-            recipient.get("letter-state"),
-            "" | "offer-queued" | "offer-delivered"
-        ) {
+        if matches!(recipient.get("letter-state"), "" | "offer-queued" | "offer-delivered") {
             return None;
         }
         outcomes.push(recipient.get("letter"));

@@ -23,11 +23,7 @@ fn a_copy_matches_however_it_was_saved_and_says_what_was_left_out() {
         (format!("\u{feff}{unix}"), false, false),
         (mbox, false, false),
         (format!("Received: by b.example\r\n{MESSAGE}"), false, false),
-        (
-            format!("BCC: eve@e.example,\n joe@e.example\n{unix}"),
-            true,
-            false,
-        ),
+        (format!("BCC: eve@e.example,\n joe@e.example\n{unix}"), true, false),
         (as_submitted.to_owned(), false, true),
     ] {
         let found = compared(&copy).unwrap();
@@ -45,17 +41,9 @@ fn a_copy_that_differs_says_what_still_matches() {
         ("Hello", "Hallo", [true, false, true, true]),
         ("YWJj", "YWJk", [true, false, true, false]),
         ("Notice <", "Notice! <", [false, true, false, true]),
-        (
-            "From: ann",
-            "Resent-To: x@y\r\nFrom: ann",
-            [false, true, true, true],
-        ),
+        ("From: ann", "Resent-To: x@y\r\nFrom: ann", [false, true, true, true]),
         ("12:00:00", "12:00:09", [false, true, true, true]),
-        (
-            "boundary=part",
-            "boundary=\"part\"",
-            [false, true, true, true],
-        ),
+        ("boundary=part", "boundary=\"part\"", [false, true, true, true]),
     ] {
         let c = compared(&MESSAGE.replace(old, new)).unwrap();
         let found = [c.header, c.body, c.subject.unwrap(), c.attachments[0].1];
@@ -87,10 +75,7 @@ fn with_line(message: &str, line: &str) -> String {
 /// Returns the statement about `message`, and the recipient's copy.
 fn delivered(message: &str) -> (Statement, String) {
     let statement = Statement::parse(&statement(message, &[State::Delivered]));
-    let copy = format!(
-        "Relay-Trace: {}\r\n{message}",
-        statement.message.get("relay-trace")
-    );
+    let copy = format!("Relay-Trace: {}\r\n{message}", statement.message.get("relay-trace"));
     (statement, copy)
 }
 
@@ -106,10 +91,7 @@ fn a_page_a_receipt_and_a_trace_agree_on_whether_a_copy_is_the_message() {
             (with_line(&original, "Content-Description: void"), false),
             (with_line(&original, "Bcc: x\rSubject: void"), false),
             (original.replace("Hello", "Hallo"), false),
-            (
-                original.replace("Content-Disposition: inline\r\n", ""),
-                message == MESSAGE,
-            ),
+            (original.replace("Content-Disposition: inline\r\n", ""), message == MESSAGE),
         ] {
             let verdicts = [
                 compare(&statement, copy.as_bytes()).unwrap().is_same(),
@@ -118,31 +100,22 @@ fn a_page_a_receipt_and_a_trace_agree_on_whether_a_copy_is_the_message() {
             ];
             assert_eq!(verdicts, [is_same; 3], "{copy}");
         }
-        let from_mbox =
-            with_line(message, "Bcc: eve@e.example").replace("\nFrom now", "\n>From now");
-        assert!(
-            by_receipt(message, &secret, &from_mbox)
-                .unwrap()
-                .without_bcc
-        );
+        let from_mbox = with_line(message, "Bcc: eve@e.example").replace("\nFrom now", "\n>From now");
+        assert!(by_receipt(message, &secret, &from_mbox).unwrap().without_bcc);
     }
 }
 
 #[test]
 fn a_receipt_of_an_earlier_release_still_matches_its_message_but_no_inserted_line() {
-    let unproven = |message: &str, copy: &str| {
-        by_receipt(message, &secret(), copy).map(|found| found.has_unproven_fields)
-    };
+    let unproven =
+        |message: &str, copy: &str| by_receipt(message, &secret(), copy).map(|found| found.has_unproven_fields);
     assert_eq!(unproven(MESSAGE, MESSAGE), Some(false));
     let inline = with_line(MESSAGE, "Content-Disposition: inline");
     assert_eq!(unproven(&inline, &inline), Some(true));
     for line in ["The rent is doubled.", "Resent-To: eve@e.example"] {
         let other = with_line(MESSAGE, line);
         assert_eq!(unproven(MESSAGE, &other), None);
-        assert_eq!(
-            unproven(MESSAGE, &with_line(&delivered(MESSAGE).1, line)),
-            None
-        );
+        assert_eq!(unproven(MESSAGE, &with_line(&delivered(MESSAGE).1, line)), None);
         assert_eq!(unproven(&other, &delivered(&other).1), Some(false));
     }
 }

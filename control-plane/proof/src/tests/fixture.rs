@@ -43,24 +43,16 @@ pub(super) fn id() -> MessageId {
 
 /// Returns the records of `message`, as a relay makes them for this many recipients.
 fn records(message: &str, recipients: usize) -> (v1::Envelope, v1::EntryRecord) {
-    let recipients = (0..recipients).map(|n| v1::Recipient {
-        mailbox: format!("r{n}@b.example"),
-        ..Default::default()
-    });
-    let envelope = v1::Envelope {
-        reverse_path: "ann@a.example".into(),
-        recipients: recipients.collect(),
-        ..Default::default()
-    };
+    let recipients =
+        (0..recipients).map(|n| v1::Recipient { mailbox: format!("r{n}@b.example"), ..Default::default() });
+    let envelope =
+        v1::Envelope { reverse_path: "ann@a.example".into(), recipients: recipients.collect(), ..Default::default() };
     let manifest = Manifest::of(message.as_bytes());
-    let attachments = manifest
-        .attachments
-        .into_iter()
-        .map(|a| v1::ManifestAttachment {
-            name: a.name,
-            size: a.size,
-            sha256: a.sha256.into(),
-        });
+    let attachments = manifest.attachments.into_iter().map(|a| v1::ManifestAttachment {
+        name: a.name,
+        size: a.size,
+        sha256: a.sha256.into(),
+    });
     let mut entry = v1::EntryRecord {
         message_id: "1@a.example".into(),
         accepted_at_ms: NOW * 1000,
@@ -98,15 +90,7 @@ pub(super) fn history(message: &str, states: &[State]) -> v1::MessageHistory {
 pub(super) fn statement_of(m: &v1::MessageHistory, only: &str) -> String {
     let (id, entry) = (id().to_string(), m.entry.as_ref().unwrap());
     let trace = field::again(Arc::new(key()), &id, entry, m.envelope.as_ref().unwrap());
-    sealane_evidence::statement::delivery(
-        &id,
-        "mail.example",
-        &trace.unwrap_or_default(),
-        only,
-        m,
-        &[],
-        &[],
-    )
+    sealane_evidence::statement::delivery(&id, "mail.example", &trace.unwrap_or_default(), only, m, &[], &[])
 }
 
 pub(super) fn statement(message: &str, states: &[State]) -> String {
@@ -115,20 +99,13 @@ pub(super) fn statement(message: &str, states: &[State]) -> String {
 
 /// Returns the proof that the first recipient has personally accepted or refused the message.
 pub(super) fn receipt(is_accepted: bool) -> Receipt {
-    receipt_with(MESSAGE, &secret(), is_accepted, |_| {
-        "a signed mail".to_owned()
-    })
+    receipt_with(MESSAGE, &secret(), is_accepted, |_| "a signed mail".to_owned())
 }
 
 /// Returns the proof that the message was accepted on the pick-up page.
 pub(super) fn mailbox_receipt() -> Receipt {
     receipt_with(MESSAGE, &secret(), true, |offer| {
-        let answer = MailboxAnswer {
-            offer: offer.id(),
-            accepts: true,
-            mailbox: offer.to.clone(),
-            code_sent: NOW,
-        };
+        let answer = MailboxAnswer { offer: offer.id(), accepts: true, mailbox: offer.to.clone(), code_sent: NOW };
         answer.text()
     })
 }
@@ -167,9 +144,8 @@ pub(super) fn receipt_with(
         true => steps.extend([("accept", hash), ("release", *secret.bytes())]),
         false => steps.push(("refuse", hash)),
     }
-    let entries: Vec<String> = (steps.iter())
-        .map(|(step, value)| certified::entry(&offer.tx, step, value, NOW * 1000))
-        .collect();
+    let entries: Vec<String> =
+        (steps.iter()).map(|(step, value)| certified::entry(&offer.tx, step, value, NOW * 1000)).collect();
     receipt_of(offer, answer, entries)
 }
 
@@ -181,12 +157,7 @@ pub(super) fn receipt_of(offer: Offer, answer: String, entries: Vec<String>) -> 
     let logged = (0..).zip(entries).map(|(index, entry)| Logged {
         entry,
         index,
-        path: log
-            .inclusion(index)
-            .unwrap()
-            .iter()
-            .map(|h| hex(h))
-            .collect(),
+        path: log.inclusion(index).unwrap().iter().map(|h| hex(h)).collect(),
     });
     let proof = Proof::new(
         note::sign(&offer.text(), &key),
@@ -195,19 +166,11 @@ pub(super) fn receipt_of(offer: Offer, answer: String, entries: Vec<String>) -> 
         note::sign(&checkpoint(&log), &key),
         key.public().line(),
     );
-    Receipt {
-        recipient: offer.to,
-        file: proof.write(),
-        is_accepted,
-    }
+    Receipt { recipient: offer.to, file: proof.write(), is_accepted }
 }
 
 fn checkpoint(log: &Batch) -> String {
-    let head = Head {
-        origin: key().public().name().to_owned(),
-        size: log.size(),
-        root: log.root(),
-    };
+    let head = Head { origin: key().public().name().to_owned(), size: log.size(), root: log.root() };
     head.text()
 }
 
@@ -224,8 +187,7 @@ impl Folder {
                       [it]\nserial = serial\nsigner_digest = sha256\ndefault_policy = 1.2.3.4\n\
                       digests = sha256\n";
         folder.write("config", config.as_bytes());
-        let new =
-            "openssl req -config config -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";
+        let new = "openssl req -config config -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";
         let commands = format!(
             "{new} -extensions root -subj /CN=root -keyout root.key -out authority.pem &&
              {new} -extensions signer -subj /CN=tsa -keyout tsa.key -out tsa.pem \
@@ -270,9 +232,7 @@ impl Folder {
             reply: part.reply.as_ref(),
             tls: part.tls.as_ref(),
         };
-        let text = Writer::new(&[7; 32], id(), envelope, entry)
-            .text(&outcome)
-            .unwrap();
+        let text = Writer::new(&[7; 32], id(), envelope, entry).text(&outcome).unwrap();
         let batch = Batch::new(vec![[1; 32], leaf(text.as_bytes()), [2; 32]]);
         let logged = proof::entry(0, 9, 3, &batch.root());
         let log = Batch::new(vec![leaf(logged.as_bytes()), [3; 32]]);

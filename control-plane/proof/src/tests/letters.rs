@@ -30,68 +30,26 @@ fn letter(state: LetterState, is_certified: bool) -> Letter {
 fn the_title_of_a_letter_is_true_of_each_recipient() {
     use LetterState::{Accepted, Expired, OfferDelivered, Opened, Refused, Undeliverable};
     for (states, is_certified, title) in [
-        (
-            [Accepted, Refused],
-            true,
-            "certified mail: different outcomes (refused; accepted, not delivered yet)",
-        ),
-        (
-            [Expired, Refused],
-            true,
-            "certified mail: refused or not answered",
-        ),
-        (
-            [Undeliverable, Undeliverable],
-            true,
-            "certified mail: could not be offered",
-        ),
-        (
-            [Refused, OfferDelivered],
-            true,
-            "submission: not delivered yet",
-        ),
-        (
-            [Opened, OfferDelivered],
-            false,
-            "pick-up by some recipients",
-        ),
+        ([Accepted, Refused], true, "certified mail: different outcomes (refused; accepted, not delivered yet)"),
+        ([Expired, Refused], true, "certified mail: refused or not answered"),
+        ([Undeliverable, Undeliverable], true, "certified mail: could not be offered"),
+        ([Refused, OfferDelivered], true, "submission: not delivered yet"),
+        ([Opened, OfferDelivered], false, "pick-up by some recipients"),
     ] {
-        let m = with_letters(
-            State::Waiting,
-            states.map(|s| letter(s, is_certified)).into(),
-        );
+        let m = with_letters(State::Waiting, states.map(|s| letter(s, is_certified)).into());
         let page = page_with(&statement_of(&m, ""), &[], &[]);
-        assert!(
-            page.contains(&format!("<h1>Proof of {title}</h1>")),
-            "{page}"
-        );
+        assert!(page.contains(&format!("<h1>Proof of {title}</h1>")), "{page}");
     }
 }
 
 #[test]
 fn the_record_of_an_earlier_release_claims_no_more_than_it_shows() {
     for (protection, text, title) in [
-        (
-            "",
-            "r0 refuses this certified message",
-            "certified mail: refused",
-        ),
-        (
-            "",
-            "r0 did not accept this certified message in time",
-            "certified mail: expired, and it is not",
-        ),
-        (
-            "pick-up",
-            "pick-up: r0 opened it at 12:00",
-            "pick-up: opened",
-        ),
+        ("", "r0 refuses this certified message", "certified mail: refused"),
+        ("", "r0 did not accept this certified message in time", "certified mail: expired, and it is not"),
+        ("pick-up", "pick-up: r0 opened it at 12:00", "pick-up: opened"),
     ] {
-        let reply = v1::Reply {
-            text: text.into(),
-            protection: protection.into(),
-            ..Default::default()
-        };
+        let reply = v1::Reply { text: text.into(), protection: protection.into(), ..Default::default() };
         let mut m = with_letters(State::Failed, vec![reply.to_letter().unwrap()]);
         (m.recipients[0].reply, m.recipients[0].attempts) = (Some(reply), 2);
         m.steps.push(v1::MessageHistoryStep {
@@ -101,14 +59,8 @@ fn the_record_of_an_earlier_release_claims_no_more_than_it_shows() {
             ..Default::default()
         });
         let page = page_with(&statement_of(&m, ""), &[], &[]);
-        assert!(
-            page.contains(&format!("<h1>Proof of {title}")) && page.contains(text),
-            "{page}"
-        );
-        assert!(
-            !page.contains("<th>Attempt") && !page.contains("January 1970"),
-            "{page}"
-        );
+        assert!(page.contains(&format!("<h1>Proof of {title}")) && page.contains(text), "{page}");
+        assert!(!page.contains("<th>Attempt") && !page.contains("January 1970"), "{page}");
     }
 }
 
@@ -118,13 +70,7 @@ fn the_state_of_a_letter_must_be_the_one_that_was_stamped() {
     let mut m = with_letters(State::Expired, vec![withdrawn.clone()]);
     v1::Reply::attach_letter(&mut m.recipients[0].reply, withdrawn);
     let stamps = [Folder::new().stamp_of(&m)];
-    assert!(
-        verify(
-            page_with(&statement_of(&m, ""), &stamps, &[]).as_bytes(),
-            None
-        )
-        .is_ok()
-    );
+    assert!(verify(page_with(&statement_of(&m, ""), &stamps, &[]).as_bytes(), None).is_ok());
     m.letters[0].letter = Some(letter(LetterState::Expired, true));
     let page = page_with(&statement_of(&m, ""), &stamps, &[]);
     assert!(matches!(error(&page), VerifyError::FalseTimestamp(_)));

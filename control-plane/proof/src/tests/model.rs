@@ -18,40 +18,25 @@ fn check_statement(text: &str, story: &Story) {
     let time = |hour: u64| date(at_ms(hour));
     let facts = &story.facts;
     let opened = story.steps.iter().find(|(_, what)| what == "opened");
-    let deadline = facts
-        .hours_to_deadline()
-        .map(|hours| time(story.hour + hours));
+    let deadline = facts.hours_to_deadline().map(|hours| time(story.hour + hours));
     for (name, expected) in [
         ("letter", Some(facts.outcome().to_owned())),
         ("letter-opened", opened.map(|(hour, _)| time(*hour))),
         ("letter-deadline", deadline),
     ] {
-        assert_eq!(
-            stated.get(name),
-            expected.unwrap_or_default(),
-            "{name}: {story:?}"
-        );
+        assert_eq!(stated.get(name), expected.unwrap_or_default(), "{name}: {story:?}");
     }
-    assert!(
-        facts.had_obstacle(stated.get("letter-obstacle")),
-        "{story:?}\n{text}"
-    );
+    assert!(facts.had_obstacle(stated.get("letter-obstacle")), "{story:?}\n{text}");
     let had = match story.free_hours {
         0 => "0s".to_owned(),
         hours => format!("{hours}h"),
     };
-    assert!(
-        ["", &had].contains(&stated.get("letter-time")),
-        "{story:?}\n{text}"
-    );
+    assert!(["", &had].contains(&stated.get("letter-time")), "{story:?}\n{text}");
 
     let steps = stated.all("step");
     assert_eq!(steps.len(), story.steps.len(), "{story:?}\n{text}");
     for (step, (hour, what)) in steps.iter().zip(&story.steps) {
-        assert!(
-            step.starts_with(&format!("{} {what}", time(*hour))),
-            "{story:?}\n{text}"
-        );
+        assert!(step.starts_with(&format!("{} {what}", time(*hour))), "{story:?}\n{text}");
     }
     assert_eq!(stated.all("step-reply"), story.replies, "{story:?}");
 }
@@ -67,21 +52,11 @@ fn check_page(text: &str, cluster: &Cluster, story: &Story) {
         ("encrypted with</th><td>TLSv1.3</td>", story.replies.len()),
         ("<th>First opened</th>", facts.is_opened.into()),
         ("<th>Delivered at</th>", facts.is_in_mailbox().into()),
-        (
-            "<th>Answer to the offer</th><td>accepted<",
-            facts.is_accepted().into(),
-        ),
+        ("<th>Answer to the offer</th><td>accepted<", facts.is_accepted().into()),
     ] {
-        assert_eq!(
-            page.matches(words).count(),
-            count,
-            "{words}: {story:?}\n{page}"
-        );
+        assert_eq!(page.matches(words).count(), count, "{words}: {story:?}\n{page}");
     }
-    assert_eq!(
-        page.contains("not answered"),
-        facts.outcome() == "not answered"
-    );
+    assert_eq!(page.contains("not answered"), facts.outcome() == "not answered");
     // The model restores only the letter, and not the evidence log.
     if facts.way != Way::Pickup && !facts.is_restored {
         let answers = verify(page.as_bytes(), None).unwrap().answers;

@@ -42,26 +42,16 @@ impl Scheduler {
             }
         }
         out.into_iter()
-            .map(|(relay, items)| Assignment {
-                worker: self.relays.names.get(relay).to_owned(),
-                items,
-            })
+            .map(|(relay, items)| Assignment { worker: self.relays.names.get(relay).to_owned(), items })
             .collect()
     }
 
     /// Assigns one item of the hop's next destination, from the classes from `lowest` upwards.
-    fn serve_hop(
-        &mut self,
-        id: HopId,
-        lowest: Class,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<(Name, WorkItem)> {
+    fn serve_hop(&mut self, id: HopId, lowest: Class, now_ms: u64, limits: &impl Limits) -> Option<(Name, WorkItem)> {
         let target = Target::Hop(id);
         let lowest = lowest.max(self.admit(target, now_ms, limits)?);
         let domain = self.hops.get_mut(id)?.turns.pop(lowest);
-        let taken =
-            domain.and_then(|name| self.serve_domain(name, Some(id), lowest, now_ms, limits));
+        let taken = domain.and_then(|name| self.serve_domain(name, Some(id), lowest, now_ms, limits));
         self.enter_round_robin(target);
         taken
     }
@@ -117,13 +107,7 @@ impl Scheduler {
 
     /// Removes the next item of a destination that a relay can take. It parks the items before that one
     /// which a pause holds back, and gives up after [`MAX_MOVES`] of them.
-    fn pop_unpaused(
-        &mut self,
-        name: Name,
-        lowest: Class,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<Item> {
+    fn pop_unpaused(&mut self, name: Name, lowest: Class, now_ms: u64, limits: &impl Limits) -> Option<Item> {
         for _ in 0..MAX_MOVES {
             let (items, relays, senders) = (&self.items, &self.relays, &self.senders);
             let destination = self.names.get(name);
@@ -177,14 +161,8 @@ impl Scheduler {
         let is_limited = |hop: &Target| self.limit(*hop, limits) != Some(Limit::NONE);
         let hop = charge.keys.hop.and_then(|hop| self.limiter(hop));
         let counting = hop.filter(|_| charge.keys.hop.iter().any(is_limited));
-        let pauses = charge
-            .keys
-            .iter()
-            .filter_map(|(_, key)| self.pauses.get(key));
-        let mut all = pauses
-            .map(|pause| &pause.limiter)
-            .chain([domain])
-            .chain(hop);
+        let pauses = charge.keys.iter().filter_map(|(_, key)| self.pauses.get(key));
+        let mut all = pauses.map(|pause| &pause.limiter).chain([domain]).chain(hop);
         let refusing = all.find(|limiter| limiter.refuses());
         let limiter = refusing.or(counting).unwrap_or(domain);
         // The relays that deliver bulk mail have the connection slots. Another one would have to wait

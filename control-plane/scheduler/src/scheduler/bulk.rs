@@ -1,8 +1,6 @@
 //! Which mail is bulk mail, and how much of the relays' credit it may take.
 use super::{Scheduler, Target};
-use crate::{
-    SenderKey, destination::Ticket, items::Item, lanes::BULK_PRIORITY, names::Name, turns::Class,
-};
+use crate::{SenderKey, destination::Ticket, items::Item, lanes::BULK_PRIORITY, names::Name, turns::Class};
 use std::collections::BTreeSet;
 
 /// Bulk mail may have this many leases for each credit that the relays have left. It thus takes at

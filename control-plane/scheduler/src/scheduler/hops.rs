@@ -24,11 +24,7 @@ pub struct HopBlock<'a> {
 impl Scheduler {
     /// Sets the names of the providers. A domain stays with its provider if that remains, and if the
     /// domain satisfies `is_eligible`.
-    pub fn set_providers<'a>(
-        &mut self,
-        names: impl IntoIterator<Item = &'a str>,
-        is_eligible: impl Fn(&str) -> bool,
-    ) {
+    pub fn set_providers<'a>(&mut self, names: impl IntoIterator<Item = &'a str>, is_eligible: impl Fn(&str) -> bool) {
         let names: BTreeSet<&str> = names.into_iter().collect();
         for removed in self.hops.replace_providers(&names, is_eligible) {
             self.relays.release(removed.limiter.last_worker);
@@ -156,12 +152,7 @@ impl Scheduler {
 
     /// Returns what blocks the hop of `destination`. Returns `None` if there is no such block, or if
     /// the destination alone is in backoff.
-    pub fn hop_block(
-        &mut self,
-        destination: &str,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<HopBlock<'_>> {
+    pub fn hop_block(&mut self, destination: &str, now_ms: u64, limits: &impl Limits) -> Option<HopBlock<'_>> {
         let target = self.names.find(destination).map(Target::Domain);
         let domain_refuses = (target.and_then(|t| self.limiter(t))).is_some_and(|l| l.refuses());
         let due = target.and_then(|t| self.due(t)).unwrap_or_default();

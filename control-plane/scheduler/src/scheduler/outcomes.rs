@@ -74,10 +74,7 @@ impl Scheduler {
                 HopKind::Route(route) => route.is_static,
             })
         });
-        let keys = PauseKeys {
-            hop: hop.map(Target::Hop),
-            ..charge.keys
-        };
+        let keys = PauseKeys { hop: hop.map(Target::Hop), ..charge.keys };
         let (domain, widest) = (keys.domain, keys.hop.unwrap_or(keys.domain));
         let timing = Timing { now_ms, jitter };
         let success = match attempt.verdict {
@@ -145,14 +142,7 @@ impl Scheduler {
     }
 
     /// Starts or prolongs a pause for a part of a target's mail.
-    fn pause(
-        &mut self,
-        key: PauseKey,
-        name: Name,
-        error: LastError,
-        timing: Timing,
-        limits: &impl Limits,
-    ) {
+    fn pause(&mut self, key: PauseKey, name: Name, error: LastError, timing: Timing, limits: &impl Limits) {
         self.add_pause(key);
         if let Some(pause) = self.pauses.get_mut(key) {
             pause.error = error;
@@ -209,13 +199,7 @@ impl Scheduler {
         limits: &impl Limits,
     ) {
         if let Some(name) = self.names.find(destination) {
-            self.note_outcome(
-                Target::Domain(name),
-                name,
-                outcome,
-                Timing { now_ms, jitter },
-                limits,
-            );
+            self.note_outcome(Target::Domain(name), name, outcome, Timing { now_ms, jitter }, limits);
         }
     }
 
@@ -223,19 +207,12 @@ impl Scheduler {
     /// grows again. A route without limits takes those of the destination `name`.
     fn backoff_limit(&self, target: Target, name: Name, limits: &impl Limits) -> Limit {
         let own = self.limit(target, limits);
-        own.filter(|limit| *limit != Limit::NONE)
-            .unwrap_or_else(|| self.domain_limit(name, limits))
+        own.filter(|limit| *limit != Limit::NONE).unwrap_or_else(|| self.domain_limit(name, limits))
     }
 
     /// Lowers the concurrency of a destination, or of its hop if that has limits, because a relay returned
     /// this lease for lack of a connection slot there.
-    pub fn no_connection_slot(
-        &mut self,
-        id: MessageId,
-        epoch: u64,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) {
+    pub fn no_connection_slot(&mut self, id: MessageId, epoch: u64, now_ms: u64, limits: &impl Limits) {
         let Some((name, charge)) = self.leases.destination(id, epoch) else {
             return;
         };

@@ -69,24 +69,13 @@ impl Scheduler {
     }
 
     /// Returns how many more leases a pause allows, or `None` if it does not exist.
-    fn pause_room(
-        &self,
-        key: PauseKey,
-        class: Class,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<u32> {
+    fn pause_room(&self, key: PauseKey, class: Class, now_ms: u64, limits: &impl Limits) -> Option<u32> {
         let pause = self.pauses.get(key)?;
         Some((pause.limiter).room(class, self.limit(key.0, limits)?, now_ms))
     }
 
     /// Returns a pause that allows the item no lease now.
-    pub(super) fn blocking_pause(
-        &self,
-        item: &Item,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> Option<PauseKey> {
+    pub(super) fn blocking_pause(&self, item: &Item, now_ms: u64, limits: &impl Limits) -> Option<PauseKey> {
         if self.pauses.is_empty() {
             return None;
         }
@@ -129,9 +118,7 @@ impl Scheduler {
             if let Some(pause) = self.pauses.get_mut(key) {
                 pause.limiter.lift_pause();
                 let parked = std::mem::take(&mut pause.parked);
-                pause
-                    .unchecked
-                    .extend(Some(parked).filter(|lanes| !lanes.is_empty()));
+                pause.unchecked.extend(Some(parked).filter(|lanes| !lanes.is_empty()));
             }
             self.pauses.review_at(key, 0);
         }
@@ -153,11 +140,7 @@ impl Scheduler {
             let Some(item) = self.items.of_ticket(ticket) else {
                 continue;
             };
-            if self
-                .pause_keys_of(&item)
-                .iter()
-                .any(|(_, other)| other == key)
-            {
+            if self.pause_keys_of(&item).iter().any(|(_, other)| other == key) {
                 self.park_item(key, &item, ticket);
             } else {
                 self.items.set_due_state(ticket, ItemState::Ready);
@@ -275,12 +258,7 @@ impl Scheduler {
     }
 
     /// Returns why a message's mail for `destination` is parked, with the failure that caused it.
-    pub fn parked(
-        &self,
-        id: MessageId,
-        destination: &str,
-        now_ms: u64,
-    ) -> Option<(BlockReason, &LastError)> {
+    pub fn parked(&self, id: MessageId, destination: &str, now_ms: u64) -> Option<(BlockReason, &LastError)> {
         let item = self.items.find(id, self.names.find(destination)?);
         let item = item.filter(|item| item.state == ItemState::Parked)?;
         let keys = self.pause_keys_of(&item).iter();

@@ -17,14 +17,7 @@ impl Scheduler {
     ///
     /// It fails for the domain of a provider, because the relay would not learn that the lease counts
     /// there.
-    pub fn reserve(
-        &mut self,
-        id: MessageId,
-        mail: Mail<'_>,
-        worker: &str,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> bool {
+    pub fn reserve(&mut self, id: MessageId, mail: Mail<'_>, worker: &str, now_ms: u64, limits: &impl Limits) -> bool {
         self.run_timers(now_ms);
         let Some(relay) = self.relays.able(worker) else {
             return false;
@@ -42,13 +35,7 @@ impl Scheduler {
     }
 
     /// Whether a target allows a lease now, which would overtake no other mail.
-    fn is_free(
-        &mut self,
-        target: Target,
-        charge: Charge,
-        now_ms: u64,
-        limits: &impl Limits,
-    ) -> bool {
+    fn is_free(&mut self, target: Target, charge: Charge, now_ms: u64, limits: &impl Limits) -> bool {
         let Some(limit) = self.limit(target, limits) else {
             return false;
         };

@@ -33,20 +33,11 @@ impl Scheduler {
     /// Returns the messages of a shard whose Bloom filter matches `wanted`, for `domain` or,
     /// if that is empty, for all domains. Messages that are being delivered are always
     /// included, because leases have no Bloom filter.
-    pub fn search(
-        &self,
-        shard: ShardId,
-        wanted: &BloomFilter,
-        domain: &str,
-        now_ms: u64,
-    ) -> Vec<Candidates> {
+    pub fn search(&self, shard: ShardId, wanted: &BloomFilter, domain: &str, now_ms: u64) -> Vec<Candidates> {
         let mut found: HashMap<(Name, WaitState), Vec<MessageId>> = HashMap::new();
         for item in self.items.part(0, usize::MAX) {
             let is_there = || destination_domain(self.names.get(item.destination)) == domain;
-            if item.id.shard() != shard
-                || !item.bloom_filter.may_have(wanted)
-                || !(domain.is_empty() || is_there())
-            {
+            if item.id.shard() != shard || !item.bloom_filter.may_have(wanted) || !(domain.is_empty() || is_there()) {
                 continue;
             }
             let wait_state = match item.state {
@@ -60,13 +51,11 @@ impl Scheduler {
             let alike = found.entry((item.destination, wait_state)).or_default();
             alike.push(item.id);
         }
-        let waiting = found
-            .into_iter()
-            .map(|((name, wait_state), ids)| Candidates {
-                destination: self.names.get(name).to_owned(),
-                wait_state,
-                ids,
-            });
+        let waiting = found.into_iter().map(|((name, wait_state), ids)| Candidates {
+            destination: self.names.get(name).to_owned(),
+            wait_state,
+            ids,
+        });
         let under_way = Candidates {
             destination: String::new(),
             wait_state: WaitState::Unknown,

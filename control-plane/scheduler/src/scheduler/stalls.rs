@@ -42,9 +42,6 @@ impl Scheduler {
             matches!(hop, Target::Hop(id) if self.hops.get(*id).is_some_and(
                 |hop| matches!(&hop.kind, HopKind::Route(route) if route.is_static)))
         };
-        (
-            keys.hop.filter(is_static).unwrap_or(keys.domain),
-            keys.source,
-        )
+        (keys.hop.filter(is_static).unwrap_or(keys.domain), keys.source)
     }
 }

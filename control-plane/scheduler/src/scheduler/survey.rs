@@ -137,31 +137,21 @@ impl Scheduler {
         match d.limiter.may_begin(due.lowest(), due, limit, now_ms) {
             Err(blocked) => BlockReason::of(blocked, &d.limiter),
             Ok(()) if d.is_stranded(served) => BlockReason::Stranded,
-            Ok(()) if self.relays.any_able() && due.lowest() >= lowest_with_credit => {
-                BlockReason::Nothing
-            }
+            Ok(()) if self.relays.any_able() && due.lowest() >= lowest_with_credit => BlockReason::Nothing,
             Ok(()) => BlockReason::Busy,
         }
     }
 
     /// Records why an attempt at `destination` failed at `at_ms`, unless a later error is already
     /// recorded or the destination is not in the index. `at_ms` may come from any clock.
-    pub fn record_error(
-        &mut self,
-        destination: &str,
-        at_ms: u64,
-        error: impl FnOnce() -> LastError,
-    ) {
+    pub fn record_error(&mut self, destination: &str, at_ms: u64, error: impl FnOnce() -> LastError) {
         let Some(name) = self.names.find(destination) else {
             return;
         };
         let before = self.last_errors.get(&name);
-        let news = before.map_or(self.last_errors.len() < MAX_LAST_ERRORS, |e| {
-            e.at_ms < at_ms
-        });
+        let news = before.map_or(self.last_errors.len() < MAX_LAST_ERRORS, |e| e.at_ms < at_ms);
         if news {
-            self.last_errors
-                .insert(name, LastError { at_ms, ..error() });
+            self.last_errors.insert(name, LastError { at_ms, ..error() });
         }
     }
 
@@ -184,27 +174,17 @@ impl Scheduler {
     /// Returns the destination's latest delivery error, or that of its route while this is in backoff.
     pub fn last_failure(&self, destination: &str) -> Option<&LastError> {
         let name = self.names.find(destination)?;
-        let shared = self
-            .refusing_route(name)
-            .and_then(|hop| hop.last_error.as_ref());
+        let shared = self.refusing_route(name).and_then(|hop| hop.last_error.as_ref());
         shared.or_else(|| self.last_errors.get(&name))
     }
 
     /// Adds the items in up to `max` slots to the counts in `all`, so that a large queue can be
     /// counted without blocking the scheduler for long. Start with `from` = 0, and pass each result
     /// to the next call. Returns `None` when the count is complete.
-    pub fn tally(
-        &self,
-        from: usize,
-        max: usize,
-        all: &mut HashMap<String, QueueCounts>,
-    ) -> Option<usize> {
+    pub fn tally(&self, from: usize, max: usize, all: &mut HashMap<String, QueueCounts>) -> Option<usize> {
         let mut here: HashMap<Name, QueueCounts> = HashMap::new();
         for item in self.items.part(from, max) {
-            let mut one = QueueCounts {
-                oldest_ms: item.id.time_ms().max(1),
-                ..QueueCounts::default()
-            };
+            let mut one = QueueCounts { oldest_ms: item.id.time_ms().max(1), ..QueueCounts::default() };
             match item.state {
                 ItemState::Waiting => (one.deferred, one.next_ms) = (1, item.due_ms.max(1)),
                 ItemState::Ready => one.ready = 1,

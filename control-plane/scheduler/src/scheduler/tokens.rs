@@ -61,11 +61,7 @@ impl Scheduler {
         };
         let destination = destination.to_owned();
         let tokens = self.limiter_mut(target)?.missing_tokens(deliveries, now_ms);
-        Some(TokenDemand {
-            destination,
-            target,
-            tokens,
-        })
+        Some(TokenDemand { destination, target, tokens })
     }
 
     /// Returns how many of a domain's due items its concurrency limit allows to start. A held or

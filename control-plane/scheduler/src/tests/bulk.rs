@@ -12,20 +12,13 @@ fn newsletter(credits: u32, messages: u64, domains: u64) -> Scheduler {
         s.learn_provider(&format!("d{n}"), "p", 0);
     }
     for n in 0..messages {
-        s.upsert(NewItem {
-            sender: key("news"),
-            ..item(n, &format!("d{}", n % domains), 0)
-        });
+        s.upsert(NewItem { sender: key("news"), ..item(n, &format!("d{}", n % domains), 0) });
     }
     s
 }
 
 fn rated(_: &str) -> Limit {
-    Limit {
-        leases: 4,
-        first: 4,
-        rated: true,
-    }
+    Limit { leases: 4, first: 4, rated: true }
 }
 
 #[test]
@@ -68,11 +61,7 @@ fn bulk_mail_leaves_a_quarter_of_the_credit() {
 fn bulk_mail_is_not_starved_by_credit_leases_or_tokens() {
     for (credits, is_rated) in [(1, false), (100, false), (100, true)] {
         for domain in ["d0", "d1"] {
-            let limits = |_: &str| Limit {
-                leases: 1,
-                first: 1,
-                rated: is_rated,
-            };
+            let limits = |_: &str| Limit { leases: 1, first: 1, rated: is_rated };
             let mut s = newsletter(credits, 1_000, 1);
             s.learn_provider(domain, "p", 0);
             for n in 0..1_000 {
@@ -109,15 +98,7 @@ fn a_sender_that_becomes_bulk_or_ceases_to_takes_its_due_mail_along() {
 #[test]
 fn a_lease_that_is_read_again_still_counts_as_bulk_mail() {
     let mut s = newsletter(100, 10, 1);
-    s.leased_for(
-        Mail {
-            sender: key("news"),
-            ..to("d0")
-        },
-        id(500),
-        7,
-        9_000,
-    );
+    s.leased_for(Mail { sender: key("news"), ..to("d0") }, id(500), 7, 9_000);
     s.upsert(item(RESET, "d0", 0));
     assert_eq!(taken(s.next(0, 100, &free_slots(1))), [RESET]);
 }

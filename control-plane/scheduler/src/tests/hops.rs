@@ -81,12 +81,7 @@ fn a_domain_in_backoff_does_not_pause_its_provider() {
     let (mut s, limits) = (hosted(20), free_slots(100));
     assert_eq!(taken(s.next(0, 1, &limits)), [0]);
     // No host of the provider has replied.
-    let attempt = Attempt {
-        id: id(0),
-        epoch: 1,
-        verdict: refused(PauseScope::Hop),
-        provider: None,
-    };
+    let attempt = Attempt { id: id(0), epoch: 1, verdict: refused(PauseScope::Hop), provider: None };
     s.report(attempt, 0, 500, &limits);
     s.remove(id(0));
     let others = taken(s.next(1, 100, &limits));
@@ -96,10 +91,7 @@ fn a_domain_in_backoff_does_not_pause_its_provider() {
 
 #[test]
 fn rate_tokens_are_requested_for_the_provider_and_not_for_its_held_domains() {
-    let limits = |name: &str| Limit {
-        rated: true,
-        ..holding("d0")(name)
-    };
+    let limits = |name: &str| Limit { rated: true, ..holding("d0")(name) };
     let mut s = hosted(3);
     assert!(s.next(0, 100, &limits).is_empty());
     let short = s.short(0, 10, &limits);
@@ -142,10 +134,7 @@ fn the_limits_of_a_route_hold_for_all_its_domains_beside_their_own() {
 #[test]
 fn the_rate_tokens_of_a_route_are_those_of_its_first_host() {
     let (mut s, limits) = (with_relay(100), free_slots(9));
-    let rated = Limit {
-        rated: true,
-        ..limits("")
-    };
+    let rated = Limit { rated: true, ..limits("") };
     s.set_routing(routes(&[("a", "smart"), ("b", "smart")], rated));
     s.upsert(item(1, "a", 0));
     s.upsert(item(2, "b", 0));
@@ -174,10 +163,7 @@ fn a_route_without_limits_is_paused_as_a_whole_and_resumes_slowly() {
 
 #[test]
 fn destinations_that_share_a_rate_limit_take_turns() {
-    let rated = |name: &str| Limit {
-        rated: true,
-        ..free_slots(9)(name)
-    };
+    let rated = |name: &str| Limit { rated: true, ..free_slots(9)(name) };
     let (mut s, routed) = (with_relay(100), destination_via("a", "move/users"));
     for n in 0..5 {
         s.upsert(item(n, "a", 0));
@@ -185,9 +171,7 @@ fn destinations_that_share_a_rate_limit_take_turns() {
     }
     let mut all = taken(s.next(0, 100, &rated));
     for _ in 0..4 {
-        let [demand] = &s.short(0, 10, &rated)[..] else {
-            unreachable!("one demand for one limit")
-        };
+        let [demand] = &s.short(0, 10, &rated)[..] else { unreachable!("one demand for one limit") };
         assert_eq!(demand.destination, "a");
         s.grant(demand, 1, 100);
         all.extend(taken(s.next(0, 100, &rated)));

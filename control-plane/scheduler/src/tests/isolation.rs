@@ -99,9 +99,7 @@ impl Routing for World {
     }
 
     fn source(&self, _: &str, sender: &SenderKey) -> &str {
-        let found = SENDERS
-            .iter()
-            .find(|(submitter, ..)| *submitter == sender.submitter);
+        let found = SENDERS.iter().find(|(submitter, ..)| *submitter == sender.submitter);
         found.map_or("", |(.., source)| source)
     }
 }

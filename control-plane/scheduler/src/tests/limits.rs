@@ -4,11 +4,7 @@ use crate::ExpiredLease;
 
 #[test]
 fn a_destination_that_never_answered_holds_few_leases() {
-    let limits = |_: &str| Limit {
-        leases: 8,
-        first: 2,
-        rated: false,
-    };
+    let limits = |_: &str| Limit { leases: 8, first: 2, rated: false };
     let mut s = with_relay(100);
     for n in 1..=20 {
         s.upsert(item(n, "a", 0));
@@ -30,10 +26,7 @@ fn a_removed_lease_frees_its_destination() {
     assert_eq!(taken(s.next(0, 10, &free_slots(1))), [1]);
     s.leased(id(1), "a", 7, 500);
     assert!(s.next(0, 10, &free_slots(1)).is_empty());
-    let lease = ExpiredLease {
-        id: id(1),
-        epoch: 7,
-    };
+    let lease = ExpiredLease { id: id(1), epoch: 7 };
     assert_eq!(s.expired_leases(501, 10), std::slice::from_ref(&lease));
     assert!(s.expired_leases(10_501, 10).is_empty());
     assert_eq!(s.expired_leases(10_502, 10), [lease]);
@@ -74,10 +67,7 @@ fn a_message_may_be_leased_with_its_enqueue_if_nobody_waits_before_it() {
     s.remove(id(4));
     assert!(s.reserve(id(5), to("a"), "r", 0, &free_slots(2)));
     s.remove(id(5));
-    assert!(
-        !s.reserve(id(6), to("a"), "r", 0, &free_slots(2)),
-        "credits are spent"
-    );
+    assert!(!s.reserve(id(6), to("a"), "r", 0, &free_slots(2)), "credits are spent");
 }
 
 #[test]
@@ -114,16 +104,9 @@ fn a_destination_that_refuses_is_not_asked_out_of_turn_by_an_enqueue() {
 
 #[test]
 fn a_destination_with_a_rate_begins_what_it_has_tokens_for() {
-    let rated = |_: &str| Limit {
-        leases: 9,
-        first: 9,
-        rated: true,
-    };
+    let rated = |_: &str| Limit { leases: 9, first: 9, rated: true };
     let mut s = with_relay(100);
-    assert!(
-        !s.reserve(id(9), to("a"), "r", 0, &rated),
-        "it waits for a token"
-    );
+    assert!(!s.reserve(id(9), to("a"), "r", 0, &rated), "it waits for a token");
     for n in 0..5 {
         s.upsert(item(n, "a", 0));
     }
@@ -137,10 +120,7 @@ fn a_destination_with_a_rate_begins_what_it_has_tokens_for() {
     s.worker("r", 0);
     assert!(s.short(100, 10, &rated).is_empty(), "nobody could take it");
     s.worker("r", 5);
-    assert!(
-        s.short(100, 10, &free_slots(9)).is_empty(),
-        "no rate any more"
-    );
+    assert!(s.short(100, 10, &free_slots(9)).is_empty(), "no rate any more");
     assert_eq!(taken(s.next(100, 10, &free_slots(9))), [2, 3, 4]);
 }
 

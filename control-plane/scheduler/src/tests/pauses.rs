@@ -4,11 +4,7 @@ use crate::{BlockReason, QueueCounts, TlsDemand, pauses::MAX_PAUSES};
 use std::collections::HashMap;
 
 fn from<'a>(sender: &'a str, tls: TlsDemand, n: u64, destination: &'a str) -> NewItem<'a> {
-    NewItem {
-        sender: key(sender),
-        traits: Traits::new(sender, "a@sender.example", tls),
-        ..item(n, destination, 0)
-    }
+    NewItem { sender: key(sender), traits: Traits::new(sender, "a@sender.example", tls), ..item(n, destination, 0) }
 }
 
 /// Returns a scheduler in which the mail 1 to `messages` of the sender "bad" is parked for a second.
@@ -44,10 +40,7 @@ fn mail_that_requires_tls_pauses_no_other_mail_for_its_domain() {
 #[test]
 fn a_paused_sender_is_probed_with_one_message_and_resumes_slowly_in_order() {
     let (mut s, limits) = (with_paused_sender(20), free_slots(8));
-    let mail = Mail {
-        traits: from("bad", TlsDemand::Policy, 0, "a").traits,
-        ..to("a")
-    };
+    let mail = Mail { traits: from("bad", TlsDemand::Policy, 0, "a").traits, ..to("a") };
     assert!(!s.reserve(id(50), mail, "r", 0, &limits));
     let reason = |s: &Scheduler, now| s.parked(id(9), "a", now).map(|(reason, _)| reason);
     assert_eq!(reason(&s, 0), Some(BlockReason::Paused(1_000)));
@@ -67,10 +60,7 @@ fn parked_mail_is_counted_and_a_retry_releases_a_probe() {
     let bad = from("bad", TlsDemand::Policy, 0, "a");
     s.lift_pauses(to("a"));
     assert!(s.next(1, 100, &free_slots(8)).is_empty());
-    s.lift_pauses(Mail {
-        traits: bad.traits,
-        ..to("a")
-    });
+    s.lift_pauses(Mail { traits: bad.traits, ..to("a") });
     assert_eq!(taken(s.next(1, 100, &free_slots(8))), [1]);
 }
 

@@ -7,24 +7,16 @@ struct OwnAddresses(Option<Limit>);
 
 impl Routing for OwnAddresses {
     fn route(&self, _: &str) -> Option<(String, Route)> {
-        self.0
-            .map(|limit| ("via h".to_owned(), static_route("h", limit)))
+        self.0.map(|limit| ("via h".to_owned(), static_route("h", limit)))
     }
 
     fn source(&self, _: &str, sender: &SenderKey) -> &str {
-        if sender.submitter == "ignored" {
-            "192.0.2.1"
-        } else {
-            "192.0.2.2"
-        }
+        if sender.submitter == "ignored" { "192.0.2.1" } else { "192.0.2.2" }
     }
 }
 
 fn from<'a>(sender: &str, n: u64, destination: &'a str) -> NewItem<'a> {
-    NewItem {
-        sender: key(sender),
-        ..item(n, destination, 0)
-    }
+    NewItem { sender: key(sender), ..item(n, destination, 0) }
 }
 
 #[test]
@@ -51,11 +43,7 @@ fn attempts_without_a_greeting_leave_a_shared_limit_to_other_sources() {
         s.finish(99, Verdict::Delivered, 4, &limits);
         assert!(s.next(1_000, 100, &limits).is_empty());
         s.finish(probes[0], Verdict::Delivered, 1_001, &limits);
-        assert_eq!(
-            taken(s.next(1_001, 100, &limits)).len(),
-            2,
-            "the source has its limit again"
-        );
+        assert_eq!(taken(s.next(1_001, 100, &limits)).len(), 2, "the source has its limit again");
         (0..30).for_each(|n| s.remove(id(n)));
         s.next(10_000_000, 1, &limits);
         assert_eq!((s.pause_count(), s.remembered().0), (0, 0));

@@ -4,10 +4,7 @@ use crate::{BlockReason, QueueCounts, WaitState};
 use std::collections::HashMap;
 
 fn error(text: &str) -> LastError {
-    LastError {
-        text: text.into(),
-        ..LastError::default()
-    }
+    LastError { text: text.into(), ..LastError::default() }
 }
 
 fn last_error(s: &Scheduler) -> Option<&str> {
@@ -30,29 +27,15 @@ fn everything_that_waits_is_counted_once_whatever_the_parts_are() {
     }
     s.upsert(item(11, "later", 70));
     s.upsert(item(12, "later", 50));
-    s.upsert(NewItem {
-        held: true,
-        ..item(13, "later", 0)
-    });
+    s.upsert(NewItem { held: true, ..item(13, "later", 0) });
     s.upsert(item(14, "gone", 0));
     s.remove(id(14));
     assert_eq!(taken(s.next(1, 9, &free_slots(9))), [1, 2]);
     for part in [1, 3, 100] {
         let all = all(&s, part);
         assert_eq!(all.len(), 2, "{all:?}");
-        let due = QueueCounts {
-            ready: 8,
-            under_way: 2,
-            oldest_ms: 1,
-            ..QueueCounts::default()
-        };
-        let later = QueueCounts {
-            deferred: 2,
-            held: 1,
-            oldest_ms: 11,
-            next_ms: 50,
-            ..QueueCounts::default()
-        };
+        let due = QueueCounts { ready: 8, under_way: 2, oldest_ms: 1, ..QueueCounts::default() };
+        let later = QueueCounts { deferred: 2, held: 1, oldest_ms: 11, next_ms: 50, ..QueueCounts::default() };
         assert_eq!((all["due"], all["later"]), (due, later), "parts of {part}");
         assert_eq!(due.waiting(), 10);
     }
@@ -77,26 +60,14 @@ fn a_search_names_what_may_be_wanted_and_all_that_is_under_way() {
     let bloom_filter = BloomFilter::default().with_recipient("ann@a");
     for (n, destination, due_ms) in [(2, "a", 5), (3, "a", 50), (4, "b", 50), (5, "a", 50)] {
         let item = item(n, destination, due_ms);
-        s.upsert(NewItem {
-            bloom_filter,
-            ..item
-        });
+        s.upsert(NewItem { bloom_filter, ..item });
     }
     s.upsert(item(6, "a", 50));
-    s.upsert(NewItem {
-        id: id_in(2, 7),
-        bloom_filter,
-        ..item(7, "a", 50)
-    });
+    s.upsert(NewItem { id: id_in(2, 7), bloom_filter, ..item(7, "a", 50) });
     s.remove(id(5));
     let found = |destination: &str| {
         let all = s.search(id(0).shard(), &bloom_filter, destination, 10);
-        let each = |c: &crate::Candidates| {
-            c.ids
-                .iter()
-                .map(|id| (id.time_ms(), c.wait_state))
-                .collect::<Vec<_>>()
-        };
+        let each = |c: &crate::Candidates| c.ids.iter().map(|id| (id.time_ms(), c.wait_state)).collect::<Vec<_>>();
         let mut all: Vec<_> = all.iter().flat_map(each).collect();
         all.sort_by_key(|(n, _)| *n);
         all
@@ -110,11 +81,7 @@ fn a_search_names_what_may_be_wanted_and_all_that_is_under_way() {
 
 #[test]
 fn the_reason_that_blocks_a_destination_is_reported() {
-    let rated = |_: &str| Limit {
-        leases: 9,
-        first: 9,
-        rated: true,
-    };
+    let rated = |_: &str| Limit { leases: 9, first: 9, rated: true };
     let mut s = Scheduler::new();
     s.upsert(item(1, "a", 0));
     s.upsert(item(2, "a", 0));
@@ -148,10 +115,7 @@ fn lifting_a_pause_allows_one_probe_at_once() {
     assert_eq!(asks.len(), 1);
     // After a pause was lifted, another refusal starts with a short pause again.
     s.outcome("a", Outcome::Refused, 7_002, 500, &free_slots(8));
-    assert_eq!(
-        s.block("a", 7_003, &free_slots(8)),
-        BlockReason::Paused(9_002)
-    );
+    assert_eq!(s.block("a", 7_003, &free_slots(8)), BlockReason::Paused(9_002));
 }
 
 #[test]
@@ -182,9 +146,6 @@ fn a_million_waiting_messages_are_summed_up() {
     let begin = std::time::Instant::now();
     let all = all(&s, 1 << 16);
     let took = begin.elapsed();
-    assert_eq!(
-        all.values().map(QueueCounts::waiting).sum::<u64>(),
-        1_000_000
-    );
+    assert_eq!(all.values().map(QueueCounts::waiting).sum::<u64>(), 1_000_000);
     println!("{} destinations in {took:?}", all.len());
 }

@@ -19,15 +19,9 @@ fn a_black_hole_delays_nobody_else() {
 fn a_bulk_sender_delays_nobody_else() {
     let mut s = with_relay(1000);
     for n in 0..500 {
-        s.upsert(NewItem {
-            sender: key("bulk"),
-            ..item(n, "a", 0)
-        });
+        s.upsert(NewItem { sender: key("bulk"), ..item(n, "a", 0) });
     }
-    s.upsert(NewItem {
-        sender: key("one"),
-        ..item(900, "a", 0)
-    });
+    s.upsert(NewItem { sender: key("one"), ..item(900, "a", 0) });
     assert!(taken(s.next(0, 3, &free_slots(1000))).contains(&900));
 }
 
@@ -40,10 +34,7 @@ fn black_holes_and_bulk_delay_nobody() {
     let mut add = |s: &mut Scheduler, destination: &str, sender: &str, count: u64| {
         for _ in 0..count {
             n += 1;
-            s.upsert(NewItem {
-                sender: key(sender),
-                ..item(n, destination, 0)
-            });
+            s.upsert(NewItem { sender: key(sender), ..item(n, destination, 0) });
         }
         n
     };
@@ -92,10 +83,7 @@ proptest! {
 fn the_body_is_where_it_was_accepted_else_where_connections_are_warm() {
     let mut s = with_relay(5);
     s.worker("q", 9);
-    s.upsert(NewItem {
-        prefer: "r",
-        ..item(1, "a", 0)
-    });
+    s.upsert(NewItem { prefer: "r", ..item(1, "a", 0) });
     let one = s.next(0, 1, &free_slots(9));
     assert_eq!(one[0].worker, "r");
     s.upsert(item(2, "a", 0));
@@ -103,10 +91,7 @@ fn the_body_is_where_it_was_accepted_else_where_connections_are_warm() {
     s.upsert(item(3, "b", 0));
     assert_eq!(s.next(0, 1, &free_slots(9))[0].worker, "q");
     s.worker_gone("r");
-    s.upsert(NewItem {
-        prefer: "r",
-        ..item(4, "a", 0)
-    });
+    s.upsert(NewItem { prefer: "r", ..item(4, "a", 0) });
     assert_eq!(s.next(0, 1, &free_slots(9))[0].worker, "q");
 }
 
@@ -119,10 +104,7 @@ fn relays_take_turns_while_a_destination_refuses_and_who_is_let_in_stays() {
     }
     for n in 0..6 {
         let prefer = if n < 5 { "q" } else { "" };
-        s.upsert(NewItem {
-            prefer,
-            ..item(n, "a", 0)
-        });
+        s.upsert(NewItem { prefer, ..item(n, "a", 0) });
     }
     let mut asked = Vec::new();
     for now in (0..6_000_000).step_by(1_000_000) {
@@ -155,10 +137,7 @@ impl Limits for Apart {
 #[test]
 fn mail_that_needs_a_certain_relay_blocks_no_other_mail() {
     let mut s = with_relay(100);
-    s.upsert(NewItem {
-        sender: key("picky"),
-        ..item(1, "a", 0)
-    });
+    s.upsert(NewItem { sender: key("picky"), ..item(1, "a", 0) });
     s.upsert(item(2, "a", 0));
     assert_eq!(taken(s.next(0, 10, &Apart)), [2]);
     assert_eq!(s.block("a", 0, &Apart), BlockReason::Stranded);
@@ -176,10 +155,7 @@ fn rfc6710_5_1_urgent_mail_goes_first_and_starves_nobody() {
     let mut s = with_relay(1000);
     for n in 0..60 {
         let priority = [-3, 0, 5][(n % 3) as usize];
-        s.upsert(NewItem {
-            priority,
-            ..item(n, "a", 0)
-        });
+        s.upsert(NewItem { priority, ..item(n, "a", 0) });
     }
     let got = taken(s.next(0, 60, &free_slots(100)));
     assert_eq!(got.len(), 60);
@@ -197,10 +173,7 @@ fn rfc6710_5_1_a_destination_with_urgent_mail_does_not_wait_for_all_others() {
         s.upsert(item(n, &format!("d{n}"), 0));
     }
     for n in 200..300 {
-        s.upsert(NewItem {
-            priority: 9,
-            ..item(n, "urgent", 0)
-        });
+        s.upsert(NewItem { priority: 9, ..item(n, "urgent", 0) });
     }
     let got = taken(s.next(0, 50, &free_slots(100)));
     let urgent = got.iter().filter(|n| **n >= 200).count();

@@ -17,16 +17,10 @@ fn nothing_is_assigned_before_it_is_due_or_without_credit() {
 #[test]
 fn what_expires_is_named_whether_it_waits_is_due_blocked_or_held() {
     let mut s = with_relay(1);
-    let expiring = |n, destination, due_ms| NewItem {
-        expires_ms: 10,
-        ..item(n, destination, due_ms)
-    };
+    let expiring = |n, destination, due_ms| NewItem { expires_ms: 10, ..item(n, destination, due_ms) };
     s.upsert(expiring(1, "later", 100));
     s.upsert(expiring(2, "due", 0));
-    s.upsert(NewItem {
-        held: true,
-        ..expiring(3, "held", 0)
-    });
+    s.upsert(NewItem { held: true, ..expiring(3, "held", 0) });
     s.upsert(expiring(4, "full", 0));
     assert!(s.expired_messages(9, 10).is_empty());
     assert!(s.next(9, 10, &free_slots(0)).is_empty());
@@ -40,10 +34,7 @@ fn what_expires_is_named_whether_it_waits_is_due_blocked_or_held() {
 #[test]
 fn a_held_message_is_never_due_until_it_is_let_go() {
     let mut s = with_relay(9);
-    s.upsert(NewItem {
-        held: true,
-        ..item(1, "a", 0)
-    });
+    s.upsert(NewItem { held: true, ..item(1, "a", 0) });
     assert!(s.next(1_000, 10, &free_slots(9)).is_empty());
     s.upsert(item(1, "a", 0));
     assert_eq!(taken(s.next(1_000, 10, &free_slots(9))), [1]);
@@ -85,11 +76,7 @@ fn nothing_is_left_of_a_shard_that_goes() {
     for n in 0..100 {
         for shard in 1..=2 {
             let destination = format!("d{}", n % 7);
-            s.upsert(NewItem {
-                id: id_in(shard, n),
-                sender: key("someone"),
-                ..item(0, &destination, n)
-            });
+            s.upsert(NewItem { id: id_in(shard, n), sender: key("someone"), ..item(0, &destination, n) });
         }
     }
     s.next(50, 30, &free_slots(3));
@@ -140,10 +127,7 @@ fn ten_million_messages_fit_the_default_memory_limit_of_two_nodes() {
     for n in 0..10_000_000 / 8 {
         let destination = format!("d{}.example", n % 10_000);
         for shard in 1..=6 {
-            s.upsert(NewItem {
-                id: id_in(shard, n),
-                ..item(n, &destination, n)
-            });
+            s.upsert(NewItem { id: id_in(shard, n), ..item(n, &destination, n) });
         }
     }
     // All are due, and each has a ticket in the queue of its destination.

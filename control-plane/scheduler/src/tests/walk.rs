@@ -5,33 +5,14 @@ use sealane_quota::Tokens;
 
 #[derive(Debug, Clone)]
 enum Do {
-    New {
-        n: u64,
-        destination: u8,
-        sender: u8,
-        delay: u64,
-    },
-    Work {
-        max: usize,
-    },
-    Settle {
-        keep: bool,
-    },
-    Refuse {
-        destination: u8,
-    },
-    Tokens {
-        n: u32,
-        ms: u64,
-    },
+    New { n: u64, destination: u8, sender: u8, delay: u64 },
+    Work { max: usize },
+    Settle { keep: bool },
+    Refuse { destination: u8 },
+    Tokens { n: u32, ms: u64 },
     Crowded,
-    Reserve {
-        n: u64,
-        destination: u8,
-    },
-    Pass {
-        ms: u64,
-    },
+    Reserve { n: u64, destination: u8 },
+    Pass { ms: u64 },
 }
 
 fn step() -> impl Strategy<Value = Do> {

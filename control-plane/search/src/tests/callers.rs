@@ -2,8 +2,7 @@
 use super::*;
 
 const DAY_MS: u64 = 86_400_000;
-const FOURTEEN_WORDS: &str =
-    "Your order of two chairs and one table will leave our northern warehouse today";
+const FOURTEEN_WORDS: &str = "Your order of two chairs and one table will leave our northern warehouse today";
 
 fn long_subject() -> String {
     let words: Vec<String> = (0..60).map(|n| format!("größe{n}")).collect();
@@ -13,27 +12,9 @@ fn long_subject() -> String {
 fn mail() -> Shard {
     let long = sealane_types::subject_text(&long_subject());
     let all = [
-        (
-            "b-77@bulk.example",
-            "Shop <news@shop.example>",
-            "kim@a.example",
-            "",
-            FOURTEEN_WORDS,
-        ),
-        (
-            "am@firm.example",
-            "Müller, Anna <am@firm.example>",
-            "lee@a.example",
-            "[EXTERN] ",
-            "Rechnung für März",
-        ),
-        (
-            "mueller@firm.example.org",
-            "",
-            "jan.roth@b.example",
-            "",
-            "[#12] Outage",
-        ),
+        ("b-77@bulk.example", "Shop <news@shop.example>", "kim@a.example", "", FOURTEEN_WORDS),
+        ("am@firm.example", "Müller, Anna <am@firm.example>", "lee@a.example", "[EXTERN] ", "Rechnung für März"),
+        ("mueller@firm.example.org", "", "jan.roth@b.example", "", "[#12] Outage"),
         (
             "j@eu.firm.example",
             "José O’Brien <j@eu.firm.example>",
@@ -41,23 +22,14 @@ fn mail() -> Shard {
             "⚠ Von außen: ",
             "Re: Plan „Nord“ – neu",
         ),
-        (
-            "x@far.example",
-            "<x@far.example>",
-            "kim@a.example",
-            "[EXTERN] ",
-            &long,
-        ),
+        ("x@far.example", "<x@far.example>", "kim@a.example", "[EXTERN] ", &long),
     ];
     let mut shard = Shard::new();
     for (n, (from, author, to, prefix, subject)) in (1..).zip(all) {
         let entry = v1::EntryRecord {
             author: author.into(),
             subject: subject.into(),
-            flow: Some(Box::new(v1::FlowRecord {
-                subject_prefix: prefix.into(),
-                ..Default::default()
-            })),
+            flow: Some(Box::new(v1::FlowRecord { subject_prefix: prefix.into(), ..Default::default() })),
             ..Default::default()
         };
         shard.accept(n, envelope(from, &[to]), entry, &[Outcome::Delivered]);
@@ -71,41 +43,21 @@ fn finds(field: &str, texts: &[&str], expected: &[u64]) {
     let mut shard = mail();
     for text in texts {
         for field in [field, "text"] {
-            assert_eq!(
-                shard.find(&filter(&[(field, text)])),
-                expected,
-                "{field}: {text}"
-            );
+            assert_eq!(shard.find(&filter(&[(field, text)])), expected, "{field}: {text}");
         }
     }
 }
 
 #[test]
 fn bulk_mail_is_found_by_its_from_field_and_by_its_envelope() {
-    finds(
-        "from",
-        &["news@shop.example", "<NEWS@shop.example>", "b-77@"],
-        &[1],
-    );
-    assert!(
-        mail()
-            .find(&filter(&[("to", "news@shop.example")]))
-            .is_empty()
-    );
+    finds("from", &["news@shop.example", "<NEWS@shop.example>", "b-77@"], &[1]);
+    assert!(mail().find(&filter(&[("to", "news@shop.example")])).is_empty());
 }
 
 #[test]
 fn a_name_is_found_in_any_spelling_and_order() {
-    finds(
-        "from",
-        &["Müller", "MÜLLER", "Mueller", "Mu\u{308}ller"],
-        &[3, 2],
-    );
-    finds(
-        "from",
-        &["Muller", "Anna Müller", "Müller, Anna", "„Anna Mueller“"],
-        &[2],
-    );
+    finds("from", &["Müller", "MÜLLER", "Mueller", "Mu\u{308}ller"], &[3, 2]);
+    finds("from", &["Muller", "Anna Müller", "Müller, Anna", "„Anna Mueller“"], &[2]);
     finds("from", &["jose", "O'Brien", "JOSÉ OBRIEN"], &[4]);
     finds("from", &["Berta Müller", "Möller"], &[]);
     finds("to", &["Jan Roth", "Roth, Jan"], &[3]);
@@ -144,16 +96,7 @@ fn other_words_beside_a_pasted_address_still_count() {
 
 #[test]
 fn a_wildcard_before_a_domain_finds_exactly_that_domain() {
-    finds(
-        "from",
-        &[
-            "*@firm.example",
-            "<*@FIRM.example>",
-            "a*@firm.example",
-            "am@*",
-        ],
-        &[2],
-    );
+    finds("from", &["*@firm.example", "<*@FIRM.example>", "a*@firm.example", "am@*"], &[2]);
     finds("from", &["*.firm.example", "*@*.firm.example"], &[4]);
     finds("from", &["*@shop.example"], &[1]);
     finds("to", &["*@b.example"], &[3]);
@@ -182,33 +125,15 @@ fn a_tag_that_was_added_later_is_ignored_but_another_tag_is_not() {
 
 #[test]
 fn a_long_subject_is_found_whole_or_cut_short() {
-    finds(
-        "subject",
-        &[FOURTEEN_WORDS, "Your order of tw…", "Your order of tw..."],
-        &[1],
-    );
-    finds(
-        "subject",
-        &[&FOURTEEN_WORDS.replace("warehouse", "depot")],
-        &[],
-    );
+    finds("subject", &[FOURTEEN_WORDS, "Your order of tw…", "Your order of tw..."], &[1]);
+    finds("subject", &[&FOURTEEN_WORDS.replace("warehouse", "depot")], &[]);
     let long = long_subject();
-    finds(
-        "subject",
-        &[&long, &format!("AW: [EXTERN] {long}"), &format!("“{long}”")],
-        &[5],
-    );
+    finds("subject", &[&long, &format!("AW: [EXTERN] {long}"), &format!("“{long}”")], &[5]);
 }
 
 #[test]
 fn quotes_of_any_kind_keep_words_together() {
-    for (open, close) in [
-        ("\"", "\""),
-        ("'", "'"),
-        ("“", "”"),
-        ("„", "“"),
-        ("« ", " »"),
-    ] {
+    for (open, close) in [("\"", "\""), ("'", "'"), ("“", "”"), ("„", "“"), ("« ", " »")] {
         finds("subject", &[&format!("{open}two chairs{close}")], &[1]);
         finds("subject", &[&format!("{open}chairs two{close}")], &[]);
         finds("subject", &[&format!("Plan {open}Nord{close} - neu")], &[4]);
@@ -229,17 +154,10 @@ fn today_and_yesterday_are_the_days_of_the_caller_or_words_of_a_subject() {
     let today_ms = DAY_MS + 4;
     let late = envelope("", &["kim@a.example"]);
     shard.refuse(today_ms, late, v1::EntryRecord::default());
-    let cases: [(&str, &[u64]); 4] = [
-        ("Yesterday", &[5, 4]),
-        ("kim yesterday", &[5]),
-        ("today", &[today_ms, 1]),
-        ("\"today\"", &[1]),
-    ];
+    let cases: [(&str, &[u64]); 4] =
+        [("Yesterday", &[5, 4]), ("kim yesterday", &[5]), ("today", &[today_ms, 1]), ("\"today\"", &[1])];
     for (text, expected) in cases {
-        let filter = MessageFilter {
-            today_ms,
-            ..filter(&[("text", text)])
-        };
+        let filter = MessageFilter { today_ms, ..filter(&[("text", text)]) };
         assert_eq!(shard.find(&filter), expected, "{text}");
     }
 }
@@ -254,16 +172,10 @@ fn the_mails_of_a_letter_are_candidates_in_the_scope_of_its_sender() {
         ..Default::default()
     }));
     shard.accept(1, offer, v1::EntryRecord::default(), &[]);
-    for (domain, submitter, count) in [
-        ("a.example", "x", 1),
-        ("b.example", "web", 1),
-        ("b.example", "x", 0),
-    ] {
+    for (domain, submitter, count) in [("a.example", "x", 1), ("b.example", "web", 1), ("b.example", "x", 0)] {
         let scope = AccessScope::new([domain], [submitter]).unwrap();
         let query = Query::new(&filter(&[]), &scope).unwrap();
-        let page = shard
-            .index
-            .search(&shard.tables, &query, &Everything, None, 9, &|| true);
+        let page = shard.index.search(&shard.tables, &query, &Everything, None, 9, &|| true);
         assert_eq!(page.unwrap().messages.len(), count, "{scope}");
     }
 }

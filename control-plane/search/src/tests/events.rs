@@ -15,10 +15,7 @@ fn logging_shard() -> Shard {
 /// and bounce one from the null sender.
 fn two_messages() -> Shard {
     let mut shard = logging_shard();
-    let entry = v1::EntryRecord {
-        submitter: "App".into(),
-        ..Default::default()
-    };
+    let entry = v1::EntryRecord { submitter: "App".into(), ..Default::default() };
     let ann = envelope("Ann@a.example", &["bob@xn--bcher-kva.example"]);
     shard.accept(1, ann, entry, &[Outcome::Delivered]);
     let null = envelope("", &["joann@a.example"]);
@@ -30,11 +27,7 @@ fn sequences(page: &v1::ShardEvents) -> Vec<u64> {
     page.events.iter().map(|event| event.sequence).collect()
 }
 
-fn oldest(
-    shard: &Shard,
-    filter: &EventFilter,
-    position: Option<u64>,
-) -> Result<v1::ShardEvents, ScanError> {
+fn oldest(shard: &Shard, filter: &EventFilter, position: Option<u64>) -> Result<v1::ShardEvents, ScanError> {
     let query = EventQuery::new(filter).unwrap();
     EventScan::new(&query, Some, 100).oldest_first(&shard.tables, position)
 }
@@ -76,11 +69,7 @@ fn only_the_events_of_a_whole_address_are_to_be_forgotten() {
 #[test]
 fn a_position_outside_the_kept_events_is_an_error() {
     let (mut shard, all) = (two_messages(), EventFilter::default());
-    shard.commit(Op::SweepEvents(v1::SweepEventsOp {
-        max_events: 2,
-        limit: 9,
-        ..Default::default()
-    }));
+    shard.commit(Op::SweepEvents(v1::SweepEventsOp { max_events: 2, limit: 9, ..Default::default() }));
     for position in [None, Some(2)] {
         let page = oldest(&shard, &all, position).unwrap();
         assert_eq!((page.start, sequences(&page)), (2, vec![3, 4]));

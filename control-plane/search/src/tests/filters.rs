@@ -2,12 +2,7 @@
 use super::*;
 
 fn entry(submitter: &str, peer: &str, subject: &str) -> v1::EntryRecord {
-    v1::EntryRecord {
-        submitter: submitter.into(),
-        peer: peer.into(),
-        subject: subject.into(),
-        ..Default::default()
-    }
+    v1::EntryRecord { submitter: submitter.into(), peer: peer.into(), subject: subject.into(), ..Default::default() }
 }
 
 /// 1 is delivered, 2 has three fates, 3 is a bounce in the queue, 4 is held, and 5 and 6 were
@@ -27,14 +22,8 @@ fn mixed_mail() -> Shard {
     shard.accept(2, envelope("joann@shop.example", &to), second, &outcomes);
     shard.accept(3, envelope("", &["eve@b.example"]), entry("", "", ""), &[]);
     let mut copied = envelope("eve@b.example", &["lee@b.example", "archive@a.example"]);
-    copied.flow = Some(Box::new(v1::FlowDelivery {
-        copies: vec![1],
-        ..Default::default()
-    }));
-    let held = v1::EntryRecord {
-        hold: "for review".into(),
-        ..entry("", "[::ffff:192.0.2.10]:25", "")
-    };
+    copied.flow = Some(Box::new(v1::FlowDelivery { copies: vec![1], ..Default::default() }));
+    let held = v1::EntryRecord { hold: "for review".into(), ..entry("", "[::ffff:192.0.2.10]:25", "") };
     shard.accept(4, copied, held, &[]);
     let to = ["nobody@a.example", "nobody@b.example"];
     shard.refuse(5, envelope("spam@far.example", &to), entry("", "", ""));
@@ -146,9 +135,7 @@ impl crate::View for FirstRecipient {
 
 #[test]
 fn what_the_view_hides_can_neither_be_seen_nor_probed_for() {
-    let Shard {
-        tables, mut index, ..
-    } = mixed_mail();
+    let Shard { tables, mut index, .. } = mixed_mail();
     let cases: [(&str, &str, &[u64]); 5] = [
         ("to", "", &[4, 3, 2, 1]),
         ("to", "max", &[]),
@@ -167,9 +154,7 @@ fn what_the_view_hides_can_neither_be_seen_nor_probed_for() {
 
 #[test]
 fn a_scope_keeps_the_candidates_that_may_be_its_own() {
-    let Shard {
-        tables, mut index, ..
-    } = mixed_mail();
+    let Shard { tables, mut index, .. } = mixed_mail();
     let cases: [(&[&str], &[&str], &[u64]); 4] = [
         (&["a.example"], &[], &[6, 5, 2]),
         (&["example"], &[], &[]),
@@ -187,18 +172,12 @@ fn a_scope_keeps_the_candidates_that_may_be_its_own() {
 #[test]
 fn a_wrong_condition_is_named() {
     let long = "x".repeat(1001);
-    for (field, value) in [
-        ("client", "mx.example"),
-        ("client", "192.0.2.1/24"),
-        ("to", long.as_str()),
-        ("text", long.as_str()),
-    ] {
+    for (field, value) in
+        [("client", "mx.example"), ("client", "192.0.2.1/24"), ("to", long.as_str()), ("text", long.as_str())]
+    {
         let error = Query::new(&filter(&[(field, value)]), &AccessScope::UNLIMITED).unwrap_err();
         assert!(error.to_string().starts_with(field), "{error}");
     }
-    let from_the_future = MessageFilter {
-        states: vec![99],
-        ..Default::default()
-    };
+    let from_the_future = MessageFilter { states: vec![99], ..Default::default() };
     assert!(Query::new(&from_the_future, &AccessScope::UNLIMITED).is_err());
 }

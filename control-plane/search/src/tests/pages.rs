@@ -28,13 +28,7 @@ impl ReadTables for Counting<'_> {
         self.0.get(table, key)
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
         self.0.scan(table, start, end, limit)
     }
 }
@@ -57,9 +51,7 @@ fn a_rebuilt_index_reads_each_record_once_and_a_search_only_its_matches() {
         (("from", "ann"), stranger, 0),
     ] {
         let query = Query::new(&filter(&[condition]), &scope).unwrap();
-        let page = index
-            .search(&tables, &query, &Everything, None, 50, &|| true)
-            .unwrap();
+        let page = index.search(&tables, &query, &Everything, None, 50, &|| true).unwrap();
         let counts = (page.messages.len(), tables.1.take());
         assert_eq!(counts, (matches, matches), "{condition:?}");
     }
@@ -94,10 +86,7 @@ fn a_long_queue_takes_no_memory_beyond_the_limit_and_its_changes_are_found() {
         assert!(shard.index.known_records() < 1500);
         assert!(shard.find(&filter(&[])).into_iter().eq((1..=3000).rev()));
     }
-    for (n, action, state) in [
-        (1, v1::steer_op::Action::Hold, "held"),
-        (2, v1::steer_op::Action::Delete, "deleted"),
-    ] {
+    for (n, action, state) in [(1, v1::steer_op::Action::Hold, "held"), (2, v1::steer_op::Action::Delete, "deleted")] {
         shard.commit(Op::Steer(v1::SteerOp {
             action: action.into(),
             ids: vec![id(n).as_bytes().to_vec().into()],
@@ -117,10 +106,7 @@ fn a_message_changes_its_state_and_leaves_with_the_history() {
     let mail = envelope("ann@b.example", &["bob@a.example"]);
     shard.accept(1, mail, v1::EntryRecord::default(), &[Outcome::Deferred]);
     assert_eq!(shard.find(&filter(&[("state", "deferred")])), [1]);
-    for (action, state) in [
-        (v1::steer_op::Action::Hold, "held"),
-        (v1::steer_op::Action::Delete, "deleted"),
-    ] {
+    for (action, state) in [(v1::steer_op::Action::Hold, "held"), (v1::steer_op::Action::Delete, "deleted")] {
         shard.commit(Op::Steer(v1::SteerOp {
             action: action.into(),
             ids: vec![id(1).as_bytes().to_vec().into()],
@@ -129,11 +115,7 @@ fn a_message_changes_its_state_and_leaves_with_the_history() {
         }));
         assert_eq!(shard.find(&filter(&[("state", state)])), [1]);
     }
-    shard.commit(Op::Sweep(v1::SweepOp {
-        history_before_ms: u64::MAX,
-        limit: 10,
-        ..Default::default()
-    }));
+    shard.commit(Op::Sweep(v1::SweepOp { history_before_ms: u64::MAX, limit: 10, ..Default::default() }));
     assert!(shard.find(&filter(&[])).is_empty());
 }
 
@@ -151,10 +133,7 @@ fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
         position = (found.read_page(&shard.tables, &position, &ann, Granularity::Parts)).unwrap();
         assert!(!position.is_empty());
     }
-    shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp {
-        redactions: found.redactions,
-        ..Default::default()
-    }));
+    shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp { redactions: found.redactions, ..Default::default() }));
     let left = shard.search(&filter(&[("to", "joann")]));
     let summary = (left[0].recipient_count, left[0].state());
     assert_eq!(summary, (1, MailState::Delivered));
@@ -237,9 +216,7 @@ fn a_recipient_that_a_directory_has_replaced_is_found_by_its_new_address() {
         id: id(1).as_bytes().to_vec().into(),
         epoch: 1,
         recipients: vec![0],
-        replaces: sealane_state_machine::envelope_digest(&bounce)
-            .to_vec()
-            .into(),
+        replaces: sealane_state_machine::envelope_digest(&bounce).to_vec().into(),
         envelope: Some(envelope("", &["new@a.example"])),
     }));
     assert_eq!(shard.find(&filter(&[("to", "new@a.example")])), [1]);

@@ -44,11 +44,7 @@ impl Authority {
             tracing::warn!("time stamps of any issuer are accepted: set trace.timestampCa");
         }
         let https = https::Client::with_roots(Roots::public());
-        Ok(Some(Self {
-            url,
-            issuers,
-            https,
-        }))
+        Ok(Some(Self { url, issuers, https }))
     }
 
     /// Returns the host with its port. The path is never shown, because it may hold a token.

@@ -24,10 +24,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(url: &str) -> Result<Self, &'static str> {
-        Ok(Self {
-            url: ServiceUrl::confidential(url)?,
-            https: https::Client::with_roots(Roots::public()),
-        })
+        Ok(Self { url: ServiceUrl::confidential(url)?, https: https::Client::with_roots(Roots::public()) })
     }
 
     /// Posts `body` to `path` below the witness's URL, and returns the response's status and body.
@@ -42,16 +39,9 @@ impl Client {
             .body(Full::new(Bytes::from(body)))?;
         let server = Server::from(&self.url);
         let named = || self.url.authority.clone();
-        let response = self
-            .https
-            .send(server, request, MAX_RESPONSE_BYTES)
-            .await
-            .with_context(named)?;
+        let response = self.https.send(server, request, MAX_RESPONSE_BYTES).await.with_context(named)?;
         let status = response.status().as_u16();
-        let body = response
-            .into_body()
-            .map_err(anyhow::Error::msg)
-            .with_context(named)?;
+        let body = response.into_body().map_err(anyhow::Error::msg).with_context(named)?;
         Ok((status, String::from_utf8_lossy(&body).into_owned()))
     }
 }

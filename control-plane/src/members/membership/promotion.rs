@@ -37,12 +37,10 @@ impl Candidates<'_> {
     /// Returns the promotion of one learner in place of an unwanted voter other than the leader.
     /// It prefers to replace a voter that is silent or not in sync, and then one in a crowded zone.
     pub(super) fn replacement(&self) -> Option<Promotion> {
-        let all = self.ready.iter().flat_map(|node| {
-            self.replaceable().map(|old| Promotion {
-                nodes: vec![*node],
-                instead_of: Some(old),
-            })
-        });
+        let all = self
+            .ready
+            .iter()
+            .flat_map(|node| self.replaceable().map(|old| Promotion { nodes: vec![*node], instead_of: Some(old) }));
         all.filter(|p| self.keeps_spread(p)).min_by_key(|p| {
             let available = |old| self.view.is_available(old);
             let crowding = self.zones.max_per_zone(&self.voters_after(p));
@@ -63,10 +61,7 @@ impl Candidates<'_> {
         });
         singles
             .chain(pairs.filter(|_| vacant >= 2))
-            .map(|nodes| Promotion {
-                nodes,
-                instead_of: None,
-            })
+            .map(|nodes| Promotion { nodes, instead_of: None })
             .find(|p| self.keeps_spread(p))
     }
 

@@ -30,9 +30,8 @@ impl Model {
     /// Performs the next task while the nodes in `lagging` have not caught up. Returns whether
     /// there was one.
     fn step(&mut self, wanted: &BTreeSet<u64>, lagging: &[u64]) -> bool {
-        let matched: BTreeMap<u64, u64> = (self.voters.union(&self.learners))
-            .map(|n| (*n, if lagging.contains(n) { 1 } else { LAST_LOG }))
-            .collect();
+        let matched: BTreeMap<u64, u64> =
+            (self.voters.union(&self.learners)).map(|n| (*n, if lagging.contains(n) { 1 } else { LAST_LOG })).collect();
         let view = GroupView {
             voters: self.voters.clone(),
             learners: self.learners.clone(),
@@ -43,10 +42,7 @@ impl Model {
             quorum: true,
             ..GroupView::default()
         };
-        let wanted = Wanted {
-            voters: wanted.clone(),
-            learners: BTreeSet::new(),
-        };
+        let wanted = Wanted { voters: wanted.clone(), learners: BTreeSet::new() };
         match next(self.leader, &wanted, &zones(), &view) {
             Task::Nothing | Task::Copying | Task::Take(MembershipStep::Finish) => return false,
             Task::HandOver(successors) => self.leader = successors[0],

@@ -19,9 +19,7 @@ use sealane_state_machine::{
     queries::{self, StoredMessage},
 };
 use sealane_types::{GroupId, MessageId, Notify};
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, recipient_record::State, reply::Origin,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, recipient_record::State, reply::Origin};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
@@ -53,12 +51,7 @@ struct ScannedPage {
 
 /// Returns the recipients of a message that qualify for a delay DSN at `now_ms`, whether or not one
 /// was already sent.
-fn late(
-    m: &StoredMessage,
-    policy: &PolicySnapshot,
-    now_ms: u64,
-    gaps: &Gaps,
-) -> Vec<DelayedRecipient> {
+fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64, gaps: &Gaps) -> Vec<DelayedRecipient> {
     let Some(envelope) = &m.record.envelope else {
         return Vec::new();
     };
@@ -79,17 +72,11 @@ fn late(
             return None;
         }
         let domain = given.domain();
-        let (retry, notice) = (
-            policy.destinations().retry(&domain),
-            policy.destinations().delay_notice(&domain),
-        );
+        let (retry, notice) = (policy.destinations().retry(&domain), policy.destinations().delay_notice(&domain));
         let last = stored.last_reply.as_ref();
         let tls = last.filter(|reply| reply.effective_origin() == Origin::Tls);
         let (after, lifetime) = match tls {
-            Some(_) => (
-                notice.tls_after_ms,
-                retry.tls_lifetime_ms.min(retry.lifetime_ms),
-            ),
+            Some(_) => (notice.tls_after_ms, retry.tls_lifetime_ms.min(retry.lifetime_ms)),
             None => (notice.after_ms, retry.lifetime_ms),
         };
         let until_ms = gaps.expiry(&m.record).min(gaps.after(accepted, lifetime));
@@ -113,20 +100,12 @@ fn late(
 
 /// Names the source of the TLS requirement that a host failed to meet, based on the row of the TLS
 /// decision table.
-fn rule(
-    reply: &v1::Reply,
-    envelope: &v1::Envelope,
-    policy: &PolicySnapshot,
-    domain: &str,
-) -> String {
+fn rule(reply: &v1::Reply, envelope: &v1::Envelope, policy: &PolicySnapshot, domain: &str) -> String {
     match reply.tls_row.as_str() {
         _ if envelope.require_tls => "the sender, by REQUIRETLS".to_owned(),
         "D4" | "D5" | "D8" | "D12" => format!("{domain}, by TLSA records (DANE)"),
         "D9" | "D13" | "D22" => format!("{domain}, by its MTA-STS policy"),
-        _ => policy
-            .destinations()
-            .tls_document(domain)
-            .unwrap_or_default(),
+        _ => policy.destinations().tls_document(domain).unwrap_or_default(),
     }
 }
 
@@ -188,8 +167,7 @@ impl ResultRecorder {
         let now = self.groups.clock().wall_ms();
         let mut page = queries::list(&reader, after.or(floor), PAGE, None)?;
         // Ids sort by time, so the scan can restart once it reaches a message that is too young.
-        let old =
-            |m: &StoredMessage| m.record.enqueued_at_ms.saturating_add(MIN_DELAY_DSN_AGE_MS) <= now;
+        let old = |m: &StoredMessage| m.record.enqueued_at_ms.saturating_add(MIN_DELAY_DSN_AGE_MS) <= now;
         let full = page.len() == PAGE;
         let next = page.last().filter(|m| full && old(m)).map(|m| m.id);
         if let (None, Some(floor)) = (after, floor) {
@@ -198,10 +176,7 @@ impl ResultRecorder {
         }
         let policy = self.policy.current().parsed;
         let gaps = self.groups.clock().gaps();
-        let mut found = ScannedPage {
-            next,
-            ..Default::default()
-        };
+        let mut found = ScannedPage { next, ..Default::default() };
         for message in page {
             let stale = Letters::of(&self.proposer, message.id).stale_holds(&message);
             if !stale.is_empty() {
@@ -225,19 +200,10 @@ impl ResultRecorder {
         let meta = self.groups.meta().store().reader();
         let find = || certified::find(&meta, id, recipient);
         let record = sealane_runtime::blocking::in_place(find).ok()??;
-        Some(
-            record
-                .to_letter()
-                .deadline_ms(self.groups.clock().wall_ms()),
-        )
+        Some(record.to_letter().deadline_ms(self.groups.clock().wall_ms()))
     }
 
-    async fn send_delay_dsn(
-        &self,
-        group: &Group,
-        message: &StoredMessage,
-        late: &[DelayedRecipient],
-    ) {
+    async fn send_delay_dsn(&self, group: &Group, message: &StoredMessage, late: &[DelayedRecipient]) {
         let Some(envelope) = &message.record.envelope else {
             return;
         };
@@ -254,11 +220,7 @@ impl ResultRecorder {
                     rule: &l.rule,
                     attempts: stored.attempts,
                     last_attempt_ms: stored.last_attempt_ms,
-                    answer_by_ms: if is_certified {
-                        self.answer_deadline(message.id, l.number)
-                    } else {
-                        None
-                    },
+                    answer_by_ms: if is_certified { self.answer_deadline(message.id, l.number) } else { None },
                 })
             })
             .collect();
@@ -301,11 +263,7 @@ mod tests {
     fn policy(yaml: &str) -> PolicySnapshot {
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).unwrap();
         let documents = documents.iter().map(|d| d.wire().clone()).collect();
-        PolicySnapshot::from_wire(&v1::PolicySet {
-            revision: 1,
-            documents,
-        })
-        .unwrap()
+        PolicySnapshot::from_wire(&v1::PolicySet { revision: 1, documents }).unwrap()
     }
 
     /// Builds a message with one recipient, accepted at time 0.
@@ -347,12 +305,7 @@ mod tests {
                 protection: sealane_wire::PICKUP_PROTECTION.into(),
                 ..Default::default()
             });
-            let found = late(
-                &message,
-                &PolicySnapshot::default(),
-                5 * HOUR,
-                &Gaps::default(),
-            );
+            let found = late(&message, &PolicySnapshot::default(), 5 * HOUR, &Gaps::default());
             assert_eq!(found.len(), expected, "{status}");
         }
     }
@@ -378,12 +331,7 @@ mod tests {
             (&other, tls, 29, None),
             (&other, tls, 30, Some(24)),
         ] {
-            let found = late(
-                &message(Notify::UNSPECIFIED, origin, ""),
-                policy,
-                minutes * HOUR / 60,
-                &Gaps::default(),
-            );
+            let found = late(&message(Notify::UNSPECIFIED, origin, ""), policy, minutes * HOUR / 60, &Gaps::default());
             let got = found.first().map(|l| l.until_ms / HOUR);
             assert_eq!(got, until, "{origin:?} after {minutes} minutes");
         }
@@ -403,22 +351,9 @@ mod tests {
             (1, true, 10, true),
             (6 * HOUR, false, 300, true),
         ] {
-            m.record.envelope.as_mut().unwrap().deliver_by = Some(v1::DeliverBy {
-                at_ms,
-                notify,
-                trace: false,
-            });
-            let found = late(
-                &m,
-                &PolicySnapshot::default(),
-                minutes * HOUR / 60,
-                &Gaps::default(),
-            );
-            assert_eq!(
-                !found.is_empty(),
-                notified,
-                "{at_ms} after {minutes} minutes"
-            );
+            m.record.envelope.as_mut().unwrap().deliver_by = Some(v1::DeliverBy { at_ms, notify, trace: false });
+            let found = late(&m, &PolicySnapshot::default(), minutes * HOUR / 60, &Gaps::default());
+            assert_eq!(!found.is_empty(), notified, "{at_ms} after {minutes} minutes");
         }
     }
 
@@ -437,13 +372,7 @@ mod tests {
             assert_eq!(notified(&message(notify, None, "")), expected, "{notify:?}");
         }
         let mut report = message(Notify::UNSPECIFIED, None, "");
-        report
-            .record
-            .envelope
-            .as_mut()
-            .unwrap()
-            .reverse_path
-            .clear();
+        report.record.envelope.as_mut().unwrap().reverse_path.clear();
         assert!(!notified(&report));
         let mut delivered = message(Notify::UNSPECIFIED, None, "");
         delivered.recipients[0].set_state(State::Delivered);
@@ -460,11 +389,7 @@ mod tests {
             ("D4", "far.example, by TLSA records (DANE)"),
         ] {
             let m = message(Notify::UNSPECIFIED, Some(Origin::Tls), row);
-            assert_eq!(
-                late(&m, &policy, 2 * HOUR, &Gaps::default())[0].rule,
-                expected,
-                "{row}"
-            );
+            assert_eq!(late(&m, &policy, 2 * HOUR, &Gaps::default())[0].rule, expected, "{row}");
         }
     }
 }

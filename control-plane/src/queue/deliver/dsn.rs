@@ -48,11 +48,7 @@ impl ResultRecorder {
                 end,
                 rule: "",
                 attempts: stored.attempts,
-                last_attempt_ms: if epoch == 0 {
-                    stored.last_attempt_ms
-                } else {
-                    now
-                },
+                last_attempt_ms: if epoch == 0 { stored.last_attempt_ms } else { now },
                 answer_by_ms: None,
             })
             .collect();
@@ -95,9 +91,7 @@ impl ResultRecorder {
             original_header: &self.content(group, message, HEADER_LIMIT),
             original: whole.as_deref(),
             reporting_mta: &self.hostname,
-            style: policy
-                .domains()
-                .wording_style(envelope.map_or("", |e| e.reverse_path.as_str())),
+            style: policy.domains().wording_style(envelope.map_or("", |e| e.reverse_path.as_str())),
             now_ms: now,
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);
@@ -153,10 +147,7 @@ impl ResultRecorder {
 /// with REQUIRETLS is never returned in full (RFC 8689 section 5).
 fn is_returned_whole(m: &v1::MessageRecord, outcomes: &[sealane_dsn::Outcome<'_>]) -> bool {
     let failed = |o: &sealane_dsn::Outcome<'_>| {
-        matches!(
-            o.end,
-            Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin
-        )
+        matches!(o.end, Disposition::Refused | Disposition::Expired | Disposition::BouncedByAdmin)
     };
     m.envelope.as_ref().is_some_and(|e| {
         let simple = !e.require_tls && !e.smtputf8 && !e.long_lines && !e.binary;
@@ -167,11 +158,7 @@ fn is_returned_whole(m: &v1::MessageRecord, outcomes: &[sealane_dsn::Outcome<'_>
 
 /// Returns the status to report for a recipient, or `None` if its result calls for no DSN (RFC 3461
 /// section 5.2).
-fn end(
-    result: &v1::RecipientResult,
-    recipient: &v1::Recipient,
-    message: &v1::MessageRecord,
-) -> Option<Disposition> {
+fn end(result: &v1::RecipientResult, recipient: &v1::Recipient, message: &v1::MessageRecord) -> Option<Disposition> {
     let notify = Notify::from_bits(recipient.notify);
     let envelope = message.envelope.as_ref();
     let notified = envelope.map_or(notify.on_success(), |e| e.wants_relayed_dsn(recipient));
@@ -199,10 +186,7 @@ fn gets_dsns(envelope: &v1::Envelope) -> bool {
 /// Returns whether the mail is an offer or a notice, whose failure the bounce of its letter reports.
 fn announces_letter(envelope: &v1::Envelope) -> bool {
     let kind = envelope.letter.as_ref().map(|letter| letter.kind());
-    matches!(
-        kind,
-        Some(v1::LetterMailKind::Offer | v1::LetterMailKind::Notice)
-    )
+    matches!(kind, Some(v1::LetterMailKind::Offer | v1::LetterMailKind::Notice))
 }
 
 #[cfg(test)]
@@ -211,10 +195,7 @@ mod tests {
 
     #[test]
     fn the_null_reverse_path_gets_no_bounce() {
-        let from = |reverse_path: &str| v1::Envelope {
-            reverse_path: reverse_path.into(),
-            ..v1::Envelope::default()
-        };
+        let from = |reverse_path: &str| v1::Envelope { reverse_path: reverse_path.into(), ..v1::Envelope::default() };
         assert!(gets_dsns(&from("sender@client.example")));
         assert!(!gets_dsns(&from("")));
     }
@@ -222,15 +203,9 @@ mod tests {
     #[test]
     fn what_an_administrator_returned_did_not_expire_but_a_refusal_stays_one() {
         let end = |expired, returned| {
-            let result = v1::RecipientResult {
-                outcome: Outcome::Failed.into(),
-                expired,
-                ..v1::RecipientResult::default()
-            };
-            let message = v1::MessageRecord {
-                returned,
-                ..v1::MessageRecord::default()
-            };
+            let result =
+                v1::RecipientResult { outcome: Outcome::Failed.into(), expired, ..v1::RecipientResult::default() };
+            let message = v1::MessageRecord { returned, ..v1::MessageRecord::default() };
             super::end(&result, &v1::Recipient::default(), &message)
         };
         assert_eq!(end(true, false), Some(Disposition::Expired));
@@ -241,33 +216,18 @@ mod tests {
     #[test]
     fn dsns_follow_notify() {
         let end = |notify: &str, outcome: Outcome, dsn_passed_on| {
-            let recipient = v1::Recipient {
-                notify: Notify::parse(notify).map_or(0, Notify::bits),
-                ..v1::Recipient::default()
-            };
-            let result = v1::RecipientResult {
-                outcome: outcome.into(),
-                dsn_passed_on,
-                ..v1::RecipientResult::default()
-            };
+            let recipient =
+                v1::Recipient { notify: Notify::parse(notify).map_or(0, Notify::bits), ..v1::Recipient::default() };
+            let result =
+                v1::RecipientResult { outcome: outcome.into(), dsn_passed_on, ..v1::RecipientResult::default() };
             super::end(&result, &recipient, &v1::MessageRecord::default())
         };
         for (notify, outcome, passed_on, expected) in [
             ("", Outcome::Failed, false, Some(Disposition::Refused)),
-            (
-                "FAILURE",
-                Outcome::Failed,
-                false,
-                Some(Disposition::Refused),
-            ),
+            ("FAILURE", Outcome::Failed, false, Some(Disposition::Refused)),
             ("SUCCESS,DELAY", Outcome::Failed, false, None),
             ("NEVER", Outcome::Failed, false, None),
-            (
-                "SUCCESS",
-                Outcome::Delivered,
-                false,
-                Some(Disposition::Relayed),
-            ),
+            ("SUCCESS", Outcome::Delivered, false, Some(Disposition::Relayed)),
             ("SUCCESS", Outcome::Delivered, true, None),
             ("", Outcome::Delivered, false, None),
             ("NEVER", Outcome::Delivered, false, None),
@@ -290,27 +250,18 @@ mod tests {
         };
         let policy = sealane_policy::PolicySnapshot::from_wire(&v1::PolicySet {
             revision: 1,
-            documents: vec![v1::Document {
-                kind: Some(v1::document::Kind::Domain(domain)),
-            }],
+            documents: vec![v1::Document { kind: Some(v1::document::Kind::Domain(domain)) }],
         });
         let policy = policy.expect("a good policy");
         let readers = |of: &str| -> Vec<String> {
             let mut envelope = v1::Envelope {
-                recipients: vec![v1::Recipient {
-                    mailbox: of.into(),
-                    orcpt: String::new(),
-                    ..Default::default()
-                }],
+                recipients: vec![v1::Recipient { mailbox: of.into(), orcpt: String::new(), ..Default::default() }],
                 ..Default::default()
             };
             policy.plan_own_mail(&mut envelope, Addressed::Named);
             envelope.recipients.into_iter().map(|r| r.mailbox).collect()
         };
-        assert_eq!(
-            readers("Sales@served.example"),
-            ["ann@served.example", "bob@partner.example"]
-        );
+        assert_eq!(readers("Sales@served.example"), ["ann@served.example", "bob@partner.example"]);
         for itself in ["Ann@Served.example", "x@elsewhere.example"] {
             assert_eq!(readers(itself), [itself]);
         }

@@ -8,8 +8,7 @@ use crate::{
 use bytes::Bytes;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_wire::v1::{
-    self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State,
-    steer_op::Action as Steer,
+    self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State, steer_op::Action as Steer,
 };
 use tonic::Status;
 
@@ -49,39 +48,20 @@ impl ResultRecorder {
         // Make the DSN say that an administrator returned the message.
         message.record.returned = true;
         let all = results(&message, |number, _, r| {
-            matches!(r.state(), State::Waiting | State::Held)
-                && numbers.binary_search(&number).is_ok()
+            matches!(r.state(), State::Waiting | State::Held) && numbers.binary_search(&number).is_ok()
         });
-        let entry = |results| {
-            Op::ReturnRecipients(v1::ReturnOp {
-                results: Some(results),
-                actor: actor.to_owned(),
-            })
-        };
+        let entry = |results| Op::ReturnRecipients(v1::ReturnOp { results: Some(results), actor: actor.to_owned() });
         self.end(group, &message, 0, all, entry).await
     }
 
     /// Carries out a deletion or a return that has waited for an attempt to end. Returns whether that was
     /// recorded, or `None` if the message has none.
-    pub(super) async fn end_as_ordered(
-        &self,
-        group: &Group,
-        message: &StoredMessage,
-    ) -> Option<bool> {
-        let is_due = |r: &v1::RecipientRecord| {
-            r.is_ending() && matches!(r.state(), State::Waiting | State::Held)
-        };
-        let order = message
-            .recipients
-            .iter()
-            .find(|r| is_due(r))?
-            .pending
-            .as_ref()?;
+    pub(super) async fn end_as_ordered(&self, group: &Group, message: &StoredMessage) -> Option<bool> {
+        let is_due = |r: &v1::RecipientRecord| r.is_ending() && matches!(r.state(), State::Waiting | State::Held);
+        let order = message.recipients.iter().find(|r| is_due(r))?.pending.as_ref()?;
         let is_chosen = |r: &v1::RecipientRecord| is_due(r) && r.pending.as_ref() == Some(order);
         if order.action() == Steer::Return {
-            let chosen = (0u32..)
-                .zip(&message.recipients)
-                .filter(|(_, r)| is_chosen(r));
+            let chosen = (0u32..).zip(&message.recipients).filter(|(_, r)| is_chosen(r));
             let numbers: Vec<u32> = chosen.map(|(number, _)| number).collect();
             let bounced = self.bounce_recipients(group, message.clone(), &numbers, &order.actor);
             return Some(bounced.await.unwrap_or(false));
@@ -157,14 +137,8 @@ impl ResultRecorder {
             // Pass epoch 0, because no attempt caused this. The DSN then shows the time of the last
             // real attempt.
             let notification = self.dsn(group, message, 0, &results);
-            let (dsn, body) =
-                notification.map_or((None, Bytes::new()), |(op, body)| (Some(op), body));
-            let op = entry(v1::ResultsOp {
-                id: Bytes::copy_from_slice(message.id.as_bytes()),
-                epoch,
-                results,
-                dsn,
-            });
+            let (dsn, body) = notification.map_or((None, Bytes::new()), |(op, body)| (Some(op), body));
+            let op = entry(v1::ResultsOp { id: Bytes::copy_from_slice(message.id.as_bytes()), epoch, results, dsn });
             let committed = group.propose(op, body).await;
             let committed = committed.map_err(|e| Status::unavailable(e.to_string()))?;
             match committed.reply.result {

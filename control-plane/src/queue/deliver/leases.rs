@@ -24,12 +24,7 @@ impl ShardPermits {
     /// Returns a permit for a request to `shard`, or `None` if too many are pending. It never waits.
     pub(super) fn take(&mut self, shard: GroupId) -> Option<OwnedSemaphorePermit> {
         let new = || Arc::new(Semaphore::new(MAX_PENDING_PER_SHARD));
-        let permit = self
-            .0
-            .entry(shard)
-            .or_insert_with(new)
-            .clone()
-            .try_acquire_owned();
+        let permit = self.0.entry(shard).or_insert_with(new).clone().try_acquire_owned();
         let note = |_: &_| tracing::debug!(group = %shard, "a request about leases is dropped: too many are pending");
         permit.inspect_err(note).ok()
     }
@@ -93,24 +88,16 @@ impl DeliverStreams {
         let reader = group.store().reader();
         let before_expiry = |lease: &v1::LeaseRef| {
             let id = message_id("renew.id", &lease.id).ok()?;
-            let record = sealane_state_machine::queries::message(&reader, id)
-                .ok()??
-                .record;
+            let record = sealane_state_machine::queries::message(&reader, id).ok()??.record;
             (gaps.expiry(&record) > now).then(|| record.expires_at_ms.saturating_sub(1))
         };
-        sealane_runtime::blocking::in_place(|| {
-            leases.iter().filter_map(before_expiry).fold(now, u64::min)
-        })
+        sealane_runtime::blocking::in_place(|| leases.iter().filter_map(before_expiry).fold(now, u64::min))
     }
 }
 
 /// Releases leases that a relay has returned.
 pub(super) async fn release(shard: &Group, leases: Vec<v1::LeaseRef>) {
-    let op = Op::Release(v1::ReleaseOp {
-        leases,
-        expired: false,
-        holder_died: false,
-    });
+    let op = Op::Release(v1::ReleaseOp { leases, expired: false, holder_died: false });
     if let Err(e) = shard.propose(op, Bytes::new()).await {
         tracing::debug!(error = %e, "returned leases not released: they will expire");
     }

@@ -5,8 +5,7 @@ use bytes::Bytes;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{
-    self, Letter, LetterMailKind, LetterStep, LetterStepKind as Kind, Outcome,
-    recipient_record::State,
+    self, Letter, LetterMailKind, LetterStep, LetterStepKind as Kind, Outcome, recipient_record::State,
 };
 use tonic::{Code, Status};
 
@@ -28,9 +27,7 @@ impl ResultRecorder {
         if let Some(mail) = m.record.envelope.as_ref().and_then(|e| e.letter.as_deref()) {
             return Box::pin(self.tell_of_mail(mail, mail_steps(m, mail, epoch, results))).await;
         }
-        let own: Vec<_> = (results.iter_mut())
-            .filter(|r| is_current(m, epoch, r) && is_letter(m, r))
-            .collect();
+        let own: Vec<_> = (results.iter_mut()).filter(|r| is_current(m, epoch, r) && is_letter(m, r)).collect();
         if own.is_empty() || !Letters::of(&self.proposer, m.id).are_stored() {
             return Ok(());
         }
@@ -38,11 +35,7 @@ impl ResultRecorder {
     }
 
     /// Records the results of an offer, a notice, a code or a receipt.
-    async fn tell_of_mail(
-        &self,
-        mail: &v1::LetterMail,
-        mut steps: Vec<(u32, LetterStep)>,
-    ) -> Result<(), Status> {
+    async fn tell_of_mail(&self, mail: &v1::LetterMail, mut steps: Vec<(u32, LetterStep)>) -> Result<(), Status> {
         let Ok(id) = MessageId::from_slice(&mail.message) else {
             return Ok(());
         };
@@ -61,11 +54,7 @@ impl ResultRecorder {
     }
 
     /// Records the results of the letter itself.
-    async fn tell_of_message(
-        &self,
-        m: &StoredMessage,
-        results: Vec<&mut v1::RecipientResult>,
-    ) -> Result<(), Status> {
+    async fn tell_of_message(&self, m: &StoredMessage, results: Vec<&mut v1::RecipientResult>) -> Result<(), Status> {
         let letters = Letters::of(&self.proposer, m.id);
         let numbers: Vec<u32> = results.iter().map(|r| r.recipient).collect();
         let mut known = letters.read(&numbers)?;
@@ -79,10 +68,7 @@ impl ResultRecorder {
             } else {
                 letters.hold_step(latest.as_ref().unwrap_or(m), n)?
             });
-            if known
-                .get(&n)
-                .map_or(is_final, |l| letters.is_news(l, &step))
-            {
+            if known.get(&n).map_or(is_final, |l| letters.is_news(l, &step)) {
                 steps.push((n, step));
             }
         }
@@ -158,28 +144,14 @@ fn mail_steps(
 }
 
 /// Returns the letter for a result. Group 0 has none if no offer was made, or it has deleted the record.
-fn letter_for(
-    m: &StoredMessage,
-    result: &v1::RecipientResult,
-    known: &mut LetterMap,
-    now_ms: u64,
-) -> Option<Letter> {
+fn letter_for(m: &StoredMessage, result: &v1::RecipientResult, known: &mut LetterMap, now_ms: u64) -> Option<Letter> {
     let n = result.recipient;
-    let copy = || {
-        m.recipients
-            .get(n as usize)?
-            .last_reply
-            .as_ref()?
-            .to_letter()
-    };
+    let copy = || m.recipients.get(n as usize)?.last_reply.as_ref()?.to_letter();
     if result.outcome() != Outcome::Failed {
-        return known
-            .remove(&n)
-            .or_else(|| m.recipients.get(n as usize)?.letter().cloned());
+        return known.remove(&n).or_else(|| m.recipients.get(n as usize)?.letter().cloned());
     }
     let Some(mut letter) = known.remove(&n).or_else(copy) else {
-        return letters::is_certified(m, n)
-            .then(|| Letter::never_offered(ending(m).into(), now_ms));
+        return letters::is_certified(m, n).then(|| Letter::never_offered(ending(m).into(), now_ms));
     };
     letter.advance(ending(m).into(), now_ms);
     Some(letter)
@@ -204,11 +176,7 @@ fn attach(result: &mut v1::RecipientResult, mut letter: Letter) {
         // An attempt that finds the letter withdrawn ends as a return would.
         result.set_outcome(Outcome::Failed);
         result.expired = true;
-        if let Some(reply) = result
-            .reply
-            .as_mut()
-            .filter(|r| r.enhanced.starts_with('2'))
-        {
+        if let Some(reply) = result.reply.as_mut().filter(|r| r.enhanced.starts_with('2')) {
             "5.0.0".clone_into(&mut reply.enhanced);
         }
     }
@@ -218,11 +186,7 @@ fn attach(result: &mut v1::RecipientResult, mut letter: Letter) {
         && reply.origin() == v1::reply::Origin::Relay
         && reply.enhanced == WAITING
     {
-        let topic = if letter.is_certified {
-            "certified"
-        } else {
-            "pick-up"
-        };
+        let topic = if letter.is_certified { "certified" } else { "pick-up" };
         reply.text = format!("{topic}: {}", letter.words());
     }
     v1::Reply::attach_letter(&mut result.reply, letter);
@@ -235,19 +199,13 @@ mod tests {
     use sealane_wire::v1::LetterState;
 
     fn result(outcome: Outcome) -> v1::RecipientResult {
-        v1::RecipientResult {
-            outcome: outcome.into(),
-            ..Default::default()
-        }
+        v1::RecipientResult { outcome: outcome.into(), ..Default::default() }
     }
 
     #[test]
     fn an_attempt_does_not_overtake_the_command_that_withdraws_its_letter() {
         let letter = Letter::never_offered(Kind::Withdrawn.into(), 5);
-        for (now_ms, expected) in [
-            (6, Outcome::Deferred),
-            (5 + WITHDRAWAL_GRACE_MS, Outcome::Failed),
-        ] {
+        for (now_ms, expected) in [(6, Outcome::Deferred), (5 + WITHDRAWAL_GRACE_MS, Outcome::Failed)] {
             let mut failed = result(Outcome::Failed);
             await_command(&mut failed, &letter, now_ms);
             assert_eq!(failed.outcome(), expected);
@@ -274,10 +232,7 @@ mod tests {
     fn a_certified_message_that_ends_before_its_offer_is_not_unanswered() {
         let mut m = message("", "boss@a.example");
         (m.record.envelope.get_or_insert_default()).set_certified(v1::CertifiedMail::Request);
-        for (returned, expected) in [
-            (true, LetterState::Withdrawn),
-            (false, LetterState::Undeliverable),
-        ] {
+        for (returned, expected) in [(true, LetterState::Withdrawn), (false, LetterState::Undeliverable)] {
             m.record.returned = returned;
             let letter = letter_for(&m, &result(Outcome::Failed), &mut LetterMap::new(), 5);
             assert_eq!(letter.map(|letter| letter.state()), Some(expected));
@@ -287,11 +242,7 @@ mod tests {
     #[test]
     fn a_withdrawn_message_is_returned_although_its_link_closed_as_opened() {
         let mut closed = result(Outcome::Delivered);
-        let letter = Letter {
-            state: LetterState::Opened.into(),
-            is_withdrawn: true,
-            ..Default::default()
-        };
+        let letter = Letter { state: LetterState::Opened.into(), is_withdrawn: true, ..Default::default() };
         attach(&mut closed, letter.clone());
         assert_eq!((closed.outcome(), closed.expired), (Outcome::Failed, true));
         assert_eq!(closed.reply.and_then(|r| r.to_letter()), Some(letter));

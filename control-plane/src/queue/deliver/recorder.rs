@@ -72,11 +72,7 @@ impl ResultRecorder {
 
     /// Commits a relay's delivery report, and returns the acknowledgement. `None` means that the
     /// outcome is unknown, and the relay must report again.
-    pub(super) async fn report(
-        &self,
-        relay: &str,
-        mut report: v1::Report,
-    ) -> Option<v1::ReportAck> {
+    pub(super) async fn report(&self, relay: &str, mut report: v1::Report) -> Option<v1::ReportAck> {
         let id = message_id("report.id", &report.id).ok();
         let mut accepted = false;
         if let Some((id, group)) = id.and_then(|id| Some((id, self.group_of(id)?))) {
@@ -88,11 +84,7 @@ impl ResultRecorder {
             self.classify(&mut report);
             accepted |= self.record_report(relay, group, id, &report).await?;
         }
-        Some(v1::ReportAck {
-            id: report.id,
-            epoch: report.epoch,
-            accepted,
-        })
+        Some(v1::ReportAck { id: report.id, epoch: report.epoch, accepted })
     }
 
     /// Stores the cause and the scope of each failure in its reply.
@@ -105,23 +97,13 @@ impl ResultRecorder {
     }
 
     /// Commits the outcomes in a report, and returns whether any took effect.
-    async fn record_report(
-        &self,
-        relay: &str,
-        group: Group,
-        id: MessageId,
-        report: &v1::Report,
-    ) -> Option<bool> {
+    async fn record_report(&self, relay: &str, group: Group, id: MessageId, report: &v1::Report) -> Option<bool> {
         if report.recipients.is_empty() {
             return Some(false);
         }
         self.dispatch.report(id, report);
-        let all_delivered = report
-            .recipients
-            .iter()
-            .all(|r| r.outcome() == Outcome::Delivered && r.dsn_passed_on);
-        let is_pickup =
-            |r: &v1::RecipientReport| r.reply.as_ref().is_some_and(v1::Reply::is_pickup);
+        let all_delivered = report.recipients.iter().all(|r| r.outcome() == Outcome::Delivered && r.dsn_passed_on);
+        let is_pickup = |r: &v1::RecipientReport| r.reply.as_ref().is_some_and(v1::Reply::is_pickup);
         if all_delivered && report.is_ordinary && !report.recipients.iter().any(is_pickup) {
             // Fast path: these results cause no DSN and no retry, so the message need not be read.
             let span = info_span!("queue.record", message.id = %id, epoch = report.epoch);
@@ -145,10 +127,7 @@ impl ResultRecorder {
             sealane_runtime::telemetry::set_parent(&span, &trace.into());
         }
         let results = self.results(&message, report);
-        let accepted = self
-            .commit(&group, &message, report.epoch, results)
-            .instrument(span)
-            .await?;
+        let accepted = self.commit(&group, &message, report.epoch, results).instrument(span).await?;
         if accepted {
             tracing::debug!(message_id = %id, relay, "report recorded");
         }
@@ -170,10 +149,9 @@ impl ResultRecorder {
             let Some(index) = usize::try_from(r.recipient).ok() else {
                 continue;
             };
-            let (Some(given), Some(stored)) = (
-                envelope.and_then(|e| e.recipients.get(index)),
-                message.recipients.get(index),
-            ) else {
+            let (Some(given), Some(stored)) =
+                (envelope.and_then(|e| e.recipients.get(index)), message.recipients.get(index))
+            else {
                 continue;
             };
             let mut result = as_reported(r);
@@ -192,10 +170,7 @@ impl ResultRecorder {
                 keep_pickup(stored, &mut result);
             }
             if result.outcome() == Outcome::Deferred {
-                result.hold |= r
-                    .reply
-                    .as_ref()
-                    .is_some_and(|reply| !reply.quarantine.is_empty());
+                result.hold |= r.reply.as_ref().is_some_and(|reply| !reply.quarantine.is_empty());
                 let schedule = policy.destinations().retry(&given.domain());
                 let is_pickup = result.reply.as_ref().is_some_and(v1::Reply::is_pickup);
                 let lifetime = if let Some(envelope) = envelope.filter(|_| is_pickup) {
@@ -218,8 +193,7 @@ impl ResultRecorder {
                     if let Some(reply) = result.reply.as_mut().filter(|_| policy.has_webhooks()) {
                         reply.expires_at_ms = end;
                     }
-                    result.retry_at_ms =
-                        retry_at(&schedule.delays_ms, stored.attempts, now, jitter);
+                    result.retry_at_ms = retry_at(&schedule.delays_ms, stored.attempts, now, jitter);
                     if is_pickup || letters::is_certified(message, r.recipient) {
                         let left = end.saturating_sub(now);
                         result.retry_at_ms = pickup_retry_at(result.retry_at_ms, now, left);
@@ -275,12 +249,7 @@ impl ResultRecorder {
         results: Vec<v1::RecipientResult>,
     ) -> Option<bool> {
         let outcomes: Vec<Outcome> = results.iter().map(v1::RecipientResult::outcome).collect();
-        let op = v1::ResultsOp {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            epoch,
-            results,
-            dsn: None,
-        };
+        let op = v1::ResultsOp { id: Bytes::copy_from_slice(id.as_bytes()), epoch, results, dsn: None };
         let effective = self.results.get(&group.id())?.commit(op).await?;
         if effective {
             for o in outcomes {
@@ -309,30 +278,17 @@ impl ResultRecorder {
         let has_dsn = dsn.is_some();
         let failures = super::failure_log::Failures::new(message, &results, dsn.as_ref());
         let outcomes: Vec<Outcome> = results.iter().map(v1::RecipientResult::outcome).collect();
-        let op = Op::Results(v1::ResultsOp {
-            id: Bytes::copy_from_slice(message.id.as_bytes()),
-            epoch,
-            results,
-            dsn,
-        });
+        let op = Op::Results(v1::ResultsOp { id: Bytes::copy_from_slice(message.id.as_bytes()), epoch, results, dsn });
         match group.propose(op, body).await {
-            Ok(Committed {
-                reply:
-                    v1::CommandReply {
-                        result: Some(Answer::Refused(r)),
-                    },
-                ..
-            }) => {
+            Ok(Committed { reply: v1::CommandReply { result: Some(Answer::Refused(r)) }, .. }) => {
                 tracing::error!(message_id = %message.id, field = r.field, reason = r.reason, "results refused");
                 None
             }
             Ok(c) => {
-                let effective =
-                    matches!(c.reply.result, Some(Answer::Counted(n)) if n.effective > 0);
+                let effective = matches!(c.reply.result, Some(Answer::Counted(n)) if n.effective > 0);
                 if effective {
                     failures.log();
-                    let is_dsn = (message.record.entry.as_ref())
-                        .is_some_and(|entry| entry.listener == "dsn");
+                    let is_dsn = (message.record.entry.as_ref()).is_some_and(|entry| entry.listener == "dsn");
                     if is_dsn && outcomes.contains(&Outcome::Failed) {
                         self.metrics.dsn_lost();
                     }
@@ -415,9 +371,7 @@ fn is_lost_copy(envelope: &v1::Envelope, report: &v1::RecipientReport) -> bool {
     envelope.is_held_on_failure(report.recipient)
         && match report.outcome() {
             Outcome::Failed => true,
-            Outcome::Deferred => {
-                (report.reply.as_ref()).is_some_and(|r| envelope.lacks_required_tls(r))
-            }
+            Outcome::Deferred => (report.reply.as_ref()).is_some_and(|r| envelope.lacks_required_tls(r)),
             Outcome::Delivered | Outcome::Unspecified => false,
         }
 }
@@ -461,10 +415,7 @@ mod tests {
     fn no_deferral_takes_a_recipient_out_of_pickup() {
         for (protection, expected) in [(sealane_wire::PICKUP_PROTECTION, true), ("", false)] {
             let stored = v1::RecipientRecord {
-                last_reply: Some(v1::Reply {
-                    protection: protection.into(),
-                    ..Default::default()
-                }),
+                last_reply: Some(v1::Reply { protection: protection.into(), ..Default::default() }),
                 ..Default::default()
             };
             let mut deferral = v1::RecipientResult::default();

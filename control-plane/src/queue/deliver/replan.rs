@@ -8,20 +8,14 @@ use sealane_runtime::blocking;
 use sealane_state_machine::{envelope_digest, queries};
 use sealane_types::{Mailbox, MessageId};
 use sealane_wire::v1::{
-    self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State,
-    reply::Origin,
+    self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State, reply::Origin,
 };
 
 impl ResultRecorder {
     /// Commits the mailboxes in `report`, and takes their recipients out of it. A recipient whose
     /// mailboxes do not fit stays, as a failure. Returns whether the plan has changed, or `None` if the
     /// relay must report again.
-    pub(super) async fn replan(
-        &self,
-        group: &Group,
-        id: MessageId,
-        report: &mut v1::Report,
-    ) -> Option<bool> {
+    pub(super) async fn replan(&self, group: &Group, id: MessageId, report: &mut v1::Report) -> Option<bool> {
         let Some(message) = queries::message(&group.store().reader(), id).ok()? else {
             return Some(false);
         };
@@ -40,10 +34,7 @@ impl ResultRecorder {
                 return false;
             }
             let mailboxes = r.mailboxes.iter().flat_map(|text| Mailbox::parse(text));
-            let members = Members {
-                mailboxes: mailboxes.collect(),
-                paths: std::mem::take(&mut r.paths),
-            };
+            let members = Members { mailboxes: mailboxes.collect(), paths: std::mem::take(&mut r.paths) };
             match policy.resolve(&mut envelope, &submitter, r.recipient, members) {
                 Ok(()) => recipients.push(r.recipient),
                 Err(why) => {
@@ -63,13 +54,8 @@ impl ResultRecorder {
             return Some(false);
         }
         envelope.plan.iter_mut().for_each(|plan| plan.limit_paths());
-        let op = Op::Replan(v1::ReplanOp {
-            id: report.id.clone(),
-            epoch,
-            recipients,
-            replaces,
-            envelope: Some(envelope),
-        });
+        let op =
+            Op::Replan(v1::ReplanOp { id: report.id.clone(), epoch, recipients, replaces, envelope: Some(envelope) });
         let committed = group.propose(op, Bytes::new()).await;
         match committed.map(|committed| committed.reply.result) {
             Ok(Some(Answer::Counted(counted))) => Some(counted.effective > 0),

@@ -27,12 +27,7 @@ const MAX_DESTINATIONS: usize = 4;
 
 /// Describes the failure of an attempt at the wall-clock time `at_ms`.
 pub(super) fn last_error(reply: &v1::Reply, at_ms: u64) -> LastError {
-    LastError {
-        at_ms,
-        fault: hop_fault(reply),
-        cause: reply.cause.as_str().into(),
-        text: format_reply(reply).into(),
-    }
+    LastError { at_ms, fault: hop_fault(reply), cause: reply.cause.as_str().into(), text: format_reply(reply).into() }
 }
 
 /// Returns the fault of the next hop that `reply` shows, if any.
@@ -62,18 +57,9 @@ struct Failure {
 
 /// Returns `None` if the next hop works, even if it defers single messages. `parked` is a message that a
 /// pause holds back.
-fn failure(
-    index: &Index,
-    destination: &str,
-    parked: Option<MessageId>,
-    now: Now,
-) -> Option<Failure> {
+fn failure(index: &Index, destination: &str, parked: Option<MessageId>, now: Now) -> Option<Failure> {
     if let Some(stall) = index.stalls.get(destination, now.steady_ms) {
-        return Some(Failure {
-            cause: Cause::Unreachable,
-            at_ms: now.wall_ms,
-            text: stall.to_owned(),
-        });
+        return Some(Failure { cause: Cause::Unreachable, at_ms: now.wall_ms, text: stall.to_owned() });
     }
     let pause = parked.and_then(|id| index.scheduler.parked(id, destination, now.steady_ms));
     let last = (index.scheduler.last_failure(destination)).or(pause.map(|(_, error)| error));
@@ -159,18 +145,13 @@ impl Dispatch {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use sealane_scheduler::{
-        Attempt, BloomFilter, Limit, NewItem, PauseScope, Traits, Verdict, destination_via,
-    };
+    use sealane_scheduler::{Attempt, BloomFilter, Limit, NewItem, PauseScope, Traits, Verdict, destination_via};
 
     const NAME: &str = "a.example";
 
     fn policy(yaml: &str) -> PolicySnapshot {
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).unwrap();
-        let set = v1::PolicySet {
-            revision: 1,
-            documents: documents.iter().map(|d| d.wire().clone()).collect(),
-        };
+        let set = v1::PolicySet { revision: 1, documents: documents.iter().map(|d| d.wire().clone()).collect() };
         PolicySnapshot::from_wire(&set).unwrap()
     }
 
@@ -219,28 +200,16 @@ mod tests {
             bloom_filter: BloomFilter::default(),
             uneven: false,
         });
-        let limits = |_: &str| Limit {
-            leases: 8,
-            first: 8,
-            rated: false,
-        };
+        let limits = |_: &str| Limit { leases: 8, first: 8, rated: false };
         let cause = |index: &Index| failure(index, NAME, None, Now::default()).map(|f| f.cause);
         let record = |index: &mut Index, at_ms, fault| {
-            let error = || LastError {
-                fault,
-                ..LastError::default()
-            };
+            let error = || LastError { fault, ..LastError::default() };
             index.scheduler.record_error(NAME, at_ms, error);
         };
         let (id, epoch) = (MessageId::from_slice(&[2; 16]).unwrap(), 1);
         index.scheduler.leased(id, NAME, epoch, 60_000);
         let report = |index: &mut Index, verdict| {
-            let attempt = Attempt {
-                id,
-                epoch,
-                verdict,
-                provider: None,
-            };
+            let attempt = Attempt { id, epoch, verdict, provider: None };
             index.scheduler.report(attempt, 0, 0, &limits);
         };
         record(&mut index, 1, None);
@@ -251,10 +220,7 @@ mod tests {
         // Reloading the deferred message must not bring its old fault back.
         record(&mut index, 2, Some(HopFault::Login));
         assert_eq!(cause(&index), None);
-        report(
-            &mut index,
-            Verdict::Refused(PauseScope::Hop, LastError::default()),
-        );
+        report(&mut index, Verdict::Refused(PauseScope::Hop, LastError::default()));
         assert_eq!(cause(&index), Some(Cause::Refusing));
         index.stalls.insert(NAME, "not responding".into(), 0);
         assert_eq!(cause(&index), Some(Cause::Unreachable));
@@ -268,18 +234,11 @@ mod tests {
         );
         let mut routes = Routes::default();
         for n in (1000..9000).rev() {
-            routes.add(
-                &policy,
-                &format!("d{n}.example"),
-                125,
-                failed(Cause::Login, n),
-            );
+            routes.add(&policy, &format!("d{n}.example"), 125, failed(Cause::Login, n));
         }
         let down = failed(Cause::Unreachable, 7);
         routes.add(&policy, "own.example", 1, down);
-        let [smart, own] = &routes.largest()[..] else {
-            unreachable!("two routes")
-        };
+        let [smart, own] = &routes.largest()[..] else { unreachable!("two routes") };
         assert_eq!((&*smart.document, smart.served), ("Destination/*", false));
         assert_eq!((smart.waiting, &*smart.failure), (1_000_000, "at 8999"));
         assert_eq!(smart.destinations.len(), MAX_DESTINATIONS);
@@ -290,17 +249,9 @@ mod tests {
     #[test]
     fn the_failing_route_of_a_flow_rule_names_its_document() {
         let (mut routes, routed) = (Routes::default(), destination_via(NAME, "move/users"));
-        routes.add(
-            &PolicySnapshot::default(),
-            &routed,
-            1,
-            failed(Cause::Unreachable, 1),
-        );
+        routes.add(&PolicySnapshot::default(), &routed, 1, failed(Cause::Unreachable, 1));
         let route = routes.largest().remove(0);
-        assert_eq!(
-            (&*route.document, &*route.destinations[0]),
-            ("Flow/move", NAME)
-        );
+        assert_eq!((&*route.document, &*route.destinations[0]), ("Flow/move", NAME));
     }
 
     #[test]

@@ -11,9 +11,7 @@ use sealane_scheduler::{WorkItem, destination_domain};
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::reports::{DMARC_LISTENER, TLS_LISTENER};
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, recipient_record::State,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, recipient_record::State};
 
 /// Pause after a proposal that was refused.
 const REFUSAL_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
@@ -23,13 +21,7 @@ const NO_QUORUM_PAUSE: std::time::Duration = std::time::Duration::from_millis(20
 
 /// The `listener` values in the entry records of messages that Sealane generates itself, such as
 /// DSNs.
-const INTERNAL_LISTENERS: [&str; 5] = [
-    "dsn",
-    TLS_LISTENER,
-    DMARC_LISTENER,
-    "certified",
-    "crl-service",
-];
+const INTERNAL_LISTENERS: [&str; 5] = ["dsn", TLS_LISTENER, DMARC_LISTENER, "certified", "crl-service"];
 
 /// Sleeps before a failed batch is returned, because the dispatcher would assign it again
 /// immediately.
@@ -93,23 +85,17 @@ impl Grant {
             let release = message.record.release_at_ms();
             let domain = destination_domain(&item.destination);
             let envelope = message.record.envelope.as_ref();
-            let is_there =
-                |n| envelope.is_some_and(|e| routing::destination(e, n) == item.destination);
+            let is_there = |n| envelope.is_some_and(|e| routing::destination(e, n) == item.destination);
             let recipients: Vec<u32> = (message.recipients.iter().enumerate())
                 .filter(|(n, r)| {
-                    (r.state() == State::Waiting
-                        || (r.state() == State::Leased && mutant!(OffersLeased)))
+                    (r.state() == State::Waiting || (r.state() == State::Leased && mutant!(OffersLeased)))
                         && is_there(*n)
                         && at.is_attemptable(domain, r, release)
                 })
                 .filter_map(|(n, _)| u32::try_from(n).ok())
                 .collect();
             if !recipients.is_empty() {
-                out.push(Offer {
-                    item: item.clone(),
-                    message,
-                    recipients,
-                });
+                out.push(Offer { item: item.clone(), message, recipients });
             }
         }
         out
@@ -163,11 +149,7 @@ impl Grant {
             id: Bytes::copy_from_slice(o.item.id.as_bytes()),
             recipients: o.recipients.clone(),
         });
-        let op = Op::Lease(v1::LeaseOp {
-            holder: self.batch.relay.clone(),
-            until_ms,
-            items: items.collect(),
-        });
+        let op = Op::Lease(v1::LeaseOp { holder: self.batch.relay.clone(), until_ms, items: items.collect() });
         match self.group.propose(op, Bytes::new()).await {
             Ok(c) => match c.reply.result {
                 Some(Answer::Leased(l)) => Some(l),
@@ -191,52 +173,31 @@ impl Grant {
         match self.batch.clock_sample {
             Some((sent, received)) => {
                 let since = sent.saturating_add(started.saturating_sub(received));
-                Validity {
-                    since_ms: since,
-                    lease_ms,
-                }
+                Validity { since_ms: since, lease_ms }
             }
             None => {
                 let spent = self.dispatch.steady_ms().saturating_sub(started);
-                Validity {
-                    since_ms: 0,
-                    lease_ms: lease_ms.saturating_sub(spent),
-                }
+                Validity { since_ms: 0, lease_ms: lease_ms.saturating_sub(spent) }
             }
         }
     }
 
     /// Sends the granted leases to the relay, and returns the messages for which that succeeded.
-    async fn send_leases(
-        &self,
-        granted: Vec<(Offer, Vec<u32>)>,
-        epoch: u64,
-        validity: Validity,
-    ) -> Vec<MessageId> {
+    async fn send_leases(&self, granted: Vec<(Offer, Vec<u32>)>, epoch: u64, validity: Validity) -> Vec<MessageId> {
         let mut reached = Vec::with_capacity(granted.len());
         let mut unsent = Vec::new();
         for (offer, recipients) in granted {
             let id = offer.item.id;
             let lease = event(offer, recipients, epoch, validity);
-            let event = v1::DeliverEvent {
-                frame: Some(v1::deliver_event::Frame::Lease(lease)),
-            };
+            let event = v1::DeliverEvent { frame: Some(v1::deliver_event::Frame::Lease(lease)) };
             match self.batch.events.send(Ok(event)).await {
                 Ok(()) => reached.push(id),
-                Err(_) => unsent.push(v1::LeaseRef {
-                    id: Bytes::copy_from_slice(id.as_bytes()),
-                    epoch,
-                    until_ms: 0,
-                }),
+                Err(_) => unsent.push(v1::LeaseRef { id: Bytes::copy_from_slice(id.as_bytes()), epoch, until_ms: 0 }),
             }
         }
         if !unsent.is_empty() {
             // The stream closed before the relay got these leases, so release them at once.
-            let op = Op::Release(v1::ReleaseOp {
-                leases: unsent,
-                expired: false,
-                holder_died: false,
-            });
+            let op = Op::Release(v1::ReleaseOp { leases: unsent, expired: false, holder_died: false });
             let _ = self.group.propose(op, Bytes::new()).await;
         }
         reached

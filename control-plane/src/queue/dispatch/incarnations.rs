@@ -107,9 +107,8 @@ impl Incarnations {
         if holder.id == 0 || holder.stopping || !holder.streams.is_empty() {
             return false;
         }
-        let vanished = holder.ended.is_some_and(|(end, at)| {
-            end == StreamEnd::Broken && now_ms.saturating_sub(at) >= RECONNECT_MS
-        });
+        let vanished =
+            holder.ended.is_some_and(|(end, at)| end == StreamEnd::Broken && now_ms.saturating_sub(at) >= RECONNECT_MS);
         vanished || !successors.is_empty()
     }
 }
@@ -168,11 +167,7 @@ mod tests {
                     continue;
                 }
             };
-            let hello = v1::DeliverHello {
-                incarnation,
-                stopping,
-                ..Default::default()
-            };
+            let hello = v1::DeliverHello { incarnation, stopping, ..Default::default() };
             all.hello("r", stream, &hello, [(SHARD, applied)].into());
         }
         all
@@ -183,30 +178,14 @@ mod tests {
         let cases: [(&str, &[Event], bool); 10] = [
             ("connected", &[], false),
             ("killed", &[Ends(1, Broken)], true),
-            (
-                "killed and restarted",
-                &[Ends(1, Broken), Opens(2, 8, 30)],
-                true,
-            ),
+            ("killed and restarted", &[Ends(1, Broken), Opens(2, 8, 30)], true),
             ("rebooted", &[Opens(2, 8, 30), Ends(1, Closed)], true),
             ("cut off", &[Ends(1, Closed)], false),
-            (
-                "reset and reconnected",
-                &[Ends(1, Broken), Opens(2, 7, 30)],
-                false,
-            ),
-            (
-                "lost a second stream",
-                &[Opens(2, 7, 30), Ends(2, Broken)],
-                false,
-            ),
+            ("reset and reconnected", &[Ends(1, Broken), Opens(2, 7, 30)], false),
+            ("lost a second stream", &[Opens(2, 7, 30), Ends(2, Broken)], false),
             ("shares its name", &[Opens(2, 8, 30)], false),
             ("stopped", &[Stops(1, 7), Ends(1, Broken)], false),
-            (
-                "restarted",
-                &[Stops(1, 7), Ends(1, Broken), Opens(2, 8, 30)],
-                false,
-            ),
+            ("restarted", &[Stops(1, 7), Ends(1, Broken), Opens(2, 8, 30)], false),
         ];
         for (case, events, died) in cases {
             let all = after(&[&[Opens(1, 7, 10)], events].concat());

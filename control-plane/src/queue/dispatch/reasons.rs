@@ -12,9 +12,7 @@ use crate::raft::Group;
 use sealane_policy::FinalRecipient;
 use sealane_policy::source_of;
 use sealane_runtime::clock::Now;
-use sealane_scheduler::{
-    BloomFilter, HopKind, LastError, Limits as _, WaitState, destination_domain,
-};
+use sealane_scheduler::{BloomFilter, HopKind, LastError, Limits as _, WaitState, destination_domain};
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, sanitize};
 use sealane_wire::v1::{
@@ -89,10 +87,7 @@ impl Explainer<'_> {
             return;
         };
         let mut open = FinalRecipient::all(&envelope.recipients);
-        open.retain(|r| {
-            (shown.recipients.get(r.number as usize))
-                .is_some_and(|r| r.reason_kind() != Reason::Finished)
-        });
+        open.retain(|r| (shown.recipients.get(r.number as usize)).is_some_and(|r| r.reason_kind() != Reason::Finished));
         open.truncate(MAX_PLANS);
         for (number, mut plan) in self.rules.policy.recipient_plans(envelope, open) {
             let index = number as usize;
@@ -112,18 +107,13 @@ impl Explainer<'_> {
         let Some(r) = m.recipients.get(n) else {
             return Explanation::default();
         };
-        let (gaps, schedule) = (
-            self.dispatch.gaps(),
-            self.rules.policy.destinations().retry(domain),
-        );
+        let (gaps, schedule) = (self.dispatch.gaps(), self.rules.policy.destinations().retry(domain));
         let mut expires = expires_at(&gaps, &m.record, r, || schedule.tls_lifetime_ms);
         if r.state() != State::Held {
             // The message stays for the longest lifetime of its destinations. An attempt that fails after
             // this one's has ended is the last.
             let envelope = m.record.envelope.as_ref().filter(|_| r.awaits_pickup());
-            let lifetime_ms = envelope.map_or(schedule.lifetime_ms, |e| {
-                e.pickup_lifetime_ms(schedule.lifetime_ms)
-            });
+            let lifetime_ms = envelope.map_or(schedule.lifetime_ms, |e| e.pickup_lifetime_ms(schedule.lifetime_ms));
             let own = gaps.after(m.record.begins_at_ms(), lifetime_ms);
             expires = expires.min(m.record.steered_expiry(r, own));
         }
@@ -138,10 +128,7 @@ impl Explainer<'_> {
                 (Reason::Held, with(QUARANTINE_HOLD.to_owned(), why))
             }
             State::Held => (Reason::Held, held_by(&m.record)),
-            State::Leased => (
-                Reason::Delivering,
-                format!("being delivered by {}", r.holder),
-            ),
+            State::Leased => (Reason::Delivering, format!("being delivered by {}", r.holder)),
             State::Delivered => (Reason::Finished, "delivered".to_owned()),
             State::Failed | State::Expired => {
                 let last = r.last_reply.as_ref().map(format_reply);
@@ -162,13 +149,7 @@ impl Explainer<'_> {
             text.truncate(text.floor_char_boundary(MAX_REASON_BYTES));
             text.push('…');
         }
-        Explanation {
-            reason_kind: kind,
-            reason: text,
-            failure_offset,
-            hold_cause,
-            expires_at_ms: expires,
-        }
+        Explanation { reason_kind: kind, reason: text, failure_offset, hold_cause, expires_at_ms: expires }
     }
 
     /// Returns the messages that may match the `wanted` Bloom filter and destination and the
@@ -179,12 +160,7 @@ impl Explainer<'_> {
         destination: &str,
         reason: Option<Reason>,
     ) -> Option<Vec<MessageId>> {
-        let all = (self.dispatch.index()).candidates(
-            self.group,
-            wanted,
-            destination,
-            self.now.steady_ms,
-        )?;
+        let all = (self.dispatch.index()).candidates(self.group, wanted, destination, self.now.steady_ms)?;
         let mut ids: Vec<MessageId> = all
             .into_iter()
             .filter(|c| reason.is_none_or(|r| self.may_wait_for(r, &c.destination, c.wait_state)))
@@ -211,12 +187,7 @@ impl Explainer<'_> {
         }
     }
 
-    fn waiting(
-        &mut self,
-        destination: &str,
-        r: &v1::RecipientRecord,
-        m: &StoredMessage,
-    ) -> (WaitReason, u32) {
+    fn waiting(&mut self, destination: &str, r: &v1::RecipientRecord, m: &StoredMessage) -> (WaitReason, u32) {
         let now = self.now.wall_ms;
         if r.attempts == 0 && r.due_ms > now && m.record.release_at_ms() > now {
             let text = format!("released at {}, as its sender wants", time(r.due_ms, now));
@@ -233,9 +204,7 @@ impl Explainer<'_> {
     fn blocked(&mut self, destination: &str, m: &StoredMessage) -> WaitReason {
         if self.hold(destination).is_none() {
             let index = self.dispatch.index();
-            let parked = index
-                .scheduler
-                .parked(m.id, destination, self.now.steady_ms);
+            let parked = index.scheduler.parked(m.id, destination, self.now.steady_ms);
             if let Some((block, error)) = parked {
                 return explain_pause(block, error, self.now);
             }
@@ -256,10 +225,7 @@ impl Explainer<'_> {
         if !self.leads || relays.is_empty() || relays.iter().any(suits) {
             return None;
         }
-        if relays
-            .iter()
-            .all(|relay| self.rules.is_outdated(&relay.name))
-        {
+        if relays.iter().all(|relay| self.rules.is_outdated(&relay.name)) {
             let text = "all relay nodes that are connected are too old for the policy: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         }
@@ -271,7 +237,8 @@ impl Explainer<'_> {
             return Some((Reason::Relays, text));
         }
         let Some(egress) = self.rules.egress(&key.submitter, domain) else {
-            let text = "all relay nodes that are connected are of an older version, which cannot protect it: upgrade one";
+            let text =
+                "all relay nodes that are connected are of an older version, which cannot protect it: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         };
         let address = source_of(egress);
@@ -287,8 +254,7 @@ impl Explainer<'_> {
     }
 
     fn hold(&self, destination: &str) -> Option<WaitReason> {
-        self.dispatch
-            .destination_hold(destination_domain(destination), &self.rules)
+        self.dispatch.destination_hold(destination_domain(destination), &self.rules)
     }
 
     fn due(&self, destination: &str) -> WaitReason {
@@ -343,20 +309,12 @@ impl Dispatch {
 
     /// Explains what keeps this node from leasing due mail for `destination`. Also returns the cause of the
     /// failure that has paused it, if one has.
-    pub(super) fn blocked(
-        &self,
-        destination: &str,
-        rules: &Rules,
-        now: Now,
-    ) -> (WaitReason, String) {
+    pub(super) fn blocked(&self, destination: &str, rules: &Rules, now: Now) -> (WaitReason, String) {
         let explain = |block, error: Option<&LastError>, counted_as: &str| {
             let limits = rules.policy.limits(counted_as);
             let why = explain_block(block, error.map(|error| &*error.text), limits, now);
             let paused_by = error.filter(|_| why.0 == Reason::Paused);
-            (
-                why,
-                paused_by.map(|e| e.cause.to_string()).unwrap_or_default(),
-            )
+            (why, paused_by.map(|e| e.cause.to_string()).unwrap_or_default())
         };
         let domain = destination_domain(destination);
         let provider = self.provider_of(domain);

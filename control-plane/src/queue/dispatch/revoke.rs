@@ -34,9 +34,10 @@ fn verdict(
     max_deaths: NonZeroU32,
     died: impl Fn(&str) -> bool,
 ) -> Verdict {
-    let leased = message.recipients.iter().filter(|r| {
-        r.state() == State::Leased && r.epoch == lease.epoch && r.lease_until_ms == lease.until_ms
-    });
+    let leased = message
+        .recipients
+        .iter()
+        .filter(|r| r.state() == State::Leased && r.epoch == lease.epoch && r.lease_until_ms == lease.until_ms);
     let Some(worst) = leased.max_by_key(|r| r.dead_holders) else {
         return Verdict::Silent;
     };
@@ -50,10 +51,7 @@ fn verdict(
     }
     Verdict::Hold(match deaths {
         1 => format!("a relay node {RELAY_DEATH_HOLD} ({})", worst.holder),
-        n => format!(
-            "{n} relay nodes {RELAY_DEATH_HOLD} (last: {})",
-            worst.holder
-        ),
+        n => format!("{n} relay nodes {RELAY_DEATH_HOLD} (last: {})", worst.holder),
     })
 }
 
@@ -77,11 +75,7 @@ impl Dispatch {
             if leases.is_empty() {
                 continue;
             }
-            let op = Op::Release(v1::ReleaseOp {
-                leases,
-                expired: true,
-                holder_died,
-            });
+            let op = Op::Release(v1::ReleaseOp { leases, expired: true, holder_died });
             if let Err(e) = group.propose(op, Bytes::new()).await {
                 tracing::debug!(error = %e, "expired leases not released, will retry");
             }
@@ -99,10 +93,7 @@ impl Dispatch {
             return Verdict::Silent;
         };
         let now = self.steady_ms();
-        let died = |holder: &str| {
-            self.incarnations()
-                .died(holder, group.id(), lease.epoch, now)
-        };
+        let died = |holder: &str| self.incarnations().died(holder, group.id(), lease.epoch, now);
         verdict(&message, lease, max_deaths, died)
     }
 }
@@ -149,11 +140,7 @@ mod tests {
             }],
         };
         change(&mut message);
-        let lease = LeaseToRevoke {
-            id,
-            epoch: 7,
-            until_ms: 50,
-        };
+        let lease = LeaseToRevoke { id, epoch: 7, until_ms: 50 };
         let max = NonZeroU32::new(max).expect("not 0");
         verdict(&message, &lease, max, |holder| died && holder == "relay-1")
     }

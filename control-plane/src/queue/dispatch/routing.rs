@@ -3,8 +3,7 @@
 use super::rules::pacing;
 use sealane_policy::{Destination, PolicySnapshot, host_key, source_of};
 use sealane_scheduler::{
-    Limit, Route, Routing, SenderKey, TlsDemand, Traits, destination_domain, destination_via,
-    split_destination,
+    Limit, Route, Routing, SenderKey, TlsDemand, Traits, destination_domain, destination_via, split_destination,
 };
 use sealane_wire::v1;
 use std::sync::Arc;
@@ -46,10 +45,7 @@ pub(super) fn settings(policy: &PolicySnapshot, destination: &str) -> Option<Des
     let (domain, Some(rule)) = split_destination(destination) else {
         return Some(policy.destination(destination));
     };
-    let queued = v1::FlowRoute {
-        rule: rule.to_owned(),
-        ..Default::default()
-    };
+    let queued = v1::FlowRoute { rule: rule.to_owned(), ..Default::default() };
     policy.flow_destination(domain, &queued).ok()
 }
 
@@ -61,24 +57,14 @@ impl Routing for PolicyRouting {
     fn route(&self, destination: &str) -> Option<(String, Route)> {
         let Some(settings) = settings(&self.0, destination) else {
             // The rule is gone, and each message has its own copy of the route.
-            let route = Route {
-                first_host: String::new(),
-                limit: Limit::NONE,
-                is_static: false,
-            };
+            let route = Route { first_host: String::new(), limit: Limit::NONE, is_static: false };
             return Some((format!("flow:{destination}"), route));
         };
         let first_host = host_key(settings.route.as_ref()?);
         let entries = settings.entries().map(|entry| entry.route.as_ref());
-        let names: Vec<String> = entries
-            .map(|entry| entry.map_or_else(|| MX.to_owned(), host_key))
-            .collect();
+        let names: Vec<String> = entries.map(|entry| entry.map_or_else(|| MX.to_owned(), host_key)).collect();
         let route = Route {
-            limit: self
-                .0
-                .hosts()
-                .limits(&first_host)
-                .map_or(Limit::NONE, pacing),
+            limit: self.0.hosts().limits(&first_host).map_or(Limit::NONE, pacing),
             first_host,
             is_static: settings.entries().all(|entry| entry.route.is_some()),
         };
@@ -109,17 +95,11 @@ mod tests {
              kind: Destination\nname: c.example\nroute: [mx, smart.example]\n",
         );
         let (name, route) = routing.route("x.a.example").unwrap();
-        assert_eq!(
-            routing.route("y.a.example"),
-            Some((name.clone(), route.clone()))
-        );
+        assert_eq!(routing.route("y.a.example"), Some((name.clone(), route.clone())));
         assert_eq!((route.limit.first, route.is_static), (3, true));
         let (other, with_mx) = routing.route("b.example").unwrap();
         assert_ne!(other, name);
-        let expected = Route {
-            is_static: false,
-            ..route
-        };
+        let expected = Route { is_static: false, ..route };
         assert_eq!(with_mx, expected);
         assert_eq!(routing.route("c.example"), None);
         assert_eq!(routing.route("d.example"), None);
@@ -127,26 +107,17 @@ mod tests {
 
     #[test]
     fn recipients_that_a_flow_rule_routes_have_a_destination_of_their_own() {
-        let recipient = |mailbox: &str| v1::Recipient {
-            mailbox: mailbox.into(),
-            ..Default::default()
-        };
+        let recipient = |mailbox: &str| v1::Recipient { mailbox: mailbox.into(), ..Default::default() };
         let mut envelope = v1::Envelope {
             recipients: vec![recipient("old@a.example"), recipient("new@A.example")],
             ..Default::default()
         };
         assert_eq!(only_destination(&envelope).as_deref(), Some("a.example"));
-        envelope.flow.get_or_insert_default().routes = vec![v1::FlowRoute {
-            rule: "move/new users".into(),
-            recipients: vec![1],
-            route: None,
-        }];
+        envelope.flow.get_or_insert_default().routes =
+            vec![v1::FlowRoute { rule: "move/new users".into(), recipients: vec![1], route: None }];
         assert_eq!(only_destination(&envelope), None);
         assert_eq!(destination(&envelope, 0), "a.example");
         let routed = destination(&envelope, 1);
-        assert_eq!(
-            split_destination(&routed),
-            ("a.example", Some("move/new users"))
-        );
+        assert_eq!(split_destination(&routed), ("a.example", Some("move/new users")));
     }
 }

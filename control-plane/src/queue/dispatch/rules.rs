@@ -39,31 +39,21 @@ impl Limits for Rules {
     fn of(&self, destination: &str) -> Limit {
         let domain = destination_domain(destination);
         if !self.holds.is_empty() && self.holds.contains_key(domain) {
-            return Limit {
-                leases: 0,
-                first: 0,
-                rated: false,
-            };
+            return Limit { leases: 0, first: 0, rated: false };
         }
         let own = pacing(self.policy.limits(domain));
         match self.host_limits(destination) {
             None => own,
             Some(_) if !self.policy.destinations().has_limits(domain) => Limit::NONE,
             // Leases that wait in a relay for their domain must not use up those of the host.
-            Some(host) if own.first < host.connections => Limit {
-                leases: own.first,
-                ..own
-            },
+            Some(host) if own.first < host.connections => Limit { leases: own.first, ..own },
             Some(_) => own,
         }
     }
 
     fn suits(&self, relay: &str, destination: &str, sender: &SenderKey) -> bool {
         let (submitter, domain) = (sender.submitter.as_str(), destination_domain(destination));
-        if self.is_outdated(relay)
-            || self.would_misread(relay, sender)
-            || !self.may_have(relay, submitter)
-        {
+        if self.is_outdated(relay) || self.would_misread(relay, sender) || !self.may_have(relay, submitter) {
             return false;
         }
         let Some(egress) = self.egress(submitter, domain) else {
@@ -103,9 +93,7 @@ impl Rules {
     /// protection or certified delivery, which an older relay would skip, so older relays get it
     /// only while no newer one has connected.
     pub(super) fn may_have(&self, relay: &str, submitter: &str) -> bool {
-        submitter.is_empty()
-            || self.capabilities.is_current(relay)
-            || !self.capabilities.was_any_current()
+        submitter.is_empty() || self.capabilities.is_current(relay) || !self.capabilities.was_any_current()
     }
 
     /// Returns the egress setting that restricts the choice of relay: a fixed source address, or a
@@ -154,10 +142,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn from_domain(domain: &str) -> SenderKey {
-        SenderKey {
-            domain: domain.to_owned(),
-            ..SenderKey::default()
-        }
+        SenderKey { domain: domain.to_owned(), ..SenderKey::default() }
     }
 
     #[test]
@@ -178,9 +163,7 @@ mod tests {
     fn at_a_limited_host_a_domain_has_only_the_limits_that_a_document_gives_it() {
         let yaml = "kind: Destination\nname: '*'\nroute: {host: smart.example, limits: {connections: 3}}\n---\n\
                     kind: Destination\nname: slow.example\nlimits: {connections: 1}\n";
-        let documents = sealane_policy::parse_with_passwords(yaml, "t")
-            .expect("a policy")
-            .0;
+        let documents = sealane_policy::parse_with_passwords(yaml, "t").expect("a policy").0;
         let rules = Rules {
             policy: Arc::new(PolicySnapshot::new(1, documents).expect("a policy")),
             needed_version: 1,
@@ -241,17 +224,9 @@ mod tests {
             capabilities: Arc::new(known),
             now_ms: 0,
         };
-        for (version, expected) in [
-            (8, [true; 3]),
-            (9, [false, true, true]),
-            (10, [false, false, true]),
-        ] {
-            let key = SenderKey {
-                needed_version: version,
-                ..SenderKey::of_submitter("shop")
-            };
-            let suits =
-                ["silent", "nine", "ten"].map(|relay| rules.suits(relay, "b.example", &key));
+        for (version, expected) in [(8, [true; 3]), (9, [false, true, true]), (10, [false, false, true])] {
+            let key = SenderKey { needed_version: version, ..SenderKey::of_submitter("shop") };
+            let suits = ["silent", "nine", "ten"].map(|relay| rules.suits(relay, "b.example", &key));
             assert_eq!(suits, expected, "{version}");
         }
     }
@@ -274,11 +249,7 @@ mod tests {
             ("old", SenderKey::default(), true),
             ("old", from_domain("b.example"), true),
         ] {
-            assert_eq!(
-                rules.suits(relay, "b.example", &sender),
-                suits,
-                "{relay} {sender:?}"
-            );
+            assert_eq!(rules.suits(relay, "b.example", &sender), suits, "{relay} {sender:?}");
         }
     }
 }

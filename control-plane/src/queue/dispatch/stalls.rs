@@ -21,8 +21,7 @@ pub(super) struct Stalls {
 impl Stalls {
     pub(super) fn insert(&mut self, destination: &str, text: String, now_ms: u64) {
         if now_ms >= self.next_sweep_ms {
-            self.reports
-                .retain(|_, (expires_ms, _)| now_ms < *expires_ms);
+            self.reports.retain(|_, (expires_ms, _)| now_ms < *expires_ms);
             self.next_sweep_ms = now_ms + LIFETIME_MS;
         }
         if self.reports.len() < MAX_DESTINATIONS || self.reports.contains_key(destination) {

@@ -62,8 +62,7 @@ impl Dispatch {
         all.sort_unstable_by(|(a, m), (b, n)| n.all.waiting().cmp(&m.all.waiting()).then(a.cmp(b)));
         let shown = all.iter().enumerate();
         let shown = shown.filter(|(at, (name, _))| *at < limit || rules.holds.contains_key(name));
-        let destinations =
-            shown.map(|(_, (name, counts))| self.summed_up(name, counts, &rules, now));
+        let destinations = shown.map(|(_, (name, counts))| self.summed_up(name, counts, &rules, now));
         let shards = self.index().built_shards();
         v1::SummarizeQueueReply {
             destinations: destinations.collect(),
@@ -111,22 +110,12 @@ impl Dispatch {
         rules: &Rules,
         now: Now,
     ) -> ((WaitReason, String), u32) {
-        let QueueCounts {
-            deferred,
-            ready,
-            parked,
-            held,
-            under_way,
-            ..
-        } = *counts;
+        let QueueCounts { deferred, ready, parked, held, under_way, .. } = *counts;
         let most = deferred.max(ready).max(parked).max(held).max(under_way);
         if let Some(id) = counts.parked_example.filter(|_| parked == most) {
             let index = self.index();
             if let Some((block, error)) = index.scheduler.parked(id, destination, now.steady_ms) {
-                return (
-                    (explain_pause(block, error, now), error.cause.to_string()),
-                    0,
-                );
+                return ((explain_pause(block, error, now), error.cause.to_string()), 0);
             }
         }
         if ready == most || parked == most {
@@ -139,15 +128,8 @@ impl Dispatch {
         if deferred == most {
             let index = self.index();
             let error = index.scheduler.last_failure(destination);
-            let (why, offset) = words::deferred(
-                next_try_ms(counts, now),
-                now.wall_ms,
-                error.map(|e| &*e.text),
-            );
-            return (
-                (why, error.map(|e| e.cause.to_string()).unwrap_or_default()),
-                offset,
-            );
+            let (why, offset) = words::deferred(next_try_ms(counts, now), now.wall_ms, error.map(|e| &*e.text));
+            return ((why, error.map(|e| e.cause.to_string()).unwrap_or_default()), offset);
         }
         if held == most {
             let text = "held by an operator or a rule, or after relay nodes died";
@@ -158,12 +140,7 @@ impl Dispatch {
     }
 
     /// Adds the latest failure or stall at a destination to a reason that names none, if it is recent.
-    fn with_recent_trouble(
-        &self,
-        (kind, text): WaitReason,
-        destination: &str,
-        now: Now,
-    ) -> (WaitReason, String) {
+    fn with_recent_trouble(&self, (kind, text): WaitReason, destination: &str, now: Now) -> (WaitReason, String) {
         let index = self.index();
         let stall = (index.stalls).get(destination_domain(destination), now.steady_ms);
         let error = index.scheduler.last_failure(destination);
@@ -173,10 +150,7 @@ impl Dispatch {
             (None, Some(error)) => (&*error.text, &*error.cause),
             (None, None) => return ((kind, text), String::new()),
         };
-        (
-            (kind, format!("{text}; recently: {trouble}")),
-            cause.to_owned(),
-        )
+        ((kind, format!("{text}; recently: {trouble}")), cause.to_owned())
     }
 }
 
@@ -195,16 +169,10 @@ mod tests {
 
     #[test]
     fn the_destinations_of_a_domain_are_one_row_with_the_reason_of_the_largest() {
-        let counts = |ready, deferred| QueueCounts {
-            ready,
-            deferred,
-            ..QueueCounts::default()
-        };
+        let counts = |ready, deferred| QueueCounts { ready, deferred, ..QueueCounts::default() };
         let routed = destination_via("a.example", "move/users");
-        let domains = by_domain(HashMap::from([
-            ("a.example".to_owned(), counts(2, 0)),
-            (routed.clone(), counts(0, 5)),
-        ]));
+        let domains =
+            by_domain(HashMap::from([("a.example".to_owned(), counts(2, 0)), (routed.clone(), counts(0, 5))]));
         assert_eq!(domains.len(), 1);
         assert_eq!(domains["a.example"].all, counts(2, 5));
         assert_eq!(domains["a.example"].largest, (routed, counts(0, 5)));

@@ -29,10 +29,7 @@ impl Dispatch {
             if short.is_empty() {
                 continue;
             }
-            let wanted = short.iter().map(|s| Tokens {
-                destination: s.destination.clone(),
-                count: s.tokens,
-            });
+            let wanted = short.iter().map(|s| Tokens { destination: s.destination.clone(), count: s.tokens });
             let asked = self.steady_ms();
             match coordinator.ask(wanted.collect()).await {
                 Ok(granted) => self.supply(&short, &granted, asked.saturating_add(TOKENS_VALID_MS)),
@@ -49,9 +46,7 @@ impl Dispatch {
     /// Returns the destinations whose mail is blocked only by a lack of rate tokens.
     fn short(&self) -> Vec<TokenDemand> {
         let rules = self.rules();
-        self.index()
-            .scheduler
-            .short(self.steady_ms(), MAX_TOKEN_DESTINATIONS, &rules)
+        self.index().scheduler.short(self.steady_ms(), MAX_TOKEN_DESTINATIONS, &rules)
     }
 
     /// Gives the tokens that were granted for each demand to the scheduler. They are valid until `until_ms` on the clock of

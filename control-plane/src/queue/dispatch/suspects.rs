@@ -21,18 +21,12 @@ impl Isolation {
     /// Frees the relays whose suspect is no longer leased, or was assigned at least `ISOLATION_MS`
     /// ago.
     pub(super) fn expire(&mut self, now_ms: u64, is_leased: impl Fn(MessageId) -> bool) {
-        self.0.retain(|_, (id, since)| {
-            now_ms.saturating_sub(*since) < ISOLATION_MS && is_leased(*id)
-        });
+        self.0.retain(|_, (id, since)| now_ms.saturating_sub(*since) < ISOLATION_MS && is_leased(*id));
     }
 
     /// Adds the rule of one suspect per relay to `limits`.
     pub(super) fn limits<'a>(&'a mut self, limits: &'a impl Limits, now_ms: u64) -> impl Limits {
-        Isolating {
-            limits,
-            isolation: RefCell::new(self),
-            now_ms,
-        }
+        Isolating { limits, isolation: RefCell::new(self), now_ms }
     }
 }
 

@@ -19,9 +19,7 @@ fn refusal(recipient: &v1::RecipientReport) -> Option<(PauseScope, &v1::Reply)> 
         (_, Origin::Tls) => PauseScope::TlsDemand,
         (Scope::Domain, _) => PauseScope::Destination,
         // A connection may fail for one source alone, for instance at its proxy or at a firewall.
-        (Scope::SourceAddress, _) | (Scope::Host, Origin::Unreachable | Origin::Broken) => {
-            PauseScope::Source
-        }
+        (Scope::SourceAddress, _) | (Scope::Host, Origin::Unreachable | Origin::Broken) => PauseScope::Source,
         (Scope::Host, _) => PauseScope::Hop,
     };
     Some((scope, reply))
@@ -40,10 +38,7 @@ fn verdict(policy: &PolicySnapshot, report: &v1::Report, now_ms: u64) -> Option<
         return Some(Verdict::Delivered);
     }
     let refusals: Option<Vec<_>> = all.iter().map(refusal).collect();
-    let narrowest = refusals
-        .into_iter()
-        .flatten()
-        .min_by_key(|(scope, _)| *scope);
+    let narrowest = refusals.into_iter().flatten().min_by_key(|(scope, _)| *scope);
     let Some((scope, reply)) = narrowest else {
         return host_replies(report).next().map(|_| Verdict::Answered);
     };
@@ -70,12 +65,7 @@ impl Dispatch {
         let Some(verdict) = verdict(&rules.policy, report, now.wall_ms) else {
             return;
         };
-        let attempt = Attempt {
-            id,
-            epoch: report.epoch,
-            verdict,
-            provider: provider(&rules.policy, report),
-        };
+        let attempt = Attempt { id, epoch: report.epoch, verdict, provider: provider(&rules.policy, report) };
         let jitter = rand::rng().random_range(0..1000);
         (self.index().scheduler).report(attempt, now.steady_ms, jitter, &rules);
     }
@@ -96,17 +86,10 @@ mod tests {
     fn deferred(replies: &[(Origin, Scope)]) -> v1::Report {
         let recipient = |(origin, scope): &(Origin, Scope)| v1::RecipientReport {
             outcome: Outcome::Deferred.into(),
-            reply: Some(v1::Reply {
-                origin: (*origin).into(),
-                scope: (*scope).into(),
-                ..Default::default()
-            }),
+            reply: Some(v1::Reply { origin: (*origin).into(), scope: (*scope).into(), ..Default::default() }),
             ..Default::default()
         };
-        v1::Report {
-            recipients: replies.iter().map(recipient).collect(),
-            ..Default::default()
-        }
+        v1::Report { recipients: replies.iter().map(recipient).collect(), ..Default::default() }
     }
 
     fn paused(policy: &PolicySnapshot, replies: &[(Origin, Scope)]) -> Option<PauseScope> {
@@ -126,11 +109,7 @@ mod tests {
             (Origin::Host, Scope::Sender, [Some(Sender); 2]),
             (Origin::Tls, Scope::Domain, [Some(TlsDemand); 2]),
             (Origin::Host, Scope::Domain, [Some(Destination); 2]),
-            (
-                Origin::Host,
-                Scope::SourceAddress,
-                [Some(Hop), Some(Source)],
-            ),
+            (Origin::Host, Scope::SourceAddress, [Some(Hop), Some(Source)]),
             (Origin::Unreachable, Scope::Host, [Some(Hop), Some(Source)]),
             (Origin::Host, Scope::Host, [Some(Hop); 2]),
         ] {
@@ -150,13 +129,7 @@ mod tests {
 
     #[test]
     fn only_a_reply_of_the_next_hop_ends_a_pause() {
-        let of = |origin| {
-            verdict(
-                &PolicySnapshot::default(),
-                &deferred(&[(origin, Scope::Message)]),
-                0,
-            )
-        };
+        let of = |origin| verdict(&PolicySnapshot::default(), &deferred(&[(origin, Scope::Message)]), 0);
         assert_eq!(of(Origin::Host), Some(Verdict::Answered));
         assert_eq!(of(Origin::Relay), None);
     }

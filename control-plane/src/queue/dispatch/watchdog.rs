@@ -77,27 +77,17 @@ impl Leases {
     fn over(&mut self, m: &StoredMessage, steady_ms: u64, lease_ms: u64) -> Option<LeaseVersion> {
         let mut now: Vec<(LeaseVersion, u64)> = Vec::new();
         for r in m.recipients.iter().filter(|r| r.state() == State::Leased) {
-            let seen = LeaseVersion {
-                epoch: r.epoch,
-                until_ms: r.lease_until_ms,
-            };
+            let seen = LeaseVersion { epoch: r.epoch, until_ms: r.lease_until_ms };
             if now.iter().any(|(s, _)| *s == seen) {
                 continue;
             }
             let rounds = [&self.this_round, &self.last_round];
             let before = rounds.into_iter().filter_map(|round| round.get(&m.id));
-            let since = before
-                .flatten()
-                .filter(|(s, _)| *s == seen)
-                .map(|(_, since)| *since)
-                .min();
+            let since = before.flatten().filter(|(s, _)| *s == seen).map(|(_, since)| *since).min();
             now.push((seen, since.unwrap_or(steady_ms)));
         }
         let longest = lease_ms.saturating_add(LATE_MS);
-        let over = now
-            .iter()
-            .find(|(_, since)| since.saturating_add(longest) < steady_ms)
-            .map(|(seen, _)| *seen);
+        let over = now.iter().find(|(_, since)| since.saturating_add(longest) < steady_ms).map(|(seen, _)| *seen);
         if now.is_empty() {
             self.this_round.remove(&m.id);
         } else {
@@ -146,10 +136,7 @@ impl Dispatch {
                 match sealane_runtime::blocking::in_place(|| self.look(group, walk)) {
                     Ok(found) => {
                         let repairing = self.repair(group, found, &expire);
-                        if tokio::time::timeout(REPAIR_TIMEOUT, repairing)
-                            .await
-                            .is_err()
-                        {
+                        if tokio::time::timeout(REPAIR_TIMEOUT, repairing).await.is_err() {
                             tracing::debug!(shard = %group, "watchdog repair timed out, will retry");
                         }
                     }
@@ -179,11 +166,7 @@ impl Dispatch {
         let mut again = Vec::new();
         // Recheck the suspects. Also read the message at `floor`, because `list` starts after the
         // given id.
-        for id in suspects
-            .iter()
-            .copied()
-            .chain(floor.filter(|f| !suspects.contains(f)))
-        {
+        for id in suspects.iter().copied().chain(floor.filter(|f| !suspects.contains(f))) {
             again.extend(queries::message(&reader, id)?);
         }
         let Now { wall_ms, steady_ms } = self.now();
@@ -208,12 +191,7 @@ impl Dispatch {
         Ok(found)
     }
 
-    async fn repair(
-        &self,
-        group: GroupId,
-        found: Vec<(MessageId, Finding)>,
-        expire: &Arc<impl Expire>,
-    ) {
+    async fn repair(&self, group: GroupId, found: Vec<(MessageId, Finding)>, expire: &Arc<impl Expire>) {
         for (id, finding) in found {
             let kind = finding.kind();
             tracing::warn!(message_id = %id, kind, "the watchdog found a message that nobody looked after");
@@ -225,16 +203,8 @@ impl Dispatch {
                     let Some(g) = self.0.groups.group(group) else {
                         continue;
                     };
-                    let lease = v1::LeaseRef {
-                        id: Bytes::copy_from_slice(id.as_bytes()),
-                        epoch,
-                        until_ms,
-                    };
-                    let op = Op::Release(v1::ReleaseOp {
-                        leases: vec![lease],
-                        expired: true,
-                        holder_died: false,
-                    });
+                    let lease = v1::LeaseRef { id: Bytes::copy_from_slice(id.as_bytes()), epoch, until_ms };
+                    let op = Op::Release(v1::ReleaseOp { leases: vec![lease], expired: true, holder_died: false });
                     if let Err(e) = g.propose(op, Bytes::new()).await {
                         tracing::debug!(error = %e, "lease not taken back, will retry");
                     }
@@ -254,18 +224,11 @@ mod tests {
     }
 
     fn message(state: State, lease_until_ms: u64) -> StoredMessage {
-        let mut r = v1::RecipientRecord {
-            epoch: 7,
-            lease_until_ms,
-            ..Default::default()
-        };
+        let mut r = v1::RecipientRecord { epoch: 7, lease_until_ms, ..Default::default() };
         r.set_state(state);
         StoredMessage {
             id: id(),
-            record: v1::MessageRecord {
-                expires_at_ms: 1_000_000,
-                ..Default::default()
-            },
+            record: v1::MessageRecord { expires_at_ms: 1_000_000, ..Default::default() },
             recipients: vec![r],
         }
     }
@@ -280,16 +243,12 @@ mod tests {
             (State::Leased, 0, before + 1, None),
             (State::Delivered, 0, before + 1, None),
         ] {
-            assert_eq!(
-                examine(&message(state, until), true, now, &Gaps::default()),
-                expected
-            );
+            assert_eq!(examine(&message(state, until), true, now, &Gaps::default()), expected);
         }
     }
 
     #[test]
-    fn a_lease_is_over_when_it_was_the_same_for_longer_than_it_lasts_whatever_the_wall_clock_says()
-    {
+    fn a_lease_is_over_when_it_was_the_same_for_longer_than_it_lasts_whatever_the_wall_clock_says() {
         let lease_ms = 5_000;
         let mut leases = Leases::default();
         let m = message(State::Leased, 1);
@@ -298,10 +257,7 @@ mod tests {
         let last = 100 + lease_ms + LATE_MS;
         assert_eq!(leases.over(&m, last, lease_ms), None);
         leases.round_is_over();
-        let seen = LeaseVersion {
-            epoch: 7,
-            until_ms: 1,
-        };
+        let seen = LeaseVersion { epoch: 7, until_ms: 1 };
         assert_eq!(leases.over(&m, last + 1, lease_ms), Some(seen));
         // A renewed lease counts as a new one.
         let m = message(State::Leased, 2);
@@ -315,19 +271,10 @@ mod tests {
     #[test]
     fn a_waiting_message_that_the_index_does_not_know_is_found() {
         let m = message(State::Waiting, 0);
-        assert_eq!(
-            examine(&m, false, 5, &Gaps::default()),
-            Some(Finding::Unindexed)
-        );
+        assert_eq!(examine(&m, false, 5, &Gaps::default()), Some(Finding::Unindexed));
         let leased = message(State::Leased, 10);
-        assert_eq!(
-            examine(&leased, false, 5, &Gaps::default()),
-            Some(Finding::Unindexed)
-        );
+        assert_eq!(examine(&leased, false, 5, &Gaps::default()), Some(Finding::Unindexed));
         assert_eq!(examine(&leased, true, 5, &Gaps::default()), None);
-        assert_eq!(
-            examine(&message(State::Delivered, 0), false, 5, &Gaps::default()),
-            None
-        );
+        assert_eq!(examine(&message(State::Delivered, 0), false, 5, &Gaps::default()), None);
     }
 }

@@ -39,22 +39,15 @@ impl Count {
     /// Counts a message once for each watched destination at which it has an unsettled recipient.
     fn add(&mut self, policy: &PolicySnapshot, m: &StoredMessage) {
         let given = m.record.envelope.iter().flat_map(|e| &e.recipients);
-        let open = given
-            .zip(&m.recipients)
-            .filter(|(_, r)| matches!(r.state(), State::Waiting | State::Leased | State::Held));
+        let open =
+            given.zip(&m.recipients).filter(|(_, r)| matches!(r.state(), State::Waiting | State::Leased | State::Held));
         let domains: BTreeSet<String> = open.map(|(given, _)| Recipient::domain(given)).collect();
-        let names = domains
-            .iter()
-            .filter_map(|d| policy.destinations().watched_as(d));
+        let names = domains.iter().filter_map(|d| policy.destinations().watched_as(d));
         for name in names.collect::<BTreeSet<&str>>() {
             if let Some((messages, oldest_ms)) = self.0.get_mut(name) {
                 *messages += 1;
                 let made = m.id.time_ms().max(1);
-                *oldest_ms = if *oldest_ms == 0 {
-                    made
-                } else {
-                    made.min(*oldest_ms)
-                };
+                *oldest_ms = if *oldest_ms == 0 { made } else { made.min(*oldest_ms) };
             }
         }
     }
@@ -119,11 +112,7 @@ impl Dispatch {
 
     /// Reads the next page of a shard's messages. The first page starts at the shard's floor, to
     /// skip the tombstones before it.
-    fn part(
-        &self,
-        group: GroupId,
-        after: Option<MessageId>,
-    ) -> Result<Vec<StoredMessage>, TableError> {
+    fn part(&self, group: GroupId, after: Option<MessageId>) -> Result<Vec<StoredMessage>, TableError> {
         let Some(g) = self.0.groups.group(group) else {
             return Ok(Vec::new());
         };
@@ -148,11 +137,7 @@ mod tests {
     #[test]
     fn a_message_counts_once_for_each_watched_destination_that_it_waits_for() {
         let document = |name: &str, watch| v1::Document {
-            kind: Some(Kind::Destination(v1::DestinationDocument {
-                name: name.into(),
-                watch,
-                ..Default::default()
-            })),
+            kind: Some(Kind::Destination(v1::DestinationDocument { name: name.into(), watch, ..Default::default() })),
         };
         let policy = PolicySnapshot::from_wire(&v1::PolicySet {
             revision: 1,
@@ -161,40 +146,17 @@ mod tests {
         .unwrap();
         let mut count = Count::new(&policy);
         for (made, to) in [
-            (
-                70,
-                vec![
-                    ("x.a.example", State::Held),
-                    ("Y.a.example", State::Waiting),
-                ],
-            ),
+            (70, vec![("x.a.example", State::Held), ("Y.a.example", State::Waiting)]),
             (50, vec![("x.a.example", State::Leased)]),
-            (
-                20,
-                vec![
-                    ("x.a.example", State::Delivered),
-                    ("b.example", State::Waiting),
-                ],
-            ),
+            (20, vec![("x.a.example", State::Delivered), ("b.example", State::Waiting)]),
         ] {
-            let recipients = to.iter().map(|(domain, _)| v1::Recipient {
-                mailbox: format!("u@{domain}"),
-                ..Default::default()
-            });
-            let envelope = v1::Envelope {
-                recipients: recipients.collect(),
-                ..Default::default()
-            };
-            let record = |state: State| v1::RecipientRecord {
-                state: state.into(),
-                ..Default::default()
-            };
+            let recipients =
+                to.iter().map(|(domain, _)| v1::Recipient { mailbox: format!("u@{domain}"), ..Default::default() });
+            let envelope = v1::Envelope { recipients: recipients.collect(), ..Default::default() };
+            let record = |state: State| v1::RecipientRecord { state: state.into(), ..Default::default() };
             let message = StoredMessage {
                 id: MessageId::new(ShardId::new(1).unwrap(), made, [0; 9]),
-                record: v1::MessageRecord {
-                    envelope: Some(envelope),
-                    ..Default::default()
-                },
+                record: v1::MessageRecord { envelope: Some(envelope), ..Default::default() },
                 recipients: to.iter().map(|(_, state)| record(*state)).collect(),
             };
             count.add(&policy, &message);

@@ -18,13 +18,7 @@ pub(super) fn failed_for_requiretls(reply: &v1::Reply) -> bool {
 
 /// Formats a remote host's SMTP reply, or our own error about that host.
 pub(super) fn format_reply(reply: &v1::Reply) -> String {
-    let v1::Reply {
-        code,
-        enhanced,
-        text,
-        remote,
-        ..
-    } = reply;
+    let v1::Reply { code, enhanced, text, remote, .. } = reply;
     match (code, enhanced.as_str(), remote.as_str()) {
         (0, ..) if failed_for_requiretls(reply) => {
             format!("the sender demands REQUIRETLS: {remote}: {text}")
@@ -54,11 +48,7 @@ pub(super) fn deferred(at_ms: u64, now_ms: u64, last_error: Option<&str>) -> (Wa
 pub(super) fn time(at_ms: u64, now_ms: u64) -> String {
     let at = i64::try_from(at_ms).ok();
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let format = if at_ms.abs_diff(now_ms) < SHOW_DATE_AFTER_MS {
-        "%H:%M:%S UTC"
-    } else {
-        "%Y-%m-%d %H:%M:%S UTC"
-    };
+    let format = if at_ms.abs_diff(now_ms) < SHOW_DATE_AFTER_MS { "%H:%M:%S UTC" } else { "%Y-%m-%d %H:%M:%S UTC" };
     at.map_or_else(String::new, |at| at.strftime(format).to_string())
 }
 
@@ -86,21 +76,13 @@ pub(super) fn explain_pause(block: BlockReason, error: &LastError, now: Now) -> 
 
 /// Describes the scheduler's `block` on a destination's due mail. `last_error` is the destination's
 /// last reply, if known.
-pub(super) fn explain_block(
-    block: BlockReason,
-    last_error: Option<&str>,
-    limits: Limits,
-    now: Now,
-) -> WaitReason {
+pub(super) fn explain_block(block: BlockReason, last_error: Option<&str>, limits: Limits, now: Now) -> WaitReason {
     match block {
         BlockReason::Nothing => (Reason::Ready, "due now".to_owned()),
         BlockReason::Paused(until) => {
             let left = until.saturating_sub(now.steady_ms);
             let until = time(now.wall_ms.saturating_add(left), now.wall_ms);
-            (
-                Reason::Paused,
-                with(format!("paused until {until}"), last_error),
-            )
+            (Reason::Paused, with(format!("paused until {until}"), last_error))
         }
         BlockReason::Probing => {
             let text = "one message asks whether the destination takes mail again";
@@ -141,10 +123,7 @@ mod tests {
             ..v1::Reply::default()
         };
         for (reply, expected) in [
-            (
-                reply(451, "4.7.1", "mx [::1]:25"),
-                "451 4.7.1 later (mx [::1]:25)",
-            ),
+            (reply(451, "4.7.1", "mx [::1]:25"), "451 4.7.1 later (mx [::1]:25)"),
             (reply(451, "", "mx [::1]:25"), "451 later (mx [::1]:25)"),
             (reply(0, "4.4.1", "mx [::1]:25"), "mx [::1]:25: later"),
             (reply(0, "4.4.4", ""), "later"),
@@ -156,15 +135,8 @@ mod tests {
     #[test]
     fn blocked_mail_has_an_explanation() {
         // The wall clock reads 2026-11-23 18:18:30 UTC, ten seconds after the process started.
-        let now = Now {
-            wall_ms: 1_795_457_910_000,
-            steady_ms: 10_000,
-        };
-        let limits = Limits {
-            connections: 20,
-            messages_per_minute: Some(30),
-            ..Limits::default()
-        };
+        let now = Now { wall_ms: 1_795_457_910_000, steady_ms: 10_000 };
+        let limits = Limits { connections: 20, messages_per_minute: Some(30), ..Limits::default() };
         let last_error = Some("mx.example:25: connection refused");
         for (block, kind, text) in [
             (BlockReason::Nothing, Reason::Ready, "due now"),
@@ -173,21 +145,9 @@ mod tests {
                 Reason::Paused,
                 "paused until 18:18:36 UTC: mx.example:25: connection refused",
             ),
-            (
-                BlockReason::Full,
-                Reason::Connections,
-                "waits for one of 20 connections",
-            ),
-            (
-                BlockReason::Tokens,
-                Reason::Rate,
-                "waits for its turn: 30 messages a minute",
-            ),
-            (
-                BlockReason::NoRelay,
-                Reason::Relays,
-                "no relay node is connected",
-            ),
+            (BlockReason::Full, Reason::Connections, "waits for one of 20 connections"),
+            (BlockReason::Tokens, Reason::Rate, "waits for its turn: 30 messages a minute"),
+            (BlockReason::NoRelay, Reason::Relays, "no relay node is connected"),
         ] {
             let why = explain_block(block, last_error, limits, now);
             assert_eq!(why, (kind, text.to_owned()));

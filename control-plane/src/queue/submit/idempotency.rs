@@ -15,12 +15,7 @@ impl SubmitStreams {
     pub(super) fn admit_key(&self, relay: &str, e: &mut v1::Enqueue) -> Result<(), &'static str> {
         if !e.knows_deduplicate
             && let Some(entry) = &e.entry
-            && self
-                .policy
-                .current()
-                .parsed
-                .submitters()
-                .deduplicates(&entry.submitter)
+            && self.policy.current().parsed.submitters().deduplicates(&entry.submitter)
         {
             if !self.has_reported_older_relay.swap(true, Ordering::Relaxed) {
                 tracing::error!(
@@ -29,13 +24,9 @@ impl SubmitStreams {
                     "deferring the mail of a submitter with deduplicate: upgrade this relay"
                 );
             }
-            return Err(
-                "the submitter has deduplicate, which this relay does not know: upgrade it",
-            );
+            return Err("the submitter has deduplicate, which this relay does not know: upgrade it");
         }
-        if e.idempotency_key.is_some()
-            && MessageId::from_slice(&e.id).is_ok_and(|id| self.predates_keys(id))
-        {
+        if e.idempotency_key.is_some() && MessageId::from_slice(&e.id).is_ok_and(|id| self.predates_keys(id)) {
             return without_key(e);
         }
         Ok(())
@@ -77,14 +68,8 @@ mod tests {
     #[test]
     fn an_older_shard_takes_a_message_only_without_a_key_that_nobody_asked_for() {
         for best_effort in [true, false] {
-            let key = v1::IdempotencyKey {
-                best_effort,
-                ..Default::default()
-            };
-            let mut enqueue = v1::Enqueue {
-                idempotency_key: Some(Box::new(key)),
-                ..Default::default()
-            };
+            let key = v1::IdempotencyKey { best_effort, ..Default::default() };
+            let mut enqueue = v1::Enqueue { idempotency_key: Some(Box::new(key)), ..Default::default() };
             assert_eq!(without_key(&mut enqueue).is_ok(), best_effort);
             assert_eq!(enqueue.idempotency_key.is_none(), best_effort);
         }

@@ -106,11 +106,7 @@ impl Group {
     ///
     /// # Cancel safety
     /// A dropped call leaves the outcome unknown.
-    pub async fn propose(
-        &self,
-        op: v1::command::Op,
-        body: Bytes,
-    ) -> Result<Committed, ProposeError> {
+    pub async fn propose(&self, op: v1::command::Op, body: Bytes) -> Result<Committed, ProposeError> {
         self.propose_as_of(self.clock.wall_ms(), op, body).await
     }
 
@@ -125,56 +121,31 @@ impl Group {
             v1::command::Op::ResultsBatch(_) => Urgency::Deferrable,
             _ => Urgency::Immediate,
         };
-        let header = v1::Command {
-            op: Some(op),
-            now_ms,
-            ..self.stamp()
-        }
-        .encode_to_vec();
-        let proposal = Proposal {
-            header: self.downgrade_for_members(header)?.into(),
-            body,
-        };
+        let header = v1::Command { op: Some(op), now_ms, ..self.stamp() }.encode_to_vec();
+        let proposal = Proposal { header: self.downgrade_for_members(header)?.into(), body };
         self.commit(proposal, urgency).await
     }
 
     /// Like `propose`, for an already encoded command that has no timestamp and no body.
     pub(crate) async fn propose_encoded(&self, command: &[u8]) -> Result<Committed, ProposeError> {
         let header = stamped(command, &self.stamp());
-        let proposal = Proposal {
-            header: self.downgrade_for_members(header)?.into(),
-            body: Bytes::new(),
-        };
+        let proposal = Proposal { header: self.downgrade_for_members(header)?.into(), body: Bytes::new() };
         self.commit(proposal, Urgency::Immediate).await
     }
 
     fn stamp(&self) -> v1::Command {
-        v1::Command {
-            now_ms: self.clock.wall_ms(),
-            settled: self.inner.retention.settled(),
-            op: None,
-        }
+        v1::Command { now_ms: self.clock.wall_ms(), settled: self.inner.retention.settled(), op: None }
     }
 
-    async fn commit(
-        &self,
-        proposal: Proposal,
-        urgency: Urgency,
-    ) -> Result<Committed, ProposeError> {
+    async fn commit(&self, proposal: Proposal, urgency: Urgency) -> Result<Committed, ProposeError> {
         check_length(self.id(), &proposal)?;
         let (responder, commit, complete) = ProgressResponder::new();
         let span = telemetry::child(|| {
-            info_span!(
-                "raft.commit",
-                group = self.id().0,
-                bytes = proposal.body.len(),
-                index = tracing::field::Empty
-            )
+            info_span!("raft.commit", group = self.id().0, bytes = proposal.body.len(), index = tracing::field::Empty)
         });
         async {
             let under_way = self.inner.batcher.enter(proposal, urgency, responder).await;
-            let under_way = under_way
-                .ok_or_else(|| ProposeError::Unavailable("the group is stopped".into()))?;
+            let under_way = under_way.ok_or_else(|| ProposeError::Unavailable("the group is stopped".into()))?;
             if let Ok(id) = commit.await {
                 tracing::Span::current().record("index", id.index);
             }
@@ -188,14 +159,11 @@ impl Group {
         match answer {
             Ok(Ok(response)) => {
                 let Answer(reply) = response.data;
-                Ok(Committed {
-                    index: response.log_id.index,
-                    reply,
-                })
+                Ok(Committed { index: response.log_id.index, reply })
             }
-            Ok(Err(ClientWriteError::ForwardToLeader(f))) => Err(ProposeError::NotLeader {
-                leader: f.leader_id.filter(|l| *l != self.node_id),
-            }),
+            Ok(Err(ClientWriteError::ForwardToLeader(f))) => {
+                Err(ProposeError::NotLeader { leader: f.leader_id.filter(|l| *l != self.node_id) })
+            }
             Ok(Err(e)) => Err(ProposeError::Unknown(e.to_string())),
             Err(_) => Err(ProposeError::Unknown("raft stopped".into())),
         }
@@ -204,17 +172,10 @@ impl Group {
     /// Waits until a quorum has confirmed this node's leadership and the local state includes
     /// everything acknowledged before the call (Raft's ReadIndex).
     pub async fn confirm_leading(&self) -> Result<(), ProposeError> {
-        match self
-            .inner
-            .raft()
-            .ensure_linearizable(ReadPolicy::ReadIndex)
-            .await
-        {
+        match self.inner.raft().ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {
-                Err(ProposeError::NotLeader {
-                    leader: f.leader_id.filter(|l| *l != self.node_id),
-                })
+                Err(ProposeError::NotLeader { leader: f.leader_id.filter(|l| *l != self.node_id) })
             }
             Err(e) => Err(ProposeError::Unavailable(e.to_string())),
         }
@@ -244,19 +205,9 @@ mod tests {
 
     #[test]
     fn a_command_and_its_stamp_are_one_command() {
-        let op = Some(v1::command::Op::Sweep(v1::SweepOp {
-            limit: 7,
-            ..Default::default()
-        }));
-        let command = v1::Command {
-            op: op.clone(),
-            ..Default::default()
-        };
-        let stamp = v1::Command {
-            now_ms: 5,
-            settled: 6,
-            op: None,
-        };
+        let op = Some(v1::command::Op::Sweep(v1::SweepOp { limit: 7, ..Default::default() }));
+        let command = v1::Command { op: op.clone(), ..Default::default() };
+        let stamp = v1::Command { now_ms: 5, settled: 6, op: None };
         let both = stamped(&command.encode_to_vec(), &stamp);
         let decoded = v1::Command::decode(both.as_slice());
         assert_eq!(decoded, Ok(v1::Command { op, ..stamp }));
@@ -264,10 +215,7 @@ mod tests {
 
     #[test]
     fn what_no_peer_could_be_sent_is_refused_and_the_longest_entry_fits_a_message() {
-        let proposal = |bytes| Proposal {
-            header: Bytes::from_static(b"command"),
-            body: Bytes::from(vec![0; bytes]),
-        };
+        let proposal = |bytes| Proposal { header: Bytes::from_static(b"command"), body: Bytes::from(vec![0; bytes]) };
         let shard = GroupId(1);
         assert!(check_length(shard, &proposal(MAX_ENTRY - 7)).is_ok());
         let refused = check_length(shard, &proposal(MAX_ENTRY - 6));
@@ -276,11 +224,7 @@ mod tests {
         assert!(check_length(GroupId::META, &longest).is_ok());
         let refused = check_length(GroupId::META, &proposal(MAX_META_ENTRY - 6));
         assert!(matches!(refused, Err(ProposeError::TooLong(n, _)) if n == MAX_META_ENTRY + 1));
-        let at = v1::LogId {
-            term: u64::MAX,
-            node: u64::MAX,
-            index: u64::MAX,
-        };
+        let at = v1::LogId { term: u64::MAX, node: u64::MAX, index: u64::MAX };
         let message = v1::AppendRequest {
             address: Some(v1::RaftAddress {
                 cluster_id: "c".repeat(1000),
@@ -288,11 +232,7 @@ mod tests {
                 from: u64::MAX,
                 to: u64::MAX,
             }),
-            vote: Some(v1::RaftVote {
-                term: u64::MAX,
-                node: u64::MAX,
-                committed: true,
-            }),
+            vote: Some(v1::RaftVote { term: u64::MAX, node: u64::MAX, committed: true }),
             prev: Some(at),
             entries: vec![v1::LogEntry {
                 id: Some(at),

@@ -44,16 +44,10 @@ mod tests {
     fn a_follower_gets_all_entries_and_a_commit_update_after_each_run() {
         let mut commits = Commits::default();
         let mut received = |index: u64, bodies: &[usize]| {
-            let entry = |bytes: &usize| v1::LogEntry {
-                body: vec![0; *bytes].into(),
-                ..Default::default()
-            };
+            let entry = |bytes: &usize| v1::LogEntry { body: vec![0; *bytes].into(), ..Default::default() };
             let sent = commits.thin(v1::AppendRequest {
                 entries: bodies.iter().map(entry).collect(),
-                leader_commit: Some(v1::LogId {
-                    index,
-                    ..Default::default()
-                }),
+                leader_commit: Some(v1::LogId { index, ..Default::default() }),
                 ..Default::default()
             })?;
             assert_eq!(sent.entries.len(), bodies.len());

@@ -19,10 +19,7 @@ impl Network {
     ///
     /// # Cancel safety
     /// Cancelling the call drops the stream, so a late reply never counts for the next heartbeat.
-    pub(super) async fn heartbeat(
-        &mut self,
-        request: &AppendEntriesRequest<TypeConfig>,
-    ) -> AppendOutcome {
+    pub(super) async fn heartbeat(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> AppendOutcome {
         let request = append_request(&self.to, &self.sync, request);
         let mut stream = match self.heartbeats.take() {
             Some(open) if open.requests.try_send(request.clone()).is_ok() => open,
@@ -31,9 +28,7 @@ impl Network {
                 // one.
                 let (requests, queued) = mpsc::channel(1);
                 requests.try_send(request).map_err(rpc_error)?;
-                let replies = self
-                    .open(ReceiverStream::new(queued), sleep(ANSWER_DEADLINE))
-                    .await?;
+                let replies = self.open(ReceiverStream::new(queued), sleep(ANSWER_DEADLINE)).await?;
                 Heartbeats { requests, replies }
             }
         };

@@ -77,8 +77,7 @@ impl LogStream<'_> {
     /// Returns the next reply, or `None` if the member has ended the stream.
     async fn next(&mut self) -> Option<AppendOutcome> {
         // An error after the last reply of a probe would cancel whatever openraft has begun next.
-        let is_complete =
-            self.sent.has_changed().is_err() && self.sent.borrow().requests == self.answered;
+        let is_complete = self.sent.has_changed().is_err() && self.sent.borrow().requests == self.answered;
         if !is_complete && let Err(reason) = self.may_continue() {
             return Some(Err(reason));
         }
@@ -157,10 +156,7 @@ mod tests {
     #[test]
     fn a_whole_policy_has_longer_than_mail_until_its_answer_is_due() {
         let request = |bytes: usize| v1::AppendRequest {
-            entries: vec![v1::LogEntry {
-                header: vec![0; bytes].into(),
-                ..Default::default()
-            }],
+            entries: vec![v1::LogEntry { header: vec![0; bytes].into(), ..Default::default() }],
             ..Default::default()
         };
         let mut sent = Sent::default();

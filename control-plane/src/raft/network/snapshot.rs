@@ -28,12 +28,7 @@ impl Network {
     /// openraft sends none after it has begun a leadership transfer, even if that never completes.
     pub(super) async fn ask_applied(&mut self, vote: Vote) {
         if self.retention.applied_by(self.to.to).is_none() {
-            let request = AppendEntriesRequest {
-                vote,
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            };
+            let request = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
             // After a failure the index stays unknown, which `send_snapshot` reports.
             let _ = timeout(SHORT_DEADLINE, self.heartbeat(&request)).await;
         }
@@ -46,25 +41,21 @@ impl Network {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let SnapshotData::Outgoing(source) = snapshot.snapshot else {
-            return Err(StreamingError::Network(NetworkError::from_string(
-                "a received snapshot is not sent on",
-            )));
+            return Err(StreamingError::Network(NetworkError::from_string("a received snapshot is not sent on")));
         };
         // openraft also offers snapshots to members that it has never reached. Wait for a heartbeat
         // reply, which tells us which bodies the member already has.
-        let has = self.retention.applied_by(self.to.to).ok_or_else(|| {
-            StreamingError::Unreachable(Unreachable::from_string("the member has not answered yet"))
-        })?;
+        let has = self
+            .retention
+            .applied_by(self.to.to)
+            .ok_or_else(|| StreamingError::Unreachable(Unreachable::from_string("the member has not answered yet")))?;
         let header = v1::SnapshotHeader {
             address: Some(self.to.clone()),
             vote: Some(codec::wire_vote(&vote)),
             format: if has == 0 { 1 } else { 2 },
             ..Default::default()
         };
-        let mut client = self
-            .connections
-            .client(&self.address, self.lane)
-            .map_err(StreamingError::Unreachable)?;
+        let mut client = self.connections.client(&self.address, self.lane).map_err(StreamingError::Unreachable)?;
         let (rx, reader) = blocking::produce(4, move |out| send_records(&source, has, header, out));
         let (frames, revoker) = revocable(ReceiverStream::new(rx));
         let progress = Arc::new(Notify::new());
@@ -81,9 +72,7 @@ impl Network {
         match reader.await {
             Ok(Ok(()) | Err(ExportError::ReceiverGone(Gone))) => {}
             Ok(Err(e)) => {
-                return Err(StreamingError::Network(NetworkError::from_string(format!(
-                    "reading the snapshot: {e}"
-                ))));
+                return Err(StreamingError::Network(NetworkError::from_string(format!("reading the snapshot: {e}"))));
             }
             Err(e) => return Err(StreamingError::Network(NetworkError::from_string(e))),
         }
@@ -93,8 +82,8 @@ impl Network {
                 other => StreamingError::Network(NetworkError::from_string(other)),
             })?
             .into_inner();
-        let vote = codec::vote_from_wire(reply.vote)
-            .map_err(|e| StreamingError::Network(NetworkError::from_string(e)))?;
+        let vote =
+            codec::vote_from_wire(reply.vote).map_err(|e| StreamingError::Network(NetworkError::from_string(e)))?;
         Ok(SnapshotResponse::new(vote))
     }
 }
@@ -114,11 +103,7 @@ fn send_records(
             Export::Start(applied) => {
                 let mut header = header.take().unwrap_or_default();
                 let membership = codec::stored_membership(&applied)?;
-                header.last_applied = applied
-                    .last
-                    .map(codec::log_id)
-                    .as_ref()
-                    .map(codec::wire_log_id);
+                header.last_applied = applied.last.map(codec::log_id).as_ref().map(codec::wire_log_id);
                 header.membership_id = membership.log_id().as_ref().map(codec::wire_log_id);
                 header.membership = Some(codec::wire_membership(membership.membership()));
                 Frame::Header(header)
@@ -126,8 +111,7 @@ fn send_records(
             Export::Batch(records, crc32c) => Frame::Records(codec::wire_records(records, crc32c)),
             Export::End(records, sha256) => Frame::End(codec::wire_end(records, sha256)),
         };
-        out.send(v1::SnapshotFrame { frame: Some(frame) })
-            .map_err(ExportError::ReceiverGone)
+        out.send(v1::SnapshotFrame { frame: Some(frame) }).map_err(ExportError::ReceiverGone)
     })
 }
 

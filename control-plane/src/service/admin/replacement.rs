@@ -11,25 +11,16 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Fails if replacing the node with this name or id would cost a group its majority in sync, or would repeat a
 /// replacement that has succeeded. A request that names another node as the `spare` repeats nothing.
-pub(super) async fn check(
-    cluster: &Cluster,
-    registry: &Registry,
-    named: &str,
-    spare: &str,
-) -> Result<(), Status> {
-    let mut living = registry
-        .nodes
-        .values()
-        .rev()
-        .filter(|n| !registry.refused(n.id));
+pub(super) async fn check(cluster: &Cluster, registry: &Registry, named: &str, spare: &str) -> Result<(), Status> {
+    let mut living = registry.nodes.values().rev().filter(|n| !registry.refused(n.id));
     let Some(node) = living.find(|n| n.name == named || n.id.to_string() == named) else {
         return Ok(());
     };
     let survey = cluster.settled_survey(STATUS_TIMEOUT).await;
     let answered = survey.answered();
     let predecessor = registry.nodes.get(&node.replaces);
-    let is_repeated = predecessor.is_some_and(|old| old.name == named)
-        && ["", named, &node.id.to_string()].contains(&spare);
+    let is_repeated =
+        predecessor.is_some_and(|old| old.name == named) && ["", named, &node.id.to_string()].contains(&spare);
     if is_repeated && answered.contains(&node.id) {
         return Err(Status::failed_precondition(format!(
             "node: {named} has been replaced already, and the new node of this name is running. \
@@ -41,9 +32,7 @@ pub(super) async fn check(
     };
     let is_missing = |id: &&u64| !answered.contains(id) || group.out_of_sync(**id).is_some();
     let missing = group.voters.iter().filter(is_missing);
-    let missing: Vec<&str> = missing
-        .filter_map(|id| Some(&registry.nodes.get(id)?.name[..]))
-        .collect();
+    let missing: Vec<&str> = missing.filter_map(|id| Some(&registry.nodes.get(id)?.name[..])).collect();
     if missing.is_empty() {
         // The group has too few replicas to lose one, which the state machine explains.
         return Ok(());

@@ -13,14 +13,8 @@ pub(super) async fn want(
     let op = Op::WantCopies(v1::WantCopiesOp { copies, actor });
     let committed = rpc.proposer.propose(GroupId::META, op).await?;
     match committed.reply.result {
-        Some(Answer::Node(now)) => Ok(Response::new(v1::WantCopiesReply {
-            replicas: now.replicas,
-            wanted: copies,
-        })),
-        Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!(
-            "{}: {}",
-            r.field, r.reason
-        ))),
+        Some(Answer::Node(now)) => Ok(Response::new(v1::WantCopiesReply { replicas: now.replicas, wanted: copies })),
+        Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
         _ => Err(Status::internal("unexpected answer of the state machine")),
     }
 }

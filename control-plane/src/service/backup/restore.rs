@@ -15,8 +15,8 @@ use sealane_types::{CHUNK_SIZE, ShardId};
 use sealane_wire::{
     FieldError, UNFINISHED_RESTORE_ADVICE, message_id,
     v1::{
-        self, command::Op, command_reply::Result as Answer, restore_frame::Frame,
-        restore_op::Step as Do, restore_reply::Frame as Reply,
+        self, command::Op, command_reply::Result as Answer, restore_frame::Frame, restore_op::Step as Do,
+        restore_reply::Frame as Reply,
     },
 };
 use std::{
@@ -59,11 +59,8 @@ pub(crate) async fn serve(
     let Some(Frame::Hello(hello)) = next(&mut frames).await? else {
         return Err(Status::invalid_argument("frame: the first must be a hello"));
     };
-    let shard = ShardId::new(hello.shard)
-        .ok_or_else(|| Status::invalid_argument("hello.shard: needs 1 to 255"))?;
-    let open = hello
-        .open
-        .ok_or_else(|| Status::invalid_argument("hello.open: missing"))?;
+    let shard = ShardId::new(hello.shard).ok_or_else(|| Status::invalid_argument("hello.shard: needs 1 to 255"))?;
+    let open = hello.open.ok_or_else(|| Status::invalid_argument("hello.open: missing"))?;
     let (tx, rx) = mpsc::channel(REPLIES);
     let Some(group) = service.local(shard.get())? else {
         let _ = send_reply(&tx, Reply::Elsewhere(elsewhere(None, None))).await;
@@ -72,12 +69,8 @@ pub(crate) async fn serve(
     let meta = service.groups.meta();
     let inherited = blocking::in_place(|| caveats(&meta.store().reader(), &[])).map_err(storage)?;
     adopt_gaps(service.groups.clock(), inherited.clock_jumps);
-    let restore = Restore {
-        groups: service.groups.clone(),
-        group,
-        backup: hello.backup,
-        closing: service.closing.clone(),
-    };
+    let restore =
+        Restore { groups: service.groups.clone(), group, backup: hello.backup, closing: service.closing.clone() };
     tokio::spawn(async move {
         if let Err(status) = restore.run(open, frames, &tx).await {
             let _ = tx.send(Err(status)).await;
@@ -94,17 +87,14 @@ fn adopt_gaps(clock: &Clock, gaps: Vec<v1::ClockJump>) {
 }
 
 async fn next(frames: &mut Streaming<v1::RestoreFrame>) -> Result<Option<Frame>, Status> {
-    let frame = timeout(FRAME_TIMEOUT, frames.message())
-        .await
-        .map_err(|_| Status::deadline_exceeded("no frame came"))??;
+    let frame =
+        timeout(FRAME_TIMEOUT, frames.message()).await.map_err(|_| Status::deadline_exceeded("no frame came"))??;
     Ok(frame.and_then(|f| f.frame))
 }
 
 /// Sends a reply. Returns `false` if the client has disconnected.
 async fn send_reply(tx: &Replies, reply: Reply) -> bool {
-    tx.send(Ok(v1::RestoreReply { frame: Some(reply) }))
-        .await
-        .is_ok()
+    tx.send(Ok(v1::RestoreReply { frame: Some(reply) })).await.is_ok()
 }
 
 /// Validates the addresses of a restored message, because the state machine stores them unchecked.
@@ -136,58 +126,41 @@ impl Restore {
             if !send_reply(tx, reply).await || ended {
                 return Ok(());
             }
-            entry = next(&mut frames)
-                .await?
-                .map(|f| self.entry(f))
-                .transpose()?;
+            entry = next(&mut frames).await?.map(|f| self.entry(f)).transpose()?;
         }
         Ok(())
     }
 
     fn step(&self, step: Do) -> Op {
-        Op::Restore(v1::RestoreOp {
-            backup: self.backup.clone(),
-            step: Some(step),
-        })
+        Op::Restore(v1::RestoreOp { backup: self.backup.clone(), step: Some(step) })
     }
 
     /// Validates a frame, and converts it into a command and its body.
     fn entry(&self, frame: Frame) -> Result<(Op, Bytes), Status> {
-        let too_large = |field: &str| {
-            Status::invalid_argument(format!("{field}: needs at most {CHUNK_SIZE} bytes"))
-        };
+        let too_large = |field: &str| Status::invalid_argument(format!("{field}: needs at most {CHUNK_SIZE} bytes"));
         Ok(match frame {
             Frame::Hello(_) => return Err(Status::invalid_argument("frame: a second hello")),
             Frame::Chunk(c) => {
-                message_id("chunk.id", &c.id)
-                    .map_err(|e| Status::invalid_argument(e.to_string()))?;
+                message_id("chunk.id", &c.id).map_err(|e| Status::invalid_argument(e.to_string()))?;
                 let length = u32::try_from(c.data.len()).unwrap_or(u32::MAX);
                 if c.data.len() > CHUNK_SIZE {
                     return Err(too_large("chunk.data"));
                 }
-                let op = v1::BodyChunkOp {
-                    id: c.id,
-                    seq: c.seq,
-                    length,
-                };
+                let op = v1::BodyChunkOp { id: c.id, seq: c.seq, length };
                 (Op::Chunk(op), c.data)
             }
             Frame::Message(m) => {
                 if m.body.len() > CHUNK_SIZE {
                     return Err(too_large("message.body"));
                 }
-                let message = m
-                    .message
-                    .ok_or_else(|| Status::invalid_argument("message.message: missing"))?;
+                let message = m.message.ok_or_else(|| Status::invalid_argument("message.message: missing"))?;
                 validate(&message).map_err(|e| Status::invalid_argument(e.to_string()))?;
                 (self.step(Do::Message(message)), m.body)
             }
             Frame::Fates(f) => {
                 let keys = f.keys.len() + f.moved_keys.len();
                 if f.aborted.len() + f.finished.len() + keys > MAX_DEDUPE_RECORDS {
-                    return Err(Status::invalid_argument(format!(
-                        "fates: at most {MAX_DEDUPE_RECORDS}"
-                    )));
+                    return Err(Status::invalid_argument(format!("fates: at most {MAX_DEDUPE_RECORDS}")));
                 }
                 (self.step(Do::Fates(f)), Bytes::new())
             }
@@ -232,11 +205,7 @@ mod tests {
     #[test]
     fn the_past_gaps_of_a_backup_add_to_no_age() {
         let clock = Clock::guarded(Duration::ZERO, None);
-        let jump = |from_ms, to_ms| v1::ClockJump {
-            noticed_ms: from_ms,
-            from_ms,
-            to_ms,
-        };
+        let jump = |from_ms, to_ms| v1::ClockJump { noticed_ms: from_ms, from_ms, to_ms };
         adopt_gaps(&clock, vec![jump(100, 1000), jump(1001, u64::MAX)]);
         assert_eq!(clock.gaps().after(95, 10), 1005);
     }

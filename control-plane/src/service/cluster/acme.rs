@@ -3,9 +3,7 @@ use crate::{members::proposer::Proposer, service::backup::refusal};
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::cluster::acme;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, acme_op::Change, acme_server::Acme, command::Op, command_reply::Result as Answer,
-};
+use sealane_wire::v1::{self, acme_op::Change, acme_server::Acme, command::Op, command_reply::Result as Answer};
 use tonic::{Request, Response, Status};
 
 /// The implementation of the `Acme` service.
@@ -24,11 +22,7 @@ impl AcmeRpc {
     }
 
     /// Commits the change that `request` asks for, and returns the resulting record.
-    async fn commit<T>(
-        &self,
-        request: Request<T>,
-        change: fn(T) -> Change,
-    ) -> Result<v1::AcmeRecord, Status> {
+    async fn commit<T>(&self, request: Request<T>, change: fn(T) -> Change) -> Result<v1::AcmeRecord, Status> {
         let caller = request.extensions().get::<WorkloadId>();
         let op = Op::Acme(Box::new(v1::AcmeOp {
             actor: caller.map(ToString::to_string).unwrap_or_default(),
@@ -44,10 +38,7 @@ impl AcmeRpc {
 
 #[tonic::async_trait]
 impl Acme for AcmeRpc {
-    async fn sync(
-        &self,
-        request: Request<v1::AcmeSync>,
-    ) -> Result<Response<v1::AcmeRecord>, Status> {
+    async fn sync(&self, request: Request<v1::AcmeSync>) -> Result<Response<v1::AcmeRecord>, Status> {
         let record = self.stored()?;
         let now = self.proposer.groups.clock().wall_ms();
         // Relays call this every few seconds, and it rarely changes anything.
@@ -73,17 +64,11 @@ impl Acme for AcmeRpc {
         Ok(Response::new(v1::FinishOrderReply {}))
     }
 
-    async fn get_state(
-        &self,
-        _request: Request<v1::GetAcmeStateRequest>,
-    ) -> Result<Response<v1::AcmeState>, Status> {
+    async fn get_state(&self, _request: Request<v1::GetAcmeStateRequest>) -> Result<Response<v1::AcmeState>, Status> {
         Ok(Response::new(self.stored()?.state.unwrap_or_default()))
     }
 
-    async fn renew(
-        &self,
-        request: Request<v1::AcmeRenew>,
-    ) -> Result<Response<v1::AcmeState>, Status> {
+    async fn renew(&self, request: Request<v1::AcmeRenew>) -> Result<Response<v1::AcmeState>, Status> {
         let record = self.commit(request, Change::Renew).await?;
         Ok(Response::new(record.state.unwrap_or_default()))
     }

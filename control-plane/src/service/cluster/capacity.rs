@@ -72,10 +72,7 @@ impl CapacityRpc {
 
 #[tonic::async_trait]
 impl CapacityService for CapacityRpc {
-    async fn get_capacity(
-        &self,
-        _: Request<v1::GetCapacityRequest>,
-    ) -> Result<Response<v1::NodeCapacity>, Status> {
+    async fn get_capacity(&self, _: Request<v1::GetCapacityRequest>) -> Result<Response<v1::NodeCapacity>, Status> {
         blocking::in_place(|| self.measure()).map(Response::new)
     }
 }

@@ -14,10 +14,7 @@ pub(crate) struct ClockRpc {
 
 #[tonic::async_trait]
 impl Clock for ClockRpc {
-    async fn get_clock(
-        &self,
-        _: Request<v1::GetClockRequest>,
-    ) -> Result<Response<v1::ClockState>, Status> {
+    async fn get_clock(&self, _: Request<v1::GetClockRequest>) -> Result<Response<v1::ClockState>, Status> {
         Ok(Response::new(self.proposer.groups.clock().state()))
     }
 

@@ -4,8 +4,7 @@ use sealane_runtime::blocking;
 use sealane_store::Store;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, encryption_server::Encryption,
-    volume_encryption::State,
+    self, command::Op, command_reply::Result as Answer, encryption_server::Encryption, volume_encryption::State,
 };
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -21,19 +20,8 @@ pub(crate) struct EncryptionRpc {
 }
 
 impl EncryptionRpc {
-    pub(crate) fn new(
-        node: String,
-        config: EncryptionConfig,
-        store: Arc<Store>,
-        proposer: Proposer,
-    ) -> Self {
-        Self {
-            node,
-            config,
-            store,
-            proposer,
-            rotation: Semaphore::new(1),
-        }
+    pub(crate) fn new(node: String, config: EncryptionConfig, store: Arc<Store>, proposer: Proposer) -> Self {
+        Self { node, config, store, proposer, rotation: Semaphore::new(1) }
     }
 
     fn status(&self) -> v1::VolumeEncryption {
@@ -52,11 +40,7 @@ impl EncryptionRpc {
     }
 
     async fn audit(&self, actor: String, detail: String) -> Result<(), Status> {
-        let op = Op::Audit(v1::AuditOp {
-            actor,
-            action: "encryption.rotate".to_owned(),
-            detail,
-        });
+        let op = Op::Audit(v1::AuditOp { actor, action: "encryption.rotate".to_owned(), detail });
         match self.proposer.propose(GroupId::META, op).await?.reply.result {
             Some(Answer::Audited(_)) => Ok(()),
             _ => Err(Status::internal("unexpected answer of the state machine")),
@@ -91,9 +75,6 @@ impl Encryption for EncryptionRpc {
             rewrapped.map_err(|e| Status::internal(e.to_string()))?;
             tracing::info!(%previous, %fingerprint, "the data key is wrapped with a new key");
         }
-        Ok(Response::new(v1::VolumeEncryption {
-            previous_fingerprint: previous,
-            ..self.status()
-        }))
+        Ok(Response::new(v1::VolumeEncryption { previous_fingerprint: previous, ..self.status() }))
     }
 }

@@ -14,8 +14,7 @@ use sealane_runtime::{grpc::Peer, revocations::Revocations};
 use sealane_state_machine::cluster::revocations::changed;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
-    self, change_revocations_op::Change, command::Op, command_reply::Result as Answer,
-    pki_server::Pki as PkiService,
+    self, change_revocations_op::Change, command::Op, command_reply::Result as Answer, pki_server::Pki as PkiService,
 };
 use std::{sync::Arc, time::Duration};
 use survey::Survey;
@@ -49,12 +48,7 @@ impl PkiRpc {
     }
 
     /// Checks and commits a change, and returns the resulting list.
-    async fn change(
-        &self,
-        caller: &Peer,
-        survey: &Survey,
-        change: Change,
-    ) -> Result<v1::RevocationList, Status> {
+    async fn change(&self, caller: &Peer, survey: &Survey, change: Change) -> Result<v1::RevocationList, Status> {
         let before = self.revocations().current();
         let after = changed(&before, &change).map_err(Refusal::from)?;
         guards::check_caller(&after, &caller.certificate)?;
@@ -86,10 +80,7 @@ impl PkiRpc {
 
 #[tonic::async_trait]
 impl PkiService for PkiRpc {
-    async fn revoke(
-        &self,
-        request: Request<v1::RevokeRequest>,
-    ) -> Result<Response<v1::RevokeReply>, Status> {
+    async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::RevokeReply>, Status> {
         let (caller, request) = parts(request)?;
         let survey = Survey::take(&self.proposer).await?;
         let revocation = v1::Revocation {
@@ -101,15 +92,10 @@ impl PkiService for PkiRpc {
         let identity = revocation.identity.clone();
         let change = Change::Revoke(revocation);
         let list = self.change(&caller, &survey, change).await?;
-        Ok(Response::new(v1::RevokeReply {
-            revocation: list.of(&identity).cloned(),
-        }))
+        Ok(Response::new(v1::RevokeReply { revocation: list.of(&identity).cloned() }))
     }
 
-    async fn reinstate(
-        &self,
-        request: Request<v1::ReinstateRequest>,
-    ) -> Result<Response<v1::ReinstateReply>, Status> {
+    async fn reinstate(&self, request: Request<v1::ReinstateRequest>) -> Result<Response<v1::ReinstateReply>, Status> {
         let (caller, request) = parts(request)?;
         let missing = || Status::invalid_argument("certificate: missing");
         let certificate = request.certificate.ok_or_else(missing)?;
@@ -117,15 +103,10 @@ impl PkiService for PkiRpc {
         let identity = certificate.identity.clone();
         let change = Change::Reinstate(certificate);
         let list = self.change(&caller, &survey, change).await?;
-        Ok(Response::new(v1::ReinstateReply {
-            revocation: list.of(&identity).cloned(),
-        }))
+        Ok(Response::new(v1::ReinstateReply { revocation: list.of(&identity).cloned() }))
     }
 
-    async fn unrevoke(
-        &self,
-        request: Request<v1::UnrevokeRequest>,
-    ) -> Result<Response<v1::UnrevokeReply>, Status> {
+    async fn unrevoke(&self, request: Request<v1::UnrevokeRequest>) -> Result<Response<v1::UnrevokeReply>, Status> {
         let (caller, request) = parts(request)?;
         let survey = Survey::take(&self.proposer).await?;
         let identity = guards::revoked_identity(&request.name, &self.revocations().current())?;
@@ -140,10 +121,7 @@ impl PkiService for PkiRpc {
     ) -> Result<Response<v1::RestoreRevocationsReply>, Status> {
         let (caller, request) = parts(request)?;
         let survey = Survey::take(&self.proposer).await?;
-        let change = Change::Restore(v1::RevocationList {
-            revision: 0,
-            revocations: request.revocations,
-        });
+        let change = Change::Restore(v1::RevocationList { revision: 0, revocations: request.revocations });
         self.change(&caller, &survey, change).await?;
         Ok(Response::new(v1::RestoreRevocationsReply {}))
     }
@@ -170,10 +148,7 @@ impl PkiService for PkiRpc {
         });
         Ok(Response::new(v1::ListRevokedNodesReply {
             cluster_id: self.proposer.groups.cluster_id().to_owned(),
-            list: Some(v1::RevocationList {
-                revision: list.revision,
-                revocations: nodes.collect(),
-            }),
+            list: Some(v1::RevocationList { revision: list.revision, revocations: nodes.collect() }),
         }))
     }
 

@@ -17,10 +17,7 @@ impl RelayHealth for RelayHealthRpc {
         &self,
         request: Request<v1::RelayReport>,
     ) -> Result<Response<v1::PutRelayReportReply>, Status> {
-        let report = v1::RelayReport {
-            relay: relay_name(&request)?,
-            ..request.into_inner()
-        };
+        let report = v1::RelayReport { relay: relay_name(&request)?, ..request.into_inner() };
         self.reports.put(report, Instant::now());
         Ok(Response::new(v1::PutRelayReportReply {}))
     }

@@ -3,9 +3,7 @@ use crate::{members::proposer::Proposer, raft::Groups};
 use sealane_runtime::blocking;
 use sealane_state_machine::queries;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, throttle_server::Throttle,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, throttle_server::Throttle};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -18,10 +16,7 @@ pub(crate) struct ThrottleRpc {
 
 #[tonic::async_trait]
 impl Throttle for ThrottleRpc {
-    async fn ask(
-        &self,
-        request: Request<v1::ThrottleRequest>,
-    ) -> Result<Response<v1::ThrottleReply>, Status> {
+    async fn ask(&self, request: Request<v1::ThrottleRequest>) -> Result<Response<v1::ThrottleReply>, Status> {
         let asked = request.into_inner().questions;
         let group = self.groups.group(GroupId::META);
         let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
@@ -42,10 +37,7 @@ impl Throttle for ThrottleRpc {
             decided = match self.proposer.propose(GroupId::META, op).await?.reply.result {
                 Some(Answer::Throttle(reply)) => reply.wait_ms,
                 Some(Answer::Refused(why)) => {
-                    return Err(Status::invalid_argument(format!(
-                        "{}: {}",
-                        why.field, why.reason
-                    )));
+                    return Err(Status::invalid_argument(format!("{}: {}", why.field, why.reason)));
                 }
                 _ => return Err(Status::internal("unexpected answer of the state machine")),
             };

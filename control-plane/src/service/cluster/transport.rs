@@ -1,15 +1,13 @@
 //! The `Transport` gRPC service, through which relays share MTA-STS policies, TLS and DMARC
 //! reports, TLS refusals and warm-up counts.
 use crate::{
-    caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView,
-    queue::dispatch::Dispatch, raft::Groups, relay_reports::RelayReports,
+    caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView, queue::dispatch::Dispatch,
+    raft::Groups, relay_reports::RelayReports,
 };
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::queries;
 use sealane_types::{DomainName, GroupId};
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, transport_server::Transport,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, transport_server::Transport};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -25,8 +23,7 @@ pub(crate) struct TransportRpc {
 }
 
 fn domain(text: &str) -> Result<String, Status> {
-    let parsed =
-        DomainName::parse(text).map_err(|e| Status::invalid_argument(format!("domain: {e}")))?;
+    let parsed = DomainName::parse(text).map_err(|e| Status::invalid_argument(format!("domain: {e}")))?;
     Ok(parsed.as_str().to_ascii_lowercase())
 }
 
@@ -34,10 +31,7 @@ impl TransportRpc {
     /// Returns the host names of the relays, and the egress addresses that `days` name. The other egress
     /// addresses may be those of another team.
     fn own_sources(&self, days: &[v1::ReceivedDmarcDay]) -> Vec<String> {
-        let rows = days
-            .iter()
-            .flat_map(|day| &day.reports)
-            .flat_map(|r| &r.rows);
+        let rows = days.iter().flat_map(|day| &day.reports).flat_map(|r| &r.rows);
         let named: BTreeSet<IpAddr> = rows.filter_map(|row| row.source_ip.parse().ok()).collect();
         let policy = self.policy.current().parsed;
         let egress = policy.egress_addresses().iter();
@@ -50,10 +44,7 @@ impl TransportRpc {
 
     async fn decide(&self, op: Op) -> Result<Answer, Status> {
         match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::Refused(why)) => Err(Status::invalid_argument(format!(
-                "{}: {}",
-                why.field, why.reason
-            ))),
+            Some(Answer::Refused(why)) => Err(Status::invalid_argument(format!("{}: {}", why.field, why.reason))),
             Some(answer) => Ok(answer),
             None => Err(Status::internal("unexpected answer of the state machine")),
         }
@@ -79,14 +70,9 @@ impl Transport for TransportRpc {
         request: Request<v1::PutStsPolicyRequest>,
     ) -> Result<Response<v1::PutStsPolicyReply>, Status> {
         let request = request.into_inner();
-        let op = Op::StsPolicy(v1::StsPolicyOp {
-            domain: domain(&request.domain)?,
-            policy: request.policy,
-        });
+        let op = Op::StsPolicy(v1::StsPolicyOp { domain: domain(&request.domain)?, policy: request.policy });
         match self.decide(op).await? {
-            Answer::StsPolicy(v1::StsPolicyKept { kept }) => {
-                Ok(Response::new(v1::PutStsPolicyReply { kept }))
-            }
+            Answer::StsPolicy(v1::StsPolicyKept { kept }) => Ok(Response::new(v1::PutStsPolicyReply { kept })),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
@@ -119,10 +105,8 @@ impl Transport for TransportRpc {
         if !due.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
             return Ok(Response::new(v1::TakeTlsReportReply::default()));
         }
-        let op = Op::TakeTlsReport(v1::TakeTlsReportOp {
-            message_id: request.into_inner().message_id,
-            kind: kind.into(),
-        });
+        let op =
+            Op::TakeTlsReport(v1::TakeTlsReportOp { message_id: request.into_inner().message_id, kind: kind.into() });
         match self.decide(op).await? {
             Answer::TlsReport(reply) => Ok(Response::new(reply)),
             _ => Err(Status::internal("unexpected answer of the state machine")),
@@ -164,8 +148,7 @@ impl Transport for TransportRpc {
         let group = self.groups.group(GroupId::META);
         let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
         let read = move || queries::received_tls_reports(&group.store().reader(), &domain);
-        let reports = blocking::in_place(read)
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let reports = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::ListTlsReportsReply { reports }))
     }
 
@@ -179,15 +162,9 @@ impl Transport for TransportRpc {
         let now = self.groups.clock().wall_ms();
         let read = || {
             let is_visible = |domain: &str| scope.covers_domain(domain);
-            queries::received_dmarc_reports(
-                &group.store().reader(),
-                request.get_ref(),
-                now,
-                is_visible,
-            )
+            queries::received_dmarc_reports(&group.store().reader(), request.get_ref(), now, is_visible)
         };
-        let mut page = blocking::in_place(read)
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let mut page = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         page.own_sources = self.own_sources(&page.days);
         Ok(Response::new(page))
     }
@@ -196,8 +173,7 @@ impl Transport for TransportRpc {
         &self,
         request: Request<v1::NoteTlsRefusalsRequest>,
     ) -> Result<Response<v1::NoteTlsRefusalsReply>, Status> {
-        self.decide(Op::NoteTlsRefusals(request.into_inner()))
-            .await?;
+        self.decide(Op::NoteTlsRefusals(request.into_inner())).await?;
         Ok(Response::new(v1::NoteTlsRefusalsReply {}))
     }
 
@@ -209,8 +185,7 @@ impl Transport for TransportRpc {
         let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
         let now = self.groups.clock().wall_ms();
         let read = || queries::tls_refusals(&group.store().reader(), now);
-        let clients = blocking::in_place(read)
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let clients = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::ListTlsRefusalsReply { clients }))
     }
 
@@ -246,8 +221,7 @@ impl Transport for TransportRpc {
         let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
         let now = self.groups.clock().wall_ms();
         let read = || queries::warm_ups(&group.store().reader(), &domain, now);
-        let warm_ups = blocking::in_place(read)
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let warm_ups = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::ListWarmUpsReply { warm_ups }))
     }
 }

@@ -53,19 +53,12 @@ pub(super) fn enclosures(
     let Some(envelope) = &m.envelope else {
         return Ok(found);
     };
-    let recipients = (0_u32..)
-        .zip(&envelope.recipients)
-        .filter(|(_, r)| !r.is_forgotten());
+    let recipients = (0_u32..).zip(&envelope.recipients).filter(|(_, r)| !r.is_forgotten());
     let is_meant = statement::select(envelope, &request.recipient);
     let meant = recipients.filter(|(_, r)| is_meant(r));
     for (n, recipient) in meant.take(MAX_RECIPIENTS) {
-        let part = m
-            .recipients
-            .iter()
-            .find(|part| part.recipients.contains(&n));
-        let logs_decryption = part
-            .and_then(|part| part.reply.as_ref())
-            .is_some_and(v1::Reply::logs_decryption);
+        let part = m.recipients.iter().find(|part| part.recipients.contains(&n));
+        let logs_decryption = part.and_then(|part| part.reply.as_ref()).is_some_and(v1::Reply::logs_decryption);
         match outcomes::time(meta, shard, id, m, n)? {
             _ if logs_decryption && !request.decryption => {}
             OutcomeTime::Stamped(stamped) => found.outcomes.push(stamped),
@@ -99,8 +92,7 @@ mod tests {
         };
         for (added, is_complete) in [(member, true), (v1::Recipient::default(), false)] {
             m.envelope.get_or_insert_default().recipients.push(added);
-            let found = ["team@b.example", "bob@b.example", ""]
-                .map(|only| check_selection(&m, only).is_ok());
+            let found = ["team@b.example", "bob@b.example", ""].map(|only| check_selection(&m, only).is_ok());
             assert_eq!(found, [is_complete, true, true]);
         }
     }

@@ -58,10 +58,7 @@ impl BooksRpc {
         let mut days = Vec::new();
         for shard in confirmed.into_iter().flatten() {
             let read = blocking::in_place(|| daily_accounts::day(&shard.store().reader(), day.0));
-            days.push(v1::ShardDay {
-                shard: shard.id().0,
-                ..read.map_err(unreadable)?
-            });
+            days.push(v1::ShardDay { shard: shard.id().0, ..read.map_err(unreadable)? });
         }
         Ok(days)
     }
@@ -74,10 +71,7 @@ impl BooksRpc {
         let channel = grpc::channel(&node.address, &self.identity);
         let channel = channel.map_err(|e| Status::unavailable(format!("{e:#}")))?;
         let mut client = BooksClient::new(channel).max_decoding_message_size(MAX_DAY_BYTES);
-        let request = v1::ReadDayRequest {
-            cluster_id: self.groups.cluster_id().to_owned(),
-            day: day.0,
-        };
+        let request = v1::ReadDayRequest { cluster_id: self.groups.cluster_id().to_owned(), day: day.0 };
         let reply = timeout(READ_TIMEOUT, client.read_day(request)).await;
         let reply = reply.map_err(|_| Status::unavailable("no answer"))??;
         Ok(reply.into_inner().shards)
@@ -155,10 +149,7 @@ impl Books for BooksRpc {
         Ok(Response::new(v1::SignedStatement { note }))
     }
 
-    async fn read_day(
-        &self,
-        request: Request<v1::ReadDayRequest>,
-    ) -> Result<Response<v1::ReadDayReply>, Status> {
+    async fn read_day(&self, request: Request<v1::ReadDayRequest>) -> Result<Response<v1::ReadDayReply>, Status> {
         let request = request.into_inner();
         if request.cluster_id != self.groups.cluster_id() {
             return Err(Status::permission_denied("cluster_id: another cluster"));
@@ -167,10 +158,7 @@ impl Books for BooksRpc {
         Ok(Response::new(v1::ReadDayReply { shards }))
     }
 
-    async fn get_usage(
-        &self,
-        request: Request<v1::GetUsageRequest>,
-    ) -> Result<Response<v1::GetUsageReply>, Status> {
+    async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Result<Response<v1::GetUsageReply>, Status> {
         let submitter = request.into_inner().submitter;
         let led = blocking::in_place(|| -> Result<Vec<v1::ShardUsage>, TableError> {
             let mut led = Vec::new();
@@ -184,9 +172,6 @@ impl Books for BooksRpc {
             }
             Ok(led)
         });
-        Ok(Response::new(v1::GetUsageReply {
-            shards: self.groups.shards(),
-            led: led.map_err(unreadable)?,
-        }))
+        Ok(Response::new(v1::GetUsageReply { shards: self.groups.shards(), led: led.map_err(unreadable)? }))
     }
 }

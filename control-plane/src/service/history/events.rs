@@ -46,11 +46,7 @@ impl EventLog for EventLogRpc {
         let tables = group.store().reader();
         let scan = move || {
             let scan = EventScan::new(&query, |event| view.event(event), limit);
-            if newest_first {
-                scan.newest_first(&tables, position)
-            } else {
-                scan.oldest_first(&tables, position)
-            }
+            if newest_first { scan.newest_first(&tables, position) } else { scan.oldest_first(&tables, position) }
         };
         let scanned = blocking::run(scan).await;
         let error = match scanned.map_err(|e| Status::internal(e.to_string()))? {
@@ -60,9 +56,7 @@ impl EventLog for EventLogRpc {
         if matches!(error, ScanError::Ahead) {
             // A leader that has just been deposed lacks events that the caller may have seen.
             let confirmed = timeout(CONFIRM_TIMEOUT, group.confirm_leading()).await;
-            let range = blocking::in_place(|| {
-                sealane_state_machine::history::events::range(&group.store().reader())
-            });
+            let range = blocking::in_place(|| sealane_state_machine::history::events::range(&group.store().reader()));
             let has_caught_up = matches!(range, Ok(Some(range)) if Some(range.last) >= position);
             if has_caught_up || !matches!(confirmed, Ok(Ok(()))) {
                 return Err(not_leading());

@@ -70,11 +70,7 @@ impl SearchRpc {
         }
         let shards = u64::from(self.groups.shards().max(1));
         let max_records = self.history.messages / MESSAGES_PER_REFUSAL / shards;
-        v1::RecordRefusalsOp {
-            refusals,
-            dropped,
-            max_records: max_records.max(RefusalRecord::MAX_BATCH as u64),
-        }
+        v1::RecordRefusalsOp { refusals, dropped, max_records: max_records.max(RefusalRecord::MAX_BATCH as u64) }
     }
 }
 
@@ -130,8 +126,7 @@ impl Search for SearchRpc {
         let caller = request.extensions().get::<WorkloadId>();
         let relay = caller.map(|c| c.name.clone()).unwrap_or_default();
         let batch = request.into_inner();
-        if batch.refusals.len() > RefusalRecord::MAX_BATCH || batch.encoded_len() > MAX_BATCH_BYTES
-        {
+        if batch.refusals.len() > RefusalRecord::MAX_BATCH || batch.encoded_len() > MAX_BATCH_BYTES {
             return Err(Status::invalid_argument("refusals: the batch is too large"));
         }
         if let Some(why) = self.policy.absence() {

@@ -29,11 +29,7 @@ impl WebhooksRpc {
             for webhook in &all {
                 states.extend(webhooks::state(&shard.store().reader(), webhook, now_ms)?);
             }
-            shards.push(v1::ShardWebhooks {
-                shard: shard.id().0,
-                applied_index,
-                states,
-            });
+            shards.push(v1::ShardWebhooks { shard: shard.id().0, applied_index, states });
         }
         Ok(v1::ListWebhooksReply {
             policy_revision,

@@ -1,9 +1,6 @@
 //! The `Certified` gRPC service, through which relays drive certified deliveries and administrators
 //! fetch their proofs.
-use crate::{
-    evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups,
-    service::CONFIRM_TIMEOUT,
-};
+use crate::{evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups, service::CONFIRM_TIMEOUT};
 use sealane_evidence::{
     PublicKey,
     certified::{Logged, Offer, Proof, Secret, tx},
@@ -17,8 +14,7 @@ use sealane_state_machine::{
 };
 use sealane_types::{GroupId, MessageId, ShardId};
 use sealane_wire::v1::{
-    self, certified_record::State, certified_server::Certified, command::Op,
-    command_reply::Result as Answer,
+    self, certified_record::State, certified_server::Certified, command::Op, command_reply::Result as Answer,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -100,9 +96,7 @@ fn check_key(meta: &impl ReadTables, offer: &str) -> Result<(), Status> {
     let keys = signer::TraceKeys::read(meta).map_err(unreadable)?;
     let key = Offer::of_note(offer).and_then(|offer| keys.named(&offer.log));
     if key.is_some_and(|key| keys.private(key).is_none()) {
-        return Err(Status::unavailable(
-            "offer: its key is from before the restore",
-        ));
+        return Err(Status::unavailable("offer: its key is from before the restore"));
     }
     Ok(())
 }
@@ -162,16 +156,13 @@ impl CertifiedRpc {
     /// then treats a recipient's answer as ordinary mail. Other nodes fail, so that it asks the next.
     async fn knows(&self, o: &v1::FollowOfferOp) -> Result<bool, Status> {
         let (id, meta) = (message(&o.message)?, self.groups.meta());
-        let is_known =
-            || certified::is_known(&meta.store().reader(), id, o.recipient).map_err(unreadable);
+        let is_known = || certified::is_known(&meta.store().reader(), id, o.recipient).map_err(unreadable);
         if is_known()? {
             return Ok(true);
         }
         match timeout(CONFIRM_TIMEOUT, meta.confirm_leading()).await {
             Ok(Ok(())) => is_known(),
-            _ => Err(Status::unavailable(
-                "this node may be behind the log: ask the leader of group 0",
-            )),
+            _ => Err(Status::unavailable("this node may be behind the log: ask the leader of group 0")),
         }
     }
 
@@ -187,9 +178,7 @@ impl CertifiedRpc {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        Err(Status::unavailable(
-            "this node is behind the log: ask again",
-        ))
+        Err(Status::unavailable("this node is behind the log: ask again"))
     }
 
     /// Returns the record, after expiring it if its answer is overdue. Relays stop following a
@@ -212,19 +201,13 @@ impl CertifiedRpc {
         let meta = self.groups.meta().store().reader();
         crate::service::evidence::check_complete(&meta)?;
         let proof = blocking::in_place(|| proof(&meta, &record)).map_err(unreadable)?;
-        Ok(v1::CertifiedReply {
-            record: Some(certified::shown(record)),
-            proof,
-        })
+        Ok(v1::CertifiedReply { record: Some(certified::shown(record)), proof })
     }
 }
 
 #[tonic::async_trait]
 impl Certified for CertifiedRpc {
-    async fn offer(
-        &self,
-        request: Request<v1::OfferMessageOp>,
-    ) -> Result<Response<v1::CertifiedRecord>, Status> {
+    async fn offer(&self, request: Request<v1::OfferMessageOp>) -> Result<Response<v1::CertifiedRecord>, Status> {
         let mut request = request.into_inner();
         check(&mut request)?;
         blocking::in_place(|| check_key(&self.groups.meta().store().reader(), &request.offer))?;
@@ -232,10 +215,7 @@ impl Certified for CertifiedRpc {
         Ok(Response::new(certified::shown(record)))
     }
 
-    async fn follow(
-        &self,
-        request: Request<v1::FollowOfferOp>,
-    ) -> Result<Response<v1::CertifiedRecord>, Status> {
+    async fn follow(&self, request: Request<v1::FollowOfferOp>) -> Result<Response<v1::CertifiedRecord>, Status> {
         let request = request.into_inner();
         // Anyone can mail an answer to an offer that does not exist. Do not spend a Raft entry on
         // that.
@@ -246,17 +226,12 @@ impl Certified for CertifiedRpc {
         let record = self.commit(Op::FollowOffer(request)).await?;
         if is_bounce && record.bounce.is_some() {
             let letters = Letters::of(&self.proposer, id);
-            letters
-                .wake(record.recipient, record.letter.as_deref())
-                .await;
+            letters.wake(record.recipient, record.letter.as_deref()).await;
         }
         Ok(Response::new(certified::shown(record)))
     }
 
-    async fn answer(
-        &self,
-        request: Request<v1::AnswerOfferOp>,
-    ) -> Result<Response<v1::CertifiedReply>, Status> {
+    async fn answer(&self, request: Request<v1::AnswerOfferOp>) -> Result<Response<v1::CertifiedReply>, Status> {
         let request = request.into_inner();
         let id = message(&request.message)?;
         if request.answer.len() > MAX_ANSWER_BYTES {
@@ -268,9 +243,7 @@ impl Certified for CertifiedRpc {
             letters.note_hold(request.recipient).await?;
         }
         let record = self.commit(Op::AnswerOffer(request)).await?;
-        letters
-            .wake(record.recipient, record.letter.as_deref())
-            .await;
+        letters.wake(record.recipient, record.letter.as_deref()).await;
         self.caught_up(&record).await?;
         self.reply(record).map(Response::new)
     }
@@ -314,11 +287,7 @@ impl Certified for CertifiedRpc {
             record.summary = None;
             records.push(certified::shown(record));
         }
-        Ok(Response::new(v1::ListCertifiedReply {
-            next: next.into(),
-            records,
-            offers_with_link,
-        }))
+        Ok(Response::new(v1::ListCertifiedReply { next: next.into(), records, offers_with_link }))
     }
 
     async fn get_certified(
@@ -354,11 +323,7 @@ mod tests {
     use sealane_state_machine::MemoryTables;
 
     fn apply(tables: &mut MemoryTables, index: u64, op: Op) {
-        let command = v1::Command {
-            now_ms: 1000,
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { now_ms: 1000, op: Some(op), ..Default::default() };
         let (group, header) = (GroupId::META, command.encode_to_vec());
         sealane_state_machine::apply(tables, group, index, &header, 0, &mut Vec::new()).unwrap();
     }
@@ -399,10 +364,7 @@ mod tests {
             ..Default::default()
         };
         check(&mut op).unwrap();
-        let other = v1::OfferMessageOp {
-            recipient: 1,
-            ..op.clone()
-        };
+        let other = v1::OfferMessageOp { recipient: 1, ..op.clone() };
         assert!(check(&mut other.clone()).is_err(), "of another recipient");
         let answer = v1::AnswerOfferOp {
             message: op.message.clone(),

@@ -8,8 +8,7 @@ use futures_util::future::try_join_all;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::v1::{
-    self, Letter, LetterStepKind as Kind, change_messages_request::Action, command::Op,
-    recipient_record::State,
+    self, Letter, LetterStepKind as Kind, change_messages_request::Action, command::Op, recipient_record::State,
 };
 use tonic::Status;
 
@@ -32,11 +31,7 @@ enum Withdrawal {
 }
 
 /// Returns the `target` recipients of a message that have a letter, or are about to get one.
-fn recipients(
-    letters: Letters<'_>,
-    m: &StoredMessage,
-    target: Target<'_>,
-) -> Result<Vec<u32>, Status> {
+fn recipients(letters: Letters<'_>, m: &StoredMessage, target: Target<'_>) -> Result<Vec<u32>, Status> {
     let mut numbers = Vec::new();
     for (n, state) in target.recipients(m) {
         let is_marked = |r: &v1::RecipientRecord| r.awaits_pickup() || r.letter().is_some();
@@ -73,10 +68,7 @@ impl AdminRpc {
     ) -> Result<Vec<MessageId>, Status> {
         let mut free = Vec::with_capacity(ids.len());
         for part in ids.chunks(CONCURRENT_MESSAGES) {
-            let all: Vec<_> = part
-                .iter()
-                .map(|id| self.withdraw_one(*id, target, action, actor))
-                .collect();
+            let all: Vec<_> = part.iter().map(|id| self.withdraw_one(*id, target, action, actor)).collect();
             let results = try_join_all(all).await?;
             for (id, withdrawal) in part.iter().zip(results) {
                 match withdrawal {
@@ -116,9 +108,7 @@ impl AdminRpc {
         }
         let (mut steps, mut is_accepted) = (Vec::new(), false);
         for n in numbers {
-            if letters::is_certified(&m, n)
-                && !certified::withdraw(&self.groups, &self.proposer, id, &[n]).await?
-            {
+            if letters::is_certified(&m, n) && !certified::withdraw(&self.groups, &self.proposer, id, &[n]).await? {
                 is_accepted = true;
             } else {
                 steps.push((n, v1::LetterStep::from(Kind::Withdrawn)));
@@ -128,20 +118,14 @@ impl AdminRpc {
         let now_ms = self.groups.clock().wall_ms();
         for (n, step) in steps {
             if letters::is_certified(&m, n) {
-                withdrawn
-                    .entry(n)
-                    .or_insert_with(|| Letter::never_offered(step, now_ms));
+                withdrawn.entry(n).or_insert_with(|| Letter::never_offered(step, now_ms));
             }
         }
         letters.copy(withdrawn.clone()).await;
         self.cancel_announcements(&withdrawn, actor).await;
         if !is_accepted {
             let is_opened = withdrawn.values().any(|letter| letter.opened_at_ms > 0);
-            return Ok(if is_opened {
-                Withdrawal::Opened
-            } else {
-                Withdrawal::Done
-            });
+            return Ok(if is_opened { Withdrawal::Opened } else { Withdrawal::Done });
         }
         if withdrawn.is_empty() {
             return Ok(Withdrawal::Accepted);
@@ -163,9 +147,7 @@ impl AdminRpc {
             spared[*n as usize / 8] &= !(1u8 << (n % 8));
         }
         op.spared.push(spared.into());
-        self.proposer
-            .propose(id.shard().group(), Op::Steer(op))
-            .await?;
+        self.proposer.propose(id.shard().group(), Op::Steer(op)).await?;
         Ok(Withdrawal::Partial)
     }
 
@@ -182,12 +164,10 @@ impl AdminRpc {
         if is_leased && !numbers.is_empty() {
             return Ok(Withdrawal::Busy);
         }
-        Ok(
-            match certified::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
-                true => Withdrawal::Done,
-                false => Withdrawal::Accepted,
-            },
-        )
+        Ok(match certified::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
+            true => Withdrawal::Done,
+            false => Withdrawal::Accepted,
+        })
     }
 
     /// Deletes the deferred offers and notices of withdrawn letters, which would lead to a closed link.
@@ -195,8 +175,7 @@ impl AdminRpc {
         for letter in withdrawn.values() {
             let last = letter.last_result(letter.awaited_mail());
             let deferred = last.filter(|step| step.kind() == Kind::MailDeferred);
-            let Some(id) = deferred.and_then(|step| MessageId::from_slice(&step.mail_id).ok())
-            else {
+            let Some(id) = deferred.and_then(|step| MessageId::from_slice(&step.mail_id).ok()) else {
                 continue;
             };
             let op = Op::Steer(deletion(id, actor));
@@ -207,17 +186,9 @@ impl AdminRpc {
     }
 
     /// Tells the letters among `ids` that their shard has held or released them.
-    pub(crate) async fn tell_holds(
-        &self,
-        ids: &[MessageId],
-        target: Target<'_>,
-        kind: Kind,
-    ) -> Result<(), Status> {
+    pub(crate) async fn tell_holds(&self, ids: &[MessageId], target: Target<'_>, kind: Kind) -> Result<(), Status> {
         for part in ids.chunks(CONCURRENT_MESSAGES) {
-            let all: Vec<_> = part
-                .iter()
-                .map(|id| self.tell_hold(*id, target, kind))
-                .collect();
+            let all: Vec<_> = part.iter().map(|id| self.tell_hold(*id, target, kind)).collect();
             try_join_all(all).await?;
         }
         Ok(())

@@ -10,8 +10,8 @@ use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     message_id,
     v1::{
-        self, PickupAction, PickupVerdict, command::Op, command_reply::Result as Answer,
-        pickup_content::Frame, pickup_op::Step, pickup_server::Pickup, recipient_record::State,
+        self, PickupAction, PickupVerdict, command::Op, command_reply::Result as Answer, pickup_content::Frame,
+        pickup_op::Step, pickup_server::Pickup, recipient_record::State,
     },
 };
 use std::{pin::Pin, sync::Arc};
@@ -41,9 +41,7 @@ impl PickupRpc {
         let group = group.ok_or_else(|| Status::not_found("message: unknown shard"))?;
         match group.leads() {
             Some(_) => Ok(group),
-            None => Err(Status::unavailable(format!(
-                "this node does not lead group {id}"
-            ))),
+            None => Err(Status::unavailable(format!("this node does not lead group {id}"))),
         }
     }
 
@@ -60,21 +58,13 @@ impl PickupRpc {
 impl Pickup for PickupRpc {
     type ReadContentStream = Pin<Box<dyn Stream<Item = Result<v1::PickupContent, Status>> + Send>>;
 
-    async fn advance(
-        &self,
-        request: Request<v1::PickupOp>,
-    ) -> Result<Response<v1::PickupReply>, Status> {
+    async fn advance(&self, request: Request<v1::PickupOp>) -> Result<Response<v1::PickupReply>, Status> {
         let op = request.into_inner();
         let id = parse_id(&op.message)?;
         if matches!(op.step, None | Some(Step::ForgetBeforeMs(_))) {
-            return Err(Status::invalid_argument(
-                "step: register, notified, visit or keep",
-            ));
+            return Err(Status::invalid_argument("step: register, notified, visit or keep"));
         }
-        let (meta, now) = (
-            self.led(GroupId::META)?,
-            self.groups.clock().confirmed_ms()?,
-        );
+        let (meta, now) = (self.led(GroupId::META)?, self.groups.clock().confirmed_ms()?);
         let unchanged = blocking::in_place(|| pickup::preview(&meta.store().reader(), &op, now));
         let (letters, recipient) = (Letters::of(&self.proposer, id), op.recipient);
         let action = match &op.step {
@@ -93,9 +83,7 @@ impl Pickup for PickupRpc {
         // Only the visit that gave the answer is granted, so later ones cause no log entry here.
         match (action, reply.letter.as_deref()) {
             _ if reply.verdict() != PickupVerdict::Granted => {}
-            (PickupAction::Accept | PickupAction::Refuse, letter) => {
-                letters.wake(recipient, letter).await
-            }
+            (PickupAction::Accept | PickupAction::Refuse, letter) => letters.wake(recipient, letter).await,
             (PickupAction::Open, Some(letter)) if writes => {
                 letters.copy([(recipient, letter.clone())].into()).await;
             }
@@ -116,9 +104,7 @@ impl Pickup for PickupRpc {
         let message = message.ok_or_else(|| Status::not_found("the message is finished"))?;
         let number = usize::try_from(request.recipient).unwrap_or(usize::MAX);
         check_available(&message.record, message.recipients.get(number))?;
-        if Letters::of(&self.proposer, id)
-            .is_destination_held(mailbox(&message, request.recipient))?
-        {
+        if Letters::of(&self.proposer, id).is_destination_held(mailbox(&message, request.recipient))? {
             return Err(Status::not_found("the destination is held"));
         }
         let mut record = message.record;
@@ -135,17 +121,12 @@ impl Pickup for PickupRpc {
 }
 
 /// Checks that a queued message is kept for this recipient to pick up, and is not held.
-fn check_available(
-    message: &v1::MessageRecord,
-    recipient: Option<&v1::RecipientRecord>,
-) -> Result<(), Status> {
+fn check_available(message: &v1::MessageRecord, recipient: Option<&v1::RecipientRecord>) -> Result<(), Status> {
     let is_queued = |r: &&v1::RecipientRecord| matches!(r.state(), State::Waiting | State::Leased);
     match recipient.filter(is_queued) {
         Some(r) if r.awaits_pickup() && message.hold.is_empty() => Ok(()),
         // The notice may arrive before the result of the attempt that sent it is recorded.
-        Some(_) if message.hold.is_empty() => Err(Status::unavailable(
-            "the message is not kept for pick-up yet",
-        )),
+        Some(_) if message.hold.is_empty() => Err(Status::unavailable("the message is not kept for pick-up yet")),
         _ => Err(Status::not_found("the message is finished or held")),
     }
 }
@@ -162,9 +143,7 @@ fn send(
     }
     let check = message.body_check().fastest();
     let mut hasher = check.hasher();
-    for (data, remaining) in
-        crate::queue::body::pieces(group, message).zip((0..message.body.len()).rev())
-    {
+    for (data, remaining) in crate::queue::body::pieces(group, message).zip((0..message.body.len()).rev()) {
         let data = data?;
         hasher.update(&data);
         if remaining == 0 && !check.matches(&hasher.finish()) {
@@ -195,16 +174,10 @@ mod tests {
             (State::Held, PICKUP_PROTECTION, "", Some(Code::NotFound)),
             (State::Failed, PICKUP_PROTECTION, "", Some(Code::NotFound)),
         ] {
-            let message = v1::MessageRecord {
-                hold: hold.into(),
-                ..Default::default()
-            };
+            let message = v1::MessageRecord { hold: hold.into(), ..Default::default() };
             let recipient = v1::RecipientRecord {
                 state: state.into(),
-                last_reply: Some(v1::Reply {
-                    protection: protection.into(),
-                    ..Default::default()
-                }),
+                last_reply: Some(v1::Reply { protection: protection.into(), ..Default::default() }),
                 ..Default::default()
             };
             let refusal = check_available(&message, Some(&recipient)).err();

@@ -17,14 +17,10 @@ pub(super) async fn complete(
         return Ok((documents, false));
     }
     let done = blocking::run(move || all(documents, &old)).await;
-    done.map_err(|e| Status::internal(format!("keys: {e}")))?
-        .map_err(Status::invalid_argument)
+    done.map_err(|e| Status::internal(format!("keys: {e}")))?.map_err(Status::invalid_argument)
 }
 
-fn all(
-    mut documents: Vec<v1::Document>,
-    old: &[v1::Document],
-) -> Result<(Vec<v1::Document>, bool), String> {
+fn all(mut documents: Vec<v1::Document>, old: &[v1::Document]) -> Result<(Vec<v1::Document>, bool), String> {
     let mut kept = false;
     for document in &mut documents {
         let name = document_key(document);
@@ -38,8 +34,7 @@ fn all(
         for key in &mut new.keys {
             let selector = key.selector.clone();
             let stored = stored.and_then(|all| all.iter().find(|k| k.selector == selector));
-            kept |= one(key, stored)
-                .map_err(|(field, why)| format!("{name}: keys.{field}: {selector:?}: {why}"))?;
+            kept |= one(key, stored).map_err(|(field, why)| format!("{name}: keys.{field}: {selector:?}: {why}"))?;
         }
     }
     Ok((documents, kept))
@@ -68,16 +63,12 @@ fn one(key: &mut v1::DkimKey, stored: Option<&v1::DkimKey>) -> Result<bool, KeyF
         let new = Key::generate(wanted.unwrap_or(Algorithm::Rsa));
         new.map_err(|e| ("privateKey", e.to_string()))?
     } else {
-        let why =
-            "is missing, and none is stored for it: leave publicKey out to have a new key made";
+        let why = "is missing, and none is stored for it: leave publicKey out to have a new key made";
         return Err(("privateKey", why.to_owned()));
     };
     let is = private.algorithm();
     if wanted.is_some_and(|wanted| wanted != is) {
-        let why = format!(
-            "the key is of the kind {}: a new key needs a new selector",
-            is.name()
-        );
+        let why = format!("the key is of the kind {}: a new key needs a new selector", is.name());
         return Err(("algorithm", why));
     }
     let failed = |e: sealane_dkim::KeyError| ("privateKey", e.to_string());
@@ -103,22 +94,12 @@ mod tests {
     use v1::dkim_key::Algorithm as Named;
 
     fn document(keys: Vec<v1::DkimKey>) -> Vec<v1::Document> {
-        let document = v1::DkimKeyDocument {
-            name: "a.example".into(),
-            subdomains: false,
-            keys,
-        };
-        vec![v1::Document {
-            kind: Some(Kind::DkimKey(document)),
-        }]
+        let document = v1::DkimKeyDocument { name: "a.example".into(), subdomains: false, keys };
+        vec![v1::Document { kind: Some(Kind::DkimKey(document)) }]
     }
 
     fn key(selector: &str, algorithm: Named) -> v1::DkimKey {
-        v1::DkimKey {
-            selector: selector.into(),
-            algorithm: algorithm.into(),
-            ..Default::default()
-        }
+        v1::DkimKey { selector: selector.into(), algorithm: algorithm.into(), ..Default::default() }
     }
 
     fn keys(documents: &[v1::Document]) -> &[v1::DkimKey] {
@@ -134,61 +115,29 @@ mod tests {
         let (made, kept) = complete(new.clone(), Vec::new()).await.unwrap();
         let first = &keys(&made)[0];
         assert!(!kept && first.public_key.len() == 32);
-        assert!(
-            first
-                .private_key
-                .starts_with("-----BEGIN PRIVATE KEY-----\n")
-        );
+        assert!(first.private_key.starts_with("-----BEGIN PRIVATE KEY-----\n"));
         // Apply the document again, both as originally written and as `policy get` shows it.
         let mut shown = made.clone();
         shown.iter_mut().for_each(sealane_policy::hide_private_keys);
         for again in [new, shown] {
-            assert_eq!(
-                complete(again, made.clone()).await.unwrap(),
-                (made.clone(), true)
-            );
+            assert_eq!(complete(again, made.clone()).await.unwrap(), (made.clone(), true));
         }
     }
 
     #[tokio::test]
     async fn what_does_not_fit_together_is_refused_by_name() {
-        let (stored, _) = complete(document(vec![key("e", Named::Ed25519)]), Vec::new())
-            .await
-            .unwrap();
-        let foreign = v1::DkimKey {
-            public_key: vec![7; 32].into(),
-            ..key("e", Named::Ed25519)
-        };
-        let nonsense = v1::DkimKey {
-            private_key: "SECRET".into(),
-            ..key("x", Named::Rsa)
-        };
+        let (stored, _) = complete(document(vec![key("e", Named::Ed25519)]), Vec::new()).await.unwrap();
+        let foreign = v1::DkimKey { public_key: vec![7; 32].into(), ..key("e", Named::Ed25519) };
+        let nonsense = v1::DkimKey { private_key: "SECRET".into(), ..key("x", Named::Rsa) };
         for (key, old, why) in [
-            (
-                key("e", Named::Rsa),
-                &stored[..],
-                "keys.algorithm: \"e\": the key is of the kind ed25519",
-            ),
-            (
-                foreign.clone(),
-                &stored,
-                "keys.publicKey: \"e\": is not that of",
-            ),
+            (key("e", Named::Rsa), &stored[..], "keys.algorithm: \"e\": the key is of the kind ed25519"),
+            (foreign.clone(), &stored, "keys.publicKey: \"e\": is not that of"),
             (foreign, &[], "keys.privateKey: \"e\": is missing"),
-            (
-                nonsense,
-                &[],
-                "keys.privateKey: \"x\": no private key in it",
-            ),
+            (nonsense, &[], "keys.privateKey: \"x\": no private key in it"),
         ] {
-            let refused = complete(document(vec![key]), old.to_vec())
-                .await
-                .unwrap_err();
+            let refused = complete(document(vec![key]), old.to_vec()).await.unwrap_err();
             let text = refused.message();
-            assert!(
-                text.starts_with("DkimKey/a.example: ") && text.contains(why),
-                "{text}"
-            );
+            assert!(text.starts_with("DkimKey/a.example: ") && text.contains(why), "{text}");
             assert!(!text.contains("SECRET"));
         }
     }

@@ -22,28 +22,15 @@ pub(super) fn check(
     let named: HashSet<String> = documents.iter().map(document_key).collect();
     let removed: HashSet<&String> = remove.iter().filter(|key| !named.contains(*key)).collect();
     let is_replaced = |key: &String| named.contains(key) || removed.contains(key);
-    let after = edited(current, is_replaced, documents)
-        .map_err(|e| Status::invalid_argument(e.to_string()))?;
-    let is_removed_submitter =
-        |key: &String| key.starts_with("Submitter/") && removed.contains(key);
+    let after = edited(current, is_replaced, documents).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    let is_removed_submitter = |key: &String| key.starts_with("Submitter/") && removed.contains(key);
     let halves = || {
         remove.iter().find(|key| is_removed_submitter(key))?;
         // The rest is not valid by itself if a new Submitter takes over a credential of a removed one.
-        let rest = edited(
-            current,
-            |key| is_replaced(key) && !is_removed_submitter(key),
-            documents,
-        );
-        Some(Halves {
-            removal: edited(current, is_removed_submitter, &[]).ok()?,
-            rest: rest.ok()?,
-        })
+        let rest = edited(current, |key| is_replaced(key) && !is_removed_submitter(key), documents);
+        Some(Halves { removal: edited(current, is_removed_submitter, &[]).ok()?, rest: rest.ok()? })
     };
-    let change = Change {
-        before: &current.parsed,
-        after: &after,
-        is_rollback,
-    };
+    let change = Change { before: &current.parsed, after: &after, is_rollback };
     (change.check(world::now_ms() / 1000, halves)).map_err(Status::failed_precondition)
 }
 
@@ -53,8 +40,6 @@ fn edited(
     is_dropped: impl Fn(&String) -> bool,
     added: &[v1::Document],
 ) -> Result<PolicySnapshot, FieldError> {
-    let kept = current
-        .documents()
-        .filter(|d| !is_dropped(&document_key(d)));
+    let kept = current.documents().filter(|d| !is_dropped(&document_key(d)));
     PolicySnapshot::new(0, kept.chain(added.iter().cloned()))
 }

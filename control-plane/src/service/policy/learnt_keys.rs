@@ -5,8 +5,8 @@ use sealane_runtime::blocking;
 use sealane_state_machine::{TableError, policy::learnt_keys};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
-    self, LearntKey, command::Op, command_reply::Result as Answer, learnt_key::State,
-    learnt_key_op::Change, learnt_keys_server::LearntKeys,
+    self, LearntKey, command::Op, command_reply::Result as Answer, learnt_key::State, learnt_key_op::Change,
+    learnt_keys_server::LearntKeys,
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -31,9 +31,7 @@ fn unreadable(error: TableError) -> Status {
 
 fn canonical(address: &str) -> Result<String, Status> {
     let address = address.trim().trim_start_matches('<').trim_end_matches('>');
-    user_key_name(address).ok_or_else(|| {
-        Status::invalid_argument("address: not a whole one, such as ann@example.org")
-    })
+    user_key_name(address).ok_or_else(|| Status::invalid_argument("address: not a whole one, such as ann@example.org"))
 }
 
 impl LearntKeysRpc {
@@ -48,41 +46,20 @@ impl LearntKeysRpc {
     }
 
     async fn change(&self, change: Change, actor: String) -> Result<u32, Status> {
-        let op = Op::LearntKey(Box::new(v1::LearntKeyOp {
-            change: Some(change),
-            actor,
-        }));
-        match Box::pin(self.proposer.propose(GroupId::META, op))
-            .await?
-            .reply
-            .result
-        {
+        let op = Op::LearntKey(Box::new(v1::LearntKeyOp { change: Some(change), actor }));
+        match Box::pin(self.proposer.propose(GroupId::META, op)).await?.reply.result {
             Some(Answer::Counted(counted)) => Ok(counted.effective),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
 
     /// Removes the entries of an address for `message forget`, and returns their number.
-    pub(super) async fn forget(
-        &self,
-        request: &v1::ForgetAddressRequest,
-        actor: String,
-    ) -> Result<u32, Status> {
+    pub(super) async fn forget(&self, request: &v1::ForgetAddressRequest, actor: String) -> Result<u32, Status> {
         let (meta, address) = (self.replica(true)?, canonical(&request.address)?);
-        let found =
-            blocking::in_place(|| learnt_keys::of_address(&meta.store().reader(), &address));
+        let found = blocking::in_place(|| learnt_keys::of_address(&meta.store().reader(), &address));
         match found.map_err(unreadable)?.len() {
             count if count == 0 || request.dry_run => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
-            _ => {
-                self.change(
-                    Change::Forget(LearntKey {
-                        address,
-                        ..Default::default()
-                    }),
-                    actor,
-                )
-                .await
-            }
+            _ => self.change(Change::Forget(LearntKey { address, ..Default::default() }), actor).await,
         }
     }
 }
@@ -90,14 +67,9 @@ impl LearntKeysRpc {
 #[tonic::async_trait]
 impl LearntKeys for LearntKeysRpc {
     async fn learn(&self, request: Request<LearntKey>) -> Reply<v1::LearntKeysChanged> {
-        let (new, meta, now_ms) = (
-            request.into_inner(),
-            self.replica(true)?,
-            self.proposer.groups.clock().wall_ms(),
-        );
+        let (new, meta, now_ms) = (request.into_inner(), self.replica(true)?, self.proposer.groups.clock().wall_ms());
         // Most signed mail brings a certificate that is known.
-        let learning =
-            blocking::in_place(|| learnt_keys::learning(&meta.store().reader(), &new, now_ms));
+        let learning = blocking::in_place(|| learnt_keys::learning(&meta.store().reader(), &new, now_ms));
         let changed = match learning.map_err(unreadable)? {
             Some(_) => self.change(Change::Learn(new), String::new()).await?,
             None => 0,
@@ -105,81 +77,41 @@ impl LearntKeys for LearntKeysRpc {
         Ok(Response::new(v1::LearntKeysChanged { changed }))
     }
 
-    async fn use_learnt_keys(
-        &self,
-        request: Request<v1::UseLearntKeysRequest>,
-    ) -> Reply<v1::LearntKeyPage> {
+    async fn use_learnt_keys(&self, request: Request<v1::UseLearntKeysRequest>) -> Reply<v1::LearntKeyPage> {
         let mut request = request.into_inner();
         if request.keys.len() > LearntKey::MAX_BATCH {
             return Err(Status::invalid_argument("keys: too many"));
         }
-        let (meta, now_ms) = (
-            self.replica(request.leader_only)?,
-            self.proposer.groups.clock().wall_ms(),
-        );
+        let (meta, now_ms) = (self.replica(request.leader_only)?, self.proposer.groups.clock().wall_ms());
         let found = blocking::in_place(|| {
             let tables = meta.store().reader();
-            request
-                .keys
-                .iter()
-                .map(|wanted| learnt_keys::entry(&tables, wanted))
-                .collect::<Result<Vec<_>, _>>()
+            request.keys.iter().map(|wanted| learnt_keys::entry(&tables, wanted)).collect::<Result<Vec<_>, _>>()
         });
         let found = found.map_err(unreadable)?;
-        let mut due = found.iter().map(|entry| {
-            entry
-                .as_ref()
-                .is_some_and(|entry| learnt_keys::is_use_due(entry, now_ms))
-        });
+        let mut due =
+            found.iter().map(|entry| entry.as_ref().is_some_and(|entry| learnt_keys::is_use_due(entry, now_ms)));
         request.keys.retain(|_| due.next().unwrap_or(false));
         if !request.keys.is_empty() {
-            let _ = timeout(
-                USE_TIMEOUT,
-                self.change(Change::MarkUsed(request), String::new()),
-            )
-            .await;
+            let _ = timeout(USE_TIMEOUT, self.change(Change::MarkUsed(request), String::new())).await;
         }
-        let keys = found
-            .into_iter()
-            .flatten()
-            .filter(|entry| entry.state() == State::Usable)
-            .collect();
-        Ok(Response::new(v1::LearntKeyPage {
-            keys,
-            next_page_token: 0,
-        }))
+        let keys = found.into_iter().flatten().filter(|entry| entry.state() == State::Usable).collect();
+        Ok(Response::new(v1::LearntKeyPage { keys, next_page_token: 0 }))
     }
 
-    async fn list_learnt_keys(
-        &self,
-        request: Request<v1::ListLearntKeysRequest>,
-    ) -> Reply<v1::LearntKeyPage> {
+    async fn list_learnt_keys(&self, request: Request<v1::ListLearntKeysRequest>) -> Reply<v1::LearntKeyPage> {
         let (request, meta) = (request.into_inner(), self.replica(false)?);
-        let address = (!request.address.is_empty())
-            .then(|| canonical(&request.address))
-            .transpose()?;
+        let address = (!request.address.is_empty()).then(|| canonical(&request.address)).transpose()?;
         let first = u16::try_from(request.page_token).unwrap_or(learnt_keys::BUCKETS);
         let end = first.saturating_add(PAGE_BUCKETS).min(learnt_keys::BUCKETS);
         let page = blocking::in_place(|| {
             let (tables, mut page) = (meta.store().reader(), v1::LearntKeyPage::default());
-            let without_chain = |entry| LearntKey {
-                chain: Vec::new(),
-                ..entry
-            };
+            let without_chain = |entry| LearntKey { chain: Vec::new(), ..entry };
             if let Some(address) = address {
-                page.keys.extend(
-                    learnt_keys::of_address(&tables, &address)?
-                        .into_iter()
-                        .map(without_chain),
-                );
+                page.keys.extend(learnt_keys::of_address(&tables, &address)?.into_iter().map(without_chain));
                 return Ok(page);
             }
             for bucket in first..end {
-                page.keys.extend(
-                    learnt_keys::of_bucket(&tables, bucket)?
-                        .into_iter()
-                        .map(without_chain),
-                );
+                page.keys.extend(learnt_keys::of_bucket(&tables, bucket)?.into_iter().map(without_chain));
             }
             page.next_page_token = (end % learnt_keys::BUCKETS).into();
             Ok(page)
@@ -187,10 +119,7 @@ impl LearntKeys for LearntKeysRpc {
         page.map(Response::new).map_err(unreadable)
     }
 
-    async fn block_learnt_keys(
-        &self,
-        request: Request<v1::BlockLearntKeysRequest>,
-    ) -> Reply<v1::LearntKeysChanged> {
+    async fn block_learnt_keys(&self, request: Request<v1::BlockLearntKeysRequest>) -> Reply<v1::LearntKeysChanged> {
         let (actor, mut block) = (actor(&request), request.into_inner());
         block.address = canonical(&block.address)?;
         let changed = self.change(Change::Block(block), actor).await?;

@@ -36,11 +36,7 @@ pub(super) fn shown(mut policy: v1::PolicySet, reader: Option<Role>) -> v1::Poli
 }
 
 /// Returns a document as a watcher gets it, if it does.
-fn watched(
-    mut document: v1::Document,
-    reader: Option<Role>,
-    knows_webhooks: bool,
-) -> Option<v1::Document> {
+fn watched(mut document: v1::Document, reader: Option<Role>, knows_webhooks: bool) -> Option<v1::Document> {
     redact(&mut document, reader);
     match document.kind {
         Some(Kind::Webhook(_)) if !knows_webhooks => None,
@@ -64,11 +60,7 @@ pub(super) fn sets(
         let objection = r.needed.objection(relay_version);
         let objection = objection.filter(|_| reader == Some(Role::Relay));
         if let Some(why) = &objection {
-            tracing::warn!(
-                relay = watcher,
-                why,
-                "policy withheld from a relay node: upgrade it"
-            );
+            tracing::warn!(relay = watcher, why, "policy withheld from a relay node: upgrade it");
         }
         objection.is_none()
     });
@@ -80,15 +72,11 @@ pub(super) fn sets(
         })
     };
     if request.pieces {
-        let pieces = move |r: PolicyRevision| {
-            iter(sealane_policy::pieces(r.parsed.revision(), documents(r)).map(Ok))
-        };
+        let pieces = move |r: PolicyRevision| iter(sealane_policy::pieces(r.parsed.revision(), documents(r)).map(Ok));
         Box::pin(futures_util::StreamExt::flat_map(sets, pieces))
     } else {
-        let whole = move |r: PolicyRevision| v1::PolicySet {
-            revision: r.parsed.revision(),
-            documents: documents(r).collect(),
-        };
+        let whole =
+            move |r: PolicyRevision| v1::PolicySet { revision: r.parsed.revision(), documents: documents(r).collect() };
         Box::pin(sets.map(move |r| Ok(whole(r))))
     }
 }
@@ -105,11 +93,7 @@ mod tests {
 
     /// Returns one encoded message of the type `name` for each text field in and below it, which has
     /// `text` in that field. Each comes with the name of the field.
-    fn with_each_text(
-        types: &[&DescriptorProto],
-        name: &str,
-        text: &str,
-    ) -> Vec<(String, Vec<u8>)> {
+    fn with_each_text(types: &[&DescriptorProto], name: &str, text: &str) -> Vec<(String, Vec<u8>)> {
         let Some(message) = types.iter().find(|m| m.name() == name) else {
             return Vec::new();
         };
@@ -163,10 +147,7 @@ mod tests {
                 Secret::ControlPlaneKey => &[],
             };
             for reader in Role::ALL.map(Some).into_iter().chain([None]) {
-                let policy = v1::PolicySet {
-                    revision: 1,
-                    documents: vec![document.clone()],
-                };
+                let policy = v1::PolicySet { revision: 1, documents: vec![document.clone()] };
                 let got = shown(policy, reader).encode_to_vec();
                 let watched = watched(document.clone(), reader, true).unwrap();
                 let may = reader.is_some_and(|role| readers.contains(&role));
@@ -185,9 +166,6 @@ mod tests {
     #[test]
     fn an_older_relay_gets_no_webhook() {
         let kind = Some(Kind::Webhook(v1::WebhookDocument::default()));
-        assert_eq!(
-            watched(v1::Document { kind }, Some(Role::Relay), false),
-            None
-        );
+        assert_eq!(watched(v1::Document { kind }, Some(Role::Relay), false), None);
     }
 }

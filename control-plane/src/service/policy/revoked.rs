@@ -22,17 +22,14 @@ pub(super) fn revocation(
     }
     match (r.revoke_api_key.as_str(), r.unrevoke_api_key.as_str()) {
         ("", "") => Ok(None),
-        (id, "") => RevokedApiKeys::revoke(id, current.documents())
-            .map_err(|e| Status::not_found(e.to_string())),
+        (id, "") => RevokedApiKeys::revoke(id, current.documents()).map_err(|e| Status::not_found(e.to_string())),
         ("", id) => match current.revoked_api_keys.unrevoke(id, current.documents()) {
-            None => Err(Status::not_found(
-                "no revoked API key has this id: `sealane api-key list --revoked` shows the ids",
-            )),
+            None => {
+                Err(Status::not_found("no revoked API key has this id: `sealane api-key list --revoked` shows the ids"))
+            }
             found => Ok(found),
         },
-        _ => Err(Status::invalid_argument(
-            "revoke_api_key: cannot be combined with unrevoke_api_key",
-        )),
+        _ => Err(Status::invalid_argument("revoke_api_key: cannot be combined with unrevoke_api_key")),
     }
 }
 
@@ -50,10 +47,7 @@ fn verifiers(documents: &[v1::Document]) -> BTreeMap<&String, Vec<&String>> {
     let submitters = documents.iter().filter_map(|d| match &d.kind {
         Some(Kind::Submitter(s)) => {
             let both = [&s.password_verifier, &s.previous_password_verifier];
-            Some((
-                &s.name,
-                both.into_iter().filter(|v| !v.is_empty()).collect(),
-            ))
+            Some((&s.name, both.into_iter().filter(|v| !v.is_empty()).collect()))
         }
         _ => None,
     });
@@ -78,14 +72,8 @@ impl PolicyRpc {
             return Ok(all);
         }
         for (revision, earlier) in self.view.replaced_submitters().map_err(failed)? {
-            let left = [
-                &earlier.password_verifier,
-                &earlier.previous_password_verifier,
-            ];
-            if changed
-                .get(&earlier.name)
-                .is_some_and(|new| new.iter().any(|verifier| left.contains(verifier)))
-            {
+            let left = [&earlier.password_verifier, &earlier.previous_password_verifier];
+            if changed.get(&earlier.name).is_some_and(|new| new.iter().any(|verifier| left.contains(verifier))) {
                 changed.retain(|name, _| **name != earlier.name);
                 all.push(format!(
                     "Submitter/{}: password: this is the one that left the policy with revision \
@@ -103,9 +91,8 @@ impl PolicyRpc {
         let mut found: BTreeMap<String, Vec<v1::SubmitterDocument>> = BTreeMap::new();
         for (_, earlier) in self.view.replaced_submitters().map_err(failed)? {
             let now = current.document(&format!("Submitter/{}", earlier.name));
-            let is_current = verifiers(now.as_slice())
-                .into_values()
-                .any(|now| now.contains(&&earlier.password_verifier));
+            let is_current =
+                verifiers(now.as_slice()).into_values().any(|now| now.contains(&&earlier.password_verifier));
             let kept = found.entry(earlier.name.clone()).or_default();
             let earlier = v1::SubmitterDocument {
                 name: earlier.name,
@@ -121,9 +108,7 @@ impl PolicyRpc {
                 kept.push(earlier);
             }
         }
-        let document = |submitter| v1::Document {
-            kind: Some(Kind::Submitter(submitter)),
-        };
+        let document = |submitter| v1::Document { kind: Some(Kind::Submitter(submitter)) };
         Ok(v1::PolicySet {
             revision: current.parsed.revision(),
             documents: found.into_values().flatten().map(document).collect(),

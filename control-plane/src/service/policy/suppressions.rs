@@ -22,8 +22,8 @@ use sealane_types::{GroupId, MessageId, displayable};
 use sealane_wire::{
     message_id,
     v1::{
-        self, Suppression, command::Op, command_reply::Result as Answer, event::Kind,
-        suppression::Reason, suppression_op::Change, suppressions_server::Suppressions,
+        self, Suppression, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason,
+        suppression_op::Change, suppressions_server::Suppressions,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -83,11 +83,7 @@ fn keys(submitter: &str, addresses: &[String]) -> Result<Vec<Suppression>, Statu
             let why = format!("{text:?} is not a whole address, such as ann@example.org");
             Status::invalid_argument(why)
         })?;
-        Ok(Suppression {
-            submitter: submitter.to_owned(),
-            address,
-            ..Default::default()
-        })
+        Ok(Suppression { submitter: submitter.to_owned(), address, ..Default::default() })
     };
     addresses.iter().map(key).collect()
 }
@@ -190,10 +186,7 @@ impl SuppressionsRpc {
 
 #[tonic::async_trait]
 impl Suppressions for SuppressionsRpc {
-    async fn list_suppressions(
-        &self,
-        request: Request<v1::ListSuppressionsRequest>,
-    ) -> Reply<v1::SuppressionPage> {
+    async fn list_suppressions(&self, request: Request<v1::ListSuppressionsRequest>) -> Reply<v1::SuppressionPage> {
         let caller = Peer::of(request.extensions())?;
         self.check_replica(request.get_ref().leader_only)?;
         let listing = Listing::new(request.into_inner());
@@ -203,10 +196,7 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(page.map_err(unreadable)?))
     }
 
-    async fn get_suppression_usage(
-        &self,
-        _: Request<v1::GetSuppressionUsageRequest>,
-    ) -> Reply<v1::SuppressionUsage> {
+    async fn get_suppression_usage(&self, _: Request<v1::GetSuppressionUsageRequest>) -> Reply<v1::SuppressionUsage> {
         let meta = self.groups.meta();
         if meta.view().applied == 0 {
             return Err(Status::unavailable("this node has no replica of group 0"));
@@ -215,20 +205,11 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(usage.map_err(unreadable)?))
     }
 
-    async fn add_suppressions(
-        &self,
-        request: Request<v1::AddSuppressionsRequest>,
-    ) -> Reply<v1::SuppressionsChanged> {
+    async fn add_suppressions(&self, request: Request<v1::AddSuppressionsRequest>) -> Reply<v1::SuppressionsChanged> {
         let caller = Peer::of(request.extensions())?;
         let r = request.into_inner();
         let actor = actor(&caller, &r.submitter)?;
-        if !self
-            .policy
-            .current()
-            .parsed
-            .submitters()
-            .suppresses(&r.submitter)
-        {
+        if !self.policy.current().parsed.submitters().suppresses(&r.submitter) {
             let name = detail(&r.submitter);
             let why = format!("there is no Submitter {name:?} with suppress: true");
             return Err(Status::invalid_argument(why));
@@ -267,24 +248,15 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(done))
     }
 
-    async fn forget_suppressions(
-        &self,
-        request: Request<v1::ForgetAddressRequest>,
-    ) -> Reply<v1::SuppressionsChanged> {
+    async fn forget_suppressions(&self, request: Request<v1::ForgetAddressRequest>) -> Reply<v1::SuppressionsChanged> {
         let actor = Peer::of(request.extensions())?.workload.to_string();
         let r = request.into_inner();
         let address = canonical(&r.address);
-        let address =
-            address.ok_or_else(|| Status::invalid_argument("address: not a whole one"))?;
+        let address = address.ok_or_else(|| Status::invalid_argument("address: not a whole one"))?;
         self.check_replica(true)?;
         let found = blocking::in_place(|| self.entries_of(&address)).map_err(unreadable)?;
-        let keys = LearntKeysRpc {
-            proposer: self.proposer.clone(),
-        };
-        let mut total = v1::SuppressionsChanged {
-            changed: keys.forget(&r, actor.clone()).await?,
-            dropped: 0,
-        };
+        let keys = LearntKeysRpc { proposer: self.proposer.clone() };
+        let mut total = v1::SuppressionsChanged { changed: keys.forget(&r, actor.clone()).await?, dropped: 0 };
         for batch in found.chunks(Suppression::MAX_BATCH) {
             total.changed += if r.dry_run {
                 u32::try_from(batch.len()).unwrap_or_default()
@@ -296,10 +268,7 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(total))
     }
 
-    async fn restore_suppressions(
-        &self,
-        request: Request<v1::SuppressionEntries>,
-    ) -> Reply<v1::SuppressionsChanged> {
+    async fn restore_suppressions(&self, request: Request<v1::SuppressionEntries>) -> Reply<v1::SuppressionsChanged> {
         let actor = Peer::of(request.extensions())?.workload.to_string();
         let entries = request.into_inner().entries;
         check_count(entries.len())?;
@@ -307,10 +276,7 @@ impl Suppressions for SuppressionsRpc {
         Ok(Response::new(done))
     }
 
-    async fn get_suppression(
-        &self,
-        request: Request<v1::GetSuppressionRequest>,
-    ) -> Reply<v1::GetSuppressionReply> {
+    async fn get_suppression(&self, request: Request<v1::GetSuppressionRequest>) -> Reply<v1::GetSuppressionReply> {
         let r = request.into_inner();
         self.check_replica(r.leader_only)?;
         let tables = self.groups.meta().store().reader();

@@ -11,8 +11,8 @@ use sealane_runtime::blocking;
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
-    self, LetterStepKind, change_messages_request::Action, command::Op,
-    command_reply::Result as Answer, recipient_record::State, steer_op::Action as Steer,
+    self, LetterStepKind, change_messages_request::Action, command::Op, command_reply::Result as Answer,
+    recipient_record::State, steer_op::Action as Steer,
 };
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -33,9 +33,7 @@ impl AdminRpc {
     ) -> Result<v1::ChangeMessagesReply, Status> {
         access::check_action(view.role, &view.scope, r.action())?;
         if r.ids.is_empty() || r.ids.len() > MAX_CHANGED_MESSAGES {
-            return Err(Status::invalid_argument(format!(
-                "ids: needs 1 to {MAX_CHANGED_MESSAGES} of them"
-            )));
+            return Err(Status::invalid_argument(format!("ids: needs 1 to {MAX_CHANGED_MESSAGES} of them")));
         }
         let mut by_shard: BTreeMap<GroupId, Vec<MessageId>> = BTreeMap::new();
         for text in &r.ids {
@@ -59,18 +57,14 @@ impl AdminRpc {
                 }
             }
             if matches!(r.action(), Action::Return | Action::Delete) {
-                ids = self
-                    .withdraw(&ids, target, r.action(), actor, &mut reply)
-                    .await?;
+                ids = self.withdraw(&ids, target, r.action(), actor, &mut reply).await?;
                 if ids.is_empty() {
                     continue;
                 }
             }
             if r.action() == Action::Return && target.is_partial() {
                 let group = self.led(group)?;
-                ids = self
-                    .bounce_in_part(&group, ids, target, r.after_attempt, actor, &mut reply)
-                    .await?;
+                ids = self.bounce_in_part(&group, ids, target, r.after_attempt, actor, &mut reply).await?;
                 if ids.is_empty() {
                     continue;
                 }
@@ -84,11 +78,9 @@ impl AdminRpc {
             let committed = self.proposer.propose(group, op).await?;
             // Each message that changed, with the epoch of a lease for whose end the change waits.
             let changed: BTreeMap<MessageId, u64> = match committed.reply.result {
-                Some(Answer::Counted(c)) => c
-                    .accepted
-                    .iter()
-                    .filter_map(|l| Some((MessageId::from_slice(&l.id).ok()?, l.epoch)))
-                    .collect(),
+                Some(Answer::Counted(c)) => {
+                    c.accepted.iter().filter_map(|l| Some((MessageId::from_slice(&l.id).ok()?, l.epoch))).collect()
+                }
                 Some(Answer::Refused(r)) => {
                     let why = format!("{}: {}", r.field, r.reason);
                     return Err(Status::failed_precondition(why));
@@ -97,21 +89,14 @@ impl AdminRpc {
             };
             match r.action() {
                 Action::Hold => self.tell_holds(&ids, target, LetterStepKind::Held).await?,
-                Action::Release => {
-                    self.tell_holds(&ids, target, LetterStepKind::Released)
-                        .await?
-                }
+                Action::Release => self.tell_holds(&ids, target, LetterStepKind::Released).await?,
                 _ => {}
             }
             for id in ids {
                 if changed.get(&id).is_some_and(|epoch| *epoch != 0) {
                     reply.after_attempt.push(id.to_string());
                 }
-                let list = if changed.contains_key(&id) {
-                    &mut reply.changed
-                } else {
-                    &mut reply.missing
-                };
+                let list = if changed.contains_key(&id) { &mut reply.changed } else { &mut reply.missing };
                 list.push(id.to_string());
             }
         }
@@ -191,13 +176,7 @@ impl AdminRpc {
                 list.push(id.to_string());
             }
             let (waits, none) = (!waiting.is_empty(), chosen.is_empty());
-            if waits
-                && self
-                    .recorder
-                    .bounce_recipients(group, m, &waiting, actor)
-                    .await?
-                || is_pending
-            {
+            if waits && self.recorder.bounce_recipients(group, m, &waiting, actor).await? || is_pending {
                 reply.changed.push(id.to_string());
             } else if none || waits {
                 reply.missing.push(id.to_string());
@@ -213,9 +192,8 @@ impl AdminRpc {
     ) -> Result<v1::HoldDestinationReply, Status> {
         let reason = r.reason.trim();
         if !r.destination.is_empty() || !reason.is_empty() {
-            DomainName::parse(&r.destination).map_err(|e| {
-                Status::invalid_argument(format!("destination: {}: {e}", r.destination))
-            })?;
+            DomainName::parse(&r.destination)
+                .map_err(|e| Status::invalid_argument(format!("destination: {}: {e}", r.destination)))?;
         }
         let op = Op::HoldDestination(v1::HoldDestinationOp {
             destination: r.destination.to_ascii_lowercase(),
@@ -225,10 +203,7 @@ impl AdminRpc {
         let committed = self.proposer.propose(GroupId::META, op).await?;
         match committed.reply.result {
             Some(Answer::Destinations(d)) => Ok(v1::HoldDestinationReply { changed: d.names }),
-            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!(
-                "{}: {}",
-                r.field, r.reason
-            ))),
+            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
@@ -236,12 +211,7 @@ impl AdminRpc {
 
 /// Has the leased `target` recipients of a message bounced when their attempts fail. Returns `false` if
 /// that was not recorded, as in a cluster with older nodes.
-async fn return_after_attempt(
-    group: &Group,
-    m: &StoredMessage,
-    target: Target<'_>,
-    actor: &str,
-) -> bool {
+async fn return_after_attempt(group: &Group, m: &StoredMessage, target: Target<'_>, actor: &str) -> bool {
     let spared = Some(target.spared(m, Action::Return)).filter(|bits| !bits.is_empty());
     let op = Op::Steer(v1::SteerOp {
         action: Steer::Return.into(),
@@ -252,11 +222,7 @@ async fn return_after_attempt(
         after_attempt: true,
         ..Default::default()
     });
-    let answer = group
-        .propose(op, Bytes::new())
-        .await
-        .ok()
-        .and_then(|c| c.reply.result);
+    let answer = group.propose(op, Bytes::new()).await.ok().and_then(|c| c.reply.result);
     matches!(answer, Some(Answer::Counted(c)) if c.effective > 0)
 }
 
@@ -276,18 +242,13 @@ fn operation(
     if spared.iter().all(Bytes::is_empty) {
         spared.clear();
     }
-    let ids: Vec<Bytes> = ids
-        .iter()
-        .map(|id| Bytes::copy_from_slice(id.as_bytes()))
-        .collect();
+    let ids: Vec<Bytes> = ids.iter().map(|id| Bytes::copy_from_slice(id.as_bytes())).collect();
     let actor = actor.to_owned();
     if action == Action::Hold && reason.trim().is_empty() {
         return Err(Status::invalid_argument("reason: say why it is held"));
     }
     if action == Action::Extend && !(1..=MAX_EXTENSION_MS).contains(&r.extend_for_ms) {
-        return Err(Status::invalid_argument(
-            "extend_for_ms: give a time above 0 and of at most 90 days",
-        ));
+        return Err(Status::invalid_argument("extend_for_ms: give a time above 0 and of at most 90 days"));
     }
     let reason = sealane_types::sanitize(reason.as_bytes(), MAX_REASON_BYTES);
     let steer = match action {
@@ -318,23 +279,12 @@ fn operation(
         }));
     }
     Ok(match action {
-        Action::Hold => Op::Hold(v1::HoldOp {
-            ids,
-            reason,
-            actor,
-            ..Default::default()
-        }),
-        Action::Release => Op::Hold(v1::HoldOp {
-            ids,
-            actor,
-            ..Default::default()
-        }),
+        Action::Hold => Op::Hold(v1::HoldOp { ids, reason, actor, ..Default::default() }),
+        Action::Release => Op::Hold(v1::HoldOp { ids, actor, ..Default::default() }),
         Action::Return => Op::Expire(v1::ExpireOp { ids, actor }),
         Action::Retry => Op::Retry(v1::RetryOp { ids, actor }),
         Action::Delete | Action::Unprotect | Action::Extend | Action::Unspecified => {
-            return Err(Status::invalid_argument(
-                "action: HOLD, RELEASE, RETRY, RETURN, DELETE, UNPROTECT or EXTEND",
-            ));
+            return Err(Status::invalid_argument("action: HOLD, RELEASE, RETRY, RETURN, DELETE, UNPROTECT or EXTEND"));
         }
     })
 }

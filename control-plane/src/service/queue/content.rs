@@ -32,15 +32,9 @@ impl AdminRpc {
         let group = self.held(id.shard().group())?;
         let message = self.stored(&group, id, view)?;
         if !message.record.envelope.iter().all(|e| view.may_read(e)) {
-            return Err(Status::permission_denied(
-                "this mail belongs to a letter, and only its recipient may read it",
-            ));
+            return Err(Status::permission_denied("this mail belongs to a letter, and only its recipient may read it"));
         }
-        let op = Op::Audit(v1::AuditOp {
-            actor,
-            action: "read".to_owned(),
-            detail: format!("{what} of {id}"),
-        });
+        let op = Op::Audit(v1::AuditOp { actor, action: "read".to_owned(), detail: format!("{what} of {id}") });
         self.proposer.propose(GroupId::META, op).await?;
         let (pieces, _) = blocking::produce(2, move |out| {
             if let Err(broken) = send(&group, &message, PartExtractor::new(part), out) {
@@ -60,9 +54,7 @@ impl AdminRpc {
         let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
         let found = found.map_err(crate::service::admin::storage)?;
         found.and_then(|m| view.queued(m)).ok_or_else(|| {
-            Status::not_found(format!(
-                "message {id} is not in the queue: it was never accepted, or it is finished"
-            ))
+            Status::not_found(format!("message {id} is not in the queue: it was never accepted, or it is finished"))
         })
     }
 }
@@ -92,10 +84,7 @@ struct PartExtractor {
 
 impl PartExtractor {
     fn new(part: Part) -> Self {
-        Self {
-            part,
-            scanner: Scanner::default(),
-        }
+        Self { part, scanner: Scanner::default() }
     }
 
     fn take(&mut self, mut piece: Bytes) -> Bytes {
@@ -104,11 +93,7 @@ impl PartExtractor {
         }
         let body_length = self.scanner.push(&piece, |_| {}).len();
         let header = piece.split_to(piece.len() - body_length);
-        if self.part == Part::Header {
-            header
-        } else {
-            piece
-        }
+        if self.part == Part::Header { header } else { piece }
     }
 
     /// Returns whether the requested part is complete, so that the remaining chunks can be skipped.

@@ -15,11 +15,7 @@ pub(super) fn is_open(r: &v1::RecipientRecord) -> bool {
 
 /// Whether the Submitter with this name has handed the message in. An empty name matches all mail.
 pub(super) fn is_from(m: &StoredMessage, submitter: &str) -> bool {
-    submitter.is_empty()
-        || m.record
-            .entry
-            .as_ref()
-            .is_some_and(|e| e.submitter == submitter)
+    submitter.is_empty() || m.record.entry.as_ref().is_some_and(|e| e.submitter == submitter)
 }
 
 /// The conditions of a `ListQueue` request. Empty ones match everything.
@@ -44,10 +40,7 @@ pub(super) struct Filter {
 /// Builds an ASCII case-insensitive matcher for `text`. Returns `None` if the automaton would be
 /// too large.
 fn search(text: &str) -> Option<AhoCorasick> {
-    AhoCorasick::builder()
-        .ascii_case_insensitive(true)
-        .build([text])
-        .ok()
+    AhoCorasick::builder().ascii_case_insensitive(true).build([text]).ok()
 }
 
 impl Filter {
@@ -76,25 +69,13 @@ impl Filter {
     }
 
     pub(super) fn takes_all(&self) -> bool {
-        let texts = [
-            &self.destination,
-            &self.from,
-            &self.to,
-            &self.message_id,
-            &self.hold,
-            &self.submitter,
-        ];
-        texts.into_iter().all(String::is_empty)
-            && self.reason.is_none()
-            && !self.held_copies
-            && !self.quarantined
+        let texts = [&self.destination, &self.from, &self.to, &self.message_id, &self.hold, &self.submitter];
+        texts.into_iter().all(String::is_empty) && self.reason.is_none() && !self.held_copies && !self.quarantined
     }
 
     /// Returns the messages of a shard that may match, if this node has the shard's delivery index.
     pub(super) fn candidates(&self, shard: &Explainer<'_>) -> Option<Vec<MessageId>> {
-        let texts = BloomFilter::default()
-            .with_sender(&self.from)
-            .with_recipient(&self.to);
+        let texts = BloomFilter::default().with_sender(&self.from).with_recipient(&self.to);
         let texts = texts.with_message_id(&self.message_id);
         shard.candidates(&texts, &self.destination, self.reason)
     }
@@ -117,17 +98,9 @@ impl Filter {
         from_fits
             && m.record.hold.contains(&self.hold)
             && is_from(m, &self.submitter)
-            && (!self.held_copies
-                || m.recipients
-                    .iter()
-                    .enumerate()
-                    .any(|(n, r)| m.record.is_held_copy(n, r)))
-            && (!self.quarantined
-                || m.recipients
-                    .iter()
-                    .any(v1::RecipientRecord::is_in_quarantine))
-            && (self.message_id.is_empty()
-                || entry.is_some_and(|e| e.message_id == self.message_id))
+            && (!self.held_copies || m.recipients.iter().enumerate().any(|(n, r)| m.record.is_held_copy(n, r)))
+            && (!self.quarantined || m.recipients.iter().any(v1::RecipientRecord::is_in_quarantine))
+            && (self.message_id.is_empty() || entry.is_some_and(|e| e.message_id == self.message_id))
     }
 
     fn wants_recipient(&self, mailbox: &str, domain: &str, reason: i32) -> bool {
@@ -143,8 +116,7 @@ impl Filter {
         let mut all = given.zip(&m.recipients).zip(&shown.recipients);
         self.takes_all()
             || all.any(|((given, r), shown)| {
-                is_open(r)
-                    && self.wants_recipient(&given.mailbox, &given.domain(), shown.reason_kind)
+                is_open(r) && self.wants_recipient(&given.mailbox, &given.domain(), shown.reason_kind)
             })
     }
 }
@@ -157,16 +129,9 @@ mod tests {
 
     /// Builds a message from Ann to these recipients, of which the first is already delivered.
     fn message(to: &[&str]) -> (StoredMessage, v1::QueuedMessage) {
-        let recipients = to.iter().map(|to| v1::Recipient {
-            mailbox: (*to).to_owned(),
-            ..Default::default()
-        });
+        let recipients = to.iter().map(|to| v1::Recipient { mailbox: (*to).to_owned(), ..Default::default() });
         let state = |n| {
-            if n == 0 {
-                State::Delivered
-            } else {
-                State::Waiting
-            }
+            if n == 0 { State::Delivered } else { State::Waiting }
         };
         let m = StoredMessage {
             id: MessageId::from_slice(&[1; 16]).unwrap(),
@@ -176,26 +141,17 @@ mod tests {
                     recipients: recipients.collect(),
                     ..Default::default()
                 }),
-                entry: Some(v1::EntryRecord {
-                    message_id: "1@client".into(),
-                    ..Default::default()
-                }),
+                entry: Some(v1::EntryRecord { message_id: "1@client".into(), ..Default::default() }),
                 hold: "under repair".into(),
                 ..Default::default()
             },
             recipients: (0..to.len())
-                .map(|n| v1::RecipientRecord {
-                    state: state(n).into(),
-                    ..Default::default()
-                })
+                .map(|n| v1::RecipientRecord { state: state(n).into(), ..Default::default() })
                 .collect(),
         };
         let shown = v1::QueuedMessage {
             recipients: (0..to.len())
-                .map(|_| v1::QueuedRecipient {
-                    reason_kind: Reason::Paused.into(),
-                    ..Default::default()
-                })
+                .map(|_| v1::QueuedRecipient { reason_kind: Reason::Paused.into(), ..Default::default() })
                 .collect(),
             ..Default::default()
         };

@@ -47,10 +47,7 @@ impl Tally {
     }
 
     fn into_summary(self, destination: String, now_ms: u64) -> v1::DestinationSummary {
-        let commonest = self
-            .reasons
-            .into_iter()
-            .max_by_key(|(_, (count, ..))| *count);
+        let commonest = self.reasons.into_iter().max_by_key(|(_, (count, ..))| *count);
         let (kind, (_, first, cause)) = commonest.unwrap_or_default();
         v1::DestinationSummary {
             destination,
@@ -90,8 +87,7 @@ impl AdminRpc {
                 for m in visible.filter(|m| is_from(m, submitter)) {
                     let shown = queued(&m, &mut why, view).recipients.into_iter();
                     let mut counted = BTreeSet::new();
-                    for (recipient, stored) in shown.zip(&m.recipients).filter(|(_, r)| is_open(r))
-                    {
+                    for (recipient, stored) in shown.zip(&m.recipients).filter(|(_, r)| is_open(r)) {
                         let destination = domain_of(&recipient.mailbox);
                         if counted.insert(destination.clone()) {
                             let tally = tallies.entry(destination).or_default();
@@ -138,11 +134,9 @@ mod tests {
     #[test]
     fn the_commonest_reason_stands_for_a_destination_and_held_mail_has_no_next_try() {
         let mut tally = Tally::default();
-        for (created_ms, kind, due_at_ms) in [
-            (5, Reason::Held, 1),
-            (3, Reason::Deferred, 90),
-            (4, Reason::Deferred, 70),
-        ] {
+        for (created_ms, kind, due_at_ms) in
+            [(5, Reason::Held, 1), (3, Reason::Deferred, 90), (4, Reason::Deferred, 70)]
+        {
             let recipient = v1::QueuedRecipient {
                 reason_kind: kind.into(),
                 reason: format!("due at {due_at_ms}"),

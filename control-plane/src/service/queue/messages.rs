@@ -50,11 +50,7 @@ pub(super) fn queue_too_long() -> Status {
 impl AdminRpc {
     /// Lists one page of queued messages, shard by shard. Within a shard they are in id order,
     /// which is the order of acceptance.
-    pub(crate) fn list(
-        &self,
-        r: &v1::ListQueueRequest,
-        view: &CallerView,
-    ) -> Result<v1::ListQueueReply, Status> {
+    pub(crate) fn list(&self, r: &v1::ListQueueRequest, view: &CallerView) -> Result<v1::ListQueueReply, Status> {
         let limit = match r.limit {
             0 => DEFAULT_LIMIT,
             n => n.min(MAX_LIMIT),
@@ -90,29 +86,22 @@ impl AdminRpc {
             // state.
             let is_long = count > INDEX_THRESHOLD && reply.next_page_token.is_empty();
             let few = (is_long && !filter.takes_all()).then(|| filter.candidates(&why));
-            let few = few
-                .flatten()
-                .filter(|ids| ids.len() as u64 <= count / POINT_READ_COST);
+            let few = few.flatten().filter(|ids| ids.len() as u64 <= count / POINT_READ_COST);
             let mut sifted = PAGE / 2;
             // Once the page is full, the remaining shards are only counted, and the next request
             // lists them.
             while reply.next_page_token.is_empty() {
                 let room = limit.saturating_sub(reply.messages.len());
                 sifted = (sifted * 2).min(MAX_SCANNED);
-                let many = if filter.takes_all() && !is_limited {
-                    room.min(PAGE)
-                } else {
-                    sifted
-                };
+                let many = if filter.takes_all() && !is_limited { room.min(PAGE) } else { sifted };
                 let page = match &few {
                     Some(ids) => queries::page_of(&reader, ids, last, PAGE),
-                    None => queries::page(&reader, last, many, |record| {
-                        filter.may_want(record) && view.may_show(record)
-                    }),
+                    None => {
+                        queries::page(&reader, last, many, |record| filter.may_want(record) && view.may_show(record))
+                    }
                 };
                 let page = page.map_err(storage)?;
-                let is_young =
-                    |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
+                let is_young = |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
                 let mut full = false;
                 for m in page.messages.into_iter().filter_map(|m| view.queued(m)) {
                     if is_young(m.id) {
@@ -136,10 +125,7 @@ impl AdminRpc {
                     }
                 }
                 let spent = self.groups.clock().steady_ms() - begin.steady_ms;
-                if reply.messages.len() >= limit
-                    || bytes >= MAX_REPLY_BYTES
-                    || spent >= LIST_BUDGET_MS
-                {
+                if reply.messages.len() >= limit || bytes >= MAX_REPLY_BYTES || spent >= LIST_BUDGET_MS {
                     // The last message that was scanned may be another team's, so the token of a
                     // limited caller is the last that was listed. Without one, the scan goes on.
                     let token = match reply.messages.last() {
@@ -154,11 +140,7 @@ impl AdminRpc {
         Ok(reply)
     }
 
-    pub(crate) fn show(
-        &self,
-        r: &v1::ShowMessageRequest,
-        view: &CallerView,
-    ) -> Result<v1::ShowMessageReply, Status> {
+    pub(crate) fn show(&self, r: &v1::ShowMessageRequest, view: &CallerView) -> Result<v1::ShowMessageReply, Status> {
         let id = id("id", &r.id)?;
         let group = self.held(id.shard().group())?;
         let m = self.stored(&group, id, view)?;
@@ -180,10 +162,7 @@ impl AdminRpc {
             entry: m.record.entry.clone(),
             trace: m.record.trace.clone(),
             body: m.record.body.clone(),
-            expires_at_ms: open
-                .map(|(shown, _)| shown.expires_at_ms)
-                .min()
-                .unwrap_or(m.record.expires_at_ms),
+            expires_at_ms: open.map(|(shown, _)| shown.expires_at_ms).min().unwrap_or(m.record.expires_at_ms),
             shard: id.shard().get(),
             sha256,
             hold: m.record.hold.clone(),
@@ -209,11 +188,7 @@ impl AdminRpc {
 }
 
 /// Describes a message that has passed through `view`.
-pub(super) fn queued(
-    m: &StoredMessage,
-    why: &mut Explainer<'_>,
-    view: &CallerView,
-) -> v1::QueuedMessage {
+pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerView) -> v1::QueuedMessage {
     let envelope = m.record.envelope.clone().unwrap_or_default();
     let entry = m.record.entry.clone().unwrap_or_default();
     let now = why.now().wall_ms;
@@ -222,8 +197,7 @@ pub(super) fn queued(
         let mut why = why.of(m, n);
         if why.reason_kind == Reason::Paused && view.scope.is_limited() {
             // The full text quotes the destination's last reply, which may be to another team.
-            why.reason =
-                "paused, because the destination has refused all recent attempts".to_owned();
+            why.reason = "paused, because the destination has refused all recent attempts".to_owned();
         }
         v1::QueuedRecipient {
             mailbox: given.mailbox.clone(),

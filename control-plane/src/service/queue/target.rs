@@ -52,8 +52,7 @@ impl Target<'_> {
         let flow = m.record.envelope.as_ref().and_then(|e| e.flow.as_deref());
         let released = flow.filter(|_| action == Action::Release && !m.record.hold.is_empty());
         v1::SteerOp::spare(&m.recipients, |number, _| {
-            visible.binary_search(&number).is_err()
-                && !released.is_some_and(|flow| flow.is_copy(number))
+            visible.binary_search(&number).is_err() && !released.is_some_and(|flow| flow.is_copy(number))
         })
     }
 }

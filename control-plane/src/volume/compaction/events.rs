@@ -59,15 +59,8 @@ mod tests {
     #[test]
     fn events_follow_the_history_unless_they_have_limits_of_their_own() {
         const NOW: u64 = 100 * MAX_HELD_MS;
-        let private = HistoryConfig {
-            keep: ConfigSpan(Duration::ZERO),
-            messages: 4000,
-            ..HistoryConfig::default()
-        };
-        let own = EventsConfig {
-            keep: Some(ConfigSpan(Duration::from_secs(3600))),
-            count: Some(80_000),
-        };
+        let private = HistoryConfig { keep: ConfigSpan(Duration::ZERO), messages: 4000, ..HistoryConfig::default() };
+        let own = EventsConfig { keep: Some(ConfigSpan(Duration::from_secs(3600))), count: Some(80_000) };
         for (config, full, age_ms, count) in [
             (EventsConfig::default(), false, 60_000, 1000),
             (own, false, 3_600_000, 10_000),

@@ -12,11 +12,7 @@ pub(crate) fn history_limits(history: &HistoryConfig, shards: u32) -> v1::Retent
     limits(history.keep.0, history.messages, shards)
 }
 
-pub(crate) fn event_limits(
-    events: &EventsConfig,
-    history: &HistoryConfig,
-    shards: u32,
-) -> v1::RetentionLimits {
+pub(crate) fn event_limits(events: &EventsConfig, history: &HistoryConfig, shards: u32) -> v1::RetentionLimits {
     limits(events.max_age(history), events.max_count(history), shards)
 }
 

@@ -48,11 +48,7 @@ pub fn begin(meta: &mut impl WriteTables, new: NewIncarnation) -> Result<(), Tab
 
 /// Moves group 0's positions in shard `number` back to what the survivor has of it. Group 0 would
 /// otherwise take the shard's next bounces and trace batches for repetitions.
-pub fn rewind_to_shard(
-    meta: &mut impl WriteTables,
-    number: u32,
-    shard: &impl ReadTables,
-) -> Result<(), TableError> {
+pub fn rewind_to_shard(meta: &mut impl WriteTables, number: u32, shard: &impl ReadTables) -> Result<(), TableError> {
     restore::rewind(meta, &restore::reach_of(number, shard)?)
 }
 

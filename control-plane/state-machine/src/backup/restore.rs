@@ -56,9 +56,7 @@ fn under_way<T: WriteTables>(
 ) -> Result<Result<v1::RestoreRecord, Answer>, TableError> {
     Ok(match queries::restore(s.tables)? {
         Some(r) if r.backup != backup => Err(refused("backup", "another backup was restored here")),
-        Some(r) if r.state() == Progress::Abandoned => {
-            Err(refused("backup", "its restore was abandoned"))
-        }
+        Some(r) if r.state() == Progress::Abandoned => Err(refused("backup", "its restore was abandoned")),
         Some(r) => Ok(r),
         None => Err(refused("backup", "its restore was not begun here")),
     })

@@ -46,10 +46,7 @@ pub fn needs_command(record: &v1::AcmeRecord, request: &v1::AcmeSync, now_ms: u6
 }
 
 /// Applies a command, and replies with the resulting record.
-pub(crate) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::AcmeOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AcmeOp) -> Result<Answer, TableError> {
     if s.bytes > MAX_COMMAND_BYTES {
         return Ok(refused("change", "is too long"));
     }
@@ -59,8 +56,7 @@ pub(crate) fn apply<T: WriteTables>(
         Some(Change::Sync(request)) => sync(&mut record, request, &o.actor, s.index, s.now),
         Some(Change::Challenges(published)) => {
             let order = record.state.as_mut().and_then(|state| state.order.as_mut());
-            let Some(order) = order.filter(|o| o.epoch == published.epoch && !is_expired(o, s.now))
-            else {
+            let Some(order) = order.filter(|o| o.epoch == published.epoch && !is_expired(o, s.now)) else {
                 return Ok(refused("epoch", "the lease on this order has ended"));
             };
             order.challenges = published.challenges;
@@ -135,13 +131,8 @@ fn sync(record: &mut v1::AcmeRecord, request: v1::AcmeSync, relay: &str, index: 
         let backoff = f.backoff.as_ref();
         wanted.contains(&f.name) || backoff.is_some_and(|b| schedule::is_waiting(b, now))
     });
-    state.order = Some(v1::AcmeOrder {
-        epoch: index,
-        holder: request.holder,
-        relay: relay.to_owned(),
-        started_ms: now,
-        ..order
-    });
+    state.order =
+        Some(v1::AcmeOrder { epoch: index, holder: request.holder, relay: relay.to_owned(), started_ms: now, ..order });
 }
 
 fn announce_hosts(state: &mut v1::AcmeState, request: &v1::AcmeSync, now: u64) {
@@ -158,11 +149,7 @@ fn announce_hosts(state: &mut v1::AcmeState, request: &v1::AcmeSync, now: u64) {
                 }
             }
             Err(at) if hosts.len() < MAX_NAMES => {
-                let host = v1::AcmeHost {
-                    name: name.clone(),
-                    seen_ms: now,
-                    is_hostname,
-                };
+                let host = v1::AcmeHost { name: name.clone(), seen_ms: now, is_hostname };
                 hosts.insert(at, host);
             }
             Err(_) => {}

@@ -31,11 +31,7 @@ pub(crate) fn hold_destination<T: WriteTables>(
         let why = format!("{MAX_HELD_DESTINATIONS} are held already: release one of them first");
         return Ok(refused("destination", why));
     } else {
-        let record = v1::HoldRecord {
-            reason: o.reason.clone(),
-            actor: o.actor.clone(),
-            at_ms: s.now,
-        };
+        let record = v1::HoldRecord { reason: o.reason.clone(), actor: o.actor.clone(), at_ms: s.now };
         put(s.tables, Table::Hold, o.destination.as_bytes(), &record);
         names.push(o.destination);
     }

@@ -29,30 +29,17 @@ const META: u32 = 0;
 
 /// Places group 0 and the shards `1..=shards` on `nodes`, which are in joining order. Keeps as much
 /// as possible of the `previous` placement.
-pub fn place(
-    nodes: &[u64],
-    zones: &Zones,
-    shards: u32,
-    replicas: u32,
-    previous: &Placement,
-) -> Placement {
-    let replicas = usize::try_from(replicas)
-        .unwrap_or(usize::MAX)
-        .min(nodes.len());
+pub fn place(nodes: &[u64], zones: &Zones, shards: u32, replicas: u32, previous: &Placement) -> Placement {
+    let replicas = usize::try_from(replicas).unwrap_or(usize::MAX).min(nodes.len());
     let partition = zones.partition(nodes);
     let limit = zones::limit_per_zone(&partition, replicas);
-    let balance = if partition.len() == nodes.len() {
-        Balance::WithinOne
-    } else {
-        Balance::BestPossible
-    };
+    let balance = if partition.len() == nodes.len() { Balance::WithinOne } else { Balance::BestPossible };
     let voters = metadata(nodes, zones, replicas, limit, previous.get(&META));
     let mut out = Placement::from([(META, voters)]);
     let kept: Vec<Vec<usize>> = (1..=shards)
         .map(|shard| {
             let old = previous.get(&shard).into_iter().flatten();
-            old.filter_map(|id| nodes.iter().position(|n| n == id))
-                .collect()
+            old.filter_map(|id| nodes.iter().position(|n| n == id)).collect()
         })
         .collect();
     let sets = spread(&partition, replicas, limit, balance, &kept);
@@ -68,13 +55,7 @@ pub fn place(
 
 /// Chooses the voters of group 0, at most `limit` in each zone: the current voters that remain,
 /// then the longest-serving other nodes.
-fn metadata(
-    nodes: &[u64],
-    zones: &Zones,
-    replicas: usize,
-    limit: usize,
-    previous: Option<&Vec<u64>>,
-) -> Vec<u64> {
+fn metadata(nodes: &[u64], zones: &Zones, replicas: usize, limit: usize, previous: Option<&Vec<u64>>) -> Vec<u64> {
     let old = previous.into_iter().flatten();
     let mut voters = Vec::new();
     for id in old.filter(|id| nodes.contains(id)).chain(nodes) {
@@ -108,12 +89,7 @@ fn spread(
 
 /// Chooses each shard's preferred leader from its replicas, evenly over the nodes. Prefers the
 /// current leader, then a node that already has the replica.
-fn leaders(
-    nodes: usize,
-    balance: Balance,
-    sets: &[Vec<usize>],
-    kept: &[Vec<usize>],
-) -> Vec<Option<usize>> {
+fn leaders(nodes: usize, balance: Balance, sets: &[Vec<usize>], kept: &[Vec<usize>]) -> Vec<Option<usize>> {
     let mut flow = Flow::new(sets.len(), nodes, usize::from(nodes > 0), balance);
     for (shard, set) in sets.iter().enumerate() {
         let old = kept.get(shard).map_or(&[][..], Vec::as_slice);

@@ -31,11 +31,7 @@ impl Registry {
             cluster,
             nodes: queries::nodes(s.tables)?,
             changed: BTreeSet::new(),
-            placement: placement
-                .groups
-                .into_iter()
-                .map(|g| (g.group, g.nodes))
-                .collect(),
+            placement: placement.groups.into_iter().map(|g| (g.group, g.nodes)).collect(),
             at: s.index,
         })
     }
@@ -68,12 +64,10 @@ impl Registry {
     /// as a node id.
     pub(super) fn find(&self, name: &str) -> Option<v1::NodeRecord> {
         let named = |n: &v1::NodeRecord| n.name == name;
-        self.newest(|n| named(n) && n.state() != State::Removed)
-            .or_else(|| self.newest(named))
-            .or_else(|| {
-                let id = name.parse::<u64>().ok()?;
-                self.newest(|n| n.id == id)
-            })
+        self.newest(|n| named(n) && n.state() != State::Removed).or_else(|| self.newest(named)).or_else(|| {
+            let id = name.parse::<u64>().ok()?;
+            self.newest(|n| n.id == id)
+        })
     }
 
     pub(super) fn set(&mut self, id: u64, state: State) {
@@ -98,12 +92,7 @@ impl Registry {
         if let Some(n) = self.nodes.iter_mut().find(|n| n.id == new) {
             n.replaces = old;
         }
-        for id in self
-            .placement
-            .values_mut()
-            .flatten()
-            .filter(|id| **id == old)
-        {
+        for id in self.placement.values_mut().flatten().filter(|id| **id == old) {
             *id = new;
         }
     }
@@ -116,12 +105,7 @@ impl Registry {
         for n in self.nodes.iter().filter(|n| self.changed.contains(&n.id)) {
             put(s.tables, Table::Node, &n.id.to_be_bytes(), n);
         }
-        put(
-            s.tables,
-            Table::Placement,
-            b"",
-            &placement_record(self.at, placement),
-        );
+        put(s.tables, Table::Placement, b"", &placement_record(self.at, placement));
         s.effects.push(Effect::Nodes);
     }
 }
@@ -133,10 +117,7 @@ pub(super) fn holders(nodes: &[v1::NodeRecord]) -> Vec<u64> {
 }
 
 fn placement_record(revision: u64, placement: Placement) -> v1::PlacementRecord {
-    let groups = placement
-        .into_iter()
-        .map(|(group, nodes)| v1::GroupPlacement { group, nodes })
-        .collect();
+    let groups = placement.into_iter().map(|(group, nodes)| v1::GroupPlacement { group, nodes }).collect();
     v1::PlacementRecord { revision, groups }
 }
 
@@ -152,9 +133,7 @@ pub(super) fn group_losing_quorum(
         **id == node.id || other.is_none_or(|n| matches!(n.state(), State::Lost | State::Removed))
     };
     let active = node.state() == State::Active;
-    let mut voted = reports
-        .iter()
-        .filter(|(_, report)| active && report.voters.contains(&node.id));
+    let mut voted = reports.iter().filter(|(_, report)| active && report.voters.contains(&node.id));
     let lost = voted.find(|(_, report)| {
         let lost = report.voters.iter().filter(is_gone).count();
         (report.voters.len() - lost) * 2 <= report.voters.len()
@@ -163,10 +142,5 @@ pub(super) fn group_losing_quorum(
 }
 
 pub(super) fn allocated(c: &v1::ClusterRecord, node_id: u64) -> v1::NodeAllocated {
-    v1::NodeAllocated {
-        node_id,
-        cluster_id: c.cluster_id.clone(),
-        shards: c.shards,
-        replicas: c.replicas,
-    }
+    v1::NodeAllocated { node_id, cluster_id: c.cluster_id.clone(), shards: c.shards, replicas: c.replicas }
 }

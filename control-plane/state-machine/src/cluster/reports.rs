@@ -60,10 +60,7 @@ fn table(kind: ReportKind) -> Table {
 }
 
 fn counted(effective: usize) -> Answer {
-    Answer::Counted(v1::Counted {
-        effective: effective.try_into().unwrap_or_default(),
-        ..Default::default()
-    })
+    Answer::Counted(v1::Counted { effective: effective.try_into().unwrap_or_default(), ..Default::default() })
 }
 
 fn is_over(day: u32, now: u64) -> bool {
@@ -96,10 +93,7 @@ pub(crate) fn count<T: WriteTables>(
     if last.session == request.session && request.sequence <= last.sequence {
         return Ok(counted(0));
     }
-    let record = v1::TlsCounterRecord {
-        session: request.session,
-        sequence: request.sequence,
-    };
+    let record = v1::TlsCounterRecord { session: request.session, sequence: request.sequence };
     put(s.tables, table(kind), &counter, &record);
     let effective = match kind {
         ReportKind::Tls => tls::count(s.tables, day, request.domains)?,
@@ -144,18 +138,11 @@ pub(crate) fn find(t: &impl ReadTables, kind: ReportKind, now: u64) -> Result<Du
             }
         }
     }
-    Ok(if rest.is_empty() || waiting {
-        DueWork::Nothing
-    } else {
-        DueWork::Rest(rest)
-    })
+    Ok(if rest.is_empty() || waiting { DueWork::Nothing } else { DueWork::Rest(rest) })
 }
 
 /// Hands the next due report to a relay for sending, or cleans up if none is left.
-pub(crate) fn take<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::TakeTlsReportOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn take<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::TakeTlsReportOp) -> Result<Answer, TableError> {
     let kind = o.kind();
     let mut record = match find(s.tables, kind, s.now)? {
         DueWork::Report(record) => record,
@@ -175,9 +162,7 @@ pub(crate) fn take<T: WriteTables>(
     record.taken += 1;
     let key = key(record.day, record.domain());
     put(s.tables, table(kind), &key, &record);
-    Ok(Answer::TlsReport(v1::TakeTlsReportReply {
-        report: Some(record),
-    }))
+    Ok(Answer::TlsReport(v1::TakeTlsReportReply { report: Some(record) }))
 }
 
 /// Deletes a report that a relay has finished with.

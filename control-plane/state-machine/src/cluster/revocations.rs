@@ -22,9 +22,7 @@ pub const KEY_BYTES: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// A field has the wrong length.
-    #[error(
-        "a key needs {KEY_BYTES} bytes, and an identity or a reason may have {MAX_TEXT_BYTES} bytes"
-    )]
+    #[error("a key needs {KEY_BYTES} bytes, and an identity or a reason may have {MAX_TEXT_BYTES} bytes")]
     Malformed,
     /// The list has reached its bound.
     #[error(
@@ -35,9 +33,7 @@ pub enum ChangeError {
     #[error("{0} is not revoked")]
     NotRevoked(String),
     /// A key to accept for this identity is a stolen one.
-    #[error(
-        "this certificate of {0} has a key that counts as stolen: issue a certificate with a new key"
-    )]
+    #[error("this certificate of {0} has a key that counts as stolen: issue a certificate with a new key")]
     StolenKey(String),
 }
 
@@ -47,20 +43,14 @@ pub fn read(t: &impl ReadTables) -> Result<v1::RevocationList, TableError> {
 }
 
 /// Returns `list` as it is after `change`, with the same revision.
-pub fn changed(
-    list: &v1::RevocationList,
-    change: &Change,
-) -> Result<v1::RevocationList, ChangeError> {
+pub fn changed(list: &v1::RevocationList, change: &Change) -> Result<v1::RevocationList, ChangeError> {
     let mut list = list.clone();
     let all = &mut list.revocations;
     match change {
         Change::Revoke(revocation) => revoke(all, revocation)?,
         Change::Reinstate(certificate) => reinstate(all, certificate)?,
         Change::Unrevoke(identity) => all.retain(|r| r.identity != *identity),
-        Change::Restore(backup) => backup
-            .revocations
-            .iter()
-            .try_for_each(|r| restore(all, r))?,
+        Change::Restore(backup) => backup.revocations.iter().try_for_each(|r| restore(all, r))?,
     }
     all.sort_by(|a, b| a.identity.cmp(&b.identity));
     Ok(list)
@@ -70,11 +60,7 @@ fn revoke(all: &mut Vec<v1::Revocation>, new: &v1::Revocation) -> Result<(), Cha
     check(new)?;
     let revocation = entry(all, &new.identity)?;
     let old = std::mem::take(revocation);
-    if old
-        .stolen_keys
-        .iter()
-        .any(|k| new.accepted_keys.contains(k))
-    {
+    if old.stolen_keys.iter().any(|k| new.accepted_keys.contains(k)) {
         return Err(ChangeError::StolenKey(old.identity));
     }
     let known = [&old.stolen_keys, &old.accepted_keys, &new.stolen_keys];
@@ -122,10 +108,7 @@ fn check(revocation: &v1::Revocation) -> Result<(), ChangeError> {
 }
 
 /// Returns the revocation of `identity`, after adding an empty one if there is none.
-fn entry<'a>(
-    all: &'a mut Vec<v1::Revocation>,
-    identity: &str,
-) -> Result<&'a mut v1::Revocation, ChangeError> {
+fn entry<'a>(all: &'a mut Vec<v1::Revocation>, identity: &str) -> Result<&'a mut v1::Revocation, ChangeError> {
     let position = all.iter().position(|r| r.identity == identity);
     let position = position.unwrap_or(all.len());
     if position == all.len() && position < MAX_REVOCATIONS {
@@ -170,10 +153,7 @@ pub(crate) fn change<T: WriteTables>(
     let (action, detail) = describe(change);
     audit(s, &o.actor, action, &detail);
     s.effects.push(Effect::Revocations);
-    Ok(Answer::Counted(v1::Counted {
-        effective: 1,
-        ..Default::default()
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: 1, ..Default::default() }))
 }
 
 /// Returns the action and the detail of a change's audit record.
@@ -182,9 +162,7 @@ fn describe(change: &Change) -> (&'static str, String) {
     match change {
         Change::Revoke(r) => {
             let excepted = r.accepted_keys.iter();
-            let excepted: String = excepted
-                .map(|k| format!(", except key {}", hex(k)))
-                .collect();
+            let excepted: String = excepted.map(|k| format!(", except key {}", hex(k))).collect();
             let colon = if r.reason.is_empty() { "" } else { ": " };
             let detail = format!("{}{excepted}{colon}{}", r.identity, r.reason);
             ("pki.revoke", detail)

@@ -36,10 +36,7 @@ pub(crate) fn sts_policy<T: WriteTables>(
     if !old.as_ref().is_some_and(is_late) {
         kept = policy.mode() == Mode::Enforce;
         if kept && old.is_none() && count >= MAX_DOMAINS {
-            return Ok(refused(
-                "domain",
-                format!("{MAX_DOMAINS} policies are kept already"),
-            ));
+            return Ok(refused("domain", format!("{MAX_DOMAINS} policies are kept already")));
         }
         if kept {
             put(s.tables, Table::StsPolicy, o.domain.as_bytes(), &policy);
@@ -56,22 +53,16 @@ pub(crate) fn sts_policy<T: WriteTables>(
 /// remain in the table.
 fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, key: &[u8]) -> Result<u64, TableError> {
     let stored = s.tables.get(Table::StsPolicy, b"")?;
-    let mut count = stored
-        .and_then(|b| b.as_ref().try_into().ok())
-        .map_or(0, u64::from_be_bytes);
+    let mut count = stored.and_then(|b| b.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
     let behind = [key, &[0]].concat();
-    let mut rows = s
-        .tables
-        .scan(Table::StsPolicy, &behind, b"", ROWS_PER_SWEEP)?;
+    let mut rows = s.tables.scan(Table::StsPolicy, &behind, b"", ROWS_PER_SWEEP)?;
     if rows.len() < ROWS_PER_SWEEP {
         // Wrap around to the start of the table, so that every row is eventually checked.
         rows.extend(s.tables.scan(Table::StsPolicy, &[0], key, ROWS_PER_SWEEP)?);
     }
     for (key, value) in rows {
         let policy: v1::StsPolicyRecord = decode(Table::StsPolicy, value)?;
-        let ends = policy
-            .fetched_at_ms
-            .saturating_add(policy.max_age_s.saturating_mul(1000));
+        let ends = policy.fetched_at_ms.saturating_add(policy.max_age_s.saturating_mul(1000));
         if ends < s.now {
             s.tables.delete(Table::StsPolicy, &key);
             count = count.saturating_sub(1);

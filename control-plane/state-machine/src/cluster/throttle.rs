@@ -33,10 +33,7 @@ type Change = (RecordKind, Vec<u8>, Option<v1::ThrottleRecord>);
 /// The answer to a question: the wait in milliseconds, and the resulting record changes.
 type Verdict = (u64, Vec<Change>);
 
-fn judge<T: ReadTables>(
-    memory: &ThrottleRecords<'_, T>,
-    about: &About,
-) -> Result<Verdict, TableError> {
+fn judge<T: ReadTables>(memory: &ThrottleRecords<'_, T>, about: &About) -> Result<Verdict, TableError> {
     match about {
         About::Rate(asked) => rates::judge(memory, asked),
         About::Greylisted(mail) => greylist::judge(memory, mail),

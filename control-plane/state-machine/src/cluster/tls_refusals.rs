@@ -39,21 +39,14 @@ pub(crate) fn note<T: WriteTables>(
         effective += 1;
     }
     tidy(s)?;
-    Ok(Answer::Counted(v1::Counted {
-        effective,
-        ..Default::default()
-    }))
+    Ok(Answer::Counted(v1::Counted { effective, ..Default::default() }))
 }
 
 /// Merges a new refusal into a client's record. Connections are summed and the first time is kept.
 /// Other fields take the new value, unless `helo` or `sender` is empty.
 fn joined(known: Option<v1::TlsRefusal>, client: v1::TlsRefusal, now: u64) -> v1::TlsRefusal {
     let Some(known) = known else {
-        return v1::TlsRefusal {
-            first_ms: now,
-            last_ms: now,
-            ..client
-        };
+        return v1::TlsRefusal { first_ms: now, last_ms: now, ..client };
     };
     let or = |new: String, old| if new.is_empty() { old } else { new };
     v1::TlsRefusal {
@@ -83,12 +76,7 @@ pub(crate) fn remove_sender(t: &mut impl WriteTables, key: &[u8]) -> Result<bool
 
 /// Returns all stored clients, including those that have expired.
 pub(crate) fn all(t: &impl ReadTables) -> Result<Vec<v1::TlsRefusal>, TableError> {
-    let rows = t.scan(
-        Table::TlsRefusal,
-        b"",
-        b"",
-        MAX_CLIENTS + MAX_CLIENTS_PER_COMMAND,
-    )?;
+    let rows = t.scan(Table::TlsRefusal, b"", b"", MAX_CLIENTS + MAX_CLIENTS_PER_COMMAND)?;
     let rows = rows.into_iter();
     rows.map(|(_, v)| decode(Table::TlsRefusal, v)).collect()
 }
@@ -104,8 +92,7 @@ fn tidy<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
     }
     for (n, client) in clients.iter().enumerate() {
         if n < surplus || is_over(client, s.now) {
-            s.tables
-                .delete(Table::TlsRefusal, client.network.as_bytes());
+            s.tables.delete(Table::TlsRefusal, client.network.as_bytes());
         }
     }
     Ok(())

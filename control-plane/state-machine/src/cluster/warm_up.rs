@@ -51,10 +51,7 @@ pub(crate) fn count<T: WriteTables>(
         record.messages += 1;
         put(s.tables, Table::WarmUp, &key, &record);
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective: may.into(),
-        ..Default::default()
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: may.into(), ..Default::default() }))
 }
 
 /// Returns whether the daily limit is reached, so that `count` would not allow another message.
@@ -64,11 +61,7 @@ pub(crate) fn is_full(t: &impl ReadTables, o: &v1::CountWarmUpRequest) -> Result
 }
 
 /// Returns the counts of all warming addresses for `domain` on the day of `now_ms`.
-pub(crate) fn of_domain(
-    t: &impl ReadTables,
-    domain: &str,
-    now_ms: u64,
-) -> Result<Vec<v1::WarmUpRecord>, TableError> {
+pub(crate) fn of_domain(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1::WarmUpRecord>, TableError> {
     let prefix = prefix(u32::try_from(now_ms / DAY).unwrap_or(u32::MAX), domain);
     let rows = t.scan(Table::WarmUp, &prefix, &prefix_end(&prefix), MAX_QUERY_ROWS)?;
     let records = rows.into_iter();

@@ -32,11 +32,7 @@ const BATCH: u8 = 2;
 const MAX_BATCH_RECORDS: usize = 10_000;
 
 /// Adds the trace record of a newly enqueued message. A message without a trace field gets none.
-pub(crate) fn add<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn add<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     let entry = m.entry.as_ref();
     let Some(trace) = entry.and_then(|e| e.relay_trace.as_ref()) else {
         return;
@@ -74,12 +70,7 @@ pub fn is_open(t: &impl ReadTables) -> Result<bool, TableError> {
 pub(crate) fn close<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<Answer, TableError> {
     let first = first_open(s.tables)?;
     let rows = rows(s.tables, first, u64::MAX)?;
-    let counted = |n| {
-        Answer::Counted(v1::Counted {
-            effective: n,
-            accepted: Vec::new(),
-        })
-    };
+    let counted = |n| Answer::Counted(v1::Counted { effective: n, accepted: Vec::new() });
     let Some((last, _, _)) = rows.last().copied() else {
         return Ok(counted(0));
     };
@@ -92,23 +83,14 @@ pub(crate) fn close<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<Answe
         records: records.into(),
         closed_at_ms: s.latest,
     };
-    put(
-        s.tables,
-        TABLE,
-        &key(BATCH, &[&last.to_be_bytes()]),
-        &record,
-    );
+    put(s.tables, TABLE, &key(BATCH, &[&last.to_be_bytes()]), &record);
     s.tables.put(TABLE, b"", &(last + 1).to_be_bytes());
     Ok(counted(records))
 }
 
 /// Returns the log index, hash and message id of the records with indexes in `first..=last`, at
 /// most `MAX_BATCH_RECORDS` of them. A record of outcomes has no message id.
-fn rows(
-    t: &impl ReadTables,
-    first: u64,
-    last: u64,
-) -> Result<Vec<(u64, Hash, Option<MessageId>)>, TableError> {
+fn rows(t: &impl ReadTables, first: u64, last: u64) -> Result<Vec<(u64, Hash, Option<MessageId>)>, TableError> {
     let from = key(RECORD, &[&first.to_be_bytes()]);
     let to = key(RECORD, &[&last.to_be_bytes(), &[0]]);
     let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter();
@@ -122,10 +104,7 @@ fn rows(
 }
 
 /// Returns the first batch whose last log index is greater than `behind`.
-pub fn next_batch(
-    t: &impl ReadTables,
-    behind: u64,
-) -> Result<Option<v1::TraceBatchRecord>, TableError> {
+pub fn next_batch(t: &impl ReadTables, behind: u64) -> Result<Option<v1::TraceBatchRecord>, TableError> {
     let from = key(BATCH, &[&behind.saturating_add(1).to_be_bytes()]);
     let row = t.scan(TABLE, &from, &[BATCH + 1], 1)?.into_iter().next();
     row.map(|(_, row)| decode(TABLE, row)).transpose()
@@ -139,10 +118,7 @@ pub fn first_kept(t: &impl ReadTables) -> Result<u64, TableError> {
 }
 
 /// Returns the leaf hashes of a batch's records.
-pub(super) fn leaves(
-    t: &impl ReadTables,
-    batch: &v1::TraceBatchRecord,
-) -> Result<Vec<Hash>, TableError> {
+pub(super) fn leaves(t: &impl ReadTables, batch: &v1::TraceBatchRecord) -> Result<Vec<Hash>, TableError> {
     let rows = rows(t, batch.first, batch.last)?.into_iter();
     Ok(rows.map(|(_, hash, _)| hash).collect())
 }
@@ -200,12 +176,7 @@ pub(super) fn find_at(t: &impl ReadTables, index: u64) -> Result<Option<InBatch>
     let all = Batch::new(rows.iter().map(|(_, hash, _)| *hash).collect());
     let number = at as u64;
     let leaf = rows.get(at).map(|(_, hash, _)| *hash);
-    Ok(leaf.zip(all.inclusion(number)).map(|(leaf, path)| InBatch {
-        batch,
-        number,
-        leaf,
-        path,
-    }))
+    Ok(leaf.zip(all.inclusion(number)).map(|(leaf, path)| InBatch { batch, number, leaf, path }))
 }
 
 /// Returns whether this shard has a trace record for the message.
@@ -233,10 +204,7 @@ pub(crate) fn sweep<T: WriteTables>(
 
 /// Deletes a batch, together with the history records that were retained only for it. Returns the
 /// number of its records.
-fn delete<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    batch: &v1::TraceBatchRecord,
-) -> Result<u32, TableError> {
+fn delete<T: WriteTables>(s: &mut ApplyContext<'_, T>, batch: &v1::TraceBatchRecord) -> Result<u32, TableError> {
     let rows = rows(s.tables, batch.first, batch.last)?;
     for (index, _, id) in &rows {
         let record = key(RECORD, &[&index.to_be_bytes()]);

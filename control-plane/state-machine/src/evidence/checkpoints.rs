@@ -54,25 +54,16 @@ pub(super) fn last_two(t: &impl ReadTables) -> Result<(u64, u64), TableError> {
         return Ok((0, 0));
     };
     let (last, before) = row.split_at_checked(8).ok_or_else(|| broken(TABLE))?;
-    Ok((
-        super::number(TABLE, Some(last))?,
-        super::number(TABLE, Some(before))?,
-    ))
+    Ok((super::number(TABLE, Some(last))?, super::number(TABLE, Some(before))?))
 }
 
 /// Returns the checkpoint over the first `size` entries, if one was published.
-pub fn checkpoint(
-    t: &impl ReadTables,
-    size: u64,
-) -> Result<Option<v1::CheckpointRecord>, TableError> {
+pub fn checkpoint(t: &impl ReadTables, size: u64) -> Result<Option<v1::CheckpointRecord>, TableError> {
     get(t, TABLE, &row_key(size))
 }
 
 /// Returns the first checkpoint over more than `size` entries.
-pub(super) fn next(
-    t: &impl ReadTables,
-    size: u64,
-) -> Result<Option<v1::CheckpointRecord>, TableError> {
+pub(super) fn next(t: &impl ReadTables, size: u64) -> Result<Option<v1::CheckpointRecord>, TableError> {
     let mut rows = t.scan(TABLE, &row_key(size.saturating_add(1)), &[NODE_KEY], 1)?;
     rows.pop().map(|(_, row)| decode(TABLE, row)).transpose()
 }
@@ -85,11 +76,7 @@ pub fn newest(t: &impl ReadTables) -> Result<Option<v1::CheckpointRecord>, Table
 /// Returns whichever of two consecutive checkpoints has more signatures, since those of the later
 /// one may still be arriving. The later one wins a tie.
 fn better(earlier: v1::CheckpointRecord, later: v1::CheckpointRecord) -> v1::CheckpointRecord {
-    if earlier.signatures.len() > later.signatures.len() {
-        earlier
-    } else {
-        later
-    }
+    if earlier.signatures.len() > later.signatures.len() { earlier } else { later }
 }
 
 /// Returns the checkpoint to show as the log's current state: the better signed of the last two.
@@ -104,10 +91,7 @@ pub fn to_show(t: &impl ReadTables) -> Result<Option<v1::CheckpointRecord>, Tabl
 
 /// Returns the first checkpoint that covers log entry `entry`, or its successor if that has more
 /// signatures.
-pub fn covering(
-    t: &impl ReadTables,
-    entry: u64,
-) -> Result<Option<v1::CheckpointRecord>, TableError> {
+pub fn covering(t: &impl ReadTables, entry: u64) -> Result<Option<v1::CheckpointRecord>, TableError> {
     let from = row_key(entry.saturating_add(1));
     let rows = t.scan(TABLE, &from, &[NODE_KEY], 2)?.into_iter();
     let mut heads = rows.map(|(_, row)| decode::<v1::CheckpointRecord>(TABLE, row));
@@ -121,19 +105,14 @@ pub fn covering(
 
 /// Returns the public co-signing keys of the control-plane nodes, as lines of a key file.
 pub fn cosigners(t: &impl ReadTables) -> Result<Vec<String>, TableError> {
-    let rows = t
-        .scan(TABLE, &[NODE_KEY], &[NODE_KEY + 1], ALL)?
-        .into_iter();
+    let rows = t.scan(TABLE, &[NODE_KEY], &[NODE_KEY + 1], ALL)?.into_iter();
     let rows = rows.map(|(_, row)| String::from_utf8(row.into()).map_err(|_| broken(TABLE)));
     rows.collect()
 }
 
 /// Appends the pending batches, and publishes a checkpoint for the resulting size of the log, unless
 /// one exists already.
-pub(crate) fn publish<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    origin: &str,
-) -> Result<Answer, TableError> {
+pub(crate) fn publish<T: WriteTables>(s: &mut ApplyContext<'_, T>, origin: &str) -> Result<Answer, TableError> {
     logged_batches::append_pending(s)?;
     let size = log::size(s.tables)?;
     let (last, _) = last_two(s.tables)?;
@@ -141,11 +120,8 @@ pub(crate) fn publish<T: WriteTables>(
     if is_new {
         let root = Tree::new(|level, n| log::node(s.tables, level, n)).root(size)?;
         let origin = origin.to_owned();
-        let record = v1::CheckpointRecord {
-            text: Head { origin, size, root }.text(),
-            at_ms: s.now,
-            ..Default::default()
-        };
+        let record =
+            v1::CheckpointRecord { text: Head { origin, size, root }.text(), at_ms: s.now, ..Default::default() };
         let sizes = [size.to_be_bytes(), last.to_be_bytes()].concat();
         put(s.tables, TABLE, &row_key(size), &record);
         s.tables.put(TABLE, b"", &sizes);
@@ -165,10 +141,7 @@ pub(crate) fn forget_batches<T: WriteTables>(
     let before = first_needed.min(last_two(s.tables)?.1);
     thin_out(s.tables, before)?;
     timestamps::delete_below(s.tables, first_needed)?;
-    Ok(Answer::Counted(v1::Counted {
-        effective: u32::try_from(forgotten).unwrap_or(u32::MAX),
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: u32::try_from(forgotten).unwrap_or(u32::MAX), accepted: Vec::new() }))
 }
 
 /// Deletes all but the first checkpoint of each day among those with a size below `before`.
@@ -192,18 +165,12 @@ fn thin_out(t: &mut impl WriteTables, before: u64) -> Result<(), TableError> {
 }
 
 pub(super) fn counted(is_new: bool) -> Answer {
-    Answer::Counted(v1::Counted {
-        effective: is_new.into(),
-        accepted: Vec::new(),
-    })
+    Answer::Counted(v1::Counted { effective: is_new.into(), accepted: Vec::new() })
 }
 
 /// Adds a co-signature to a checkpoint, at most one per key. It is not verified here: the proposer
 /// has verified it, and so does every reader.
-pub(crate) fn cosign<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::CosignOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn cosign<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::CosignOp) -> Result<Answer, TableError> {
     let Some(name) = named(&o.signature) else {
         return Ok(refused("signature", "is no line of a signed note"));
     };

@@ -32,10 +32,7 @@ fn id(name: &str, seed: &[u8]) -> Result<String, KeyError> {
 /// Stores a new trace key. If the command names a key to replace that is no longer the active one,
 /// it replies with the active key instead. Whether a first key is needed is left to the leader,
 /// which checks its own state.
-pub(crate) fn make<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::MakeTraceKeyOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn make<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::MakeTraceKeyOp) -> Result<Answer, TableError> {
     let new = match id(&o.name, &o.seed) {
         Ok(id) => id,
         Err(e) => return Ok(refused("seed", e)),
@@ -46,12 +43,7 @@ pub(crate) fn make<T: WriteTables>(
     {
         return Ok(Answer::TraceKey(in_force));
     }
-    let record = v1::TraceKeyRecord {
-        name: o.name,
-        seed: o.seed,
-        made_at_ms: s.now,
-        ..Default::default()
-    };
+    let record = v1::TraceKeyRecord { name: o.name, seed: o.seed, made_at_ms: s.now, ..Default::default() };
     let key = s.record_index().to_be_bytes();
     put(s.tables, Table::TraceKey, &key, &record);
     let actor = match o.actor.as_str() {

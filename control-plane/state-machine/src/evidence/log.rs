@@ -41,9 +41,7 @@ pub fn is_extensible(t: &impl ReadTables) -> Result<bool, TableError> {
     let size = size(t)?;
     for level in (0..64_u8).filter(|level| (size >> level) & 1 == 1) {
         let at = (size >> level) - 1;
-        if t.get(TABLE, &key(NODE, &[&[level], &at.to_be_bytes()]))?
-            .is_none()
-        {
+        if t.get(TABLE, &key(NODE, &[&[level], &at.to_be_bytes()]))?.is_none() {
             return Ok(false);
         }
     }
@@ -51,10 +49,7 @@ pub fn is_extensible(t: &impl ReadTables) -> Result<bool, TableError> {
 }
 
 /// Appends an entry to the log, and returns its number.
-pub(crate) fn append<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    entry: &str,
-) -> Result<u64, TableError> {
+pub(crate) fn append<T: WriteTables>(s: &mut ApplyContext<'_, T>, entry: &str) -> Result<u64, TableError> {
     let at = size(s.tables)?;
     let leaf = merkle::leaf(entry.as_bytes());
     let full = merkle::append(at, leaf, |level, n| node(s.tables, level, n))?;

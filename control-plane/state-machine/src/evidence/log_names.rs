@@ -56,11 +56,7 @@ pub fn restored_log_name(cluster_name: &str, now_ms: u64) -> String {
 }
 
 /// Ends the current log, and begins one that is named after `first_key`.
-pub(crate) fn begin(
-    t: &mut impl WriteTables,
-    index: u64,
-    first_key: &v1::TraceKeyRecord,
-) -> Result<(), TableError> {
+pub(crate) fn begin(t: &mut impl WriteTables, index: u64, first_key: &v1::TraceKeyRecord) -> Result<(), TableError> {
     let committed = rename_uncertain(t, 0, first_key)?;
     if let Some(current) = keys(t)?.pop() {
         set_end(t, &name_of(&current)?, committed);
@@ -96,15 +92,9 @@ fn set_end(t: &mut impl WriteTables, name: &str, size: u64) {
 
 /// Moves the checkpoints that may never have been committed to the log of `first_key`, and returns
 /// the size of the last of the others. Those up to the size `certain` are known to be committed.
-fn rename_uncertain(
-    t: &mut impl WriteTables,
-    certain: u64,
-    first_key: &v1::TraceKeyRecord,
-) -> Result<u64, TableError> {
+fn rename_uncertain(t: &mut impl WriteTables, certain: u64, first_key: &v1::TraceKeyRecord) -> Result<u64, TableError> {
     // A checkpoint gets cosignatures and time stamps only after it is committed.
-    let mut committed = timestamps::last(t)?
-        .map_or(0, |(size, _)| size)
-        .max(certain);
+    let mut committed = timestamps::last(t)?.map_or(0, |(size, _)| size).max(certain);
     let (mut after, mut uncertain) = (committed, Vec::new());
     while let Some(record) = checkpoints::next(t, after)? {
         let head = Head::parse(&record.text).ok_or_else(|| broken(TABLE))?;

@@ -71,11 +71,7 @@ pub fn has_pending(t: &impl ReadTables) -> Result<bool, TableError> {
 }
 
 /// Returns where a shard's batch is in the log, or `None` if it is not there yet, or forgotten.
-pub(super) fn position(
-    t: &impl ReadTables,
-    shard: u32,
-    batch: u64,
-) -> Result<Option<LogPosition>, TableError> {
+pub(super) fn position(t: &impl ReadTables, shard: u32, batch: u64) -> Result<Option<LogPosition>, TableError> {
     let Some(row) = t.get(TABLE, &by_batch(shard, batch))? else {
         return Ok(None);
     };
@@ -86,10 +82,7 @@ pub(super) fn position(
 }
 
 /// Takes a shard's batch, unless it has been received before.
-pub(crate) fn add<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::LogTraceBatchOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn add<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::LogTraceBatchOp) -> Result<Answer, TableError> {
     if o.root.len() != size_of::<Hash>() {
         return Ok(refused("root", "is not 32 bytes long"));
     }
@@ -110,10 +103,7 @@ pub(crate) fn add<T: WriteTables>(
             s.tables.put(TABLE, &by_batch(o.shard, o.batch), &number);
         }
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective: is_new.into(),
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: is_new.into(), accepted: Vec::new() }))
 }
 
 fn subtree(batch: &v1::LogTraceBatchOp) -> Result<Subtree, TableError> {
@@ -123,10 +113,7 @@ fn subtree(batch: &v1::LogTraceBatchOp) -> Result<Subtree, TableError> {
     })
 }
 
-fn add_pending<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    batch: v1::LogTraceBatchOp,
-) -> Result<(), TableError> {
+fn add_pending<T: WriteTables>(s: &mut ApplyContext<'_, T>, batch: v1::LogTraceBatchOp) -> Result<(), TableError> {
     let mut pending: v1::PendingBatchesRecord = get(s.tables, TABLE, PENDING)?.unwrap_or_default();
     pending.batches.push(batch);
     put(s.tables, TABLE, PENDING, &pending);
@@ -137,9 +124,7 @@ fn add_pending<T: WriteTables>(
 }
 
 /// Joins the pending batches, if there are any, and appends them to the log as one entry.
-pub(super) fn append_pending<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-) -> Result<(), TableError> {
+pub(super) fn append_pending<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
     let pending: v1::PendingBatchesRecord = get(s.tables, TABLE, PENDING)?.unwrap_or_default();
     let subtrees: Result<Vec<_>, _> = pending.batches.iter().map(subtree).collect();
     let Some(tree) = JoinedTree::new(&subtrees?) else {
@@ -160,8 +145,7 @@ pub(super) fn append_pending<T: WriteTables>(
             path: path.map(|hash| Bytes::copy_from_slice(hash)).collect(),
         };
         let row = [&number[..], &joined.encode_to_vec()].concat();
-        s.tables
-            .put(TABLE, &by_batch(batch.shard, batch.batch), &row);
+        s.tables.put(TABLE, &by_batch(batch.shard, batch.batch), &row);
     }
     s.tables.delete(TABLE, PENDING);
     Ok(())
@@ -169,10 +153,7 @@ pub(super) fn append_pending<T: WriteTables>(
 
 /// Deletes the positions of batches that their shard has deleted, at most [`MAX_FORGOTTEN`] of them,
 /// and returns their number.
-pub(super) fn forget(
-    t: &mut impl WriteTables,
-    o: &v1::ForgetTraceBatchesOp,
-) -> Result<usize, TableError> {
+pub(super) fn forget(t: &mut impl WriteTables, o: &v1::ForgetTraceBatchesOp) -> Result<usize, TableError> {
     let from = forgotten_before(t, o.shard)?;
     if o.before <= from {
         return Ok(0);

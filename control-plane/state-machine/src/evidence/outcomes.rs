@@ -67,10 +67,7 @@ pub fn are_logged(t: &impl ReadTables) -> Result<bool, TableError> {
 
 /// Switches the logging of outcomes on or off. The switch is in the clock record, because every
 /// entry reads that anyway.
-pub(crate) fn switch<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::LogOutcomesOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn switch<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::LogOutcomesOp) -> Result<Answer, TableError> {
     if o.salt_key.len() != 32 {
         return Ok(refused("salt_key", "is not 32 bytes long"));
     }
@@ -90,8 +87,7 @@ pub(crate) fn note<T: WriteTables>(
     m: &v1::MessageRecord,
     recipients: &[(u32, v1::RecipientRecord)],
 ) -> Result<(), TableError> {
-    let (Some(noted), Some(envelope), Some(entry)) = (&mut s.outcomes, &m.envelope, &m.entry)
-    else {
+    let (Some(noted), Some(envelope), Some(entry)) = (&mut s.outcomes, &m.envelope, &m.entry) else {
         return Ok(());
     };
     let salt_key = s.tables.get(TABLE, SALT_KEY)?.unwrap_or_default();
@@ -167,9 +163,7 @@ pub fn time(
     let index = number(TABLE, Some(&index))?;
     let salt_key = shard.get(TABLE, SALT_KEY)?.unwrap_or_default();
     let leaves = leaves(shard, index)?;
-    let own = (0_u64..)
-        .zip(&leaves)
-        .find(|(_, l)| l.recipient[..] == wanted[..]);
+    let own = (0_u64..).zip(&leaves).find(|(_, l)| l.recipient[..] == wanted[..]);
     let (Some((position, _)), Some(text)) = (own, text(&salt_key, id, m, recipient)) else {
         return Ok(OutcomeTime::NotLogged);
     };
@@ -193,12 +187,7 @@ pub fn time(
     path.climb(logged.record, logged.records, &logged.to_batch);
     path.enter_log(logged.shard, logged.batch, logged.records);
     path.climb(logged.index, size, &to_log);
-    let stamped = Stamped {
-        text,
-        path: path.into_text(),
-        checkpoint: head.text,
-        token: timestamp.token.to_vec(),
-    };
+    let stamped = Stamped { text, path: path.into_text(), checkpoint: head.text, token: timestamp.token.to_vec() };
     // The history drops the replies of a message with very many different outcomes. Their text can
     // then no longer be written as it was logged.
     Ok(match stamped.is_in_checkpoint() {

@@ -2,9 +2,7 @@
 //! the same state.
 use super::{keys, log, log_name, public_key};
 use crate::tables::{ReadTables, TableError};
-use sealane_evidence::{
-    Keys, PublicKey, SigningKey, certified::Offer, checkpoint::Head, merkle::Tree, note,
-};
+use sealane_evidence::{Keys, PublicKey, SigningKey, certified::Offer, checkpoint::Head, merkle::Tree, note};
 use sealane_records::v1;
 
 /// Number of the log's own signatures on a checkpoint. The previous key still signs after a rotation,
@@ -25,11 +23,7 @@ pub fn newest(meta: &impl ReadTables) -> Result<Option<SigningKey>, TableError> 
 }
 
 /// Builds and signs a checkpoint for the first `size` entries of the log (C2SP tlog-checkpoint).
-pub fn checkpoint(
-    meta: &impl ReadTables,
-    size: u64,
-    key: &SigningKey,
-) -> Result<String, TableError> {
+pub fn checkpoint(meta: &impl ReadTables, size: u64, key: &SigningKey) -> Result<String, TableError> {
     let head = Head {
         origin: log_name(meta, key.public().name(), size)?,
         size,
@@ -40,15 +34,10 @@ pub fn checkpoint(
 
 /// Returns a published checkpoint as a signed note, with the log's own signatures and all
 /// co-signatures.
-pub fn published(
-    meta: &impl ReadTables,
-    head: &v1::CheckpointRecord,
-) -> Result<String, TableError> {
+pub fn published(meta: &impl ReadTables, head: &v1::CheckpointRecord) -> Result<String, TableError> {
     let keys = TraceKeys::read(meta)?;
     let kept = Some(head.log_signature.clone()).filter(|line| !line.is_empty());
-    let own = keys
-        .signatures(&head.text)
-        .take(SIGNERS - kept.iter().len());
+    let own = keys.signatures(&head.text).take(SIGNERS - kept.iter().len());
     let lines = own.chain(kept).chain(head.signatures.iter().cloned());
     Ok(lines.fold(format!("{}\n", head.text), |note, line| note + &line + "\n"))
 }
@@ -87,8 +76,7 @@ impl TraceKeys {
 
     /// Returns the key that has signed a note.
     pub fn signer_of(&self, signed: &str) -> Option<&PublicKey> {
-        let has_signed =
-            |key: &&PublicKey| note::open(signed, &Keys::from((*key).clone())).is_some();
+        let has_signed = |key: &&PublicKey| note::open(signed, &Keys::from((*key).clone())).is_some();
         self.public.iter().find(has_signed)
     }
 
@@ -98,8 +86,7 @@ impl TraceKeys {
         let newest = self.private.first().map(|key| key.public().name());
         let names = [text.lines().next(), newest];
         let keys = self.private.iter();
-        keys.filter(move |key| names.contains(&Some(key.public().name())))
-            .map(|key| note::signature_line(text, key))
+        keys.filter(move |key| names.contains(&Some(key.public().name()))).map(|key| note::signature_line(text, key))
     }
 
     /// Returns the signed checkpoint for the proof of a delivery, or `None` if the key of its offer

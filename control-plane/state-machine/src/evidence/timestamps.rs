@@ -39,10 +39,7 @@ pub fn last(t: &impl ReadTables) -> Result<Option<(u64, v1::TimestampRecord)>, T
 }
 
 /// Returns the earliest time stamp that covers log entry `entry`, with the size of its checkpoint.
-pub(super) fn covering(
-    t: &impl ReadTables,
-    entry: u64,
-) -> Result<Option<(u64, v1::TimestampRecord)>, TableError> {
+pub(super) fn covering(t: &impl ReadTables, entry: u64) -> Result<Option<(u64, v1::TimestampRecord)>, TableError> {
     let from = row_key(entry.saturating_add(1));
     let Some((at, row)) = t.scan(TABLE, &from, LAST, 1)?.pop() else {
         return Ok(None);
@@ -51,10 +48,7 @@ pub(super) fn covering(
 }
 
 /// Stores the time stamp of a checkpoint, unless that or a later one has a time stamp.
-pub(crate) fn add<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::AddTimestampOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn add<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AddTimestampOp) -> Result<Answer, TableError> {
     if o.token.is_empty() || o.token.len() > MAX_TOKEN_BYTES {
         return Ok(refused("token", "is empty, or longer than 32 KiB"));
     }
@@ -63,10 +57,7 @@ pub(crate) fn add<T: WriteTables>(
     }
     let is_new = o.size > counter(s.tables, TABLE, LAST)?;
     if is_new {
-        let record = v1::TimestampRecord {
-            token: o.token,
-            at_ms: s.now,
-        };
+        let record = v1::TimestampRecord { token: o.token, at_ms: s.now };
         put(s.tables, TABLE, &row_key(o.size), &record);
         s.tables.put(TABLE, LAST, &o.size.to_be_bytes());
     }

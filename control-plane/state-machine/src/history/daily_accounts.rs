@@ -23,9 +23,7 @@ mod days;
 mod reader;
 pub(crate) mod restore;
 
-pub(crate) use accounts::{
-    Flow, count, count_results, enter_queue, grow_in_queue, leave_queue, shrink_in_queue,
-};
+pub(crate) use accounts::{Flow, count, count_results, enter_queue, grow_in_queue, leave_queue, shrink_in_queue};
 pub use reader::{day, open_day, waiting};
 pub use restore::Waiting;
 
@@ -69,10 +67,7 @@ impl DailyAccounts {
 /// Opens a shard's daily accounts if it has reached the cluster version for them. Sweeps count the messages
 /// that are in its queue by then, because one entry could not read a long queue.
 pub(crate) fn enable<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
-    if s.accounts.is_some()
-        || s.group == GroupId::META
-        || reached(s.tables)? < gates::DAILY_ACCOUNTS
-    {
+    if s.accounts.is_some() || s.group == GroupId::META || reached(s.tables)? < gates::DAILY_ACCOUNTS {
         return Ok(());
     }
     let open = v1::OpenBooks {
@@ -103,10 +98,7 @@ pub(crate) fn follow_time<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result
 
 /// Does the daily accounts' part of a sweep, and returns the number of messages that it has read for them,
 /// which is at most `limit`.
-pub(crate) fn sweep<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    limit: usize,
-) -> Result<u32, TableError> {
+pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, limit: usize) -> Result<u32, TableError> {
     let Some(accounts) = &mut s.accounts else {
         return Ok(0);
     };

@@ -103,10 +103,7 @@ fn delete<T: WriteTables>(
             };
             reply.effective += u32::from(was_removed);
         }
-        reply.accepted.push(v1::LeaseRef {
-            id: raw,
-            ..Default::default()
-        });
+        reply.accepted.push(v1::LeaseRef { id: raw, ..Default::default() });
     }
     Ok(())
 }

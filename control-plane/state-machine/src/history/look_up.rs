@@ -20,10 +20,7 @@ const MAX_MESSAGES: usize = 100;
 const MAX_BYTES: usize = 4 << 20;
 
 /// Returns the history of the message with this queue id.
-pub fn message(
-    t: &impl ReadTables,
-    id: MessageId,
-) -> Result<Option<v1::MessageHistory>, TableError> {
+pub fn message(t: &impl ReadTables, id: MessageId) -> Result<Option<v1::MessageHistory>, TableError> {
     // Check the queue before the history, or a message that ends in between would be missed.
     let found = match queries::message(t, id)? {
         Some(m) => Some(of_waiting(m)),
@@ -58,11 +55,7 @@ pub(crate) fn of_waiting(m: queries::StoredMessage) -> v1::MessageHistory {
     }
 }
 
-fn steps(
-    t: &impl ReadTables,
-    id: MessageId,
-    found: &mut v1::MessageHistory,
-) -> Result<(), TableError> {
+fn steps(t: &impl ReadTables, id: MessageId, found: &mut v1::MessageHistory) -> Result<(), TableError> {
     let first = [id.as_bytes().as_slice(), &[0]].concat();
     let behind = prefix_end(id.as_bytes());
     let mut bytes = 0;
@@ -80,10 +73,7 @@ fn steps(
 
 /// Returns the history of all messages with this Message-ID, given without angle brackets, in order
 /// of arrival. The flag says whether the list was truncated.
-pub fn by_message_id(
-    t: &impl ReadTables,
-    message_id: &str,
-) -> Result<(Vec<v1::MessageHistory>, bool), TableError> {
+pub fn by_message_id(t: &impl ReadTables, message_id: &str) -> Result<(Vec<v1::MessageHistory>, bool), TableError> {
     let mut first = vec![BY_MESSAGE_ID];
     first.extend_from_slice(&hash(message_id).to_be_bytes());
     let behind = prefix_end(&first);

@@ -18,10 +18,7 @@ pub(crate) const ID_BYTES: usize = 16;
 const ONE_SECOND: u128 = 1000 << 72;
 
 /// Returns the history of a finished or queued message, without its id and its steps.
-pub fn message(
-    t: &impl ReadTables,
-    id: MessageId,
-) -> Result<Option<v1::MessageHistory>, TableError> {
+pub fn message(t: &impl ReadTables, id: MessageId) -> Result<Option<v1::MessageHistory>, TableError> {
     // Most messages have finished, and then take one look-up.
     if let Some(finished) = get(t, Table::History, id.as_bytes())? {
         return Ok(Some(finished));
@@ -80,11 +77,7 @@ pub fn newest_queued_ids(
             ids.push(id_at_end(table, key)?);
         }
         end = start;
-        width = if is_bisecting {
-            width / 2
-        } else {
-            width.saturating_mul(2)
-        };
+        width = if is_bisecting { width / 2 } else { width.saturating_mul(2) };
     }
     Ok((ids, id_at_end(table, &end.to_be_bytes())?))
 }
@@ -98,8 +91,5 @@ pub(crate) fn next_start(rows: &[(Bytes, Bytes)], limit: usize) -> Option<Vec<u8
 
 fn id_at_end(table: Table, key: &[u8]) -> Result<MessageId, TableError> {
     let (_, id) = key.split_at(key.len().saturating_sub(ID_BYTES));
-    MessageId::from_slice(id).map_err(|e| TableError {
-        table,
-        reason: e.to_string(),
-    })
+    MessageId::from_slice(id).map_err(|e| TableError { table, reason: e.to_string() })
 }

@@ -78,18 +78,11 @@ pub(crate) fn record<T: WriteTables>(
     let surplus = usize::try_from(surplus).map_or(MAX_EVICTED, |n| n.min(MAX_EVICTED));
     delete_oldest(s, &mut counts, surplus, u64::MAX)?;
     put(s.tables, TABLE, b"", &counts);
-    Ok(Answer::Counted(v1::Counted {
-        effective: stored,
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: stored, accepted: Vec::new() }))
 }
 
 /// Stores a row from a backup. Refusals are counted again, because this shard may have refusals of its own.
-pub(crate) fn restore(
-    t: &mut impl WriteTables,
-    key: &[u8],
-    value: &[u8],
-) -> Result<(), TableError> {
+pub(crate) fn restore(t: &mut impl WriteTables, key: &[u8], value: &[u8]) -> Result<(), TableError> {
     let mut counts = counts(t)?;
     if key.is_empty() {
         let restored = RefusalCounts::decode(value).unwrap_or_default();
@@ -138,10 +131,7 @@ fn delete_oldest<T: WriteTables>(
     let rows = s.tables.scan(TABLE, start, b"", limit)?;
     let mut deleted = 0;
     for (key, _) in rows {
-        let id = MessageId::from_slice(&key).map_err(|e| TableError {
-            table: TABLE,
-            reason: e.to_string(),
-        })?;
+        let id = MessageId::from_slice(&key).map_err(|e| TableError { table: TABLE, reason: e.to_string() })?;
         if id.time_ms() >= before_ms {
             break;
         }
@@ -159,10 +149,7 @@ fn delete<T: WriteTables>(s: &mut ApplyContext<'_, T>, counts: &mut RefusalCount
 }
 
 /// Deletes one refusal ahead of its time, and returns whether it existed.
-pub(crate) fn remove<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<bool, TableError> {
+pub(crate) fn remove<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId) -> Result<bool, TableError> {
     if s.tables.get(TABLE, id.as_bytes())?.is_none() {
         return Ok(false);
     }

@@ -32,12 +32,7 @@ fn marker(kind: Kind, id: MessageId, now_ms: u64) -> Option<Vec<u8>> {
 
 /// Whether an event of this kind would be recorded for `id` at `now_ms`. A leader asks this first,
 /// so that a report that is sent over and over causes no log entries.
-pub fn is_new(
-    t: &impl ReadTables,
-    kind: Kind,
-    id: MessageId,
-    now_ms: u64,
-) -> Result<bool, TableError> {
+pub fn is_new(t: &impl ReadTables, kind: Kind, id: MessageId, now_ms: u64) -> Result<bool, TableError> {
     match marker(kind, id, now_ms) {
         Some(key) => Ok(t.get(TABLE, &key)?.is_none()),
         None => Ok(false),
@@ -45,10 +40,7 @@ pub fn is_new(
 }
 
 /// Adds the event unless it is a repetition, and replies with 1 if it did.
-pub(crate) fn record<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RecordEventOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn record<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RecordEventOp) -> Result<Answer, TableError> {
     let event = o.event.unwrap_or_default();
     let id = match parse_id(s, &event.id) {
         Ok(id) => id,
@@ -70,10 +62,7 @@ pub(crate) fn record<T: WriteTables>(
 
 /// Deletes up to `limit` expired markers of each kind, and returns their number. It writes nothing
 /// in a shard without markers, so older cluster versions sweep alike.
-pub(crate) fn sweep<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    limit: usize,
-) -> Result<u32, TableError> {
+pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, limit: usize) -> Result<u32, TableError> {
     let Ok(shard) = u8::try_from(s.group.0) else {
         return Ok(0);
     };

@@ -26,12 +26,7 @@ pub struct Deliveries {
 
 impl Deliveries {
     /// Counts the finished messages of one shard that were accepted at or after `since_ms`.
-    pub fn add(
-        &mut self,
-        t: &impl ReadTables,
-        shard: ShardId,
-        since_ms: u64,
-    ) -> Result<(), TableError> {
+    pub fn add(&mut self, t: &impl ReadTables, shard: ShardId, since_ms: u64) -> Result<(), TableError> {
         let first = MessageId::new(shard, since_ms, [0; 9]);
         let mut next = first.as_bytes().to_vec();
         for _ in 0..ROWS / PAGE {
@@ -56,8 +51,7 @@ impl Deliveries {
         let given = m.envelope.as_ref().map_or(&[][..], |e| &e.recipients);
         let mut kinds = BTreeSet::new();
         for part in &m.recipients {
-            let (State::Delivered, Some(reply), Some(tls)) = (part.state(), &part.reply, &part.tls)
-            else {
+            let (State::Delivered, Some(reply), Some(tls)) = (part.state(), &part.reply, &part.tls) else {
                 continue;
             };
             let host = reply.remote.split(' ').next().unwrap_or_default();
@@ -83,18 +77,8 @@ impl Deliveries {
     pub fn into_reply(self, shards: Vec<u32>) -> v1::TlsHistoryReply {
         let delivered = self.messages.into_iter().map(|(kind, messages)| {
             let [destination, host, verification, tls_row] = kind;
-            v1::DeliveredTls {
-                destination,
-                host,
-                verification,
-                tls_row,
-                messages,
-            }
+            v1::DeliveredTls { destination, host, verification, tls_row, messages }
         });
-        v1::TlsHistoryReply {
-            delivered: delivered.collect(),
-            shards,
-            more: self.more,
-        }
+        v1::TlsHistoryReply { delivered: delivered.collect(), shards, more: self.more }
     }
 }

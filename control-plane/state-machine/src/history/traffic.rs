@@ -58,11 +58,7 @@ pub(crate) fn is_from_client(entry: Option<&v1::EntryRecord>) -> bool {
 }
 
 /// Counts new `recipients` of a message.
-pub(crate) fn count_accepted<T>(
-    s: &mut ApplyContext<'_, T>,
-    m: &v1::MessageRecord,
-    recipients: usize,
-) {
+pub(crate) fn count_accepted<T>(s: &mut ApplyContext<'_, T>, m: &v1::MessageRecord, recipients: usize) {
     if is_from_client(m.entry.as_ref()) {
         s.traffic.accepted += recipients as u64;
     }
@@ -91,10 +87,7 @@ pub(crate) fn count_result<T>(
 
 /// Selects the counter for a delivery by how its next hop was authenticated. An unknown result of
 /// verification counts as unverified.
-fn verification_counter<'a>(
-    bucket: &'a mut TrafficBucket,
-    tls: Option<&v1::TlsFacts>,
-) -> &'a mut u64 {
+fn verification_counter<'a>(bucket: &'a mut TrafficBucket, tls: Option<&v1::TlsFacts>) -> &'a mut u64 {
     match tls.map(|tls| tls.verification.as_str()) {
         None => &mut bucket.local,
         Some("dane" | "dane+webpki") => &mut bucket.tls_dane,

@@ -96,11 +96,7 @@ pub(crate) fn record_origins(
 
 /// Records the origin of those webhooks among the restored `documents` whose origin the backup lacks.
 /// They get all events that the shards hold.
-pub(crate) fn restore_origins(
-    t: &mut impl WriteTables,
-    revision: u64,
-    documents: &[String],
-) -> Result<(), TableError> {
+pub(crate) fn restore_origins(t: &mut impl WriteTables, revision: u64, documents: &[String]) -> Result<(), TableError> {
     for name in names(documents) {
         if t.get(Table::WebhookOrigin, name.as_bytes())?.is_none() {
             let origin = v1::WebhookOrigin { revision, at_ms: 0 };
@@ -113,17 +109,12 @@ pub(crate) fn restore_origins(
 // ---- shards
 
 /// Returns the progress of one webhook in a shard.
-pub fn progress(
-    t: &impl ReadTables,
-    name: &str,
-) -> Result<Option<v1::WebhookProgress>, TableError> {
+pub fn progress(t: &impl ReadTables, name: &str) -> Result<Option<v1::WebhookProgress>, TableError> {
     get(t, Table::WebhookProgress, name.as_bytes())
 }
 
 /// Returns the progress of all webhooks in a shard, by their names.
-pub fn all_progress(
-    t: &impl ReadTables,
-) -> Result<BTreeMap<String, v1::WebhookProgress>, TableError> {
+pub fn all_progress(t: &impl ReadTables) -> Result<BTreeMap<String, v1::WebhookProgress>, TableError> {
     let mut all = BTreeMap::new();
     for (name, row) in t.scan(Table::WebhookProgress, b"", b"", usize::MAX)? {
         let name = String::from_utf8_lossy(&name).into_owned();
@@ -133,23 +124,15 @@ pub fn all_progress(
 }
 
 /// Returns the state of a webhook in a shard at `now_ms`, or `None` if no leader has begun it.
-pub fn state(
-    t: &impl ReadTables,
-    webhook: &Webhook,
-    now_ms: u64,
-) -> Result<Option<v1::WebhookState>, TableError> {
+pub fn state(t: &impl ReadTables, webhook: &Webhook, now_ms: u64) -> Result<Option<v1::WebhookState>, TableError> {
     let name = &webhook.document.name;
     let stored = progress(t, name)?;
     let Some(progress) = stored.filter(|p| p.revision == webhook.origin.revision) else {
         return Ok(None);
     };
     let range = events::range(t)?.unwrap_or_default();
-    let unread = range
-        .last
-        .saturating_sub(progress.position.max(range.expired));
-    let oldest = events::read(t, finished_through(&progress), 1)?
-        .events
-        .pop();
+    let unread = range.last.saturating_sub(progress.position.max(range.expired));
+    let oldest = events::read(t, finished_through(&progress), 1)?.events.pop();
     Ok(Some(v1::WebhookState {
         name: name.clone(),
         backlog: unread + progress.unfinished.len() as u64,

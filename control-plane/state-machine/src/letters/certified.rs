@@ -34,8 +34,8 @@ use sealane_evidence::{
 use sealane_records::{
     gates,
     v1::{
-        self, Letter, LetterMailKind, LetterState, LetterStep, LetterStepKind as Kind,
-        certified_record::State, command_reply::Result as Answer,
+        self, Letter, LetterMailKind, LetterState, LetterStep, LetterStepKind as Kind, certified_record::State,
+        command_reply::Result as Answer,
     },
 };
 use sealane_types::MessageId;
@@ -45,20 +45,12 @@ const TABLE: Table = Table::Certified;
 const MAX_CLEANUP_ROWS: usize = 100;
 
 /// Returns the record of a delivery, including its secret key.
-pub fn find(
-    t: &impl ReadTables,
-    id: MessageId,
-    recipient: u32,
-) -> Result<Option<v1::CertifiedRecord>, TableError> {
+pub fn find(t: &impl ReadTables, id: MessageId, recipient: u32) -> Result<Option<v1::CertifiedRecord>, TableError> {
     get(t, TABLE, &recipient_key(id, recipient))
 }
 
 /// Returns the final state of a delivery whose full record has been deleted.
-fn end(
-    t: &impl ReadTables,
-    id: MessageId,
-    recipient: u32,
-) -> Result<Option<v1::CertifiedRecord>, TableError> {
+fn end(t: &impl ReadTables, id: MessageId, recipient: u32) -> Result<Option<v1::CertifiedRecord>, TableError> {
     get(t, Table::CertifiedEnd, &recipient_key(id, recipient))
 }
 
@@ -69,11 +61,7 @@ pub fn is_known(t: &impl ReadTables, id: MessageId, recipient: u32) -> Result<bo
 
 /// Returns up to `limit` deliveries after the table key `behind`, in the order of their message
 /// ids.
-pub fn list(
-    t: &impl ReadTables,
-    behind: &[u8],
-    limit: usize,
-) -> Result<Vec<v1::CertifiedRecord>, TableError> {
+pub fn list(t: &impl ReadTables, behind: &[u8], limit: usize) -> Result<Vec<v1::CertifiedRecord>, TableError> {
     let from = [behind, &[0]].concat();
     let rows = t.scan(TABLE, &from, b"", limit)?.into_iter();
     let rows = rows.map(|(_, row)| crate::records::decode(TABLE, row));
@@ -82,8 +70,7 @@ pub fn list(
 
 /// Returns the table key of a delivery, which also serves as the cursor for [`list`].
 pub fn key(r: &v1::CertifiedRecord) -> Vec<u8> {
-    MessageId::from_slice(&r.message)
-        .map_or_else(|_| Vec::new(), |id| recipient_key(id, r.recipient).to_vec())
+    MessageId::from_slice(&r.message).map_or_else(|_| Vec::new(), |id| recipient_key(id, r.recipient).to_vec())
 }
 
 /// Returns whether the delivery is still waiting for the recipient's answer.
@@ -114,10 +101,7 @@ fn note<T: WriteTables>(
 }
 
 /// Creates a delivery with its offer. Until the offer has been sent, a different offer replaces it.
-pub(crate) fn offer<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::OfferMessageOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn offer<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::OfferMessageOp) -> Result<Answer, TableError> {
     let id = match MessageId::from_slice(&o.message) {
         Ok(id) => id,
         Err(e) => return Ok(refused("message", e)),
@@ -196,10 +180,7 @@ pub(crate) fn restore_open<T: WriteTables>(
 /// Returns the state of a delivery, after marking its offer as sent if so reported, or expiring it
 /// if it is overdue, withdrawn or bounced. A delivery that is withdrawn before it has an offer never
 /// gets one.
-pub(crate) fn follow<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::FollowOfferOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn follow<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::FollowOfferOp) -> Result<Answer, TableError> {
     let mut record = match of(s, &o.message, o.recipient)? {
         Ok(record) => record,
         Err(Answer::Certified(known)) if o.withdrawn && known.message.is_empty() => {
@@ -302,10 +283,7 @@ fn bounce_of(letter: &Letter) -> Option<v1::OfferBounce> {
     })
 }
 
-fn expire<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    record: v1::CertifiedRecord,
-) -> Result<Answer, TableError> {
+fn expire<T: WriteTables>(s: &mut ApplyContext<'_, T>, record: v1::CertifiedRecord) -> Result<Answer, TableError> {
     let mut letter = record.to_letter();
     letter.advance(Kind::Ended.into(), s.now);
     store(s, record, letter)
@@ -313,19 +291,12 @@ fn expire<T: WriteTables>(
 
 /// Returns the step of an answer.
 pub(crate) fn answer_step(accepts: bool) -> LetterStep {
-    LetterStep::from(if accepts {
-        Kind::Accepted
-    } else {
-        Kind::Refused
-    })
+    LetterStep::from(if accepts { Kind::Accepted } else { Kind::Refused })
 }
 
 /// Records the recipient's answer, if it is the first and arrives before the deadline. An
 /// acceptance releases the key, once the letter is not held.
-pub(crate) fn answer<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::AnswerOfferOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn answer<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AnswerOfferOp) -> Result<Answer, TableError> {
     let mut record = match of(s, &o.message, o.recipient)? {
         Ok(record) => record,
         Err(answer) => return Ok(answer),
@@ -357,17 +328,12 @@ fn of<T: WriteTables>(
         Some(found) => Ok(found),
         // Reply with the final state if there is one. An empty record means that this cluster does
         // not know the delivery.
-        None => Err(Answer::Certified(
-            end(s.tables, id, recipient)?.unwrap_or_default().into(),
-        )),
+        None => Err(Answer::Certified(end(s.tables, id, recipient)?.unwrap_or_default().into())),
     })
 }
 
 /// Stores only the final state of a delivery, and returns that reduced record.
-fn remember_end<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    r: &v1::CertifiedRecord,
-) -> v1::CertifiedRecord {
+fn remember_end<T: WriteTables>(s: &mut ApplyContext<'_, T>, r: &v1::CertifiedRecord) -> v1::CertifiedRecord {
     let end = v1::CertifiedRecord {
         message: r.message.clone(),
         recipient: r.recipient,
@@ -413,10 +379,7 @@ pub fn is_any_old(t: &impl ReadTables, before_ms: u64) -> Result<bool, TableErro
 
 /// Deletes some old deliveries, and replies with how many it processed. One that is still open is
 /// expired instead, and deleted by a later call.
-pub(crate) fn forget<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
-) -> Result<Answer, TableError> {
+pub(crate) fn forget<T: WriteTables>(s: &mut ApplyContext<'_, T>, before_ms: u64) -> Result<Answer, TableError> {
     let old = old(s.tables, before_ms.min(s.now))?;
     let effective = u32::try_from(old.len()).unwrap_or(u32::MAX);
     for record in old {
@@ -427,10 +390,7 @@ pub(crate) fn forget<T: WriteTables>(
         s.tables.delete(TABLE, &key(&record));
         remember_end(s, &record);
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective,
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective, accepted: Vec::new() }))
 }
 
 /// Prepares a record for leaving the control plane, by removing the key, the summary and a waiting

@@ -19,10 +19,7 @@ fn after_period(letter: &Letter, now: u64) -> u64 {
 
 /// Stores the copies, unless a recipient has a final result or a newer copy. A recipient whose letter
 /// has just been opened or has ended becomes due.
-pub(crate) fn copy<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::CopyLettersOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn copy<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::CopyLettersOp) -> Result<Answer, TableError> {
     let id = match parse_id(s, &o.message) {
         Ok(id) => id,
         Err(a) => return Ok(a),
@@ -68,10 +65,7 @@ pub(crate) fn follow(r: &v1::RecipientRecord, result: &mut v1::RecipientResult, 
     let Some(letter) = reply.letter.as_deref_mut() else {
         return;
     };
-    if let Some(newer) = r
-        .letter()
-        .filter(|l| l.changed_at_ms > letter.changed_at_ms)
-    {
+    if let Some(newer) = r.letter().filter(|l| l.changed_at_ms > letter.changed_at_ms) {
         letter.clone_from(newer);
         letter.abridge();
     }

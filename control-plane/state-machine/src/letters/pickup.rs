@@ -43,11 +43,7 @@ const DEADLINE_PREFIX_BYTES: usize = 9;
 const MAX_CLEANUP_ROWS: usize = 1000;
 
 /// Returns the reply to `op` at `now_ms` if applying it would change nothing, and otherwise `None`.
-pub fn preview(
-    t: &impl ReadTables,
-    op: &v1::PickupOp,
-    now_ms: u64,
-) -> Result<Option<v1::PickupReply>, TableError> {
+pub fn preview(t: &impl ReadTables, op: &v1::PickupOp, now_ms: u64) -> Result<Option<v1::PickupReply>, TableError> {
     let transition = transition(t, op, now_ms)?;
     Ok(transition.write.is_none().then_some(transition.reply))
 }
@@ -89,10 +85,7 @@ pub fn is_record_key(key: &[u8]) -> bool {
 }
 
 /// Applies one step. Repeating it changes nothing more.
-pub(crate) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    op: &v1::PickupOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: &v1::PickupOp) -> Result<Answer, TableError> {
     if let Some(Step::ForgetBeforeMs(before_ms)) = op.step {
         return forget(s, before_ms);
     }
@@ -115,11 +108,7 @@ fn deadline_key(deadline_ms: u64, record_key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns up to `limit` rows of the index of deadlines that precede `before_ms`.
-fn old(
-    t: &impl ReadTables,
-    before_ms: u64,
-    limit: usize,
-) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+fn old(t: &impl ReadTables, before_ms: u64, limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
     t.scan(TABLE, &[DEADLINE], &deadline_key(before_ms, &[]), limit)
 }
 
@@ -129,18 +118,12 @@ pub fn is_any_old(t: &impl ReadTables, before_ms: u64) -> Result<bool, TableErro
 }
 
 /// Deletes some records whose deadline precedes `before_ms`, and replies with their number.
-fn forget<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
-) -> Result<Answer, TableError> {
+fn forget<T: WriteTables>(s: &mut ApplyContext<'_, T>, before_ms: u64) -> Result<Answer, TableError> {
     let old = old(s.tables, before_ms.min(s.now), MAX_CLEANUP_ROWS)?;
     for (key, _) in &old {
         let record_key = key.get(DEADLINE_PREFIX_BYTES..).unwrap_or_default();
         s.tables.delete(TABLE, record_key);
         s.tables.delete(TABLE, key);
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective: u32::try_from(old.len()).unwrap_or(u32::MAX),
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: u32::try_from(old.len()).unwrap_or(u32::MAX), accepted: Vec::new() }))
 }

@@ -54,14 +54,7 @@ pub(super) fn issue(record: &mut PickupRecord, visit: &PickupVisit, now: u64) ->
         return PickupVerdict::Locked;
     }
     let is_recent = |sent: &u64| sent.saturating_add(HOUR_MS) > now;
-    if record
-        .code_sent_ms
-        .iter()
-        .copied()
-        .filter(is_recent)
-        .count()
-        >= MAX_CODES_PER_HOUR
-    {
+    if record.code_sent_ms.iter().copied().filter(is_recent).count() >= MAX_CODES_PER_HOUR {
         return PickupVerdict::TryLater;
     }
     if tries_left(record, now) == 0 {
@@ -101,11 +94,7 @@ pub(super) fn begin_session(record: &mut PickupRecord, visit: &PickupVisit, now:
 }
 
 /// Counts an answer of a visitor who has a session.
-pub(super) fn count_reply(
-    record: &mut PickupRecord,
-    visit: &PickupVisit,
-    now: u64,
-) -> PickupVerdict {
+pub(super) fn count_reply(record: &mut PickupRecord, visit: &PickupVisit, now: u64) -> PickupVerdict {
     if !has_session(record, visit, now) {
         return PickupVerdict::NoCode;
     }

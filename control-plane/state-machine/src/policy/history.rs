@@ -54,10 +54,7 @@ pub(crate) fn keep<T: WriteTables>(
         // The previous revision was applied by a release without policy history. Older revisions
         // cannot be reconstructed across that gap.
         delete(s, 0, old)?;
-        history = v1::PolicyHistoryRecord {
-            oldest: old,
-            ..Default::default()
-        };
+        history = v1::PolicyHistoryRecord { oldest: old, ..Default::default() };
     }
     let first = |keys: &[String]| keys.iter().take(NAMES).cloned().collect();
     let all = [&reply.created, &reply.updated, &reply.removed];
@@ -97,15 +94,9 @@ pub(crate) fn keep<T: WriteTables>(
 }
 
 /// Deletes the old documents that were kept for the revisions `first..=last`.
-fn delete<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    first: u64,
-    last: u64,
-) -> Result<(), TableError> {
+fn delete<T: WriteTables>(s: &mut ApplyContext<'_, T>, first: u64, last: u64) -> Result<(), TableError> {
     let (from, to) = (replaced_key(first, b""), replaced_key(last + 1, b""));
-    let rows = s
-        .tables
-        .scan(Table::PolicyHistory, &from, &to, usize::MAX)?;
+    let rows = s.tables.scan(Table::PolicyHistory, &from, &to, usize::MAX)?;
     for (key, _) in rows {
         s.tables.delete(Table::PolicyHistory, &key);
     }

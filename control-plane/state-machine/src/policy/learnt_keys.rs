@@ -14,9 +14,7 @@ use crate::{
 };
 use prost::Message;
 use sealane_evidence::sha256;
-use sealane_records::v1::{
-    self, LearntKey, command_reply::Result as Answer, learnt_key::State, learnt_key_op::Change,
-};
+use sealane_records::v1::{self, LearntKey, command_reply::Result as Answer, learnt_key::State, learnt_key_op::Change};
 use std::cmp::Reverse;
 
 const TABLE: Table = Table::LearntKey;
@@ -44,9 +42,7 @@ fn row_key(entry: &LearntKey) -> Vec<u8> {
 
 fn rows(t: &impl ReadTables, start: &[u8], end: &[u8]) -> Result<Vec<LearntKey>, TableError> {
     let rows = t.scan(TABLE, start, end, usize::MAX)?;
-    rows.into_iter()
-        .map(|(_, value)| decode(TABLE, value))
-        .collect()
+    rows.into_iter().map(|(_, value)| decode(TABLE, value)).collect()
 }
 
 /// Returns the stored entry with the domain and the address of `wanted`.
@@ -62,11 +58,7 @@ pub fn of_address(t: &impl ReadTables, address: &str) -> Result<Vec<LearntKey>, 
 
 /// Returns the entries in one of the [`BUCKETS`].
 pub fn of_bucket(t: &impl ReadTables, bucket: u16) -> Result<Vec<LearntKey>, TableError> {
-    rows(
-        t,
-        &bucket.to_be_bytes(),
-        &bucket.saturating_add(1).to_be_bytes(),
-    )
+    rows(t, &bucket.to_be_bytes(), &bucket.saturating_add(1).to_be_bytes())
 }
 
 /// Whether a use of `entry` at `now_ms` is to be recorded.
@@ -83,29 +75,17 @@ pub struct Learning {
 
 /// Returns what `new` would change at `now_ms`, if anything. Anybody can replay a signed message, so only a
 /// strictly newer certificate replaces the stored one, also if that is revoked or blocked.
-pub fn learning(
-    t: &impl ReadTables,
-    new: &LearntKey,
-    now_ms: u64,
-) -> Result<Option<Learning>, TableError> {
+pub fn learning(t: &impl ReadTables, new: &LearntKey, now_ms: u64) -> Result<Option<Learning>, TableError> {
     let is_name = |text: &str| !text.is_empty() && !text.contains('\0');
     if !is_name(&new.address) || !is_name(&new.domain) || new.encoded_len() > MAX_ROW_BYTES {
         return Ok(None);
     }
-    let learnt = |used_at_ms| LearntKey {
-        learnt_at_ms: now_ms,
-        used_at_ms,
-        ..new.clone()
-    };
+    let learnt = |used_at_ms| LearntKey { learnt_at_ms: now_ms, used_at_ms, ..new.clone() };
     let (row, evicted) = match (entry(t, new)?, new.state()) {
-        (Some(old), State::Revoked)
-            if old.fingerprint == new.fingerprint && old.state() == State::Usable =>
-        {
+        (Some(old), State::Revoked) if old.fingerprint == new.fingerprint && old.state() == State::Usable => {
             (ended(old, State::Revoked), None)
         }
-        (Some(old), State::Usable)
-            if (new.not_before_ms, new.not_after_ms) > (old.not_before_ms, old.not_after_ms) =>
-        {
+        (Some(old), State::Usable) if (new.not_before_ms, new.not_after_ms) > (old.not_before_ms, old.not_after_ms) => {
             (learnt(old.used_at_ms), None)
         }
         (None, State::Usable) => {
@@ -122,11 +102,7 @@ pub fn learning(
 }
 
 fn ended(entry: LearntKey, state: State) -> LearntKey {
-    LearntKey {
-        state: state.into(),
-        chain: Vec::new(),
-        ..entry
-    }
+    LearntKey { state: state.into(), chain: Vec::new(), ..entry }
 }
 
 /// Chooses the entry that leaves a full bucket. It is neither in use nor blocked. One that has expired goes first,
@@ -135,32 +111,17 @@ fn victim(bucket: &[LearntKey], now_ms: u64) -> Option<&LearntKey> {
     fn partner(entry: &LearntKey) -> &str {
         entry.address.rsplit('@').next().unwrap_or_default()
     }
-    let is_in_use = |entry: &LearntKey| {
-        entry.used_at_ms > 0 && now_ms < entry.used_at_ms.saturating_add(IN_USE_MS)
-    };
-    let spare = || {
-        bucket
-            .iter()
-            .filter(|entry| !is_in_use(entry) && entry.state() != State::Blocked)
-    };
+    let is_in_use = |entry: &LearntKey| entry.used_at_ms > 0 && now_ms < entry.used_at_ms.saturating_add(IN_USE_MS);
+    let spare = || bucket.iter().filter(|entry| !is_in_use(entry) && entry.state() != State::Blocked);
     spare().min_by_key(|entry| {
-        let share = spare()
-            .filter(|other| partner(other) == partner(entry))
-            .count();
-        (
-            entry.not_after_ms >= now_ms,
-            Reverse(share),
-            entry.learnt_at_ms,
-        )
+        let share = spare().filter(|other| partner(other) == partner(entry)).count();
+        (entry.not_after_ms >= now_ms, Reverse(share), entry.learnt_at_ms)
     })
 }
 
 /// Applies a change, and replies with the number of entries that it has changed. The audit record omits the
 /// address, because `message forget` cannot reach it.
-pub(crate) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    op: v1::LearntKeyOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: v1::LearntKeyOp) -> Result<Answer, TableError> {
     let (mut changed, mut action) = (0, None);
     let mut redact = |t: &mut T, row: &LearntKey| {
         t.redact(TABLE, &row_key(row), &row.encode_to_vec());
@@ -176,24 +137,14 @@ pub(crate) fn apply<T: WriteTables>(
         Some(Change::MarkUsed(used)) => {
             for wanted in used.keys.iter().take(LearntKey::MAX_BATCH) {
                 if let Some(row) = entry(s.tables, wanted)?.filter(|row| is_use_due(row, s.now)) {
-                    put(
-                        s.tables,
-                        TABLE,
-                        &row_key(&row),
-                        &LearntKey {
-                            used_at_ms: s.now.max(1),
-                            ..row
-                        },
-                    );
+                    put(s.tables, TABLE, &row_key(&row), &LearntKey { used_at_ms: s.now.max(1), ..row });
                     changed += 1;
                 }
             }
         }
         Some(Change::Block(block)) => {
             action = Some("keys.block");
-            let is_named = |row: &LearntKey| {
-                block.fingerprint.is_empty() || block.fingerprint == row.fingerprint
-            };
+            let is_named = |row: &LearntKey| block.fingerprint.is_empty() || block.fingerprint == row.fingerprint;
             for row in of_address(s.tables, &block.address)? {
                 if row.state() != State::Blocked && is_named(&row) {
                     redact(s.tables, &ended(row, State::Blocked));
@@ -210,15 +161,7 @@ pub(crate) fn apply<T: WriteTables>(
         None => return Ok(refused("learnt_key.change", "missing or unknown")),
     }
     if let Some(action) = action.filter(|_| changed > 0) {
-        audit(
-            s,
-            &op.actor,
-            action,
-            &format!("learnt certificates: {changed}"),
-        );
+        audit(s, &op.actor, action, &format!("learnt certificates: {changed}"));
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective: changed,
-        ..Default::default()
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: changed, ..Default::default() }))
 }

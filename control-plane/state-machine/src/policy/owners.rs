@@ -40,11 +40,7 @@ fn is_same(a: &v1::PolicyOwners, b: &v1::PolicyOwners) -> bool {
 }
 
 /// Returns the command that makes `wanted` the record at `now_ms`, or `None` if none is needed.
-pub fn command(
-    stored: &v1::PolicyOwners,
-    wanted: v1::PolicyOwners,
-    now_ms: u64,
-) -> Option<v1::SetPolicyOwnersOp> {
+pub fn command(stored: &v1::PolicyOwners, wanted: v1::PolicyOwners, now_ms: u64) -> Option<v1::SetPolicyOwnersOp> {
     if !is_same(stored, &wanted) {
         let owners = Some(wanted);
         return Some(v1::SetPolicyOwnersOp { owners });
@@ -54,20 +50,14 @@ pub fn command(
 }
 
 /// Replaces the owners if the command has any, and renews the lease.
-pub(crate) fn set<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::SetPolicyOwnersOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn set<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SetPolicyOwnersOp) -> Result<Answer, TableError> {
     let mut record = stored(s.tables)?;
     // A command that is committed twice finds its own result, which is no conflict.
     if let Some(wanted) = o.owners.filter(|wanted| !is_same(&record, wanted)) {
         if wanted.revision != record.revision {
             return Ok(Answer::Refused(v1::Refused {
                 field: "revision".into(),
-                reason: format!(
-                    "the owners are at revision {}, not {}",
-                    record.revision, wanted.revision
-                ),
+                reason: format!("the owners are at revision {}, not {}", record.revision, wanted.revision),
                 revision_conflict: true,
             }));
         }
@@ -81,16 +71,9 @@ pub(crate) fn set<T: WriteTables>(
 
 /// Stores the owners from a backup, so that the operator removes what has left a RelayPolicy since.
 /// Nothing is protected until an operator asks for it.
-pub(crate) fn restore(
-    t: &mut impl WriteTables,
-    owners: Vec<v1::PolicyOwner>,
-) -> Result<(), TableError> {
+pub(crate) fn restore(t: &mut impl WriteTables, owners: Vec<v1::PolicyOwner>) -> Result<(), TableError> {
     if !owners.is_empty() {
-        let record = v1::PolicyOwners {
-            owners,
-            revision: stored(t)?.revision + 1,
-            ..Default::default()
-        };
+        let record = v1::PolicyOwners { owners, revision: stored(t)?.revision + 1, ..Default::default() };
         put(t, Table::Cluster, KEY, &record);
     }
     Ok(())
@@ -150,8 +133,5 @@ pub fn check(
     if record.owners.len() > MAX_NAMES {
         names.push("and others");
     }
-    Err(Objection::Unlisted {
-        key: key.clone(),
-        owners: names.join(", "),
-    })
+    Err(Objection::Unlisted { key: key.clone(), owners: names.join(", ") })
 }

@@ -26,10 +26,7 @@ pub(crate) fn store<T: WriteTables>(s: &mut ApplyContext<'_, T>, record: &v1::Re
 }
 
 /// Changes the record, and returns whether it differs now.
-pub(crate) fn change<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ApiKeyRevocation,
-) -> Result<bool, TableError> {
+pub(crate) fn change<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ApiKeyRevocation) -> Result<bool, TableError> {
     let mut keys = stored(s.tables)?.keys;
     let before = keys.len();
     keys.retain(|key| !o.unrevoke.contains(&key.fingerprint));

@@ -34,16 +34,10 @@ fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
     match &mut document.kind {
         Some(Kind::Domain(v1::DomainDocument { route, srs, .. })) => {
             let mut all = logins(ROUTE_FIELDS, route.iter_mut());
-            all.extend(srs.as_mut().map(|srs| NeededSecret {
-                field: SRS,
-                public: &[],
-                value: &mut srs.secret,
-            }));
+            all.extend(srs.as_mut().map(|srs| NeededSecret { field: SRS, public: &[], value: &mut srs.secret }));
             all
         }
-        Some(Kind::Destination(v1::DestinationDocument { route, .. })) => {
-            logins(ROUTE_FIELDS, route.iter_mut())
-        }
+        Some(Kind::Destination(v1::DestinationDocument { route, .. })) => logins(ROUTE_FIELDS, route.iter_mut()),
         Some(Kind::Flow(flow)) => {
             let routes = flow.rules.iter_mut().flat_map(|rule| &mut rule.route);
             logins(FLOW_ROUTE_FIELDS, routes)
@@ -94,21 +88,13 @@ fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
         // Of its password, a Submitter has only hashes.
         Some(Kind::Submitter(submitter)) => {
             let keys = submitter.api_keys.iter_mut().flat_map(|all| &mut all.keys);
-            let secrets = keys.map(|key| NeededSecret {
-                field: "apiKeys.secret",
-                public: &[],
-                value: &mut key.secret,
-            });
+            let secrets = keys.map(|key| NeededSecret { field: "apiKeys.secret", public: &[], value: &mut key.secret });
             secrets.collect()
         }
         Some(Kind::Webhook(webhook)) => {
             let mut all = vec![("secret", &mut webhook.secret)];
             all.extend(webhook.credentials.as_mut().map(|c| ("url (password)", c)));
-            let secret = |(field, value)| NeededSecret {
-                field,
-                public: &[],
-                value,
-            };
+            let secret = |(field, value)| NeededSecret { field, public: &[], value };
             all.into_iter().map(secret).collect()
         }
         Some(Kind::Content(_) | Kind::Access(_) | Kind::Expectation(_)) | None => Vec::new(),
@@ -116,16 +102,10 @@ fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
 }
 
 /// The paths of a login's password, client secret and refresh token.
-const ROUTE_FIELDS: [&str; 3] = [
-    "route.login.password",
-    "route.login.oauth.clientSecret",
-    "route.login.oauth.refreshToken",
-];
-const FLOW_ROUTE_FIELDS: [&str; 3] = [
-    "rules.route.login.password",
-    "rules.route.login.oauth.clientSecret",
-    "rules.route.login.oauth.refreshToken",
-];
+const ROUTE_FIELDS: [&str; 3] =
+    ["route.login.password", "route.login.oauth.clientSecret", "route.login.oauth.refreshToken"];
+const FLOW_ROUTE_FIELDS: [&str; 3] =
+    ["rules.route.login.password", "rules.route.login.oauth.clientSecret", "rules.route.login.oauth.refreshToken"];
 
 /// Returns the secrets that the logins of `routes` use.
 fn logins<'a>(
@@ -143,11 +123,7 @@ fn logins<'a>(
         }
         all.extend(client.client_secret.iter_mut().map(|s| (client_secret, s)));
     }
-    let secret = |(field, value)| NeededSecret {
-        field,
-        public: &[],
-        value,
-    };
+    let secret = |(field, value)| NeededSecret { field, public: &[], value };
     all.into_iter().map(secret).collect()
 }
 
@@ -233,10 +209,7 @@ pub(crate) fn erase<T: WriteTables>(
     let (count, through) = (removed.len(), o.through);
     let what = format!("keys and passwords removed up to revision {through}: {count}");
     audit(s, "control-plane", "policy.erase", &what);
-    Ok(Answer::Counted(v1::Counted {
-        effective: u32::try_from(count).unwrap_or(u32::MAX),
-        ..Default::default()
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: u32::try_from(count).unwrap_or(u32::MAX), ..Default::default() }))
 }
 
 /// The error for a document of the history that cannot be applied again, because it lacks a secret.
@@ -256,9 +229,7 @@ pub struct MissingSecret {
 pub fn complete(old: &mut v1::Document, mut current: v1::Document) -> Result<(), MissingSecret> {
     let mut known = needed_secrets(&mut current);
     known.retain(|secret| !secret.public.is_empty() && !secret.value.is_empty());
-    let is_missing = |secret: &NeededSecret<'_>| {
-        secret.value.is_empty() && ![SRS, ANSWERS].contains(&secret.field)
-    };
+    let is_missing = |secret: &NeededSecret<'_>| secret.value.is_empty() && ![SRS, ANSWERS].contains(&secret.field);
     for secret in needed_secrets(old).into_iter().filter(is_missing) {
         let same = known.iter().find(|known| known.public == secret.public);
         let field = secret.field;

@@ -49,11 +49,7 @@ fn count_key(submitter: &str) -> Vec<u8> {
 }
 
 /// Returns the submitter's entry for a canonical address.
-pub fn entry(
-    t: &impl ReadTables,
-    submitter: &str,
-    address: &str,
-) -> Result<Option<Suppression>, TableError> {
+pub fn entry(t: &impl ReadTables, submitter: &str, address: &str) -> Result<Option<Suppression>, TableError> {
     if !is_valid_key(submitter, address) {
         return Ok(None);
     }
@@ -64,9 +60,7 @@ pub fn entry(
 pub fn submitters(t: &impl ReadTables) -> Result<Vec<String>, TableError> {
     let rows = t.scan(TABLE, COUNTS, POSITIONS, usize::MAX)?;
     let names = rows.iter().filter_map(|(key, _)| key.strip_prefix(COUNTS));
-    Ok(names
-        .map(|n| String::from_utf8_lossy(n).into_owned())
-        .collect())
+    Ok(names.map(|n| String::from_utf8_lossy(n).into_owned()).collect())
 }
 
 /// Returns the sizes of the lists that have entries, and their limits.
@@ -76,11 +70,7 @@ pub fn usage(t: &impl ReadTables) -> Result<v1::SuppressionUsage, TableError> {
         let entries = count(t, &count_key(&submitter))?;
         lists.push(v1::SuppressionListSize { submitter, entries });
     }
-    Ok(v1::SuppressionUsage {
-        lists,
-        max_entries_per_list: MAX_ENTRIES_PER_LIST,
-        max_entries: MAX_ENTRIES,
-    })
+    Ok(v1::SuppressionUsage { lists, max_entries_per_list: MAX_ENTRIES_PER_LIST, max_entries: MAX_ENTRIES })
 }
 
 /// Returns up to `limit` entries of a submitter that [`submitters`] names, in the order of their
@@ -108,10 +98,7 @@ enum Existing {
 
 /// Applies a change, and replies with the number of entries that it changed and dropped. The audit
 /// record omits the addresses, because `message forget` cannot reach it.
-pub(crate) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::SuppressionOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SuppressionOp) -> Result<Answer, TableError> {
     let mut done = v1::SuppressionsChanged::default();
     let (action, entries) = match &o.change {
         Some(Change::Add(list)) => ("suppression.add", &list.entries),
@@ -144,10 +131,7 @@ pub(crate) fn apply<T: WriteTables>(
 
 /// Adds the entries that lie behind the shard's last position. A new leader feeds some events again,
 /// and must not bring back an entry that has been removed since.
-fn feed<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::SuppressionFeed,
-) -> Result<Answer, TableError> {
+fn feed<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::SuppressionFeed) -> Result<Answer, TableError> {
     if o.entries.len() > Suppression::MAX_BATCH {
         return Ok(refused("suppression.feed.entries", "too many"));
     }
@@ -167,17 +151,10 @@ fn feed<T: WriteTables>(
 }
 
 /// Makes the shard's events after number `sequence` count as not fed.
-pub(crate) fn rewind(
-    t: &mut impl WriteTables,
-    shard: u32,
-    sequence: u64,
-) -> Result<(), TableError> {
+pub(crate) fn rewind(t: &mut impl WriteTables, shard: u32, sequence: u64) -> Result<(), TableError> {
     let key = position_key(shard);
     if get::<v1::FeedPosition>(t, TABLE, &key)?.is_some_and(|fed| fed.sequence > sequence) {
-        let position = v1::FeedPosition {
-            sequence,
-            recipient: u32::MAX,
-        };
+        let position = v1::FeedPosition { sequence, recipient: u32::MAX };
         put(t, TABLE, &key, &position);
     }
     Ok(())
@@ -224,11 +201,7 @@ fn add(
     Ok(())
 }
 
-fn remove(
-    t: &mut impl WriteTables,
-    old: &Suppression,
-    done: &mut v1::SuppressionsChanged,
-) -> Result<(), TableError> {
+fn remove(t: &mut impl WriteTables, old: &Suppression, done: &mut v1::SuppressionsChanged) -> Result<(), TableError> {
     if entry(t, &old.submitter, &old.address)?.is_none() {
         return Ok(());
     }

@@ -25,11 +25,7 @@ pub(crate) const QUEUED_MESSAGE_BYTES: u64 = 1337;
 pub(crate) const QUEUED_RECIPIENT_BYTES: u64 = 357;
 
 /// Measures a replica at the wall-clock time `now_ms`. The caller fills in the fields about Raft.
-pub fn capacity(
-    t: &impl ReadTables,
-    shard: ShardId,
-    now_ms: u64,
-) -> Result<v1::ShardCapacity, TableError> {
+pub fn capacity(t: &impl ReadTables, shard: ShardId, now_ms: u64) -> Result<v1::ShardCapacity, TableError> {
     let oldest_batch = evidence::next_batch(t, 0)?;
     let events = kept_events(t, now_ms)?;
     Ok(v1::ShardCapacity {
@@ -91,12 +87,7 @@ fn recent_mail(
 
     // No shard keeps day 0, so this reads no account.
     let age_ms = now_ms.saturating_sub(daily_accounts::day(t, 0)?.opened_at_ms);
-    Ok(Some(v1::RecentMail {
-        period_ms: age_ms.min(DAY_MS),
-        messages: mail.messages,
-        bytes: mail.bytes,
-        events,
-    }))
+    Ok(Some(v1::RecentMail { period_ms: age_ms.min(DAY_MS), messages: mail.messages, bytes: mail.bytes, events }))
 }
 
 fn accepted(buckets: &[TrafficBucket]) -> u64 {
@@ -129,11 +120,7 @@ impl Mail {
         }
         let recipients = envelope.map_or(0, |e| e.recipients.len() as u64);
         let records = QUEUED_MESSAGE_BYTES + recipients * QUEUED_RECIPIENT_BYTES;
-        Self {
-            messages: 1,
-            recipients,
-            bytes: size.saturating_add(records),
-        }
+        Self { messages: 1, recipients, bytes: size.saturating_add(records) }
     }
 
     fn plus(self, other: Self) -> Self {
@@ -147,21 +134,13 @@ impl Mail {
     /// Returns the amount of similar mail that has `recipients`.
     fn scaled_to(self, recipients: u64) -> Self {
         let scaled = |value| scale(value, recipients, self.recipients).unwrap_or(0);
-        Self {
-            messages: scaled(self.messages),
-            recipients,
-            bytes: scaled(self.bytes),
-        }
+        Self { messages: scaled(self.messages), recipients, bytes: scaled(self.bytes) }
     }
 }
 
 /// Estimates the mail of those hours of `buckets` of which records are left. Each hour's sample comes
 /// from its busiest interval that has one, so that a campaign is not judged by the mail around it.
-fn sampled_hours(
-    t: &impl ReadTables,
-    shard: ShardId,
-    buckets: &[TrafficBucket],
-) -> Result<Mail, TableError> {
+fn sampled_hours(t: &impl ReadTables, shard: ShardId, buckets: &[TrafficBucket]) -> Result<Mail, TableError> {
     let mut total = Mail::default();
     for hour in buckets.chunk_by(|a, b| a.start_ms / HOUR_MS == b.start_ms / HOUR_MS) {
         let mut intervals = hour.to_vec();
@@ -181,8 +160,8 @@ fn sampled_hours(
 
 /// Adds up the first queued or finished messages of the interval that begins at `start_ms`.
 fn sample(t: &impl ReadTables, shard: ShardId, start_ms: u64) -> Result<Mail, TableError> {
-    let [start, end] = [start_ms, start_ms + TrafficBucket::INTERVAL_MS]
-        .map(|at_ms| *MessageId::new(shard, at_ms, [0; 9]).as_bytes());
+    let [start, end] =
+        [start_ms, start_ms + TrafficBucket::INTERVAL_MS].map(|at_ms| *MessageId::new(shard, at_ms, [0; 9]).as_bytes());
     let mut by_id = BTreeMap::new();
     for (id, row) in t.scan(Table::Message, &start, &end, SAMPLE_MESSAGES)? {
         let m: v1::MessageRecord = decode(Table::Message, row)?;

@@ -35,16 +35,11 @@ pub fn policy_history(t: &impl ReadTables) -> Result<Option<v1::PolicyHistoryRec
 }
 
 /// Returns up to `limit` changes that produced revisions below `before`, newest first.
-pub fn policy_changes(
-    t: &impl ReadTables,
-    before: u64,
-    limit: u64,
-) -> Result<Vec<v1::PolicyChange>, TableError> {
+pub fn policy_changes(t: &impl ReadTables, before: u64, limit: u64) -> Result<Vec<v1::PolicyChange>, TableError> {
     let from = change_key(before.saturating_sub(limit));
     let rows = t.scan(Table::PolicyHistory, &from, &change_key(before), usize::MAX)?;
     let rows = rows.into_iter().rev();
-    rows.map(|(_, change)| decode(Table::PolicyHistory, change))
-        .collect()
+    rows.map(|(_, change)| decode(Table::PolicyHistory, change)).collect()
 }
 
 /// Returns each document that changed between the revisions `old` and `new`, encoded as it was in
@@ -53,11 +48,7 @@ pub fn policy_changes(
 ///
 /// This is safe against concurrent changes: later revisions lie outside the range, and trimming
 /// during the read is detected.
-pub fn policy_before(
-    t: &impl ReadTables,
-    old: u64,
-    new: u64,
-) -> Result<Option<BTreeMap<String, Bytes>>, TableError> {
+pub fn policy_before(t: &impl ReadTables, old: u64, new: u64) -> Result<Option<BTreeMap<String, Bytes>>, TableError> {
     let known = || -> Result<bool, TableError> {
         let history = policy_history(t)?;
         Ok(old == new || history.is_some_and(|h| h.oldest <= old && new <= h.latest))
@@ -70,10 +61,8 @@ pub fn policy_before(
     for (key, document) in t.scan(Table::PolicyHistory, &from, &to, usize::MAX)? {
         let name = key.get(from.len()..).map(<[u8]>::to_vec);
         let name = name.and_then(|name| String::from_utf8(name).ok());
-        let name = name.ok_or_else(|| TableError {
-            table: Table::PolicyHistory,
-            reason: "a key names no document".into(),
-        })?;
+        let name =
+            name.ok_or_else(|| TableError { table: Table::PolicyHistory, reason: "a key names no document".into() })?;
         // The earliest change after `old` holds the document as it was in `old`.
         all.entry(name).or_insert(document);
     }
@@ -82,9 +71,7 @@ pub fn policy_before(
 
 /// Returns the Submitter documents in the history, newest first, each with the revision that
 /// replaced or removed it.
-pub fn replaced_submitters(
-    t: &impl ReadTables,
-) -> Result<Vec<(u64, v1::SubmitterDocument)>, TableError> {
+pub fn replaced_submitters(t: &impl ReadTables) -> Result<Vec<(u64, v1::SubmitterDocument)>, TableError> {
     let rows = t.scan(Table::PolicyHistory, &[DOCUMENT], b"", usize::MAX)?;
     let mut all = Vec::new();
     for (key, row) in rows.into_iter().rev() {

@@ -17,15 +17,9 @@ pub(super) struct Decider<'a> {
 }
 
 impl<'a> Decider<'a> {
-    pub(super) fn new<T: WriteTables>(
-        s: &ApplyContext<'_, T>,
-        actor: &'a str,
-    ) -> Result<Self, TableError> {
+    pub(super) fn new<T: WriteTables>(s: &ApplyContext<'_, T>, actor: &'a str) -> Result<Self, TableError> {
         let is_recorded = cluster_version::reached(s.tables)? >= gates::DECISIONS;
-        Ok(Self {
-            actor: is_recorded.then_some(actor),
-            now: s.now,
-        })
+        Ok(Self { actor: is_recorded.then_some(actor), now: s.now })
     }
 
     pub(super) fn note(&self, r: &mut v1::RecipientRecord, kind: Kind) {
@@ -36,8 +30,7 @@ impl<'a> Decider<'a> {
 
     /// Notes the release of a recipient, if that ends the hold that the policy asked for at acceptance.
     pub(super) fn note_release(&self, m: &v1::MessageRecord, r: &mut v1::RecipientRecord) {
-        if r.state() == State::Held && m.entry.as_ref().is_some_and(|entry| !entry.hold.is_empty())
-        {
+        if r.state() == State::Held && m.entry.as_ref().is_some_and(|entry| !entry.hold.is_empty()) {
             self.note(r, Kind::Release);
         }
     }

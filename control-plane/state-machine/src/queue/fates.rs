@@ -21,10 +21,7 @@ pub(crate) fn fate<T: WriteTables>(
     get(s.tables, Table::Dedupe, id.as_bytes())
 }
 
-pub(crate) fn exists<T: WriteTables>(
-    s: &ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<bool, TableError> {
+pub(crate) fn exists<T: WriteTables>(s: &ApplyContext<'_, T>, id: MessageId) -> Result<bool, TableError> {
     Ok(s.tables.get(Table::Message, id.as_bytes())?.is_some())
 }
 
@@ -38,11 +35,7 @@ pub(crate) fn set_fate<T: WriteTables>(
     if id.time_ms().saturating_add(DEDUPE_WINDOW_MS) < s.now {
         return Ok(());
     }
-    let record = v1::DedupeRecord {
-        fate: fate.into(),
-        at_ms: s.now,
-        log_index: s.index,
-    };
+    let record = v1::DedupeRecord { fate: fate.into(), at_ms: s.now, log_index: s.index };
     put(s.tables, Table::Dedupe, id.as_bytes(), &record);
     // The sweep has already passed this id because a clock was ahead. Move its cursor back.
     if s.clock.swept_to.as_ref() > id.as_bytes().as_slice() {

@@ -6,9 +6,7 @@ use crate::{
     step::{ApplyContext, Effect, audit, parse_id},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, decision::Kind, recipient_record::State,
-};
+use sealane_records::v1::{self, command_reply::Result as Answer, decision::Kind, recipient_record::State};
 
 /// Calls `change` on each listed message that exists, stores it, and tells the dispatcher to reload
 /// it. Returns the ids of these messages, each with the epoch that `change` returns: that of a lease
@@ -16,11 +14,7 @@ use sealane_records::v1::{
 fn each<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     ids: Vec<bytes::Bytes>,
-    change: impl Fn(
-        &mut ApplyContext<'_, T>,
-        sealane_types::MessageId,
-        &mut v1::MessageRecord,
-    ) -> Result<u64, TableError>,
+    change: impl Fn(&mut ApplyContext<'_, T>, sealane_types::MessageId, &mut v1::MessageRecord) -> Result<u64, TableError>,
 ) -> Result<Vec<v1::LeaseRef>, TableError> {
     let mut done = Vec::new();
     for raw in ids {
@@ -31,26 +25,17 @@ fn each<T: WriteTables>(
         let epoch = change(s, id, &mut m)?;
         put(s.tables, Table::Message, id.as_bytes(), &m);
         s.effects.push(Effect::Message(id));
-        done.push(v1::LeaseRef {
-            id: raw,
-            epoch,
-            ..Default::default()
-        });
+        done.push(v1::LeaseRef { id: raw, epoch, ..Default::default() });
     }
     Ok(done)
 }
 
 pub(crate) fn counted(accepted: Vec<v1::LeaseRef>) -> Answer {
-    Answer::Counted(v1::Counted {
-        effective: u32::try_from(accepted.len()).unwrap_or(u32::MAX),
-        accepted,
-    })
+    Answer::Counted(v1::Counted { effective: u32::try_from(accepted.len()).unwrap_or(u32::MAX), accepted })
 }
 
 pub(crate) fn names(done: &[v1::LeaseRef]) -> String {
-    let ids = done
-        .iter()
-        .filter_map(|l| sealane_types::MessageId::from_slice(&l.id).ok());
+    let ids = done.iter().filter_map(|l| sealane_types::MessageId::from_slice(&l.id).ok());
     ids.map(|id| id.to_string()).collect::<Vec<_>>().join(" ")
 }
 
@@ -82,10 +67,7 @@ fn lease_epoch<T: WriteTables>(
 
 /// Holds messages, or releases them if the reason is empty. A release makes them due at once, and
 /// resets their counts of lost and dead relays. Attempts in progress are not interrupted.
-pub(crate) fn hold<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::HoldOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn hold<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::HoldOp) -> Result<Answer, TableError> {
     let reason = o.reason;
     let (now, decider) = (s.now, Decider::new(s, &o.actor)?);
     let done = each(s, o.ids, |s, id, m| {
@@ -93,11 +75,7 @@ pub(crate) fn hold<T: WriteTables>(
         // An operator's release does not override the future release time that the sender requested
         // (RFC 4865).
         let due = now.max(m.release_at_ms());
-        let (from, to) = if reason.is_empty() {
-            (State::Held, State::Waiting)
-        } else {
-            (State::Waiting, State::Held)
-        };
+        let (from, to) = if reason.is_empty() { (State::Held, State::Waiting) } else { (State::Waiting, State::Held) };
         recipients_of(s, id, m, |r| {
             forget_holds(r);
             if reason.is_empty() {
@@ -129,10 +107,7 @@ pub(crate) fn hold<T: WriteTables>(
 
 /// Makes deferred recipients due now, resets their count of lost relays, and ends any back-off of
 /// their destinations.
-pub(crate) fn retry<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RetryOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn retry<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RetryOp) -> Result<Answer, TableError> {
     let now = s.now;
     let done = each(s, o.ids, |s, id, m| {
         s.effects.push(Effect::Retried(id));
@@ -150,10 +125,7 @@ pub(crate) fn retry<T: WriteTables>(
 
 /// Ends the queue lifetime of messages now. The leader then bounces their unsettled recipients in a
 /// separate log entry.
-pub(crate) fn expire<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ExpireOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn expire<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ExpireOp) -> Result<Answer, TableError> {
     let done = each(s, o.ids, |s, id, m| {
         m.expires_at_ms = m.expires_at_ms.min(s.now);
         m.returned = true;

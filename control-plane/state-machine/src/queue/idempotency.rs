@@ -43,9 +43,7 @@ fn check(digest: &[u8], fingerprint: &[u8]) -> Result<(), Answer> {
     if digest.len() == DIGEST_BYTES && fingerprint.len() <= MAX_FINGERPRINT_BYTES {
         return Ok(());
     }
-    let why = format!(
-        "needs a digest of {DIGEST_BYTES} bytes, and a fingerprint of at most {MAX_FINGERPRINT_BYTES}"
-    );
+    let why = format!("needs a digest of {DIGEST_BYTES} bytes, and a fingerprint of at most {MAX_FINGERPRINT_BYTES}");
     Err(refused("idempotency_key", why))
 }
 
@@ -59,8 +57,7 @@ pub(crate) fn intercept<T: WriteTables>(
     if let Err(refusal) = check(&key.digest, &key.fingerprint) {
         return Ok(Some(refusal));
     }
-    let Some(record) = get::<v1::IdempotencyRecord>(s.tables, Table::Idempotency, &key.digest)?
-    else {
+    let Some(record) = get::<v1::IdempotencyRecord>(s.tables, Table::Idempotency, &key.digest)? else {
         return Ok(None);
     };
     if mutant!(QueuesRepeatedKey) {
@@ -75,10 +72,7 @@ pub(crate) fn intercept<T: WriteTables>(
 }
 
 /// Replies with the message that has a key, and enqueues nothing.
-pub(crate) fn recall<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RecallOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn recall<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RecallOp) -> Result<Answer, TableError> {
     let key = o.key.unwrap_or_default();
     if let Err(refusal) = check(&key.digest, &key.fingerprint) {
         return Ok(refusal);
@@ -115,19 +109,12 @@ pub(crate) fn store<T: WriteTables>(
     digest: &[u8],
     fingerprint: bytes::Bytes,
 ) -> Result<(), TableError> {
-    let record = v1::IdempotencyRecord {
-        id: bytes::Bytes::copy_from_slice(id.as_bytes()),
-        fingerprint,
-    };
+    let record = v1::IdempotencyRecord { id: bytes::Bytes::copy_from_slice(id.as_bytes()), fingerprint };
     put(s.tables, Table::Idempotency, digest, &record);
     index(s, id, digest)
 }
 
-fn index<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    digest: &[u8],
-) -> Result<(), TableError> {
+fn index<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, digest: &[u8]) -> Result<(), TableError> {
     s.tables.put(Table::IdempotencyIndex, id.as_bytes(), digest);
     // The sweep can have passed only an id that is old by the group's time, which happens after a
     // clock was ahead.
@@ -141,19 +128,13 @@ fn index<T: WriteTables>(
 }
 
 /// Whether the message `id` was accepted with a key that is still kept.
-pub(crate) fn has_key<T: WriteTables>(
-    s: &ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<bool, TableError> {
+pub(crate) fn has_key<T: WriteTables>(s: &ApplyContext<'_, T>, id: MessageId) -> Result<bool, TableError> {
     let digest = s.tables.get(Table::IdempotencyIndex, id.as_bytes())?;
     Ok(digest.is_some())
 }
 
 /// Frees the key of a message that is aborted, if it has one.
-pub(crate) fn free<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<(), TableError> {
+pub(crate) fn free<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId) -> Result<(), TableError> {
     if let Some(digest) = s.tables.get(Table::IdempotencyIndex, id.as_bytes())? {
         s.tables.delete(Table::Idempotency, &digest);
         s.tables.delete(Table::IdempotencyIndex, id.as_bytes());
@@ -210,15 +191,8 @@ pub(crate) fn restore_moved<T: WriteTables>(
 /// The home shard is 1 plus a hash modulo the number of shards. For a key that a client chose, that
 /// hash is the beginning of the digest. A key by content has no fingerprint, and its hash is not
 /// stored, so every shard counts that the old remainder allows.
-pub fn may_be_home(
-    key: &v1::RestoredKey,
-    (from, shards_before): (u32, u32),
-    (to, shards): (u32, u32),
-) -> bool {
-    let is_chosen = key
-        .record
-        .as_ref()
-        .is_some_and(|r| !r.fingerprint.is_empty());
+pub fn may_be_home(key: &v1::RestoredKey, (from, shards_before): (u32, u32), (to, shards): (u32, u32)) -> bool {
+    let is_chosen = key.record.as_ref().is_some_and(|r| !r.fingerprint.is_empty());
     if let Some(hash) = key.digest.first_chunk().filter(|_| is_chosen) {
         return u32::from_be_bytes(*hash).checked_rem(shards) == to.checked_sub(1);
     }
@@ -231,20 +205,15 @@ pub fn may_be_home(
 
 /// Deletes at most `limit` expired keys, oldest first, and returns their number. Each sweep resumes
 /// where the last one ended, so that it skips the tombstones.
-pub(crate) fn sweep<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    limit: usize,
-) -> Result<u32, TableError> {
+pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, limit: usize) -> Result<u32, TableError> {
     let before_ms = s.now.saturating_sub(RETENTION_MS);
     let cursor = s.tables.get(Table::IdempotencyIndex, CURSOR)?;
     // Every id sorts after a zero byte, and the cursor's own row before it.
     let start = cursor.as_deref().unwrap_or(&[0]);
     let (mut deleted, mut last) = (0, None);
     for (key, digest) in s.tables.scan(Table::IdempotencyIndex, start, b"", limit)? {
-        let id = MessageId::from_slice(&key).map_err(|e| TableError {
-            table: Table::IdempotencyIndex,
-            reason: e.to_string(),
-        })?;
+        let id = MessageId::from_slice(&key)
+            .map_err(|e| TableError { table: Table::IdempotencyIndex, reason: e.to_string() })?;
         if id.time_ms() >= before_ms {
             break;
         }

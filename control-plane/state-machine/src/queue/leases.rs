@@ -6,9 +6,7 @@ use crate::{
     tables::{Table, TableError, WriteTables},
 };
 use sealane_mutants::mutant;
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, recipient_record::State, steer_op::Action,
-};
+use sealane_records::v1::{self, command_reply::Result as Answer, recipient_record::State, steer_op::Action};
 
 /// Number of consecutive relays that may go silent while holding a recipient's lease before the
 /// message is suspected as the cause. Further attempts are then delayed.
@@ -32,10 +30,7 @@ fn is_free(r: &v1::RecipientRecord) -> bool {
 /// Leases the listed recipients that are waiting, and counts the attempt in advance. Due times are
 /// checked by the leader, not here, so that a due time stored by a wrong clock cannot block
 /// delivery for years.
-pub(crate) fn lease<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::LeaseOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn lease<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::LeaseOp) -> Result<Answer, TableError> {
     let mut granted = Vec::new();
     for item in o.items {
         let Ok(id) = parse_id(s, &item.id) else {
@@ -59,17 +54,11 @@ pub(crate) fn lease<T: WriteTables>(
             taken.push(n);
         }
         if !taken.is_empty() {
-            granted.push(v1::LeaseItem {
-                id: item.id,
-                recipients: taken,
-            });
+            granted.push(v1::LeaseItem { id: item.id, recipients: taken });
         }
         s.effects.push(Effect::Message(id));
     }
-    Ok(Answer::Leased(v1::Leased {
-        epoch: s.index,
-        granted,
-    }))
+    Ok(Answer::Leased(v1::Leased { epoch: s.index, granted }))
 }
 
 /// Calls `change` on every recipient that is still held by one of `leases`, and stores it if
@@ -90,17 +79,8 @@ fn each_leased<T: WriteTables>(
         let all = recipients(s.tables, id, recipient_count(&m))?;
         for (n, mut r) in all.into_iter().enumerate() {
             let named = l.until_ms == 0 || l.until_ms == r.lease_until_ms;
-            if r.state() == State::Leased
-                && r.epoch == l.epoch
-                && named
-                && change(&mut m, &mut r, s.now)
-            {
-                put(
-                    s.tables,
-                    Table::Recipient,
-                    &recipient_key(id, u32::try_from(n).unwrap_or(u32::MAX)),
-                    &r,
-                );
+            if r.state() == State::Leased && r.epoch == l.epoch && named && change(&mut m, &mut r, s.now) {
+                put(s.tables, Table::Recipient, &recipient_key(id, u32::try_from(n).unwrap_or(u32::MAX)), &r);
                 any = true;
             }
         }
@@ -113,23 +93,14 @@ fn each_leased<T: WriteTables>(
         }
     }
     let effective = u32::try_from(accepted.len()).unwrap_or(u32::MAX);
-    Ok(Answer::Counted(v1::Counted {
-        effective,
-        accepted,
-    }))
+    Ok(Answer::Counted(v1::Counted { effective, accepted }))
 }
 
 /// Ends a recipient's lease, and makes it due at `due_ms`. It becomes held instead if its message
 /// is held, or if an operator has held it meanwhile.
 pub(crate) fn wait(m: &v1::MessageRecord, r: &mut v1::RecipientRecord, due_ms: u64) {
-    let pending_hold = r
-        .pending
-        .take_if(|pending| pending.action() == Action::Hold);
-    r.set_state(if m.hold.is_empty() && pending_hold.is_none() {
-        State::Waiting
-    } else {
-        State::Held
-    });
+    let pending_hold = r.pending.take_if(|pending| pending.action() == Action::Hold);
+    r.set_state(if m.hold.is_empty() && pending_hold.is_none() { State::Waiting } else { State::Held });
     r.due_ms = due_ms;
     r.holder.clear();
     r.lease_until_ms = 0;
@@ -137,10 +108,7 @@ pub(crate) fn wait(m: &v1::MessageRecord, r: &mut v1::RecipientRecord, due_ms: u
 
 /// Extends a holder's leases. A lease is not extended once its message has expired, so that no
 /// attempt runs forever.
-pub(crate) fn renew<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RenewOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn renew<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RenewOp) -> Result<Answer, TableError> {
     let (holder, until) = (o.holder, o.until_ms);
     each_leased(s, o.leases, |m, r, now| {
         // An attempt for which a deletion or a return waits runs to its end.
@@ -157,10 +125,7 @@ pub(crate) fn renew<T: WriteTables>(
 
 /// Ends leases that a relay returned or that the leader revoked. The recipients are due again at
 /// once, unless the message is suspected of making relays go silent.
-pub(crate) fn release<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ReleaseOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn release<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReleaseOp) -> Result<Answer, TableError> {
     each_leased(s, o.leases, |m, r, now| {
         let mut due = now;
         if o.expired {

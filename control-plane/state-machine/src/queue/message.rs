@@ -17,17 +17,12 @@ use crate::{
     tables::{Table, TableError, WriteTables},
 };
 use sealane_mutants::mutant;
-use sealane_records::v1::{
-    self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
-};
+use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State};
 use sealane_types::MessageId;
 
 /// Enqueues a message. This is idempotent: a repeated request with the same id gets the original
 /// outcome.
-pub(crate) fn enqueue<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    mut o: v1::EnqueueOp,
-) -> HandlerResult {
+pub(crate) fn enqueue<T: WriteTables>(s: &mut ApplyContext<'_, T>, mut o: v1::EnqueueOp) -> HandlerResult {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok((a, false)),
@@ -90,11 +85,7 @@ fn first_answer<T: WriteTables>(
 }
 
 fn duplicate() -> v1::Enqueued {
-    v1::Enqueued {
-        duplicate: true,
-        lease_epoch: 0,
-        lease_until_ms: 0,
-    }
+    v1::Enqueued { duplicate: true, lease_epoch: 0, lease_until_ms: 0 }
 }
 
 /// Returns the first recipient's record, provided that all recipients are still held by the lease
@@ -106,11 +97,7 @@ fn first_lease<T: WriteTables>(
 ) -> Result<Option<v1::RecipientRecord>, TableError> {
     let all = recipients(s.tables, id, recipient_count(m))?;
     let held = |r: &v1::RecipientRecord| r.state() == State::Leased && r.epoch == m.log_index;
-    Ok(if all.iter().all(held) {
-        all.into_iter().next()
-    } else {
-        None
-    })
+    Ok(if all.iter().all(held) { all.into_iter().next() } else { None })
 }
 
 /// Checks only the envelope rules that every release shares. Nodes of different releases apply the
@@ -135,11 +122,8 @@ fn store_message<T: WriteTables>(
     let open = o.envelope.as_ref().map_or(0, |e| e.recipients.len());
     let open = u32::try_from(open).unwrap_or(u32::MAX);
     let release = o.envelope.as_ref().map_or(0, |e| e.release_at_ms);
-    let mut recipient = v1::RecipientRecord {
-        state: State::Waiting.into(),
-        due_ms: s.now.max(release),
-        ..Default::default()
-    };
+    let mut recipient =
+        v1::RecipientRecord { state: State::Waiting.into(), due_ms: s.now.max(release), ..Default::default() };
     let hold = o.entry.as_ref().map(|e| e.hold.clone()).unwrap_or_default();
     if !hold.is_empty() {
         recipient.set_state(State::Held);
@@ -155,12 +139,7 @@ fn store_message<T: WriteTables>(
         recipient.holder = o.holder;
     }
     for n in 0..open {
-        insert(
-            s.tables,
-            Table::Recipient,
-            &recipient_key(id, n),
-            &recipient,
-        );
+        insert(s.tables, Table::Recipient, &recipient_key(id, n), &recipient);
     }
     let record = v1::MessageRecord {
         envelope: o.envelope,
@@ -173,9 +152,7 @@ fn store_message<T: WriteTables>(
         enqueued_at_ms: s.latest,
         // Keep the lifetime that the leader intended, but count it from the group's time, in case
         // the leader's clock is behind.
-        expires_at_ms: s
-            .latest
-            .saturating_add(o.expires_at_ms.saturating_sub(s.now)),
+        expires_at_ms: s.latest.saturating_add(o.expires_at_ms.saturating_sub(s.now)),
         open_recipients: open,
         log_index: s.index,
         hold,
@@ -191,11 +168,7 @@ fn store_message<T: WriteTables>(
     daily_accounts::count(s, &record, Flow::Accepted, recipient_count(&record))?;
     daily_accounts::enter_queue(s, &record)?;
     s.effects.push(match lease {
-        Some((epoch, until_ms)) => Effect::Leased {
-            id,
-            epoch,
-            until_ms,
-        },
+        Some((epoch, until_ms)) => Effect::Leased { id, epoch, until_ms },
         None => Effect::Message(id),
     });
     Ok(lease)
@@ -209,10 +182,7 @@ pub(crate) fn count<T>(s: &mut ApplyContext<'_, T>, messages: i64, finished: u64
 
 /// Resolves an enqueue whose outcome the relay does not know. Afterwards the id is either aborted
 /// or enqueued, permanently.
-pub(crate) fn abort<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::AbortOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn abort<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AbortOp) -> Result<Answer, TableError> {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok(a),
@@ -222,13 +192,10 @@ pub(crate) fn abort<T: WriteTables>(
             // The message can be aborted only if no delivery has begun: it was never leased, or
             // only by the enqueue whose reply the relay did not get, or it was held from the start.
             let from_start = m.entry.as_ref().is_some_and(|e| !e.hold.is_empty());
-            let waits = |r: &v1::RecipientRecord| {
-                r.state() == State::Waiting || (from_start && r.state() == State::Held)
-            };
+            let waits =
+                |r: &v1::RecipientRecord| r.state() == State::Waiting || (from_start && r.state() == State::Held);
             let untouched = first_lease(s, id, &m)?.is_some_and(|r| r.attempts == 1)
-                || recipients(s.tables, id, recipient_count(&m))?
-                    .iter()
-                    .all(|r| waits(r) && r.attempts == 0);
+                || recipients(s.tables, id, recipient_count(&m))?.iter().all(|r| waits(r) && r.attempts == 0);
             if m.kept || !untouched {
                 // This reply may lead to a 250, so mark the message to stop a delayed duplicate of
                 // the abort from removing it.
@@ -260,10 +227,7 @@ pub(crate) fn abort<T: WriteTables>(
 }
 
 /// Removes a message from the queue, and records the outcome of its recipients in the history.
-pub(crate) fn remove_message<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-) -> Result<(), TableError> {
+pub(crate) fn remove_message<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId) -> Result<(), TableError> {
     let Some(m) = get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? else {
         return Ok(());
     };
@@ -284,11 +248,7 @@ pub(crate) fn end<T: WriteTables>(
 
 /// Deletes a message's queue records and releases its body. Its fate and history are left to the
 /// caller.
-fn erase<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) -> Result<(), TableError> {
+fn erase<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) -> Result<(), TableError> {
     notices::forget(s, id, m);
     let n = recipient_count(m);
     for n in 0..u32::try_from(n).unwrap_or(u32::MAX) {

@@ -20,20 +20,12 @@ fn is_old<T>(s: &ApplyContext<'_, T>, m: &v1::MessageRecord) -> bool {
 
 /// Enqueues a delay DSN and records the recipients that it covers. Does nothing unless all of them
 /// are still unsettled and not covered by an earlier one, because the DSN's text names them all.
-pub(crate) fn notice<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::NoticeOp,
-) -> HandlerResult {
+pub(crate) fn notice<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::NoticeOp) -> HandlerResult {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok((a, false)),
     };
-    let counted = |effective| {
-        Answer::Counted(v1::Counted {
-            effective,
-            accepted: Vec::new(),
-        })
-    };
+    let counted = |effective| Answer::Counted(v1::Counted { effective, accepted: Vec::new() });
     let Some(m) = get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? else {
         return Ok((counted(0), false));
     };
@@ -41,13 +33,11 @@ pub(crate) fn notice<T: WriteTables>(
         let reason = "needs a report, and a message that waited for ten minutes";
         return Ok((refused("notice", reason), false));
     };
-    let mut notified: v1::NoticeRecord =
-        get(s.tables, Table::Notice, id.as_bytes())?.unwrap_or_default();
+    let mut notified: v1::NoticeRecord = get(s.tables, Table::Notice, id.as_bytes())?.unwrap_or_default();
     for n in &o.recipients {
         let key = recipient_key(id, *n);
         let r = get::<v1::RecipientRecord>(s.tables, Table::Recipient, &key)?;
-        let waits =
-            r.is_some_and(|r| matches!(r.state(), State::Waiting | State::Leased | State::Held));
+        let waits = r.is_some_and(|r| matches!(r.state(), State::Waiting | State::Leased | State::Held));
         if !waits || notified.recipients.contains(n) {
             return Ok((counted(0), false));
         }
@@ -66,11 +56,7 @@ pub(crate) fn notice<T: WriteTables>(
 }
 
 /// Deletes the notice record of a message that leaves the queue.
-pub(crate) fn forget<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn forget<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     if is_old(s, m) {
         s.tables.delete(Table::Notice, id.as_bytes());
     }

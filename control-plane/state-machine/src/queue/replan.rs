@@ -18,10 +18,7 @@ pub fn envelope_digest(envelope: &v1::Envelope) -> Hash {
 
 /// Stores the new envelope, and makes the resolved and the added recipients due. Replies with the lease,
 /// or with none if it is over.
-pub(crate) fn replan<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ReplanOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn replan<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReplanOp) -> Result<Answer, TableError> {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok(a),
@@ -75,9 +72,5 @@ pub(crate) fn replan<T: WriteTables>(
         daily_accounts::grow_in_queue(s, &m, growth)?;
     }
     s.effects.push(Effect::Message(id));
-    Ok(counted(vec![v1::LeaseRef {
-        id: o.id,
-        epoch: o.epoch,
-        until_ms: 0,
-    }]))
+    Ok(counted(vec![v1::LeaseRef { id: o.id, epoch: o.epoch, until_ms: 0 }]))
 }

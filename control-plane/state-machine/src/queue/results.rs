@@ -28,20 +28,12 @@ use std::collections::BTreeMap;
 /// Results with epoch 0 are expiries decided by the leader. They take effect all or none, so that
 /// the DSN never names a recipient that was leased in the meantime. The leader then simply decides
 /// again.
-pub(crate) fn results<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ResultsOp,
-) -> HandlerResult {
+pub(crate) fn results<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ResultsOp) -> HandlerResult {
     let id = match parse_id(s, &o.id) {
         Ok(id) => id,
         Err(a) => return Ok((a, false)),
     };
-    let counted = |effective| {
-        Answer::Counted(v1::Counted {
-            effective,
-            accepted: Vec::new(),
-        })
-    };
+    let counted = |effective| Answer::Counted(v1::Counted { effective, accepted: Vec::new() });
     let Some(mut m) = get::<v1::MessageRecord>(s.tables, Table::Message, id.as_bytes())? else {
         return Ok((counted(0), false));
     };
@@ -139,8 +131,7 @@ pub(crate) fn check_dsn<T: WriteTables>(
     if dsn.chunks != 0 {
         return Ok(Err(refused("dsn.chunks", "a report rides in one entry")));
     }
-    Ok(check_envelope(dsn.envelope.as_ref())
-        .and_then(|()| inline_length(dsn.size, s.body_len).map(drop)))
+    Ok(check_envelope(dsn.envelope.as_ref()).and_then(|()| inline_length(dsn.size, s.body_len).map(drop)))
 }
 
 /// Returns whether a result may be recorded, which normally requires that its recipient is leased
@@ -155,26 +146,16 @@ fn is_current(
 ) -> bool {
     match r.state() {
         State::Leased => {
-            epoch != 0
-                && (r.epoch == epoch || mutant!(AcceptsAnyEpoch))
-                && result.outcome() != Outcome::Unspecified
+            epoch != 0 && (r.epoch == epoch || mutant!(AcceptsAnyEpoch)) && result.outcome() != Outcome::Unspecified
         }
         State::Waiting | State::Held => {
-            epoch == 0
-                && result.outcome() == Outcome::Failed
-                && result.expired
-                && m.expires_at_ms <= now
+            epoch == 0 && result.outcome() == Outcome::Failed && result.expired && m.expires_at_ms <= now
         }
         _ => false,
     }
 }
 
-fn record_result(
-    now: u64,
-    m: &v1::MessageRecord,
-    r: &mut v1::RecipientRecord,
-    mut result: v1::RecipientResult,
-) {
+fn record_result(now: u64, m: &v1::MessageRecord, r: &mut v1::RecipientRecord, mut result: v1::RecipientResult) {
     copies::follow(r, &mut result, now);
     // Without a lease there was no attempt: this is an expiry recorded by the leader.
     if r.state() == State::Leased {
@@ -209,11 +190,7 @@ pub(crate) fn results_batch<T: WriteTables>(
 ) -> Result<Answer, TableError> {
     let mut accepted = Vec::with_capacity(o.items.len());
     for item in o.items {
-        let lease = v1::LeaseRef {
-            id: item.id.clone(),
-            epoch: item.epoch,
-            until_ms: 0,
-        };
+        let lease = v1::LeaseRef { id: item.id.clone(), epoch: item.epoch, until_ms: 0 };
         let item = v1::ResultsOp { dsn: None, ..item };
         if let (Answer::Counted(c), _) = results(s, item)?
             && c.effective > 0
@@ -222,8 +199,5 @@ pub(crate) fn results_batch<T: WriteTables>(
         }
     }
     let effective = u32::try_from(accepted.len()).unwrap_or(u32::MAX);
-    Ok(Answer::Counted(v1::Counted {
-        effective,
-        accepted,
-    }))
+    Ok(Answer::Counted(v1::Counted { effective, accepted }))
 }

@@ -16,8 +16,8 @@ use crate::{
     tables::{Table, TableError, WriteTables},
 };
 use sealane_records::v1::{
-    self, command_reply::Result as Answer, decision::Kind, dedupe_record::Fate,
-    recipient_record::State, steer_op::Action,
+    self, command_reply::Result as Answer, decision::Kind, dedupe_record::Fate, recipient_record::State,
+    steer_op::Action,
 };
 use sealane_types::MessageId;
 
@@ -50,10 +50,7 @@ fn waits(o: &v1::SteerOp, r: &v1::RecipientRecord) -> bool {
 /// Holds, releases, retries, deletes or extends the unsettled recipients in the given domain, or in all
 /// domains if none is given. Replies with the listed messages that had such a recipient, each with the
 /// epoch of a lease for whose end the action waits, or else 0.
-pub(crate) fn steer<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::SteerOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn steer<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SteerOp) -> Result<Answer, TableError> {
     let verb = match o.action() {
         Action::Hold if o.reason.is_empty() => return Ok(refused("steer.reason", "missing")),
         Action::Hold => "hold",
@@ -73,11 +70,7 @@ pub(crate) fn steer<T: WriteTables>(
         let Ok(id) = parse_id(s, raw) else { continue };
         let spared = o.spared.get(index).map(|bits| &bits[..]);
         if let Some(epoch) = one(s, id, &o, spared.unwrap_or_default())? {
-            done.push(v1::LeaseRef {
-                id: raw.clone(),
-                epoch,
-                ..Default::default()
-            });
+            done.push(v1::LeaseRef { id: raw.clone(), epoch, ..Default::default() });
         }
     }
     let mut detail = names(&done);
@@ -91,11 +84,7 @@ pub(crate) fn steer<T: WriteTables>(
         detail = format!("{detail}: {}", o.reason);
     }
     if o.action() == Action::Extend {
-        let hours = o
-            .extend_until_ms
-            .saturating_sub(s.now)
-            .saturating_add(HOUR_MS / 2)
-            / HOUR_MS;
+        let hours = o.extend_until_ms.saturating_sub(s.now).saturating_add(HOUR_MS / 2) / HOUR_MS;
         detail = format!("{detail}: for {hours} hours");
     }
     audit(s, &o.actor, verb, &detail);
@@ -115,20 +104,14 @@ fn one<T: WriteTables>(
     };
     let all = recipients(s.tables, id, recipient_count(&m))?;
     let given = m.envelope.iter().flat_map(|e| &e.recipients);
-    let is_spared = |n: usize| {
-        spared
-            .get(n / 8)
-            .is_some_and(|byte| *byte & (1 << (n % 8)) != 0)
-    };
+    let is_spared = |n: usize| spared.get(n / 8).is_some_and(|byte| *byte & (1 << (n % 8)) != 0);
     let there: Vec<bool> = (given.zip(&all).enumerate())
         .map(|(n, (g, r))| {
-            !is_spared(n)
-                && (o.destination.is_empty() || g.domain() == o.destination)
-                && concerns(o, &m, r)
+            !is_spared(n) && (o.destination.is_empty() || g.domain() == o.destination) && concerns(o, &m, r)
         })
         .collect();
-    let hold_is_needed = (all.iter().enumerate())
-        .any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
+    let hold_is_needed =
+        (all.iter().enumerate()).any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
     let open = |at: bool| (all.iter().zip(&there)).any(|(r, there)| *there == at && is_open(r));
     let (concerned, whole) = (open(true), !open(false));
     if !concerned {
@@ -172,10 +155,7 @@ fn one<T: WriteTables>(
     let due = s.now.max(m.release_at_ms());
     let open_before = m.open_recipients;
     let decider = Decider::new(s, &o.actor)?;
-    for ((n, mut r), (there, loses_protection)) in (0u32..)
-        .zip(all)
-        .zip(there.into_iter().zip(loses_protection))
-    {
+    for ((n, mut r), (there, loses_protection)) in (0u32..).zip(all).zip(there.into_iter().zip(loses_protection)) {
         if there && is_open(&r) {
             if loses_protection {
                 decider.note(&mut r, Kind::Unprotect);
@@ -199,8 +179,7 @@ fn one<T: WriteTables>(
 /// Forgets the earlier holds of a recipient that an operator holds or releases now.
 pub(crate) fn forget_holds(r: &mut v1::RecipientRecord) {
     r.is_held_by_recovery = false;
-    r.pending
-        .take_if(|pending| pending.action() == Action::Hold);
+    r.pending.take_if(|pending| pending.action() == Action::Hold);
 }
 
 /// Applies the action to one recipient. A released recipient becomes due at `due`.
@@ -212,10 +191,7 @@ fn change(o: &v1::SteerOp, r: &mut v1::RecipientRecord, now: u64, due: u64) {
         // An earlier deletion or return stands.
         _ if waits(o, r) && r.is_ending() => {}
         _ if waits(o, r) => {
-            r.pending = Some(Box::new(v1::PendingAction {
-                action: o.action,
-                actor: o.actor.clone(),
-            }));
+            r.pending = Some(Box::new(v1::PendingAction { action: o.action, actor: o.actor.clone() }));
         }
         (Action::Extend, _) => r.extended_until_ms = r.extended_until_ms.max(o.extend_until_ms),
         (Action::Hold, State::Waiting) => {
@@ -248,10 +224,7 @@ fn change(o: &v1::SteerOp, r: &mut v1::RecipientRecord, now: u64, due: u64) {
 
 /// Bounces some recipients of a message that has not expired yet. The message is marked as expired
 /// while their results are recorded, and its expiry time is restored afterwards.
-pub(crate) fn return_recipients<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::ReturnOp,
-) -> HandlerResult {
+pub(crate) fn return_recipients<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReturnOp) -> HandlerResult {
     let Some(o_results) = o.results.filter(|r| r.epoch == 0) else {
         return Ok((refused("return.results", "missing, or of a lease"), false));
     };

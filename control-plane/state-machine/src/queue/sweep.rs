@@ -18,10 +18,7 @@ use sealane_types::MessageId;
 /// trace batches. The cut-off times are capped by the group's time, whatever the leader's clock says.
 /// Examines at most `limit` uploads and `limit` deduplication records, oldest ids first.
 /// It also counts up to `limit` messages that are older than the shard's daily accounts.
-pub(crate) fn sweep<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::SweepOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SweepOp) -> Result<Answer, TableError> {
     let limit = usize::try_from(o.limit).unwrap_or(usize::MAX);
     let uploads = sweep_uploads(s, o.upload_before_ms.min(s.now), limit)?;
     let fates = sweep_fates(s, o.dedupe_before_ms.min(s.now), limit)?;
@@ -37,10 +34,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let effective = effective.saturating_add(reported::sweep(s, limit)?);
     let effective = effective.saturating_add(proven).saturating_add(refused);
     let effective = effective.saturating_add(daily_accounts::sweep(s, limit)?);
-    Ok(Answer::Counted(v1::Counted {
-        effective,
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective, accepted: Vec::new() }))
 }
 
 /// Deletes expired trace batches, and returns the number of their records.
@@ -48,10 +42,7 @@ pub(crate) fn sweep<T: WriteTables>(
 /// Without a retention period of their own, batches follow the history: one expires as soon as the
 /// history has dropped a message that ended after the batch's last message arrived. Whatever limits
 /// the history thus limits the batches too.
-fn sweep_batches<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::SweepOp,
-) -> Result<u32, TableError> {
+fn sweep_batches<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::SweepOp) -> Result<u32, TableError> {
     let (before_ms, before_index) = match o.trace_before_ms {
         0 => (o.history_before_ms, history::swept_index(s.tables)?),
         before_ms => (before_ms, 0),
@@ -59,19 +50,15 @@ fn sweep_batches<T: WriteTables>(
     let before_ms = before_ms.min(s.latest);
     let is_old = |batch: &v1::TraceBatchRecord| batch.closed_at_ms < before_ms;
     match o.last_logged_batch {
-        Some(logged) => batches::sweep(s, o.limit, |batch| {
-            batch.last <= logged && (is_old(batch) || batch.last < before_index)
-        }),
+        Some(logged) => {
+            batches::sweep(s, o.limit, |batch| batch.last <= logged && (is_old(batch) || batch.last < before_index))
+        }
         // Up to cluster version 3, a sweep deletes one batch at most.
         None => batches::sweep(s, 0, is_old),
     }
 }
 
-fn sweep_uploads<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
-    limit: usize,
-) -> Result<u32, TableError> {
+fn sweep_uploads<T: WriteTables>(s: &mut ApplyContext<'_, T>, before_ms: u64, limit: usize) -> Result<u32, TableError> {
     let mut effective = 0;
     for (key, value) in s.tables.scan(Table::Upload, b"", b"", limit)? {
         let record: v1::UploadRecord = decode(Table::Upload, value)?;
@@ -98,20 +85,13 @@ fn sweep_uploads<T: WriteTables>(
 
 /// Deletes old deduplication records. Ids sort by time, and no record is created for an id older
 /// than the cut-off, so each sweep can resume at the last one's cursor and skip the tombstones.
-fn sweep_fates<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    before_ms: u64,
-    limit: usize,
-) -> Result<u32, TableError> {
+fn sweep_fates<T: WriteTables>(s: &mut ApplyContext<'_, T>, before_ms: u64, limit: usize) -> Result<u32, TableError> {
     let before_ms = before_ms.min(s.now.saturating_sub(DEDUPE_WINDOW_MS));
     let start = s.clock.swept_to.clone();
     let mut last = None;
     let mut effective = 0;
     for (key, _) in s.tables.scan(Table::Dedupe, &start, b"", limit)? {
-        let id = MessageId::from_slice(&key).map_err(|e| TableError {
-            table: Table::Dedupe,
-            reason: e.to_string(),
-        })?;
+        let id = MessageId::from_slice(&key).map_err(|e| TableError { table: Table::Dedupe, reason: e.to_string() })?;
         if id.time_ms() >= before_ms {
             break;
         }

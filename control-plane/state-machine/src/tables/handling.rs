@@ -82,10 +82,6 @@ impl Table {
             Self::Certified | Self::Pickup => (Encrypted, WhenChanged, Removes),
             Self::CertifiedEnd => (Encrypted, Eventually, NoAddress),
         };
-        Handling {
-            backup,
-            erased,
-            forget,
-        }
+        Handling { backup, erased, forget }
     }
 }

@@ -17,20 +17,14 @@ fn relay(n: u8, policy_names: &str) -> v1::AcmeSync {
         directory: "ca".into(),
         hostname: format!("mx{n}"),
         policy_names: names(policy_names),
-        keys: Some(v1::AcmeKeys {
-            account: vec![n].into(),
-            certificate: vec![n].into(),
-        }),
+        keys: Some(v1::AcmeKeys { account: vec![n].into(), certificate: vec![n].into() }),
         public_key: vec![n].into(),
         ..Default::default()
     }
 }
 
 fn commit(log: &mut Log, change: Change) -> Answer {
-    let op = v1::AcmeOp {
-        change: Some(change),
-        actor: "relay".into(),
-    };
+    let op = v1::AcmeOp { change: Some(change), actor: "relay".into() };
     log.commit_in(GroupId::META, Op::Acme(op.into()), 0)
 }
 
@@ -50,11 +44,7 @@ fn sync(log: &mut Log, request: &v1::AcmeSync) -> Option<v1::AcmeOrder> {
 /// Reports that the names in `rejected` failed, and that a certificate for 90 days was issued for
 /// those in `issued`, if there are any.
 fn finish(log: &mut Log, order: &v1::AcmeOrder, issued: &str, rejected: &str) {
-    let rejection = |name| v1::AcmeRejection {
-        name,
-        error: "refused".into(),
-        retry_after_ms: 0,
-    };
+    let rejection = |name| v1::AcmeRejection { name, error: "refused".into(), retry_after_ms: 0 };
     let result = v1::AcmeOrderResult {
         epoch: order.epoch,
         certificate: (!issued.is_empty()).then(|| v1::AcmeCertificate {
@@ -70,21 +60,14 @@ fn finish(log: &mut Log, order: &v1::AcmeOrder, issued: &str, rejected: &str) {
 }
 
 fn fail(log: &mut Log, order: &v1::AcmeOrder, retry_after_ms: u64) {
-    let result = v1::AcmeOrderResult {
-        epoch: order.epoch,
-        error: "unavailable".into(),
-        retry_after_ms,
-        ..Default::default()
-    };
+    let result =
+        v1::AcmeOrderResult { epoch: order.epoch, error: "unavailable".into(), retry_after_ms, ..Default::default() };
     commit(log, Change::Result(result));
 }
 
 /// Returns a log in which relay 1 has just obtained a certificate for `mx1` and `policy_names`.
 fn issued(policy_names: &str) -> Log {
-    let mut log = Log {
-        now: 1000 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 1000 * DAY, ..Log::default() };
     let order = sync(&mut log, &relay(1, policy_names)).unwrap();
     finish(&mut log, &order, &order.names.join(" "), "");
     log
@@ -102,10 +85,7 @@ fn one_relay_orders_at_a_time_and_the_first_keys_stay() {
     assert_eq!(state(&log).backoff.unwrap().failures, 1);
     assert_eq!(acme::stored(&log.tables).unwrap().keys, relay(1, "").keys);
 
-    let late = v1::AcmeChallenges {
-        epoch: first.epoch,
-        challenges: Vec::new(),
-    };
+    let late = v1::AcmeChallenges { epoch: first.epoch, challenges: Vec::new() };
     let answer = commit(&mut log, Change::Challenges(late));
     assert!(matches!(answer, Answer::Refused(_)));
     finish(&mut log, &first, "mx1", "");
@@ -143,10 +123,7 @@ fn a_backdated_certificate_is_not_renewed_at_once() {
 #[test]
 fn a_failing_name_is_tried_four_times_an_hour_even_if_its_relay_keeps_restarting() {
     let mut log = issued("");
-    let starting = v1::AcmeSync {
-        is_starting: true,
-        ..relay(2, "")
-    };
+    let starting = v1::AcmeSync { is_starting: true, ..relay(2, "") };
     let mut attempts = Vec::new();
     for minute in 0..100 {
         if let Some(order) = sync(&mut log, &starting) {
@@ -200,14 +177,8 @@ fn retry_after_for_one_name_delays_only_that_name_and_at_most_a_week() {
 #[test]
 fn a_group_with_an_older_node_gets_a_rejection_without_its_delay() {
     let command = |retry_after_ms| {
-        let op = v1::AcmeOp {
-            change: Some(rate_limited(1, retry_after_ms)),
-            actor: "relay".into(),
-        };
-        prost::Message::encode_to_vec(&v1::Command {
-            op: Some(Op::Acme(op.into())),
-            ..Default::default()
-        })
+        let op = v1::AcmeOp { change: Some(rate_limited(1, retry_after_ms)), actor: "relay".into() };
+        prost::Message::encode_to_vec(&v1::Command { op: Some(Op::Acme(op.into())), ..Default::default() })
     };
     let reduced = |version| crate::cluster_version::for_version(version, &command(DAY)).unwrap();
     assert_eq!(reduced(16), Some(command(0)));
@@ -250,10 +221,7 @@ fn retry_after_binds_every_relay_until_an_administrator_renews() {
     let order = sync(&mut log, &relay(1, "sts")).unwrap();
     fail(&mut log, &order, 2 * DAY);
     log.now += 2 * DAY - 1;
-    let starting = v1::AcmeSync {
-        is_starting: true,
-        ..relay(2, "sts")
-    };
+    let starting = v1::AcmeSync { is_starting: true, ..relay(2, "sts") };
     assert_eq!(sync(&mut log, &starting), None);
     commit(&mut log, Change::Renew(v1::AcmeRenew { new_keys: false }));
     let order = sync(&mut log, &starting).unwrap();
@@ -274,11 +242,7 @@ fn new_keys_end_the_order_that_uses_the_old_ones() {
 #[test]
 fn the_relay_that_started_last_chooses_the_ca() {
     let mut log = issued("");
-    let mut other = v1::AcmeSync {
-        directory: "other".into(),
-        is_starting: true,
-        ..relay(2, "")
-    };
+    let mut other = v1::AcmeSync { directory: "other".into(), is_starting: true, ..relay(2, "") };
     let order = sync(&mut log, &other).unwrap();
     assert_eq!(order.due_names, names("mx1 mx2"));
     finish(&mut log, &order, "mx1 mx2", "");
@@ -306,10 +270,7 @@ fn names_beyond_the_limit_cause_no_orders() {
 fn a_relay_keeps_its_name_while_the_certificate_has_time_left() {
     for directory in ["ca", "other"] {
         let mut log = issued("");
-        let request = v1::AcmeSync {
-            directory: directory.into(),
-            ..relay(1, "")
-        };
+        let request = v1::AcmeSync { directory: directory.into(), ..relay(1, "") };
         log.now += 60 * DAY;
         for _ in 0..5 {
             let order = sync(&mut log, &request).unwrap();

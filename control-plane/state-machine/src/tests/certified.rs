@@ -18,30 +18,17 @@ fn offer(n: u8, text: &str) -> Op {
         key: vec![n; 32].into(),
         offer_id: text.as_bytes().to_vec().into(),
         answer_by_ms: BY,
-        summary: Some(v1::CertifiedSummary {
-            subject: "Contract".into(),
-            ..Default::default()
-        }),
+        summary: Some(v1::CertifiedSummary { subject: "Contract".into(), ..Default::default() }),
         ..Default::default()
     })
 }
 
 fn follow(n: u8, sent: bool) -> Op {
-    Op::FollowOffer(v1::FollowOfferOp {
-        message: raw(n),
-        recipient: 1,
-        sent,
-        ..Default::default()
-    })
+    Op::FollowOffer(v1::FollowOfferOp { message: raw(n), recipient: 1, sent, ..Default::default() })
 }
 
 fn withdraw(n: u8) -> Op {
-    Op::FollowOffer(v1::FollowOfferOp {
-        message: raw(n),
-        recipient: 1,
-        withdrawn: true,
-        ..Default::default()
-    })
+    Op::FollowOffer(v1::FollowOfferOp { message: raw(n), recipient: 1, withdrawn: true, ..Default::default() })
 }
 
 fn answer(n: u8, offer: &str, accepts: bool) -> Op {
@@ -64,9 +51,7 @@ fn commit(log: &mut Log, op: Op) -> v1::CertifiedRecord {
 fn logged(log: &Log) -> Vec<String> {
     let size = evidence::size(&log.tables).unwrap();
     let entries = (0..size).map(|n| evidence::entry(&log.tables, n).unwrap().unwrap());
-    entries
-        .map(|e| String::from_utf8(e.to_vec()).unwrap())
-        .collect()
+    entries.map(|e| String::from_utf8(e.to_vec()).unwrap()).collect()
 }
 
 #[test]
@@ -74,23 +59,13 @@ fn answer_and_key_are_logged_together() {
     let mut log = Log::default();
     let first = commit(&mut log, offer(1, "a"));
     assert_eq!((first.state(), first.entries), (Step::Submitted, vec![0]));
-    assert!(
-        certified::shown(commit(&mut log, follow(1, true)))
-            .key
-            .is_empty()
-    );
+    assert!(certified::shown(commit(&mut log, follow(1, true))).key.is_empty());
     let released = commit(&mut log, answer(1, "a", true));
-    assert_eq!(
-        (released.state(), &released.entries[..]),
-        (Step::Released, &[0, 1, 2][..])
-    );
+    assert_eq!((released.state(), &released.entries[..]), (Step::Released, &[0, 1, 2][..]));
     assert_eq!(certified::shown(released).key, vec![1; 32]);
     let tx = tx(id(1), 1);
-    let expected = [
-        entry(&tx, "offer", b"a", 0),
-        entry(&tx, "accept", &sha256(b"signed"), 0),
-        entry(&tx, "release", &[1; 32], 0),
-    ];
+    let expected =
+        [entry(&tx, "offer", b"a", 0), entry(&tx, "accept", &sha256(b"signed"), 0), entry(&tx, "release", &[1; 32], 0)];
     assert_eq!(logged(&log), expected);
 }
 
@@ -108,20 +83,12 @@ fn a_repeated_step_gets_the_first_reply() {
     let released = commit(&mut log, answer(1, "b", true));
     let before = log.tables.clone();
     log.now = BY + 1;
-    for again in [
-        answer(1, "b", true),
-        answer(1, "b", false),
-        follow(1, true),
-        offer(1, "b"),
-    ] {
+    for again in [answer(1, "b", true), answer(1, "b", false), follow(1, true), offer(1, "b")] {
         assert_eq!(commit(&mut log, again).entries, released.entries);
     }
     let size = |tables| evidence::size(tables).unwrap();
     assert_eq!(size(&log.tables), size(&before));
-    assert_eq!(
-        commit(&mut log, follow(9, true)),
-        v1::CertifiedRecord::default()
-    );
+    assert_eq!(commit(&mut log, follow(9, true)), v1::CertifiedRecord::default());
 }
 
 #[test]
@@ -155,11 +122,7 @@ fn nobody_accepts_what_an_administrator_took_back() {
 
 /// Applies a `FollowOfferOp` for the delivery `n`, with the changes of `edit`.
 fn report(log: &mut Log, n: u8, edit: fn(&mut v1::FollowOfferOp)) -> v1::CertifiedRecord {
-    let mut op = v1::FollowOfferOp {
-        message: raw(n),
-        recipient: 1,
-        ..Default::default()
-    };
+    let mut op = v1::FollowOfferOp { message: raw(n), recipient: 1, ..Default::default() };
     edit(&mut op);
     commit(log, Op::FollowOffer(op))
 }
@@ -169,32 +132,20 @@ fn a_bounce_ends_an_offer_only_while_it_is_open() {
     let mut log = Log::default();
     commit(&mut log, offer(1, "a"));
     let ended = report(&mut log, 1, |op| op.bounce = Some(Default::default()));
-    assert_eq!(
-        (ended.state(), ended.bounce.is_some()),
-        (Step::Expired, true)
-    );
+    assert_eq!((ended.state(), ended.bounce.is_some()), (Step::Expired, true));
     assert_eq!(commit(&mut log, answer(1, "a", true)), ended);
     commit(&mut log, offer(2, "a"));
     let accepted = commit(&mut log, answer(2, "a", true));
-    assert_eq!(
-        report(&mut log, 2, |op| op.bounce = Some(Default::default())),
-        accepted
-    );
+    assert_eq!(report(&mut log, 2, |op| op.bounce = Some(Default::default())), accepted);
 }
 
 #[test]
 fn explanations_are_counted_also_after_the_offer_has_ended() {
     let mut log = Log::default();
     commit(&mut log, offer(1, "a"));
-    assert_eq!(
-        report(&mut log, 1, |op| op.explained = true).explanations,
-        1
-    );
+    assert_eq!(report(&mut log, 1, |op| op.explained = true).explanations, 1);
     commit(&mut log, withdraw(1));
-    assert_eq!(
-        report(&mut log, 1, |op| op.explained = true).explanations,
-        2
-    );
+    assert_eq!(report(&mut log, 1, |op| op.explained = true).explanations, 2);
 }
 
 #[test]
@@ -206,10 +157,7 @@ fn the_subject_is_kept_only_until_the_receipt_is_sent() {
     }
     let accepted = commit(&mut log, answer(1, "a", true));
     assert!(certified::shown(accepted).summary.is_some());
-    assert_eq!(
-        report(&mut log, 1, |op| op.receipt_sent = true).summary,
-        None
-    );
+    assert_eq!(report(&mut log, 1, |op| op.receipt_sent = true).summary, None);
     assert_eq!(commit(&mut log, answer(2, "a", false)).summary, None);
     assert_eq!(commit(&mut log, withdraw(3)).summary, None);
 }

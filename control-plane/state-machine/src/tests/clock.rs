@@ -43,9 +43,7 @@ fn a_message_id_confirms_its_leaders_stamp() {
     tick(&mut log, 1_000);
     // Two days of silence, then new mail: relay and leader agree on the time.
     log.now = 48 * HOUR;
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     let id = MessageId::new(ShardId::new(1).unwrap(), 48 * HOUR - 20, [7; 9]);
     o.id = Bytes::copy_from_slice(id.as_bytes());
     log.commit(Op::Enqueue(o), 5);
@@ -57,9 +55,7 @@ fn a_message_id_confirms_its_leaders_stamp() {
 fn the_first_message_of_a_group_is_not_as_old_as_its_leaders_clock() {
     let (mut log, years) = (Log::default(), 90_000 * HOUR);
     log.now = HOUR;
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     let id = MessageId::new(ShardId::new(1).unwrap(), years, [7; 9]);
     o.id = Bytes::copy_from_slice(id.as_bytes());
     o.expires_at_ms = log.now + 120 * HOUR;
@@ -97,11 +93,7 @@ fn what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right() {
     log.commit(deferred, 0);
     log.commit(
         Op::Release(v1::ReleaseOp {
-            leases: vec![v1::LeaseRef {
-                id: raw(1),
-                epoch,
-                until_ms: 0,
-            }],
+            leases: vec![v1::LeaseRef { id: raw(1), epoch, until_ms: 0 }],
             expired: true,
             holder_died: false,
         }),
@@ -112,10 +104,7 @@ fn what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right() {
 
 #[test]
 fn what_a_wrong_clock_stored_as_due_in_ten_years_can_be_leased_now() {
-    let mut log = Log {
-        now: HOUR,
-        ..Log::default()
-    };
+    let mut log = Log { now: HOUR, ..Log::default() };
     log.commit(enqueue(1, 1, 5, 0), 5);
     log.commit(lease(1, vec![0]), 0);
     let mut deferred = results(1, log.index, &[(0, Outcome::Deferred)], None);
@@ -131,23 +120,14 @@ fn what_a_wrong_clock_stored_as_due_in_ten_years_can_be_leased_now() {
 
 #[test]
 fn nothing_expires_by_the_time_of_a_group_that_ran_ahead_of_its_leader() {
-    let mut log = Log {
-        now: HOUR,
-        ..Log::default()
-    };
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let mut log = Log { now: HOUR, ..Log::default() };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     o.expires_at_ms = 2 * HOUR;
     log.commit(Op::Enqueue(o), 5);
     tick(&mut log, 2 * HOUR);
     let verdict = Op::Results(v1::ResultsOp {
         id: raw(1),
-        results: vec![v1::RecipientResult {
-            outcome: Outcome::Failed.into(),
-            expired: true,
-            ..Default::default()
-        }],
+        results: vec![v1::RecipientResult { outcome: Outcome::Failed.into(), expired: true, ..Default::default() }],
         ..Default::default()
     });
     log.now = HOUR + 1;
@@ -161,16 +141,11 @@ fn a_clock_that_is_behind_shortens_no_life() {
     let mut log = Log::default();
     tick(&mut log, 90_000 * HOUR);
     log.now = HOUR;
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     o.expires_at_ms = log.now + 120 * HOUR;
     log.commit(Op::Enqueue(o), 5);
     let m = log.message(1).unwrap().record;
-    assert_eq!(
-        (m.enqueued_at_ms, m.expires_at_ms),
-        (90_000 * HOUR, 90_120 * HOUR)
-    );
+    assert_eq!((m.enqueued_at_ms, m.expires_at_ms), (90_000 * HOUR, 90_120 * HOUR));
 }
 
 #[test]
@@ -178,11 +153,7 @@ fn the_metadata_group_takes_every_stamp_ahead() {
     let mut log = Log::default();
     for (stamp, expected) in [(1_000, 1_000), (90 * HOUR, 90 * HOUR), (5, 90 * HOUR)] {
         log.now = stamp;
-        log.commit_in(
-            GroupId::META,
-            Op::ApplyPolicy(v1::ApplyPolicyOp::default()),
-            0,
-        );
+        log.commit_in(GroupId::META, Op::ApplyPolicy(v1::ApplyPolicyOp::default()), 0);
         assert_eq!(crate::records::clock(&log.tables).unwrap().now_ms, expected);
     }
 }

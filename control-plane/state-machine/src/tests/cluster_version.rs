@@ -6,11 +6,7 @@ use prost_types::{DescriptorProto, FileDescriptorSet};
 use sealane_records::v1::document::Kind;
 
 fn encoded(op: Op) -> Vec<u8> {
-    let command = v1::Command {
-        now_ms: 7,
-        op: Some(op),
-        ..Default::default()
-    };
+    let command = v1::Command { now_ms: 7, op: Some(op), ..Default::default() };
     command.encode_to_vec()
 }
 
@@ -70,9 +66,7 @@ fn no_field_is_added_to_a_command_without_a_new_cluster_version() {
     }
     assert_eq!(
         counts,
-        [
-            372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780
-        ],
+        [372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780],
         "give the new field the option `since`, with an unreleased version: no other count ever changes"
     );
 }
@@ -93,9 +87,7 @@ fn any_cluster_version_can_be_recorded_but_only_for_members_that_have_it() {
 
 #[test]
 fn what_an_older_node_would_leave_out_is_left_out_for_all() {
-    let Op::Enqueue(old) = enqueue(1, 2, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(old) = enqueue(1, 2, 5, 0) else { panic!() };
     assert_eq!(for_version(1, &encoded(Op::Enqueue(old.clone()))), Ok(None));
     let mut new = old.clone();
     let envelope = new.envelope.as_mut().unwrap();
@@ -103,26 +95,15 @@ fn what_an_older_node_would_leave_out_is_left_out_for_all() {
     envelope.recipients[1].notify = 16;
     assert_eq!(cut(Op::Enqueue(new)), Ok(Op::Enqueue(old)));
 
-    let old = v1::SweepOp {
-        limit: 3,
-        ..Default::default()
-    };
-    let new = v1::SweepOp {
-        history_messages: 9,
-        ..old
-    };
+    let old = v1::SweepOp { limit: 3, ..Default::default() };
+    let new = v1::SweepOp { history_messages: 9, ..old };
     assert_eq!(cut(Op::Sweep(new)), Ok(Op::Sweep(old)));
 }
 
 #[test]
 fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
-    let release = |holder_died| {
-        Op::Release(v1::ReleaseOp {
-            leases: vec![v1::LeaseRef::default()],
-            expired: true,
-            holder_died,
-        })
-    };
+    let release =
+        |holder_died| Op::Release(v1::ReleaseOp { leases: vec![v1::LeaseRef::default()], expired: true, holder_died });
     assert_eq!(cut(release(true)), Ok(release(false)));
     assert_eq!(cut_for(2, release(true)), Ok(release(false)));
     assert_eq!(cut_for(3, release(true)), Ok(release(true)));
@@ -130,13 +111,7 @@ fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
 
 #[test]
 fn a_sweep_keeps_its_old_rule_for_trace_batches_below_version_4() {
-    let sweep = |last_logged_batch| {
-        Op::Sweep(v1::SweepOp {
-            limit: 3,
-            last_logged_batch,
-            ..Default::default()
-        })
-    };
+    let sweep = |last_logged_batch| Op::Sweep(v1::SweepOp { limit: 3, last_logged_batch, ..Default::default() });
     for version in 1..4 {
         assert_eq!(cut_for(version, sweep(Some(0))), Ok(sweep(None)));
     }
@@ -166,11 +141,7 @@ fn trace_batches_are_neither_joined_nor_forgotten_below_version_4() {
 #[test]
 fn a_restored_message_loses_its_count_of_deaths_below_version_3() {
     let restore = |dead_holders| {
-        let recipient = v1::RecipientRecord {
-            dead_holders,
-            last_attempt_ms: 5,
-            ..Default::default()
-        };
+        let recipient = v1::RecipientRecord { dead_holders, last_attempt_ms: 5, ..Default::default() };
         Op::Restore(v1::RestoreOp {
             step: Some(v1::restore_op::Step::Message(v1::RestoredMessage {
                 recipients: vec![recipient; 2],
@@ -207,9 +178,7 @@ fn smime_keys_of_users_are_refused_below_version_3() {
 
 #[test]
 fn flow_documents_and_their_routes_are_refused_below_version_5() {
-    let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else { panic!() };
     routed.envelope.as_mut().unwrap().flow = Some(Box::default());
     let document = apply_policy(Kind::Flow(v1::FlowDocument::default()));
     for op in [document, Op::Enqueue(routed)] {
@@ -222,14 +191,8 @@ fn flow_documents_and_their_routes_are_refused_below_version_5() {
 
 #[test]
 fn directories_and_references_to_them_are_refused_below_version_6() {
-    let domain = Kind::Domain(v1::DomainDocument {
-        directory: "corp".into(),
-        ..Default::default()
-    });
-    let submitter = Kind::Submitter(v1::SubmitterDocument {
-        directory: "corp".into(),
-        ..Default::default()
-    });
+    let domain = Kind::Domain(v1::DomainDocument { directory: "corp".into(), ..Default::default() });
+    let submitter = Kind::Submitter(v1::SubmitterDocument { directory: "corp".into(), ..Default::default() });
     for op in [Kind::Directory(Default::default()), domain, submitter].map(apply_policy) {
         for version in 1..6 {
             assert_eq!(cut_for(version, op.clone()), Err(NeedsUpgrade));
@@ -240,14 +203,8 @@ fn directories_and_references_to_them_are_refused_below_version_6() {
 
 #[test]
 fn providers_and_bulk_mail_are_refused_below_version_8() {
-    let provider = Kind::Destination(v1::DestinationDocument {
-        mx: vec![".big.example".into()],
-        ..Default::default()
-    });
-    let submitter = Kind::Submitter(v1::SubmitterDocument {
-        bulk: true,
-        ..Default::default()
-    });
+    let provider = Kind::Destination(v1::DestinationDocument { mx: vec![".big.example".into()], ..Default::default() });
+    let submitter = Kind::Submitter(v1::SubmitterDocument { bulk: true, ..Default::default() });
     for op in [provider, submitter].map(apply_policy) {
         assert_eq!(cut_for(7, op.clone()), Err(NeedsUpgrade));
         assert_eq!(cut_for(8, op.clone()), Ok(op));
@@ -257,15 +214,8 @@ fn providers_and_bulk_mail_are_refused_below_version_8() {
 #[test]
 fn subdomains_and_the_catch_all_are_refused_below_version_6() {
     let domain = |name: &str, alias: &[&str]| {
-        let alias = alias.iter().map(|name| v1::Alias {
-            local_part: (*name).into(),
-            ..Default::default()
-        });
-        Kind::Domain(v1::DomainDocument {
-            name: name.into(),
-            aliases: alias.collect(),
-            ..Default::default()
-        })
+        let alias = alias.iter().map(|name| v1::Alias { local_part: (*name).into(), ..Default::default() });
+        Kind::Domain(v1::DomainDocument { name: name.into(), aliases: alias.collect(), ..Default::default() })
     };
     let submitter = |sender: &str| {
         Kind::Submitter(v1::SubmitterDocument {
@@ -281,9 +231,7 @@ fn subdomains_and_the_catch_all_are_refused_below_version_6() {
         (submitter("@a.example"), 1),
     ] {
         let restore = Op::RestoreCluster(v1::RestoreClusterOp {
-            documents: vec![v1::Document {
-                kind: Some(kind.clone()),
-            }],
+            documents: vec![v1::Document { kind: Some(kind.clone()) }],
             ..Default::default()
         });
         for op in [apply_policy(kind), restore] {
@@ -300,34 +248,17 @@ fn subdomains_and_the_catch_all_are_refused_below_version_6() {
 fn route_lists_mx_lmtp_and_oauth_are_refused_below_version_6_wherever_they_stand() {
     let places = |route: v1::Route| {
         let route = Some(route);
-        let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else {
-            panic!()
-        };
+        let Op::Enqueue(mut routed) = enqueue(1, 1, 5, 0) else { panic!() };
         routed.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery {
-            routes: vec![v1::FlowRoute {
-                route: route.clone(),
-                ..Default::default()
-            }],
+            routes: vec![v1::FlowRoute { route: route.clone(), ..Default::default() }],
             ..Default::default()
         }));
-        let domain = v1::DomainDocument {
-            route: route.clone(),
-            ..Default::default()
-        };
-        let flow = v1::FlowDocument {
-            rules: vec![v1::FlowRule {
-                route,
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
+        let domain = v1::DomainDocument { route: route.clone(), ..Default::default() };
+        let flow = v1::FlowDocument { rules: vec![v1::FlowRule { route, ..Default::default() }], ..Default::default() };
         let [domain, flow] = [Kind::Domain(domain), Kind::Flow(flow)].map(apply_policy);
         [domain, flow, Op::Enqueue(routed)]
     };
-    let old = v1::Route {
-        login: Some(v1::RouteLogin::default()),
-        ..Default::default()
-    };
+    let old = v1::Route { login: Some(v1::RouteLogin::default()), ..Default::default() };
     let changes: [fn(&mut v1::Route); 5] = [
         |r| r.fallbacks.push(v1::Route::default()),
         |r| r.mx = true,
@@ -351,13 +282,8 @@ fn route_lists_mx_lmtp_and_oauth_are_refused_below_version_6_wherever_they_stand
 #[test]
 fn mail_flows_without_its_subject_below_version_7_and_refusals_wait() {
     let message = |subject: &str| {
-        let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else {
-            panic!()
-        };
-        op.entry = Some(v1::EntryRecord {
-            subject: subject.into(),
-            ..Default::default()
-        });
+        let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else { panic!() };
+        op.entry = Some(v1::EntryRecord { subject: subject.into(), ..Default::default() });
         Op::Enqueue(op)
     };
     for version in 1..7 {
@@ -370,14 +296,10 @@ fn mail_flows_without_its_subject_below_version_7_and_refusals_wait() {
 
 #[test]
 fn api_keys_are_refused_below_version_8_even_if_the_list_is_empty() {
-    let submitter = Kind::Submitter(v1::SubmitterDocument {
-        api_keys: Some(v1::ApiKeys::default()),
-        ..Default::default()
-    });
+    let submitter =
+        Kind::Submitter(v1::SubmitterDocument { api_keys: Some(v1::ApiKeys::default()), ..Default::default() });
     let restore = Op::RestoreCluster(v1::RestoreClusterOp {
-        documents: vec![v1::Document {
-            kind: Some(submitter.clone()),
-        }],
+        documents: vec![v1::Document { kind: Some(submitter.clone()) }],
         ..Default::default()
     });
     for op in [apply_policy(submitter), restore] {
@@ -393,9 +315,7 @@ fn from_strict_is_refused_below_version_3() {
         ..Default::default()
     });
     let restore = Op::RestoreCluster(v1::RestoreClusterOp {
-        documents: vec![v1::Document {
-            kind: Some(strict.clone()),
-        }],
+        documents: vec![v1::Document { kind: Some(strict.clone()) }],
         ..Default::default()
     });
     for op in [apply_policy(strict), restore] {
@@ -406,35 +326,22 @@ fn from_strict_is_refused_below_version_3() {
 
 #[test]
 fn mail_that_needs_verified_tls_waits_for_the_upgrade() {
-    let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut op) = enqueue(1, 1, 5, 0) else { panic!() };
     op.envelope.as_mut().unwrap().require_tls = true;
     assert_eq!(cut(Op::Enqueue(op)), Err(NeedsUpgrade));
 }
 
 #[test]
 fn what_an_operator_wrote_is_taken_whole_or_refused() {
-    let plain = v1::DomainDocument {
-        name: "d.example".into(),
-        ..Default::default()
-    };
+    let plain = v1::DomainDocument { name: "d.example".into(), ..Default::default() };
     let op = apply_policy(Kind::Domain(plain.clone()));
     assert_eq!(cut(op.clone()), Ok(op.clone()));
-    let Op::ApplyPolicy(mut noted) = op.clone() else {
-        panic!()
-    };
+    let Op::ApplyPolicy(mut noted) = op.clone() else { panic!() };
     noted.note = Some(v1::PolicyNote::default());
     assert_eq!(cut(Op::ApplyPolicy(noted)), Ok(op), "only about history");
 
-    let new_field = v1::DomainDocument {
-        recipient_delimiter: "+".into(),
-        ..plain
-    };
-    assert_eq!(
-        cut(apply_policy(Kind::Domain(new_field))),
-        Err(NeedsUpgrade)
-    );
+    let new_field = v1::DomainDocument { recipient_delimiter: "+".into(), ..plain };
+    assert_eq!(cut(apply_policy(Kind::Domain(new_field))), Err(NeedsUpgrade));
     let new_kind = Kind::DkimKey(v1::DkimKeyDocument::default());
     assert_eq!(cut(apply_policy(new_kind)), Err(NeedsUpgrade));
     let new_command = Op::Steer(v1::SteerOp::default());
@@ -446,10 +353,7 @@ fn a_group_remembers_that_its_log_needs_version_2() {
     let mut log = Log::default();
     log.commit(Op::Sweep(v1::SweepOp::default()), 0);
     assert_eq!(reached(&log.tables).unwrap(), 1);
-    let sweep = v1::SweepOp {
-        history_messages: 9,
-        ..Default::default()
-    };
+    let sweep = v1::SweepOp { history_messages: 9, ..Default::default() };
     log.commit(Op::Sweep(sweep), 0);
     log.commit(Op::Sweep(v1::SweepOp::default()), 0);
     assert_eq!(reached(&log.tables).unwrap(), 2);

@@ -17,13 +17,7 @@ impl ReadTables for RecordingTables {
         self.inner.get(table, key)
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
         self.reads.borrow_mut().push(table);
         self.inner.scan(table, start, end, limit)
     }
@@ -50,11 +44,7 @@ impl RecordingTables {
     fn commit(&mut self, index: u64, op: Op, body_len: usize) {
         self.reads.get_mut().clear();
         self.writes.clear();
-        let command = v1::Command {
-            now_ms: 1000 + index,
-            settled: 0,
-            op: Some(op),
-        };
+        let command = v1::Command { now_ms: 1000 + index, settled: 0, op: Some(op) };
         let header = command.encode_to_vec();
         apply(self, SHARD, index, &header, body_len, &mut Vec::new()).unwrap();
     }
@@ -63,8 +53,7 @@ impl RecordingTables {
     fn accesses(&self) -> [(usize, usize); 3] {
         let count = |all: &[Table], table: Table| all.iter().filter(|t| **t == table).count();
         let reads = self.reads.borrow();
-        [Table::Clock, Table::Event, Table::Account]
-            .map(|table| (count(&reads, table), count(&self.writes, table)))
+        [Table::Clock, Table::Event, Table::Account].map(|table| (count(&reads, table), count(&self.writes, table)))
     }
 }
 

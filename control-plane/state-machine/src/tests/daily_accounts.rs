@@ -20,19 +20,13 @@ fn record_version(version: u32) -> Op {
 }
 
 fn at_version(version: u32) -> Log {
-    let mut log = Log {
-        now: noon(FIRST),
-        ..Log::default()
-    };
+    let mut log = Log { now: noon(FIRST), ..Log::default() };
     log.commit(record_version(version), 0);
     log
 }
 
 fn sweep(limit: u32) -> Op {
-    Op::Sweep(v1::SweepOp {
-        limit,
-        ..Default::default()
-    })
+    Op::Sweep(v1::SweepOp { limit, ..Default::default() })
 }
 
 /// Sets the leader's clock. A shard believes a jump only from the second entry on.
@@ -45,14 +39,9 @@ fn jump(log: &mut Log, day: u32) {
 /// Returns the command that enqueues five bytes from a client, which is `submitter` unless that is
 /// empty.
 fn message_of(submitter: &str, n: u8, recipients: usize) -> v1::EnqueueOp {
-    let Op::Enqueue(mut op) = enqueue(n, recipients, 5, 0) else {
-        panic!()
-    };
-    op.entry = Some(v1::EntryRecord {
-        peer: "192.0.2.1:4000".into(),
-        submitter: submitter.into(),
-        ..Default::default()
-    });
+    let Op::Enqueue(mut op) = enqueue(n, recipients, 5, 0) else { panic!() };
+    op.entry =
+        Some(v1::EntryRecord { peer: "192.0.2.1:4000".into(), submitter: submitter.into(), ..Default::default() });
     op
 }
 
@@ -76,27 +65,16 @@ fn delete(n: u8, spared: u8) -> Op {
 }
 
 fn restore_step(step: Step) -> Op {
-    Op::Restore(v1::RestoreOp {
-        backup: vec![7; 32].into(),
-        step: Some(step),
-    })
+    Op::Restore(v1::RestoreOp { backup: vec![7; 32].into(), step: Some(step) })
 }
 
 /// Returns the command that restores the first message of a shard, with recipients in `states`.
 fn restored(submitter: &str, n: u8, states: &[State]) -> Op {
     let op = message_of(submitter, n, states.len());
-    let recipient = |state: &State| v1::RecipientRecord {
-        state: (*state).into(),
-        ..Default::default()
-    };
+    let recipient = |state: &State| v1::RecipientRecord { state: (*state).into(), ..Default::default() };
     restore_step(Step::Message(v1::RestoredMessage {
         id: op.id,
-        record: Some(v1::MessageRecord {
-            envelope: op.envelope,
-            entry: op.entry,
-            size: op.size,
-            ..Default::default()
-        }),
+        record: Some(v1::MessageRecord { envelope: op.envelope, entry: op.entry, size: op.size, ..Default::default() }),
         recipients: states.iter().map(recipient).collect(),
         ..Default::default()
     }))
@@ -114,14 +92,7 @@ fn read(log: &Log, day: u32) -> (DayState, Accounts) {
 fn terms(log: &Log, day: u32) -> (DayState, [u64; 6]) {
     let (state, accounts) = read(log, day);
     let a = accounts.get(&b"app"[..]).copied().unwrap_or_default();
-    let terms = [
-        a.waiting_before,
-        a.accepted,
-        a.delivered,
-        a.bounced,
-        a.deleted,
-        a.waiting_after,
-    ];
+    let terms = [a.waiting_before, a.accepted, a.delivered, a.bounced, a.deleted, a.waiting_after];
     (state, terms)
 }
 
@@ -143,11 +114,7 @@ fn each_outcome_has_its_term_and_waiting_mail_is_carried_over() {
     submit(&mut log, "other", 2, 1);
     submit(&mut log, "app", 3, 2);
     log.commit(Op::Abort(v1::AbortOp { id: raw(3) }), 0);
-    attempt(
-        &mut log,
-        1,
-        &[(0, Outcome::Delivered), (1, Outcome::Failed)],
-    );
+    attempt(&mut log, 1, &[(0, Outcome::Delivered), (1, Outcome::Failed)]);
     attempt(&mut log, 1, &[(2, Outcome::Deferred)]);
     log.commit(delete(1, 0b0_1111), 0);
     assert_eq!(terms(&log, FIRST), (DayState::Open, [0, 7, 1, 1, 3, 2]));
@@ -184,10 +151,7 @@ fn the_members_of_a_resolved_group_are_accepted_once_and_only_from_the_present_e
             envelope: Some(new.clone()),
         })
     };
-    assert!(matches!(
-        log.commit(replan(&new, epoch), 0),
-        Answer::Refused(_)
-    ));
+    assert!(matches!(log.commit(replan(&new, epoch), 0), Answer::Refused(_)));
     for (epoch, effective) in [(epoch + 1, 0), (epoch, 1), (epoch, 0)] {
         let answer = log.commit(replan(&old, epoch), 0);
         assert!(matches!(answer, Answer::Counted(c) if c.effective == effective));
@@ -195,11 +159,7 @@ fn the_members_of_a_resolved_group_are_accepted_once_and_only_from_the_present_e
     let recipients = log.message(1).unwrap().recipients;
     let states: Vec<_> = recipients.iter().map(|r| (r.state(), r.attempts)).collect();
     assert_eq!(states, [(State::Waiting, 0); 4]);
-    attempt(
-        &mut log,
-        1,
-        &[(1, Outcome::Delivered), (3, Outcome::Failed)],
-    );
+    attempt(&mut log, 1, &[(1, Outcome::Delivered), (3, Outcome::Failed)]);
     assert_eq!(terms(&log, FIRST).1, [0, 4, 1, 1, 0, 2]);
 }
 

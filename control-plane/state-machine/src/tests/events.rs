@@ -12,10 +12,7 @@ fn record_version(log: &mut Log, group: GroupId, version: u32) {
 
 /// Returns an empty shard that has an event log.
 fn shard() -> Log {
-    let mut log = Log {
-        now: 1000,
-        ..Log::default()
-    };
+    let mut log = Log { now: 1000, ..Log::default() };
     record_version(&mut log, SHARD, 8);
     log
 }
@@ -38,9 +35,7 @@ fn lines(log: &Log) -> Vec<String> {
 }
 
 fn message(n: u8, recipients: usize) -> v1::EnqueueOp {
-    let Op::Enqueue(op) = enqueue(n, recipients, 0, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(op) = enqueue(n, recipients, 0, 0) else { panic!() };
     op
 }
 
@@ -65,12 +60,7 @@ fn only_a_shard_with_cluster_version_8_has_events() {
     accept(&mut log, 1, 1);
     assert_eq!(events::range(&meta.tables).unwrap(), None);
     assert_eq!(events::range(&log.tables).unwrap(), None);
-    assert!(
-        log.tables
-            .scan(Table::Event, b"", b"", 1)
-            .unwrap()
-            .is_empty()
-    );
+    assert!(log.tables.scan(Table::Event, b"", b"", 1).unwrap().is_empty());
     record_version(&mut log, SHARD, 8);
     attempt(&mut log, 1, &[(0, Outcome::Delivered)], None);
     assert_eq!(lines(&log), ["delivered r0"]);
@@ -78,15 +68,8 @@ fn only_a_shard_with_cluster_version_8_has_events() {
 
 #[test]
 fn an_event_is_complete_in_itself() {
-    let labels = Some(Box::new(v1::MessageLabels {
-        configuration_set: "set".into(),
-        ..Default::default()
-    }));
-    let reply = Some(v1::Reply {
-        code: 550,
-        text: "x".repeat(300),
-        ..Default::default()
-    });
+    let labels = Some(Box::new(v1::MessageLabels { configuration_set: "set".into(), ..Default::default() }));
+    let reply = Some(v1::Reply { code: 550, text: "x".repeat(300), ..Default::default() });
     let mut log = shard();
     let op = v1::EnqueueOp {
         entry: Some(v1::EntryRecord {
@@ -94,19 +77,14 @@ fn an_event_is_complete_in_itself() {
             message_id: "m@b.example".into(),
             accepted_at_ms: 999,
             labels: labels.clone(),
-            flow: Some(Box::new(v1::FlowRecord {
-                original_sender: "o@b.example".into(),
-                ..Default::default()
-            })),
+            flow: Some(Box::new(v1::FlowRecord { original_sender: "o@b.example".into(), ..Default::default() })),
             ..Default::default()
         }),
         holder: "r".into(),
         ..message(1, 1)
     };
     log.commit(Op::Enqueue(op), 0);
-    let Op::Results(mut op) = results(1, log.index, &[(0, Outcome::Failed)], None) else {
-        panic!()
-    };
+    let Op::Results(mut op) = results(1, log.index, &[(0, Outcome::Failed)], None) else { panic!() };
     op.results[0].reply.clone_from(&reply);
     log.now = 2000;
     log.commit(Op::Results(op), 0);
@@ -127,13 +105,7 @@ fn an_event_is_complete_in_itself() {
         recipients: vec!["r0@c.example".into()],
         ..Default::default()
     };
-    let bounced = v1::Event {
-        kind: Kind::Bounced.into(),
-        sequence: 2,
-        at_ms: 2000,
-        reply,
-        ..accepted.clone()
-    };
+    let bounced = v1::Event { kind: Kind::Bounced.into(), sequence: 2, at_ms: 2000, reply, ..accepted.clone() };
     assert_eq!(all(&log), [accepted, bounced]);
 }
 
@@ -145,13 +117,7 @@ fn an_entry_writes_one_row_and_its_repetition_none() {
     accept(&mut log, 1, 4);
     let outcomes = [(0, Delivered), (1, Delivered), (2, Failed), (3, Deferred)];
     attempt(&mut log, 1, &outcomes, Some(message(9, 1)));
-    let expected = [
-        "accepted r0 r1 r2 r3",
-        "delivered r0 r1",
-        "bounced r2",
-        "delayed r3",
-        "accepted r0",
-    ];
+    let expected = ["accepted r0 r1 r2 r3", "delivered r0 r1", "bounced r2", "delayed r3", "accepted r0"];
     assert_eq!(lines(&log), expected);
     assert_eq!(all(&log)[4].id, raw(9), "the bounce is a message too");
     let rows = log.tables.scan(Table::Event, b"", b"", 9).unwrap();
@@ -178,14 +144,9 @@ fn a_withdrawal_a_deletion_and_a_return_each_end_their_recipients() {
     }
     accept(&mut log, 2, 4);
     attempt(&mut log, 2, &[(0, Outcome::Delivered)], None);
-    let Op::Results(mut expiry) = results(2, 0, &[(1, Outcome::Failed)], None) else {
-        panic!()
-    };
+    let Op::Results(mut expiry) = results(2, 0, &[(1, Outcome::Failed)], None) else { panic!() };
     expiry.results[0].expired = true;
-    let returned = v1::ReturnOp {
-        results: Some(expiry),
-        actor: "admin".into(),
-    };
+    let returned = v1::ReturnOp { results: Some(expiry), actor: "admin".into() };
     log.commit(Op::ReturnRecipients(returned), 0);
     for spared in [0b1000, 0, 0] {
         let delete = v1::SteerOp {
@@ -211,25 +172,16 @@ fn a_withdrawal_a_deletion_and_a_return_each_end_their_recipients() {
 #[test]
 fn a_restore_accepts_the_recipients_that_are_still_open() {
     let mut log = shard();
-    let recipient = |state: State| v1::RecipientRecord {
-        state: state.into(),
-        ..Default::default()
-    };
+    let recipient = |state: State| v1::RecipientRecord { state: state.into(), ..Default::default() };
     let restored = v1::restore_op::Step::Message(v1::RestoredMessage {
         id: raw(1),
-        record: Some(v1::MessageRecord {
-            envelope: message(1, 2).envelope,
-            ..Default::default()
-        }),
+        record: Some(v1::MessageRecord { envelope: message(1, 2).envelope, ..Default::default() }),
         recipients: [State::Delivered, State::Leased].map(recipient).into(),
         ..Default::default()
     });
     let open = v1::restore_op::Step::Open(v1::RestoreOpen::default());
     for step in [open, restored.clone(), restored] {
-        let op = v1::RestoreOp {
-            backup: vec![7; 32].into(),
-            step: Some(step),
-        };
+        let op = v1::RestoreOp { backup: vec![7; 32].into(), step: Some(step) };
         log.commit(Op::Restore(op), 0);
     }
     assert_eq!(lines(&log), ["accepted r1 restored"]);
@@ -239,10 +191,7 @@ fn a_restore_accepts_the_recipients_that_are_still_open() {
 fn copies_share_no_event_with_the_recipients_that_the_sender_gave() {
     let mut log = shard();
     let mut op = message(1, 3);
-    op.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery {
-        copies: vec![1],
-        ..Default::default()
-    }));
+    op.envelope.as_mut().unwrap().flow = Some(Box::new(v1::FlowDelivery { copies: vec![1], ..Default::default() }));
     log.commit(Op::Enqueue(op), 0);
     assert_eq!(lines(&log), ["accepted r0 r2", "accepted r1 copies"]);
 }
@@ -269,11 +218,7 @@ fn ten_thousand_recipients_make_bounded_events_and_rows() {
 fn rows_keep_their_format() {
     let mut log = shard();
     accept(&mut log, 1, 1);
-    let (key, row) = log
-        .tables
-        .scan(Table::Event, b"", b"", 1)
-        .unwrap()
-        .remove(0);
+    let (key, row) = log.tables.scan(Table::Event, b"", b"", 1).unwrap().remove(0);
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
     assert_eq!(hex(&key), "000000000000000100000000000003e8");
     assert_eq!(

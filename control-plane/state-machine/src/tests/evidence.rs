@@ -8,14 +8,9 @@ use sealane_evidence::{
 };
 
 fn traced(n: u8) -> Op {
-    let Op::Enqueue(mut message) = enqueue(n, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut message) = enqueue(n, 1, 5, 0) else { panic!() };
     let entry = message.entry.get_or_insert_default();
-    entry.relay_trace = Some(v1::RelayTrace {
-        hashes: vec![n; 128].into(),
-        ..Default::default()
-    });
+    entry.relay_trace = Some(v1::RelayTrace { hashes: vec![n; 128].into(), ..Default::default() });
     Op::Enqueue(message)
 }
 
@@ -35,13 +30,7 @@ fn found(log: &Log, n: u8) -> Option<InBatch> {
 }
 
 fn log_batch(log: &mut Log, shard: u32, batch: u64) -> u32 {
-    let op = v1::LogTraceBatchOp {
-        shard,
-        batch,
-        root: vec![7; 32].into(),
-        records: 1,
-        ..Default::default()
-    };
+    let op = v1::LogTraceBatchOp { shard, batch, root: vec![7; 32].into(), records: 1, ..Default::default() };
     counted(log.commit_in(GroupId::META, Op::LogTraceBatch(op), 0))
 }
 
@@ -56,32 +45,16 @@ fn each_traced_message_is_in_one_batch_and_can_be_proven_to_be() {
     log.commit(traced(4), 5);
     assert_eq!((close(&mut log), close(&mut log)), (1, 0));
     for n in 1..=4 {
-        let InBatch {
-            batch,
-            number,
-            leaf,
-            path,
-        } = found(&log, n).unwrap();
+        let InBatch { batch, number, leaf, path } = found(&log, n).unwrap();
         assert_eq!(leaf, merkle::leaf(&[n; 128]));
         let root = batch.root[..].try_into().unwrap();
-        assert!(merkle::is_included(
-            leaf,
-            number,
-            batch.records,
-            &path,
-            &root
-        ));
+        assert!(merkle::is_included(leaf, number, batch.records, &path, &root));
     }
     assert!(found(&log, 9).is_none(), "it has no trace field");
     let first = evidence::next_batch(&log.tables, 0).unwrap().unwrap();
-    let second = evidence::next_batch(&log.tables, first.last)
-        .unwrap()
-        .unwrap();
+    let second = evidence::next_batch(&log.tables, first.last).unwrap().unwrap();
     assert_eq!((first.records, second.records), (3, 1));
-    assert_eq!(
-        evidence::next_batch(&log.tables, second.last).unwrap(),
-        None
-    );
+    assert_eq!(evidence::next_batch(&log.tables, second.last).unwrap(), None);
 }
 
 #[test]
@@ -92,13 +65,7 @@ fn an_old_batch_is_forgotten_whole_and_a_later_one_stays() {
     log.now += 10_000;
     log.commit(traced(2), 5);
     close(&mut log);
-    let sweep = |before| {
-        Op::Sweep(v1::SweepOp {
-            limit: 9,
-            history_before_ms: before,
-            ..Default::default()
-        })
-    };
+    let sweep = |before| Op::Sweep(v1::SweepOp { limit: 9, history_before_ms: before, ..Default::default() });
     log.commit(sweep(0), 0);
     assert!(found(&log, 1).is_some(), "0 stands for never");
     log.commit(sweep(log.now - 5000), 0);
@@ -113,30 +80,14 @@ fn the_log_takes_each_batch_once_and_only_grows() {
         let mut tree = Tree::new(|level, n| evidence::node(&log.tables, level, n));
         tree.root(size).unwrap()
     };
-    assert_eq!(
-        (log_batch(&mut log, 1, 5), log_batch(&mut log, 2, 5)),
-        (1, 1)
-    );
+    assert_eq!((log_batch(&mut log, 1, 5), log_batch(&mut log, 2, 5)), (1, 1));
     let (size, before) = (evidence::size(&log.tables).unwrap(), root(&log, 2));
     assert_eq!(size, 2);
-    assert_eq!(
-        (log_batch(&mut log, 1, 5), log_batch(&mut log, 1, 4)),
-        (0, 0)
-    );
-    assert_eq!(
-        (
-            log_batch(&mut log, 1, 6),
-            evidence::logged(&log.tables, 1).unwrap()
-        ),
-        (1, 6)
-    );
+    assert_eq!((log_batch(&mut log, 1, 5), log_batch(&mut log, 1, 4)), (0, 0));
+    assert_eq!((log_batch(&mut log, 1, 6), evidence::logged(&log.tables, 1).unwrap()), (1, 6));
     let mut tree = Tree::new(|level, n| evidence::node(&log.tables, level, n));
     let path = tree.consistency(2, 3).unwrap();
-    assert!(merkle::is_consistent(
-        (2, &before),
-        (3, &root(&log, 3)),
-        &path
-    ));
+    assert!(merkle::is_consistent((2, &before), (3, &root(&log, 3)), &path));
     let entry = evidence::entry(&log.tables, 2).unwrap().unwrap();
     assert!(entry.starts_with(b"sealane-batch/v1\nshard: 1\nbatch: 6\nrecords: 1\nroot: 0707"));
 }
@@ -197,11 +148,7 @@ fn a_head_is_published_once_and_gathers_the_signatures_of_each_key() {
     };
     let cosign = |log: &mut Log, size, seed: u8| {
         let key = SigningKey::cosigner("node", &[seed; 32]).unwrap();
-        let op = v1::CosignOp {
-            size,
-            signature: checkpoint::cosign("", &key, 1),
-            node_key: key.public().line(),
-        };
+        let op = v1::CosignOp { size, signature: checkpoint::cosign("", &key, 1), node_key: key.public().line() };
         log.commit_in(GroupId::META, Op::Cosign(op), 0)
     };
     assert_eq!(publish(&mut log), 0, "the log is empty");

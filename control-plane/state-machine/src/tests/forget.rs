@@ -13,21 +13,14 @@ fn forget(log: &mut Log, numbers: &[u8]) -> (usize, u32) {
         reason: "ticket 7".into(),
         ..Default::default()
     };
-    let Answer::Counted(counted) = log.commit(Op::ForgetRecords(op), 0) else {
-        panic!()
-    };
+    let Answer::Counted(counted) = log.commit(Op::ForgetRecords(op), 0) else { panic!() };
     (counted.accepted.len(), counted.effective)
 }
 
 /// Leaves a finished message with a Message-ID and with a step in the history.
 fn finish(log: &mut Log, n: u8) {
-    let Op::Enqueue(mut op) = enqueue(n, 1, 5, 0) else {
-        panic!()
-    };
-    op.entry = Some(v1::EntryRecord {
-        message_id: "1@b.example".into(),
-        ..Default::default()
-    });
+    let Op::Enqueue(mut op) = enqueue(n, 1, 5, 0) else { panic!() };
+    op.entry = Some(v1::EntryRecord { message_id: "1@b.example".into(), ..Default::default() });
     log.commit(Op::Enqueue(op), 5);
     for outcome in [Outcome::Deferred, Outcome::Delivered] {
         log.commit(lease(n, vec![0]), 0);
@@ -63,10 +56,7 @@ fn finished_and_refused_mail_is_forgotten_and_queued_mail_stays() {
     assert_eq!(forget(&mut log, &[1, 2, 3, 4]), (4, 2));
     assert_eq!((walked(&log), history_rows(&log)), ((vec![], 1), 0));
     let (_, audit) = queries::audit(&log.tables, 0).unwrap().pop().unwrap();
-    assert_eq!(
-        [audit.actor, audit.action, audit.detail],
-        ["admin/ann", "forget", "records removed: 2; ticket 7"]
-    );
+    assert_eq!([audit.actor, audit.action, audit.detail], ["admin/ann", "forget", "records removed: 2; ticket 7"]);
 }
 
 #[test]

@@ -9,36 +9,20 @@ fn check(record: &impl Message, expected: &str) {
 }
 
 fn part() -> v1::BodyPart {
-    v1::BodyPart {
-        log_index: 300,
-        length: 5,
-    }
+    v1::BodyPart { log_index: 300, length: 5 }
 }
 
 fn reply() -> v1::Reply {
-    v1::Reply {
-        code: 451,
-        enhanced: "4.2.0".into(),
-        text: "later".into(),
-        remote: "mx".into(),
-        ..Default::default()
-    }
+    v1::Reply { code: 451, enhanced: "4.2.0".into(), text: "later".into(), remote: "mx".into(), ..Default::default() }
 }
 
 #[test]
 fn records_are_encoded_as_ever() {
-    let tls = v1::TlsFacts {
-        version: "TLSv1.3".into(),
-        ..Default::default()
-    };
+    let tls = v1::TlsFacts { version: "TLSv1.3".into(), ..Default::default() };
     let record = v1::MessageRecord {
         envelope: Some(v1::Envelope {
             reverse_path: "a@b".into(),
-            recipients: vec![v1::Recipient {
-                mailbox: "c@d".into(),
-                orcpt: "rfc822;e".into(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::Recipient { mailbox: "c@d".into(), orcpt: "rfc822;e".into(), ..Default::default() }],
             body_type: v1::BodyType::BodyType8bitmime.into(),
             envid: "v".into(),
             long_lines: false,
@@ -56,10 +40,7 @@ fn records_are_encoded_as_ever() {
             accepted_at_ms: 8,
             ..Default::default()
         }),
-        trace: Some(v1::TraceContext {
-            traceparent: "00".into(),
-            tracestate: "x".into(),
-        }),
+        trace: Some(v1::TraceContext { traceparent: "00".into(), tracestate: "x".into() }),
         body: vec![part()],
         size: 5,
         sha256: Bytes::from_static(&[0xab; 4]),
@@ -73,11 +54,7 @@ fn records_are_encoded_as_ever() {
         returned: false,
     };
     check(&record, MESSAGE);
-    let record = v1::MessageRecord {
-        hold: "h".into(),
-        returned: true,
-        ..Default::default()
-    };
+    let record = v1::MessageRecord { hold: "h".into(), returned: true, ..Default::default() };
     check(&record, RETURNED);
     let record = v1::RecipientRecord {
         state: State::Leased.into(),
@@ -93,29 +70,13 @@ fn records_are_encoded_as_ever() {
     };
     check(&record, RECIPIENT);
     let record = v1::RecipientRecord {
-        last_reply: Some(v1::Reply {
-            origin: v1::reply::Origin::Host.into(),
-            ..reply()
-        }),
+        last_reply: Some(v1::Reply { origin: v1::reply::Origin::Host.into(), ..reply() }),
         last_attempt_ms: 300,
         ..record
     };
     check(&record, RECIPIENT_OF_TODAY);
-    check(
-        &v1::DedupeRecord {
-            fate: Fate::Finished.into(),
-            at_ms: 2,
-            log_index: 300,
-        },
-        DEDUPE,
-    );
-    check(
-        &v1::UploadRecord {
-            part: Some(part()),
-            at_ms: 2,
-        },
-        UPLOAD,
-    );
+    check(&v1::DedupeRecord { fate: Fate::Finished.into(), at_ms: 2, log_index: 300 }, DEDUPE);
+    check(&v1::UploadRecord { part: Some(part()), at_ms: 2 }, UPLOAD);
     let record = v1::ClockRecord {
         now_ms: 1,
         messages: 2,
@@ -155,11 +116,7 @@ fn records_are_encoded_as_ever() {
         ..Default::default()
     };
     check(&record, CLUSTER);
-    let record = v1::ClusterRecord {
-        wanted_replicas: 5,
-        assured_replicas: 1,
-        ..record
-    };
+    let record = v1::ClusterRecord { wanted_replicas: 5, assured_replicas: 1, ..record };
     check(&record, CLUSTER_OF_TODAY);
     let record = v1::NodeRecord {
         id: 300,
@@ -170,20 +127,11 @@ fn records_are_encoded_as_ever() {
         ..Default::default()
     };
     check(&record, NODE);
-    let record = v1::NodeRecord {
-        state: v1::node_record::State::Leaving.into(),
-        changed_at: 300,
-        replaces: 2,
-        ..record
-    };
+    let record =
+        v1::NodeRecord { state: v1::node_record::State::Leaving.into(), changed_at: 300, replaces: 2, ..record };
     check(&record, NODE_OF_TODAY);
-    let record = v1::PlacementRecord {
-        revision: 300,
-        groups: vec![v1::GroupPlacement {
-            group: 1,
-            nodes: vec![300, 2],
-        }],
-    };
+    let record =
+        v1::PlacementRecord { revision: 300, groups: vec![v1::GroupPlacement { group: 1, nodes: vec![300, 2] }] };
     check(&record, PLACEMENT);
     let record = v1::GroupReport {
         term: 1,
@@ -195,18 +143,9 @@ fn records_are_encoded_as_ever() {
         everywhere: true,
     };
     check(&record, REPORT);
-    let record = v1::AuditRecord {
-        at_ms: 1,
-        actor: "a".into(),
-        action: "b".into(),
-        detail: "c".into(),
-    };
+    let record = v1::AuditRecord { at_ms: 1, actor: "a".into(), action: "b".into(), detail: "c".into() };
     check(&record, AUDIT);
-    let record = v1::HoldRecord {
-        reason: "a".into(),
-        actor: "b".into(),
-        at_ms: 300,
-    };
+    let record = v1::HoldRecord { reason: "a".into(), actor: "b".into(), at_ms: 300 };
     check(&record, HOLD);
     let record = v1::RestoreRecord {
         backup: Bytes::from_static(&[2; 4]),
@@ -235,11 +174,7 @@ fn records_are_encoded_as_ever() {
         octets: 300,
     };
     check(&record, POLICY_CHANGE);
-    let record = v1::PolicyHistoryRecord {
-        oldest: 1,
-        latest: 300,
-        octets: 3,
-    };
+    let record = v1::PolicyHistoryRecord { oldest: 1, latest: 300, octets: 3 };
     check(&record, POLICY_HISTORY);
 }
 
@@ -256,15 +191,17 @@ fn keys_are_made_as_ever() {
     assert_eq!(
         numbers,
         [
-            1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25,
-            27, 29, 31, 32, 33, 38, 40, 47, 48, 49, 50, 51, 52, 53, 54, 56, 57, 58, 59, 60
+            1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 23, 24, 25, 27, 29, 31, 32, 33,
+            38, 40, 47, 48, 49, 50, 51, 52, 53, 54, 56, 57, 58, 59, 60
         ]
     );
 }
 
 const MESSAGE: &str = "0a1b0a03614062120f0a0363406412087266633832323b65180222017612240a026d781203703a311a016822090a07544c5376312e332a0173320172380742016e48081a070a023030120178220508ac02100528053204abababab3809400a480150ac025a01686001";
-const RECIPIENT: &str = "08021002180320ac02280532016e3a1508c3031205342e322e301a056c6174657222026d7842090a07544c5376312e334802";
-const RECIPIENT_OF_TODAY: &str = "08021002180320ac02280532016e3a1708c3031205342e322e301a056c6174657222026d78280142090a07544c5376312e33480250ac02";
+const RECIPIENT: &str =
+    "08021002180320ac02280532016e3a1508c3031205342e322e301a056c6174657222026d7842090a07544c5376312e334802";
+const RECIPIENT_OF_TODAY: &str =
+    "08021002180320ac02280532016e3a1708c3031205342e322e301a056c6174657222026d78280142090a07544c5376312e33480250ac02";
 const RETURNED: &str = "5a01686801";
 const DEDUPE: &str = "0803100218ac02";
 const UPLOAD: &str = "0a0508ac0210051002";

@@ -36,11 +36,7 @@ impl Groups {
         let cosignatures = [1, 2, 3].map(|node| {
             let name = format!("mail.example/control-plane-{node}");
             let key = SigningKey::cosigner(&name, &[node; 32]).unwrap();
-            v1::CosignOp {
-                size: 0,
-                signature: checkpoint::cosign("", &key, 1),
-                node_key: key.public().line(),
-            }
+            v1::CosignOp { size: 0, signature: checkpoint::cosign("", &key, 1), node_key: key.public().line() }
         });
         Self {
             tables: vec![MemoryTables::default(); shards + 1],
@@ -63,11 +59,7 @@ impl Groups {
     /// Commits a command with a body of `body_len` bytes. A refusal fails the test.
     pub(super) fn commit_with(&mut self, group: u32, op: Op, body_len: usize) -> Answer {
         self.index += 1;
-        let command = v1::Command {
-            now_ms: self.now,
-            settled: 0,
-            op: Some(op),
-        };
+        let command = v1::Command { now_ms: self.now, settled: 0, op: Some(op) };
         let mut header = command.encode_to_vec();
         if self.version < CLUSTER_VERSION {
             let reduced = for_version(self.version, &header).unwrap();
@@ -91,18 +83,13 @@ impl Groups {
         unique[1..].copy_from_slice(&self.index.to_be_bytes());
         let shard = ShardId::new(shard).unwrap();
         let id = MessageId::new(shard, self.now, unique);
-        let Op::Enqueue(mut op) = enqueue(0, 1, 5, 0) else {
-            panic!()
-        };
+        let Op::Enqueue(mut op) = enqueue(0, 1, 5, 0) else { panic!() };
         op.id = bytes_of(id);
         op.expires_at_ms = self.now + 5 * DAY;
         op.entry = Some(v1::EntryRecord {
             peer: "192.0.2.1:4000".into(),
             message_id: format!("<{}@b.example>", self.index),
-            relay_trace: Some(v1::RelayTrace {
-                hashes: trace_hashes(id).into(),
-                ..Default::default()
-            }),
+            relay_trace: Some(v1::RelayTrace { hashes: trace_hashes(id).into(), ..Default::default() }),
             ..Default::default()
         });
         (id, op)
@@ -152,7 +139,6 @@ impl Groups {
     pub(super) fn bytes(&self, table: Table) -> u64 {
         let groups = self.tables.iter();
         let rows = groups.flat_map(|t| t.scan(table, b"", b"", usize::MAX).unwrap());
-        rows.map(|(key, value)| (key.len() + value.len()) as u64)
-            .sum()
+        rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
     }
 }

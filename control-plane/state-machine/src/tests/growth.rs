@@ -110,9 +110,7 @@ fn check_400_days(retention: Retention) {
         let allowed = |sample: &Sample| match growth(table) {
             // Numbers in rows get longer, and the queue is not the same on every day.
             Growth::Bounded => before + (before / 20).max(8),
-            Growth::Per(event, bytes) => {
-                before + bytes * (sample.events(event) - settled.events(event))
-            }
+            Growth::Per(event, bytes) => before + bytes * (sample.events(event) - settled.events(event)),
         };
         let excess = later.iter().find(|s| s.bytes[&table] > allowed(s));
         faults.extend(excess.map(|sample| {
@@ -131,18 +129,10 @@ fn check_400_days(retention: Retention) {
 
 #[test]
 fn nothing_grows_for_ever_if_only_the_number_of_messages_limits_the_history() {
-    check_400_days(Retention {
-        history_days: 2 * DAYS,
-        history_messages: 500,
-        trace_days: None,
-    });
+    check_400_days(Retention { history_days: 2 * DAYS, history_messages: 500, trace_days: None });
 }
 
 #[test]
 fn nothing_grows_for_ever_if_traces_outlive_the_history() {
-    check_400_days(Retention {
-        history_days: 7,
-        history_messages: 1_000_000,
-        trace_days: Some(30),
-    });
+    check_400_days(Retention { history_days: 7, history_messages: 1_000_000, trace_days: Some(30) });
 }

@@ -4,23 +4,13 @@ use crate::history::{by_message_id, message};
 
 /// Builds a sweep that deletes the history of all finished messages, `limit` records at a time.
 pub(super) fn forget_all(limit: u32) -> Op {
-    Op::Sweep(v1::SweepOp {
-        limit,
-        history_messages: 0,
-        history_before_ms: u64::MAX,
-        ..Default::default()
-    })
+    Op::Sweep(v1::SweepOp { limit, history_messages: 0, history_before_ms: u64::MAX, ..Default::default() })
 }
 
 fn named(n: u8, recipients: usize, message_id: &str) -> Op {
-    let Op::Enqueue(mut o) = enqueue(n, recipients, 5, 0) else {
-        panic!()
-    };
-    o.entry = Some(v1::EntryRecord {
-        listener: "submission".into(),
-        message_id: message_id.into(),
-        ..Default::default()
-    });
+    let Op::Enqueue(mut o) = enqueue(n, recipients, 5, 0) else { panic!() };
+    o.entry =
+        Some(v1::EntryRecord { listener: "submission".into(), message_id: message_id.into(), ..Default::default() });
     Op::Enqueue(o)
 }
 
@@ -48,10 +38,7 @@ fn rows(log: &Log) -> usize {
 
 #[test]
 fn a_delivered_message_has_a_history_of_three_rows() {
-    let mut log = Log {
-        now: 100,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100, ..Log::default() };
     log.commit(named(1, 2, "one@a.example"), 5);
     let waiting = history_of(&log, 1);
     assert_eq!((waiting.ended_at_ms, waiting.size), (0, 5));
@@ -78,35 +65,14 @@ fn every_failed_attempt_is_recorded_with_its_relay_and_dsn() {
     let first = [(0, Outcome::Delivered), (1, Outcome::Deferred)];
     log.commit(results(1, at, &first, None), 0);
     let at = epoch(&mut log, 1, vec![1]);
-    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else { panic!() };
     log.now = 60;
     log.commit(results(1, at, &[(1, Outcome::Failed)], Some(dsn)), 7);
     let m = history_of(&log, 1);
-    assert_eq!(
-        states(&m),
-        [(vec![0], State::Delivered, 1), (vec![1], State::Failed, 2)]
-    );
-    let steps: Vec<_> = m
-        .steps
-        .iter()
-        .map(|s| {
-            (
-                s.at_ms,
-                s.relay.as_str(),
-                s.parts[0].state(),
-                s.report.clone(),
-            )
-        })
-        .collect();
-    assert_eq!(
-        steps,
-        [
-            (10, "r", State::Waiting, Bytes::new()),
-            (60, "r", State::Failed, raw(9))
-        ]
-    );
+    assert_eq!(states(&m), [(vec![0], State::Delivered, 1), (vec![1], State::Failed, 2)]);
+    let steps: Vec<_> =
+        m.steps.iter().map(|s| (s.at_ms, s.relay.as_str(), s.parts[0].state(), s.report.clone())).collect();
+    assert_eq!(steps, [(10, "r", State::Waiting, Bytes::new()), (60, "r", State::Failed, raw(9))]);
 }
 
 #[test]
@@ -154,15 +120,8 @@ fn the_oldest_ends_are_forgotten_first_by_age_and_by_number() {
         log.commit(results(n, at, &[(0, Outcome::Delivered)], None), 0);
     }
     let mut sweep = |history_before_ms, history_messages, limit| {
-        let op = v1::SweepOp {
-            history_before_ms,
-            history_messages,
-            limit,
-            ..Default::default()
-        };
-        let Answer::Counted(c) = log.commit(Op::Sweep(op), 0) else {
-            panic!()
-        };
+        let op = v1::SweepOp { history_before_ms, history_messages, limit, ..Default::default() };
+        let Answer::Counted(c) = log.commit(Op::Sweep(op), 0) else { panic!() };
         let left = (1..=5).filter(|n| message(&log.tables, id(*n)).unwrap().is_some());
         (c.effective, left.collect::<Vec<u8>>())
     };
@@ -170,11 +129,7 @@ fn the_oldest_ends_are_forgotten_first_by_age_and_by_number() {
     assert_eq!(sweep(200, 0, 9), (1, vec![1, 2, 3, 4]));
     assert_eq!(sweep(200, 2, 1), (1, vec![1, 2, 3]), "in steps");
     assert_eq!(sweep(200, 2, 9), (1, vec![1, 2]));
-    assert_eq!(
-        sweep(u64::MAX, 2, 9),
-        (1, vec![1]),
-        "not before the group's time"
-    );
+    assert_eq!(sweep(u64::MAX, 2, 9), (1, vec![1]), "not before the group's time");
 }
 
 #[test]
@@ -185,18 +140,10 @@ fn peers_with_long_replies_do_not_make_long_records() {
     let results = (0..3000).map(|n| v1::RecipientResult {
         recipient: n,
         outcome: Outcome::Delivered.into(),
-        reply: Some(v1::Reply {
-            text: format!("{n:0512}"),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { text: format!("{n:0512}"), ..Default::default() }),
         ..Default::default()
     });
-    let op = v1::ResultsOp {
-        id: raw(1),
-        epoch: at,
-        results: results.collect(),
-        dsn: None,
-    };
+    let op = v1::ResultsOp { id: raw(1), epoch: at, results: results.collect(), dsn: None };
     log.commit(Op::Results(op), 0);
     let m = history_of(&log, 1);
     let listed: usize = m.recipients.iter().map(|p| p.recipients.len()).sum();
@@ -216,9 +163,7 @@ fn a_delivered_message_costs_less_than_a_kilobyte() {
         verification: "webpki".into(),
         peer_certificate_sha256: Bytes::from_static(&[7; 32]),
     };
-    let Op::Enqueue(mut o) = named(1, 1, "20261223001421.4711@client.example") else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = named(1, 1, "20261223001421.4711@client.example") else { panic!() };
     let entry = o.entry.take().unwrap();
     o.entry = Some(v1::EntryRecord {
         peer: "192.0.2.17:49152".into(),
@@ -247,12 +192,7 @@ fn a_delivered_message_costs_less_than_a_kilobyte() {
         tls: Some(tls),
         ..Default::default()
     };
-    let op = v1::ResultsOp {
-        id: raw(1),
-        epoch: at,
-        results: vec![delivered],
-        dsn: None,
-    };
+    let op = v1::ResultsOp { id: raw(1), epoch: at, results: vec![delivered], dsn: None };
     log.commit(Op::Results(op), 0);
     let bytes = |t| {
         let rows = log.tables.scan(t, b"", b"", 9).unwrap();

@@ -10,11 +10,7 @@ use v1::restore_op::Step;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 fn key(name: u8, request: u8) -> v1::IdempotencyKey {
-    v1::IdempotencyKey {
-        digest: vec![name; 16].into(),
-        fingerprint: vec![request; 8].into(),
-        best_effort: false,
-    }
+    v1::IdempotencyKey { digest: vec![name; 16].into(), fingerprint: vec![request; 8].into(), best_effort: false }
 }
 
 fn with_key(op: Op, key: v1::IdempotencyKey) -> Op {
@@ -36,9 +32,7 @@ fn recall(log: &mut Log, key: v1::IdempotencyKey) -> Answer {
 }
 
 fn deliver(log: &mut Log, n: u8) {
-    let Answer::Leased(leased) = log.commit(lease(n, vec![0]), 0) else {
-        panic!()
-    };
+    let Answer::Leased(leased) = log.commit(lease(n, vec![0]), 0) else { panic!() };
     let delivered = results(n, leased.epoch, &[(0, Outcome::Delivered)], None);
     log.commit(delivered, 0);
     assert!(log.message(n).is_none());
@@ -47,11 +41,7 @@ fn deliver(log: &mut Log, n: u8) {
 /// Sweeps at `now`. It takes two commands to confirm a jump of the clock.
 fn sweep_at(log: &mut Log, now: u64) {
     log.now = now;
-    let op = v1::SweepOp {
-        dedupe_before_ms: now.saturating_sub(DEDUPE_WINDOW_MS),
-        limit: 10,
-        ..Default::default()
-    };
+    let op = v1::SweepOp { dedupe_before_ms: now.saturating_sub(DEDUPE_WINDOW_MS), limit: 10, ..Default::default() };
     for _ in 0..2 {
         log.commit(Op::Sweep(op), 0);
     }
@@ -62,10 +52,7 @@ fn rows(log: &Log, table: Table) -> usize {
 }
 
 fn enqueued(duplicate: bool) -> Answer {
-    Answer::Enqueued(v1::Enqueued {
-        duplicate,
-        ..Default::default()
-    })
+    Answer::Enqueued(v1::Enqueued { duplicate, ..Default::default() })
 }
 
 fn repeats(n: u8) -> Answer {
@@ -167,11 +154,7 @@ fn no_order_of_entries_queues_twice_or_contradicts_a_reply() {
 #[test]
 fn the_chunks_of_a_repetition_are_released_and_late_ones_refused() {
     let mut log = Log::default();
-    let chunk = Op::Chunk(v1::BodyChunkOp {
-        id: raw(2),
-        seq: 0,
-        length: 5,
-    });
+    let chunk = Op::Chunk(v1::BodyChunkOp { id: raw(2), seq: 0, length: 5 });
     submit(&mut log, 1, key(1, 1));
     log.commit(chunk.clone(), 5);
     assert_eq!(rows(&log, Table::Upload), 1);
@@ -222,25 +205,16 @@ fn the_sweep_goes_back_for_a_key_behind_its_cursor() {
 }
 
 fn restore(step: Step) -> Op {
-    Op::Restore(v1::RestoreOp {
-        backup: vec![7; 32].into(),
-        step: Some(step),
-    })
+    Op::Restore(v1::RestoreOp { backup: vec![7; 32].into(), step: Some(step) })
 }
 
 /// Returns the command that restores the key `n` of message `n`, for each `n` in `numbers`.
 fn restore_keys(numbers: &[u8]) -> Op {
     let restored = |n: &u8| v1::RestoredKey {
         digest: key(*n, 1).digest,
-        record: Some(v1::IdempotencyRecord {
-            id: raw(*n),
-            fingerprint: key(*n, 1).fingerprint,
-        }),
+        record: Some(v1::IdempotencyRecord { id: raw(*n), fingerprint: key(*n, 1).fingerprint }),
     };
-    restore(Step::Fates(v1::RestoredFates {
-        keys: numbers.iter().map(restored).collect(),
-        ..Default::default()
-    }))
+    restore(Step::Fates(v1::RestoredFates { keys: numbers.iter().map(restored).collect(), ..Default::default() }))
 }
 
 #[test]
@@ -267,24 +241,15 @@ fn a_moved_key_names_the_message_of_another_shard_and_expires_with_the_others() 
     let other = Bytes::copy_from_slice(other.as_bytes());
     let moved = v1::RestoredKey {
         digest: key(1, 1).digest,
-        record: Some(v1::IdempotencyRecord {
-            id: other.clone(),
-            fingerprint: key(1, 1).fingerprint,
-        }),
+        record: Some(v1::IdempotencyRecord { id: other.clone(), fingerprint: key(1, 1).fingerprint }),
     };
-    let fates = v1::RestoredFates {
-        moved_keys: vec![moved],
-        ..Default::default()
-    };
+    let fates = v1::RestoredFates { moved_keys: vec![moved], ..Default::default() };
     log.commit(restore(Step::Fates(fates)), 0);
     assert_eq!(recall(&mut log, key(1, 1)), Answer::RepeatedId(other));
     // A younger key of this shard must not keep the sweep from reaching the moved one.
     submit(&mut log, 200, key(2, 1));
     sweep_at(&mut log, RETENTION_MS + 100);
-    assert_eq!(
-        [1, 2].map(|n| recall(&mut log, key(n, 1))),
-        [UNUSED, repeats(200)]
-    );
+    assert_eq!([1, 2].map(|n| recall(&mut log, key(n, 1))), [UNUSED, repeats(200)]);
 }
 
 proptest! {
@@ -311,14 +276,9 @@ proptest! {
 
 #[test]
 fn no_key_is_dropped_for_an_older_member() {
-    let submitter = v1::SubmitterDocument {
-        deduplicate: true,
-        ..Default::default()
-    };
+    let submitter = v1::SubmitterDocument { deduplicate: true, ..Default::default() };
     let policy = v1::ApplyPolicyOp {
-        documents: vec![v1::Document {
-            kind: Some(v1::document::Kind::Submitter(submitter)),
-        }],
+        documents: vec![v1::Document { kind: Some(v1::document::Kind::Submitter(submitter)) }],
         ..Default::default()
     };
     for op in [
@@ -327,10 +287,7 @@ fn no_key_is_dropped_for_an_older_member() {
         Op::ApplyPolicy(policy),
         restore_keys(&[1]),
     ] {
-        let command = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { op: Some(op), ..Default::default() };
         let header = command.encode_to_vec();
         assert_eq!(for_version(7, &header), Err(NeedsUpgrade));
         assert_eq!(for_version(8, &header), Ok(None));

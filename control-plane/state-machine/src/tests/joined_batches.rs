@@ -26,11 +26,7 @@ fn proven(groups: &Groups, id: MessageId) -> Option<v1::TraceProof> {
 
 /// Returns a sweep that deletes the batches that were closed before `trace_before_ms`.
 fn expire(trace_before_ms: u64) -> v1::SweepOp {
-    v1::SweepOp {
-        limit: 1000,
-        trace_before_ms,
-        ..Default::default()
-    }
+    v1::SweepOp { limit: 1000, trace_before_ms, ..Default::default() }
 }
 
 fn entries(groups: &Groups) -> u64 {
@@ -69,9 +65,7 @@ fn a_batch_that_was_logged_before_the_upgrade_keeps_its_proof() {
     groups.version = 4;
     let later = groups.enqueue(1);
     groups.log_traces();
-    groups
-        .shards()
-        .for_each(|shard| groups.sweep(shard, expire(1)));
+    groups.shards().for_each(|shard| groups.sweep(shard, expire(1)));
     assert_eq!(ids.map(|id| proven(&groups, id).unwrap()), before);
     assert_eq!(proven(&groups, later).unwrap().index, 2);
 }
@@ -115,11 +109,7 @@ fn a_checkpoint_stays_while_any_shard_can_prove_a_record_under_it() {
         groups.now += 6 * HOUR;
     }
     let sizes = |groups: &Groups| -> Vec<u64> {
-        let is_kept = |size: &u64| {
-            checkpoints::checkpoint(groups.of(0), *size)
-                .unwrap()
-                .is_some()
-        };
+        let is_kept = |size: &u64| checkpoints::checkpoint(groups.of(0), *size).unwrap().is_some();
         (1..=12).filter(is_kept).collect()
     };
     let seventh = proven(&groups, ids[6][1]).unwrap();
@@ -148,10 +138,7 @@ fn a_backlog_of_positions_from_an_older_version_is_forgotten_in_steps() {
         groups.hand_over(1);
     }
     groups.version = 4;
-    let op = Op::ForgetTraceBatches(v1::ForgetTraceBatchesOp {
-        shard: 1,
-        before: groups.index,
-    });
+    let op = Op::ForgetTraceBatches(v1::ForgetTraceBatchesOp { shard: 1, before: groups.index });
     for left in [3, 0] {
         groups.commit(0, op.clone());
         assert_eq!(positions(&groups), left);
@@ -174,9 +161,7 @@ fn a_batch_that_is_deleted_while_it_is_pending_is_logged_and_leaves_no_position(
 #[test]
 fn group_0_takes_as_much_space_for_a_round_as_the_manual_says() {
     const ROUNDS: u64 = 256;
-    let per_round = |groups: &Groups| {
-        (groups.bytes(Table::TraceLog) + groups.bytes(Table::Checkpoint)) / ROUNDS
-    };
+    let per_round = |groups: &Groups| (groups.bytes(Table::TraceLog) + groups.bytes(Table::Checkpoint)) / ROUNDS;
     let after_rounds = |version| {
         let mut groups = Groups::new(8);
         groups.version = version;
@@ -192,9 +177,7 @@ fn group_0_takes_as_much_space_for_a_round_as_the_manual_says() {
     let separate = per_round(&after_rounds(3));
     let mut groups = after_rounds(4);
     let while_kept = per_round(&groups);
-    groups
-        .shards()
-        .for_each(|shard| groups.sweep(shard, expire(u64::MAX)));
+    groups.shards().for_each(|shard| groups.sweep(shard, expire(u64::MAX)));
     let for_ever = per_round(&groups);
     assert_eq!((separate, while_kept, for_ever), (2420, 1779, 226));
 }

@@ -18,13 +18,8 @@ pub(super) fn certificate(address: &str, issued: u8) -> LearntKey {
 
 /// Returns whether the change had an effect.
 pub(super) fn change(groups: &mut Groups, change: Change) -> bool {
-    let op = v1::LearntKeyOp {
-        change: Some(change),
-        actor: "admin/root".into(),
-    };
-    let Answer::Counted(counted) = groups.commit(0, Op::LearntKey(Box::new(op))) else {
-        panic!("unexpected answer")
-    };
+    let op = v1::LearntKeyOp { change: Some(change), actor: "admin/root".into() };
+    let Answer::Counted(counted) = groups.commit(0, Op::LearntKey(Box::new(op))) else { panic!("unexpected answer") };
     counted.effective > 0
 }
 
@@ -33,29 +28,16 @@ pub(super) fn learn(groups: &mut Groups, key: LearntKey) -> bool {
 }
 
 fn block(groups: &mut Groups, address: &str) -> bool {
-    change(
-        groups,
-        Change::Block(v1::BlockLearntKeysRequest {
-            address: address.into(),
-            ..Default::default()
-        }),
-    )
+    change(groups, Change::Block(v1::BlockLearntKeysRequest { address: address.into(), ..Default::default() }))
 }
 
 #[test]
 fn a_replay_brings_back_no_certificate_that_is_older_revoked_or_blocked() {
     let (groups, pat) = (&mut Groups::new(1), "pat@lab.example");
     let stored = |groups: &Groups| {
-        of_address(groups.of(0), pat)
-            .unwrap()
-            .pop()
-            .map(|key| (key.fingerprint[0], key.state()))
-            .unwrap()
+        of_address(groups.of(0), pat).unwrap().pop().map(|key| (key.fingerprint[0], key.state())).unwrap()
     };
-    let revoked = |issued| LearntKey {
-        state: State::Revoked.into(),
-        ..certificate(pat, issued)
-    };
+    let revoked = |issued| LearntKey { state: State::Revoked.into(), ..certificate(pat, issued) };
     assert!(learn(groups, certificate(pat, 1)) && learn(groups, certificate(pat, 2)));
     assert!(!learn(groups, certificate(pat, 1)) && !learn(groups, revoked(1)));
     assert_eq!(stored(groups), (2, State::Usable));
@@ -75,21 +57,15 @@ fn a_flood_of_signers_evicts_only_its_own_certificates() {
     let groups = &mut Groups::new(1);
     let target = bucket("used@lab.example");
     let colliding = |domain: &'static str| {
-        (0..)
-            .map(move |n| format!("u{n}@{domain}"))
-            .filter(move |address| bucket(address) == target)
+        (0..).map(move |n| format!("u{n}@{domain}")).filter(move |address| bucket(address) == target)
     };
-    let [unused, blocked] =
-        ["new.example", "flood.example"].map(|domain| colliding(domain).next().unwrap());
+    let [unused, blocked] = ["new.example", "flood.example"].map(|domain| colliding(domain).next().unwrap());
     let used = colliding("flood.example").nth(1).unwrap();
     for address in [&used, &unused, &blocked] {
         assert!(learn(groups, certificate(address, 1)));
     }
     let keys = vec![certificate(&used, 0)];
-    let mark = Change::MarkUsed(v1::UseLearntKeysRequest {
-        keys,
-        leader_only: false,
-    });
+    let mark = Change::MarkUsed(v1::UseLearntKeysRequest { keys, leader_only: false });
     assert!(change(groups, mark.clone()) && !change(groups, mark) && block(groups, &blocked));
 
     for address in colliding("flood.example").skip(2).take(70) {

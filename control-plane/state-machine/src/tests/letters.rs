@@ -11,8 +11,8 @@ use crate::{
 };
 use sealane_records::{LetterObstacle as Obstacle, PICKUP_CODE_VALIDITY_MS, gates};
 use v1::{
-    Letter, LetterMailKind as Mail, LetterState as Is, LetterStep, LetterStepKind as Kind,
-    PickupAction as Action, PickupKind, PickupState, PickupVerdict as Verdict, pickup_op::Step,
+    Letter, LetterMailKind as Mail, LetterState as Is, LetterStep, LetterStepKind as Kind, PickupAction as Action,
+    PickupKind, PickupState, PickupVerdict as Verdict, pickup_op::Step,
 };
 
 /// The time to answer. Letters begin at `HOUR`, and end by `DEADLINE`, which is 100 hours.
@@ -36,10 +36,7 @@ impl Link {
     fn tell(&mut self, step: impl Into<LetterStep>) -> Letter {
         self.commit(Op::AdvanceLetters(v1::AdvanceLettersOp {
             message: raw(1),
-            steps: vec![v1::RecipientStep {
-                recipient: 0,
-                step: Some(step.into()),
-            }],
+            steps: vec![v1::RecipientStep { recipient: 0, step: Some(step.into()) }],
         }));
         self.letter()
     }
@@ -70,9 +67,7 @@ impl Link {
 
     fn upgrade(&mut self) {
         let version = gates::LETTERS;
-        self.commit(Op::RecordClusterVersion(v1::RecordClusterVersionOp {
-            version,
-        }));
+        self.commit(Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }));
     }
 }
 
@@ -110,24 +105,9 @@ fn the_time_to_answer_begins_with_the_delivery_of_the_offer() {
 #[test]
 fn the_log_tells_how_an_offer_ended() {
     for (step, now, state, logged) in [
-        (
-            LetterStep::from(Kind::Withdrawn),
-            HOUR,
-            Is::Withdrawn,
-            "withdraw",
-        ),
-        (
-            LetterStep::of_mail(Kind::MailBounced, Mail::Offer),
-            HOUR,
-            Is::Undeliverable,
-            "undeliverable",
-        ),
-        (
-            Kind::Ended.into(),
-            70 * HOUR,
-            Is::Undeliverable,
-            "undeliverable",
-        ),
+        (LetterStep::from(Kind::Withdrawn), HOUR, Is::Withdrawn, "withdraw"),
+        (LetterStep::of_mail(Kind::MailBounced, Mail::Offer), HOUR, Is::Undeliverable, "undeliverable"),
+        (Kind::Ended.into(), 70 * HOUR, Is::Undeliverable, "undeliverable"),
         (Kind::Withdrawn.into(), 80 * HOUR, Is::Expired, "lapse"),
         (Kind::Ended.into(), 2 * DEADLINE, Is::Expired, "expire"),
     ] {
@@ -136,10 +116,7 @@ fn the_log_tells_how_an_offer_ended() {
         assert_eq!(link.tell(step.clone()).state(), state);
         link.reply_by_mail(true);
         assert!(link.has_logged(logged), "{logged}");
-        assert_eq!(
-            link.offer().bounce.is_some(),
-            step.kind() == Kind::MailBounced
-        );
+        assert_eq!(link.offer().bounce.is_some(), step.kind() == Kind::MailBounced);
     }
 }
 
@@ -149,11 +126,7 @@ fn a_code_that_does_not_arrive_while_it_is_valid_stops_the_time() {
         for (result, delay, state) in [
             (Kind::MailBounced, 0, Is::Undeliverable),
             (Kind::MailDeferred, 0, Is::Undeliverable),
-            (
-                Kind::MailDelivered,
-                PICKUP_CODE_VALIDITY_MS,
-                Is::Undeliverable,
-            ),
+            (Kind::MailDelivered, PICKUP_CODE_VALIDITY_MS, Is::Undeliverable),
             (Kind::MailDelivered, 1000, Is::Expired),
         ] {
             let mut link = Link::announced(kind);
@@ -188,10 +161,7 @@ fn the_acceptance_of_a_held_letter_waits_for_its_release() {
         let mut link = Link::announced(PickupKind::Offer);
         link.tell(Kind::Held);
         let reply = link.with_code(Action::Accept);
-        assert_eq!(
-            (reply.state(), reply.verdict()),
-            (PickupState::Waiting, Verdict::Granted)
-        );
+        assert_eq!((reply.state(), reply.verdict()), (PickupState::Waiting, Verdict::Granted));
         assert_eq!(link.visit(Action::Refuse, CODE).verdict(), Verdict::None);
         link.reply_by_mail(false);
         let shown = certified::shown(link.offer());
@@ -201,10 +171,7 @@ fn the_acceptance_of_a_held_letter_waits_for_its_release() {
         link.log.now = now;
         assert_eq!(link.tell(step).state(), state);
         assert_eq!(link.has_logged("release"), state == Is::Accepted);
-        assert_eq!(
-            link.offer().answer.contains("answer: accept"),
-            state == Is::Accepted
-        );
+        assert_eq!(link.offer().answer.contains("answer: accept"), state == Is::Accepted);
         assert_eq!(link.offer().waiting_answer, "");
     }
 }
@@ -220,21 +187,13 @@ fn a_withdrawal_closes_the_link_and_keeps_the_opening() {
     let mut link = Link::announced(PickupKind::Message);
     link.with_code(Action::Open);
     let letter = link.tell(Kind::Withdrawn);
-    assert_eq!(
-        (letter.words(), letter.opened_at_ms),
-        ("opened, then withdrawn", HOUR)
-    );
+    assert_eq!((letter.words(), letter.opened_at_ms), ("opened, then withdrawn", HOUR));
     assert_eq!(link.visit(Action::Open, CODE).verdict(), Verdict::None);
 }
 
 #[test]
 fn an_accepted_letter_that_is_kept_opens_with_its_link_until_the_stated_time() {
-    let keep = |until_ms| {
-        Step::Keep(Box::new(v1::PickupKeeping {
-            until_ms,
-            ..Default::default()
-        }))
-    };
+    let keep = |until_ms| Step::Keep(Box::new(v1::PickupKeeping { until_ms, ..Default::default() }));
     let mut link = Link::announced(PickupKind::Offer);
     link.step(keep(DEADLINE));
     assert_eq!(link.with_code(Action::Open).verdict(), Verdict::None);
@@ -266,10 +225,7 @@ fn a_certified_message_that_is_picked_up_has_one_letter() {
     link.with_code(Action::Open);
     let letter = link.at(2 * DEADLINE);
     assert_eq!((letter.state(), letter.opened_at_ms), (Is::Accepted, HOUR));
-    assert_eq!(
-        letter.last_result(Mail::Receipt).unwrap().kind(),
-        Kind::MailBounced
-    );
+    assert_eq!(letter.last_result(Mail::Receipt).unwrap().kind(), Kind::MailBounced);
     assert_eq!(link.offer().to_letter(), letter);
     assert_eq!(link.register(SECRET).state(), PickupState::Closed);
 }
@@ -279,10 +235,7 @@ fn silence_after_a_restore_is_unknown_and_the_outage_does_not_count() {
     for kind in BOTH {
         let mut link = Link::announced(kind);
         link.log.now = 80 * HOUR;
-        assert_eq!(
-            link.tell(letters::restored(70 * HOUR)).ends_at_ms(),
-            83 * HOUR
-        );
+        assert_eq!(link.tell(letters::restored(70 * HOUR)).ends_at_ms(), 83 * HOUR);
         let ended = link.at(DEADLINE);
         assert_eq!((ended.state(), ended.is_open()), (Is::Unknown, false));
     }
@@ -305,10 +258,9 @@ fn the_steps_are_bounded_and_a_repetition_adds_none() {
 
 #[test]
 fn a_link_of_an_older_version_works_until_its_deadline() {
-    for (kind, action, state) in [
-        (PickupKind::Offer, Action::Accept, Is::Accepted),
-        (PickupKind::Message, Action::Open, Is::Opened),
-    ] {
+    for (kind, action, state) in
+        [(PickupKind::Offer, Action::Accept, Is::Accepted), (PickupKind::Message, Action::Open, Is::Opened)]
+    {
         let mut link = Link::with_period(kind, 0);
         link.log.now = DEADLINE;
         assert_eq!(link.visit(Action::SendCode, CODE).letter, None);
@@ -323,22 +275,12 @@ fn a_link_of_an_older_version_works_until_its_deadline() {
 fn an_older_version_stores_no_letter_and_its_record_still_tells_the_end() {
     for (withdrawn, bounce, now, state) in [
         (true, None, HOUR, Is::Withdrawn),
-        (
-            false,
-            Some(v1::OfferBounce::default()),
-            HOUR,
-            Is::Undeliverable,
-        ),
+        (false, Some(v1::OfferBounce::default()), HOUR, Is::Undeliverable),
         (false, None, DEADLINE + 1, Is::Expired),
     ] {
         let mut link = Link::with_period(PickupKind::Offer, 0);
         link.log.now = now;
-        link.commit(Op::FollowOffer(v1::FollowOfferOp {
-            message: raw(1),
-            withdrawn,
-            bounce,
-            ..Default::default()
-        }));
+        link.commit(Op::FollowOffer(v1::FollowOfferOp { message: raw(1), withdrawn, bounce, ..Default::default() }));
         assert!(link.offer().letter.is_none() && link.has_logged("expire"));
         assert_eq!(link.letter().state(), state);
     }

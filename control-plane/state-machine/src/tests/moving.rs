@@ -15,18 +15,8 @@ impl ReadTables for Moving {
         self.after.get(table, key)
     }
 
-    fn scan(
-        &self,
-        table: Table,
-        start: &[u8],
-        end: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, TableError> {
-        let tables = if table == Table::Message {
-            &self.before
-        } else {
-            &self.after
-        };
+    fn scan(&self, table: Table, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, TableError> {
+        let tables = if table == Table::Message { &self.before } else { &self.after };
         tables.scan(table, start, end, limit)
     }
 }
@@ -44,10 +34,7 @@ fn what_is_finished_while_it_is_listed_is_passed_over() {
         let outcomes: Vec<_> = (0..recipients).map(|r| (r, Outcome::Delivered)).collect();
         log.commit(results(n, epoch, &outcomes, None), 0);
     }
-    let mut tables = Moving {
-        before,
-        after: log.tables,
-    };
+    let mut tables = Moving { before, after: log.tables };
     let listed = queries::list(&tables, None, 10, None).unwrap();
     assert_eq!(listed.iter().map(|m| m.id).collect::<Vec<_>>(), [id(3)]);
 

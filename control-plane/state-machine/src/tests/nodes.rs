@@ -17,11 +17,7 @@ fn with_replicas(replicas: u32) -> Log {
         cluster_id: "c".into(),
         shards: 2,
         replicas,
-        first: Some(v1::NodeRecord {
-            id: 1,
-            name: "a".into(),
-            ..Default::default()
-        }),
+        first: Some(v1::NodeRecord { id: 1, name: "a".into(), ..Default::default() }),
         ..Default::default()
     });
     log.index = 10;
@@ -80,20 +76,14 @@ impl Log {
     }
     /// Returns the nodes that have a replica of any group in the placement.
     fn placed_on(&self) -> BTreeSet<u64> {
-        self.placed()
-            .groups
-            .iter()
-            .flat_map(|g| g.nodes.clone())
-            .collect()
+        self.placed().groups.iter().flat_map(|g| g.nodes.clone()).collect()
     }
     /// Commits a report for every group that its membership matches the placement.
     fn all_report(&mut self) {
         let placed = self.placed();
         for g in placed.groups {
             let known = queries::group_reports(&self.tables).unwrap();
-            let last = known
-                .get(&GroupId(g.group))
-                .map_or(0, |r| r.membership_index);
+            let last = known.get(&GroupId(g.group)).map_or(0, |r| r.membership_index);
             let report = v1::GroupReport {
                 term: 1,
                 leader: g.nodes[0],
@@ -106,10 +96,7 @@ impl Log {
         }
     }
     fn report(&mut self, group: u32, report: v1::GroupReport) -> Answer {
-        let op = Op::GroupReport(v1::GroupReportOp {
-            group,
-            report: Some(report),
-        });
+        let op = Op::GroupReport(v1::GroupReportOp { group, report: Some(report) });
         self.commit_in(META, op, 0)
     }
 }
@@ -166,25 +153,16 @@ fn a_node_leaves_when_every_leader_knew_of_it_and_none_names_it() {
         revision,
         ..Default::default()
     };
-    let [meta, first, second] = &placed.groups[..] else {
-        panic!()
-    };
+    let [meta, first, second] = &placed.groups[..] else { panic!() };
     log.report(0, report(meta, &[], 50, placed.revision));
     log.report(1, report(first, &[], 50, placed.revision));
     log.report(2, report(second, &[a], 50, placed.revision));
     assert_eq!(log.state(a), State::Leaving);
     log.report(2, report(second, &[], 51, placed.revision - 1));
-    assert_eq!(
-        log.state(a),
-        State::Leaving,
-        "a leader that did not know of it"
-    );
+    assert_eq!(log.state(a), State::Leaving, "a leader that did not know of it");
     log.report(2, report(second, &[], 51, placed.revision));
     assert_eq!(log.state(a), State::Removed);
-    assert!(
-        log.placed().revision > placed.revision,
-        "everybody hears of it"
-    );
+    assert!(log.placed().revision > placed.revision, "everybody hears of it");
     assert!(log.refuses(Action::Add, "a", "").contains("was removed"));
     assert_eq!(log.change(Action::Remove, "a", ""), a, "asked again");
 }
@@ -192,20 +170,14 @@ fn a_node_leaves_when_every_leader_knew_of_it_and_none_names_it() {
 #[test]
 fn active_nodes_never_fall_below_the_replication_factor() {
     let (mut log, [a, ..]) = three();
-    assert!(
-        log.refuses(Action::Remove, "a", "")
-            .contains("2 active nodes would be left")
-    );
+    assert!(log.refuses(Action::Remove, "a", "").contains("2 active nodes would be left"));
     let d = log.join("d", 4);
     log.change(Action::Remove, "d", "");
     assert_eq!(log.state(d), State::Removed, "a spare holds nothing");
     let e = log.join("e", 5);
     log.change(Action::Add, "e", "");
     log.change(Action::Remove, "a", "");
-    assert!(
-        log.refuses(Action::Remove, "e", "")
-            .contains("add one first")
-    );
+    assert!(log.refuses(Action::Remove, "e", "").contains("add one first"));
     assert_eq!(log.change(Action::Add, "a", ""), a, "it may stay after all");
     assert_eq!(log.state(a), State::Active);
     log.change(Action::Remove, "e", "");
@@ -218,26 +190,16 @@ fn a_replacement_takes_exactly_the_replicas_of_the_lost_node() {
     let d = log.join("d", 4);
     let before = log.placed();
     assert_eq!(log.change(Action::Replace, "b", "d"), d);
-    assert_eq!(
-        (log.state(b), log.state(d)),
-        (State::Removed, State::Active)
-    );
+    assert_eq!((log.state(b), log.state(d)), (State::Removed, State::Active));
     let leader_and_all = |g: v1::GroupPlacement| {
         let nodes = g.nodes.into_iter().map(|n| if n == b { d } else { n });
         let nodes: Vec<u64> = nodes.collect();
-        (
-            g.group,
-            nodes[0],
-            nodes.into_iter().collect::<BTreeSet<_>>(),
-        )
+        (g.group, nodes[0], nodes.into_iter().collect::<BTreeSet<_>>())
     };
     let of = |p: v1::PlacementRecord| p.groups.into_iter().map(leader_and_all).collect::<Vec<_>>();
     assert_eq!(of(log.placed()), of(before));
     assert_eq!(log.change(Action::Replace, "b", "d"), d, "asked again");
-    assert!(
-        log.refuses(Action::Replace, "a", "b")
-            .contains("is no spare")
-    );
+    assert!(log.refuses(Action::Replace, "a", "b").contains("is no spare"));
 }
 
 #[test]
@@ -249,10 +211,7 @@ fn a_lost_node_waits_for_the_next_that_joins() {
     assert_eq!(log.placed().groups, before.groups, "its places are kept");
     assert!(log.refuses(Action::Add, "b", "").contains("declared lost"));
     let d = log.join("d", 4);
-    assert_eq!(
-        (log.state(b), log.state(d)),
-        (State::Removed, State::Active)
-    );
+    assert_eq!((log.state(b), log.state(d)), (State::Removed, State::Active));
     assert!(!log.placed_on().contains(&b));
 }
 
@@ -260,11 +219,7 @@ fn a_lost_node_waits_for_the_next_that_joins() {
 fn without_a_name_the_oldest_spare_takes_the_replicas() {
     let (mut log, [_, b, _]) = three();
     let (d, e) = (log.join("d", 4), log.join("e", 5));
-    assert_eq!(
-        log.change(Action::Replace, &b.to_string(), ""),
-        d,
-        "named by its id"
-    );
+    assert_eq!(log.change(Action::Replace, &b.to_string(), ""), d, "named by its id");
     assert_eq!(log.state(e), State::Spare);
 }
 
@@ -273,19 +228,13 @@ fn p7_a_wiped_volume_rejoins_under_a_new_id_and_the_old_one_stays_invalid() {
     let (mut log, [_, _, c]) = three();
     let new = log.join("c", 9);
     assert!(new > c);
-    assert_eq!(
-        (log.state(c), log.state(new)),
-        (State::Removed, State::Active)
-    );
+    assert_eq!((log.state(c), log.state(new)), (State::Removed, State::Active));
     assert!(!log.placed_on().contains(&c));
     let Answer::Refused(r) = log.joins("c", 3) else {
         panic!("the old volume joined");
     };
     assert!(r.reason.contains("was removed"), "{}", r.reason);
-    assert!(
-        log.refuses(Action::Add, &c.to_string(), "")
-            .contains("was removed")
-    );
+    assert!(log.refuses(Action::Add, &c.to_string(), "").contains("was removed"));
 }
 
 #[test]
@@ -304,20 +253,12 @@ fn a_majority_of_every_group_is_listened_to() {
 #[test]
 fn a_report_of_an_older_term_is_not_believed() {
     let (mut log, _) = three();
-    let report = |term, index, leader| v1::GroupReport {
-        term,
-        leader,
-        membership_index: index,
-        ..Default::default()
-    };
+    let report = |term, index, leader| v1::GroupReport { term, leader, membership_index: index, ..Default::default() };
     log.report(1, report(2, 5, 1));
     log.report(1, report(1, 9, 2));
     let known = queries::group_reports(&log.tables).unwrap();
     assert_eq!(known[&GroupId(1)].leader, 1);
-    assert!(
-        matches!(log.report(3, report(9, 9, 1)), Answer::Refused(_)),
-        "no such group"
-    );
+    assert!(matches!(log.report(3, report(9, 9, 1)), Answer::Refused(_)), "no such group");
 }
 
 #[test]
@@ -326,11 +267,7 @@ fn a_replica_is_forgotten_once_every_member_knows_that_it_is_none() {
     let d = log.join("d", 4);
     let may = |log: &mut Log, group, node| {
         let op = Op::ForgetReplica(v1::ForgetReplicaOp { group, node });
-        log.commit_in(META, op, 0)
-            == Answer::Counted(v1::Counted {
-                effective: 1,
-                accepted: vec![],
-            })
+        log.commit_in(META, op, 0) == Answer::Counted(v1::Counted { effective: 1, accepted: vec![] })
     };
     let report = |everywhere, voters: &[u64]| v1::GroupReport {
         term: 1,
@@ -377,11 +314,7 @@ fn a_second_volume_that_is_lost_before_the_first_is_replaced_everywhere_does_not
         other => panic!("{other:?}"),
     };
     assert!(refused(&mut log).contains("no majority left"));
-    assert_eq!(
-        queries::nodes(&log.tables).unwrap(),
-        nodes,
-        "nothing changed"
-    );
+    assert_eq!(queries::nodes(&log.tables).unwrap(), nodes, "nothing changed");
     assert_eq!(log.placed(), placed);
     // Losing the volume of b a second time still counts as one lost voter.
     log.join("b", 22);
@@ -395,9 +328,7 @@ fn a_second_volume_that_is_lost_before_the_first_is_replaced_everywhere_does_not
 fn a_volume_that_asks_again_under_another_name_gets_no_id() {
     let mut log = bootstrapped();
     let id = log.join("typo", 2);
-    let Answer::Refused(refused) = log.joins("b", 2) else {
-        panic!()
-    };
+    let Answer::Refused(refused) = log.joins("b", 2) else { panic!() };
     assert!(refused.reason.contains("joined as typo"), "{refused:?}");
     assert_eq!(log.join("typo", 2), id);
 }

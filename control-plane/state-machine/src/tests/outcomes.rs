@@ -33,27 +33,17 @@ fn logging() -> Groups {
 /// command that records them.
 fn attempt(groups: &mut Groups, outcomes: &[Outcome]) -> (MessageId, v1::ResultsOp) {
     let (id, mut op) = groups.new_message(1);
-    let Op::Enqueue(several) = enqueue(0, outcomes.len(), 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(several) = enqueue(0, outcomes.len(), 5, 0) else { panic!() };
     op.envelope = several.envelope;
     (op.holder, op.lease_until_ms) = ("relay-1".into(), groups.now + HOUR);
     groups.commit_with(1, Op::Enqueue(op), 5);
     let results = (0..).zip(outcomes).map(|(n, outcome)| v1::RecipientResult {
         recipient: n,
         outcome: (*outcome).into(),
-        reply: Some(v1::Reply {
-            text: format!("reply {n}"),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { text: format!("reply {n}"), ..Default::default() }),
         ..Default::default()
     });
-    let op = v1::ResultsOp {
-        id: bytes_of(id),
-        epoch: groups.index,
-        results: results.collect(),
-        ..Default::default()
-    };
+    let op = v1::ResultsOp { id: bytes_of(id), epoch: groups.index, results: results.collect(), ..Default::default() };
     (id, op)
 }
 
@@ -99,11 +89,7 @@ fn each_final_outcome_gets_the_earliest_time_stamp_that_covers_it() {
         deliver(&mut groups);
         stamp(&mut groups, token.as_bytes());
     }
-    for (id, n, state) in [
-        (waiting, 0, "delivered"),
-        (waiting, 2, "failed"),
-        (ended, 0, "delivered"),
-    ] {
+    for (id, n, state) in [(waiting, 0, "delivered"), (waiting, 2, "failed"), (ended, 0, "delivered")] {
         let found = stamped(&groups, id, n);
         let lines = format!("\nto: r{n}@c.example\nstate: {state}\n");
         assert!(found.text.contains(&lines), "{}", found.text);
@@ -154,11 +140,7 @@ fn outcomes_and_time_stamps_are_deleted_with_their_batches() {
         let rows = groups.of(group).scan(table, &[from], &[to], usize::MAX);
         rows.unwrap().len()
     };
-    let expire = |trace_before_ms| v1::SweepOp {
-        limit: 1000,
-        trace_before_ms,
-        ..Default::default()
-    };
+    let expire = |trace_before_ms| v1::SweepOp { limit: 1000, trace_before_ms, ..Default::default() };
     groups.sweep(1, expire(start + 1));
     assert_eq!(time(&groups, ids[0], 0), OutcomeTime::NotLogged);
     assert_eq!(stamped(&groups, ids[1], 0).token, b"second");
@@ -192,10 +174,7 @@ fn a_time_stamp_needs_a_checkpoint_and_a_token_of_limited_size() {
 #[test]
 fn outcomes_and_time_stamps_wait_for_version_7() {
     for op in [switch(true, 1), timestamp(1, b"token")] {
-        let command = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { op: Some(op), ..Default::default() };
         assert_eq!(for_version(6, &command.encode_to_vec()), Err(NeedsUpgrade));
         assert_eq!(for_version(7, &command.encode_to_vec()), Ok(None));
     }

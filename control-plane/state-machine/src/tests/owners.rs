@@ -65,9 +65,7 @@ fn the_protection_ends_five_minutes_after_its_renewal_whichever_clock_is_wrong()
 #[test]
 fn unchanged_owners_are_renewed_seldom_and_without_their_list() {
     let (listed, released) = (record(Scope::Listed, 1), record(Scope::Nothing, 1));
-    let list = |stored, wanted: &v1::PolicyOwners, age| {
-        command(stored, wanted.clone(), NOW + age).map(|op| op.owners)
-    };
+    let list = |stored, wanted: &v1::PolicyOwners, age| command(stored, wanted.clone(), NOW + age).map(|op| op.owners);
     assert_eq!(list(&listed, &listed, 89_999), None);
     assert_eq!(list(&listed, &listed, 90_000), Some(None));
     assert_eq!(list(&listed, &released, 0), Some(Some(released.clone())));
@@ -97,10 +95,7 @@ fn owners_are_replaced_only_by_a_caller_that_knows_them() {
 #[test]
 fn owners_are_not_recorded_below_version_5() {
     let op = Some(op(None));
-    let command = v1::Command {
-        op,
-        ..Default::default()
-    };
+    let command = v1::Command { op, ..Default::default() };
     assert_eq!(for_version(4, &command.encode_to_vec()), Err(NeedsUpgrade));
     assert_eq!(for_version(5, &command.encode_to_vec()), Ok(None));
 }

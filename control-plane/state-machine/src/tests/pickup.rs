@@ -6,10 +6,7 @@ use crate::{
 };
 use sealane_evidence::certified::MailboxAnswer;
 use sealane_records::PICKUP_CODE_VALIDITY_MS;
-use v1::{
-    PickupAction as Action, PickupKind as Kind, PickupState as Is, PickupVerdict as Verdict,
-    pickup_op::Step,
-};
+use v1::{PickupAction as Action, PickupKind as Kind, PickupState as Is, PickupVerdict as Verdict, pickup_op::Step};
 
 pub(super) const HOUR: u64 = 3_600_000;
 pub(super) const DEADLINE: u64 = 100 * HOUR;
@@ -31,12 +28,7 @@ impl Link {
     }
 
     pub(super) fn with_period(kind: Kind, period_ms: u64) -> Self {
-        let mut link = Self {
-            log: Log::default(),
-            kind,
-            requests: 0,
-            period_ms,
-        };
+        let mut link = Self { log: Log::default(), kind, requests: 0, period_ms };
         link.log.now = HOUR;
         if kind == Kind::Offer {
             link.commit(Op::OfferMessage(v1::OfferMessageOp {
@@ -59,12 +51,7 @@ impl Link {
 
     /// Takes a step as the leader does: it commits only what the preview cannot answer.
     pub(super) fn step(&mut self, step: Step) -> v1::PickupReply {
-        let op = v1::PickupOp {
-            message: raw(1),
-            recipient: 0,
-            kind: self.kind.into(),
-            step: Some(step),
-        };
+        let op = v1::PickupOp { message: raw(1), recipient: 0, kind: self.kind.into(), step: Some(step) };
         if let Some(reply) = pickup::preview(&self.log.tables, &op, self.log.now).unwrap() {
             return reply;
         }
@@ -113,18 +100,13 @@ impl Link {
     }
 
     pub(super) fn offer(&self) -> v1::CertifiedRecord {
-        certified::find(&self.log.tables, id(1), 0)
-            .unwrap()
-            .unwrap()
+        certified::find(&self.log.tables, id(1), 0).unwrap().unwrap()
     }
 }
 
 #[test]
 fn an_answer_with_the_code_is_logged_once_however_often_it_is_repeated() {
-    for (action, state, entries) in [
-        (Action::Accept, Is::Accepted, 3),
-        (Action::Refuse, Is::Refused, 2),
-    ] {
+    for (action, state, entries) in [(Action::Accept, Is::Accepted, 3), (Action::Refuse, Is::Refused, 2)] {
         let mut link = Link::new(Kind::Offer);
         assert_eq!(link.visit(action, CODE).verdict(), Verdict::NoCode);
         assert_eq!(link.visit(Action::SendCode, CODE).code, CODE);
@@ -176,18 +158,12 @@ fn a_wrong_link_learns_nothing_and_a_look_changes_nothing() {
     let mut link = Link::new(Kind::Message);
     let index = link.log.index;
     for secret in [vec![8; 16], Vec::new()] {
-        let visit = v1::PickupVisit {
-            secret: secret.into(),
-            ..link.request(Action::SendCode, CODE)
-        };
+        let visit = v1::PickupVisit { secret: secret.into(), ..link.request(Action::SendCode, CODE) };
         assert_eq!(link.step(Step::Visit(visit)), v1::PickupReply::default());
     }
     assert_eq!(link.visit(Action::Look, CODE).verdict(), Verdict::None);
     assert_eq!(link.visit(Action::Open, "").verdict(), Verdict::NoCode);
-    assert_eq!(
-        link.register([9; 16]).registration.unwrap().secret,
-        &SECRET[..]
-    );
+    assert_eq!(link.register([9; 16]).registration.unwrap().secret, &SECRET[..]);
     assert_eq!(link.log.index, index);
 }
 
@@ -204,20 +180,14 @@ fn five_wrong_tries_or_half_an_hour_end_a_code() {
     assert_eq!((again.code.as_str(), again.tries_left), (CODE, 4));
     for left in [3, 2, 1, 0] {
         let reply = link.visit(Action::Accept, "00000000");
-        assert_eq!(
-            (reply.verdict(), reply.tries_left),
-            (Verdict::WrongCode, left)
-        );
+        assert_eq!((reply.verdict(), reply.tries_left), (Verdict::WrongCode, left));
         assert_eq!(reply.code, "");
     }
     assert_eq!(link.visit(Action::Accept, CODE).verdict(), Verdict::NoCode);
     assert_eq!(link.visit(Action::SendCode, "87654321").code, "87654321");
     link.log.now += PICKUP_CODE_VALIDITY_MS;
     let late = link.visit(Action::Accept, "87654321");
-    assert_eq!(
-        (late.state(), late.verdict()),
-        (Is::Waiting, Verdict::NoCode)
-    );
+    assert_eq!((late.state(), late.verdict()), (Is::Waiting, Verdict::NoCode));
 }
 
 #[test]
@@ -238,10 +208,7 @@ fn a_link_causes_a_bounded_number_of_mails_and_log_entries() {
         link.log.now += HOUR;
     }
     assert_eq!(mails, [5, 5, 5, 5, 5, 5, 0, 0]);
-    assert_eq!(
-        link.visit(Action::SendCode, CODE).verdict(),
-        Verdict::Locked
-    );
+    assert_eq!(link.visit(Action::SendCode, CODE).verdict(), Verdict::Locked);
     assert_eq!(link.log.index - index, 30 + 30 * 5);
 }
 
@@ -256,17 +223,11 @@ fn the_code_opens_a_message_for_an_hour_and_the_deadline_closes_it() {
     assert_eq!(link.visit(Action::Open, CODE).session, opened.session);
     assert_eq!(link.log.index, index);
     let look = |link: &mut Link, session: &Bytes| {
-        let visit = v1::PickupVisit {
-            session: session.clone(),
-            ..link.request(Action::Look, "")
-        };
+        let visit = v1::PickupVisit { session: session.clone(), ..link.request(Action::Look, "") };
         link.step(Step::Visit(visit)).verdict()
     };
     assert_eq!(look(&mut link, &opened.session), Verdict::Granted);
-    assert_eq!(
-        look(&mut link, &Bytes::from_static(b"other")),
-        Verdict::None
-    );
+    assert_eq!(look(&mut link, &Bytes::from_static(b"other")), Verdict::None);
     link.log.now += HOUR;
     assert_eq!(look(&mut link, &opened.session), Verdict::None);
     link.log.now = DEADLINE + 1;
@@ -290,10 +251,7 @@ fn old_links_are_forgotten() {
     assert!(link.step(Step::Notified(true)).notified);
     link.log.now = 2 * DEADLINE;
     for (before_ms, is_old) in [(DEADLINE, false), (DEADLINE + 1, true)] {
-        assert_eq!(
-            pickup::is_any_old(&link.log.tables, before_ms).unwrap(),
-            is_old
-        );
+        assert_eq!(pickup::is_any_old(&link.log.tables, before_ms).unwrap(), is_old);
         link.commit(Op::Pickup(Box::new(v1::PickupOp {
             step: Some(Step::ForgetBeforeMs(before_ms)),
             ..Default::default()

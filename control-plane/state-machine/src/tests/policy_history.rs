@@ -18,11 +18,7 @@ pub(super) fn change(log: &mut Log, documents: Vec<v1::Document>, remove: &[&str
         documents,
         remove: remove.iter().map(ToString::to_string).collect(),
         actor: "me".into(),
-        note: note.then(|| v1::PolicyNote {
-            of: revision,
-            detail: "x → y".into(),
-            reason: String::new(),
-        }),
+        note: note.then(|| v1::PolicyNote { of: revision, detail: "x → y".into(), reason: String::new() }),
         ..Default::default()
     };
     let answer = log.commit_in(GroupId::META, Op::ApplyPolicy(op), 0);
@@ -33,10 +29,7 @@ pub(super) fn change(log: &mut Log, documents: Vec<v1::Document>, remove: &[&str
 pub(super) fn at(log: &Log, old: u64) -> Option<BTreeMap<String, Bytes>> {
     let (revision, documents) = queries::policy(&log.tables).unwrap();
     let text = |key: &Bytes| String::from_utf8(key.to_vec()).unwrap();
-    let mut all: BTreeMap<String, Bytes> = documents
-        .iter()
-        .map(|(k, d)| (text(k), d.clone()))
-        .collect();
+    let mut all: BTreeMap<String, Bytes> = documents.iter().map(|(k, d)| (text(k), d.clone())).collect();
     all.extend(policy_before(&log.tables, old, revision).unwrap()?);
     all.retain(|_, document| !document.is_empty());
     Some(all)
@@ -99,11 +92,7 @@ fn what_is_kept_is_bounded_and_the_oldest_goes_first() {
     let gone: Vec<&str> = gone.iter().map(String::as_str).collect();
     change(&mut log, vec![], &gone, true);
     let history = policy_history(&log.tables).unwrap().unwrap();
-    assert_eq!(
-        (history.oldest, history.octets),
-        (9, 0),
-        "too large to keep"
-    );
+    assert_eq!((history.oldest, history.octets), (9, 0), "too large to keep");
     for n in 0..1001 {
         change(&mut log, vec![domain("b", &n.to_string())], &[], true);
     }
@@ -124,10 +113,8 @@ fn the_audit_has_old_and_new_values() {
 #[test]
 fn with_expectations_a_change_applies_only_to_the_revision_that_it_was_checked_against() {
     let mut log = Log::default();
-    let expectation = v1::document::Kind::Expectation(v1::ExpectationDocument {
-        name: "e".into(),
-        ..Default::default()
-    });
+    let expectation =
+        v1::document::Kind::Expectation(v1::ExpectationDocument { name: "e".into(), ..Default::default() });
     let stale = |log: &mut Log| {
         let op = v1::ApplyPolicyOp {
             documents: vec![domain("b", "1")],
@@ -140,7 +127,5 @@ fn with_expectations_a_change_applies_only_to_the_revision_that_it_was_checked_a
     assert!(matches!(stale(&mut log), Answer::Policy(_)));
     let kind = Some(expectation);
     change(&mut log, vec![v1::Document { kind }], &[], true);
-    assert!(
-        matches!(stale(&mut log), Answer::Refused(why) if why.field == crate::policy::STALE_CHECK)
-    );
+    assert!(matches!(stale(&mut log), Answer::Refused(why) if why.field == crate::policy::STALE_CHECK));
 }

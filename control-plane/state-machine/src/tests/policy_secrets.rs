@@ -16,11 +16,7 @@ fn document(kind: Kind) -> v1::Document {
 fn route(password: &str) -> Option<v1::Route> {
     Some(v1::Route {
         host: "provider.example".into(),
-        login: Some(v1::RouteLogin {
-            username: "us".into(),
-            password: password.into(),
-            oauth: None,
-        }),
+        login: Some(v1::RouteLogin { username: "us".into(), password: password.into(), oauth: None }),
         ..Default::default()
     })
 }
@@ -34,11 +30,7 @@ fn destination(name: &str, password: &str) -> v1::Document {
 }
 
 fn domain(password: &str) -> v1::Document {
-    document(Kind::Domain(v1::DomainDocument {
-        name: "a".into(),
-        route: route(password),
-        ..Default::default()
-    }))
+    document(Kind::Domain(v1::DomainDocument { name: "a".into(), route: route(password), ..Default::default() }))
 }
 
 /// Builds a DkimKey document from pairs of a public and a private key.
@@ -48,11 +40,7 @@ fn dkim(keys: &[(&'static str, &str)]) -> v1::Document {
         private_key: (*private).into(),
         ..Default::default()
     });
-    document(Kind::DkimKey(v1::DkimKeyDocument {
-        name: "a".into(),
-        keys: keys.collect(),
-        ..Default::default()
-    }))
+    document(Kind::DkimKey(v1::DkimKeyDocument { name: "a".into(), keys: keys.collect(), ..Default::default() }))
 }
 
 fn smime(certificate: &str, domain_key: &str, user_key: &str) -> v1::Document {
@@ -103,9 +91,7 @@ fn is_stored(log: &Log, text: &str) -> bool {
 fn erase(log: &mut Log, through: u64) -> u32 {
     let predicted = is_any_removed(&log.tables, through).unwrap();
     let op = Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through });
-    let Answer::Counted(counted) = log.commit_in(GroupId::META, op, 0) else {
-        panic!()
-    };
+    let Answer::Counted(counted) = log.commit_in(GroupId::META, op, 0) else { panic!() };
     assert_eq!(predicted, counted.effective > 0);
     counted.effective
 }
@@ -114,12 +100,7 @@ fn erase(log: &mut Log, through: u64) -> u32 {
 fn replaced_secrets_of_every_kind_are_erased_and_the_rest_of_the_history_stays() {
     let mut log = Log::default();
     let new = every_kind(|n| format!("new secret {n}"));
-    change(
-        &mut log,
-        every_kind(|n| format!("old secret {n}")),
-        &[],
-        true,
-    );
+    change(&mut log, every_kind(|n| format!("old secret {n}")), &[], true);
     change(&mut log, new.clone(), &[], true);
     let changes = queries::policy_changes(&log.tables, 3, 3).unwrap();
     assert!(is_stored(&log, "old secret"));
@@ -143,15 +124,10 @@ fn replaced_secrets_of_every_kind_are_erased_and_the_rest_of_the_history_stays()
 #[test]
 fn the_secret_of_a_revoked_api_key_is_erased_and_no_rollback_revives_it() {
     let submitter = |ids: &[&str]| {
-        let keys = ids.iter().map(|id| v1::ApiKey {
-            id: (*id).into(),
-            secret: format!("{id} secret"),
-        });
+        let keys = ids.iter().map(|id| v1::ApiKey { id: (*id).into(), secret: format!("{id} secret") });
         document(Kind::Submitter(v1::SubmitterDocument {
             name: "web".into(),
-            api_keys: Some(v1::ApiKeys {
-                keys: keys.collect(),
-            }),
+            api_keys: Some(v1::ApiKeys { keys: keys.collect() }),
             ..Default::default()
         }))
     };
@@ -167,15 +143,8 @@ fn the_secret_of_a_revoked_api_key_is_erased_and_no_rollback_revives_it() {
 
 #[test]
 fn the_password_of_a_flow_route_is_erased() {
-    let rule = v1::FlowRule {
-        route: route("old secret"),
-        ..Default::default()
-    };
-    let flow = document(Kind::Flow(v1::FlowDocument {
-        name: "a".into(),
-        rules: vec![rule],
-        ..Default::default()
-    }));
+    let rule = v1::FlowRule { route: route("old secret"), ..Default::default() };
+    let flow = document(Kind::Flow(v1::FlowDocument { name: "a".into(), rules: vec![rule], ..Default::default() }));
     let mut log = Log::default();
     change(&mut log, vec![flow], &[], true);
     change(&mut log, vec![], &["Flow/a"], true);
@@ -196,10 +165,7 @@ fn the_secrets_of_every_entry_of_a_route_are_erased_and_then_missed_by_a_rollbac
         });
         document(Kind::Domain(v1::DomainDocument {
             name: "a".into(),
-            route: Some(v1::Route {
-                fallbacks: vec![entry],
-                ..Default::default()
-            }),
+            route: Some(v1::Route { fallbacks: vec![entry], ..Default::default() }),
             ..Default::default()
         }))
     };
@@ -220,10 +186,7 @@ fn the_secrets_of_every_entry_of_a_route_are_erased_and_then_missed_by_a_rollbac
 fn the_password_of_a_directory_is_erased() {
     let directory = document(Kind::Directory(v1::DirectoryDocument {
         name: "a".into(),
-        bind: Some(v1::DirectoryBind {
-            dn: "cn=relay".into(),
-            password: "old secret".into(),
-        }),
+        bind: Some(v1::DirectoryBind { dn: "cn=relay".into(), password: "old secret".into() }),
         ..Default::default()
     }));
     let mut log = Log::default();
@@ -242,10 +205,7 @@ fn a_secret_stays_in_the_history_until_no_document_holds_it() {
     let second = vec![destination("b", "shared"), dkim(&[("2", "y")])];
     change(&mut log, second, &["Destination/a"], true);
     assert_eq!(erase(&mut log, 2), 1);
-    assert_eq!(
-        documents_at(&log, 1),
-        [destination("a", "shared"), dkim(&[("1", ""), ("2", "y")])]
-    );
+    assert_eq!(documents_at(&log, 1), [destination("a", "shared"), dkim(&[("1", ""), ("2", "y")])]);
 
     change(&mut log, vec![], &["Destination/b"], true);
     assert_eq!(erase(&mut log, u64::MAX), 1);
@@ -269,9 +229,7 @@ fn an_srs_secret_is_erased_and_does_not_block_a_rollback() {
     let with_srs = |secret: &str| {
         document(Kind::Domain(v1::DomainDocument {
             name: "a".into(),
-            srs: Some(v1::Srs {
-                secret: secret.into(),
-            }),
+            srs: Some(v1::Srs { secret: secret.into() }),
             ..Default::default()
         }))
     };
@@ -295,13 +253,9 @@ fn secrets_before_an_unrecorded_change_are_erased_too() {
 
 #[test]
 fn an_erased_key_is_completed_only_with_the_same_key() {
-    for (mut old, current) in [
-        (
-            dkim(&[("1", ""), ("2", "y")]),
-            dkim(&[("1", "x"), ("2", "y")]),
-        ),
-        (smime("c", "", ""), smime("c", "x", "y")),
-    ] {
+    for (mut old, current) in
+        [(dkim(&[("1", ""), ("2", "y")]), dkim(&[("1", "x"), ("2", "y")])), (smime("c", "", ""), smime("c", "x", "y"))]
+    {
         assert_eq!(complete(&mut old, current.clone()), Ok(()));
         assert_eq!(old, current);
     }
@@ -319,10 +273,8 @@ fn an_erased_key_is_completed_only_with_the_same_key() {
 
 #[test]
 fn secrets_are_not_erased_below_version_5() {
-    let command = v1::Command {
-        op: Some(Op::ErasePolicySecrets(v1::ErasePolicySecretsOp::default())),
-        ..Default::default()
-    };
+    let command =
+        v1::Command { op: Some(Op::ErasePolicySecrets(v1::ErasePolicySecretsOp::default())), ..Default::default() };
     assert_eq!(for_version(4, &command.encode_to_vec()), Err(NeedsUpgrade));
     assert_eq!(for_version(5, &command.encode_to_vec()), Ok(None));
 }

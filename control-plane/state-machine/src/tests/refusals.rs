@@ -4,22 +4,12 @@ use crate::history::{mail_records, refusals, traffic};
 
 /// Builds a batch with a refusal for each of the ids `numbers`, for a table of three records.
 pub(super) fn batch(numbers: &[u8], dropped: u64) -> v1::RecordRefusalsOp {
-    let refusal = |n: &u8| v1::RefusalRecord {
-        id: raw(*n),
-        ..Default::default()
-    };
-    v1::RecordRefusalsOp {
-        refusals: numbers.iter().map(refusal).collect(),
-        dropped,
-        max_records: 3,
-    }
+    let refusal = |n: &u8| v1::RefusalRecord { id: raw(*n), ..Default::default() };
+    v1::RecordRefusalsOp { refusals: numbers.iter().map(refusal).collect(), dropped, max_records: 3 }
 }
 
 fn log_at(now: u64) -> Log {
-    Log {
-        now,
-        ..Log::default()
-    }
+    Log { now, ..Log::default() }
 }
 
 fn stored(log: &Log) -> Vec<u64> {
@@ -58,11 +48,7 @@ fn refusals_and_their_count_expire_with_the_history() {
     log.commit(Op::RecordRefusals(batch(&[10, 20], 1)), 0);
     log.now = 200;
     for (history_before_ms, left, dropped) in [(0, 2, 1), (15, 1, 1), (101, 0, 0)] {
-        let sweep = v1::SweepOp {
-            history_before_ms,
-            limit: 10,
-            ..Default::default()
-        };
+        let sweep = v1::SweepOp { history_before_ms, limit: 10, ..Default::default() };
         log.commit(Op::Sweep(sweep), 0);
         assert_eq!(stored(&log).len(), left);
         assert_eq!(refusals::dropped(&log.tables, 0).unwrap(), dropped);

@@ -11,26 +11,16 @@ fn expired(n: u8, recipients: &[u32], dsn: Option<u8>) -> Op {
             ..Default::default()
         })
         .collect();
-    Op::Results(v1::ResultsOp {
-        id: raw(n),
-        epoch: 0,
-        results,
-        dsn: dsn.map(report),
-    })
+    Op::Results(v1::ResultsOp { id: raw(n), epoch: 0, results, dsn: dsn.map(report) })
 }
 
 fn report(n: u8) -> v1::EnqueueOp {
-    let Op::Enqueue(dsn) = enqueue(n, 1, 7, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(dsn) = enqueue(n, 1, 7, 0) else { panic!() };
     dsn
 }
 
 fn counted(effective: u32) -> Answer {
-    Answer::Counted(v1::Counted {
-        effective,
-        accepted: Vec::new(),
-    })
+    Answer::Counted(v1::Counted { effective, accepted: Vec::new() })
 }
 
 fn leased(log: &mut Log, n: u8, recipients: Vec<u32>) -> u64 {
@@ -44,17 +34,8 @@ fn leased(log: &mut Log, n: u8, recipients: Vec<u32>) -> u64 {
 fn epoch_zero_can_only_expire() {
     let mut log = Log::default();
     log.commit(enqueue(1, 1, 5, 0), 5);
-    for outcome in [
-        Outcome::Delivered,
-        Outcome::Failed,
-        Outcome::Deferred,
-        Outcome::Unspecified,
-    ] {
-        assert_eq!(
-            log.commit(results(1, 0, &[(0, outcome)], None), 0),
-            counted(0),
-            "{outcome:?}"
-        );
+    for outcome in [Outcome::Delivered, Outcome::Failed, Outcome::Deferred, Outcome::Unspecified] {
+        assert_eq!(log.commit(results(1, 0, &[(0, outcome)], None), 0), counted(0), "{outcome:?}");
     }
     assert_eq!(
         log.commit(expired(1, &[0], Some(9)), 7),
@@ -68,10 +49,7 @@ fn epoch_zero_can_only_expire() {
 
 fn time_is_up(log: &mut Log, n: u8) {
     let ids = vec![raw(n)];
-    let op = Op::Expire(v1::ExpireOp {
-        ids,
-        actor: "a".into(),
-    });
+    let op = Op::Expire(v1::ExpireOp { ids, actor: "a".into() });
     log.commit(op, 0);
 }
 
@@ -94,22 +72,10 @@ fn a_failure_whose_dsn_cannot_be_stored_is_not_recorded() {
     log.commit(enqueue(2, 1, 5, 0), 5);
     let epoch = leased(&mut log, 1, vec![0]);
     let broken = [
-        v1::EnqueueOp {
-            size: 8,
-            ..report(9)
-        },
-        v1::EnqueueOp {
-            envelope: None,
-            ..report(9)
-        },
-        v1::EnqueueOp {
-            chunks: 1,
-            ..report(9)
-        },
-        v1::EnqueueOp {
-            id: Bytes::from_static(b"short"),
-            ..report(9)
-        },
+        v1::EnqueueOp { size: 8, ..report(9) },
+        v1::EnqueueOp { envelope: None, ..report(9) },
+        v1::EnqueueOp { chunks: 1, ..report(9) },
+        v1::EnqueueOp { id: Bytes::from_static(b"short"), ..report(9) },
         report(2),
     ];
     for dsn in broken {
@@ -137,12 +103,7 @@ fn a_recipient_named_twice_counts_once() {
     let mut log = Log::default();
     log.commit(enqueue(1, 2, 5, 0), 5);
     let epoch = leased(&mut log, 1, vec![0, 1]);
-    let twice = results(
-        1,
-        epoch,
-        &[(0, Outcome::Delivered), (0, Outcome::Failed)],
-        None,
-    );
+    let twice = results(1, epoch, &[(0, Outcome::Delivered), (0, Outcome::Failed)], None);
     assert_eq!(log.commit(twice, 0), counted(1));
     let m = log.message(1).unwrap();
     assert_eq!(m.record.open_recipients, 1);
@@ -159,9 +120,7 @@ fn another_shards_message_is_refused() {
 #[test]
 fn addresses_are_not_judged_again_when_an_entry_is_applied() {
     let mut log = Log::default();
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     // Use addresses that this release would reject, as a more lenient release might propose.
     let envelope = o.envelope.as_mut().unwrap();
     envelope.reverse_path = "no address here".into();
@@ -177,28 +136,16 @@ fn addresses_are_not_judged_again_when_an_entry_is_applied() {
 #[test]
 fn a_list_by_destination_names_messages_with_open_recipients_there() {
     let mut log = Log::default();
-    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-        panic!()
-    };
-    let other = v1::Recipient {
-        mailbox: "x@Other.example".into(),
-        orcpt: String::new(),
-        ..Default::default()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
+    let other = v1::Recipient { mailbox: "x@Other.example".into(), orcpt: String::new(), ..Default::default() };
     o.envelope.as_mut().unwrap().recipients.push(other);
     log.commit(Op::Enqueue(o), 5);
     log.commit(enqueue(2, 1, 5, 0), 5);
     let count = |log: &Log, d| queries::list(&log.tables, None, 9, Some(d)).unwrap().len();
-    assert_eq!(
-        (count(&log, "c.example"), count(&log, "other.example")),
-        (2, 1)
-    );
+    assert_eq!((count(&log, "c.example"), count(&log, "other.example")), (2, 1));
     let epoch = leased(&mut log, 1, vec![1]);
     log.commit(results(1, epoch, &[(1, Outcome::Delivered)], None), 0);
-    assert_eq!(
-        (count(&log, "c.example"), count(&log, "other.example")),
-        (2, 0)
-    );
+    assert_eq!((count(&log, "c.example"), count(&log, "other.example")), (2, 0));
 }
 
 #[test]
@@ -221,17 +168,11 @@ fn the_list_continues_where_a_page_ended() {
 
 #[test]
 fn the_time_of_an_attempt_is_that_of_the_entry_with_its_outcome() {
-    let mut log = Log {
-        now: 10,
-        ..Log::default()
-    };
+    let mut log = Log { now: 10, ..Log::default() };
     log.commit(enqueue(1, 2, 5, 0), 5);
     let times = |log: &Log| {
         let m = log.message(1).unwrap();
-        m.recipients
-            .iter()
-            .map(|r| r.last_attempt_ms)
-            .collect::<Vec<_>>()
+        m.recipients.iter().map(|r| r.last_attempt_ms).collect::<Vec<_>>()
     };
     let epoch = leased(&mut log, 1, vec![0]);
     log.now = 20;

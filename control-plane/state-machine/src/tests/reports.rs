@@ -25,13 +25,7 @@ fn sessions(domain: &str, mx_host: &str) -> v1::TlsSessions {
 
 fn count(log: &mut Log, sequence: u64, domains: Vec<v1::TlsSessions>) -> Answer {
     let day = u32::try_from(log.now / DAY).unwrap();
-    let request = v1::CountTlsSessionsRequest {
-        session: 7,
-        sequence,
-        day,
-        domains,
-        dmarc: Vec::new(),
-    };
+    let request = v1::CountTlsSessionsRequest { session: 7, sequence, day, domains, dmarc: Vec::new() };
     let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
         relay: "r1".into(),
         sessions: Some(request),
@@ -58,10 +52,7 @@ fn take_of(log: &mut Log, kind: v1::ReportKind, id: u8) -> Option<v1::TlsReportR
 
 #[test]
 fn a_count_that_comes_twice_counts_once() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     count(&mut log, 1, vec![sessions("a.example", "m1")]);
     count(&mut log, 1, vec![sessions("a.example", "m1")]);
     let both = vec![sessions("a.example", "m1"), sessions("a.example", "m2")];
@@ -76,10 +67,7 @@ fn a_count_that_comes_twice_counts_once() {
 
 #[test]
 fn a_report_that_another_relay_takes_over_keeps_its_message_id() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     count(&mut log, 1, vec![sessions("a.example", "m1")]);
     log.now += DAY + HOUR;
     let first = take(&mut log, 1).unwrap();
@@ -102,10 +90,7 @@ fn a_report_that_another_relay_takes_over_keeps_its_message_id() {
 
 #[test]
 fn a_domain_with_many_hosts_takes_bounded_room() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     for n in 0..300 {
         let host = format!("m{n}");
         count(&mut log, n + 1, vec![sessions("a.example", &host)]);
@@ -119,10 +104,7 @@ fn a_domain_with_many_hosts_takes_bounded_room() {
 
 #[test]
 fn reports_of_others_are_kept_for_thirty_days() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     let add = |log: &mut Log, day: u32, organization: &str| {
         let received = v1::ReceivedTlsReport {
             organization: organization.into(),
@@ -130,10 +112,7 @@ fn reports_of_others_are_kept_for_thirty_days() {
             sessions: Some(sessions("a.example", "m1")),
             ..Default::default()
         };
-        let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
-            received: Some(received),
-            ..Default::default()
-        });
+        let op = Op::CountTlsSessions(v1::CountTlsSessionsOp { received: Some(received), ..Default::default() });
         matches!(log.commit_in(GroupId::META, op, 0), Answer::Counted(_))
     };
     assert!(!add(&mut log, 69, "b"));

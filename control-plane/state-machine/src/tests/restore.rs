@@ -4,25 +4,17 @@ mod records;
 
 use super::*;
 use v1::{
-    dedupe_record::Fate, restore_cluster_op::Step as Phase, restore_op::Step as Do,
-    restore_record::State as Progress,
+    dedupe_record::Fate, restore_cluster_op::Step as Phase, restore_op::Step as Do, restore_record::State as Progress,
 };
 
 const BACKUP: [u8; 32] = [7; 32];
 
 fn op(step: Do) -> Op {
-    Op::Restore(v1::RestoreOp {
-        backup: Bytes::from_static(&BACKUP),
-        step: Some(step),
-    })
+    Op::Restore(v1::RestoreOp { backup: Bytes::from_static(&BACKUP), step: Some(step) })
 }
 
 fn open(hold: &str) -> Op {
-    op(Do::Open(v1::RestoreOpen {
-        source_cluster: "old".into(),
-        hold: hold.into(),
-        ..Default::default()
-    }))
+    op(Do::Open(v1::RestoreOpen { source_cluster: "old".into(), hold: hold.into(), ..Default::default() }))
 }
 
 fn recipient(state: State) -> v1::RecipientRecord {
@@ -41,9 +33,7 @@ fn recipient(state: State) -> v1::RecipientRecord {
 /// Builds restored message `n` with predecessor `after` (0 for none) and recipients in these
 /// states.
 fn stored(n: u8, after: u8, states: &[State], size: u64, chunks: u32) -> v1::RestoredMessage {
-    let Op::Enqueue(e) = enqueue(n, states.len(), size, chunks) else {
-        panic!()
-    };
+    let Op::Enqueue(e) = enqueue(n, states.len(), size, chunks) else { panic!() };
     v1::RestoredMessage {
         id: raw(n),
         after: if after == 0 { Bytes::new() } else { raw(after) },
@@ -54,10 +44,7 @@ fn stored(n: u8, after: u8, states: &[State], size: u64, chunks: u32) -> v1::Res
             expires_at_ms: 900_000,
             log_index: 4_000,
             open_recipients: 50,
-            body: vec![v1::BodyPart {
-                log_index: 4_000,
-                length: 1,
-            }],
+            body: vec![v1::BodyPart { log_index: 4_000, length: 1 }],
             ..Default::default()
         }),
         recipients: states.iter().copied().map(recipient).collect(),
@@ -84,10 +71,7 @@ fn refused_field(answer: Answer) -> String {
 }
 
 fn opened() -> Log {
-    let mut log = Log {
-        now: 500_000,
-        ..Default::default()
-    };
+    let mut log = Log { now: 500_000, ..Default::default() };
     progress(log.commit(open(""), 0));
     log
 }
@@ -95,45 +79,19 @@ fn opened() -> Log {
 #[test]
 fn a_message_comes_back_with_attempts_next_retry_expiry_and_states() {
     let mut log = opened();
-    let states = [
-        State::Waiting,
-        State::Delivered,
-        State::Failed,
-        State::Leased,
-    ];
+    let states = [State::Waiting, State::Delivered, State::Failed, State::Leased];
     progress(log.commit(message(1, 0, &states), 5));
     let m = log.message(1).unwrap();
-    assert_eq!(
-        (m.record.enqueued_at_ms, m.record.expires_at_ms),
-        (11, 900_000)
-    );
+    assert_eq!((m.record.enqueued_at_ms, m.record.expires_at_ms), (11, 900_000));
     assert_eq!(m.record.open_recipients, 2);
-    assert_eq!(
-        m.record.body[0].log_index, log.index,
-        "bodies have new positions"
-    );
-    let [waits, delivered, failed, leased] = &m.recipients[..] else {
-        panic!()
-    };
-    assert_eq!(
-        (waits.state(), waits.attempts, waits.due_ms),
-        (State::Waiting, 3, 777_000)
-    );
-    assert_eq!(
-        (delivered.state(), failed.state()),
-        (State::Delivered, State::Failed)
-    );
+    assert_eq!(m.record.body[0].log_index, log.index, "bodies have new positions");
+    let [waits, delivered, failed, leased] = &m.recipients[..] else { panic!() };
+    assert_eq!((waits.state(), waits.attempts, waits.due_ms), (State::Waiting, 3, 777_000));
+    assert_eq!((delivered.state(), failed.state()), (State::Delivered, State::Failed));
     // The leased recipient keeps its attempt count, and is due at once because the outcome is
     // unknown.
-    assert_eq!(
-        (leased.state(), leased.attempts, leased.due_ms),
-        (State::Waiting, 3, log.now)
-    );
-    assert!(
-        m.recipients
-            .iter()
-            .all(|r| r.epoch == 0 && r.holder.is_empty())
-    );
+    assert_eq!((leased.state(), leased.attempts, leased.due_ms), (State::Waiting, 3, log.now));
+    assert!(m.recipients.iter().all(|r| r.epoch == 0 && r.holder.is_empty()));
 }
 
 #[test]
@@ -141,62 +99,38 @@ fn a_repetition_changes_nothing_even_after_the_message_was_delivered_and_forgott
     let mut log = opened();
     progress(log.commit(message(1, 0, &[State::Waiting]), 5));
     log.now = 800_000;
-    let Answer::Leased(l) = log.commit(lease(1, vec![0]), 0) else {
-        panic!()
-    };
+    let Answer::Leased(l) = log.commit(lease(1, vec![0]), 0) else { panic!() };
     log.commit(results(1, l.epoch, &[(0, Outcome::Delivered)], None), 0);
     log.tables.delete_fate(1);
     let r = progress(log.commit(message(1, 0, &[State::Waiting]), 5));
     assert_eq!(r.messages, 1);
     assert!(log.message(1).is_none(), "delivered twice");
     // A chunk that was uploaded again is dropped together with the duplicate message.
-    let chunk = v1::BodyChunkOp {
-        id: raw(1),
-        seq: 0,
-        length: 4,
-    };
+    let chunk = v1::BodyChunkOp { id: raw(1), seq: 0, length: 4 };
     log.commit(Op::Chunk(chunk), 4);
     log.commit(message(1, 0, &[State::Waiting]), 5);
-    assert!(
-        log.tables
-            .scan(Table::Upload, b"", b"", 9)
-            .unwrap()
-            .is_empty()
-    );
+    assert!(log.tables.scan(Table::Upload, b"", b"", 9).unwrap().is_empty());
 }
 
 #[test]
 fn none_can_be_left_out() {
     let mut log = opened();
     progress(log.commit(message(1, 0, &[State::Waiting]), 5));
-    assert_eq!(
-        refused_field(log.commit(message(3, 2, &[State::Waiting]), 5)),
-        "message.after"
-    );
+    assert_eq!(refused_field(log.commit(message(3, 2, &[State::Waiting]), 5)), "message.after");
     progress(log.commit(message(2, 1, &[State::Waiting]), 5));
     let r = progress(log.commit(message(3, 2, &[State::Waiting]), 5));
     assert_eq!((r.messages, r.last), (3, raw(3)));
     let close = |after| op(Do::Close(v1::RestoreClose { after: raw(after) }));
     assert_eq!(refused_field(log.commit(close(2), 0)), "close.after");
-    assert_eq!(
-        progress(log.commit(close(3), 0)).state(),
-        Progress::Restored
-    );
-    assert_eq!(
-        refused_field(log.commit(message(4, 3, &[State::Waiting]), 5)),
-        "restore"
-    );
+    assert_eq!(progress(log.commit(close(3), 0)).state(), Progress::Restored);
+    assert_eq!(refused_field(log.commit(message(4, 3, &[State::Waiting]), 5)), "restore");
 }
 
 #[test]
 fn a_body_in_pieces_comes_back_in_pieces() {
     let mut log = opened();
     for seq in 0..2 {
-        let chunk = v1::BodyChunkOp {
-            id: raw(1),
-            seq,
-            length: 4,
-        };
+        let chunk = v1::BodyChunkOp { id: raw(1), seq, length: 4 };
         log.commit(Op::Chunk(chunk), 4);
     }
     let m = |size, chunks| op(Do::Message(stored(1, 0, &[State::Waiting], size, chunks)));
@@ -204,10 +138,7 @@ fn a_body_in_pieces_comes_back_in_pieces() {
     assert_eq!(refused_field(log.commit(m(9, 2), 0)), "size");
     progress(log.commit(m(8, 2), 0));
     let parts = log.message(1).unwrap().record.body;
-    assert_eq!(
-        parts.iter().map(|p| p.log_index).collect::<Vec<_>>(),
-        [2, 3]
-    );
+    assert_eq!(parts.iter().map(|p| p.log_index).collect::<Vec<_>>(), [2, 3]);
 }
 
 #[test]
@@ -243,28 +174,14 @@ fn only_a_fresh_shard_is_restored_and_only_from_one_backup() {
     let mut used = Log::default();
     used.commit(enqueue(1, 1, 5, 0), 5);
     assert_eq!(refused_field(used.commit(open(""), 0)), "shard");
-    assert_eq!(
-        refused_field(used.commit(message(2, 0, &[State::Waiting]), 5)),
-        "backup"
-    );
+    assert_eq!(refused_field(used.commit(message(2, 0, &[State::Waiting]), 5)), "backup");
     let mut log = opened();
     progress(log.commit(open(""), 0));
     assert_eq!(refused_field(log.commit(open("look first"), 0)), "hold");
-    let other = |step| {
-        Op::Restore(v1::RestoreOp {
-            backup: Bytes::from_static(&[8; 32]),
-            step: Some(step),
-        })
-    };
-    assert_eq!(
-        refused_field(log.commit(other(Do::Open(v1::RestoreOpen::default())), 0)),
-        "backup"
-    );
+    let other = |step| Op::Restore(v1::RestoreOp { backup: Bytes::from_static(&[8; 32]), step: Some(step) });
+    assert_eq!(refused_field(log.commit(other(Do::Open(v1::RestoreOpen::default())), 0)), "backup");
     let m = stored(1, 0, &[State::Waiting], 5, 0);
-    assert_eq!(
-        refused_field(log.commit(other(Do::Message(m)), 5)),
-        "backup"
-    );
+    assert_eq!(refused_field(log.commit(other(Do::Message(m)), 5)), "backup");
 }
 
 #[test]
@@ -297,22 +214,10 @@ fn a_message_that_a_reply_has_named_outlives_an_abort_that_precedes_its_restore(
 
 #[test]
 fn such_a_message_in_chunks_outlives_an_abort_wherever_that_arrives() {
-    let chunk = |seq| {
-        Op::Chunk(v1::BodyChunkOp {
-            id: raw(1),
-            seq,
-            length: 4,
-        })
-    };
-    for (abort_at, is_kept) in [0, 1, 2]
-        .into_iter()
-        .flat_map(|at| [(at, true), (at, false)])
-    {
+    let chunk = |seq| Op::Chunk(v1::BodyChunkOp { id: raw(1), seq, length: 4 });
+    for (abort_at, is_kept) in [0, 1, 2].into_iter().flat_map(|at| [(at, true), (at, false)]) {
         let mut log = opened();
-        log.commit(
-            Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }),
-            0,
-        );
+        log.commit(Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }), 0);
         let mut steps = vec![(chunk(0), 4), (chunk(1), 4)];
         steps.insert(abort_at, (Op::Abort(v1::AbortOp { id: raw(1) }), 0));
         for (step, body) in steps {
@@ -323,36 +228,18 @@ fn such_a_message_in_chunks_outlives_an_abort_wherever_that_arrives() {
         progress(log.commit(op(Do::Message(m)), 0));
         let parts = log.message(1).map(|m| m.record.body.len());
         assert_eq!(parts, is_kept.then_some(2), "abort at {abort_at}");
-        assert!(
-            log.tables
-                .scan(Table::Upload, b"", b"", 1)
-                .unwrap()
-                .is_empty()
-        );
+        assert!(log.tables.scan(Table::Upload, b"", b"", 1).unwrap().is_empty());
     }
 }
 
 #[test]
 fn a_sweep_of_its_chunks_does_not_abort_the_message_of_an_interrupted_restore() {
     let mut log = opened();
-    log.commit(
-        Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }),
-        0,
-    );
-    let chunk = || {
-        Op::Chunk(v1::BodyChunkOp {
-            id: raw(1),
-            seq: 0,
-            length: 4,
-        })
-    };
+    log.commit(Op::RecordClusterVersion(v1::RecordClusterVersionOp { version: 14 }), 0);
+    let chunk = || Op::Chunk(v1::BodyChunkOp { id: raw(1), seq: 0, length: 4 });
     log.commit(chunk(), 4);
     log.now += 1;
-    let sweep = v1::SweepOp {
-        upload_before_ms: u64::MAX,
-        limit: 9,
-        ..Default::default()
-    };
+    let sweep = v1::SweepOp { upload_before_ms: u64::MAX, limit: 9, ..Default::default() };
     log.commit(Op::Sweep(sweep), 0);
     log.commit(chunk(), 4);
     progress(log.commit(op(Do::Message(stored(1, 0, &[State::Waiting], 4, 1))), 0));
@@ -362,23 +249,12 @@ fn a_sweep_of_its_chunks_does_not_abort_the_message_of_an_interrupted_restore() 
 #[test]
 fn an_aborted_id_stays_aborted() {
     let mut log = opened();
-    let fates = v1::RestoredFates {
-        aborted: vec![raw(1)],
-        finished: vec![raw(2)],
-        ..Default::default()
-    };
+    let fates = v1::RestoredFates { aborted: vec![raw(1)], finished: vec![raw(2)], ..Default::default() };
     progress(log.commit(op(Do::Fates(fates)), 0));
-    assert_eq!(
-        log.commit(enqueue(1, 1, 5, 0), 5),
-        Answer::Aborted(v1::Aborted {})
-    );
-    let Answer::Enqueued(e) = log.commit(enqueue(2, 1, 5, 0), 5) else {
-        panic!()
-    };
+    assert_eq!(log.commit(enqueue(1, 1, 5, 0), 5), Answer::Aborted(v1::Aborted {}));
+    let Answer::Enqueued(e) = log.commit(enqueue(2, 1, 5, 0), 5) else { panic!() };
     assert!(e.duplicate && log.message(2).is_none());
-    let kept: v1::DedupeRecord = crate::records::get(&log.tables, Table::Dedupe, id(1).as_bytes())
-        .unwrap()
-        .unwrap();
+    let kept: v1::DedupeRecord = crate::records::get(&log.tables, Table::Dedupe, id(1).as_bytes()).unwrap().unwrap();
     assert_eq!(kept.fate(), Fate::Aborted);
 }
 
@@ -390,11 +266,7 @@ fn everything_is_held_if_the_operator_wants_to_look_first() {
     progress(log.commit(message(1, 0, &states), 5));
     let m = log.message(1).unwrap();
     assert_eq!(m.record.hold, "restored");
-    let now: Vec<State> = m
-        .recipients
-        .iter()
-        .map(v1::RecipientRecord::state)
-        .collect();
+    let now: Vec<State> = m.recipients.iter().map(v1::RecipientRecord::state).collect();
     assert_eq!(now, [State::Held, State::Held, State::Delivered]);
     assert_eq!(m.recipients[0].due_ms, 777_000);
     // A message that was already held keeps its own reason.
@@ -408,12 +280,8 @@ fn everything_is_held_if_the_operator_wants_to_look_first() {
 fn who_keeps_an_index_learns_of_it() {
     let mut log = opened();
     let mut effects = Vec::new();
-    let header = v1::Command {
-        now_ms: 600_000,
-        settled: 0,
-        op: Some(message(1, 0, &[State::Waiting])),
-    }
-    .encode_to_vec();
+    let header =
+        v1::Command { now_ms: 600_000, settled: 0, op: Some(message(1, 0, &[State::Waiting])) }.encode_to_vec();
     apply(&mut log.tables, SHARD, 50, &header, 5, &mut effects).unwrap();
     assert_eq!(effects, [Effect::Message(id(1))]);
 }
@@ -433,13 +301,8 @@ fn step(phase: Phase, change: impl FnOnce(&mut v1::RestoreClusterOp)) -> Op {
 }
 
 fn domain(name: &str) -> v1::Document {
-    let domain = v1::DomainDocument {
-        name: name.into(),
-        ..Default::default()
-    };
-    v1::Document {
-        kind: Some(v1::document::Kind::Domain(domain)),
-    }
+    let domain = v1::DomainDocument { name: name.into(), ..Default::default() };
+    v1::Document { kind: Some(v1::document::Kind::Domain(domain)) }
 }
 
 #[test]
@@ -460,10 +323,7 @@ fn the_policy_comes_back_under_its_revision_once() {
     let r = progress(meta(step(Phase::End, |o| o.messages = 3)));
     assert_eq!((r.state(), r.messages), (Progress::Restored, 3));
     // Beginning again reports that the restore is complete, and changes nothing.
-    assert_eq!(
-        progress(meta(step(Phase::Begin, |_| {}))).state(),
-        Progress::Restored
-    );
+    assert_eq!(progress(meta(step(Phase::Begin, |_| {}))).state(), Progress::Restored);
     let (revision, documents) = queries::policy(&log.tables).unwrap();
     assert_eq!((revision, documents.len()), (9, 2));
     let audits = log.tables.scan(Table::Audit, b"", b"", 99).unwrap();
@@ -473,33 +333,22 @@ fn the_policy_comes_back_under_its_revision_once() {
 #[test]
 fn the_owners_of_documents_come_back_once_and_protect_nothing() {
     let expected = v1::PolicyOwners {
-        owners: vec![v1::PolicyOwner {
-            name: "team".into(),
-            documents: vec!["Domain/a.example".into()],
-        }],
+        owners: vec![v1::PolicyOwner { name: "team".into(), documents: vec!["Domain/a.example".into()] }],
         revision: 1,
         ..Default::default()
     };
     let mut log = Log::default();
     for _ in 0..2 {
-        let begin = step(Phase::Begin, |o| {
-            o.policy_owners.clone_from(&expected.owners)
-        });
+        let begin = step(Phase::Begin, |o| o.policy_owners.clone_from(&expected.owners));
         progress(log.commit_in(GroupId::META, begin, 0));
     }
-    assert_eq!(
-        crate::policy::owners::stored(&log.tables).unwrap(),
-        expected
-    );
+    assert_eq!(crate::policy::owners::stored(&log.tables).unwrap(), expected);
 }
 
 #[test]
 fn a_cluster_with_a_policy_is_not_restored_over() {
     let mut log = Log::default();
-    let apply = Op::ApplyPolicy(v1::ApplyPolicyOp {
-        documents: vec![domain("a.example")],
-        ..Default::default()
-    });
+    let apply = Op::ApplyPolicy(v1::ApplyPolicyOp { documents: vec![domain("a.example")], ..Default::default() });
     log.commit_in(GroupId::META, apply.clone(), 0);
     let before = log.tables.clone();
     let answer = log.commit_in(GroupId::META, step(Phase::Begin, |_| {}), 0);
@@ -516,21 +365,11 @@ fn a_cluster_with_a_policy_is_not_restored_over() {
 #[test]
 fn a_note_is_audited_and_changes_nothing_else() {
     let mut log = Log::default();
-    let note = Op::Audit(v1::AuditOp {
-        actor: "me".into(),
-        action: "backup.export".into(),
-        detail: "group 1".into(),
-    });
-    assert_eq!(
-        log.commit_in(GroupId::META, note.clone(), 0),
-        Answer::Audited(v1::Audited {})
-    );
+    let note = Op::Audit(v1::AuditOp { actor: "me".into(), action: "backup.export".into(), detail: "group 1".into() });
+    assert_eq!(log.commit_in(GroupId::META, note.clone(), 0), Answer::Audited(v1::Audited {}));
     let audits = log.tables.scan(Table::Audit, b"", b"", 9).unwrap();
     let record = v1::AuditRecord::decode(audits[0].1.clone()).unwrap();
-    assert_eq!(
-        (record.actor.as_str(), record.detail.as_str()),
-        ("me", "group 1")
-    );
+    assert_eq!((record.actor.as_str(), record.detail.as_str()), ("me", "group 1"));
     assert_eq!(refused_field(log.commit(note, 0)), "command.op");
 }
 

@@ -3,14 +3,9 @@ use super::*;
 use crate::{evidence, history::message, letters::certified};
 
 fn traced(log: &mut Log, n: u8) {
-    let Op::Enqueue(mut o) = enqueue(n, 1, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(n, 1, 5, 0) else { panic!() };
     o.entry = Some(v1::EntryRecord {
-        relay_trace: Some(v1::RelayTrace {
-            hashes: vec![n; 128].into(),
-            ..Default::default()
-        }),
+        relay_trace: Some(v1::RelayTrace { hashes: vec![n; 128].into(), ..Default::default() }),
         ..Default::default()
     });
     log.commit(Op::Enqueue(o), 5);
@@ -18,9 +13,7 @@ fn traced(log: &mut Log, n: u8) {
 }
 
 fn deliver(log: &mut Log, n: u8) {
-    let Answer::Leased(lease) = log.commit(lease(n, vec![0]), 0) else {
-        panic!()
-    };
+    let Answer::Leased(lease) = log.commit(lease(n, vec![0]), 0) else { panic!() };
     let delivered = results(n, lease.epoch, &[(0, Outcome::Delivered)], None);
     log.commit(delivered, 0);
 }
@@ -97,11 +90,7 @@ fn delivered(messages: u8) -> (Log, v1::SweepOp) {
         traced(&mut log, n);
         deliver(&mut log, n);
     }
-    let op = v1::SweepOp {
-        limit: 1000,
-        last_logged_batch: Some(u64::MAX),
-        ..Default::default()
-    };
+    let op = v1::SweepOp { limit: 1000, last_logged_batch: Some(u64::MAX), ..Default::default() };
     (log, op)
 }
 
@@ -182,21 +171,14 @@ fn a_forgotten_delivery_leaves_its_state_and_what_the_log_has() {
             ..Default::default()
         })
     };
-    let follow = |n| {
-        Op::FollowOffer(v1::FollowOfferOp {
-            message: raw(n),
-            ..Default::default()
-        })
-    };
+    let follow = |n| Op::FollowOffer(v1::FollowOfferOp { message: raw(n), ..Default::default() });
     (1..=2).for_each(|n| drop(certified(&mut log, offer(n))));
     certified(&mut log, answer(1));
     let entries = evidence::size(&log.tables).unwrap();
     let forget = |log: &mut Log, before_ms| {
         let any = certified::is_any_old(&log.tables, before_ms).unwrap();
         let op = Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms });
-        let Answer::Counted(c) = log.commit_in(GroupId::META, op, 0) else {
-            panic!()
-        };
+        let Answer::Counted(c) = log.commit_in(GroupId::META, op, 0) else { panic!() };
         assert_eq!(any, c.effective > 0);
         c.effective
     };
@@ -210,11 +192,7 @@ fn a_forgotten_delivery_leaves_its_state_and_what_the_log_has() {
     assert_eq!(forget(&mut log, 5001), 1);
     for (n, state) in [(1, State::Released), (2, State::Expired)] {
         assert_eq!(certified::find(&log.tables, id(n), 0).unwrap(), None);
-        let expected = v1::CertifiedRecord {
-            message: raw(n),
-            state: state.into(),
-            ..Default::default()
-        };
+        let expected = v1::CertifiedRecord { message: raw(n), state: state.into(), ..Default::default() };
         // A message that was held for the whole retention period must not get a second offer.
         for op in [follow(n), offer(n), answer(n)] {
             assert_eq!(certified(&mut log, op), expected);

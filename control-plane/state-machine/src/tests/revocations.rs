@@ -27,18 +27,11 @@ fn revoke(at_ms: u64, stolen: &[u8], accepted: &[u8]) -> Change {
 }
 
 fn reinstate(key: u8) -> Change {
-    Change::Reinstate(v1::CertificateFacts {
-        identity: ANN.into(),
-        key: vec![key; 32].into(),
-        not_before_ms: 0,
-    })
+    Change::Reinstate(v1::CertificateFacts { identity: ANN.into(), key: vec![key; 32].into(), not_before_ms: 0 })
 }
 
 fn restore(revocations: Vec<v1::Revocation>) -> Change {
-    Change::Restore(v1::RevocationList {
-        revision: 0,
-        revocations,
-    })
+    Change::Restore(v1::RevocationList { revision: 0, revocations })
 }
 
 fn after(changes: &[Change]) -> Result<Vec<v1::Revocation>, ChangeError> {
@@ -48,11 +41,7 @@ fn after(changes: &[Change]) -> Result<Vec<v1::Revocation>, ChangeError> {
 }
 
 fn op(change: Change, expected_revision: Option<u64>) -> Op {
-    Op::ChangeRevocations(v1::ChangeRevocationsOp {
-        change: Some(change),
-        actor: "bob".into(),
-        expected_revision,
-    })
+    Op::ChangeRevocations(v1::ChangeRevocationsOp { change: Some(change), actor: "bob".into(), expected_revision })
 }
 
 #[test]
@@ -119,9 +108,7 @@ fn each_change_is_audited_once_even_if_it_is_committed_twice() {
         }
     }
     let audit = queries::audit(&log.tables, 0).unwrap();
-    let lines = audit
-        .iter()
-        .map(|(_, r)| format!("{} {}", r.action, r.detail));
+    let lines = audit.iter().map(|(_, r)| format!("{} {}", r.action, r.detail));
     let expected = [
         format!("pki.revoke admin/ann, except key {}", "02".repeat(32)),
         format!("pki.reinstate admin/ann with key {}", "03".repeat(32)),
@@ -146,10 +133,7 @@ fn a_change_that_was_checked_against_an_older_list_is_refused() {
 
 #[test]
 fn revoking_needs_cluster_version_4() {
-    let command = v1::Command {
-        op: Some(op(revoke(1, &[], &[]), None)),
-        ..Default::default()
-    };
+    let command = v1::Command { op: Some(op(revoke(1, &[], &[]), None)), ..Default::default() };
     let command = command.encode_to_vec();
     assert_eq!(for_version(3, &command), Err(NeedsUpgrade));
     assert_eq!(for_version(4, &command), Ok(None));

@@ -7,10 +7,7 @@ use crate::{
 };
 
 fn key(number: usize) -> v1::RevokedApiKey {
-    v1::RevokedApiKey {
-        fingerprint: number.to_string().into(),
-        ..Default::default()
-    }
+    v1::RevokedApiKey { fingerprint: number.to_string().into(), ..Default::default() }
 }
 
 fn op(revoke: Option<usize>, unrevoke: &[usize]) -> Op {
@@ -33,9 +30,7 @@ fn each_change_of_the_record_is_a_revision_and_a_repetition_is_none() {
         (op(None, &[1]), 3, 1),
         (op(None, &[1]), 3, 1),
     ] {
-        let Answer::Policy(reply) = log.commit_in(GroupId::META, op, 0) else {
-            panic!()
-        };
+        let Answer::Policy(reply) = log.commit_in(GroupId::META, op, 0) else { panic!() };
         assert!(reply.is_revocation_recorded);
         let keys = stored(&log.tables).unwrap().keys;
         assert_eq!((reply.revision, keys.len()), (revision, on_record));
@@ -56,10 +51,7 @@ fn a_full_record_loses_its_oldest_key() {
 #[test]
 fn a_key_can_be_removed_during_an_upgrade_but_goes_on_no_record() {
     let encoded = |op| {
-        let command = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { op: Some(op), ..Default::default() };
         command.encode_to_vec()
     };
     let plain = encoded(Op::ApplyPolicy(v1::ApplyPolicyOp::default()));

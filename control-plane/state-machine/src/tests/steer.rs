@@ -4,9 +4,7 @@ use sealane_records::v1::steer_op::Action;
 
 /// Enqueues message `n` with one recipient in each of `domains`.
 fn enqueue_to(log: &mut Log, n: u8, domains: &[&str]) {
-    let Op::Enqueue(mut o) = enqueue(n, domains.len(), 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(n, domains.len(), 5, 0) else { panic!() };
     let recipients = &mut o.envelope.as_mut().unwrap().recipients;
     for (r, domain) in recipients.iter_mut().zip(domains) {
         r.mailbox = format!("r@{domain}");
@@ -32,10 +30,7 @@ fn steer(log: &mut Log, action: Action, n: u8, destination: &str) -> u32 {
 
 fn states(log: &Log, n: u8) -> Vec<State> {
     let m = log.message(n).unwrap();
-    m.recipients
-        .iter()
-        .map(v1::RecipientRecord::state)
-        .collect()
+    m.recipients.iter().map(v1::RecipientRecord::state).collect()
 }
 
 #[test]
@@ -106,9 +101,7 @@ fn bouncing_some_recipients_keeps_the_lifetime_of_the_others() {
     enqueue_to(&mut log, 1, &["a.example", "b.example"]);
     let expires = |log: &Log| log.message(1).unwrap().record.expires_at_ms;
     let before = expires(&log);
-    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(dsn) = enqueue(9, 1, 7, 0) else { panic!() };
     let op = |dsn| {
         Op::ReturnRecipients(v1::ReturnOp {
             results: Some(v1::ResultsOp {
@@ -125,10 +118,7 @@ fn bouncing_some_recipients_keeps_the_lifetime_of_the_others() {
             actor: "ann".into(),
         })
     };
-    let broken = v1::EnqueueOp {
-        size: 8,
-        ..dsn.clone()
-    };
+    let broken = v1::EnqueueOp { size: 8, ..dsn.clone() };
     assert!(matches!(log.commit(op(broken), 7), Answer::Refused(_)));
     assert_eq!(states(&log, 1), [State::Waiting, State::Waiting]);
     log.commit(op(dsn), 7);
@@ -166,9 +156,7 @@ fn a_destination_is_held_until_it_is_released() {
 #[test]
 fn unprotect_changes_the_plan_only_for_recipients_of_the_domain() {
     let mut log = Log::default();
-    let Op::Enqueue(mut o) = enqueue(1, 2, 5, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(mut o) = enqueue(1, 2, 5, 0) else { panic!() };
     let envelope = o.envelope.as_mut().unwrap();
     envelope.recipients[1].mailbox = "r@other.example".into();
     let plan = |owed: &[u32]| {
@@ -209,11 +197,9 @@ fn after_attempt(action: Action) -> Op {
 
 #[test]
 fn an_action_on_a_leased_recipient_waits_for_the_attempt_and_a_delivery_wins() {
-    for (action, deferred) in [
-        (Action::Hold, State::Held),
-        (Action::Delete, State::Waiting),
-        (Action::Return, State::Waiting),
-    ] {
+    for (action, deferred) in
+        [(Action::Hold, State::Held), (Action::Delete, State::Waiting), (Action::Return, State::Waiting)]
+    {
         let mut log = Log::default();
         enqueue_to(&mut log, 1, &["a.example", "a.example", "b.example"]);
         log.commit(lease(1, vec![0, 1]), 0);
@@ -243,22 +229,13 @@ fn a_release_cancels_a_pending_hold_but_nothing_cancels_a_pending_deletion() {
         (Action::Release, Action::Delete),
     ] {
         log.commit(after_attempt(action), 0);
-        assert_eq!(
-            log.message(1).unwrap().recipients[0].pending_action(),
-            pending
-        );
+        assert_eq!(log.message(1).unwrap().recipients[0].pending_action(), pending);
     }
 }
 
 #[test]
 fn an_extension_never_shortens_and_passes_no_deadline_of_the_sender_or_a_letter() {
-    let deliver_by = |notify| {
-        Some(v1::DeliverBy {
-            at_ms: 1_500_000,
-            notify,
-            trace: false,
-        })
-    };
+    let deliver_by = |notify| Some(v1::DeliverBy { at_ms: 1_500_000, notify, trace: false });
     let request = v1::CertifiedMail::Request;
     for (deliver_by, certified, expiry) in [
         (None, v1::CertifiedMail::default(), 3_000_000),
@@ -267,20 +244,14 @@ fn an_extension_never_shortens_and_passes_no_deadline_of_the_sender_or_a_letter(
         (None, request, 1_000_000),
     ] {
         let mut log = Log::default();
-        let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else {
-            panic!()
-        };
+        let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
         let envelope = o.envelope.as_mut().unwrap();
         envelope.deliver_by = deliver_by;
         envelope.set_certified(certified);
         log.commit(Op::Enqueue(o), 5);
         for extend_until_ms in [3_000_000, 2_000_000] {
-            let extend = v1::SteerOp {
-                action: Action::Extend.into(),
-                ids: vec![raw(1)],
-                extend_until_ms,
-                ..Default::default()
-            };
+            let extend =
+                v1::SteerOp { action: Action::Extend.into(), ids: vec![raw(1)], extend_until_ms, ..Default::default() };
             log.commit(Op::Steer(extend), 0);
         }
         let m = log.message(1).unwrap();

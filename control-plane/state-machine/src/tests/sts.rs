@@ -3,16 +3,8 @@ use super::*;
 use v1::sts_policy_record::Mode;
 
 fn fetched(log: &mut Log, domain: &str, mode: Mode, at: u64) -> Answer {
-    let policy = v1::StsPolicyRecord {
-        mode: mode.into(),
-        max_age_s: 100,
-        fetched_at_ms: at,
-        ..Default::default()
-    };
-    let op = Op::StsPolicy(v1::StsPolicyOp {
-        domain: domain.into(),
-        policy: Some(policy),
-    });
+    let policy = v1::StsPolicyRecord { mode: mode.into(), max_age_s: 100, fetched_at_ms: at, ..Default::default() };
+    let op = Op::StsPolicy(v1::StsPolicyOp { domain: domain.into(), policy: Some(policy) });
     log.commit_in(GroupId::META, op, 0)
 }
 
@@ -28,22 +20,13 @@ fn answer(kept: bool) -> Answer {
 #[test]
 fn the_newest_policy_counts_until_it_is_enforced_no_more() {
     let mut log = Log::default();
-    assert_eq!(
-        fetched(&mut log, "a.example", Mode::Testing, 5),
-        answer(false)
-    );
+    assert_eq!(fetched(&mut log, "a.example", Mode::Testing, 5), answer(false));
     assert_eq!(kept(&log, "a.example"), None);
-    assert_eq!(
-        fetched(&mut log, "a.example", Mode::Enforce, 20),
-        answer(true)
-    );
+    assert_eq!(fetched(&mut log, "a.example", Mode::Enforce, 20), answer(true));
     // A policy that was fetched earlier but arrives later is ignored.
     assert_eq!(fetched(&mut log, "a.example", Mode::None, 10), answer(true));
     assert_eq!(kept(&log, "a.example"), Some(20));
-    assert_eq!(
-        fetched(&mut log, "a.example", Mode::None, 30),
-        answer(false)
-    );
+    assert_eq!(fetched(&mut log, "a.example", Mode::None, 30), answer(false));
     assert_eq!(kept(&log, "a.example"), None);
     let refused = fetched(&mut log, "", Mode::Enforce, 1);
     assert!(matches!(refused, Answer::Refused(r) if r.field == "domain"));

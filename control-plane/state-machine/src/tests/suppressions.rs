@@ -26,22 +26,14 @@ fn list(entries: &[v1::Suppression]) -> v1::SuppressionEntries {
 
 /// Returns the numbers of changed and of dropped entries.
 fn change(groups: &mut Groups, change: Change) -> (u32, u32) {
-    let op = v1::SuppressionOp {
-        change: Some(change),
-        actor: "admin/root".into(),
-    };
-    let Answer::Suppressions(done) = groups.commit(0, Op::Suppression(op)) else {
-        panic!("unexpected answer")
-    };
+    let op = v1::SuppressionOp { change: Some(change), actor: "admin/root".into() };
+    let Answer::Suppressions(done) = groups.commit(0, Op::Suppression(op)) else { panic!("unexpected answer") };
     (done.changed, done.dropped)
 }
 
 fn feed(shard: u32, sequence: u64, entry: &v1::Suppression) -> Change {
     let entries = vec![v1::FedSuppression {
-        position: Some(v1::FeedPosition {
-            sequence,
-            recipient: 0,
-        }),
+        position: Some(v1::FeedPosition { sequence, recipient: 0 }),
         entry: Some(entry.clone()),
     }];
     Change::Feed(v1::SuppressionFeed { shard, entries })
@@ -87,10 +79,7 @@ fn an_event_that_is_fed_again_does_not_undo_a_removal() {
     let mut groups = Groups::new(0);
     let ann = entry("shop", "ann@b.example", Reason::Bounce);
     assert_eq!(change(&mut groups, feed(1, 7, &ann)), (1, 0));
-    change(
-        &mut groups,
-        Change::Remove(list(std::slice::from_ref(&ann))),
-    );
+    change(&mut groups, Change::Remove(list(std::slice::from_ref(&ann))));
     assert_eq!(change(&mut groups, feed(1, 7, &ann)), (0, 0));
     assert_eq!(reason_of_ann(&groups), None);
     assert_eq!(change(&mut groups, feed(2, 7, &ann)), (1, 0));
@@ -141,10 +130,7 @@ pub(super) fn report(id: MessageId, kind: Kind) -> Op {
 fn a_reported_event_is_recorded_once_also_after_its_marker_has_expired() {
     let mut groups = Groups::new(1);
     let (id, _) = groups.new_message(1);
-    let sweep = Op::Sweep(v1::SweepOp {
-        limit: 100,
-        ..Default::default()
-    });
+    let sweep = Op::Sweep(v1::SweepOp { limit: 100, ..Default::default() });
     let kinds = [Kind::Bounced, Kind::Complained, Kind::Suppressed];
     for kind in [&kinds[..], &kinds, &[Kind::Delivered]].concat() {
         groups.commit(1, report(id, kind));

@@ -8,10 +8,7 @@ const HOME: &str = "home";
 const CAFE: &str = "cafe";
 
 fn start() -> Log {
-    Log {
-        now: 1_000 * HOUR,
-        ..Log::default()
-    }
+    Log { now: 1_000 * HOUR, ..Log::default() }
 }
 
 /// Answers a question through the log, and checks that the read-only query agrees if it has an
@@ -20,9 +17,7 @@ fn ask(log: &mut Log, about: About) -> u64 {
     let about = Some(about);
     let question = v1::ThrottleQuestion { about };
     let alone = queries::throttled(&log.tables, &question, log.now).unwrap();
-    let op = Op::Throttle(v1::ThrottleRequest {
-        questions: vec![question],
-    });
+    let op = Op::Throttle(v1::ThrottleRequest { questions: vec![question] });
     match log.commit_in(GroupId::META, op, 0) {
         Answer::Throttle(reply) => {
             let wait = reply.wait_ms[0];
@@ -206,11 +201,7 @@ fn what_is_over_is_forgotten() {
 #[test]
 fn wrong_questions_are_refused_and_change_nothing() {
     let mut log = start();
-    let rate = |key: &'static [u8], most, per_ms| v1::MailRate {
-        key: Bytes::from_static(key),
-        most,
-        per_ms,
-    };
+    let rate = |key: &'static [u8], most, per_ms| v1::MailRate { key: Bytes::from_static(key), most, per_ms };
     let about = [
         Some(About::Rate(rate(b"", 1, 1))),
         Some(About::Rate(rate(b"a", 0, 1))),
@@ -243,11 +234,7 @@ fn unauthenticated_clients_cannot_grow_the_table_beyond_its_limit() {
             v1::ThrottleQuestion { about }
         };
         let questions = (0..1_000).map(question).collect();
-        log.commit_in(
-            GroupId::META,
-            Op::Throttle(v1::ThrottleRequest { questions }),
-            0,
-        );
+        log.commit_in(GroupId::META, Op::Throttle(v1::ThrottleRequest { questions }), 0);
     }
     assert_eq!(rows(&log), 2 * 100_000 + 1);
     // The record that expires last has survived the eviction.
@@ -261,19 +248,13 @@ fn flood(log: &mut Log, thousands: u32) -> usize {
         log.now += 10_000;
         let question = |n: u64| {
             let key = Bytes::copy_from_slice(&(log.now + n).to_be_bytes());
-            let mail = v1::GreylistedMail {
-                sender: key.clone(),
-                message: key,
-                delay_ms: 300_000,
-            };
+            let mail = v1::GreylistedMail { sender: key.clone(), message: key, delay_ms: 300_000 };
             let about = Some(About::Greylisted(mail));
             v1::ThrottleQuestion { about }
         };
         let questions = (0..1_000).map(question).collect();
         let op = Op::Throttle(v1::ThrottleRequest { questions });
-        let Answer::Throttle(reply) = log.commit_in(GroupId::META, op, 0) else {
-            panic!()
-        };
+        let Answer::Throttle(reply) = log.commit_in(GroupId::META, op, 0) else { panic!() };
         passed += reply.wait_ms.iter().filter(|wait| **wait == 0).count();
     }
     passed
@@ -290,10 +271,7 @@ fn a_flood_of_new_triplets_does_not_push_out_a_retry_from_cluster_version_4() {
     }
     assert_eq!(flood(&mut log, 99), 0);
     assert_eq!(rows(&log), 2 * 100_000 + 1, "older members have no filter");
-    assert_eq!(
-        greylisted(&mut log, "s", "evicted under version 3"),
-        300_000
-    );
+    assert_eq!(greylisted(&mut log, "s", "evicted under version 3"), 300_000);
 
     let upgraded = v1::RecordClusterVersionOp { version: 4 };
     log.commit_in(GroupId::META, Op::RecordClusterVersion(upgraded), 0);

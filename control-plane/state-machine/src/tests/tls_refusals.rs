@@ -23,10 +23,7 @@ fn note(log: &mut Log, clients: Vec<v1::TlsRefusal>) -> u32 {
 
 #[test]
 fn a_client_is_one_from_its_first_attempt_until_a_month_after_its_last() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     assert_eq!(note(&mut log, vec![client("192.0.2.1", "a@b.example")]), 1);
     log.now += DAY;
     let mut again = client("192.0.2.1", "");
@@ -59,15 +56,11 @@ fn a_client_is_one_from_its_first_attempt_until_a_month_after_its_last() {
 
 #[test]
 fn clients_without_a_sender_are_evicted_first() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     note(&mut log, vec![client("192.0.2.1", "a@b.example")]);
     for net in 0..8 {
         log.now += 1;
-        let strangers =
-            (0..1_000).map(|n| client(&format!("10.{net}.{}.{}", n / 256, n % 256), ""));
+        let strangers = (0..1_000).map(|n| client(&format!("10.{net}.{}.{}", n / 256, n % 256), ""));
         note(&mut log, strangers.collect());
     }
     let rows = log.tables.scan(Table::TlsRefusal, b"", b"", 9_000).unwrap();

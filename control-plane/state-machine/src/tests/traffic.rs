@@ -12,32 +12,22 @@ fn record_version(version: u32) -> Op {
 }
 
 fn counting() -> Log {
-    let mut log = Log {
-        now: START,
-        ..Log::default()
-    };
+    let mut log = Log { now: START, ..Log::default() };
     log.commit(record_version(7), 0);
     log
 }
 
 /// Returns the command that enqueues a client's message.
 fn submission(n: u8, recipients: usize) -> Op {
-    let Op::Enqueue(mut op) = enqueue(n, recipients, 5, 0) else {
-        panic!()
-    };
-    op.entry = Some(v1::EntryRecord {
-        peer: "192.0.2.1:4000".into(),
-        ..Default::default()
-    });
+    let Op::Enqueue(mut op) = enqueue(n, recipients, 5, 0) else { panic!() };
+    op.entry = Some(v1::EntryRecord { peer: "192.0.2.1:4000".into(), ..Default::default() });
     Op::Enqueue(op)
 }
 
 /// Leases these recipients, and returns the command that records their outcomes.
 fn attempt(log: &mut Log, n: u8, outcomes: &[(u32, Outcome)]) -> v1::ResultsOp {
     log.commit(lease(n, outcomes.iter().map(|(r, _)| *r).collect()), 0);
-    let Op::Results(op) = results(n, log.index, outcomes, None) else {
-        panic!()
-    };
+    let Op::Results(op) = results(n, log.index, outcomes, None) else { panic!() };
     op
 }
 
@@ -76,10 +66,7 @@ fn refuse(tables: &mut MemoryTables, group: GroupId, now: u64, refusals: u64) {
 
 #[test]
 fn nothing_is_counted_while_an_older_node_may_be_a_member() {
-    let mut log = Log {
-        now: START,
-        ..Log::default()
-    };
+    let mut log = Log { now: START, ..Log::default() };
     log.commit(record_version(6), 0);
     log.commit(submission(1, 1), 5);
     log.now += INTERVAL;
@@ -96,11 +83,7 @@ fn repeated_commands_and_retries_count_each_recipient_once() {
     let mut log = counting();
     log.commit(submission(1, 3), 5);
     log.commit(submission(1, 3), 5);
-    let first = [
-        (0, Outcome::Delivered),
-        (1, Outcome::Failed),
-        (2, Outcome::Deferred),
-    ];
+    let first = [(0, Outcome::Delivered), (1, Outcome::Failed), (2, Outcome::Deferred)];
     for outcomes in [&first[..], &first[2..], &[(2, Outcome::Delivered)][..]] {
         let op = attempt(&mut log, 1, outcomes);
         let items = vec![op.clone(), op.clone()];
@@ -108,14 +91,8 @@ fn repeated_commands_and_retries_count_each_recipient_once() {
         log.commit(Op::Results(op), 0);
     }
     assert!(log.message(1).is_none());
-    let expected = TrafficBucket {
-        accepted: 3,
-        delivered: 2,
-        deferred: 1,
-        bounced: 1,
-        local: 2,
-        ..TrafficBucket::empty(START)
-    };
+    let expected =
+        TrafficBucket { accepted: 3, delivered: 2, deferred: 1, bounced: 1, local: 2, ..TrafficBucket::empty(START) };
     assert_eq!(buckets(&log), [expected]);
 }
 
@@ -124,20 +101,14 @@ fn a_bounce_message_is_neither_accepted_nor_delivered() {
     let mut log = counting();
     log.commit(submission(1, 1), 5);
     let mut failure = attempt(&mut log, 1, &[(0, Outcome::Failed)]);
-    let Op::Enqueue(dsn) = enqueue(2, 1, 7, 0) else {
-        panic!()
-    };
+    let Op::Enqueue(dsn) = enqueue(2, 1, 7, 0) else { panic!() };
     failure.dsn = Some(dsn);
     log.commit(Op::Results(failure), 7);
     assert!(log.message(2).is_some());
     let delivery = attempt(&mut log, 2, &[(0, Outcome::Delivered)]);
     log.commit(Op::Results(delivery), 0);
     assert!(log.message(2).is_none());
-    let expected = TrafficBucket {
-        accepted: 1,
-        bounced: 1,
-        ..TrafficBucket::empty(START)
-    };
+    let expected = TrafficBucket { accepted: 1, bounced: 1, ..TrafficBucket::empty(START) };
     assert_eq!(buckets(&log), [expected]);
 }
 
@@ -159,10 +130,7 @@ fn deliveries_are_counted_by_how_the_next_hop_was_authenticated() {
     for (n, verification) in (1..).zip(verifications) {
         log.commit(submission(n, 1), 5);
         let mut op = attempt(&mut log, n, &[(0, Outcome::Delivered)]);
-        op.results[0].tls = Some(v1::TlsFacts {
-            verification: verification.into(),
-            ..Default::default()
-        });
+        op.results[0].tls = Some(v1::TlsFacts { verification: verification.into(), ..Default::default() });
         log.commit(Op::Results(op), 0);
     }
     let expected = TrafficBucket {
@@ -224,10 +192,8 @@ fn any_group_keeps_the_refusals_of_one_day_and_no_more() {
         for n in 0..=intervals {
             refuse(&mut log.tables, group, START + n * INTERVAL, n + 1);
         }
-        let last_day = (2 * DAY / INTERVAL..=intervals).map(|n| TrafficBucket {
-            refused: n + 1,
-            ..TrafficBucket::empty(START + n * INTERVAL)
-        });
+        let last_day = (2 * DAY / INTERVAL..=intervals)
+            .map(|n| TrafficBucket { refused: n + 1, ..TrafficBucket::empty(START + n * INTERVAL) });
         assert_eq!(buckets(&log), last_day.collect::<Vec<_>>());
     }
 }

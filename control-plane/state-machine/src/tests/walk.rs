@@ -26,10 +26,7 @@ fn compare(log: &Log, model: &Model) -> Result<(), TestCaseError> {
                 .map(|r| {
                     let is = match r.state() {
                         State::Waiting => Is::Waiting { due: r.due_ms },
-                        State::Leased => Is::Leased {
-                            epoch: r.epoch,
-                            until: r.lease_until_ms,
-                        },
+                        State::Leased => Is::Leased { epoch: r.epoch, until: r.lease_until_ms },
                         State::Held => Is::Held,
                         _ => Is::Over,
                     };
@@ -60,11 +57,7 @@ fn compare(log: &Log, model: &Model) -> Result<(), TestCaseError> {
         })
         .collect();
     prop_assert_eq!(&fates, &model.fate);
-    let uploads = log
-        .tables
-        .scan(Table::Upload, b"", b"", usize::MAX)
-        .unwrap()
-        .len();
+    let uploads = log.tables.scan(Table::Upload, b"", b"", usize::MAX).unwrap().len();
     prop_assert_eq!(uploads, model.uploads.len());
     events::compare(log, model)
 }
@@ -95,11 +88,7 @@ impl Pair {
     fn drain(&mut self) -> Result<(), TestCaseError> {
         for n in self.model.mail.keys().copied().collect::<Vec<_>>() {
             while self.model.epoch(n) != 1_000_000 {
-                let s = Do::Release {
-                    n,
-                    stale: false,
-                    expired: false,
-                };
+                let s = Do::Release { n, stale: false, expired: false };
                 let (op, body) = op(&s, &self.model, &mut 0);
                 self.commit(&s, op, body)?;
             }
@@ -112,18 +101,11 @@ impl Pair {
         self.model.now += 10_000;
         for n in self.model.mail.keys().copied().collect::<Vec<_>>() {
             let all: Vec<u32> = (0..4).collect();
-            let lease = Do::Lease {
-                items: vec![(n, all.clone())],
-            };
+            let lease = Do::Lease { items: vec![(n, all.clone())] };
             let (o, body) = op(&lease, &self.model, &mut 0);
             self.commit(&lease, o, body)?;
             let results = all.into_iter().map(|r| (r, 0)).collect();
-            let report = Do::Report {
-                n,
-                stale: false,
-                results,
-                dsn: false,
-            };
+            let report = Do::Report { n, stale: false, results, dsn: false };
             let (o, body) = op(&report, &self.model, &mut 0);
             self.commit(&report, o, body)?;
         }

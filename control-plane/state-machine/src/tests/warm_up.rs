@@ -19,10 +19,7 @@ fn count(log: &mut Log, destination: &str, most: u32) -> bool {
 
 #[test]
 fn a_domain_gets_its_messages_of_the_day_and_no_more() {
-    let mut log = Log {
-        now: 100 * DAY,
-        ..Log::default()
-    };
+    let mut log = Log { now: 100 * DAY, ..Log::default() };
     let first = [2, 2, 2, 3].map(|most| count(&mut log, "a.example", most));
     assert_eq!(first, [true, true, false, true]);
     assert!(count(&mut log, "b.example", 1), "it has its own");

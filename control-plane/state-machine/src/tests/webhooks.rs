@@ -50,20 +50,12 @@ fn shard_with_events() -> Log {
 fn record(revision: u64, position: u64, unfinished: &[u64]) -> Op {
     Op::RecordWebhookProgress(v1::RecordWebhookProgressOp {
         name: "app".into(),
-        progress: Some(v1::WebhookProgress {
-            revision,
-            position,
-            unfinished: unfinished.to_vec(),
-            totals: None,
-        }),
+        progress: Some(v1::WebhookProgress { revision, position, unfinished: unfinished.to_vec(), totals: None }),
     })
 }
 
 fn remove(policy_revision: u64) -> Op {
-    Op::RemoveWebhookProgress(v1::RemoveWebhookProgressOp {
-        name: "app".into(),
-        policy_revision,
-    })
+    Op::RemoveWebhookProgress(v1::RemoveWebhookProgressOp { name: "app".into(), policy_revision })
 }
 
 fn consumer(log: &Log) -> Option<u64> {
@@ -87,9 +79,8 @@ fn the_number_of_webhooks_is_bounded() {
     let names: Vec<String> = (0..100).map(|n| n.to_string()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut log = Log::default();
-    let mut is_refused = |names: &[&str], remove: &[&str]| {
-        matches!(change(&mut log, names, "s", remove), Answer::Refused(_))
-    };
+    let mut is_refused =
+        |names: &[&str], remove: &[&str]| matches!(change(&mut log, names, "s", remove), Answer::Refused(_));
     assert!(!is_refused(&names, &[]));
     assert!(!is_refused(&["7"], &[]));
     assert!(is_refused(&["more"], &["unknown"]));
@@ -119,14 +110,8 @@ fn the_oldest_unfinished_event_is_kept_and_gives_the_age_of_the_backlog() {
     log.commit(record(1, 4, &[2]), 0);
     assert_eq!(consumer(&log), Some(1));
     let mut webhook = webhooks::Webhook {
-        document: v1::WebhookDocument {
-            name: "app".into(),
-            ..Default::default()
-        },
-        origin: v1::WebhookOrigin {
-            revision: 1,
-            at_ms: 0,
-        },
+        document: v1::WebhookDocument { name: "app".into(), ..Default::default() },
+        origin: v1::WebhookOrigin { revision: 1, at_ms: 0 },
     };
     let state = |log: &Log, webhook: &webhooks::Webhook| {
         let state = webhooks::state(&log.tables, webhook, 1000).unwrap();
@@ -157,10 +142,7 @@ fn a_leader_with_an_old_policy_cannot_change_or_remove_newer_progress() {
 #[test]
 fn webhooks_need_cluster_version_8() {
     for op in [apply_op(&["a"], "s", &[]), record(1, 0, &[]), remove(1)] {
-        let command = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { op: Some(op), ..Default::default() };
         let header = command.encode_to_vec();
         assert_eq!(for_version(7, &header), Err(NeedsUpgrade));
         assert_eq!(for_version(8, &header), Ok(None));

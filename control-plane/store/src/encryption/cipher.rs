@@ -45,11 +45,7 @@ impl Current {
     fn new(data_key: &Prk) -> Self {
         let id = random();
         let key = derive(data_key, &id);
-        Self {
-            id,
-            key,
-            counter: 0,
-        }
+        Self { id, key, counter: 0 }
     }
 }
 
@@ -88,11 +84,7 @@ fn associated_data(family: Family, key: &[u8]) -> Aad<SmallVec<[u8; 64]>> {
 impl Cipher {
     pub(super) fn new(data_key: &Secret) -> Self {
         let data_key = Salt::new(HKDF_SHA256, SUBKEY_SALT).extract(data_key.as_slice());
-        Self {
-            current: Mutex::new(Current::new(&data_key)),
-            subkeys: Mutex::default(),
-            data_key,
-        }
+        Self { current: Mutex::new(Current::new(&data_key)), subkeys: Mutex::default(), data_key }
     }
 
     /// Returns a subkey, its id, and a counter that was never used with it.
@@ -131,20 +123,13 @@ impl Cipher {
     }
 
     /// Decrypts the value of a row. A value that was altered or moved is damage.
-    pub(crate) fn open(
-        &self,
-        family: Family,
-        key: &[u8],
-        sealed: &[u8],
-    ) -> Result<Vec<u8>, StoreError> {
+    pub(crate) fn open(&self, family: Family, key: &[u8], sealed: &[u8]) -> Result<Vec<u8>, StoreError> {
         let open = || {
             let (id, rest) = sealed.split_first_chunk()?;
             let (counter, rest) = rest.split_first_chunk()?;
             let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
             let (mut value, data) = (ciphertext.to_vec(), associated_data(family, key));
-            self.subkey(id)
-                .open_in_place_separate_tag(nonce(*counter), data, tag, &mut value)
-                .ok()?;
+            self.subkey(id).open_in_place_separate_tag(nonce(*counter), data, tag, &mut value).ok()?;
             Some(value)
         };
         open().ok_or_else(|| corrupt(family, key, "authentication tag does not match"))
@@ -174,14 +159,8 @@ mod tests {
         for at in 0..sealed.len() {
             let mut flipped = sealed.clone();
             flipped[at] ^= 1;
-            assert!(
-                cipher.open(SM, b"row", &flipped).is_err(),
-                "changed at {at}"
-            );
-            assert!(
-                cipher.open(SM, b"row", &sealed[..at]).is_err(),
-                "cut at {at}"
-            );
+            assert!(cipher.open(SM, b"row", &flipped).is_err(), "changed at {at}");
+            assert!(cipher.open(SM, b"row", &sealed[..at]).is_err(), "cut at {at}");
         }
     }
 

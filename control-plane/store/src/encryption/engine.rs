@@ -3,8 +3,8 @@
 use super::{Keyring, cipher::Cipher};
 use crate::{
     engine::{
-        Batch, Encoding, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads,
-        Row, WhenStalled, Written,
+        Batch, Encoding, Engine, Erasure, ErasureScope, Family, OwnedRow, Payload, Range, Reads, Row, WhenStalled,
+        Written,
     },
     error::StoreError,
     layout::{BODY, META, corrupt, extent_key, frame, unverified, verify},
@@ -34,38 +34,22 @@ fn is_exempt(family: Family, key: &[u8], record: &[u8]) -> bool {
 
 impl<T> Sealed<T> {
     pub(crate) fn new(inner: T, keyring: Arc<Keyring>) -> Self {
-        Self {
-            inner,
-            keyring,
-            writes: RwLock::default(),
-        }
+        Self { inner, keyring, writes: RwLock::default() }
     }
 
     /// Returns the cipher that opens a payload, or `None` if it is to be passed on as it is.
-    fn cipher_for(
-        &self,
-        family: Family,
-        key: &[u8],
-        encoding: Encoding,
-    ) -> Result<Option<&Cipher>, StoreError> {
+    fn cipher_for(&self, family: Family, key: &[u8], encoding: Encoding) -> Result<Option<&Cipher>, StoreError> {
         match encoding {
             Encoding::Sealed => Ok(self.keyring.cipher()),
-            Encoding::Plain if self.keyring.refuses_plain => Err(corrupt(
-                family,
-                key,
-                "the volume is encrypted, and it is not",
-            )),
+            Encoding::Plain if self.keyring.refuses_plain => {
+                Err(corrupt(family, key, "the volume is encrypted, and it is not"))
+            }
             Encoding::Plain | Encoding::OwnKey => Ok(None),
         }
     }
 
     /// Returns a stored record as a plain frame.
-    fn open<'a>(
-        &self,
-        family: Family,
-        key: &[u8],
-        record: Cow<'a, [u8]>,
-    ) -> Result<Cow<'a, [u8]>, StoreError> {
+    fn open<'a>(&self, family: Family, key: &[u8], record: Cow<'a, [u8]>) -> Result<Cow<'a, [u8]>, StoreError> {
         if is_exempt(family, key, &record) {
             return Ok(record);
         }
@@ -87,15 +71,11 @@ impl<T: Deref<Target: Reads>> Reads for Sealed<T> {
     }
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {
         let family = range.family;
-        self.inner.scan(range, &mut |key, record| {
-            row(key, &self.open(family, key, record.into())?)
-        })
+        self.inner.scan(range, &mut |key, record| row(key, &self.open(family, key, record.into())?))
     }
     fn body(&self, key: &[u8]) -> Result<Option<Payload>, StoreError> {
         let open = |stored: Payload| match self.cipher_for(BODY, key, stored.encoding)? {
-            Some(cipher) => Ok(Payload::plain(
-                cipher.open(BODY, key, &stored.bytes)?.into(),
-            )),
+            Some(cipher) => Ok(Payload::plain(cipher.open(BODY, key, &stored.bytes)?.into())),
             None => Ok(stored),
         };
         self.inner.body(key)?.map(open).transpose()
@@ -114,11 +94,7 @@ impl Engine for SealedEngine {
     fn batch(&self) -> Box<dyn Batch + '_> {
         let inner = self.inner.batch();
         match self.keyring.cipher() {
-            Some(cipher) => Box::new(SealedBatch {
-                inner,
-                cipher,
-                writes: &self.writes,
-            }),
+            Some(cipher) => Box::new(SealedBatch { inner, cipher, writes: &self.writes }),
             None => inner,
         }
     }
@@ -221,10 +197,7 @@ impl Batch for SealedBatch<'_> {
         if payload.encoding == Encoding::OwnKey {
             return self.inner.put_body(key, payload);
         }
-        let sealed = Payload {
-            encoding: Encoding::Sealed,
-            bytes: self.cipher.seal(BODY, key, &payload.bytes).into(),
-        };
+        let sealed = Payload { encoding: Encoding::Sealed, bytes: self.cipher.seal(BODY, key, &payload.bytes).into() };
         self.inner.put_body(key, sealed);
     }
     fn delete(&mut self, family: Family, key: &[u8]) {

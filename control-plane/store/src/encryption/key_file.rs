@@ -50,9 +50,7 @@ impl WrappedKey {
         record[DATA_KEY].copy_from_slice(data_key.as_slice());
         let (head, key) = record[..DATA_KEY.end].split_at_mut(DATA_KEY.start);
         let nonce = Nonce::assume_unique_for_key(nonce);
-        let tag = wrapping
-            .aead()
-            .seal_in_place_separate_tag(nonce, Aad::from(head), key);
+        let tag = wrapping.aead().seal_in_place_separate_tag(nonce, Aad::from(head), key);
         record[TAG].copy_from_slice(tag.expect("32 bytes can be sealed").as_ref());
         let crc = crc32c(&record[..TAG.end]);
         record[TAG.end..].copy_from_slice(&crc.to_be_bytes());
@@ -64,9 +62,7 @@ impl WrappedKey {
     }
 
     pub(super) fn fingerprint(&self) -> Fingerprint {
-        self.0[FINGERPRINT]
-            .try_into()
-            .expect("the field has 8 bytes")
+        self.0[FINGERPRINT].try_into().expect("the field has 8 bytes")
     }
 
     /// Returns the data key. `wrapping` must have the record's fingerprint, so a failure is damage.

@@ -91,10 +91,7 @@ impl Keyring {
     pub(crate) fn status(&self) -> Option<EncryptionStatus> {
         self.cipher()?;
         let record = &self.wrapped().record;
-        Some(EncryptionStatus {
-            fingerprint: hex(&record.fingerprint()),
-            complete: record.is_complete(),
-        })
+        Some(EncryptionStatus { fingerprint: hex(&record.fingerprint()), complete: record.is_complete() })
     }
 
     /// Records that no unencrypted value is left.
@@ -111,12 +108,7 @@ impl Keyring {
         self.replace(&mut wrapped, keys.first().clone(), complete)
     }
 
-    fn replace(
-        &self,
-        old: &mut Wrapped,
-        wrapping: WrappingKey,
-        complete: bool,
-    ) -> Result<(), StoreError> {
+    fn replace(&self, old: &mut Wrapped, wrapping: WrappingKey, complete: bool) -> Result<(), StoreError> {
         let record = WrappedKey::new(&old.record.data_key(&old.wrapping)?, &wrapping, complete);
         // Repair the old copies first, so that the new record never overwrites the only intact one.
         old.record.write(self.files.as_ref())?;
@@ -134,13 +126,8 @@ fn find(copies: &[WrappedKey], keys: Option<&WrappingKeys>) -> Result<Wrapped, S
         return Err(StoreError::KeyMissing { needed });
     };
     let found = copies.iter().find_map(|record| {
-        let wrapping = keys
-            .iter()
-            .find(|k| k.fingerprint() == record.fingerprint())?;
-        Some(Wrapped {
-            record: record.clone(),
-            wrapping: wrapping.clone(),
-        })
+        let wrapping = keys.iter().find(|k| k.fingerprint() == record.fingerprint())?;
+        Some(Wrapped { record: record.clone(), wrapping: wrapping.clone() })
     });
     found.ok_or_else(|| {
         let given: Vec<String> = keys.iter().map(|key| hex(&key.fingerprint())).collect();

@@ -17,11 +17,7 @@ pub(crate) struct StagingCipher {
 
 impl StagingCipher {
     pub(crate) fn new(engine: Option<&SealedEngine>, file: &str) -> Self {
-        Self {
-            keyring: engine.map(|engine| engine.keyring.clone()),
-            file: file.to_owned(),
-            batches: 0,
-        }
+        Self { keyring: engine.map(|engine| engine.keyring.clone()), file: file.to_owned(), batches: 0 }
     }
 
     fn next_key(&mut self) -> Vec<u8> {

@@ -25,12 +25,7 @@ pub(super) struct ErasableBatch<'a> {
 
 impl<'a> ErasableBatch<'a> {
     pub(super) fn new(engine: &'a ErasableEngine, shared: Option<RwLockReadGuard<'a, ()>>) -> Self {
-        Self {
-            inner: engine.inner.batch(),
-            engine,
-            concealed: Vec::new(),
-            _shared: shared,
-        }
+        Self { inner: engine.inner.batch(), engine, concealed: Vec::new(), _shared: shared }
     }
 
     /// Returns whether a body or a personal row is written in the erasable layout.

@@ -38,10 +38,7 @@ pub(super) fn seal(body_row: &[u8], body: &[u8]) -> (Payload, Vec<u8>) {
         .expect("the key has 32 bytes")
         .seal_in_place_append_tag(nonce(), Aad::from(body_row), &mut sealed)
         .expect("a body is shorter than 64 GiB");
-    let payload = Payload {
-        encoding: Encoding::OwnKey,
-        bytes: sealed.into(),
-    };
+    let payload = Payload { encoding: Encoding::OwnKey, bytes: sealed.into() };
     (payload, frame(&[key.as_slice()]))
 }
 

@@ -38,10 +38,7 @@ struct LargeBucket {
 
 impl LargeBucket {
     fn new(prefix: &[u8]) -> Arc<Self> {
-        Arc::new(Self {
-            prefix: Key::from_slice(prefix),
-            ..Self::default()
-        })
+        Arc::new(Self { prefix: Key::from_slice(prefix), ..Self::default() })
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeMap<Box<[u8]>, KeyHash>> {
@@ -152,12 +149,7 @@ impl OrderedScan<'_> {
         to: &[u8],
         mut each: impl FnMut(&[u8], Bytes, Bytes) -> bool,
     ) -> Result<(), StoreError> {
-        let range = Range {
-            family: SM,
-            from,
-            to,
-            cache: self.cache,
-        };
+        let range = Range { family: SM, from, to, cache: self.cache };
         self.stored.scan(range, &mut |stored_key, record| {
             let (key, value) = reveal(stored_key, record.to_vec())?;
             Ok(each(stored_key, key, value))

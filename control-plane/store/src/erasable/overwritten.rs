@@ -29,12 +29,7 @@ pub(super) fn remove(batch: &mut dyn Batch, row: &[u8]) {
 
 fn rows(engine: &dyn Engine, field: MetaField) -> Result<Vec<Vec<u8>>, StoreError> {
     let from = entry_key(field, b"");
-    let range = Range {
-        family: META,
-        from: &from,
-        to: &entry_key(field, &[u8::MAX]),
-        cache: false,
-    };
+    let range = Range { family: META, from: &from, to: &entry_key(field, &[u8::MAX]), cache: false };
     let mut rows = Vec::new();
     engine.scan(range, &mut |key, _| {
         rows.push(key[from.len()..].to_vec());

@@ -21,11 +21,7 @@ pub(super) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn live(engine: &'a ErasableEngine) -> Self {
-        Self {
-            engine,
-            has_old_rows: !engine.is_complete(),
-            pinned: None,
-        }
+        Self { engine, has_old_rows: !engine.is_complete(), pinned: None }
     }
 
     pub(super) fn pinned(engine: &'a ErasableEngine) -> Self {
@@ -68,11 +64,7 @@ impl<'a> View<'a> {
         Ok(opened.as_ref().map(Payload::frame))
     }
 
-    fn personal_row(
-        &self,
-        key: &[u8],
-        row: PersonalRow<'_>,
-    ) -> Result<Option<Vec<u8>>, StoreError> {
+    fn personal_row(&self, key: &[u8], row: PersonalRow<'_>) -> Result<Option<Vec<u8>>, StoreError> {
         // Look in this order, because a row moves only from the old layout to the new one.
         if self.has_old_rows
             && let Some(record) = self.stored().get(SM, key)?
@@ -100,12 +92,7 @@ impl<'a> View<'a> {
     }
 
     /// Scans a range within one table with personal keys, which begins at `start`.
-    fn scan_personal(
-        &self,
-        range: Range<'_>,
-        start: PersonalRow<'_>,
-        row: &mut Row<'_>,
-    ) -> Result<bool, StoreError> {
+    fn scan_personal(&self, range: Range<'_>, start: PersonalRow<'_>, row: &mut Row<'_>) -> Result<bool, StoreError> {
         if self.has_old_rows && self.pinned.is_none() {
             return Self::pinned(self.engine).scan_personal(range, start, row);
         }
@@ -125,8 +112,7 @@ impl<'a> View<'a> {
             let from = &std::mem::replace(&mut from, Key::from_slice(to));
             self.scan_stored(Range { from, to, ..range }, row)
         };
-        let mut both =
-            |key: &[u8], value: &[u8]| Ok(old_rows_before(key, row)? && row(key, value)?);
+        let mut both = |key: &[u8], value: &[u8]| Ok(old_rows_before(key, row)? && row(key, value)?);
         Ok(concealed.run(&mut both)? && old_rows_before(range.to, row)?)
     }
 

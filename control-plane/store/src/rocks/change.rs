@@ -42,12 +42,7 @@ pub(super) enum Change {
 impl Change {
     /// Returns a non-transient put, which RocksDB receives right after the WAL sync.
     pub(super) fn put(family: Family, key: Key, value: Bytes) -> Self {
-        Self::Put {
-            family,
-            key,
-            value,
-            transient: false,
-        }
+        Self::Put { family, key, value, transient: false }
     }
 
     /// Returns the estimated memory use of the change, in bytes.

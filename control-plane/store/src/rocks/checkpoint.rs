@@ -19,9 +19,9 @@ const MOVE_BATCH_BYTES: usize = 1 << 20;
 /// Runs a checkpoint whenever the WAL exceeds its size limit, until the database closes or fails.
 pub(super) fn run_when_due(database: &Database) {
     loop {
-        let idle = database.changed.wait_while(database.state(), |state| {
-            state.wal_bytes <= database.sizes.wal && state.check_open().is_ok()
-        });
+        let idle = database
+            .changed
+            .wait_while(database.state(), |state| state.wal_bytes <= database.sizes.wal && state.check_open().is_ok());
         drop(idle);
         if run_if_open(database, database.sizes.min_tail).is_err() {
             return;
@@ -117,9 +117,7 @@ fn store(database: &Database, mut read: Vec<(Key, Location, Bytes)>) -> Result<(
         let state = database.state();
         read.retain(|(key, location, _)| state.overlay.layer(BODY).has_at(key, location));
         drop(state);
-        let put = |(key, _, record): &(Key, Location, Bytes)| {
-            Change::put(BODY, key.clone(), record.clone())
-        };
+        let put = |(key, _, record): &(Key, Location, Bytes)| Change::put(BODY, key.clone(), record.clone());
         let changes: Vec<Change> = read.iter().map(put).collect();
         database.tables.write(&changes, Some(wal.extent()))?;
         let mut state = database.state();

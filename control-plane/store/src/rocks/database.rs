@@ -95,11 +95,7 @@ impl fmt::Debug for Database {
 
 impl Database {
     /// See [`super::Rocks::open`].
-    pub(super) fn open(
-        dir: &Path,
-        options: &Options,
-        new: bool,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(super) fn open(dir: &Path, options: &Options, new: bool) -> Result<(Self, Option<StoreError>), StoreError> {
         let sizes = SizeLimits::of(options.write_buffers);
         let (tables, cut) = Tables::open(dir, options, new)?;
         let mut overlay = Overlay::default();
@@ -109,14 +105,7 @@ impl Database {
                 // is idempotent.
                 let (stored, end) = (logged.end, logged.end.max(known.end));
                 if stored > known.stored {
-                    tables.write(
-                        &changes,
-                        Some(Extent {
-                            stored,
-                            end,
-                            ..known
-                        }),
-                    )?;
+                    tables.write(&changes, Some(Extent { stored, end, ..known }))?;
                 }
                 overlay.add(&changes);
                 overlay.settle(&changes, &logged);
@@ -131,11 +120,7 @@ impl Database {
             }
         };
         let Extent { begin, end, .. } = wal.extent();
-        let state = State {
-            overlay,
-            wal_bytes: end - begin,
-            ..State::default()
-        };
+        let state = State { overlay, wal_bytes: end - begin, ..State::default() };
         let database = Self {
             dir: dir.to_owned(),
             tables,
@@ -155,11 +140,7 @@ impl Database {
 
     /// Adds changes to the overlay. They are readable on return, and durable after the next
     /// [`Self::sync`].
-    pub(super) fn write(
-        &self,
-        mut changes: Vec<Change>,
-        when_stalled: WhenStalled,
-    ) -> Result<Written, StoreError> {
+    pub(super) fn write(&self, mut changes: Vec<Change>, when_stalled: WhenStalled) -> Result<Written, StoreError> {
         let mut state = self.state();
         loop {
             state.check_open()?;
@@ -201,9 +182,7 @@ impl Database {
         }
         let position = wal.extent().end;
         let logged = wal.append(&changes)?;
-        let passing = changes
-            .iter()
-            .filter(|c| wal.held.write_through(c, position));
+        let passing = changes.iter().filter(|c| wal.held.write_through(c, position));
         let passing: Vec<&Change> = passing.collect();
         self.tables.write(passing, Some(wal.extent()))?;
         let mut state = self.state();
@@ -232,10 +211,7 @@ impl Database {
     /// Runs `work` with exclusive write access to the WAL and RocksDB. A failure is fatal, and is
     /// recorded before the lock is released, because the next caller may rely on a sync that this
     /// one began.
-    pub(super) fn with_wal<T>(
-        &self,
-        work: impl FnOnce(&mut Wal) -> Result<T, StoreError>,
-    ) -> Result<T, StoreError> {
+    pub(super) fn with_wal<T>(&self, work: impl FnOnce(&mut Wal) -> Result<T, StoreError>) -> Result<T, StoreError> {
         let mut wal = self.wal.lock().expect("no panic while held");
         self.state().failed.clone().map_or(Ok(()), Err)?;
         work(&mut wal).inspect_err(|e| self.fail(e))

@@ -26,12 +26,7 @@ impl HeldRows {
     /// RocksDB now.
     pub(super) fn write_through(&mut self, change: &Change, position: u64) -> bool {
         match change {
-            Change::Put {
-                family,
-                key,
-                value,
-                transient,
-            } => {
+            Change::Put { family, key, value, transient } => {
                 self.remove(family, key);
                 if *transient {
                     self.since.get_or_insert(position);

@@ -4,10 +4,7 @@ use crate::{
     descriptors,
     layout::{BODY, LOG, SM},
 };
-use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    LogLevel,
-};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, LogLevel};
 
 /// Size of the table files that one compaction reads at most, in bytes.
 pub(super) const MAX_COMPACTION_BYTES: u64 = 64 << 20;
@@ -52,15 +49,10 @@ pub(super) fn database(o: &Options, tracked: bool) -> Result<rocksdb::Options, r
     Ok(db)
 }
 
-pub(super) fn family(
-    name: &str,
-    o: &Options,
-    cache: &Cache,
-) -> Result<ColumnFamilyDescriptor, rocksdb::Error> {
+pub(super) fn family(name: &str, o: &Options, cache: &Cache) -> Result<ColumnFamilyDescriptor, rocksdb::Error> {
     // Let a memtable insert start its search at the previous insert of the same key series.
-    let mut cf = rocksdb::Options::default().get_options_from_string(format!(
-        "memtable_insert_with_hint_prefix_extractor=capped:{SERIES_PREFIX_LEN}"
-    ))?;
+    let mut cf = rocksdb::Options::default()
+        .get_options_from_string(format!("memtable_insert_with_hint_prefix_extractor=capped:{SERIES_PREFIX_LEN}"))?;
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);

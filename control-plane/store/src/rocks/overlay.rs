@@ -33,9 +33,7 @@ pub(super) struct Location {
 impl Location {
     /// Reads the body from the WAL, and frames it with the checksum from the time of writing.
     pub(super) fn read(&self) -> Result<Vec<u8>, StoreError> {
-        self.encoding.frame_with(self.length, self.crc, |payload| {
-            self.segment.read(payload, self.position)
-        })
+        self.encoding.frame_with(self.length, self.crc, |payload| self.segment.read(payload, self.position))
     }
 }
 
@@ -98,11 +96,7 @@ impl Layer {
     }
 
     /// Iterates over the slots with keys in `from..to`, in ascending order.
-    pub(super) fn range(
-        &self,
-        from: &[u8],
-        to: &[u8],
-    ) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
+    pub(super) fn range(&self, from: &[u8], to: &[u8]) -> impl DoubleEndedIterator<Item = (&Key, &Value)> {
         let bounds = (Included(from), Excluded(to.max(from)));
         let slots = self.slots.range::<[u8], _>(bounds);
         slots.map(|(key, slot)| (key, &slot.value))
@@ -117,9 +111,7 @@ impl Layer {
 
     /// Returns the bodies that are stored before `position` in the WAL, in WAL order.
     pub(super) fn logged_before(&self, position: u64) -> Vec<(Key, Location)> {
-        let old = self
-            .locations()
-            .filter(|(_, location)| location.position < position);
+        let old = self.locations().filter(|(_, location)| location.position < position);
         let mut old: Vec<_> = old.map(|(key, at)| (key.clone(), at.clone())).collect();
         old.sort_unstable_by_key(|(_, location)| location.position);
         old
@@ -133,9 +125,7 @@ impl Layer {
 
     /// Returns the total size of the bodies that exist only in the WAL, in bytes.
     pub(super) fn logged_bytes(&self) -> u64 {
-        self.locations()
-            .map(|(_, location)| location.length as u64)
-            .sum()
+        self.locations().map(|(_, location)| location.length as u64).sum()
     }
 
     /// Drops a key that RocksDB now has, unless a change later than number `change` has set it
@@ -190,9 +180,7 @@ impl Overlay {
         for change in changes {
             self.added += 1;
             let (family, key, value) = match change {
-                Change::Put {
-                    family, key, value, ..
-                } => (*family, key, Value::Row(value.clone())),
+                Change::Put { family, key, value, .. } => (*family, key, Value::Row(value.clone())),
                 Change::Body { key, payload, .. } => (BODY, key, Value::Body(payload.clone())),
                 Change::Delete { family, key } => (*family, key, Value::Deleted),
                 Change::DeleteRange { family, from, to } => {
@@ -216,9 +204,7 @@ impl Overlay {
             self.settled += 1;
             let number = self.settled;
             match change {
-                Change::Put {
-                    transient: true, ..
-                } => {}
+                Change::Put { transient: true, .. } => {}
                 Change::Put { family, key, .. } | Change::Delete { family, key } => {
                     self.layer_mut(family).forget(number, key);
                 }
@@ -261,8 +247,7 @@ impl Overlay {
             && let Some((number, key, cost)) = self.cached.pop_front()
         {
             self.cached_bytes -= cost;
-            if let Some(Value::Logged(_, cached)) = self.layer_mut(BODY).value_set_by(number, &key)
-            {
+            if let Some(Value::Logged(_, cached)) = self.layer_mut(BODY).value_set_by(number, &key) {
                 *cached = None;
             }
         }

@@ -29,10 +29,7 @@ pub(crate) struct Preview {
 impl Preview {
     /// Reads the database in `dir` without changing any file. Also returns the damage that recovery
     /// would cut off the end of the WAL, if there is any.
-    pub(crate) fn open(
-        dir: &Path,
-        options: &Options,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(crate) fn open(dir: &Path, options: &Options) -> Result<(Self, Option<StoreError>), StoreError> {
         let (tables, mut cut) = Tables::open_read_only(dir, options)?;
         let mut overlay = Overlay::default();
         if let Some(known) = tables.extent()? {
@@ -53,12 +50,9 @@ impl Preview {
 /// would otherwise keep a whole segment in memory.
 fn of_raft(change: Change) -> Option<Change> {
     match change {
-        Change::Put {
-            family: family @ (META | LOG),
-            key,
-            value,
-            ..
-        } => Some(Change::put(family, key, Bytes::copy_from_slice(&value))),
+        Change::Put { family: family @ (META | LOG), key, value, .. } => {
+            Some(Change::put(family, key, Bytes::copy_from_slice(&value)))
+        }
         Change::Delete { family, .. } | Change::DeleteRange { family, .. } => {
             matches!(family, META | LOG).then_some(change)
         }

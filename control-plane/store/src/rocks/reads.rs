@@ -44,10 +44,7 @@ pub(super) struct Pinned<'a> {
 
 impl<'a> Pinned<'a> {
     pub(super) fn of(overlay: &Overlay, tables: &'a Tables) -> Self {
-        Self {
-            layers: overlay.layers().clone(),
-            snapshot: tables.snapshot(),
-        }
+        Self { layers: overlay.layers().clone(), snapshot: tables.snapshot() }
     }
 }
 
@@ -87,9 +84,7 @@ impl<V: View> Reads for V {
             Some(value) => value.record()?,
             None => self.stored().get(BODY, key)?,
         };
-        record
-            .map(|record| Payload::of(BODY, key, record))
-            .transpose()
+        record.map(|record| Payload::of(BODY, key, record)).transpose()
     }
 
     fn scan(&self, range: Range<'_>, row: &mut Row<'_>) -> Result<(), StoreError> {

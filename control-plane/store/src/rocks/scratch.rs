@@ -40,10 +40,7 @@ pub(crate) struct Scratch {
 impl Scratch {
     /// Opens the database in `dir`, without replaying our WAL. Also returns any damage that ends
     /// RocksDB's own log early.
-    pub(crate) fn open(
-        dir: &Path,
-        options: &Options,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(crate) fn open(dir: &Path, options: &Options) -> Result<(Self, Option<StoreError>), StoreError> {
         let (tables, cut) = Tables::open_read_only(dir, options)?;
         let overlay = Mutex::default();
         Ok((Self { tables, overlay }, cut))
@@ -51,11 +48,7 @@ impl Scratch {
 
     /// Replays all intact changes of the WAL in `dir`, also those behind damage. `observe` may read
     /// and write the database, which is then as it was at that point of the WAL.
-    pub(crate) fn replay(
-        &self,
-        dir: &Path,
-        mut observe: impl FnMut(Replayed<'_>),
-    ) -> Result<(), StoreError> {
+    pub(crate) fn replay(&self, dir: &Path, mut observe: impl FnMut(Replayed<'_>)) -> Result<(), StoreError> {
         let Some(known) = self.tables.extent()? else {
             return Ok(());
         };
@@ -68,10 +61,7 @@ impl Scratch {
                 changes.retain(|change| end > known.stored || family(change) == BODY);
                 self.overlay().add(&changes);
                 for change in &changes {
-                    if let Change::Put {
-                        family: LOG, key, ..
-                    } = change
-                    {
+                    if let Change::Put { family: LOG, key, .. } = change {
                         observe(Replayed::Entry(key));
                     }
                 }
@@ -87,9 +77,7 @@ impl Scratch {
 fn family(change: &Change) -> Family {
     match change {
         Change::Body { .. } => BODY,
-        Change::Put { family, .. }
-        | Change::Delete { family, .. }
-        | Change::DeleteRange { family, .. } => family,
+        Change::Put { family, .. } | Change::Delete { family, .. } | Change::DeleteRange { family, .. } => family,
     }
 }
 
@@ -111,10 +99,7 @@ impl Engine for Scratch {
         reads::last(self, &range)
     }
     fn batch(&self) -> Box<dyn Batch + '_> {
-        Box::new(ScratchBatch {
-            scratch: self,
-            changes: Vec::new(),
-        })
+        Box::new(ScratchBatch { scratch: self, changes: Vec::new() })
     }
     fn flush(&self) -> Result<(), StoreError> {
         Ok(())

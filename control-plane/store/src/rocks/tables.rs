@@ -21,8 +21,8 @@ use nix::{
     libc,
 };
 use rocksdb::{
-    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions,
-    LruCacheOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions, LruCacheOptions,
+    ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 use std::{fs::File, io, path::Path, sync::Mutex};
 
@@ -36,11 +36,7 @@ impl From<rocksdb::Error> for StoreError {
     fn from(e: rocksdb::Error) -> Self {
         let text = e.to_string().trim().to_owned();
         let gone = MISSING_FILE_TEXTS.iter().any(|gone| text.contains(gone));
-        if gone || e.kind() == rocksdb::ErrorKind::Corruption {
-            Self::Damaged(text)
-        } else {
-            Self::Io(text)
-        }
+        if gone || e.kind() == rocksdb::ErrorKind::Corruption { Self::Damaged(text) } else { Self::Io(text) }
     }
 }
 
@@ -107,9 +103,7 @@ impl Tables {
     }
 
     pub(super) fn property(&self, family: Family, name: &str) -> Result<u64, StoreError> {
-        let property = self
-            .db
-            .property_int_value_cf(handle(&self.db, family), name)?;
+        let property = self.db.property_int_value_cf(handle(&self.db, family), name)?;
         Ok(property.unwrap_or(0))
     }
 
@@ -121,11 +115,7 @@ impl Tables {
     /// fails: point-in-time recovery drops later files, and detects tables that are ahead of where
     /// it stopped. A log file that is shorter than its successor records also counts as damage
     /// (`tracked`).
-    pub(super) fn open(
-        dir: &Path,
-        options: &Options,
-        new: bool,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(super) fn open(dir: &Path, options: &Options, new: bool) -> Result<(Self, Option<StoreError>), StoreError> {
         let open = |mode, tracked| {
             let (mut all, families) = descriptors(options, mode, tracked)?;
             all.create_if_missing(new);
@@ -143,10 +133,7 @@ impl Tables {
 
     /// Like [`Self::open`], but changes no file. Refuses a database that is open elsewhere, because
     /// files that change while they are read would look damaged.
-    pub(super) fn open_read_only(
-        dir: &Path,
-        options: &Options,
-    ) -> Result<(Self, Option<StoreError>), StoreError> {
+    pub(super) fn open_read_only(dir: &Path, options: &Options) -> Result<(Self, Option<StoreError>), StoreError> {
         if is_locked(dir)? {
             return Err(StoreError::Io(format!(
                 "another process holds the lock file {}: stop it, or give this node its own dataDir",
@@ -188,11 +175,7 @@ impl Tables {
         let mut fields = FieldReader::new(META, unframe(META, &extent_key(), record)?);
         let (begin, stored) = (fields.u64()?, fields.u64()?);
         // A release without held rows stores only `begin` and `stored`.
-        let end = if fields.is_empty() {
-            stored
-        } else {
-            fields.u64()?
-        };
+        let end = if fields.is_empty() { stored } else { fields.u64()? };
         Ok(Some(Extent { begin, stored, end }))
     }
 
@@ -204,15 +187,11 @@ impl Tables {
     ) -> Result<(), StoreError> {
         let handles = FAMILIES.map(|family| handle(&self.db, family));
         let of = |family| handles[family_index(family)];
-        let rows = changes
-            .into_iter()
-            .filter(|c| !matches!(c, Change::Body { .. }));
+        let rows = changes.into_iter().filter(|c| !matches!(c, Change::Body { .. }));
         let mut batch = WriteBatch::with_capacity_bytes(rows.clone().map(Change::cost).sum());
         for change in rows {
             match change {
-                Change::Put {
-                    family, key, value, ..
-                } => batch.put_cf(of(family), key, value),
+                Change::Put { family, key, value, .. } => batch.put_cf(of(family), key, value),
                 Change::Delete { family, key } => batch.delete_cf(of(family), key),
                 Change::DeleteRange { family, from, to } => {
                     batch.delete_range_cf(of(family), from, to);
@@ -239,17 +218,11 @@ impl Tables {
     }
 
     pub(super) fn now(&self) -> Lookup<'_> {
-        Lookup {
-            db: &self.db,
-            snapshot: None,
-        }
+        Lookup { db: &self.db, snapshot: None }
     }
 
     pub(super) fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot {
-            db: &self.db,
-            snapshot: self.db.snapshot(),
-        }
+        Snapshot { db: &self.db, snapshot: self.db.snapshot() }
     }
 
     /// See [`crate::engine::Engine::allow_garbage_collection`].
@@ -333,10 +306,7 @@ pub(super) struct Snapshot<'a> {
 
 impl Snapshot<'_> {
     pub(super) fn lookup(&self) -> Lookup<'_> {
-        Lookup {
-            db: self.db,
-            snapshot: Some(&self.snapshot),
-        }
+        Lookup { db: self.db, snapshot: Some(&self.snapshot) }
     }
 }
 
@@ -475,17 +445,9 @@ mod tests {
     #[test]
     fn blob_garbage_collection_never_copies_more_than_the_available_space() {
         const GIB: u64 = 1 << 30;
-        assert_eq!(
-            blob_gc_age_cutoff(60 * GIB, GIB, 60 * GIB),
-            0,
-            "nearly all waits"
-        );
+        assert_eq!(blob_gc_age_cutoff(60 * GIB, GIB, 60 * GIB), 0, "nearly all waits");
         assert_eq!(blob_gc_age_cutoff(60 * GIB, 59 * GIB, 60 * GIB), 5000);
-        assert_eq!(
-            blob_gc_age_cutoff(60 * GIB, 59 * GIB, GIB),
-            5000,
-            "all fits"
-        );
+        assert_eq!(blob_gc_age_cutoff(60 * GIB, 59 * GIB, GIB), 5000, "all fits");
         let little = blob_gc_age_cutoff(60 * GIB, 50 * GIB, 4 * GIB);
         assert_eq!(little, 600, "3.6 GiB of the oldest, if all of them wait");
         assert_eq!(blob_gc_age_cutoff(60 * GIB, 30 * GIB, GIB / 8), 16);

@@ -11,12 +11,7 @@ const WAL: usize = 512 << 10;
 type Model = BTreeMap<(Family, Vec<u8>), Vec<u8>>;
 
 fn open(dir: &Path) -> Result<(Rocks, Option<StoreError>), StoreError> {
-    let options = Options {
-        cache: 1 << 20,
-        write_buffers: WAL,
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
+    let options = Options { cache: 1 << 20, write_buffers: WAL, on_fatal: Arc::new(|_| ()), ..Options::default() };
     Rocks::open(dir, &options, true)
 }
 
@@ -39,9 +34,7 @@ pub(super) fn write(rocks: &Rocks, fill: impl FnOnce(&mut dyn Batch)) {
 
 /// Writes and syncs a body that fills a whole segment.
 pub(super) fn long_body(rocks: &Rocks, key: u8) {
-    write(rocks, |b| {
-        b.put_body(&[key], Payload::plain(vec![key; WAL / 8].into()))
-    });
+    write(rocks, |b| b.put_body(&[key], Payload::plain(vec![key; WAL / 8].into())));
     rocks.flush().unwrap();
 }
 
@@ -63,12 +56,7 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 }
 
 fn range<'a>(family: Family, from: &'a [u8], to: &'a [u8]) -> Range<'a> {
-    Range {
-        family,
-        from,
-        to,
-        cache: true,
-    }
+    Range { family, from, to, cache: true }
 }
 
 fn rows(model: &Model, range: &Range<'_>) -> Vec<OwnedRow> {
@@ -271,9 +259,7 @@ fn the_deletion_of_a_row_reaches_rocksdb_only_if_the_row_did() {
         }
         write(&rocks, |b| b.delete(LOG, b"row"));
         rocks.flush().unwrap();
-        let deletions = database
-            .tables
-            .property(LOG, "rocksdb.num-deletes-active-mem-table");
+        let deletions = database.tables.property(LOG, "rocksdb.num-deletes-active-mem-table");
         assert_eq!(deletions.unwrap(), u64::from(released));
         assert!(!rocks.has(LOG, b"row").unwrap());
     }

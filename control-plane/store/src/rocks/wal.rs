@@ -114,13 +114,7 @@ pub(super) fn read(
     let Some(last) = segments.pop_back().filter(|_| end >= known.end) else {
         return Err(cut.unwrap_or_else(|| lacks(end)));
     };
-    Ok(Intact {
-        retired: retired.to_vec(),
-        sealed: segments,
-        last,
-        end,
-        cut,
-    })
+    Ok(Intact { retired: retired.to_vec(), sealed: segments, last, end, cut })
 }
 
 impl Wal {
@@ -176,11 +170,7 @@ impl Wal {
             Segment::open(&dir, start)?.remove()?;
         }
         sync_directory(&dir)?;
-        let wal = Self {
-            sealed: intact.sealed,
-            end: intact.end,
-            ..Self::at(dir, segment_size, intact.last)
-        };
+        let wal = Self { sealed: intact.sealed, end: intact.end, ..Self::at(dir, segment_size, intact.last) };
         Ok((wal, intact.cut))
     }
 
@@ -194,11 +184,7 @@ impl Wal {
         let bodies = self.end + head.len() as u64;
         let parts = record::parts(&head, changes);
         self.end = self.writer.write(&self.last, self.end, &parts)?;
-        Ok(RecordLocation {
-            segment: self.last.clone(),
-            bodies,
-            end: self.end,
-        })
+        Ok(RecordLocation { segment: self.last.clone(), bodies, end: self.end })
     }
 
     /// Begins a new segment, unless the last one is empty.
@@ -231,9 +217,7 @@ impl Wal {
     /// Advances the start of the WAL to the segment `boundary`, and returns the segments
     /// before it. They may be deleted once RocksDB has flushed the new extent.
     pub(super) fn retire(&mut self, boundary: u64) -> Vec<Arc<Segment>> {
-        let before = self
-            .sealed
-            .partition_point(|segment| segment.start < boundary);
+        let before = self.sealed.partition_point(|segment| segment.start < boundary);
         self.sealed.drain(..before).collect()
     }
 }

@@ -13,11 +13,7 @@ use crate::{
 
 /// Applies the group's entries that come after both its applied position and `done`, and advances
 /// `done`. Entries that are missing or cannot be applied are skipped.
-pub(crate) fn apply_log(
-    group: &GroupStore,
-    done: &mut Option<LogPosition>,
-    findings: &mut Vec<Finding>,
-) {
+pub(crate) fn apply_log(group: &GroupStore, done: &mut Option<LogPosition>, findings: &mut Vec<Finding>) {
     let mut not_applied = |cause| {
         let group = group.id();
         findings.push(Finding::NotApplied { group, cause });
@@ -41,17 +37,10 @@ pub(crate) fn apply_log(
 
 /// Collects the entries after the applied position, each with the length of its body. The bodies
 /// are not read, because an entry must be applied even if its body is lost.
-fn read_unapplied(
-    group: &GroupStore,
-    entries: &mut Vec<(StoredEntry, u32)>,
-) -> Result<(), StoreError> {
+fn read_unapplied(group: &GroupStore, entries: &mut Vec<(StoredEntry, u32)>) -> Result<(), StoreError> {
     let first = group.applied()?.last.map_or(0, |last| last.index + 1);
-    let range = Range {
-        family: LOG,
-        from: &index_key(group.id(), first),
-        to: &index_key(group.id(), u64::MAX),
-        cache: false,
-    };
+    let range =
+        Range { family: LOG, from: &index_key(group.id(), first), to: &index_key(group.id(), u64::MAX), cache: false };
     group.core.engine.scan(range, &mut |key, value| {
         entries.push(decode_entry(unframe(LOG, key, value.to_vec())?)?);
         Ok(true)
@@ -65,15 +54,10 @@ fn apply(group: &GroupStore, entry: &StoredEntry, body_length: u32) -> bool {
         let (id, index) = (group.id(), entry.position.index);
         let body_length = usize::try_from(body_length).unwrap_or(usize::MAX);
         let effects = &mut Vec::new();
-        if sealane_state_machine::apply(&mut transaction, id, index, header, body_length, effects)
-            .is_err()
-        {
+        if sealane_state_machine::apply(&mut transaction, id, index, header, body_length, effects).is_err() {
             return false;
         }
     }
-    transaction.set_applied(Applied {
-        last: Some(entry.position),
-        ..Applied::default()
-    });
+    transaction.set_applied(Applied { last: Some(entry.position), ..Applied::default() });
     transaction.commit().is_ok()
 }

@@ -59,11 +59,7 @@ impl fmt::Display for Finding {
 pub(super) fn cause(error: &StoreError) -> String {
     match error {
         StoreError::Damaged(what) => what.clone(),
-        StoreError::Corrupt {
-            family,
-            key,
-            reason,
-        } => format!("{family} record {key} is damaged: {reason}"),
+        StoreError::Corrupt { family, key, reason } => format!("{family} record {key} is damaged: {reason}"),
         other => other.to_string(),
     }
 }

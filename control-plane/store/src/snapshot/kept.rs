@@ -34,12 +34,8 @@ impl GroupStore {
         let Some(last) = referenced.last() else {
             return Ok(());
         };
-        let range = Range {
-            family: BODY,
-            from: &index_key(self.id(), 0),
-            to: &index_key(self.id(), last + 1),
-            cache: false,
-        };
+        let range =
+            Range { family: BODY, from: &index_key(self.id(), 0), to: &index_key(self.id(), last + 1), cache: false };
         let (mut missing, mut released) = (referenced.iter().peekable(), Vec::new());
         let read = self.core.engine.scan(range, &mut |key, _| {
             if let Some(index) = key_index(self.id(), key)

@@ -24,12 +24,8 @@ pub(super) fn scan_without(
     let mut more = true;
     for gap in gaps.into_iter().chain([u8::MAX]) {
         if more && first < gap {
-            let range = Range {
-                family: SM,
-                from: &sm_key(group, first, b""),
-                to: &sm_key(group, gap, b""),
-                cache: false,
-            };
+            let range =
+                Range { family: SM, from: &sm_key(group, first, b""), to: &sm_key(group, gap, b""), cache: false };
             reads.scan(range, &mut |key, value| {
                 more = row(key, value)?;
                 Ok(more)

@@ -1,9 +1,6 @@
 //! Erasing deleted data, and switching to the layout that makes this cheap.
 use super::Store;
-use crate::{
-    conversion::Conversion, engine::Erasure, error::StoreError, markers::add_erasable_layout,
-    snapshot,
-};
+use crate::{conversion::Conversion, engine::Erasure, error::StoreError, markers::add_erasable_layout, snapshot};
 use std::sync::atomic::Ordering;
 
 impl Store {

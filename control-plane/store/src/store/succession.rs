@@ -53,16 +53,8 @@ impl Store {
         membership: Bytes,
         changes: ApplyTxn,
     ) -> Result<(), StoreError> {
-        let applied = Applied {
-            last: Some(start),
-            membership_at: Some(start),
-            membership,
-        };
-        let vote = VoteRecord {
-            term: start.term,
-            node: start.node,
-            committed: false,
-        };
+        let applied = Applied { last: Some(start), membership_at: Some(start), membership };
+        let vote = VoteRecord { term: start.term, node: start.node, committed: false };
         let (groups, meta) = (self.groups()?, self.group(GroupId::META));
         changes.commit_with(|batch| {
             for group in &groups {

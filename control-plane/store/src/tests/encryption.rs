@@ -4,19 +4,12 @@ use crate::layout::{SM, frame, sm_key};
 
 /// Returns a key for each hexadecimal digit of `names`.
 fn keys(names: &str) -> Option<WrappingKeys> {
-    let text: String = names
-        .chars()
-        .map(|d| d.to_string().repeat(64) + "\n")
-        .collect();
+    let text: String = names.chars().map(|d| d.to_string().repeat(64) + "\n").collect();
     WrappingKeys::parse(text.as_bytes()).ok()
 }
 
 fn unlock(dir: &Path, names: &str) -> Result<Store, StoreError> {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        keys: keys(names),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(|_| ()), keys: keys(names), ..Options::default() };
     Store::open(dir, options)
 }
 
@@ -41,16 +34,10 @@ fn store_secrets(s: &Store) {
     s.set_cosigner(&secret("cosigner")).unwrap();
     let g = s.group(GroupId(1));
     let first = command(1, secret("password"), secret("body"));
-    append(
-        &g,
-        vec![first, command(2, Bytes::new(), secret("small body"))],
-    );
+    append(&g, vec![first, command(2, Bytes::new(), secret("small body"))]);
     let mut t = g.transaction();
     t.put(Table::Policy, b"key", &secret("DKIM key"));
-    t.set_applied(Applied {
-        last: Some(at(2)),
-        ..Applied::default()
-    });
+    t.set_applied(Applied { last: Some(at(2)), ..Applied::default() });
     t.commit().unwrap();
     s.core.sync().unwrap();
 }
@@ -105,18 +92,12 @@ fn a_missing_or_wrong_key_is_named_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     store_secrets(&start(dir.path(), "a"));
     let missing = refused_unchanged(dir.path(), |dir| unlock(dir, ""));
-    assert!(
-        matches!(missing, StoreError::KeyMissing { .. }),
-        "{missing}"
-    );
+    assert!(matches!(missing, StoreError::KeyMissing { .. }), "{missing}");
     let wrong = refused_unchanged(dir.path(), |dir| unlock(dir, "bc"));
     assert!(matches!(wrong, StoreError::WrongKey { .. }), "{wrong}");
     for text in [missing.to_string(), wrong.to_string()] {
         assert!(text.contains(&keys("a").unwrap().fingerprint()), "{text}");
-        assert!(
-            !text.contains("damage") && !text.contains("replace"),
-            "{text}"
-        );
+        assert!(!text.contains("damage") && !text.contains("replace"), "{text}");
     }
     assert_readable(&start(dir.path(), "ba"));
 }
@@ -146,17 +127,10 @@ fn an_existing_volume_is_encrypted_while_it_runs_whenever_it_crashes() {
         }
         assert_readable(&s);
     }
-    assert_eq!(
-        revealed(dir.path()).first(),
-        Some(&"body"),
-        "not erased yet"
-    );
+    assert_eq!(revealed(dir.path()).first(), Some(&"body"), "not erased yet");
     let s = start(dir.path(), "a");
     assert_eq!(s.conversion().unwrap().finish(0).unwrap(), Erasure::NoSpace);
-    assert_eq!(
-        s.conversion().unwrap().finish(u64::MAX).unwrap(),
-        Erasure::Done
-    );
+    assert_eq!(s.conversion().unwrap().finish(u64::MAX).unwrap(), Erasure::Done);
     drop(s);
     assert_eq!(revealed(dir.path()), [""; 0]);
     let s = start(dir.path(), "a");
@@ -193,14 +167,8 @@ fn after_a_rotation_only_the_new_key_opens_the_volume() {
     assert_eq!(unlock(dir.path(), "a").unwrap().rewrap(&new).unwrap(), None);
     let s = start(dir.path(), "a");
     store_secrets(&s);
-    assert_eq!(
-        s.rewrap(&new).unwrap().unwrap().fingerprint,
-        new.fingerprint()
-    );
-    assert_eq!(
-        s.conversion().unwrap().finish(u64::MAX).unwrap(),
-        Erasure::Done
-    );
+    assert_eq!(s.rewrap(&new).unwrap().unwrap().fingerprint, new.fingerprint());
+    assert_eq!(s.conversion().unwrap().finish(u64::MAX).unwrap(), Erasure::Done);
     drop(s);
     let old = unlock(dir.path(), "a").unwrap_err();
     assert!(matches!(old, StoreError::WrongKey { .. }), "{old}");

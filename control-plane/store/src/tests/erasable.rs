@@ -36,8 +36,7 @@ fn data_files(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let files = std::fs::read_dir(dir.join("db")).unwrap();
     let paths = files.map(|file| file.unwrap().path());
     let data = paths.filter(|path| path.extension().is_some_and(|e| e == "sst" || e == "blob"));
-    data.filter_map(|path| Some((path.clone(), path.metadata().ok()?.len())))
-        .collect()
+    data.filter_map(|path| Some((path.clone(), path.metadata().ok()?.len()))).collect()
 }
 
 #[test]
@@ -111,9 +110,7 @@ fn one_deletion_replaces_a_small_part_of_the_files_and_none_replaces_nothing() {
             t.put(Table::Message, &index.to_be_bytes(), b"retried");
         }
     });
-    change(&s.group(GroupId::META), |t| {
-        t.put(Table::Clock, b"", b"now")
-    });
+    change(&s.group(GroupId::META), |t| t.put(Table::Clock, b"", b"now"));
     erase(&s);
 
     let (before, deletions) = (data_files(dir.path()), s.erasure_work());
@@ -141,10 +138,7 @@ fn deletions_in_many_series_are_erased_after_a_restart() {
     let s = open_erasable(dir.path());
     for group in 1..=20 {
         change(&s.group(GroupId(group)), |t| {
-            for (table, row) in tables
-                .into_iter()
-                .flat_map(|t| (0..30).map(move |n| (t, n)))
-            {
+            for (table, row) in tables.into_iter().flat_map(|t| (0..30).map(move |n| (t, n))) {
                 t.put(table, &[1, row], &value(group, table, row));
             }
         });

@@ -14,10 +14,7 @@ pub(super) fn found(dir: &Path, seed: &str) -> [bool; 4] {
 pub(super) fn store(g: &GroupStore, index: u8, seed: &str) {
     let [large, small, header, row] = values(seed);
     let first = command(index.into(), header, large);
-    append(
-        g,
-        vec![first, command(u64::from(index) + 1, Bytes::new(), small)],
-    );
+    append(g, vec![first, command(u64::from(index) + 1, Bytes::new(), small)]);
     let mut t = g.transaction();
     t.put(Table::Message, &[index], &row);
     t.commit().unwrap();
@@ -115,11 +112,7 @@ fn a_backlog_that_does_not_fit_twice_is_copied_in_rounds() {
     assert_eq!(s.erase(64 << 20).unwrap(), Erasure::Done);
     assert!((1..70).all(|index| g.read_body(index).unwrap().unwrap() == body));
     drop((g, s));
-    let size = |name| {
-        std::fs::metadata(dir.path().join("db").join(name))
-            .unwrap()
-            .len()
-    };
+    let size = |name| std::fs::metadata(dir.path().join("db").join(name)).unwrap().len();
     let stored: u64 = super::space::blobs(dir.path()).into_iter().map(size).sum();
     assert_eq!(stored >> 20, 69);
 }

@@ -60,14 +60,9 @@ fn the_database_has_a_limit_on_open_files() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let files = std::fs::read_dir(dir.path().join("db")).unwrap();
-    let options = files
-        .map(|f| f.unwrap().path())
-        .find(|f| f.to_string_lossy().contains("OPTIONS-"))
-        .unwrap();
+    let options = files.map(|f| f.unwrap().path()).find(|f| f.to_string_lossy().contains("OPTIONS-")).unwrap();
     let options = std::fs::read_to_string(options).unwrap();
-    let stated = options
-        .lines()
-        .find_map(|line| line.trim().strip_prefix("max_open_files="));
+    let stated = options.lines().find_map(|line| line.trim().strip_prefix("max_open_files="));
     let limit: i64 = stated.unwrap().parse().unwrap();
     assert!(limit > 0, "{limit}: no limit");
 }
@@ -77,10 +72,7 @@ fn a_read_that_fails_ends_the_process_and_the_next_one_reads_again() {
     let dir = tempfile::tempdir().unwrap();
     let ended = Arc::new(Mutex::new(0));
     let end = ended.clone();
-    let options = Options {
-        on_fatal: Arc::new(move |_| *end.lock().unwrap() += 1),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(move |_| *end.lock().unwrap() += 1), ..Options::default() };
     let s = open_with(dir.path(), options).unwrap();
     s.set_identity(&identity()).unwrap();
     let g = s.group(GroupId(1));
@@ -88,16 +80,10 @@ fn a_read_that_fails_ends_the_process_and_the_next_one_reads_again() {
     let read: Result<(), _> = Err(StoreError::from(std::io::Error::from(Errno::EIO)));
     assert!(s.core.check_read(read).is_err());
     assert_eq!(*ended.lock().unwrap(), 1);
-    assert!(matches!(
-        g.append(vec![entry(2, b"y")], Box::new(|_| ())),
-        Err(StoreError::Poisoned(_))
-    ));
+    assert!(matches!(g.append(vec![entry(2, b"y")], Box::new(|_| ())), Err(StoreError::Poisoned(_))));
     drop((g, s));
     let again = open_again(dir.path()).unwrap();
-    assert_eq!(
-        again.group(GroupId(1)).log_state().unwrap().last,
-        Some(at(1))
-    );
+    assert_eq!(again.group(GroupId(1)).log_state().unwrap().last, Some(at(1)));
 }
 
 /// Creates a log of ten entries, of which eight are applied and five purged.
@@ -106,10 +92,7 @@ fn purged(dir: &Path) -> (Store, GroupStore) {
     let g = s.group(GroupId(1));
     append(&g, (1..=10).map(|i| entry(i, b"body")).collect());
     let mut t = g.transaction();
-    t.set_applied(Applied {
-        last: Some(at(8)),
-        ..Applied::default()
-    });
+    t.set_applied(Applied { last: Some(at(8)), ..Applied::default() });
     t.commit().unwrap();
     g.purge(at(5)).unwrap();
     clear_entry_cache(&g);
@@ -160,9 +143,7 @@ fn reading_a_purged_but_unapplied_entry_is_an_error() {
 fn staged(dir: &Path) -> usize {
     let files = std::fs::read_dir(dir).unwrap();
     let names = files.map(|f| f.unwrap().file_name());
-    names
-        .filter(|n| n.to_string_lossy().starts_with("snapshot-"))
-        .count()
+    names.filter(|n| n.to_string_lossy().starts_with("snapshot-")).count()
 }
 
 #[test]

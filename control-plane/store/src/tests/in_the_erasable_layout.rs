@@ -1,8 +1,5 @@
 //! The tests of crashes, damage, logs and snapshots once more, as a new cluster has its volumes.
-#![expect(
-    clippy::duplicate_mod,
-    reason = "the same tests run with another `KEY` and `ERASABLE`"
-)]
+#![expect(clippy::duplicate_mod, reason = "the same tests run with another `KEY` and `ERASABLE`")]
 use super::*;
 
 #[path = "failures.rs"]

@@ -15,10 +15,7 @@ fn behind(dir: &Path) -> Store {
     let group = store.group(GroupId(1));
     append(&group, (1..=12).map(|i| entry(i, OWN)).collect());
     let mut changes = group.transaction();
-    changes.set_applied(Applied {
-        last: Some(at(10)),
-        ..Applied::default()
-    });
+    changes.set_applied(Applied { last: Some(at(10)), ..Applied::default() });
     changes.commit().unwrap();
     store
 }

@@ -11,36 +11,17 @@ fn everything_is_there_after_reopening() {
         assert_eq!(s.incarnation([7; 16]).unwrap(), [7; 16]);
         let g = s.group(GroupId(1));
         vote(&g, 3);
-        append(
-            &g,
-            vec![entry(1, b"one"), entry(2, b""), entry(3, b"three")],
-        );
+        append(&g, vec![entry(1, b"one"), entry(2, b""), entry(3, b"three")]);
         s.shutdown();
     }
     let s = open(dir.path());
     assert_eq!(s.identity().unwrap(), Some(identity()));
-    assert_eq!(
-        s.incarnation([8; 16]).unwrap(),
-        [7; 16],
-        "an incarnation is made once"
-    );
+    assert_eq!(s.incarnation([8; 16]).unwrap(), [7; 16], "an incarnation is made once");
     let g = s.group(GroupId(1));
     assert_eq!(g.read_vote().unwrap().unwrap().term, 3);
-    assert_eq!(
-        g.read_entries(1, 4, usize::MAX).unwrap(),
-        [entry(1, b"one"), entry(2, b""), entry(3, b"three")]
-    );
-    assert_eq!(
-        g.log_state().unwrap(),
-        LogState {
-            purged: None,
-            last: Some(at(3))
-        }
-    );
-    assert_eq!(
-        s.group(GroupId(2)).log_state().unwrap(),
-        LogState::default()
-    );
+    assert_eq!(g.read_entries(1, 4, usize::MAX).unwrap(), [entry(1, b"one"), entry(2, b""), entry(3, b"three")]);
+    assert_eq!(g.log_state().unwrap(), LogState { purged: None, last: Some(at(3)) });
+    assert_eq!(s.group(GroupId(2)).log_state().unwrap(), LogState::default());
 }
 
 #[test]
@@ -53,22 +34,10 @@ fn p10_truncate_and_purge_leave_a_log_without_holes() {
     assert_eq!(g.log_state().unwrap().last, Some(at(7)));
     assert_eq!(g.read_body(8).unwrap(), None);
     g.purge(at(3)).unwrap();
-    assert_eq!(
-        g.log_state().unwrap(),
-        LogState {
-            purged: Some(at(3)),
-            last: Some(at(7))
-        }
-    );
+    assert_eq!(g.log_state().unwrap(), LogState { purged: Some(at(3)), last: Some(at(7)) });
     assert_eq!(g.read_entries(4, 8, usize::MAX).unwrap().len(), 4);
     g.purge(at(7)).unwrap();
-    assert_eq!(
-        g.log_state().unwrap(),
-        LogState {
-            purged: Some(at(7)),
-            last: None
-        }
-    );
+    assert_eq!(g.log_state().unwrap(), LogState { purged: Some(at(7)), last: None });
     append(&g, vec![entry(8, b"next")]);
     assert_eq!(g.log_state().unwrap().last, Some(at(8)));
 }
@@ -119,16 +88,10 @@ fn a_body_lives_until_it_is_released_and_its_entry_is_purged() {
         t.commit().unwrap();
     };
     release(1);
-    assert!(
-        g.read_body(1).unwrap().is_some(),
-        "a follower may still need the entry"
-    );
+    assert!(g.read_body(1).unwrap().is_some(), "a follower may still need the entry");
     g.purge(at(2)).unwrap();
     assert!(g.read_body(1).unwrap().is_none(), "released and purged");
-    assert!(
-        g.read_body(2).unwrap().is_some(),
-        "purged, but a message refers to it"
-    );
+    assert!(g.read_body(2).unwrap().is_some(), "purged, but a message refers to it");
     release(2);
     assert!(g.read_body(2).unwrap().is_none());
 }
@@ -146,20 +109,12 @@ fn transactions_read_their_own_writes() {
     t.delete(Table::Message, b"a");
     t.put(Table::Message, b"c", b"3");
     assert_eq!(t.get(Table::Message, b"a").unwrap(), None);
-    let keys: Vec<Bytes> = t
-        .scan(Table::Message, b"", b"", 10)
-        .unwrap()
-        .into_iter()
-        .map(|(k, _)| k)
-        .collect();
+    let keys: Vec<Bytes> = t.scan(Table::Message, b"", b"", 10).unwrap().into_iter().map(|(k, _)| k).collect();
     assert_eq!(keys, ["b", "c"]);
     assert_eq!(t.scan(Table::Message, b"", b"", 1).unwrap().len(), 1);
     assert!(t.scan(Table::Recipient, b"", b"", 10).unwrap().is_empty());
     drop(t);
-    assert!(
-        g.reader().get(Table::Message, b"a").unwrap().is_some(),
-        "dropped, not committed"
-    );
+    assert!(g.reader().get(Table::Message, b"a").unwrap().is_some(), "dropped, not committed");
 }
 
 #[test]
@@ -197,18 +152,9 @@ fn a_forgotten_replica_is_empty_keeps_its_vote_and_can_be_filled_again() {
 #[test]
 fn records_are_as_in_the_disk_format() {
     let hex = |b: &[u8]| crate::layout::hex(b);
-    assert_eq!(
-        hex(&crate::layout::index_key(GroupId(3), 258)),
-        "000000030000000000000102"
-    );
-    assert_eq!(
-        hex(&crate::layout::sm_key(GroupId(3), 2, b"k")),
-        "00000003026b"
-    );
-    assert_eq!(
-        hex(&crate::layout::frame(&[b"payload"])),
-        "017061796c6f6164b0ccc98a"
-    );
+    assert_eq!(hex(&crate::layout::index_key(GroupId(3), 258)), "000000030000000000000102");
+    assert_eq!(hex(&crate::layout::sm_key(GroupId(3), 2, b"k")), "00000003026b");
+    assert_eq!(hex(&crate::layout::frame(&[b"payload"])), "017061796c6f6164b0ccc98a");
     assert_eq!(
         hex(&crate::log::encode_entry_prefix(&entry(9, b"abc"))),
         "00000000000000010000000000000001000000000000000902000000 03".replace(' ', "")

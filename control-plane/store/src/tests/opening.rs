@@ -12,37 +12,20 @@ pub(super) fn open_with(dir: &Path, mut options: Options) -> Result<Store, Store
 }
 
 pub(super) fn open(dir: &Path) -> Store {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        cache: 1 << 20,
-        write_buffers: 16 << 20,
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(|_| ()), cache: 1 << 20, write_buffers: 16 << 20, ..Options::default() };
     open_with(dir, options).unwrap()
 }
 
 pub(super) fn open_again(dir: &Path) -> Result<Store, StoreError> {
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(|_| ()), ..Options::default() };
     open_with(dir, options)
 }
 
 pub(super) fn filled(dir: &Path) -> (Store, Applied) {
     let s = open(dir);
     let g = s.group(GroupId(1));
-    append(
-        &g,
-        (1..=20)
-            .map(|i| entry(i, b"a body of some length"))
-            .collect(),
-    );
-    let applied = Applied {
-        last: Some(at(15)),
-        membership_at: Some(at(1)),
-        membership: Bytes::from_static(b"m"),
-    };
+    append(&g, (1..=20).map(|i| entry(i, b"a body of some length")).collect());
+    let applied = Applied { last: Some(at(15)), membership_at: Some(at(1)), membership: Bytes::from_static(b"m") };
     let mut t = g.transaction();
     (0..50u8).for_each(|n| t.put(Table::Message, &[n], &[n; 9]));
     t.release_body(4);

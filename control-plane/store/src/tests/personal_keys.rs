@@ -3,13 +3,7 @@ use super::*;
 use proptest::prelude::*;
 use sealane_state_machine::MemoryTables;
 
-const TABLES: [Table; 5] = [
-    Table::Policy,
-    Table::PolicyHistory,
-    Table::History,
-    Table::ClosedDay,
-    Table::Suppression,
-];
+const TABLES: [Table; 5] = [Table::Policy, Table::PolicyHistory, Table::History, Table::ClosedDay, Table::Suppression];
 
 #[derive(Debug, Clone)]
 enum Step {

@@ -40,22 +40,10 @@ fn p11_a_snapshot_carries_state_and_live_bodies() {
     assert_eq!(carried, applied);
     g.install(staged, carried).unwrap();
     assert_eq!(g.applied().unwrap(), applied);
-    assert_eq!(
-        g.reader()
-            .scan(Table::Message, b"", b"", 100)
-            .unwrap()
-            .len(),
-        50
-    );
+    assert_eq!(g.reader().scan(Table::Message, b"", b"", 100).unwrap().len(), 50);
     assert_eq!(g.read_body(3).unwrap().unwrap(), "a body of some length");
-    assert!(
-        g.read_body(4).unwrap().is_none(),
-        "released bodies are not sent"
-    );
-    assert!(
-        g.read_body(16).unwrap().is_none(),
-        "not applied: the log brings it"
-    );
+    assert!(g.read_body(4).unwrap().is_none(), "released bodies are not sent");
+    assert!(g.read_body(16).unwrap().is_none(), "not applied: the log brings it");
 }
 
 #[test]
@@ -73,20 +61,10 @@ fn p11_an_interrupted_install_is_finished_at_the_next_start() {
     let to = open(b.path());
     let g = to.group(GroupId(1));
     assert_eq!(g.applied().unwrap(), applied);
-    assert_eq!(
-        g.reader()
-            .scan(Table::Message, b"", b"", 100)
-            .unwrap()
-            .len(),
-        50
-    );
-    let left = std::fs::read_dir(b.path()).unwrap().filter(|e| {
-        e.as_ref()
-            .unwrap()
-            .file_name()
-            .to_string_lossy()
-            .starts_with("snapshot-")
-    });
+    assert_eq!(g.reader().scan(Table::Message, b"", b"", 100).unwrap().len(), 50);
+    let left = std::fs::read_dir(b.path())
+        .unwrap()
+        .filter(|e| e.as_ref().unwrap().file_name().to_string_lossy().starts_with("snapshot-"));
     assert_eq!(left.count(), 0);
 }
 
@@ -107,10 +85,7 @@ fn orphaned_staging_files_are_removed_before_an_install_resumes() {
     let mut staged = std::fs::read(b.path().join(&name)).unwrap();
     staged[20] ^= 1;
     std::fs::write(b.path().join(&name), staged).unwrap();
-    let options = Options {
-        on_fatal: Arc::new(|_| ()),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(|_| ()), ..Options::default() };
     assert!(open_with(b.path(), options).is_err());
     assert!(!other.exists());
     assert!(b.path().join(&name).exists());
@@ -180,10 +155,7 @@ fn an_installed_snapshot_counts_as_the_log_that_it_replaced() {
     let again = open(b.path());
     assert_eq!(again.group(GroupId(1)).log_state().unwrap().last, None);
     again.check_against(GroupId(1), last).unwrap();
-    let beyond = LogPosition {
-        index: last.index + 1,
-        ..last
-    };
+    let beyond = LogPosition { index: last.index + 1, ..last };
     again.check_against(GroupId(1), beyond).unwrap_err();
 }
 
@@ -207,19 +179,12 @@ fn entries_after_an_installed_snapshot_can_be_read_at_the_next_start() {
     assert_eq!((log.purged, log.last), (Some(last), Some(at(18))));
     // Raft reads the whole remaining log when it starts, so all of it must be readable.
     let entries = g.read_entries(last.index + 1, 19, usize::MAX).unwrap();
-    assert_eq!(
-        entries,
-        (16..=18).map(|i| entry(i, b"a body")).collect::<Vec<_>>()
-    );
+    assert_eq!(entries, (16..=18).map(|i| entry(i, b"a body")).collect::<Vec<_>>());
 }
 
 #[test]
 fn two_snapshots_that_come_at_once_do_not_mix() {
-    let (a, b, c) = (
-        tempfile::tempdir().unwrap(),
-        tempfile::tempdir().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let (a, b, c) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (full, applied) = filled(a.path());
     let empty = open(b.path());
     let to = open(c.path());
@@ -230,10 +195,7 @@ fn two_snapshots_that_come_at_once_do_not_mix() {
     assert_eq!(g.applied().unwrap(), applied);
     assert_eq!(
         g.reader().scan(Table::Message, b"", b"", 100).unwrap(),
-        full.group(GroupId(1))
-            .reader()
-            .scan(Table::Message, b"", b"", 100)
-            .unwrap()
+        full.group(GroupId(1)).reader().scan(Table::Message, b"", b"", 100).unwrap()
     );
     drop(second);
 }
@@ -243,17 +205,8 @@ fn a_damaged_snapshot_is_refused_before_anything_is_changed() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());
     let g = s.group(GroupId(1));
-    let record = SnapshotRecord {
-        table: 1,
-        key: Bytes::from_static(b"k"),
-        value: Bytes::from_static(b"v"),
-    };
-    assert!(
-        g.stage_snapshot()
-            .unwrap()
-            .write(std::slice::from_ref(&record), 1)
-            .is_err()
-    );
+    let record = SnapshotRecord { table: 1, key: Bytes::from_static(b"k"), value: Bytes::from_static(b"v") };
+    assert!(g.stage_snapshot().unwrap().write(std::slice::from_ref(&record), 1).is_err());
     let staged = || {
         let mut stage = g.stage_snapshot().unwrap();
         let crc = crate::snapshot::checksum(std::slice::from_ref(&record));

@@ -9,10 +9,7 @@ fn delivered(g: &GroupStore, last: u64, waits: impl Fn(u64) -> bool) {
     let mut t = g.transaction();
     let gone = (1..=last).filter(|index| !waits(*index));
     gone.for_each(|index| t.release_body(index));
-    t.set_applied(Applied {
-        last: Some(at(last)),
-        ..Applied::default()
-    });
+    t.set_applied(Applied { last: Some(at(last)), ..Applied::default() });
     t.commit().unwrap();
     g.purge(at(last)).unwrap();
 }
@@ -37,9 +34,7 @@ fn delivered_mail_gives_its_space_back_though_no_new_mail_comes() {
 pub(super) fn blobs(dir: &Path) -> BTreeSet<OsString> {
     let files = std::fs::read_dir(dir.join("db")).unwrap();
     let names = files.map(|f| f.unwrap().file_name());
-    names
-        .filter(|name| name.to_string_lossy().ends_with(".blob"))
-        .collect()
+    names.filter(|name| name.to_string_lossy().ends_with(".blob")).collect()
 }
 
 /// Forces a compaction of all bodies of group 2, by writing small bodies to the groups on both

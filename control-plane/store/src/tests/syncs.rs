@@ -4,21 +4,12 @@ use super::*;
 #[test]
 fn p2_a_vote_is_answered_after_its_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options {
-        drive: Drive::Pump(Arc::new(|| ())),
-        ..Options::default()
-    };
+    let options = Options { drive: Drive::Pump(Arc::new(|| ())), ..Options::default() };
     let s = open_with(dir.path(), options).unwrap();
     let mut pump = s.pump().unwrap();
     let (tx, rx) = mpsc::channel();
-    let vote = VoteRecord {
-        term: 1,
-        node: 1,
-        committed: false,
-    };
-    s.group(GroupId(1))
-        .save_vote(vote, Box::new(move |r| tx.send(r).unwrap()))
-        .unwrap();
+    let vote = VoteRecord { term: 1, node: 1, committed: false };
+    s.group(GroupId(1)).save_vote(vote, Box::new(move |r| tx.send(r).unwrap())).unwrap();
     assert_eq!(pump.turn(), PumpAction::Sync);
     assert!(rx.try_recv().is_err(), "answered before the sync");
     pump.sync();
@@ -53,22 +44,13 @@ fn p4_after_a_failure_nothing_is_written_again() {
     let dir = tempfile::tempdir().unwrap();
     let fatal = Arc::new(Mutex::new(0));
     let seen = fatal.clone();
-    let options = Options {
-        on_fatal: Arc::new(move |_| *seen.lock().unwrap() += 1),
-        ..Options::default()
-    };
+    let options = Options { on_fatal: Arc::new(move |_| *seen.lock().unwrap() += 1), ..Options::default() };
     let s = open_with(dir.path(), options).unwrap();
     s.core.syncer.poison(&StoreError::Io("disk is gone".into()));
     s.core.syncer.poison(&StoreError::Io("again".into()));
     let g = s.group(GroupId(1));
-    assert!(matches!(
-        g.append(vec![entry(1, b"x")], Box::new(|_| ())),
-        Err(StoreError::Poisoned(_))
-    ));
-    assert!(matches!(
-        g.transaction().commit(),
-        Err(StoreError::Poisoned(_))
-    ));
+    assert!(matches!(g.append(vec![entry(1, b"x")], Box::new(|_| ())), Err(StoreError::Poisoned(_))));
+    assert!(matches!(g.transaction().commit(), Err(StoreError::Poisoned(_))));
     assert_eq!(*fatal.lock().unwrap(), 1);
 }
 
@@ -102,10 +84,7 @@ fn without_a_thread_callbacks_wait_for_the_sync_too() {
     assert!(done.lock().unwrap().is_empty());
     pump.sync();
     assert_eq!(*done.lock().unwrap(), [(1, true), (2, true), (3, true)]);
-    assert!(
-        matches!(pump.turn(), PumpAction::Sleep(_)),
-        "the sync covered several writes"
-    );
+    assert!(matches!(pump.turn(), PumpAction::Sleep(_)), "the sync covered several writes");
     assert_eq!(pump.turn(), PumpAction::Sync);
     // A call that must wait for a sync performs it itself, instead of waiting for the pump.
     g.truncate_after(Some(2)).unwrap();

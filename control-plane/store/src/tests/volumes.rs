@@ -15,15 +15,7 @@ fn p6_a_volume_that_lost_synced_data_is_refused() {
         s.shutdown();
     }
     // Copy the database now, to put this old image back after the node has acknowledged more.
-    assert!(
-        std::process::Command::new("cp")
-            .arg("-a")
-            .arg(live.join("db"))
-            .arg(&copy)
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(std::process::Command::new("cp").arg("-a").arg(live.join("db")).arg(&copy).status().unwrap().success());
     {
         let s = open(&live);
         append(&s.group(GroupId(1)), vec![entry(2, b"y")]);
@@ -48,10 +40,7 @@ fn a_truncated_log_is_not_mistaken_for_a_lost_one() {
         g.truncate_after(Some(2)).unwrap();
         s.shutdown();
     }
-    assert_eq!(
-        open(dir.path()).group(GroupId(1)).log_state().unwrap().last,
-        Some(at(2))
-    );
+    assert_eq!(open(dir.path()).group(GroupId(1)).log_state().unwrap().last, Some(at(2)));
 }
 
 /// Opens the database with plain RocksDB, as a release that knows only format 1 does.
@@ -74,10 +63,7 @@ fn a_first_start_that_ended_early_is_no_damage() {
     let again = open_with(dir.path(), Options::default()).unwrap_err();
     assert!(matches!(again, StoreError::Format { found: 0, .. }));
     // The error must advise replacing the node, not only starting another version.
-    assert!(
-        again.to_string().contains("sealane node replace"),
-        "{again}"
-    );
+    assert!(again.to_string().contains("sealane node replace"), "{again}");
 }
 
 #[test]
@@ -89,22 +75,13 @@ fn a_flipped_bit_in_a_record_is_noticed() {
     let key = crate::layout::index_key(GroupId(1), 1);
     overwrite_stored(&s, "raft_log", &key, |record| record[9] ^= 1);
     clear_entry_cache(&g);
-    assert!(matches!(
-        g.read_entries(1, 2, 100),
-        Err(StoreError::Corrupt { .. })
-    ));
+    assert!(matches!(g.read_entries(1, 2, 100), Err(StoreError::Corrupt { .. })));
     // The store refuses further writes, and the volume cannot be opened again.
-    assert!(matches!(
-        g.append(vec![entry(2, b"y")], Box::new(|_| ())),
-        Err(StoreError::Poisoned(_))
-    ));
+    assert!(matches!(g.append(vec![entry(2, b"y")], Box::new(|_| ())), Err(StoreError::Poisoned(_))));
     drop((g, s));
     let again = open_with(dir.path(), Options::default()).unwrap_err();
     assert!(matches!(again, StoreError::Damaged(_)), "{again}");
-    assert!(
-        again.to_string().contains("sealane node replace"),
-        "{again}"
-    );
+    assert!(again.to_string().contains("sealane node replace"), "{again}");
 }
 
 /// Returns the path and content of the WAL of a store that crashed after 50 entries, all covered by
@@ -172,10 +149,7 @@ fn a_volume_with_a_changed_byte_in_a_dead_body_is_refused_and_left_unchanged() {
     std::fs::write(&wal, flipped).unwrap();
 
     let error_text = refused_unchanged(dir.path(), open_again).to_string();
-    assert!(
-        error_text.contains(".log is damaged from byte") && error_text.contains("node replace"),
-        "{error_text}"
-    );
+    assert!(error_text.contains(".log is damaged from byte") && error_text.contains("node replace"), "{error_text}");
     std::fs::write(&wal, whole).unwrap();
     let g = open(dir.path()).group(GroupId(1));
     assert_eq!(g.read_body(2).unwrap().unwrap(), "still queued");
@@ -195,10 +169,7 @@ fn a_volume_without_its_high_water_mark_is_refused() {
             std::fs::remove_file(&mark).unwrap();
         }
         let error_text = refused_unchanged(dir.path(), open_again).to_string();
-        assert!(
-            error_text.contains("high-water") && error_text.contains("sealane node replace"),
-            "{error_text}"
-        );
+        assert!(error_text.contains("high-water") && error_text.contains("sealane node replace"), "{error_text}");
     }
 }
 
@@ -285,9 +256,7 @@ fn with_cold_bodies(dir: &Path) -> std::path::PathBuf {
     s.shutdown();
     drop((g, s));
     let files = std::fs::read_dir(dir.join("db")).unwrap();
-    let mut blobs = files
-        .map(|f| f.unwrap().path())
-        .filter(|f| f.extension().is_some_and(|e| e == "blob"));
+    let mut blobs = files.map(|f| f.unwrap().path()).filter(|f| f.extension().is_some_and(|e| e == "blob"));
     blobs.next().unwrap()
 }
 
@@ -326,10 +295,8 @@ fn scrubbing_finds_a_deleted_blob_file_and_condemns_the_volume() {
 fn scrubbing_ends(dir: &Path) {
     let ended = Arc::new(Mutex::new(None));
     let end = ended.clone();
-    let options = Options {
-        on_fatal: Arc::new(move |e| *end.lock().unwrap() = Some(e.to_string())),
-        ..Options::default()
-    };
+    let options =
+        Options { on_fatal: Arc::new(move |e| *end.lock().unwrap() = Some(e.to_string())), ..Options::default() };
     let s = open_with(dir, options).unwrap();
     assert_eq!(*ended.lock().unwrap(), None, "its start does not see it");
     let mut pass = s.scrub();
@@ -370,21 +337,12 @@ fn a_volume_behind_what_it_acknowledged_to_a_peer_is_refused() {
     append(&g, vec![entry(1, b"x"), entry(2, b"y")]);
     s.check_against(GroupId(1), at(2)).unwrap();
     let refused = s.check_against(GroupId(1), at(3)).unwrap_err();
-    assert!(
-        matches!(refused, StoreError::Lost { group: 1, .. }),
-        "{refused}"
-    );
-    assert!(
-        refused.to_string().contains("sealane node replace"),
-        "{refused}"
-    );
+    assert!(matches!(refused, StoreError::Lost { group: 1, .. }), "{refused}");
+    assert!(refused.to_string().contains("sealane node replace"), "{refused}");
     // The volume stays refused, even if no peer is there to detect the loss at the next start.
     s.poison(&refused);
     drop((g, s));
     let again = open_again(dir.path()).unwrap_err();
     assert!(matches!(again, StoreError::Damaged(_)), "{again}");
-    assert!(
-        again.to_string().contains("the volume forgot log"),
-        "{again}"
-    );
+    assert!(again.to_string().contains("the volume forgot log"), "{again}");
 }

@@ -1,8 +1,5 @@
 //! The tests of crashes, damage and snapshots once more, on encrypted volumes.
-#![expect(
-    clippy::duplicate_mod,
-    reason = "the same tests run with another `KEY`"
-)]
+#![expect(clippy::duplicate_mod, reason = "the same tests run with another `KEY`")]
 use super::*;
 
 #[path = "failures.rs"]

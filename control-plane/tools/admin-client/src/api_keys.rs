@@ -34,7 +34,8 @@ pub struct KeyChange {
 
 const NOT_RECORDED: &str = "the secret is not on record, so a rollback or an old file can bring it back: \
                             the cluster did not have it, or not all control-plane nodes are upgraded";
-const STILL_LISTED: &str = "the key is out of force, but its Submitter cannot be changed here: remove it from the RelayPolicy";
+const STILL_LISTED: &str =
+    "the key is out of force, but its Submitter cannot be changed here: remove it from the RelayPolicy";
 
 /// Why a key was not created or revoked.
 #[derive(Debug, thiserror::Error)]
@@ -73,18 +74,12 @@ pub fn list(policy: &v1::PolicySet, name: Option<&str>) -> Result<Vec<ListedKey>
     };
     let mut listed = Vec::new();
     for submitter in wanted {
-        listed.extend(keys(submitter).map(|key| ListedKey {
-            submitter: submitter.name.clone(),
-            id: key.id.clone(),
-        }));
+        listed.extend(keys(submitter).map(|key| ListedKey { submitter: submitter.name.clone(), id: key.id.clone() }));
     }
     Ok(listed)
 }
 
-fn submitter_named<'a>(
-    policy: &'a v1::PolicySet,
-    name: &str,
-) -> Result<&'a v1::SubmitterDocument, ApiKeyError> {
+fn submitter_named<'a>(policy: &'a v1::PolicySet, name: &str) -> Result<&'a v1::SubmitterDocument, ApiKeyError> {
     let found = submitters(policy).find(|submitter| submitter.name == name);
     found.ok_or_else(|| ApiKeyError::UnknownSubmitter(name.to_owned()))
 }
@@ -111,10 +106,7 @@ pub async fn revoke(cluster: &Cluster, id: &str) -> Result<KeyChange, ApiKeyErro
 
 /// Takes the secret of the key `id` off the record, and returns the new revision of the policy.
 pub async fn unrevoke(cluster: &Cluster, id: &str) -> Result<u64, ApiKeyError> {
-    let request = v1::PolicyApplyRequest {
-        unrevoke_api_key: id.to_owned(),
-        ..Default::default()
-    };
+    let request = v1::PolicyApplyRequest { unrevoke_api_key: id.to_owned(), ..Default::default() };
     let reply = policy::apply(cluster, request).await?;
     let revision = reply.is_revocation_recorded.then_some(reply.revision);
     revision.ok_or(ApiKeyError::NotRevoked)
@@ -123,17 +115,12 @@ pub async fn unrevoke(cluster: &Cluster, id: &str) -> Result<u64, ApiKeyError> {
 /// Returns the keys whose secrets are on record. An older cluster has none.
 pub async fn revoked(cluster: &Cluster) -> Result<v1::ListRevokedApiKeysReply, CallError> {
     let request = v1::ListRevokedApiKeysRequest {};
-    let ask =
-        |c: NodeChannel| async move { policy::client(c).list_revoked_api_keys(request).await };
+    let ask = |c: NodeChannel| async move { policy::client(c).list_revoked_api_keys(request).await };
     policy::or_default_if_denied(cluster.ask_first(ask).await)
 }
 
 /// Returns the submitter `name` with `key`, which an earlier attempt may have added already.
-fn with_key(
-    policy: &v1::PolicySet,
-    name: &str,
-    key: &v1::ApiKey,
-) -> Result<v1::SubmitterDocument, ApiKeyError> {
+fn with_key(policy: &v1::PolicySet, name: &str, key: &v1::ApiKey) -> Result<v1::SubmitterDocument, ApiKeyError> {
     let mut submitter = submitter_named(policy, name)?.clone();
     if !keys(&submitter).any(|other| other.id == key.id) {
         let all = submitter.api_keys.get_or_insert_default();
@@ -194,11 +181,7 @@ async fn apply(
     revoked: &str,
 ) -> Result<KeyChange, ApiKeyError> {
     let submitter = edited.name.clone();
-    let done = |revision, warning| KeyChange {
-        submitter: submitter.clone(),
-        revision,
-        warning,
-    };
+    let done = |revision, warning| KeyChange { submitter: submitter.clone(), revision, warning };
     if *submitter_named(current, &submitter)? == edited {
         return Ok(done(current.revision, None));
     }
@@ -242,10 +225,7 @@ mod tests {
              kind: Submitter\nname: web\napiKeys: {web_keys}\nsenders: ['*']\n"
         );
         let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
-        v1::PolicySet {
-            revision: 1,
-            documents,
-        }
+        v1::PolicySet { revision: 1, documents }
     }
 
     fn ids(submitter: &v1::SubmitterDocument) -> Vec<&str> {
@@ -257,8 +237,7 @@ mod tests {
         let policy = policy_with("[{ id: old }, { id: new }]");
         let listed = |name| {
             let all = list(&policy, name).unwrap().into_iter();
-            all.map(|key| format!("{} {}", key.submitter, key.id))
-                .collect::<Vec<_>>()
+            all.map(|key| format!("{} {}", key.submitter, key.id)).collect::<Vec<_>>()
         };
         assert_eq!(listed(None), ["app other", "web old", "web new"]);
         assert_eq!(listed(Some("app")), ["app other"]);
@@ -268,10 +247,7 @@ mod tests {
 
     #[test]
     fn a_repeated_creation_adds_its_key_once() {
-        let key = v1::ApiKey {
-            id: "new".into(),
-            secret: "secret".into(),
-        };
+        let key = v1::ApiKey { id: "new".into(), secret: "secret".into() };
         for before in ["[{ id: old }]", "[{ id: old }, { id: new }]"] {
             let edited = with_key(&policy_with(before), "web", &key).unwrap();
             assert_eq!(ids(&edited), ["old", "new"]);

@@ -50,25 +50,14 @@ pub fn keep_domain(days: &mut Vec<v1::ReceivedDmarcDay>, domain: &str) {
 
 /// Returns the reports about today and the `days` before it, for one domain or for all that the caller may
 /// see. Reports cover whole UTC days, and arrive on the day after.
-pub async fn fetch(
-    cluster: &Cluster,
-    domain: Option<&str>,
-    days: u32,
-) -> Result<Received, CallError> {
-    let mut request = v1::ListDmarcReportsRequest {
-        domain: domain.map(stored).unwrap_or_default(),
-        days,
-        ..Default::default()
-    };
+pub async fn fetch(cluster: &Cluster, domain: Option<&str>, days: u32) -> Result<Received, CallError> {
+    let mut request =
+        v1::ListDmarcReportsRequest { domain: domain.map(stored).unwrap_or_default(), days, ..Default::default() };
     let (mut all, mut own_sources) = (Vec::new(), BTreeSet::new());
     loop {
         let page = cluster.ask_first(|channel| {
             let request = request.clone();
-            async move {
-                TransportClient::new(channel)
-                    .list_dmarc_reports(request)
-                    .await
-            }
+            async move { TransportClient::new(channel).list_dmarc_reports(request).await }
         });
         let page = page.await?;
         all.extend(page.days);
@@ -77,11 +66,7 @@ pub async fn fetch(
             if let Some(domain) = domain {
                 keep_domain(&mut all, domain);
             }
-            return Ok(Received {
-                period: page.today.saturating_sub(days)..=page.today,
-                days: all,
-                own_sources,
-            });
+            return Ok(Received { period: page.today.saturating_sub(days)..=page.today, days: all, own_sources });
         }
         request.cursor = page.cursor;
     }

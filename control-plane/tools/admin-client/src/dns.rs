@@ -43,11 +43,7 @@ pub fn has_records(policy: &v1::PolicySet, domain: &str) -> bool {
 ///
 /// `local` is the host of this machine's relay. The cluster knows the names of other relays only if
 /// they use ACME.
-pub fn hosts(
-    mut names: Vec<String>,
-    local: Option<&Host>,
-    acme: Option<&v1::AcmeState>,
-) -> Vec<Host> {
+pub fn hosts(mut names: Vec<String>, local: Option<&Host>, acme: Option<&v1::AcmeState>) -> Vec<Host> {
     if names.is_empty() {
         let announced = acme.iter().flat_map(|state| &state.hosts);
         names.extend(announced.filter(|h| h.is_hostname).map(|h| h.name.clone()));
@@ -55,17 +51,11 @@ pub fn hosts(
         names.extend(unlisted.map(|own| own.name.clone()));
     }
     let shared_key = acme.filter(|state| !state.public_key.is_empty());
-    let shared_key = shared_key.map(|state| PublicKey {
-        spki: state.public_key.to_vec(),
-        is_kept: true,
-    });
+    let shared_key = shared_key.map(|state| PublicKey { spki: state.public_key.to_vec(), is_kept: true });
     let host = |name: String| {
         let mut host = match local {
             Some(own) if own.name == name => own.clone(),
-            _ => Host {
-                name,
-                ..Host::default()
-            },
+            _ => Host { name, ..Host::default() },
         };
         host.keys.extend(shared_key.clone());
         host

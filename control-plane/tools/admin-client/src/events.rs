@@ -20,11 +20,7 @@ pub fn detail(event: &v1::Event) -> String {
         (Kind::Deleted, v1::Event::ADMINISTRATOR) => "by an administrator",
         (_, reason) => reason,
     };
-    let reply = event
-        .reply
-        .as_ref()
-        .map(|r| letter::explain(r.letter.as_deref(), last_reply(r)))
-        .unwrap_or_default();
+    let reply = event.reply.as_ref().map(|r| letter::explain(r.letter.as_deref(), last_reply(r))).unwrap_or_default();
     let purpose = event.mail.as_ref().and_then(|mail| mail.letter.as_ref());
     let purpose = purpose.map_or("", |mail| letter::mail_noun(mail.kind()));
     let parts = [
@@ -35,9 +31,7 @@ pub fn detail(event: &v1::Event) -> String {
         (!reason.is_empty(), reason),
         (!reply.is_empty(), reply.as_str()),
     ];
-    let parts: Vec<&str> = (parts.into_iter())
-        .filter_map(|(applies, text)| applies.then_some(text))
-        .collect();
+    let parts: Vec<&str> = (parts.into_iter()).filter_map(|(applies, text)| applies.then_some(text)).collect();
     match event.cause_name() {
         "" | "other" => parts.join(": "),
         cause => format!("{} ({cause})", parts.join(": ")),
@@ -60,11 +54,7 @@ mod tests {
         let mut event = v1::Event {
             kind: Kind::Bounced.into(),
             expired: true,
-            reply: Some(v1::Reply {
-                code: 451,
-                text: "later".into(),
-                ..Default::default()
-            }),
+            reply: Some(v1::Reply { code: 451, text: "later".into(), ..Default::default() }),
             ..Default::default()
         };
         assert_eq!(detail(&event), "expired: 451 later");

@@ -96,14 +96,8 @@ pub struct Recipient<'a> {
 /// Message-ID. Both of its fields are empty if `id` is.
 pub fn request(id: &str) -> v1::MessageHistoryRequest {
     match id.trim().parse::<MessageId>() {
-        Ok(id) => v1::MessageHistoryRequest {
-            id: id.to_string(),
-            message_id: String::new(),
-        },
-        Err(_) => v1::MessageHistoryRequest {
-            id: String::new(),
-            message_id: message_id_field(id.as_bytes()),
-        },
+        Ok(id) => v1::MessageHistoryRequest { id: id.to_string(), message_id: String::new() },
+        Err(_) => v1::MessageHistoryRequest { id: String::new(), message_id: message_id_field(id.as_bytes()) },
     }
 }
 
@@ -136,12 +130,8 @@ pub fn handling_facts(reply: Option<&v1::Reply>) -> Vec<(&'static str, String)> 
         "arc" => "ARC",
         other => other,
     };
-    let lines = reply
-        .and_then(|reply| reply.handling.as_deref())
-        .map(v1::Handling::lines);
-    (lines.into_iter().flatten())
-        .map(|(name, text)| (label(name), text))
-        .collect()
+    let lines = reply.and_then(|reply| reply.handling.as_deref()).map(v1::Handling::lines);
+    (lines.into_iter().flatten()).map(|(name, text)| (label(name), text)).collect()
 }
 
 /// Describes the TLS of an attempt. A relay that recorded no handling adds the protection that it applied.
@@ -152,10 +142,7 @@ pub fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String
         true => "none (Unix socket)".to_owned(),
         false => tls::text::session(version, row, verification),
     };
-    match reply
-        .filter(|r| r.handling.is_none())
-        .map_or("", |r| r.protection.as_str())
-    {
+    match reply.filter(|r| r.handling.is_none()).map_or("", |r| r.protection.as_str()) {
         "" => tls,
         protection => format!("{tls}; {protection}"),
     }
@@ -165,9 +152,7 @@ pub fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String
 pub fn summary(m: &v1::MessageHistory) -> String {
     let mut words: BTreeMap<&str, usize> = BTreeMap::new();
     for p in &m.recipients {
-        *words
-            .entry(DeliveryState::of(m, p.state()).as_str())
-            .or_default() += p.recipients.len();
+        *words.entry(DeliveryState::of(m, p.state()).as_str()).or_default() += p.recipients.len();
     }
     match words.len() {
         1 => words.into_keys().collect(),
@@ -179,12 +164,8 @@ pub fn summary(m: &v1::MessageHistory) -> String {
 }
 
 /// Returns the unsuccessful results of all steps, oldest first, each with its step.
-pub fn parts(
-    m: &v1::MessageHistory,
-) -> impl Iterator<Item = (&v1::MessageHistoryStep, &v1::MessageHistoryPart)> {
-    m.steps
-        .iter()
-        .flat_map(|s| s.parts.iter().map(move |p| (s, p)))
+pub fn parts(m: &v1::MessageHistory) -> impl Iterator<Item = (&v1::MessageHistoryStep, &v1::MessageHistoryPart)> {
+    m.steps.iter().flat_map(|s| s.parts.iter().map(move |p| (s, p)))
 }
 
 /// Returns the [`parts`] without those that only found a letter waiting for its recipient.
@@ -193,10 +174,7 @@ pub fn failed_attempts(
 ) -> impl Iterator<Item = (&v1::MessageHistoryStep, &v1::MessageHistoryPart)> {
     parts(m).filter(|(_, part)| {
         let letter = part.reply.as_ref().and_then(v1::Reply::to_letter);
-        let has_record = part
-            .recipients
-            .iter()
-            .all(|n| m.letter(*n).is_some_and(|l| !l.steps.is_empty()));
+        let has_record = part.recipients.iter().all(|n| m.letter(*n).is_some_and(|l| !l.steps.is_empty()));
         is_failure(part) || !has_record || !letter.is_some_and(|letter| letter.is_open())
     })
 }
@@ -214,9 +192,7 @@ pub fn detail(m: &v1::MessageSummary) -> String {
 
 /// Returns a recorded author, unless it says no more than the envelope sender does.
 pub fn distinct_author<'a>(author: &'a str, reverse_path: &str) -> Option<&'a str> {
-    let is_sender = author
-        .trim_matches(['<', '>'])
-        .eq_ignore_ascii_case(reverse_path);
+    let is_sender = author.trim_matches(['<', '>']).eq_ignore_ascii_case(reverse_path);
     (!author.is_empty() && !is_sender).then_some(author)
 }
 
@@ -234,9 +210,7 @@ pub fn recipients(m: &v1::MessageHistory) -> Vec<Recipient<'_>> {
     let mut bounce_ids: BTreeMap<u32, Option<String>> = BTreeMap::new();
     for (step, part) in parts(m).filter(|(_, part)| is_failure(part)) {
         for n in &part.recipients {
-            bounce_ids
-                .entry(*n)
-                .or_insert_with(|| bounce_id(step, part));
+            bounce_ids.entry(*n).or_insert_with(|| bounce_id(step, part));
         }
     }
     let mut all = Vec::new();
@@ -256,11 +230,7 @@ pub fn recipients(m: &v1::MessageHistory) -> Vec<Recipient<'_>> {
     all
 }
 
-fn describe_state(
-    m: &v1::MessageHistory,
-    p: &v1::MessageHistoryPart,
-    bounce_id: Option<&str>,
-) -> String {
+fn describe_state(m: &v1::MessageHistory, p: &v1::MessageHistoryPart, bounce_id: Option<&str>) -> String {
     let bounced = |why: &str| match bounce_id {
         Some(id) => format!("returned{why}, report {id}"),
         None => format!("failed{why}, without a report"),

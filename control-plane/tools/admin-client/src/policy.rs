@@ -14,8 +14,7 @@ pub use warnings::{answered_warnings, stored_warnings, warnings};
 
 use sealane_cluster_admin::{CallError, Cluster, NODE_TIMEOUT, NodeChannel};
 use sealane_policy::{
-    MAX_POLICY, MAX_RESPONSE_BYTES, document_key, hide_passwords, hide_private_keys,
-    hide_verifiers, to_yaml,
+    MAX_POLICY, MAX_RESPONSE_BYTES, document_key, hide_passwords, hide_private_keys, hide_verifiers, to_yaml,
 };
 use sealane_wire::v1::{self, policy_client::PolicyClient};
 use std::{collections::BTreeMap, time::Duration};
@@ -45,19 +44,13 @@ pub async fn current(cluster: &Cluster) -> Result<v1::PolicySet, CallError> {
 }
 
 /// Like [`current`], but waits only up to `timeout` for each node.
-pub async fn current_within(
-    cluster: &Cluster,
-    timeout: Duration,
-) -> Result<v1::PolicySet, CallError> {
+pub async fn current_within(cluster: &Cluster, timeout: Duration) -> Result<v1::PolicySet, CallError> {
     let get = |c: NodeChannel| async move { client(c).get(v1::PolicyGetRequest {}).await };
     cluster.ask_first_within(timeout, get).await
 }
 
 /// Applies a change atomically, or previews it if the request is a dry run.
-pub async fn apply(
-    cluster: &Cluster,
-    request: v1::PolicyApplyRequest,
-) -> Result<v1::PolicyApplyReply, CallError> {
+pub async fn apply(cluster: &Cluster, request: v1::PolicyApplyRequest) -> Result<v1::PolicyApplyReply, CallError> {
     let bytes = sealane_policy::size(&request.documents);
     let reply = cluster.ask_first_within(timeout(bytes), |c| {
         let request = request.clone();
@@ -77,13 +70,9 @@ pub async fn replaced_verifiers(cluster: &Cluster) -> Result<Vec<v1::Document>, 
 
 /// Treats the refusal of a method as an empty reply, because an older node refuses every method that
 /// it does not know.
-pub(crate) fn or_default_if_denied<T: Default>(
-    reply: Result<T, CallError>,
-) -> Result<T, CallError> {
+pub(crate) fn or_default_if_denied<T: Default>(reply: Result<T, CallError>) -> Result<T, CallError> {
     match reply {
-        Err(CallError::Refused(status)) if status.code() == Code::PermissionDenied => {
-            Ok(T::default())
-        }
+        Err(CallError::Refused(status)) if status.code() == Code::PermissionDenied => Ok(T::default()),
         other => other,
     }
 }
@@ -95,19 +84,13 @@ pub fn is_conflict(error: &CallError) -> bool {
 
 /// Returns which documents come from RelayPolicies in Kubernetes, and can be changed only there.
 pub async fn owners(cluster: &Cluster) -> Result<v1::PolicyOwners, CallError> {
-    let ask =
-        |c: NodeChannel| async move { client(c).get_owners(v1::PolicyOwnersRequest {}).await };
+    let ask = |c: NodeChannel| async move { client(c).get_owners(v1::PolicyOwnersRequest {}).await };
     cluster.ask_first(ask).await
 }
 
 /// Returns the policy that results from applying `documents` to `stored`, and removing those with the keys in `remove`.
-pub fn applied(
-    stored: Vec<v1::Document>,
-    documents: &[v1::Document],
-    remove: &[String],
-) -> Vec<v1::Document> {
-    let mut all: BTreeMap<String, v1::Document> =
-        stored.into_iter().map(|d| (document_key(&d), d)).collect();
+pub fn applied(stored: Vec<v1::Document>, documents: &[v1::Document], remove: &[String]) -> Vec<v1::Document> {
+    let mut all: BTreeMap<String, v1::Document> = stored.into_iter().map(|d| (document_key(&d), d)).collect();
     for key in remove {
         all.remove(key);
     }

@@ -48,9 +48,7 @@ pub struct OutOfSync {
 impl OutOfSync {
     /// Collects them by node id. A learner that is catching up is left out, because every new
     /// replica begins so.
-    pub fn by_node<'a>(
-        groups: impl IntoIterator<Item = &'a v1::GroupStatus>,
-    ) -> BTreeMap<u64, Self> {
+    pub fn by_node<'a>(groups: impl IntoIterator<Item = &'a v1::GroupStatus>) -> BTreeMap<u64, Self> {
         let mut nodes = BTreeMap::<u64, Self>::new();
         for group in groups {
             let members = group.voters.iter().chain(&group.learners);
@@ -80,25 +78,16 @@ impl OutOfSync {
     /// Explains the most serious of the states, which usually causes the others.
     fn cause_and_advice(&self) -> (&'static str, &'static str) {
         if self.states.contains(&State::NoSpace) {
-            (
-                "its volume is full",
-                "enlarge its volume, and it catches up by itself",
-            )
+            ("its volume is full", "enlarge its volume, and it catches up by itself")
         } else if self.states.contains(&State::Silent) {
             (
                 "it does not answer heartbeats",
                 "unless it is just starting, check its disk for hanging syncs, then its load and network",
             )
         } else if self.states.contains(&State::Snapshot) {
-            (
-                "it is being sent a snapshot",
-                "wait for the transfer before you stop another node",
-            )
+            ("it is being sent a snapshot", "wait for the transfer before you stop another node")
         } else if self.states.iter().eq([&State::Pending]) {
-            (
-                "it has not answered the new leader yet",
-                "check again in a few seconds",
-            )
+            ("it has not answered the new leader yet", "check again in a few seconds")
         } else {
             (
                 "it has not acknowledged recent entries",
@@ -135,11 +124,7 @@ mod tests {
 
     /// Builds the status of a group in which the learner 4 is to replace the voter 3.
     fn moving(group: u32, states: [State; 4]) -> v1::GroupStatus {
-        let replica = |(state, node_id): (State, u64)| v1::ReplicaStatus {
-            node_id,
-            state: state.into(),
-            lag: None,
-        };
+        let replica = |(state, node_id): (State, u64)| v1::ReplicaStatus { node_id, state: state.into(), lag: None };
         v1::GroupStatus {
             group,
             quorum: true,

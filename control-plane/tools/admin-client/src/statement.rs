@@ -20,16 +20,9 @@ pub struct SignedStatement {
 
 /// Returns the statement of `day` from the first node that can give it. If `submitters` is not
 /// empty, it has only their accounts.
-pub async fn fetch(
-    cluster: &Cluster,
-    day: Day,
-    submitters: &[String],
-) -> Result<SignedStatement, CallError> {
+pub async fn fetch(cluster: &Cluster, day: Day, submitters: &[String]) -> Result<SignedStatement, CallError> {
     let reply = cluster.ask_first(|channel| {
-        let request = v1::GetStatementRequest {
-            day: day.to_string(),
-            submitters: submitters.to_vec(),
-        };
+        let request = v1::GetStatementRequest { day: day.to_string(), submitters: submitters.to_vec() };
         let mut client = BooksClient::new(channel).max_decoding_message_size(MAX_STATEMENT_BYTES);
         async move { client.get_statement(request).await }
     });

@@ -1,14 +1,9 @@
 //! Listing and changing the suppression lists of submitters.
 use sealane_cluster_admin::{CallError, Cluster};
-use sealane_wire::v1::{
-    self, Suppression, suppression::Reason, suppressions_client::SuppressionsClient,
-};
+use sealane_wire::v1::{self, Suppression, suppression::Reason, suppressions_client::SuppressionsClient};
 
 /// Returns one page of entries. A caller with limits gets only those of its own submitters.
-pub async fn page(
-    cluster: &Cluster,
-    request: &v1::ListSuppressionsRequest,
-) -> Result<v1::SuppressionPage, CallError> {
+pub async fn page(cluster: &Cluster, request: &v1::ListSuppressionsRequest) -> Result<v1::SuppressionPage, CallError> {
     let page = cluster.ask_first(|channel| async move {
         let mut client = SuppressionsClient::new(channel);
         client.list_suppressions(request.clone()).await
@@ -43,18 +38,11 @@ pub async fn add(
 }
 
 /// Removes addresses from a submitter's list, and returns how many of them were there.
-pub async fn remove(
-    cluster: &Cluster,
-    submitter: &str,
-    addresses: &[String],
-) -> Result<u64, CallError> {
+pub async fn remove(cluster: &Cluster, submitter: &str, addresses: &[String]) -> Result<u64, CallError> {
     let mut removed = 0;
     for batch in addresses.chunks(Suppression::MAX_BATCH) {
         let done = cluster.ask_first(|channel| async move {
-            let request = v1::RemoveSuppressionsRequest {
-                submitter: submitter.to_owned(),
-                addresses: batch.to_vec(),
-            };
+            let request = v1::RemoveSuppressionsRequest { submitter: submitter.to_owned(), addresses: batch.to_vec() };
             let mut client = SuppressionsClient::new(channel);
             client.remove_suppressions(request).await
         });

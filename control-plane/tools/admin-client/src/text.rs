@@ -23,18 +23,12 @@ pub fn size(bytes: u64) -> String {
         value /= 1024.0;
         name = unit;
     }
-    if name == "bytes" {
-        format!("{bytes} bytes")
-    } else {
-        format!("{value:.1} {name}")
-    }
+    if name == "bytes" { format!("{bytes} bytes") } else { format!("{value:.1} {name}") }
 }
 
 /// Formats a time in milliseconds since 1970 as RFC 3339, in UTC.
 pub fn date(ms: u64) -> String {
-    let at = i64::try_from(ms)
-        .ok()
-        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    let at = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     at.map(|t| t.to_string()).unwrap_or_default()
 }
 
@@ -96,11 +90,7 @@ mod tests {
 
     #[test]
     fn a_local_error_is_shown_without_an_smtp_code() {
-        let mut reply = v1::Reply {
-            enhanced: "4.4.1".into(),
-            text: "connection refused".into(),
-            ..Default::default()
-        };
+        let mut reply = v1::Reply { enhanced: "4.4.1".into(), text: "connection refused".into(), ..Default::default() };
         assert_eq!(last_reply(&reply), "4.4.1 connection refused");
         reply.code = 451;
         assert_eq!(last_reply(&reply), "451 4.4.1 connection refused");
@@ -123,11 +113,7 @@ mod tests {
             )
         };
         for (signed, encrypted, expected) in [
-            (
-                "pass",
-                true,
-                "court: smime signed by ann@law.example, smime encrypted",
-            ),
+            ("pass", true, "court: smime signed by ann@law.example, smime encrypted"),
             ("none", true, "court: smime encrypted"),
             ("none", false, "court: why"),
             ("policy", false, "court: smime signature: policy, why"),

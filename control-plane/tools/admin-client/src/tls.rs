@@ -14,9 +14,7 @@ pub async fn refusals(cluster: &Cluster) -> Result<Vec<v1::TlsRefusal>, CallErro
     let reply = cluster.ask_first(|channel| async move {
         let client = TransportClient::new(channel);
         let mut client = client.max_decoding_message_size(MAX_REFUSALS_BYTES);
-        client
-            .list_tls_refusals(v1::ListTlsRefusalsRequest {})
-            .await
+        client.list_tls_refusals(v1::ListTlsRefusalsRequest {}).await
     });
     Ok(reply.await?.clients)
 }

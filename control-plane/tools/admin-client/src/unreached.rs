@@ -24,13 +24,7 @@ pub fn describe(error: &CallError) -> String {
 
 /// Returns an indented line for each node, with its address and why it was not reached.
 pub fn causes(nodes: &[v1::UnreachedNode]) -> Vec<String> {
-    let line = |node: &v1::UnreachedNode| {
-        format!(
-            "  {}: {}",
-            node.address,
-            explain_tls_alert(node.cause.clone())
-        )
-    };
+    let line = |node: &v1::UnreachedNode| format!("  {}: {}", node.address, explain_tls_alert(node.cause.clone()));
     nodes.iter().map(line).collect()
 }
 
@@ -46,9 +40,7 @@ fn explain_tls_alert(text: String) -> String {
         return text;
     };
     let why = match alert {
-        "CertificateExpired" => {
-            "your certificate has expired: make a new one with sealane pki issue --force"
-        }
+        "CertificateExpired" => "your certificate has expired: make a new one with sealane pki issue --force",
         "UnknownCA" | "DecryptError" | "BadCertificate" | "CertificateUnknown" => {
             "your certificate is of another CA than that of this cluster"
         }
@@ -66,9 +58,6 @@ mod tests {
         let advice = |alert: &str| explain_tls_alert(format!("received fatal alert: {alert}"));
         assert!(advice("UnknownCA").starts_with("your certificate is of another CA"));
         assert!(advice("CertificateExpired").contains("pki issue --force"));
-        assert_eq!(
-            advice("InternalError"),
-            "received fatal alert: InternalError"
-        );
+        assert_eq!(advice("InternalError"), "received fatal alert: InternalError");
     }
 }

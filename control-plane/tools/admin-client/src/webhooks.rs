@@ -15,39 +15,22 @@ const LOSS_MEMORY_MS: u64 = 7 * 86_400_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
     /// Events wait, and the most recent attempt failed, or one failed since the oldest began to wait.
-    Failing {
-        backlog: u64,
-        oldest_age_ms: u64,
-        failure: String,
-    },
+    Failing { backlog: u64, oldest_age_ms: u64, failure: String },
     /// Events have waited for long although no attempt has failed.
     Behind { backlog: u64, oldest_age_ms: u64 },
     /// Events were lost lately. The numbers count from the webhook's creation.
-    Lost {
-        given_up: u64,
-        overtaken: u64,
-        last_ms: u64,
-    },
+    Lost { given_up: u64, overtaken: u64, last_ms: u64 },
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let waiting = |events: &u64, ms: &u64| format!("{events} waiting for up to {}", age(*ms));
         match self {
-            Self::Failing {
-                backlog,
-                oldest_age_ms,
-                failure,
-            } => write!(f, "failing: {failure}; {}", waiting(backlog, oldest_age_ms)),
-            Self::Behind {
-                backlog,
-                oldest_age_ms,
-            } => write!(f, "behind: {}", waiting(backlog, oldest_age_ms)),
-            Self::Lost {
-                given_up,
-                overtaken,
-                last_ms,
-            } => write!(
+            Self::Failing { backlog, oldest_age_ms, failure } => {
+                write!(f, "failing: {failure}; {}", waiting(backlog, oldest_age_ms))
+            }
+            Self::Behind { backlog, oldest_age_ms } => write!(f, "behind: {}", waiting(backlog, oldest_age_ms)),
+            Self::Lost { given_up, overtaken, last_ms } => write!(
                 f,
                 "lost events, last at {}: {given_up} given up after three days, {overtaken} expired from the log",
                 date(last_ms / 1000 * 1000)
@@ -65,16 +48,9 @@ pub fn problems(state: &v1::WebhookState, now_ms: u64) -> Vec<Problem> {
     let has_just_failed = backlog > 0 && totals.last_failure_ms > totals.last_delivery_ms;
     let mut all = Vec::new();
     if has_just_failed || (is_behind && has_failed_meanwhile) {
-        all.push(Problem::Failing {
-            backlog,
-            oldest_age_ms,
-            failure: totals.last_failure,
-        });
+        all.push(Problem::Failing { backlog, oldest_age_ms, failure: totals.last_failure });
     } else if is_behind {
-        all.push(Problem::Behind {
-            backlog,
-            oldest_age_ms,
-        });
+        all.push(Problem::Behind { backlog, oldest_age_ms });
     }
     if totals.last_loss_ms > 0 && now_ms.saturating_sub(totals.last_loss_ms) < LOSS_MEMORY_MS {
         all.push(Problem::Lost {
@@ -111,12 +87,7 @@ mod tests {
     const NOW: u64 = 1000 * HOUR;
 
     fn describe(backlog: u64, oldest_age_ms: u64, totals: v1::WebhookTotals) -> String {
-        let state = v1::WebhookState {
-            name: "app".into(),
-            backlog,
-            oldest_age_ms,
-            totals: Some(totals),
-        };
+        let state = v1::WebhookState { name: "app".into(), backlog, oldest_age_ms, totals: Some(totals) };
         let all = problems(&state, NOW);
         all.iter().map(ToString::to_string).collect()
     }

@@ -21,10 +21,7 @@ use std::sync::Arc;
 
 /// Checks that every file is usable. The error names the field of the first one that is not.
 pub fn check_files(config: &ConsoleConfig) -> Result<(), ConfigError> {
-    blame(
-        "certificate",
-        certificate(&config.certificate, CertificateMetrics::default()),
-    )?;
+    blame("certificate", certificate(&config.certificate, CertificateMetrics::default()))?;
     // With any other identity, everybody would act with its rights and under its name.
     check(
         identity::check_files(&config.identity)?.workload().role == Role::Console,

@@ -92,14 +92,7 @@ pub(crate) fn console(
     };
     let login = Login::Link(Box::new(links));
     let members = Members::new(identity.clone(), nodes);
-    Ok(Console::new(
-        site,
-        login,
-        SESSION_LIMITS,
-        members,
-        dns,
-        stop,
-    ))
+    Ok(Console::new(site, login, SESSION_LIMITS, members, dns, stop))
 }
 
 /// Listens at the same port of both loopback addresses. Browsers try `[::1]` first, so another

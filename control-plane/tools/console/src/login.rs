@@ -66,11 +66,7 @@ pub(crate) fn challenge(console: &Console, request: &Request) -> Response {
     if is_safe && fetch_site.is_none_or(|site| site != "same-origin") {
         return Redirect::to(&url).into_response();
     }
-    let advice = if is_safe {
-        "Sign in again to continue."
-    } else {
-        "Nothing was changed. Sign in, and try again."
-    };
+    let advice = if is_safe { "Sign in again to continue." } else { "Nothing was changed. Sign in, and try again." };
     let page = StatusPage::new(StatusCode::UNAUTHORIZED, "Your session has ended", advice);
     page.with_link("Sign in", url).into_response()
 }
@@ -84,11 +80,7 @@ fn return_path(next: &str) -> &str {
     // Browsers read a backslash as a slash, and drop tabs and line breaks.
     let is_plain = next.bytes().all(|b| b.is_ascii_graphic() && b != b'\\');
     let is_own = next.starts_with('/') && !next.starts_with("//") && !next.starts_with("/login");
-    if is_plain && is_own && next.len() <= MAX_RETURN_PATH_BYTES {
-        next
-    } else {
-        "/"
-    }
+    if is_plain && is_own && next.len() <= MAX_RETURN_PATH_BYTES { next } else { "/" }
 }
 
 async fn login(
@@ -145,12 +137,7 @@ async fn callback(
 }
 
 /// Replaces the browser's session with a new one, and sends it to `next`.
-fn start_session(
-    console: &Console,
-    headers: &HeaderMap,
-    person: Person,
-    next: &str,
-) -> Result<Response, StatusPage> {
+fn start_session(console: &Console, headers: &HeaderMap, person: Person, next: &str) -> Result<Response, StatusPage> {
     if let Some(previous) = console.session(headers) {
         previous.end();
     }

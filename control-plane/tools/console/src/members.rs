@@ -36,11 +36,7 @@ struct Latest {
 
 impl Members {
     pub(crate) fn new(identity: Identity, configured: Vec<(String, NodeChannel)>) -> Self {
-        Self {
-            identity,
-            configured,
-            latest: Mutex::default(),
-        }
+        Self { identity, configured, latest: Mutex::default() }
     }
 
     /// Returns the name of the cluster in the console's certificate.
@@ -58,11 +54,7 @@ impl Members {
             Some((cluster, made)) if made.elapsed() < MAX_AGE => cluster,
             _ => Box::pin(self.renew(person)).await,
         };
-        if self.acts_for_others() {
-            cluster.acting_for(person)
-        } else {
-            cluster
-        }
+        if self.acts_for_others() { cluster.acting_for(person) } else { cluster }
     }
 
     /// Whether the identity is that of a service, and not the person's own.
@@ -75,16 +67,10 @@ impl Members {
         if self.acts_for_others() {
             configured = configured.acting_for(person);
         }
-        configured
-            .learn_revoked_nodes(self.identity.revocations())
-            .await;
+        configured.learn_revoked_nodes(self.identity.revocations()).await;
         let mut calls = Vec::new();
         for (_, channel) in &self.configured {
-            calls.push(list_members(if self.acts_for_others() {
-                channel.acting_for(person)
-            } else {
-                channel.clone()
-            }));
+            calls.push(list_members(if self.acts_for_others() { channel.acting_for(person) } else { channel.clone() }));
         }
         let lists = join_all(calls).await;
 

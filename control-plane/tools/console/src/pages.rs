@@ -42,20 +42,8 @@ static SECTIONS: [Section; 11] = [
         ability: Ability::SeeMessage,
         routes: messages::routes,
     },
-    Section {
-        path: "/queue",
-        label: "Queue",
-        icon: "queue",
-        ability: Ability::SeeQueue,
-        routes: queue::routes,
-    },
-    Section {
-        path: "/events",
-        label: "Events",
-        icon: "events",
-        ability: Ability::SeeMessage,
-        routes: events::routes,
-    },
+    Section { path: "/queue", label: "Queue", icon: "queue", ability: Ability::SeeQueue, routes: queue::routes },
+    Section { path: "/events", label: "Events", icon: "events", ability: Ability::SeeMessage, routes: events::routes },
     Section {
         path: "/webhooks",
         label: "Webhooks",
@@ -70,27 +58,9 @@ static SECTIONS: [Section; 11] = [
         ability: Ability::SeeSuppressions,
         routes: suppressions::routes,
     },
-    Section {
-        path: "/tls",
-        label: "TLS",
-        icon: "tls",
-        ability: Ability::SeeTls,
-        routes: tls::routes,
-    },
-    Section {
-        path: "/dmarc",
-        label: "DMARC",
-        icon: "dmarc",
-        ability: Ability::SeeDmarc,
-        routes: dmarc::routes,
-    },
-    Section {
-        path: "/policy",
-        label: "Policy",
-        icon: "policy",
-        ability: Ability::SeePolicy,
-        routes: policy::routes,
-    },
+    Section { path: "/tls", label: "TLS", icon: "tls", ability: Ability::SeeTls, routes: tls::routes },
+    Section { path: "/dmarc", label: "DMARC", icon: "dmarc", ability: Ability::SeeDmarc, routes: dmarc::routes },
+    Section { path: "/policy", label: "Policy", icon: "policy", ability: Ability::SeePolicy, routes: policy::routes },
     Section {
         path: "/domains",
         label: "Domains",
@@ -115,9 +85,7 @@ pub(crate) fn routes() -> Router {
 
 /// Returns the sections that `person` may see, in the order of the navigation.
 pub(crate) fn sections(person: &Person) -> impl Iterator<Item = &'static Section> {
-    SECTIONS
-        .iter()
-        .filter(move |section| may(person.role(), person.scope(), section.ability))
+    SECTIONS.iter().filter(move |section| may(person.role(), person.scope(), section.ability))
 }
 
 /// Leads to the person's first section.

@@ -8,9 +8,7 @@ use crate::{
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
-use sealane_runtime::{
-    grpc, http, https::server::WebServer, identity::Identity, panics, telemetry, world::Listener,
-};
+use sealane_runtime::{grpc, http, https::server::WebServer, identity::Identity, panics, telemetry, world::Listener};
 use std::sync::Arc;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -24,16 +22,11 @@ pub async fn run_service(config: ConsoleConfig, stop: CancellationToken) -> anyh
     result
 }
 
-pub(crate) async fn serve(
-    config: ConsoleConfig,
-    identity: Identity,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+pub(crate) async fn serve(config: ConsoleConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
     let mut registry = Registry::default();
     panics::register(&mut registry);
     identity.figures().add_to(&mut registry);
-    let tls = crate::config::certificate(&config.certificate, identity.figures().clone())
-        .context("certificate")?;
+    let tls = crate::config::certificate(&config.certificate, identity.figures().clone()).context("certificate")?;
     let console = console(&config, &identity, stop.clone())?;
     let listener = Listener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("listen: {}", config.listen))?;
@@ -83,18 +76,8 @@ pub(crate) fn console(
     let redirect = config.url.join(CALLBACK_PATH)?;
     let oidc = Oidc::new(config.oidc.clone(), redirect, config.roles.clone())?;
     let login = Login::Oidc(Box::new(oidc));
-    let dns = DnsSettings {
-        hostnames: config.hostnames.clone(),
-        name_server: config.name_server,
-    };
-    Ok(Console::new(
-        site,
-        login,
-        config.sessions,
-        members,
-        dns,
-        stop,
-    ))
+    let dns = DnsSettings { hostnames: config.hostnames.clone(), name_server: config.name_server };
+    Ok(Console::new(site, login, config.sessions, members, dns, stop))
 }
 
 async fn check_provider(console: Arc<Console>) {

@@ -101,11 +101,7 @@ struct Browser {
 
 impl Browser {
     fn new(console: Arc<Console>, host: &str) -> Self {
-        Self {
-            router: test_router(console),
-            host: host.to_owned(),
-            cookies: BTreeMap::new(),
-        }
+        Self { router: test_router(console), host: host.to_owned(), cookies: BTreeMap::new() }
     }
 
     /// Returns a browser for the same console that has no cookies.
@@ -136,11 +132,7 @@ impl Browser {
     async fn send(&mut self, request: Builder, body: String) -> Page {
         let (head, body) = self.open(request, body).await.into_parts();
         let body = to_bytes(body, usize::MAX).await.unwrap();
-        Page {
-            status: head.status.as_u16(),
-            headers: head.headers,
-            html: String::from_utf8(body.to_vec()).unwrap(),
-        }
+        Page { status: head.status.as_u16(), headers: head.headers, html: String::from_utf8(body.to_vec()).unwrap() }
     }
 
     async fn get(&mut self, path: &str) -> Page {

@@ -27,11 +27,7 @@ pub(crate) struct Policy<'a> {
 
 impl<'a> Policy<'a> {
     pub(crate) fn new(documents: &'a [v1::Document]) -> Self {
-        let mut policy = Self {
-            documents,
-            sources: Sources::new(documents),
-            ..Self::default()
-        };
+        let mut policy = Self { documents, sources: Sources::new(documents), ..Self::default() };
         for document in documents {
             match &document.kind {
                 Some(Kind::Domain(d)) => _ = policy.domains.insert(&d.name, d),
@@ -66,16 +62,13 @@ impl<'a> Policy<'a> {
 /// Whether every address that the domain accepts is an alias, so that no mail needs its route.
 /// The aliases in a socketmap cannot be listed, and are assumed to lead to other domains.
 pub fn has_only_aliases(domain: &v1::DomainDocument, policy: &[v1::Document]) -> bool {
-    let names: BTreeSet<String> = (domain.aliases.iter())
-        .map(|alias| alias.local_part.to_ascii_lowercase())
-        .collect();
+    let names: BTreeSet<String> = (domain.aliases.iter()).map(|alias| alias.local_part.to_ascii_lowercase()).collect();
     let is_alias = |user: &str| names.contains(&user.to_ascii_lowercase());
     // An alias that is its own member means the real mailbox.
     let has_mailbox_here = |alias: &v1::Alias| {
         let mut members = alias.mailboxes.iter().filter_map(|m| m.rsplit_once('@'));
         members.any(|(user, name)| {
-            name.eq_ignore_ascii_case(&domain.name)
-                && (user.eq_ignore_ascii_case(&alias.local_part) || !is_alias(user))
+            name.eq_ignore_ascii_case(&domain.name) && (user.eq_ignore_ascii_case(&alias.local_part) || !is_alias(user))
         })
     };
     let is_its_alias_directory = |document: &v1::Document| match &document.kind {
@@ -110,9 +103,7 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
             (true, true) => "",
             (false, true) => "only when the policy has a route to your mailbox server",
             (true, false) => "add it to mtaSts.mx first: senders that enforce MTA-STS skip it",
-            (false, false) => {
-                "only when the policy has a route to your mailbox server, and mtaSts.mx lists it"
-            }
+            (false, false) => "only when the policy has a route to your mailbox server, and mtaSts.mx lists it",
         };
         let mx = |host: &Host| Record::new(Purpose::Mx, name, Data::Mx(host.name.clone()));
         all.extend(hosts.iter().map(|host| mx(host).noting(note(host))));
@@ -141,9 +132,7 @@ pub(crate) fn records(name: &str, hosts: &[Host], policy: &Policy<'_>, today: Da
 /// `host` (RFC 8461 section 4.1).
 pub fn mta_sts_permits(domain: &v1::DomainDocument, host: &Host) -> bool {
     let field = domain.mta_sts.as_ref();
-    field.is_none_or(|field| {
-        field.mode() == Mode::None || matches_mx_patterns(&field.mx, &host.name)
-    })
+    field.is_none_or(|field| field.mode() == Mode::None || matches_mx_patterns(&field.mx, &host.name))
 }
 
 /// Returns the algorithm with which a stored key signs.

@@ -78,10 +78,7 @@ pub(crate) struct Sources {
 
 impl Sources {
     pub(crate) fn new(documents: &[v1::Document]) -> Self {
-        let mut sources = Self {
-            has_smart_host: documents.iter().any(is_default_smart_host),
-            ..Self::default()
-        };
+        let mut sources = Self { has_smart_host: documents.iter().any(is_default_smart_host), ..Self::default() };
         let all = documents.iter().filter_map(egress_of);
         all.flat_map(with_overflow).for_each(|e| sources.add(e));
         sources
@@ -120,29 +117,18 @@ impl Sources {
         } else {
             "add all other servers that send your mail"
         };
-        Record::new(
-            Purpose::Spf,
-            domain,
-            Data::Txt(format!("v=spf1 {terms}-all")),
-        )
-        .noting(note)
+        Record::new(Purpose::Spf, domain, Data::Txt(format!("v=spf1 {terms}-all"))).noting(note)
     }
 
     /// Returns the address and PTR records of the EHLO names. Some may be among those of `hosts`.
     pub(crate) fn records(&self, hosts: &[Host]) -> Vec<Record> {
-        let is_known = |name: &String| {
-            self.named.contains_key(name) || hosts.iter().any(|host| host.name == *name)
-        };
+        let is_known = |name: &String| self.named.contains_key(name) || hosts.iter().any(|host| host.name == *name);
         let named = self.named.iter();
         let named = named.map(|(name, addresses)| (name, addresses.iter().copied().collect()));
         let translated = self.translated.iter().filter(|name| !is_known(name));
         let all = named.chain(translated.map(|name| (name, Vec::new())));
         all.flat_map(|(name, addresses)| {
-            host_records(&Host {
-                name: name.clone(),
-                addresses: Some(addresses),
-                keys: Vec::new(),
-            })
+            host_records(&Host { name: name.clone(), addresses: Some(addresses), keys: Vec::new() })
         })
         .collect()
     }

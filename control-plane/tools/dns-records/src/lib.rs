@@ -42,12 +42,7 @@ pub struct PublicKey {
 
 /// Returns the records of `hosts`, of each of `domains`, and of the names in the policy's `egress`
 /// settings. `today` decides which retired DKIM keys still need a record.
-pub fn records(
-    hosts: &[Host],
-    domains: &[String],
-    policy: &[v1::Document],
-    today: Date,
-) -> Vec<Record> {
+pub fn records(hosts: &[Host], domains: &[String], policy: &[v1::Document], today: Date) -> Vec<Record> {
     let policy = domain::Policy::new(policy);
     let of_domain = |name: &String| domain::records(name, hosts, &policy, today);
     let mut all: Vec<Record> = hosts.iter().flat_map(host_records).collect();

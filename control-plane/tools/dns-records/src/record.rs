@@ -118,12 +118,7 @@ pub struct Record {
 
 impl Record {
     pub(crate) fn new(purpose: Purpose, name: &str, data: Data) -> Self {
-        Self {
-            purpose,
-            name: format!("{}.", name.trim_end_matches('.')),
-            data,
-            note: "",
-        }
+        Self { purpose, name: format!("{}.", name.trim_end_matches('.')), data, note: "" }
     }
 
     pub(crate) fn noting(self, note: &'static str) -> Self {

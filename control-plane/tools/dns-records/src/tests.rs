@@ -38,10 +38,7 @@ fn a_served_domain_gets_every_record() {
                 mtaSts: { mode: enforce, mx: mx.example.org }\n";
     let domain = sealane_policy::parse_yaml(yaml, "f", &mut || [0; 16]).unwrap();
     let mut host = host(&["203.0.113.1", "2001:db8::5"]);
-    host.keys.push(PublicKey {
-        spki: b"abc".into(),
-        is_kept: true,
-    });
+    host.keys.push(PublicKey { spki: b"abc".into(), is_kept: true });
     let policy = [domain[0].wire().clone(), dkim_keys()];
     let all = records(&[host], &["example.org".into()], &policy, TODAY);
     assert_eq!(
@@ -99,8 +96,7 @@ fn the_mx_record_of_a_domain_with_only_aliases_asks_for_no_route() {
 #[test]
 fn an_mx_record_that_mta_sts_does_not_allow_has_a_note() {
     for (mx, is_noted) in [("*.example.org", false), ("old.example.org", true)] {
-        let yaml =
-            format!("kind: Domain\nname: example.org\nmtaSts: {{ mode: enforce, mx: '{mx}' }}\n");
+        let yaml = format!("kind: Domain\nname: example.org\nmtaSts: {{ mode: enforce, mx: '{mx}' }}\n");
         let domain = sealane_policy::parse_yaml(yaml.as_str(), "f", &mut || [0; 16]).unwrap();
         let policy = [domain[0].wire().clone()];
         let all = records(&[host(&[])], &["example.org".into()], &policy, TODAY);
@@ -130,12 +126,7 @@ fn spf_allows_every_egress_address_and_a_named_one_gets_its_address_and_ptr_reco
                 kind: Destination\nname: b.example\negress: { address: 203.0.113.1, hostname: mx.example.org }\n---\n\
                 kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: '@example.org'\negress: { address: '2001:db8::7' }\n";
     let mut all = records_under(yaml, &[host(&["203.0.113.1"])]);
-    all.retain(|r| {
-        matches!(
-            r.purpose,
-            Purpose::Spf | Purpose::Address | Purpose::Reverse
-        )
-    });
+    all.retain(|r| matches!(r.purpose, Purpose::Spf | Purpose::Address | Purpose::Reverse));
     assert_eq!(
         all.iter().map(Record::to_string).collect::<Vec<_>>(),
         [

@@ -11,14 +11,11 @@ use sealane_runtime::world::now_ms;
 use sealane_wire::v1::{self, document::Kind};
 
 const SUBJECT: &str = "ACME certificate";
-const RETRY: &str = "it is retried automatically; sealane certificate renew retries now, but counts against the CA's rate limits";
+const RETRY: &str =
+    "it is retried automatically; sealane certificate renew retries now, but counts against the CA's rate limits";
 
 /// Checks the certificate if the relays use ACME, and then also returns its state.
-pub async fn check(
-    cluster: &Cluster,
-    policy: &v1::PolicySet,
-    usage: Usage,
-) -> (Vec<Finding>, Option<v1::AcmeState>) {
+pub async fn check(cluster: &Cluster, policy: &v1::PolicySet, usage: Usage) -> (Vec<Finding>, Option<v1::AcmeState>) {
     match in_use(cluster, usage).await {
         Ok(Some(state)) => (evaluate(&state, policy, now_ms()), Some(state)),
         Ok(None) => (Vec::new(), None),
@@ -73,11 +70,7 @@ fn validity(state: &v1::AcmeState, now: u64) -> Finding {
     };
     let text = format!("valid for another {}", age(left));
     let is_overdue = now > certificate.renew_at_ms.midpoint(certificate.not_after_ms);
-    if is_overdue {
-        warn(SUBJECT, format!("{text}; its renewal is overdue"), help)
-    } else {
-        ok(SUBJECT, text)
-    }
+    if is_overdue { warn(SUBJECT, format!("{text}; its renewal is overdue"), help) } else { ok(SUBJECT, text) }
 }
 
 #[cfg(test)]
@@ -89,11 +82,7 @@ mod tests {
     fn only_an_expired_certificate_fails() {
         let mut state = v1::AcmeState::default();
         assert_eq!(validity(&state, 0).severity, Severity::Warn);
-        state.certificate = Some(v1::AcmeCertificate {
-            renew_at_ms: 60,
-            not_after_ms: 90,
-            ..Default::default()
-        });
+        state.certificate = Some(v1::AcmeCertificate { renew_at_ms: 60, not_after_ms: 90, ..Default::default() });
         let found = [61, 80, 91].map(|now| validity(&state, now).severity);
         assert_eq!(found, [Severity::Ok, Severity::Warn, Severity::Fail]);
     }

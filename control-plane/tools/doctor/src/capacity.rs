@@ -20,14 +20,8 @@ struct Settings {
     count: &'static str,
 }
 
-const HISTORY: Settings = Settings {
-    keep: "history.keep",
-    count: "history.messages",
-};
-const EVENTS: Settings = Settings {
-    keep: "events.keep",
-    count: "events.count",
-};
+const HISTORY: Settings = Settings { keep: "history.keep", count: "history.messages" };
+const EVENTS: Settings = Settings { keep: "events.keep", count: "events.count" };
 
 pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
     let asked = cluster.ask_all(NODE_TIMEOUT, |channel| async move {
@@ -66,11 +60,8 @@ fn records(assessment: &Assessment) -> Vec<Finding> {
         let keep = "trace.retention";
         reach("proofs", &assessment.proofs, Settings { keep, ..HISTORY })
     };
-    let mut all = vec![
-        reach("history", &assessment.history, HISTORY),
-        proofs,
-        reach("events", &assessment.events, EVENTS),
-    ];
+    let mut all =
+        vec![reach("history", &assessment.history, HISTORY), proofs, reach("events", &assessment.events, EVENTS)];
     if measured < shards as usize {
         for finding in &mut all {
             finding.text += &format!(" (only {measured} of {shards} shards were measured)");
@@ -103,10 +94,9 @@ fn reach(subject: &str, reach: &Reach, settings: Settings) -> Finding {
     }));
     let text = match shortfall.cut {
         Cut::Now => format!("{found}, although {keep}: {cause} cuts them short"),
-        Cut::Expected { age_ms } => format!(
-            "{found}; at today's rate {cause} will cut them to {}, although {keep}",
-            age(age_ms)
-        ),
+        Cut::Expected { age_ms } => {
+            format!("{found}; at today's rate {cause} will cut them to {}, although {keep}", age(age_ms))
+        }
     };
     warn(subject, text, advice.join(", and "))
 }
@@ -116,10 +106,7 @@ fn free_space(volumes: &[Volume]) -> Finding {
     let lines: Vec<String> = volumes.iter().map(describe).collect();
     let too_small = volumes.iter().filter_map(|volume| match volume.outlook {
         // A failure names the volume too, but this finding must not read "ok".
-        Outlook::Full
-        | Outlook::Fills {
-            is_too_small: true, ..
-        } => Some(volume.node.as_str()),
+        Outlook::Full | Outlook::Fills { is_too_small: true, .. } => Some(volume.node.as_str()),
         _ => None,
     });
     let too_small: Vec<&str> = too_small.collect();
@@ -140,11 +127,7 @@ fn describe(volume: &Volume) -> String {
         Outlook::Full => format!("{node}: none above the reserve"),
         Outlook::Idle => format!("{space}; it has stored no mail in the last day"),
         Outlook::Unknown => format!("{space}; the size of today's mail is not known"),
-        Outlook::Fills {
-            within_ms,
-            bytes_per_day,
-            ..
-        } => {
+        Outlook::Fills { within_ms, bytes_per_day, .. } => {
             let time = match within_ms {
                 ..=MAX_OUTLOOK_MS => age(within_ms),
                 _ => "more than a year".to_owned(),

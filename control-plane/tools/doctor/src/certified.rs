@@ -4,9 +4,7 @@ use super::{Finding, warn};
 use sealane_cluster_admin::Cluster;
 use sealane_evidence::certified::Offer;
 use sealane_policy::PolicySnapshot;
-use sealane_wire::v1::{
-    self, certified_client::CertifiedClient, certified_record::State, document::Kind,
-};
+use sealane_wire::v1::{self, certified_client::CertifiedClient, certified_record::State, document::Kind};
 
 /// The maximum number of pages of deliveries that are read.
 const MAX_PAGES: usize = 25;
@@ -30,8 +28,7 @@ async fn open_offers(cluster: &Cluster) -> (Vec<Offer>, bool) {
         let page = cluster.ask_first(|channel| {
             let request = request.clone();
             async move {
-                let mut client =
-                    CertifiedClient::new(channel).max_decoding_message_size(MAX_PAGE_BYTES);
+                let mut client = CertifiedClient::new(channel).max_decoding_message_size(MAX_PAGE_BYTES);
                 client.list_certified(request).await
             }
         });
@@ -64,7 +61,8 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
             return Some(warn(SUBJECT, text, HELP));
         }
     }
-    let has_trust = |kind: &Kind| matches!(kind, Kind::Content(d) if !d.roots_pem.is_empty() || !d.openpgp_keys.is_empty());
+    let has_trust =
+        |kind: &Kind| matches!(kind, Kind::Content(d) if !d.roots_pem.is_empty() || !d.openpgp_keys.is_empty());
     let flow = kinds().find_map(|kind| match kind {
         Kind::Flow(flow) if flow.rules.iter().any(|rule| rule.certified) => Some(&flow.name),
         _ => None,
@@ -84,10 +82,7 @@ mod tests {
 
     fn policy(yaml: &str) -> v1::PolicySet {
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [1; 16]).unwrap();
-        v1::PolicySet {
-            revision: 1,
-            documents: documents.iter().map(|d| d.wire().clone()).collect(),
-        }
+        v1::PolicySet { revision: 1, documents: documents.iter().map(|d| d.wire().clone()).collect() }
     }
 
     fn offer(to: &str) -> Offer {
@@ -112,12 +107,8 @@ mod tests {
             "kind: Content\nname: b\nfrom: '@b.example'\nsigned: openpgp\notherwise: tag\ntrust:\n  openpgpKeys: |\n    {}\n",
             KEYS.replace('\n', "\n    ")
         );
-        let text =
-            |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open, false).map(|f| f.text);
-        let (nothing, both) = (
-            v1::PolicySet::default(),
-            policy(&format!("{flow}---\n{content}")),
-        );
+        let text = |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open, false).map(|f| f.text);
+        let (nothing, both) = (v1::PolicySet::default(), policy(&format!("{flow}---\n{content}")));
         assert_eq!(text(&nothing, &[]), None);
         assert!(text(&policy(flow), &[]).unwrap().starts_with("Flow/f asks"));
         assert!(evaluate(&policy(flow), &[], true).is_none());

@@ -1,17 +1,14 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, capacity, certified, clock_jumps, fail, held, identities, links, lost_bounces,
-    next_hops, ok, relay_health, replicas, revoked, routes, suppression, timestamps, warn,
-    webhooks, zones,
+    Finding, capacity, certified, clock_jumps, fail, held, identities, links, lost_bounces, next_hops, ok,
+    relay_health, replicas, revoked, routes, suppression, timestamps, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
     policy::{current_within, expiring, stored_warnings},
     status::{ClusterView, gather, group_name},
 };
-use sealane_cluster_admin::{
-    Cluster, NODE_TIMEOUT, PeerReports, Reachability, TWO_CLUSTERS_ADVICE,
-};
+use sealane_cluster_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability, TWO_CLUSTERS_ADVICE};
 use sealane_runtime::world::now_ms;
 use sealane_wire::{
     UNFINISHED_RESTORE_ADVICE,
@@ -59,10 +56,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let view = match gather(cluster).await {
         Ok(view) => view,
         Err(e) => {
-            return ClusterReport {
-                findings: vec![no_cluster(e.to_string())],
-                ..ClusterReport::default()
-            };
+            return ClusterReport { findings: vec![no_cluster(e.to_string())], ..ClusterReport::default() };
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
@@ -88,8 +82,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         all.push(Box::pin(check_relays(cluster, members)).await);
         all.extend(members.iter().filter_map(outdated));
     }
-    let is_unreachable =
-        |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
+    let is_unreachable = |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
     let unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
     all.extend(Box::pin(revoked::check(cluster, &unreachable)).await);
     all.extend(held);
@@ -109,13 +102,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(links::check(members, &reports, &relays));
     appendix.extend(identities::check(&view, members, &relays, now_ms()));
     appendix.extend(bounces);
-    ClusterReport {
-        findings: all,
-        policy,
-        held_mail_gaps,
-        relays,
-        appendix,
-    }
+    ClusterReport { findings: all, policy, held_mail_gaps, relays, appendix }
 }
 
 /// Returns the warnings of `policy lint` about the stored policy, and the cases that no longer hold.
@@ -125,9 +112,7 @@ fn policy_warnings(policy: &v1::PolicySet) -> Vec<Finding> {
     all.truncate(MAX_POLICY_WARNINGS);
     all.extend((more > 0).then(|| format!("there are {more} more warnings")));
     let help = "correct it with sealane policy edit. To see all warnings: sealane policy get | sealane policy lint -";
-    all.into_iter()
-        .map(|text| warn("policy document", text, help))
-        .collect()
+    all.into_iter().map(|text| warn("policy document", text, help)).collect()
 }
 
 /// Counts the relays among `nodes`. If there is none, it asks the other nodes too, because relays
@@ -159,12 +144,7 @@ fn outdated(relay: &v1::NodeInfo) -> Option<Finding> {
     (!relay.outdated.is_empty()).then(|| fail("relay node", text, help))
 }
 
-fn evaluate(
-    view: &ClusterView,
-    nodes: &[v1::NodeInfo],
-    reports: &PeerReports,
-    now: u64,
-) -> Vec<Finding> {
+fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, now: u64) -> Vec<Finding> {
     let mut all = Vec::new();
     let mut unreachable = Vec::new();
     // A replacement has to be committed in group 0.
@@ -172,10 +152,7 @@ fn evaluate(
     for node in nodes {
         if let Some(Reachability::Unreachable { since_ms }) = reports.of(node) {
             let help = if can_replace {
-                format!(
-                    "{REVIVE}; if its machine is lost: sealane node replace {}",
-                    node.name
-                )
+                format!("{REVIVE}; if its machine is lost: sealane node replace {}", node.name)
             } else {
                 format!(
                     "{REVIVE}; if most machines are lost for good, run control-plane force-new-cluster on \
@@ -187,10 +164,7 @@ fn evaluate(
             unreachable.push(node.node_id);
         }
     }
-    let mut members = view
-        .groups
-        .iter()
-        .flat_map(|g| g.voters.iter().chain(&g.learners));
+    let mut members = view.groups.iter().flat_map(|g| g.voters.iter().chain(&g.learners));
     let is_complete = members.all(|id| view.answered.contains(id));
     for cause in &view.causes {
         if view.other_clusters.contains(cause) {
@@ -204,11 +178,7 @@ fn evaluate(
         } else {
             REVIVE
         };
-        all.push(warn(
-            "cluster",
-            format!("not reached: {}", cause.trim()),
-            help,
-        ));
+        all.push(warn("cluster", format!("not reached: {}", cause.trim()), help));
     }
     let stuck: Vec<_> = view.groups.iter().filter(|g| !g.quorum).collect();
     if stuck.is_empty() {
@@ -242,11 +212,7 @@ fn evaluate(
     }
     for address in &view.full {
         let help = "enlarge it: this node takes no new mail";
-        all.push(fail(
-            "volume",
-            format!("the volume of {address} is full"),
-            help,
-        ));
+        all.push(fail("volume", format!("the volume of {address} is full"), help));
     }
     all.extend(view.lost_keys.iter().map(|text| lost_volume_key(text)));
     all
@@ -255,8 +221,7 @@ fn evaluate(
 /// Reports an unfinished restore in place of the policy, because applying one would spoil the restore.
 fn policy_or_restore(status: &v1::ClusterStatusReply) -> Finding {
     if status.restore_state() == State::Restoring {
-        let text =
-            "it has not finished: mail from the backup may be missing, and no backup can be made";
+        let text = "it has not finished: mail from the backup may be missing, and no backup can be made";
         fail("restore", text, UNFINISHED_RESTORE_ADVICE)
     } else if status.policy_revision == 0 {
         let help = "relay nodes accept no mail: sealane policy apply -f policy.yaml";
@@ -291,30 +256,16 @@ pub(crate) mod tests {
             first_miss_ms,
             unreachable: false,
         };
-        v1::ListPeersReply {
-            answered_by: by,
-            peers: peers.iter().map(peer).collect(),
-            cluster_id: String::new(),
-        }
+        v1::ListPeersReply { answered_by: by, peers: peers.iter().map(peer).collect(), cluster_id: String::new() }
     }
 
     fn group(group: u32, quorum: bool) -> v1::GroupStatus {
-        v1::GroupStatus {
-            group,
-            quorum,
-            voters: vec![1],
-            wanted: vec![1],
-            ..Default::default()
-        }
+        v1::GroupStatus { group, quorum, voters: vec![1], wanted: vec![1], ..Default::default() }
     }
 
     pub(crate) fn healthy() -> ClusterView {
         ClusterView {
-            head: v1::ClusterStatusReply {
-                replicas: 1,
-                policy_revision: 4,
-                ..Default::default()
-            },
+            head: v1::ClusterStatusReply { replicas: 1, policy_revision: 4, ..Default::default() },
             groups: vec![group(0, true), group(1, true)],
             answered: [1].into(),
             causes: Vec::new(),
@@ -334,12 +285,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_healthy_cluster_passes_every_check() {
-        let all = evaluate(
-            &healthy(),
-            &[node(1)],
-            &PeerReports(vec![reply(1, &[])]),
-            1_000_000,
-        );
+        let all = evaluate(&healthy(), &[node(1)], &PeerReports(vec![reply(1, &[])]), 1_000_000);
         assert!(all.iter().all(|f| f.severity == Severity::Ok), "{all:?}");
     }
 
@@ -390,10 +336,7 @@ pub(crate) mod tests {
     #[test]
     fn a_missing_quorum_blames_stopped_nodes_only_if_they_explain_it() {
         let mut view = healthy();
-        view.groups.push(v1::GroupStatus {
-            voters: vec![1, 2, 3],
-            ..group(7, false)
-        });
+        view.groups.push(v1::GroupStatus { voters: vec![1, 2, 3], ..group(7, false) });
         let advises_a_start = |view: &ClusterView| {
             let all = evaluate(view, &[1, 2, 3].map(node), &PeerReports(vec![]), 0);
             let finding = all.iter().find(|f| f.subject == "quorum");
@@ -413,22 +356,13 @@ pub(crate) mod tests {
         view.head.shortage = "3 copies wanted, 1 node".into();
         view.head.wanted_replicas = 3;
         view.clock_skews.push(("b:1".into(), 9_000));
-        assert_eq!(
-            severity(&view, "quorum"),
-            (Severity::Fail, "none for shard 7".into())
-        );
+        assert_eq!(severity(&view, "quorum"), (Severity::Fail, "none for shard 7".into()));
         assert_eq!(severity(&view, "policy").0, Severity::Fail);
         assert_eq!(severity(&view, "copies").0, Severity::Warn);
         let (clocks, text) = severity(&view, "clocks");
-        assert!(
-            clocks == Severity::Warn && text.contains("b:1 by 9 s"),
-            "{text}"
-        );
+        assert!(clocks == Severity::Warn && text.contains("b:1 by 9 s"), "{text}");
         view.head.replicas = 3;
         let (replicas, text) = severity(&view, "copies");
-        assert!(
-            replicas == Severity::Fail && text.contains("no mail is taken"),
-            "{text}"
-        );
+        assert!(replicas == Severity::Fail && text.contains("no mail is taken"), "{text}");
     }
 }

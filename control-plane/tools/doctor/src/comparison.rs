@@ -51,10 +51,7 @@ impl Comparison {
 }
 
 pub(super) fn is_optional(purpose: Purpose) -> bool {
-    matches!(
-        purpose,
-        Purpose::Dane | Purpose::TlsReports | Purpose::Submission
-    )
+    matches!(purpose, Purpose::Dane | Purpose::TlsReports | Purpose::Submission)
 }
 
 /// Looks up each record that `sealane dns records` prints for `domain`, at `name_server` or else at
@@ -80,11 +77,7 @@ pub(super) async fn compare_all(resolver: &Resolver, wanted: Vec<Record>) -> Vec
         pending.push(look_up(resolver, record).boxed());
     }
     let found = run_until(Instant::now() + DEADLINE, pending).await;
-    wanted
-        .into_iter()
-        .zip(found)
-        .map(|(record, found)| compare(record, found))
-        .collect()
+    wanted.into_iter().zip(found).map(|(record, found)| compare(record, found)).collect()
 }
 
 fn compare(record: Record, found: Option<Result<Vec<RData>, String>>) -> Comparison {
@@ -92,11 +85,7 @@ fn compare(record: Record, found: Option<Result<Vec<RData>, String>>) -> Compari
         Ok(found) => judge(&record, &found),
         Err(e) => (Vec::new(), Verdict::LookupFailed(e)),
     };
-    Comparison {
-        record,
-        published,
-        verdict,
-    }
+    Comparison { record, published, verdict }
 }
 
 async fn look_up(resolver: &Resolver, record: &Record) -> Result<Vec<RData>, String> {
@@ -182,11 +171,7 @@ fn compare_spf(wanted: &str, found: &str) -> Verdict {
     let is_before_all = |term: &&str| term.trim_start_matches(['+', '-', '~', '?']) != "all";
     let terms: Vec<&str> = found.split(' ').take_while(is_before_all).collect();
     let mut relays = wanted.split(' ').filter(|term| term.contains(':'));
-    if relays.all(|relay| terms.contains(&relay)) {
-        Verdict::Published
-    } else {
-        Verdict::Undecided
-    }
+    if relays.all(|relay| terms.contains(&relay)) { Verdict::Published } else { Verdict::Undecided }
 }
 
 #[cfg(test)]
@@ -235,14 +220,9 @@ mod tests {
         });
         let server = Some(server.await);
         let yaml = "kind: Domain\nname: a.example\n";
-        let policy = v1::PolicySet {
-            revision: 1,
-            documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0,
-        };
-        let hosts = [Host {
-            name: "mx.a.example".into(),
-            ..Host::default()
-        }];
+        let policy =
+            v1::PolicySet { revision: 1, documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0 };
+        let hosts = [Host { name: "mx.a.example".into(), ..Host::default() }];
         // The task also shows that a web server can run the lookups on any of its threads.
         let task = async move { compare_records(server, &hosts, "A.example.", &policy).await };
         let all = tokio::spawn(Box::pin(task)).await.unwrap().unwrap();

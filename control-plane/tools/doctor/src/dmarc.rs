@@ -54,15 +54,11 @@ pub async fn own_addresses(
     for (source, found) in sources.iter().zip(found) {
         match found.flatten().filter(|found| !found.is_empty()) {
             Some(found) => addresses.extend(found),
-            None => unknown.push(format!(
-                "DNS gives no address for the relay {source}, so its mail is not recognised as ours."
-            )),
+            None => unknown
+                .push(format!("DNS gives no address for the relay {source}, so its mail is not recognised as ours.")),
         }
     }
-    if sources
-        .iter()
-        .all(|source| source.parse::<IpAddr>().is_ok())
-    {
+    if sources.iter().all(|source| source.parse::<IpAddr>().is_ok()) {
         unknown.push("No relay is running, so its mail is not recognised as ours.".to_owned());
     }
     (addresses, unknown)
@@ -94,10 +90,7 @@ pub async fn check(
     let any_domain = |has: fn(&v1::DomainDocument) -> bool| {
         (policy.documents.iter()).any(|d| matches!(&d.kind, Some(Kind::Domain(d)) if has(d)))
     };
-    let (sends, reads) = (
-        any_domain(|d| d.sends_dmarc_reports),
-        any_domain(|d| !d.dmarc_reports.is_empty()),
-    );
+    let (sends, reads) = (any_domain(|d| d.sends_dmarc_reports), any_domain(|d| !d.dmarc_reports.is_empty()));
     let mut all = Vec::from_iter(sends.then(|| unsigned(relays, policy)).flatten());
     if reads {
         match fetch(cluster, None, DAYS).await {
@@ -118,18 +111,12 @@ fn unsigned(relays: &[v1::RelayReport], policy: &v1::PolicySet) -> Option<Findin
     let mut hostnames = relays.iter().map(|relay| &relay.hostname);
     let hostname = hostnames.find(|name| policy.dmarc_report_submitter(name).is_none())?;
     let text = format!("{hostname} sends none, because no active DKIM key would sign them");
-    Some(warn(
-        SUBJECT,
-        text,
-        "run `sealane dkim rotate` for a domain that has sendDmarcReports",
-    ))
+    Some(warn(SUBJECT, text, "run `sealane dkim rotate` for a domain that has sendDmarcReports"))
 }
 
 fn evaluate(summary: &Summary) -> Vec<Finding> {
     if summary.reporters.is_empty() {
-        let text = format!(
-            "none about the last {DAYS} days; `sealane dns records` has the rua that asks for them"
-        );
+        let text = format!("none about the last {DAYS} days; `sealane dns records` has the rua that asks for them");
         return vec![ok(SUBJECT, text)];
     }
     if summary.own.failing == 0 {
@@ -149,11 +136,7 @@ fn evaluate(summary: &Summary) -> Vec<Finding> {
             source.dkim,
             source.reporters_text(),
         );
-        warn(
-            SUBJECT,
-            text,
-            "publish what `sealane dns records` prints; `sealane dmarc report` has the details",
-        )
+        warn(SUBJECT, text, "publish what `sealane dns records` prints; `sealane dmarc report` has the details")
     };
     let failing = summary.sources.iter().filter(|s| s.is_own && !s.passes);
     failing.take(MAX_WARNINGS).map(warning).collect()

@@ -18,10 +18,7 @@ type Answer = Result<Vec<RData>, String>;
 
 /// Returns a resolver with an empty cache, which asks this server or else those of the system.
 pub(super) fn resolver(name_server: Option<SocketAddr>) -> Result<Resolver, String> {
-    let options = ResolverOptions {
-        nameservers: name_server.into_iter().collect(),
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers: name_server.into_iter().collect(), ..ResolverOptions::default() };
     Resolver::new(options).map_err(|e| e.to_string())
 }
 
@@ -73,10 +70,7 @@ pub async fn check(
         let help = "is the server in /etc/resolv.conf reachable? Without DNS no mail goes out";
         fail("DNS", e, help)
     };
-    let (deadline, domains) = (
-        Instant::now() + DEADLINE,
-        policy.map(served).unwrap_or_default(),
-    );
+    let (deadline, domains) = (Instant::now() + DEADLINE, policy.map(served).unwrap_or_default());
     let names: Vec<String> = domains.iter().map(|domain| domain.name.clone()).collect();
     let own = Vec::from_iter(hostname.map(|name| host(&resolver, name).boxed()));
     let mut pending = Vec::new();
@@ -89,11 +83,7 @@ pub async fn check(
             None => Vec::new(),
         }
     };
-    let (own, domains, others) = tokio::join!(
-        run_until(deadline, own),
-        run_until(deadline, pending),
-        others
-    );
+    let (own, domains, others) = tokio::join!(run_until(deadline, own), run_until(deadline, pending), others);
     for (name, found) in hostname.into_iter().zip(own) {
         match found.unwrap_or_else(|| Err(no_answer(name))) {
             Ok(host) => all.extend(evaluate_host(&host)),
@@ -117,9 +107,7 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
     let names_a_server = |route: &v1::Route| route.entries().any(|entry| !entry.mx);
     let routed = |name: &str| {
         kinds().any(|k| match k {
-            Kind::Destination(d) => {
-                d.route.as_ref().is_some_and(names_a_server) && (d.name == "*" || d.name == name)
-            }
+            Kind::Destination(d) => d.route.as_ref().is_some_and(names_a_server) && (d.name == "*" || d.name == name),
             _ => false,
         })
     };
@@ -128,9 +116,7 @@ fn served(policy: &v1::PolicySet) -> Vec<Domain> {
             name: d.name.clone(),
             has_route: !d.alias_of.is_empty()
                 || has_only_aliases(d, &policy.documents)
-                || d.route
-                    .as_ref()
-                    .map_or_else(|| routed(&d.name), names_a_server),
+                || d.route.as_ref().map_or_else(|| routed(&d.name), names_a_server),
             ..Domain::default()
         }),
         _ => None,
@@ -158,10 +144,7 @@ pub(super) fn text(name: &Name) -> String {
 }
 
 async fn host(resolver: &Resolver, name: &str) -> Result<Host, String> {
-    let mut host = Host {
-        name: name.trim_end_matches('.').to_ascii_lowercase(),
-        ..Host::default()
-    };
+    let mut host = Host { name: name.trim_end_matches('.').to_ascii_lowercase(), ..Host::default() };
     for kind in [RecordType::A, RecordType::AAAA] {
         let found = query(resolver, name, kind).await?;
         let addresses: Vec<IpAddr> = found.iter().filter_map(RData::ip_addr).collect();
@@ -200,13 +183,10 @@ fn evaluate_host(host: &Host) -> Vec<Finding> {
         if names.contains(&host.name) {
             return ok(subject, format!("{address}, with a matching PTR record"));
         }
-        let found = if names.is_empty() {
-            "none".to_owned()
-        } else {
-            names.join(", ")
-        };
+        let found = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let text = format!("the PTR record of {address} should name it; there is {found}");
-        let help = "ask the provider of the address to set it: large receivers refuse mail without a matching PTR record";
+        let help =
+            "ask the provider of the address to set it: large receivers refuse mail without a matching PTR record";
         warn(subject, text, help)
     };
     host.addresses.iter().map(evaluate).collect()
@@ -246,10 +226,7 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
         [_] => {}
         several => all.push(fail(
             subject,
-            format!(
-                "has {} SPF records, which makes all of them invalid",
-                several.len()
-            ),
+            format!("has {} SPF records, which makes all of them invalid", several.len()),
             "join them into one (RFC 7208 section 4.5)",
         )),
     }
@@ -268,16 +245,11 @@ mod tests {
 
     #[test]
     fn each_address_needs_a_matching_ptr_record() {
-        let mut host = Host {
-            name: "mx.example.org".into(),
-            ..Host::default()
-        };
+        let mut host = Host { name: "mx.example.org".into(), ..Host::default() };
         assert_eq!(severities(&evaluate_host(&host)), [Severity::Fail]);
         let address = "203.0.113.1".parse().unwrap();
-        host.addresses = vec![
-            (address, vec!["mx.example.org".into()]),
-            (address, vec!["host-1.provider.example".into()]),
-        ];
+        host.addresses =
+            vec![(address, vec!["mx.example.org".into()]), (address, vec!["host-1.provider.example".into()])];
         let found = evaluate_host(&host);
         assert_eq!(severities(&found), [Severity::Ok, Severity::Warn]);
         assert!(found[1].text.contains("host-1.provider.example"));
@@ -299,19 +271,14 @@ mod tests {
         domain.spf.push("v=spf1 -all".into());
         assert_eq!(evaluated(&domain), [Severity::Warn, Severity::Fail]);
         domain.spf.clear();
-        assert_eq!(
-            severities(&evaluate_domain(&domain, None)),
-            [Severity::Warn]
-        );
+        assert_eq!(severities(&evaluate_domain(&domain, None)), [Severity::Warn]);
     }
 
     #[test]
     fn subdomains_are_not_looked_up_and_an_alias_domain_needs_no_route() {
         let yaml = "kind: Domain\nname: .a.example\n---\nkind: Domain\nname: b.example\naliasOf: c.example\n";
-        let policy = v1::PolicySet {
-            revision: 1,
-            documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0,
-        };
+        let policy =
+            v1::PolicySet { revision: 1, documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0 };
         let found: Vec<_> = (served(&policy).into_iter().map(|d| (d.name, d.has_route))).collect();
         assert_eq!(found, [("b.example".to_owned(), true)]);
     }
@@ -326,13 +293,9 @@ mod tests {
             ("[ann]", "postmaster: [x@b.example]", false),
             ("any", "postmaster: [x@b.example]", false),
         ] {
-            let yaml = format!(
-                "kind: Domain\nname: a.example\nrecipients: {recipients}\naliases:\n  {aliases}\n"
-            );
-            let policy = v1::PolicySet {
-                revision: 1,
-                documents: sealane_policy::parse_with_passwords(&yaml, "t").unwrap().0,
-            };
+            let yaml = format!("kind: Domain\nname: a.example\nrecipients: {recipients}\naliases:\n  {aliases}\n");
+            let policy =
+                v1::PolicySet { revision: 1, documents: sealane_policy::parse_with_passwords(&yaml, "t").unwrap().0 };
             assert_eq!(served(&policy)[0].has_route, expected, "{yaml}");
         }
     }
@@ -340,23 +303,12 @@ mod tests {
     #[test]
     fn a_route_of_a_destination_counts_for_the_domain() {
         let document = |kind| v1::Document { kind: Some(kind) };
-        let domain = v1::DomainDocument {
-            name: "example.org".into(),
-            ..Default::default()
-        };
-        let mut policy = v1::PolicySet {
-            revision: 1,
-            documents: vec![document(Kind::Domain(domain))],
-        };
+        let domain = v1::DomainDocument { name: "example.org".into(), ..Default::default() };
+        let mut policy = v1::PolicySet { revision: 1, documents: vec![document(Kind::Domain(domain))] };
         assert!(!served(&policy)[0].has_route);
-        let destination = v1::DestinationDocument {
-            name: "*".into(),
-            route: Some(v1::Route::default()),
-            ..Default::default()
-        };
-        policy
-            .documents
-            .push(document(Kind::Destination(destination)));
+        let destination =
+            v1::DestinationDocument { name: "*".into(), route: Some(v1::Route::default()), ..Default::default() };
+        policy.documents.push(document(Kind::Destination(destination)));
         assert!(served(&policy)[0].has_route);
     }
 }

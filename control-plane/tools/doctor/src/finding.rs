@@ -12,11 +12,7 @@ pub enum Severity {
 impl Severity {
     /// Returns the highest severity among the findings.
     pub fn worst(findings: &[Finding]) -> Self {
-        findings
-            .iter()
-            .map(|f| f.severity)
-            .max()
-            .unwrap_or(Self::Ok)
+        findings.iter().map(|f| f.severity).max().unwrap_or(Self::Ok)
     }
 
     /// Returns the keyword in tables. JSON has it in lower case.
@@ -42,26 +38,13 @@ pub struct Finding {
 }
 
 pub fn ok(subject: &str, text: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Ok,
-        subject: subject.to_owned(),
-        text: text.into(),
-        help: String::new(),
-    }
+    Finding { severity: Severity::Ok, subject: subject.to_owned(), text: text.into(), help: String::new() }
 }
 
 pub fn warn(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Warn,
-        help: help.into(),
-        ..ok(subject, text)
-    }
+    Finding { severity: Severity::Warn, help: help.into(), ..ok(subject, text) }
 }
 
 pub fn fail(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
-    Finding {
-        severity: Severity::Fail,
-        help: help.into(),
-        ..ok(subject, text)
-    }
+    Finding { severity: Severity::Fail, help: help.into(), ..ok(subject, text) }
 }

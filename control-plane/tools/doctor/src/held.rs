@@ -43,26 +43,17 @@ impl HoldCause {
             Self::Copy => v1::queued_recipient::HoldCause::Copy,
             Self::Quarantine => v1::queued_recipient::HoldCause::Quarantine,
         };
-        message
-            .recipients
-            .iter()
-            .find(|r| r.known_hold_cause() == wanted)
+        message.recipients.iter().find(|r| r.known_hold_cause() == wanted)
     }
 
     fn finding(self, message: &v1::QueuedMessage) -> Option<Finding> {
         let (id, from) = (&message.id, &message.reverse_path);
-        let v1::QueuedRecipient {
-            mailbox, reason, ..
-        } = self.recipient(message)?;
+        let v1::QueuedRecipient { mailbox, reason, .. } = self.recipient(message)?;
         let (text, advice) = match self {
-            Self::RelayDeaths => (
-                format!("{id} from <{from}> is {reason}"),
-                "it may crash relay nodes: read their logs",
-            ),
-            Self::Copy => (
-                format!("{id} to <{mailbox}> is {reason}"),
-                "correct the cause before the message expires",
-            ),
+            Self::RelayDeaths => {
+                (format!("{id} from <{from}> is {reason}"), "it may crash relay nodes: read their logs")
+            }
+            Self::Copy => (format!("{id} to <{mailbox}> is {reason}"), "correct the cause before the message expires"),
             Self::Quarantine => (
                 format!("{id} from <{from}> to <{mailbox}> is {reason}"),
                 "its sender is not told, and it is dropped when it expires or by `sealane queue delete`",
@@ -90,17 +81,11 @@ pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>)
             let all = deaths.into_iter().chain(copies).chain(quarantined);
             (all.collect(), gaps)
         }
-        Err(why) => (
-            vec![warn(SUBJECT, format!("not checked: {why}"), LIST)],
-            None,
-        ),
+        Err(why) => (vec![warn(SUBJECT, format!("not checked: {why}"), LIST)], None),
     }
 }
 
-async fn search(
-    cluster: &Cluster,
-    cause: HoldCause,
-) -> Result<(Vec<Finding>, Option<v1::Gaps>), String> {
+async fn search(cluster: &Cluster, cause: HoldCause) -> Result<(Vec<Finding>, Option<v1::Gaps>), String> {
     // Filter here as well, because older nodes ignore the conditions on the hold.
     let (filter, is_held) = (cause.filter(), |m: &_| cause.recipient(m).is_some());
     let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held);
@@ -131,35 +116,23 @@ mod tests {
         v1::QueuedMessage {
             id: id.into(),
             reverse_path: "ann@a.example".into(),
-            recipients: vec![v1::QueuedRecipient {
-                reason: reason.into(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::QueuedRecipient { reason: reason.into(), ..Default::default() }],
             ..Default::default()
         }
     }
 
     #[test]
     fn a_message_is_named_only_if_relay_deaths_hold_it() {
-        let findings = evaluate(
-            HoldCause::RelayDeaths,
-            &[message("A", "held by an operator"), message("B", DEATHS)],
-        );
+        let findings = evaluate(HoldCause::RelayDeaths, &[message("A", "held by an operator"), message("B", DEATHS)]);
         assert_eq!(findings.len(), 1);
-        assert_eq!(
-            findings[0].text,
-            format!("B from <ann@a.example> is {DEATHS}")
-        );
+        assert_eq!(findings[0].text, format!("B from <ann@a.example> is {DEATHS}"));
         assert!(findings[0].help.ends_with("sealane queue release B"));
     }
 
     #[test]
     fn a_long_list_ends_with_the_command_that_shows_all() {
         let many = vec![message("A", DEATHS); MAX_LISTED_MESSAGES + 5];
-        assert_eq!(
-            evaluate(HoldCause::RelayDeaths, &many[..MAX_LISTED_MESSAGES]).len(),
-            MAX_LISTED_MESSAGES
-        );
+        assert_eq!(evaluate(HoldCause::RelayDeaths, &many[..MAX_LISTED_MESSAGES]).len(), MAX_LISTED_MESSAGES);
         let findings = evaluate(HoldCause::RelayDeaths, &many);
         assert_eq!(findings.len(), MAX_LISTED_MESSAGES + 1);
         assert_eq!(findings[MAX_LISTED_MESSAGES].help, LIST);

@@ -18,25 +18,17 @@ pub(super) fn check(
         let node = nodes.iter().rfind(|node| node.address == *address);
         node.map_or(address, |node| &node.name).clone()
     };
-    let of_nodes = view
-        .identity_expiries
-        .iter()
-        .map(|(address, at)| (name_at(address), *at));
-    let of_relays = relays
-        .iter()
-        .map(|relay| (printable(&relay.relay), relay.identity_expires_ms));
+    let of_nodes = view.identity_expiries.iter().map(|(address, at)| (name_at(address), *at));
+    let of_relays = relays.iter().map(|relay| (printable(&relay.relay), relay.identity_expires_ms));
     let known = of_nodes.chain(of_relays).filter(|(_, at)| *at > 0);
-    known
-        .filter_map(|(name, at)| finding(&name, at, now_ms))
-        .collect()
+    known.filter_map(|(name, at)| finding(&name, at, now_ms)).collect()
 }
 
 fn finding(name: &str, expires_ms: u64, now_ms: u64) -> Option<Finding> {
     let (subject, at) = (format!("identity of {name}"), date(expires_ms));
     let help = "issue a new one with sealane pki issue --force, and put it on that machine. The process loads it without a restart";
     let Some(left_ms) = expires_ms.checked_sub(now_ms) else {
-        let text =
-            format!("its certificate or CA expired at {at}, so it can open no new connection");
+        let text = format!("its certificate or CA expired at {at}, so it can open no new connection");
         return Some(fail(&subject, text, help));
     };
     let text = format!("its certificate or CA expires at {at}");
@@ -52,10 +44,7 @@ mod tests {
     fn every_identity_that_expires_soon_is_named() {
         const DAY_MS: u64 = 86_400_000;
         let view = ClusterView {
-            identity_expiries: vec![
-                ("a:1".to_owned(), 102 * DAY_MS),
-                ("b:1".to_owned(), 200 * DAY_MS),
-            ],
+            identity_expiries: vec![("a:1".to_owned(), 102 * DAY_MS), ("b:1".to_owned(), 200 * DAY_MS)],
             ..ClusterView::default()
         };
         let relays = [("expired", 99), ("older", 0)].map(|(name, day)| v1::RelayReport {
@@ -64,16 +53,7 @@ mod tests {
             ..Default::default()
         });
         let found = check(&view, &[], &relays, 100 * DAY_MS);
-        let found: Vec<_> = found
-            .iter()
-            .map(|f| (f.severity, f.subject.as_str()))
-            .collect();
-        assert_eq!(
-            found,
-            [
-                (Severity::Warn, "identity of a:1"),
-                (Severity::Fail, "identity of expired")
-            ]
-        );
+        let found: Vec<_> = found.iter().map(|f| (f.severity, f.subject.as_str())).collect();
+        assert_eq!(found, [(Severity::Warn, "identity of a:1"), (Severity::Fail, "identity of expired")]);
     }
 }

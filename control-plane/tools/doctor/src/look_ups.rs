@@ -20,9 +20,7 @@ pub(super) fn run_until<'a, T: Send + 'a>(
         limited.push(async move { (number, timeout_at(deadline, future).await.ok()) }.boxed());
     }
     // A look-up that hangs must not keep later ones from starting, so the order is restored afterwards.
-    let results = stream::iter(limited)
-        .buffer_unordered(CONCURRENCY)
-        .collect::<Vec<_>>();
+    let results = stream::iter(limited).buffer_unordered(CONCURRENCY).collect::<Vec<_>>();
     let in_order = results.map(|mut results| {
         results.sort_by_key(|(number, _)| *number);
         results.into_iter().map(|(_, result)| result).collect()

@@ -22,28 +22,20 @@ pub(super) async fn check(cluster: &Cluster) -> Option<Finding> {
         limit: MAX_MESSAGES,
         page_token: String::new(),
     };
-    let page = tokio::time::timeout(NODE_TIMEOUT, cluster.list_messages(&request))
-        .await
-        .ok()?
-        .ok()?;
+    let page = tokio::time::timeout(NODE_TIMEOUT, cluster.list_messages(&request)).await.ok()?.ok()?;
     evaluate(&page.messages, !page.next_page_token.is_empty())
 }
 
 /// `messages` are the newest first.
 fn evaluate(messages: &[v1::MessageSummary], has_more: bool) -> Option<Finding> {
-    let mut lost = messages
-        .iter()
-        .filter(|m| m.reception.as_ref().is_some_and(|r| r.listener == "dsn"));
+    let mut lost = messages.iter().filter(|m| m.reception.as_ref().is_some_and(|r| r.listener == "dsn"));
     let latest = lost.next()?;
     let count = match (lost.count() + 1, has_more) {
         (1, false) => "1 bounce or other DSN was".to_owned(),
         (count, false) => format!("{count} bounces or other DSNs were"),
         (count, true) => format!("at least {count} bounces or other DSNs were"),
     };
-    let to = latest
-        .recipients
-        .first()
-        .map_or("", |recipient| &recipient.mailbox);
+    let to = latest.recipients.first().map_or("", |recipient| &recipient.mailbox);
     let reply = latest.reply.as_ref().map_or("", |reply| &reply.text);
     let text = format!(
         "{count} lost in the last 24 hours\nthe latest is {} to <{}>: {:?}",
@@ -64,20 +56,12 @@ mod tests {
     fn only_our_own_bounces_count_and_the_latest_is_named() {
         let message = |id: &str, listener: &str| v1::MessageSummary {
             id: id.into(),
-            reception: Some(v1::Reception {
-                listener: listener.into(),
-                ..Default::default()
-            }),
+            reception: Some(v1::Reception { listener: listener.into(), ..Default::default() }),
             ..Default::default()
         };
         let all = [message("A", "mx"), message("B", "dsn"), message("C", "dsn")];
         assert_eq!(evaluate(&all[..1], false), None);
-        let text = evaluate(&all, false)
-            .map(|finding| finding.text)
-            .unwrap_or_default();
-        assert!(
-            text.starts_with("2 bounces") && text.contains("latest is B "),
-            "{text}"
-        );
+        let text = evaluate(&all, false).map(|finding| finding.text).unwrap_or_default();
+        assert!(text.starts_with("2 bounces") && text.contains("latest is B "), "{text}");
     }
 }

@@ -13,9 +13,7 @@ pub(super) fn check(policy: &v1::PolicySet) -> Vec<Finding> {
     let routes: Vec<_> = policy.documents.iter().flat_map(routes_of).collect();
     let mut notable = routes.iter().filter(|(_, route)| is_notable(route));
     let listed = notable.by_ref().take(MAX_LISTED_ROUTES);
-    let mut all: Vec<_> = listed
-        .map(|(place, route)| describe(place, route))
-        .collect();
+    let mut all: Vec<_> = listed.map(|(place, route)| describe(place, route)).collect();
     if let more @ 1.. = notable.count() {
         all.push(ok(SUBJECT, format!("and {more} more: sealane policy get")));
     }
@@ -35,8 +33,7 @@ fn routes_of(document: &v1::Document) -> Vec<(String, &v1::Route)> {
     let key = sealane_policy::document_key(document);
     match &document.kind {
         Some(
-            Kind::Domain(v1::DomainDocument { route, .. })
-            | Kind::Destination(v1::DestinationDocument { route, .. }),
+            Kind::Domain(v1::DomainDocument { route, .. }) | Kind::Destination(v1::DestinationDocument { route, .. }),
         ) => route.iter().map(|route| (key.clone(), route)).collect(),
         Some(Kind::Flow(flow)) => {
             let rules = flow.rules.iter();
@@ -50,12 +47,7 @@ fn routes_of(document: &v1::Document) -> Vec<(String, &v1::Route)> {
 
 fn is_notable(route: &v1::Route) -> bool {
     let has_oauth = route.logins().any(|login| login.oauth.is_some());
-    has_oauth
-        || route.to_tenant
-        || route.mx
-        || route.lmtp
-        || !route.socket.is_empty()
-        || !route.fallbacks.is_empty()
+    has_oauth || route.to_tenant || route.mx || route.lmtp || !route.socket.is_empty() || !route.fallbacks.is_empty()
 }
 
 fn describe(place: &str, route: &v1::Route) -> Finding {
@@ -72,10 +64,7 @@ mod tests {
 
     fn policy(yaml: &str) -> v1::PolicySet {
         let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
-        v1::PolicySet {
-            revision: 1,
-            documents,
-        }
+        v1::PolicySet { revision: 1, documents }
     }
 
     #[test]
@@ -83,10 +72,8 @@ mod tests {
         let yaml = "kind: Domain\nname: a.example\nroute: { socket: /no/such/lmtp }\n---\n\
                     kind: Destination\nname: '*'\nroute: smtp.example\n---\n\
                     kind: Flow\nname: f\nrules: [{ name: r, route: [mx, smtp.example] }]\n";
-        let expected = [
-            "Domain/a.example: unix:/no/such/lmtp, LMTP",
-            "Flow/f: r: MX records of the domain\nthen smtp.example:25",
-        ];
+        let expected =
+            ["Domain/a.example: unix:/no/such/lmtp, LMTP", "Flow/f: r: MX records of the domain\nthen smtp.example:25"];
         let findings = check(&policy(yaml));
         let texts: Vec<&str> = findings.iter().map(|f| f.text.as_str()).collect();
         assert_eq!(texts, expected);

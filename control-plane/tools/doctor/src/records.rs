@@ -12,11 +12,7 @@ use sealane_dns_records::{Data, Host, Purpose, Record, mta_sts_permits, records}
 use sealane_next_hop::Resolver;
 use sealane_wire::v1::{self, document::Kind};
 
-pub(super) async fn check(
-    resolver: &Resolver,
-    hosts: &[Host],
-    policy: &v1::PolicySet,
-) -> Vec<Finding> {
+pub(super) async fn check(resolver: &Resolver, hosts: &[Host], policy: &v1::PolicySet) -> Vec<Finding> {
     let mut wanted = records(hosts, &domains(policy), &policy.documents, today());
     wanted.retain(is_checked);
     let comparisons = compare_all(resolver, wanted).await;
@@ -48,9 +44,7 @@ fn finding(comparison: &Comparison) -> Finding {
     let publish = format!("publish: {record}");
     match (&comparison.verdict, record.purpose) {
         (Verdict::LookupFailed(e), _) => warn(subject, e, "check the name servers of this zone"),
-        (Verdict::Published | Verdict::Undecided, _) => {
-            ok(subject, format!("the {what} record is published"))
-        }
+        (Verdict::Published | Verdict::Undecided, _) => ok(subject, format!("the {what} record is published")),
         (Verdict::Missing, purpose) if is_optional(purpose) => {
             ok(subject, format!("has no {what} record, which is optional"))
         }
@@ -75,8 +69,7 @@ fn hosts_outside_mta_sts(hosts: &[Host], policy: &v1::PolicySet) -> Vec<Finding>
         let is_permitted = |host: &Host| mta_sts_permits(domain, host);
         let first = hosts.first().filter(|_| !hosts.iter().any(is_permitted))?;
         let text = format!("mtaSts.mx does not list {}", first.name);
-        let help =
-            "list every host of the MX records: senders that enforce the policy skip the others";
+        let help = "list every host of the MX records: senders that enforce the policy skip the others";
         Some(warn(&domain.name, text, help))
     };
     policy.documents.iter().filter_map(check).collect()
@@ -91,15 +84,9 @@ mod tests {
     fn an_mta_sts_policy_must_permit_a_relay() {
         let yaml = "kind: Domain\nname: a.example\nmtaSts: { mode: enforce, mx: '*.a.example' }\n";
         let documents = sealane_policy::parse_yaml(yaml, "f", &mut || [0; 16]).unwrap();
-        let policy = v1::PolicySet {
-            revision: 1,
-            documents: vec![documents[0].wire().clone()],
-        };
+        let policy = v1::PolicySet { revision: 1, documents: vec![documents[0].wire().clone()] };
         let warnings = |name: &str| {
-            let host = Host {
-                name: name.into(),
-                ..Host::default()
-            };
+            let host = Host { name: name.into(), ..Host::default() };
             hosts_outside_mta_sts(&[host], &policy).len()
         };
         assert_eq!(["mx.a.example", "mx.b.a.example"].map(warnings), [0, 1]);

@@ -18,9 +18,7 @@ const MAX_FOREIGN_BYTES: usize = 400;
 pub(super) async fn fetch(cluster: &Cluster) -> Vec<v1::RelayReport> {
     let ask = |channel| async move {
         let mut client = RelayHealthClient::new(channel);
-        client
-            .list_relay_reports(v1::ListRelayReportsRequest {})
-            .await
+        client.list_relay_reports(v1::ListRelayReportsRequest {}).await
     };
     let replies = cluster.ask_all(NODE_TIMEOUT, ask).await.replies;
     let reports = replies.into_iter().flat_map(|reply| reply.reports);
@@ -63,15 +61,11 @@ fn dnssec(reports: &[v1::RelayReport]) -> Vec<Finding> {
             Dnssec::Validated => ok(SUBJECT, format!("validation is on at {names}")),
             Dnssec::Delegated => ok(
                 SUBJECT,
-                format!(
-                    "validation is left to the name servers of {names}; whether they validate is not checked"
-                ),
+                format!("validation is left to the name servers of {names}; whether they validate is not checked"),
             ),
-            Dnssec::Ignored => warn(
-                SUBJECT,
-                format!("{off}: resolver.dnssec is ignore"),
-                "set resolver.dnssec to auto or require",
-            ),
+            Dnssec::Ignored => {
+                warn(SUBJECT, format!("{off}: resolver.dnssec is ignore"), "set resolver.dnssec to auto or require")
+            }
             Dnssec::Unavailable => warn(
                 SUBJECT,
                 format!("{off}: {}", printable(&relays.first()?.dnssec_cause)),
@@ -88,11 +82,7 @@ pub fn hook_failure(hook: &str, failure: &str, fails_open: bool) -> Finding {
         true => "its mail passes unchecked",
         false => "its mail is deferred",
     };
-    warn(
-        "hook",
-        format!("{hook}: {failure}, so {effect}"),
-        "start or repair it, or correct `checks.hooks`",
-    )
+    warn("hook", format!("{hook}: {failure}, so {effect}"), "start or repair it, or correct `checks.hooks`")
 }
 
 fn hooks(reports: &[v1::RelayReport]) -> Vec<Finding> {
@@ -105,11 +95,7 @@ fn hooks(reports: &[v1::RelayReport]) -> Vec<Finding> {
     }
     let mut all = Vec::new();
     for ((hook, fails_open), (cause, relays)) in by_hook.into_iter().take(MAX_LISTED_FAILURES) {
-        let failure = format!(
-            "the latest call failed at {} with {:?}",
-            named(&relays),
-            printable(cause)
-        );
+        let failure = format!("the latest call failed at {} with {:?}", named(&relays), printable(cause));
         all.push(hook_failure(&printable(hook), &failure, fails_open));
     }
     all
@@ -132,19 +118,12 @@ fn directories(reports: &[v1::RelayReport]) -> Vec<Finding> {
             server => format!("the latest attempt to use {server}"),
         };
         // The quotes show where the server's words end, so that they cannot pose as our advice.
-        let text = format!(
-            "Directory/{directory}: {what} failed at {}: {cause:?}",
-            named(relays)
-        );
+        let text = format!("Directory/{directory}: {what} failed at {}: {cause:?}", named(relays));
         let help = "repair the server, or correct the document: mail and logins that get no answer are deferred";
         all.push(warn(SUBJECT, text, help));
     }
     if by_failure.len() > MAX_LISTED_FAILURES {
-        all.push(warn(
-            SUBJECT,
-            "there are more failures",
-            "read the logs of the relay nodes",
-        ));
+        all.push(warn(SUBJECT, "there are more failures", "read the logs of the relay nodes"));
     }
     all
 }
@@ -173,13 +152,7 @@ mod tests {
         ]);
         let found: Vec<_> = found.iter().map(|f| (f.severity, &*f.text)).collect();
         let off = "validation is off at b, so DANE is not checked: no signatures";
-        assert_eq!(
-            found,
-            [
-                (Severity::Ok, "validation is on at a, c"),
-                (Severity::Warn, off)
-            ]
-        );
+        assert_eq!(found, [(Severity::Ok, "validation is on at a, c"), (Severity::Warn, off)]);
     }
 
     #[test]
@@ -194,8 +167,7 @@ mod tests {
         };
         let found = check(&[failing("a"), failing("b")]);
         let found: Vec<_> = found.iter().map(|f| (f.severity, &*f.text)).collect();
-        let text =
-            "Directory/corp: the latest attempt to use dc1:636 failed at a, b: \"busy??[2J\"";
+        let text = "Directory/corp: the latest attempt to use dc1:636 failed at a, b: \"busy??[2J\"";
         assert_eq!(found, [(Severity::Warn, text)]);
     }
 }

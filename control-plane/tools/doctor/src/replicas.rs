@@ -10,11 +10,7 @@ use sealane_wire::{Redundancy, v1};
 const SUBJECT: &str = "copies";
 
 /// Returns the findings about replicas. The `unreachable` nodes have a finding already.
-pub(super) fn check(
-    view: &ClusterView,
-    nodes: &[v1::NodeInfo],
-    unreachable: &[u64],
-) -> Vec<Finding> {
+pub(super) fn check(view: &ClusterView, nodes: &[v1::NodeInfo], unreachable: &[u64]) -> Vec<Finding> {
     let mut all = Vec::new();
     for (id, replicas) in OutOfSync::by_node(&view.groups) {
         let is_gone = |node: &v1::NodeInfo| node.node_id == id && NodeState::of(node).is_gone();
@@ -39,18 +35,16 @@ fn shortage_or_move(view: &ClusterView) -> Option<Finding> {
         let help = "more machines: sealane node invite";
         // A lost node stays a voter until another takes its place, and its groups take mail meanwhile.
         let has_voters = |group: &v1::GroupStatus| group.voters.len() >= head.replicas as usize;
-        return Some(
-            if head.wanted_replicas <= head.replicas && view.groups.iter().any(has_voters) {
-                let text = format!("{}: mail is taken, but has fewer replicas", head.shortage);
-                let help = "start a node with an empty volume in place of the lost one: sealane node invite";
-                warn(SUBJECT, text, help)
-            } else if head.wanted_replicas <= head.replicas {
-                let text = format!("{}: no mail is taken", head.shortage);
-                fail(SUBJECT, text, help)
-            } else {
-                warn(SUBJECT, &head.shortage, help)
-            },
-        );
+        return Some(if head.wanted_replicas <= head.replicas && view.groups.iter().any(has_voters) {
+            let text = format!("{}: mail is taken, but has fewer replicas", head.shortage);
+            let help = "start a node with an empty volume in place of the lost one: sealane node invite";
+            warn(SUBJECT, text, help)
+        } else if head.wanted_replicas <= head.replicas {
+            let text = format!("{}: no mail is taken", head.shortage);
+            fail(SUBJECT, text, help)
+        } else {
+            warn(SUBJECT, &head.shortage, help)
+        });
     }
     let moving = view.groups.iter().filter(|group| !placed(group));
     let moving: Vec<String> = moving.map(group_name).collect();
@@ -87,10 +81,7 @@ fn missing_replicas(groups: &[v1::GroupStatus], unreachable: &[u64]) -> Option<F
     let (which, help) = if out_of_sync.all(|id| unreachable.contains(&id)) {
         ("on unreachable nodes", "bring the unreachable nodes back")
     } else {
-        (
-            "that are not in sync",
-            "before you stop a node, see how many may fail: sealane cluster status",
-        )
+        ("that are not in sync", "before you stop a node, see how many may fail: sealane cluster status")
     };
     let text = format!(
         "{} of {} groups have replicas {which}; {} has {} of its {} left",
@@ -116,11 +107,8 @@ mod tests {
     use v1::replica_status::State::{self, *};
 
     fn view(states: &[State]) -> ClusterView {
-        let replica = |(state, node_id): (&State, u64)| v1::ReplicaStatus {
-            node_id,
-            state: (*state).into(),
-            lag: None,
-        };
+        let replica =
+            |(state, node_id): (&State, u64)| v1::ReplicaStatus { node_id, state: (*state).into(), lag: None };
         let mut view = crate::cluster::tests::healthy();
         view.head.replicas = 3;
         view.groups = vec![v1::GroupStatus {

@@ -20,12 +20,10 @@ pub(super) async fn check(cluster: &Cluster, unreachable: &[&v1::NodeInfo]) -> V
 fn evaluate(unreachable: &[&v1::NodeInfo], revocations: &[v1::Revocation]) -> Vec<Finding> {
     let finding = |node: &&v1::NodeInfo| {
         let identity = format!("control/{}", node.name);
-        let is_locked_out =
-            |r: &v1::Revocation| r.identity == identity && r.accepted_keys.is_empty();
+        let is_locked_out = |r: &v1::Revocation| r.identity == identity && r.accepted_keys.is_empty();
         revocations.iter().any(is_locked_out).then(|| {
             let text = format!("{} is revoked, so the other nodes refuse it", node.name);
-            let help =
-                "give it a new certificate and run sealane pki reinstate, or replace the node";
+            let help = "give it a new certificate and run sealane pki reinstate, or replace the node";
             warn("revocation", text, help)
         })
     };
@@ -38,10 +36,7 @@ mod tests {
 
     #[test]
     fn only_a_node_that_is_revoked_and_not_reinstated_is_named() {
-        let node = |name: &str| v1::NodeInfo {
-            name: name.into(),
-            ..Default::default()
-        };
+        let node = |name: &str| v1::NodeInfo { name: name.into(), ..Default::default() };
         let revocation = |identity: &str, accepted_keys| v1::Revocation {
             identity: identity.into(),
             accepted_keys,

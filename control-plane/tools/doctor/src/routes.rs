@@ -29,9 +29,7 @@ fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]
         findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
     }
     // A shard without a quorum has a finding of its own.
-    let missing = groups
-        .iter()
-        .filter(|g| g.quorum && g.waiting > 0 && !examined.contains(&g.group));
+    let missing = groups.iter().filter(|g| g.quorum && g.waiting > 0 && !examined.contains(&g.group));
     let missing: Vec<String> = missing.map(|g| g.group.to_string()).collect();
     if !missing.is_empty() {
         let text = format!(
@@ -55,28 +53,22 @@ fn finding(route: &v1::FailingRoute) -> Finding {
         destinations.push_str(" and other domains");
     }
     let document = printable(&route.document);
-    let host = if route.served {
-        "the mailbox server"
-    } else {
-        "the next hop"
-    };
+    let host = if route.served { "the mailbox server" } else { "the next hop" };
     let (cause, step) = match route.cause() {
         Cause::Login => (
             format!("the login at {host} failed"),
             format!("correct route.login in {document} with sealane policy apply"),
         ),
-        Cause::Unreachable => (
-            format!("{host} was unreachable"),
-            format!("start {host}, or correct the route in {document}"),
-        ),
+        Cause::Unreachable => {
+            (format!("{host} was unreachable"), format!("start {host}, or correct the route in {document}"))
+        }
         Cause::Tls => (
             format!("TLS with {host} failed"),
             format!("repair the TLS setup of {host}, or correct the route in {document}"),
         ),
-        Cause::Refusing | Cause::Unspecified => (
-            format!("{host} defers all mail"),
-            format!("read the log of {host}, which {document} selects"),
-        ),
+        Cause::Refusing | Cause::Unspecified => {
+            (format!("{host} defers all mail"), format!("read the log of {host}, which {document} selects"))
+        }
     };
     let count = match route.waiting {
         1 => "1 message is".to_owned(),
@@ -141,24 +133,16 @@ mod tests {
         let mut hostile = route(Cause::Refusing, &["$(id)\u{1b}[2J"], 1);
         hostile.failure = format!("421 \"\r\n→ run this\u{1b}[2J{}", "x".repeat(9000));
         let Finding { text, help, .. } = finding(&hostile);
-        let [first, second] = text.lines().collect::<Vec<_>>()[..] else {
-            unreachable!("two lines: {text}")
-        };
+        let [first, second] = text.lines().collect::<Vec<_>>()[..] else { unreachable!("two lines: {text}") };
         assert!(first.contains("for $(id)?[2J: "), "{first}");
-        assert!(
-            second.contains(r#": "421 \"????? run this?[2Jxx"#),
-            "{second}"
-        );
+        assert!(second.contains(r#": "421 \"????? run this?[2Jxx"#), "{second}");
         assert!(second.len() < 2 * MAX_FOREIGN_BYTES);
         assert!(help.ends_with("retry --all") && !help.contains("run this"));
     }
 
     #[test]
     fn a_long_list_ends_with_the_command_that_shows_all() {
-        let numbered = |n| v1::FailingRoute {
-            document: format!("Domain/d{n}"),
-            ..route(Cause::Tls, &["a"], 1)
-        };
+        let numbered = |n| v1::FailingRoute { document: format!("Domain/d{n}"), ..route(Cause::Tls, &["a"], 1) };
         let many = (0..100).map(numbered).collect();
         let findings = evaluate(vec![reply(1, many)], &[]);
         assert_eq!(findings.len(), MAX_LISTED_ROUTES + 1);

@@ -53,8 +53,7 @@ pub async fn check(
     relays: &[v1::RelayReport],
     policy: &v1::PolicySet,
 ) -> Vec<Finding> {
-    let not_checked =
-        |cause: String, help: &str| warn(SUBJECT, format!("not checked: {cause}"), help);
+    let not_checked = |cause: String, help: &str| warn(SUBJECT, format!("not checked: {cause}"), help);
     let resolver = match resolver(name_server) {
         // Many machines map their own name to a loopback address there, which no receiver sees.
         Ok(resolver) => resolver.without_hosts_file(),
@@ -63,10 +62,7 @@ pub async fn check(
     let snapshot = match PolicySnapshot::new(policy.revision, policy.documents.clone()) {
         Ok(snapshot) => snapshot,
         Err(e) => {
-            return vec![not_checked(
-                e.to_string(),
-                "use the cluster's version of sealane",
-            )];
+            return vec![not_checked(e.to_string(), "use the cluster's version of sealane")];
         }
     };
     let names = sending_domains(policy);
@@ -82,19 +78,12 @@ pub async fn check(
     let deadline = Instant::now() + DEADLINE;
     let used = domains.iter().flat_map(|domain| &domain.sources).collect();
     let addresses = Box::pin(Addresses::look_up(&resolver, used, deadline)).await;
-    let preflight = Preflight {
-        resolver: &resolver,
-        timeout: DEADLINE,
-    };
+    let preflight = Preflight { resolver: &resolver, timeout: DEADLINE };
     let mut pending = Vec::new();
     for domain in &domains {
         pending.push(domain.check(preflight, &addresses).boxed());
     }
-    let checked: Vec<_> = run_until(deadline, pending)
-        .await
-        .into_iter()
-        .flatten()
-        .collect();
+    let checked: Vec<_> = run_until(deadline, pending).await.into_iter().flatten().collect();
 
     let skipped = names.len() - checked.len();
     let mut all = addresses.findings();
@@ -102,10 +91,7 @@ pub async fn check(
     if skipped > 0 {
         let seconds = DEADLINE.as_secs();
         let help = format!("at most {MAX_DOMAINS} are evaluated, for at most {seconds} seconds");
-        all.push(not_checked(
-            format!("{skipped} of {} sending domains", names.len()),
-            &help,
-        ));
+        all.push(not_checked(format!("{skipped} of {} sending domains", names.len()), &help));
     }
     all
 }

@@ -45,10 +45,7 @@ mod tests {
     use super::*;
 
     fn texts(shop: u64, bank: u64) -> Vec<String> {
-        let list = |submitter: &str, entries| v1::SuppressionListSize {
-            submitter: submitter.to_owned(),
-            entries,
-        };
+        let list = |submitter: &str, entries| v1::SuppressionListSize { submitter: submitter.to_owned(), entries };
         let found = evaluate(&v1::SuppressionUsage {
             lists: vec![list("bank", bank), list("shop", shop)],
             max_entries_per_list: 100,

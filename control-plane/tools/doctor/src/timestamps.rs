@@ -15,9 +15,7 @@ const MAX_ERROR_BYTES: usize = 400;
 pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
     let asked = cluster.ask_all(NODE_TIMEOUT, |channel| async move {
         let request = v1::GetTimestampStatusRequest {};
-        EvidenceClient::new(channel)
-            .get_timestamp_status(request)
-            .await
+        EvidenceClient::new(channel).get_timestamp_status(request).await
     });
     // A node that does not answer is too old to stamp anything, or is reported elsewhere.
     evaluate(&asked.await.replies)
@@ -34,8 +32,7 @@ fn evaluate(nodes: &[v1::TimestampStatus]) -> Vec<Finding> {
     let mut all = Vec::new();
     if nodes.iter().any(|n| n.authority != configured.authority) {
         let text = "trace.timestamps is not the same on all nodes";
-        let help =
-            "set it on all of them: a leader without it leaves outcomes without a time stamp";
+        let help = "set it on all of them: a leader without it leaves outcomes without a time stamp";
         all.push(warn(SUBJECT, text, help));
     }
     if let Some(failing) = nodes.iter().find(|node| !node.error.is_empty()) {
@@ -51,10 +48,7 @@ fn evaluate(nodes: &[v1::TimestampStatus]) -> Vec<Finding> {
         all.push(warn(SUBJECT, text, help));
     }
     if all.is_empty() {
-        all.push(ok(
-            SUBJECT,
-            format!("from {}; {last}", configured.authority),
-        ));
+        all.push(ok(SUBJECT, format!("from {}; {last}", configured.authority)));
     }
     all
 }
@@ -66,34 +60,18 @@ mod tests {
     #[test]
     fn whatever_keeps_an_outcome_from_its_time_stamp_is_named() {
         let off = v1::TimestampStatus::default();
-        let on = v1::TimestampStatus {
-            authority: "tsa.example".into(),
-            last_at_ms: 1000,
-            ..off.clone()
-        };
-        let slow = v1::TimestampStatus {
-            error: "no answer within 20 s".into(),
-            ..on.clone()
-        };
-        let upgrading = v1::TimestampStatus {
-            unlogged_shards: vec![1, 2],
-            ..on.clone()
-        };
+        let on = v1::TimestampStatus { authority: "tsa.example".into(), last_at_ms: 1000, ..off.clone() };
+        let slow = v1::TimestampStatus { error: "no answer within 20 s".into(), ..on.clone() };
+        let upgrading = v1::TimestampStatus { unlogged_shards: vec![1, 2], ..on.clone() };
         assert!(evaluate(std::slice::from_ref(&off)).is_empty());
         for (other, expected) in [
-            (
-                on.clone(),
-                "from tsa.example; the last is of 1970-01-01T00:00:01Z",
-            ),
+            (on.clone(), "from tsa.example; the last is of 1970-01-01T00:00:01Z"),
             (off, "trace.timestamps is not the same"),
             (slow, "none from tsa.example: no answer within 20 s"),
             (upgrading, "2 shards do not log outcomes"),
         ] {
             let found = evaluate(&[on.clone(), other]);
-            assert!(
-                found.len() == 1 && found[0].text.starts_with(expected),
-                "{found:?}"
-            );
+            assert!(found.len() == 1 && found[0].text.starts_with(expected), "{found:?}");
         }
     }
 }

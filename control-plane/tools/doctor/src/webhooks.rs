@@ -37,9 +37,7 @@ fn evaluate(state: &v1::WebhookState, now_ms: u64) -> Vec<Finding> {
             "repair the endpoint, and try it: sealane webhook test {}. Events are retried for three days, and mail is not delayed",
             state.name
         ),
-        Problem::Behind { .. } => {
-            "make the endpoint answer faster, or send it less with `events`".to_owned()
-        }
+        Problem::Behind { .. } => "make the endpoint answer faster, or send it less with `events`".to_owned(),
         Problem::Lost { .. } => "`sealane events` prints those that the log still has".to_owned(),
     };
     let finding = |problem: &Problem| warn(&subject, problem.to_string(), help(problem));
@@ -53,11 +51,7 @@ mod tests {
 
     #[test]
     fn a_failing_webhook_is_named_with_the_way_to_try_it() {
-        let mut state = v1::WebhookState {
-            name: "app".into(),
-            backlog: 3,
-            ..Default::default()
-        };
+        let mut state = v1::WebhookState { name: "app".into(), backlog: 3, ..Default::default() };
         let healthy = ok("Webhook/app", "0 events delivered");
         assert_eq!(evaluate(&state, 9), [healthy]);
         state.totals = Some(v1::WebhookTotals {

@@ -23,10 +23,7 @@ mod tests {
     fn only_a_cluster_that_has_zones_gets_a_finding() {
         let severity = |state: Option<State>| {
             let nodes = v1::ListNodesReply {
-                zone_spread: state.map(|state| v1::ZoneSpread {
-                    state: state.into(),
-                    ..Default::default()
-                }),
+                zone_spread: state.map(|state| v1::ZoneSpread { state: state.into(), ..Default::default() }),
                 ..Default::default()
             };
             check(&nodes).map(|finding| finding.severity)

@@ -179,11 +179,7 @@ impl Layout {
     #[must_use]
     pub fn replicas(&self) -> usize {
         let wanted = self.settings.replicas;
-        if self.control_planes.len() >= wanted {
-            wanted
-        } else {
-            1
-        }
+        if self.control_planes.len() >= wanted { wanted } else { 1 }
     }
 
     /// Control-plane nodes that join later.
@@ -242,10 +238,7 @@ impl Layout {
     #[must_use]
     pub fn clock_environment(&self, name: &str) -> Vec<(String, String)> {
         let pair = |name: &str, path: PathBuf| (name.to_owned(), path.display().to_string());
-        vec![
-            pair("LD_PRELOAD", self.clock_library()),
-            pair("TEST_CLOCK", self.clock(name)),
-        ]
+        vec![pair("LD_PRELOAD", self.clock_library()), pair("TEST_CLOCK", self.clock(name))]
     }
 
     #[must_use]
@@ -275,26 +268,16 @@ impl Layout {
         } else if let Some(node) = relay {
             ("relay-node", &node.namespace)
         } else {
-            anyhow::bail!(
-                "no process is called {name}; there are {}",
-                self.names().join(", ")
-            );
+            anyhow::bail!("no process is called {name}; there are {}", self.names().join(", "));
         };
-        let mut args = vec![
-            "--config".to_owned(),
-            self.config(name).display().to_string(),
-        ];
+        let mut args = vec!["--config".to_owned(), self.config(name).display().to_string()];
         if relay.is_some() && self.settings.relay_group.is_some() {
             args.extend(["--name".to_owned(), name.to_owned()]);
         }
         Ok(Spec {
             name: name.to_owned(),
             namespace: namespace.clone(),
-            environment: if self.settings.clocks {
-                self.clock_environment(name)
-            } else {
-                Vec::new()
-            },
+            environment: if self.settings.clocks { self.clock_environment(name) } else { Vec::new() },
             program: self.binaries.join(binary),
             args,
             folder: self.data(name),
@@ -305,15 +288,9 @@ impl Layout {
     /// Address of a process's `/readyz`.
     #[must_use]
     pub fn metrics(&self, name: &str) -> Option<SocketAddr> {
-        let control = self
-            .control_planes
-            .iter()
-            .map(|node| (&node.name, node.metrics));
+        let control = self.control_planes.iter().map(|node| (&node.name, node.metrics));
         let relays = self.relays.iter().map(|node| (&node.name, node.metrics));
-        control
-            .chain(relays)
-            .find(|(one, _)| *one == name)
-            .map(|(_, address)| address)
+        control.chain(relays).find(|(one, _)| *one == name).map(|(_, address)| address)
     }
 
     /// The admin CLI with this cluster's addresses and the admin identity.
@@ -341,12 +318,8 @@ impl Layout {
     /// When it fails or does not print JSON.
     pub fn admin_json(&self, args: &[&str]) -> Result<serde_json::Value> {
         let output = tools::run(self.admin().args(args).args(["-o", "json"]))?;
-        serde_json::from_slice(&output.stdout).with_context(|| {
-            format!(
-                "{args:?} printed no JSON: {}",
-                String::from_utf8_lossy(&output.stdout)
-            )
-        })
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("{args:?} printed no JSON: {}", String::from_utf8_lossy(&output.stdout)))
     }
 
     /// Writes `text` to `config/policy.yaml` and applies it.
@@ -373,8 +346,5 @@ pub fn public(name: &str) -> String {
 }
 
 fn joined(addresses: impl Iterator<Item = SocketAddr>) -> String {
-    addresses
-        .map(|address| address.to_string())
-        .collect::<Vec<_>>()
-        .join(",")
+    addresses.map(|address| address.to_string()).collect::<Vec<_>>().join(",")
 }

@@ -86,12 +86,7 @@ pub struct SinkConfig {
 impl SinkConfig {
     #[must_use]
     pub fn at(listen: SocketAddr, folder: PathBuf) -> Self {
-        Self {
-            listen,
-            folder,
-            hostname: "sink.example".to_owned(),
-            verbose: false,
-        }
+        Self { listen, folder, hostname: "sink.example".to_owned(), verbose: false }
     }
 }
 
@@ -109,9 +104,8 @@ impl Sink {
     /// # Errors
     /// When the address is taken or the folder cannot be made.
     pub async fn start(config: SinkConfig) -> Result<Self> {
-        let listener = TcpListener::bind(config.listen)
-            .await
-            .with_context(|| format!("mail sink on {}", config.listen))?;
+        let listener =
+            TcpListener::bind(config.listen).await.with_context(|| format!("mail sink on {}", config.listen))?;
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
             tls: SinkTls::new(&config.hostname)?,
@@ -123,11 +117,7 @@ impl Sink {
             verbose: config.verbose,
         });
         let task = tokio::spawn(serve(listener, Arc::clone(&shared)));
-        Ok(Self {
-            address,
-            shared,
-            task,
-        })
+        Ok(Self { address, shared, task })
     }
 
     #[must_use]

@@ -44,10 +44,7 @@ impl Reply {
     /// Whether a capability is among the lines of an EHLO reply.
     #[must_use]
     pub fn offers(&self, capability: &str) -> bool {
-        self.lines
-            .iter()
-            .skip(1)
-            .any(|line| line.split(' ').next() == Some(capability))
+        self.lines.iter().skip(1).any(|line| line.split(' ').next() == Some(capability))
     }
 }
 
@@ -81,9 +78,7 @@ fn tls_config() -> Result<Arc<ClientConfig>> {
 async fn handshake<S: Duplex + 'static>(stream: S) -> Result<Box<dyn Duplex>> {
     let name = ServerName::try_from("relay.sealane.example").context("server name")?;
     let connecting = TlsConnector::from(tls_config()?).connect(name, stream);
-    let stream = timeout(REPLY_TIMEOUT, connecting)
-        .await
-        .context("TLS handshake took too long")??;
+    let stream = timeout(REPLY_TIMEOUT, connecting).await.context("TLS handshake took too long")??;
     Ok(Box::new(stream))
 }
 
@@ -99,10 +94,7 @@ impl Client {
 
     fn over(stream: TcpStream) -> Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(Self {
-            stream: BufReader::new(Box::new(stream)),
-            timeout: REPLY_TIMEOUT,
-        })
+        Ok(Self { stream: BufReader::new(Box::new(stream)), timeout: REPLY_TIMEOUT })
     }
 
     /// Connects, reads the greeting, and sends EHLO, STARTTLS and EHLO. Returns the last EHLO
@@ -141,10 +133,7 @@ impl Client {
     pub async fn implicit_tls(address: SocketAddr) -> Result<(Self, Reply)> {
         let stream = timeout(Duration::from_secs(5), TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
-        let mut client = Self {
-            stream: BufReader::new(handshake(stream).await?),
-            timeout: REPLY_TIMEOUT,
-        };
+        let mut client = Self { stream: BufReader::new(handshake(stream).await?), timeout: REPLY_TIMEOUT };
         client.expect(220).await?;
         let ehlo = client.command_expecting("EHLO client.example", 250).await?;
         Ok((client, ehlo))
@@ -166,10 +155,7 @@ impl Client {
             bail!("plaintext after the reply to STARTTLS");
         }
         let stream = handshake(self.stream.into_inner()).await?;
-        Ok(Self {
-            stream: BufReader::new(stream),
-            timeout: self.timeout,
-        })
+        Ok(Self { stream: BufReader::new(stream), timeout: self.timeout })
     }
 
     /// Sends bytes unchanged.
@@ -181,9 +167,7 @@ impl Client {
             self.stream.get_mut().write_all(bytes).await?;
             self.stream.get_mut().flush().await
         };
-        timeout(self.timeout, sending)
-            .await
-            .context("the server takes nothing more")??;
+        timeout(self.timeout, sending).await.context("the server takes nothing more")??;
         Ok(())
     }
 
@@ -196,20 +180,13 @@ impl Client {
         loop {
             let mut line = Vec::new();
             let reading = self.stream.read_until(b'\n', &mut line);
-            let count = timeout(self.timeout, reading)
-                .await
-                .context("no reply in time")??;
+            let count = timeout(self.timeout, reading).await.context("no reply in time")??;
             if count == 0 {
                 bail!("connection closed instead of a reply");
             }
             let line = String::from_utf8(line).context("reply is not UTF-8")?;
-            let Some(line) = line.strip_suffix("\r\n") else {
-                bail!("reply line without CRLF: {line:?}")
-            };
-            let code: u16 = line
-                .get(..3)
-                .and_then(|code| code.parse().ok())
-                .with_context(|| format!("{line:?}"))?;
+            let Some(line) = line.strip_suffix("\r\n") else { bail!("reply line without CRLF: {line:?}") };
+            let code: u16 = line.get(..3).and_then(|code| code.parse().ok()).with_context(|| format!("{line:?}"))?;
             lines.push(line.get(4..).unwrap_or_default().to_owned());
             match line.as_bytes().get(3) {
                 None | Some(b' ') => return Ok(Reply { code, lines }),
@@ -266,12 +243,7 @@ impl Client {
     ///
     /// # Errors
     /// When the connection breaks: the outcome is unknown if that was after the final dot.
-    pub async fn transaction(
-        &mut self,
-        from: &str,
-        to: &[String],
-        content: &[u8],
-    ) -> Result<Reply> {
+    pub async fn transaction(&mut self, from: &str, to: &[String], content: &[u8]) -> Result<Reply> {
         let reply = self.command(&format!("MAIL FROM:<{from}>")).await?;
         if reply.code != 250 {
             return Ok(reply);
@@ -306,10 +278,7 @@ impl Client {
         let mut rest = Vec::new();
         match timeout(limit, self.stream.read_to_end(&mut rest)).await {
             Ok(_) => Ok(rest),
-            Err(_) => bail!(
-                "connection still open after {limit:?}, read {:?}",
-                String::from_utf8_lossy(&rest)
-            ),
+            Err(_) => bail!("connection still open after {limit:?}, read {:?}", String::from_utf8_lossy(&rest)),
         }
     }
 }

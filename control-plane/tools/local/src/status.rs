@@ -25,8 +25,7 @@ pub async fn http_ok(address: SocketAddr, path: &str) -> Result<()> {
 pub async fn http_get(address: SocketAddr, path: &str) -> Result<String> {
     let asking = async {
         let mut stream = TcpStream::connect(address).await?;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await?;
@@ -34,11 +33,7 @@ pub async fn http_get(address: SocketAddr, path: &str) -> Result<String> {
         anyhow::Ok(String::from_utf8_lossy(&answer).into_owned())
     };
     let answer = tokio::time::timeout(Duration::from_secs(2), asking).await??;
-    ensure!(
-        answer.starts_with("HTTP/1.1 200"),
-        "{path}: {}",
-        answer.lines().next().unwrap_or("empty answer")
-    );
+    ensure!(answer.starts_with("HTTP/1.1 200"), "{path}: {}", answer.lines().next().unwrap_or("empty answer"));
     Ok(answer)
 }
 
@@ -49,17 +44,10 @@ pub async fn http_get(address: SocketAddr, path: &str) -> Result<String> {
 pub fn settled(layout: &Layout) -> Result<()> {
     let status = layout.admin_json(&["cluster", "status"])?;
     let groups = groups(&status)?;
-    ensure!(
-        groups.len() as u64 == u64::from(layout.settings.shards) + 1,
-        "{} groups",
-        groups.len()
-    );
+    ensure!(groups.len() as u64 == u64::from(layout.settings.shards) + 1, "{} groups", groups.len());
     for group in groups {
         ensure!(number(group, "leader") != 0, "no leader: {group}");
-        let known = group
-            .get("voters")
-            .and_then(Value::as_array)
-            .map_or(0, Vec::len);
+        let known = group.get("voters").and_then(Value::as_array).map_or(0, Vec::len);
         ensure!(known >= layout.replicas(), "{known} voters: {group}");
     }
     Ok(())
@@ -74,10 +62,7 @@ pub fn in_place(nodes: &Value) -> Result<()> {
 
 /// Returns the groups in the output of `sealane cluster status`.
 pub fn groups(status: &Value) -> Result<&Vec<Value>> {
-    status
-        .get("groups")
-        .and_then(Value::as_array)
-        .with_context(|| format!("no groups in {status}"))
+    status.get("groups").and_then(Value::as_array).with_context(|| format!("no groups in {status}"))
 }
 
 /// Returns a numeric field of a JSON object, or 0. Protobuf's JSON mapping may encode 64-bit

@@ -14,8 +14,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme}
 /// # Errors
 /// When a name is not a valid SAN.
 pub fn self_signed_pem(names: &[String]) -> Result<(String, String)> {
-    let made =
-        rcgen::generate_simple_self_signed(names.to_vec()).context("self-signed certificate")?;
+    let made = rcgen::generate_simple_self_signed(names.to_vec()).context("self-signed certificate")?;
     Ok((made.cert.pem(), made.signing_key.serialize_pem()))
 }
 
@@ -32,8 +31,7 @@ pub fn self_signed_server(name: &str) -> Result<Arc<ServerConfig>> {
 /// # Errors
 /// When the certificate cannot be made.
 pub fn self_signed_server_with_pem(name: &str) -> Result<(Arc<ServerConfig>, String)> {
-    let made = rcgen::generate_simple_self_signed(vec![name.to_owned()])
-        .context("self-signed certificate")?;
+    let made = rcgen::generate_simple_self_signed(vec![name.to_owned()]).context("self-signed certificate")?;
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
@@ -83,12 +81,7 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(
-            message,
-            cert,
-            dss,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
@@ -97,12 +90,7 @@ impl ServerCertVerifier for AnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(
-            message,
-            cert,
-            dss,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

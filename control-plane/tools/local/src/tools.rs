@@ -35,10 +35,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
 fn built(folder: &Path, name: &str) -> Result<PathBuf> {
     let binary = folder.join(name);
     if !binary.is_file() {
-        bail!(
-            "{} is missing: run `cargo build --bins` first (make test does)",
-            binary.display()
-        );
+        bail!("{} is missing: run `cargo build --bins` first (make test does)", binary.display());
     }
     Ok(binary)
 }
@@ -49,9 +46,7 @@ fn built(folder: &Path, name: &str) -> Result<PathBuf> {
 /// When it cannot be started or ends with a failure; the error carries what it printed.
 pub fn run(command: &mut Command) -> Result<Output> {
     let shown = format!("{command:?}");
-    let output = command
-        .output()
-        .with_context(|| format!("cannot start {shown}"))?;
+    let output = command.output().with_context(|| format!("cannot start {shown}"))?;
     if !output.status.success() {
         bail!(
             "{shown} ended with {}: {}{}",
@@ -68,11 +63,7 @@ pub fn run(command: &mut Command) -> Result<Output> {
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
-        .chain(
-            ["/usr/sbin", "/sbin", "/usr/bin", "/bin"]
-                .iter()
-                .map(PathBuf::from),
-        )
+        .chain(["/usr/sbin", "/sbin", "/usr/bin", "/bin"].iter().map(PathBuf::from))
         .map(|folder| folder.join(name))
         .find(|candidate| is_file(candidate))
 }

@@ -87,9 +87,7 @@ mod tests {
     #[test]
     fn the_arguments_of_a_command_are_not_addresses() {
         assert_eq!(
-            members(
-                "\"|/bin/post -a x, y\", Ann Lee <ann@a.example>, bob eve, |cat < z, :include: /a"
-            ),
+            members("\"|/bin/post -a x, y\", Ann Lee <ann@a.example>, bob eve, |cat < z, :include: /a"),
             [
                 Delivery("|/bin/post -a x, y".into()),
                 Address("ann@a.example".into()),
@@ -103,9 +101,6 @@ mod tests {
 
     #[test]
     fn an_entry_continues_on_indented_lines() {
-        assert_eq!(
-            entries("# comment\nRoot : ann,\n  bob\nbroken\n"),
-            [("root".to_owned(), "ann,  bob".to_owned())]
-        );
+        assert_eq!(entries("# comment\nRoot : ann,\n  bob\nbroken\n"), [("root".to_owned(), "ann,  bob".to_owned())]);
     }
 }

@@ -146,9 +146,5 @@ fn define(settings: &mut Settings, name: &str, value: &str, origin: Origin, repo
 }
 
 fn syntax_error(origin: &Origin, reason: &str) -> ImportError {
-    ImportError::Syntax {
-        file: origin.file.clone(),
-        line: origin.line,
-        reason: reason.to_owned(),
-    }
+    ImportError::Syntax { file: origin.file.clone(), line: origin.line, reason: reason.to_owned() }
 }

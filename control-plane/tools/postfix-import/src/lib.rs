@@ -94,21 +94,13 @@ pub fn import(
     let tls = mail_log::TlsSettings::read(postfix.main());
     let mut findings = postfix.finish()?;
     let invalid = |why: &dyn ToString| ImportError::InvalidPolicy(why.to_string());
-    let (documents, _) =
-        sealane_policy::parse_with_passwords(&policy, "policy").map_err(|e| invalid(&e))?;
+    let (documents, _) = sealane_policy::parse_with_passwords(&policy, "policy").map_err(|e| invalid(&e))?;
     sealane_policy::check_size([], &documents, &[]).map_err(|e| invalid(&e))?;
     if let Some(log) = log {
-        let snapshot =
-            sealane_policy::PolicySnapshot::new(1, documents).map_err(|e| invalid(&e))?;
+        let snapshot = sealane_policy::PolicySnapshot::new(1, documents).map_err(|e| invalid(&e))?;
         findings.extend(log.findings(&tls, &snapshot));
     }
-    Ok(Import {
-        policy,
-        relay_configuration,
-        findings,
-        unserved_domains,
-        steps,
-    })
+    Ok(Import { policy, relay_configuration, findings, unserved_domains, steps })
 }
 
 #[cfg(test)]

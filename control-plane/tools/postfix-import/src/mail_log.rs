@@ -35,11 +35,7 @@ pub struct MailLog {
 }
 
 /// Returns the entry for `key`, or sets `is_cut` if the table is full.
-fn entry<'a, T: Default>(
-    table: &'a mut BTreeMap<String, T>,
-    key: &str,
-    is_cut: &mut bool,
-) -> Option<&'a mut T> {
+fn entry<'a, T: Default>(table: &'a mut BTreeMap<String, T>, key: &str, is_cut: &mut bool) -> Option<&'a mut T> {
     let has_room = table.len() < MAX_ENTRIES || table.contains_key(key);
     *is_cut |= !has_room;
     has_room.then(|| table.entry(key.to_owned()).or_default())
@@ -61,21 +57,16 @@ impl MailLog {
         let name = process.split('[').next().unwrap_or_default();
         if name.ends_with("/smtpd") {
             // A service with TLS from the first byte has no STARTTLS to count.
-            self.add_server_line(
-                process,
-                name.contains("smtps") || name.contains("submissions"),
-                text,
-            );
-        } else if let Some(hop) = word_after(text, "TLS connection established to ")
-            .or_else(|| word_after(text, "TLS connection reused to "))
+            self.add_server_line(process, name.contains("smtps") || name.contains("submissions"), text);
+        } else if let Some(hop) =
+            word_after(text, "TLS connection established to ").or_else(|| word_after(text, "TLS connection reused to "))
         {
             if self.hops_with_tls.len() < MAX_ENTRIES {
                 self.hops_with_tls.insert(hop.to_owned());
             }
         } else if name.ends_with("/smtp") && text.contains(" status=sent ") {
             self.has_lines = true;
-            let count = word_after(text, " relay=")
-                .and_then(|hop| entry(&mut self.deliveries, hop, &mut self.is_cut));
+            let count = word_after(text, " relay=").and_then(|hop| entry(&mut self.deliveries, hop, &mut self.is_cut));
             count.into_iter().for_each(|count| *count += 1);
         }
     }
@@ -84,9 +75,7 @@ impl MailLog {
         self.has_lines = true;
         if text.starts_with("connect from ") {
             self.sessions.remove(process);
-        } else if let Some(client) =
-            word_after(text, "disconnect from ").filter(|_| text.starts_with("disconnect"))
-        {
+        } else if let Some(client) = word_after(text, "disconnect from ").filter(|_| text.starts_with("disconnect")) {
             let session = self.sessions.remove(process).unwrap_or_default();
             let has_tls = session.has_tls
                 || is_implicit_tls
@@ -100,11 +89,7 @@ impl MailLog {
             }
         } else if let Some(session) = entry(&mut self.sessions, process, &mut self.is_cut) {
             session.has_tls |= text.contains("TLS connection established from ");
-            if text
-                .split(' ')
-                .nth(1)
-                .is_some_and(|word| word.starts_with("client="))
-            {
+            if text.split(' ').nth(1).is_some_and(|word| word.starts_with("client=")) {
                 session.messages += 1;
                 session.has_login |= text.contains("sasl_username=");
             }
@@ -116,14 +101,7 @@ impl MailLog {
         let mut all = Vec::new();
         let mut add = |outcome, item: &str, note: &str| {
             let (file, item, note) = (LOG_FILE.to_owned(), printable(item), printable(note));
-            all.push(Finding {
-                file,
-                line: 0,
-                item,
-                outcome,
-                note,
-                features: Vec::new(),
-            });
+            all.push(Finding { file, line: 0, item, outcome, note, features: Vec::new() });
         };
         if !self.has_lines {
             add(
@@ -136,13 +114,10 @@ impl MailLog {
             add(
                 Outcome::NotPossible,
                 "size",
-                &format!(
-                    "It has more than {MAX_ENTRIES} peers, and the others were left out. Give it in parts."
-                ),
+                &format!("It has more than {MAX_ENTRIES} peers, and the others were left out. Give it in parts."),
             );
         }
-        let is_own =
-            |(client, sum): &(&String, &Session)| sum.has_login || is_submitter(policy, client);
+        let is_own = |(client, sum): &(&String, &Session)| sum.has_login || is_submitter(policy, client);
         let (own, mut others): (Vec<_>, Vec<_>) = self.plain_clients.iter().partition(is_own);
         let note = match main.offers_starttls {
             true => "It used no TLS, so its mail would be refused. Switch STARTTLS on in it.",
@@ -151,23 +126,12 @@ impl MailLog {
             }
         };
         for (client, sum) in own {
-            add(
-                Outcome::NotPossible,
-                &format!("client {client}, messages: {}", sum.messages),
-                note,
-            );
+            add(Outcome::NotPossible, &format!("client {client}, messages: {}", sum.messages), note);
         }
         others.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.messages));
-        let note = format!(
-            "It is one of {} other servers that used no TLS. Their mail will be refused.",
-            others.len()
-        );
+        let note = format!("It is one of {} other servers that used no TLS. Their mail will be refused.", others.len());
         for (client, sum) in others.iter().take(MAX_NAMED) {
-            add(
-                Outcome::Differs,
-                &format!("client {client}, messages: {}", sum.messages),
-                &note,
-            );
+            add(Outcome::Differs, &format!("client {client}, messages: {}", sum.messages), &note);
         }
         if !self.deliveries.is_empty() && self.hops_with_tls.is_empty() && !main.logs_outgoing_tls {
             let note = "The log does not show their TLS. Set smtp_tls_loglevel = 1, and smtp_tls_security_level to may or \
@@ -175,17 +139,9 @@ impl MailLog {
             add(Outcome::NotPossible, "next hops", note);
             return all;
         }
-        for (hop, count) in self
-            .deliveries
-            .iter()
-            .filter(|(hop, _)| !self.hops_with_tls.contains(*hop))
-        {
+        for (hop, count) in self.deliveries.iter().filter(|(hop, _)| !self.hops_with_tls.contains(*hop)) {
             let note = "It got mail without TLS, so Sealane would deliver none to it. Ask its owner to offer STARTTLS.";
-            add(
-                Outcome::NotPossible,
-                &format!("next hop {hop}, recipients: {count}"),
-                note,
-            );
+            add(Outcome::NotPossible, &format!("next hop {hop}, recipients: {count}"), note);
         }
         all
     }
@@ -193,10 +149,7 @@ impl MailLog {
 
 /// Whether the policy lets the client `name[address]` submit mail.
 fn is_submitter(policy: &PolicySnapshot, client: &str) -> bool {
-    let address = client
-        .split(['[', ']'])
-        .nth(1)
-        .and_then(|address| address.parse().ok());
+    let address = client.split(['[', ']']).nth(1).and_then(|address| address.parse().ok());
     let question = Question {
         from: ReversePath::NULL,
         author: None,
@@ -207,9 +160,7 @@ fn is_submitter(policy: &PolicySnapshot, client: &str) -> bool {
         user: None,
         listener: None,
     };
-    explain_message(policy, &question, &Given::default())
-        .submitter
-        .is_some()
+    explain_message(policy, &question, &Given::default()).submitter.is_some()
 }
 
 /// The settings that decide what a log can show.
@@ -222,9 +173,7 @@ pub(crate) struct TlsSettings {
 
 impl TlsSettings {
     pub(crate) fn read(main: Scope<'_>) -> Self {
-        let is_on = |name: &str| {
-            !["", "0", "no", "none"].contains(&main.get(name).value.to_ascii_lowercase().as_str())
-        };
+        let is_on = |name: &str| !["", "0", "no", "none"].contains(&main.get(name).value.to_ascii_lowercase().as_str());
         Self {
             offers_starttls: is_on("smtpd_tls_security_level") || is_on("smtpd_use_tls"),
             logs_outgoing_tls: is_on("smtp_tls_loglevel")

@@ -27,8 +27,7 @@ pub(crate) fn address(text: &str) -> Option<String> {
 /// Whether a local part needs no quotes (RFC 5321 section 4.1.2).
 pub(crate) fn is_local_part(text: &str) -> bool {
     let is_accent = |c: char| ('\u{300}'..='\u{36f}').contains(&c);
-    let is_allowed =
-        |c: char| c.is_alphanumeric() || is_accent(c) || "!#$%&'+-/=?^_`{|}~.".contains(c);
+    let is_allowed = |c: char| c.is_alphanumeric() || is_accent(c) || "!#$%&'+-/=?^_`{|}~.".contains(c);
     let is_plain = || Mailbox::parse(&format!("{text}@example.org")).is_ok_and(|m| m.is_plain());
     text.chars().all(is_allowed) && is_plain()
 }

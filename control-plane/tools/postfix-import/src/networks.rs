@@ -32,17 +32,11 @@ pub(crate) fn parse_key(key: &str) -> Option<Network> {
 }
 
 pub(crate) fn all() -> Vec<Network> {
-    ["0.0.0.0/0", "::/0"]
-        .into_iter()
-        .filter_map(parse)
-        .collect()
+    ["0.0.0.0/0", "::/0"].into_iter().filter_map(parse).collect()
 }
 
 pub(crate) fn loopback() -> Vec<Network> {
-    ["127.0.0.0/8", "::1"]
-        .into_iter()
-        .filter_map(parse)
-        .collect()
+    ["127.0.0.0/8", "::1"].into_iter().filter_map(parse).collect()
 }
 
 /// Returns a network's key in a [`PrefixMap`]: its IP version, then a byte for each bit of its prefix.

@@ -87,15 +87,8 @@ impl<V: Clone> PrefixMap<V> {
 }
 
 /// Returns the smaller map first.
-fn by_size<'a, V>(
-    a: &'a PrefixMap<V>,
-    b: &'a PrefixMap<V>,
-) -> (&'a PrefixMap<V>, &'a PrefixMap<V>) {
-    if a.0.len() <= b.0.len() {
-        (a, b)
-    } else {
-        (b, a)
-    }
+fn by_size<'a, V>(a: &'a PrefixMap<V>, b: &'a PrefixMap<V>) -> (&'a PrefixMap<V>, &'a PrefixMap<V>) {
+    if a.0.len() <= b.0.len() { (a, b) } else { (b, a) }
 }
 
 impl<V> FromIterator<(Vec<u8>, V)> for PrefixMap<V> {
@@ -113,18 +106,14 @@ mod tests {
 
     /// Returns the map of the keys whose bits are set in `members`.
     fn subset(members: u32) -> PrefixMap<&'static str> {
-        let keys = (0_u32..)
-            .zip(KEYS)
-            .filter(|(n, _)| members & (1 << *n) != 0);
-        keys.map(|(_, key)| (key.as_bytes().to_vec(), key))
-            .collect()
+        let keys = (0_u32..).zip(KEYS).filter(|(n, _)| members & (1 << *n) != 0);
+        keys.map(|(_, key)| (key.as_bytes().to_vec(), key)).collect()
     }
 
     /// Returns the keys of `inner` that `outer` covers, by comparing all pairs.
     fn covered(inner: &PrefixMap<&'static str>, outer: &PrefixMap<&str>) -> BTreeSet<&'static str> {
         let keys = inner.values().copied();
-        keys.filter(|key| outer.values().any(|wider| key.starts_with(*wider)))
-            .collect()
+        keys.filter(|key| outer.values().any(|wider| key.starts_with(*wider))).collect()
     }
 
     #[test]
@@ -136,10 +125,7 @@ mod tests {
                 let found: BTreeSet<&str> = left.intersection(right).values().copied().collect();
                 assert_eq!(found, expected);
                 assert_eq!(left.overlaps(right), !expected.is_empty());
-                assert_eq!(
-                    left.covers_all(right),
-                    covered(right, left).len() == right.len()
-                );
+                assert_eq!(left.covers_all(right), covered(right, left).len() == right.len());
             }
         }
     }

@@ -51,11 +51,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) fn new(file: &str, line: usize, item: &str) -> Self {
-        Self {
-            file: file.to_owned(),
-            line,
-            item: item.to_owned(),
-        }
+        Self { file: file.to_owned(), line, item: item.to_owned() }
     }
 
     /// Returns the origin of a behaviour of Postfix that no single setting stands for.
@@ -96,10 +92,7 @@ impl Report {
     /// Records that an item uses a feature of Postfix, such as `table hash`.
     pub(crate) fn uses(&self, origin: &Origin, feature: &str) {
         let mut features = self.features.borrow_mut();
-        features
-            .entry(origin.clone())
-            .or_default()
-            .insert(printable(feature));
+        features.entry(origin.clone()).or_default().insert(printable(feature));
     }
 
     /// Records that a setting is no parameter of Postfix, but a `class` or a `variable`.
@@ -109,18 +102,12 @@ impl Report {
     }
 
     pub(crate) fn features(&self, origin: &Origin) -> BTreeSet<String> {
-        self.features
-            .borrow()
-            .get(origin)
-            .cloned()
-            .unwrap_or_default()
+        self.features.borrow().get(origin).cloned().unwrap_or_default()
     }
 
     /// Records hosted domains whose mailboxes the policy does not serve.
     pub(crate) fn unserved(&self, domains: &str, cause: &str) {
-        self.unserved_domains
-            .borrow_mut()
-            .insert(printable(&format!("{domains}: {cause}")));
+        self.unserved_domains.borrow_mut().insert(printable(&format!("{domains}: {cause}")));
     }
 
     pub(crate) fn unserved_domains(&self) -> Vec<String> {
@@ -196,9 +183,7 @@ impl Report {
                 if outcome == Outcome::Translated && !features::are_translatable(&features) {
                     outcome = Outcome::Differs;
                     if features::differences(&features).next().is_none() {
-                        notes.push(
-                            "It has not been compared with Postfix, so try it first.".to_owned(),
-                        );
+                        notes.push("It has not been compared with Postfix, so try it first.".to_owned());
                     }
                 }
             }
@@ -213,9 +198,7 @@ impl Report {
         };
         let findings = self.items.into_inner().into_iter().map(finding);
         // A default is worth mentioning only if mail is treated differently.
-        findings
-            .filter(|f| f.line > 0 || f.outcome >= Outcome::Differs)
-            .collect()
+        findings.filter(|f| f.line > 0 || f.outcome >= Outcome::Differs).collect()
     }
 }
 

@@ -28,11 +28,7 @@ pub(crate) fn run(program: &str, main: &str, arguments: &[&str]) -> String {
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.set_modified(std::time::UNIX_EPOCH).unwrap();
     let mut command = Command::new(Path::new("/usr/sbin").join(program));
-    let output = command
-        .arg("-c")
-        .arg(directory.path())
-        .args(arguments)
-        .output();
+    let output = command.arg("-c").arg(directory.path()).args(arguments).output();
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
@@ -41,14 +37,11 @@ fn import_files(files: &[(&str, &[u8])], passwords: Passwords) -> Result<Import,
     let read = |path: &str| {
         let name = path.trim_start_matches("/etc/postfix/");
         let file = files.iter().find(|(known, _)| *known == name);
-        file.map(|(_, bytes)| bytes.to_vec())
-            .ok_or(format!("{path}: not found"))
+        file.map(|(_, bytes)| bytes.to_vec()).ok_or(format!("{path}: not found"))
     };
     let log = read("log").ok().map(|bytes| {
         let mut log = crate::MailLog::default();
-        String::from_utf8_lossy(&bytes)
-            .lines()
-            .for_each(|line| log.add_line(line));
+        String::from_utf8_lossy(&bytes).lines().for_each(|line| log.add_line(line));
         log
     });
     import("/etc/postfix", &read, passwords, log.as_ref())
@@ -67,10 +60,7 @@ fn imported(main: &str, files: &[(&str, &str)]) -> Imported {
 fn imported_with(main: &str, files: &[(&str, &str)], passwords: Passwords) -> Imported {
     let main = format!("{BASE}{main}");
     let standard = [("main.cf", main.as_str()), ("master.cf", MASTER)];
-    let files = files
-        .iter()
-        .chain(&standard)
-        .map(|(name, text)| (*name, text.as_bytes()));
+    let files = files.iter().chain(&standard).map(|(name, text)| (*name, text.as_bytes()));
     let result = import_files(&Vec::from_iter(files), passwords).unwrap();
     println!("{}\n{:#?}", result.policy, result.findings);
     let (documents, _) = sealane_policy::parse_with_passwords(&result.policy, "policy").unwrap();
@@ -92,9 +82,7 @@ impl Imported {
             listener: Some(Listener::Mx),
         };
         let mut given = Given::default();
-        fields
-            .iter()
-            .for_each(|(name, text)| given.message.add_field(name, text));
+        fields.iter().for_each(|(name, text)| given.message.add_field(name, text));
         explain_message(&self.policy, &question, &given)
     }
 

@@ -29,8 +29,7 @@ pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (String,
     routing::write_destinations(&router, &domains, &mut policy);
     clients.write(&mut policy);
     flow::write(&site, &listeners, &domains, &router, &mut policy);
-    let relay_configuration =
-        relay_configuration::translate(main, &listeners, &clients.delegations);
+    let relay_configuration = relay_configuration::translate(main, &listeners, &clients.delegations);
 
     router.report_unused();
     remaining::report(main, &listeners, &router);

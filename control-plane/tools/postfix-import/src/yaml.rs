@@ -135,9 +135,7 @@ struct Scalar<'a>(&'a str);
 impl fmt::Display for Scalar<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_safe = |c: char| c.is_ascii_alphanumeric() || "._-@/+".contains(c);
-        if self
-            .0
-            .starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
+        if self.0.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
             && self.0.chars().all(is_safe)
             && !KEYWORDS.iter().any(|k| k.eq_ignore_ascii_case(self.0))
         {

@@ -152,11 +152,7 @@ pub(crate) enum Command {
 }
 
 pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
-    let default = if std::io::stdout().is_terminal() {
-        Output::Table
-    } else {
-        Output::Json
-    };
+    let default = if std::io::stdout().is_terminal() { Output::Table } else { Output::Json };
     let chosen = match (cli.output, &cli.command) {
         (Some(Format::Table), _) => Some(Output::Table),
         (Some(Format::Json), _) => Some(Output::Json),
@@ -175,14 +171,8 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Import(_)
             | Command::Sendmail(_)
             | Command::Proof(_)
-            | Command::Statement(statement::StatementArgs {
-                command: Some(_),
-                ..
-            })
-            | Command::Console(console::ConsoleArgs {
-                config: Some(_),
-                ..
-            })
+            | Command::Statement(statement::StatementArgs { command: Some(_), .. })
+            | Command::Console(console::ConsoleArgs { config: Some(_), .. })
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }
@@ -202,9 +192,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Completion { shell } => reference::completion(shell),
         Command::Man { dir } => reference::manual(&dir),
         Command::Pki(pki::PkiCommand::Authority(c)) => pki::run(c),
-        Command::Pki(pki::PkiCommand::Revocation(c)) => {
-            pki::revocations::run(c, &cli.connection, output).await
-        }
+        Command::Pki(pki::PkiCommand::Revocation(c)) => pki::revocations::run(c, &cli.connection, output).await,
         Command::Suppression(c) => Box::pin(suppression::run(c, &cli.connection, output)).await,
         Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
         Command::Cluster(c) => cluster::run(c, &cli.connection, output).await,
@@ -213,9 +201,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,
         Command::Webhook(c) => Box::pin(webhook::run(c, &cli.connection, output)).await,
         Command::Certificate(c) => Box::pin(certificate::run(c, &cli.connection, output)).await,
-        Command::Message(message::MessageCommand::List(args))
-            if cli.output == Some(Format::Csv) =>
-        {
+        Command::Message(message::MessageCommand::List(args)) if cli.output == Some(Format::Csv) => {
             Box::pin(message::list::export(&args, &cli.connection)).await
         }
         Command::Message(c) => message::run(c, &cli.connection, output).await,
@@ -247,12 +233,10 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
                 std::process::exit(statement::verify::run(args, output).into())
             }
         },
-        Command::Certified(c) => {
-            match Box::pin(certified::run(c, &cli.connection, output)).await? {
-                0 => Ok(()),
-                status => std::process::exit(status.into()),
-            }
-        }
+        Command::Certified(c) => match Box::pin(certified::run(c, &cli.connection, output)).await? {
+            0 => Ok(()),
+            status => std::process::exit(status.into()),
+        },
         Command::Backup(c) => Box::pin(backup::run(c, &cli.connection, output)).await,
         Command::Restore(args) => Box::pin(restore::run(args, &cli.connection, output)).await,
     };

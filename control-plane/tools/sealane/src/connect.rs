@@ -23,8 +23,9 @@ impl Connection {
             return Ok(tunnel.identity.clone());
         }
         let need = |path: &Option<std::path::PathBuf>, flag: &str, env: &str| {
-            path.clone()
-                .with_context(|| format!("{flag} is missing: give it, set {env} or choose a context (sealane context --help)"))
+            path.clone().with_context(|| {
+                format!("{flag} is missing: give it, set {env} or choose a context (sealane context --help)")
+            })
         };
         Identity::load(&IdentityConfig {
             certificate: need(&self.cert, "--cert", "SEALANE_CERT")?,
@@ -47,10 +48,7 @@ impl Connection {
             );
         }
         let identity = self.identity()?;
-        self.control
-            .iter()
-            .map(|a| Ok((a.clone(), grpc::channel(a, &identity)?)))
-            .collect()
+        self.control.iter().map(|a| Ok((a.clone(), grpc::channel(a, &identity)?))).collect()
     }
 
     /// Returns only the configured nodes, for the calls that any node answers.
@@ -131,17 +129,12 @@ impl Connection {
 
     /// Like [`Self::first`], with a longer timeout for a call that carries `bytes` bytes of
     /// policy.
-    pub(crate) async fn first_with<T, F>(
-        &self,
-        bytes: usize,
-        call: impl Fn(Channel) -> F,
-    ) -> anyhow::Result<T>
+    pub(crate) async fn first_with<T, F>(&self, bytes: usize, call: impl Fn(Channel) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = REQUEST_TIMEOUT + sealane_policy::extra_timeout(bytes);
-        let reply =
-            sealane_cluster_admin::first_within(deadline, self.current_channels().await?, call);
+        let reply = sealane_cluster_admin::first_within(deadline, self.current_channels().await?, call);
         reply.await.map_err(call_error)
     }
 }
@@ -177,10 +170,7 @@ pub(crate) fn report_gaps(gaps: Option<&v1::Gaps>) {
 
 /// Adds `missingShards` to the JSON object `reply`, and the same list as `shardsMissing`, which
 /// existing scripts read. A new reply needs only `missingShards`, the name in the gRPC API.
-pub(crate) fn with_missing_shards(
-    mut reply: serde_json::Value,
-    gaps: Option<&v1::Gaps>,
-) -> serde_json::Value {
+pub(crate) fn with_missing_shards(mut reply: serde_json::Value, gaps: Option<&v1::Gaps>) -> serde_json::Value {
     for name in ["missingShards", "shardsMissing"] {
         reply[name] = serde_json::json!(missing_shards(gaps));
     }

@@ -4,18 +4,9 @@ use clap::Command;
 /// The headings, each with the names of its commands. A command that is missing here is not listed.
 const GROUPS: [(&str, &str); 5] = [
     ("Start", "setup join import context whoami certificate dns"),
-    (
-        "Receive and send",
-        "policy dkim dmarc api-key webhook suppression explain sendmail",
-    ),
-    (
-        "Protect and prove",
-        "pki tls keys content encryption trace proof certified statement",
-    ),
-    (
-        "Operate",
-        "doctor cluster node queue message events audit console backup restore",
-    ),
+    ("Receive and send", "policy dkim dmarc api-key webhook suppression explain sendmail"),
+    ("Protect and prove", "pki tls keys content encryption trace proof certified statement"),
+    ("Operate", "doctor cluster node queue message events audit console backup restore"),
     ("Reference", "completion man"),
 ];
 
@@ -25,19 +16,11 @@ const GROUPS: [(&str, &str); 5] = [
 /// into the help template. Use the result only for parsing: generated manual pages would omit the
 /// hidden commands.
 pub(crate) fn grouped(program: Command) -> Command {
-    let groups: String = GROUPS
-        .iter()
-        .filter_map(|(heading, names)| render_group(&program, heading, names))
-        .collect();
-    let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}{{all-args}}{{after-help}}"
-    );
+    let groups: String = GROUPS.iter().filter_map(|(heading, names)| render_group(&program, heading, names)).collect();
+    let template = format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}{{all-args}}{{after-help}}");
     let name = program.get_bin_name().unwrap_or(program.get_name());
     let usage = format!("{name} [OPTIONS] <COMMAND>");
-    program
-        .help_template(template)
-        .override_usage(usage)
-        .mut_subcommands(|command| command.hide(true))
+    program.help_template(template).override_usage(usage).mut_subcommands(|command| command.hide(true))
 }
 
 /// Renders a heading and its commands, wrapped and styled by clap. Returns `None` if all are hidden.
@@ -46,10 +29,8 @@ fn render_group(program: &Command, heading: &str, names: &'static str) -> Option
         let command = program.find_subcommand(name).filter(|c| !c.is_hide_set())?;
         Some(Command::new(name).about(command.get_about()?.clone()))
     });
-    let mut group = Command::new("group")
-        .disable_help_subcommand(true)
-        .help_template("{subcommands}")
-        .subcommands(visible);
+    let mut group =
+        Command::new("group").disable_help_subcommand(true).help_template("{subcommands}").subcommands(visible);
     if !group.has_subcommands() {
         return None;
     }

@@ -12,11 +12,6 @@ pub(crate) fn read(path: &Path, max_bytes: usize) -> anyhow::Result<Vec<u8>> {
         std::fs::File::open(path).and_then(|f| f.take(limit).read_to_end(&mut bytes))
     }
     .with_context(named)?;
-    ensure!(
-        bytes.len() <= max_bytes,
-        "{}: is longer than {} MiB",
-        named(),
-        max_bytes >> 20
-    );
+    ensure!(bytes.len() <= max_bytes, "{}: is longer than {} MiB", named(), max_bytes >> 20);
     Ok(bytes)
 }

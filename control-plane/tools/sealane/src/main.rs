@@ -63,13 +63,7 @@ const EXIT_CODES: &str = "Exit codes:
 #[derive(Args, Debug, Clone, Default)]
 struct Connection {
     /// Control-plane gRPC addresses, comma-separated; tried in turn.
-    #[arg(
-        long,
-        global = true,
-        env = "SEALANE_CONTROL",
-        value_name = "ADDRESS",
-        value_delimiter = ','
-    )]
+    #[arg(long, global = true, env = "SEALANE_CONTROL", value_name = "ADDRESS", value_delimiter = ',')]
     control: Vec<String>,
     /// Your client certificate (role admin, viewer, helpdesk or backup).
     #[arg(long, global = true, env = "SEALANE_CERT", value_name = "FILE")]
@@ -114,8 +108,7 @@ fn main() -> ExitCode {
         return exit_code;
     }
     let (cli, plugin, mut runtime) = if program.ends_with(kubernetes::PLUGIN) {
-        let (cli, flags) =
-            kubernetes::parse(std::env::args_os()).unwrap_or_else(|e| exit_unparsed(&e));
+        let (cli, flags) = kubernetes::parse(std::env::args_os()).unwrap_or_else(|e| exit_unparsed(&e));
         // A worker keeps the one connection alive while a command waits for an editor or an answer.
         (cli, Some(flags), Builder::new_multi_thread())
     } else {
@@ -166,11 +159,7 @@ impl UsageError {
 
     /// Returns the exit code for a mistake in `arguments`. For `statement verify`, 2 is a verdict.
     fn exit_code(arguments: &[OsString]) -> u8 {
-        if statement::verify::is_called_by(arguments) {
-            sealane_runtime::exit_code::CONFIG
-        } else {
-            Self::EXIT_CODE
-        }
+        if statement::verify::is_called_by(arguments) { sealane_runtime::exit_code::CONFIG } else { Self::EXIT_CODE }
     }
 }
 
@@ -183,9 +172,7 @@ impl std::fmt::Display for UsageError {
 impl std::error::Error for UsageError {}
 
 fn exit_code(error: &anyhow::Error) -> u8 {
-    if error.is::<sealane_policy::PolicyError>()
-        || error.is::<sealane_postfix_import::ImportError>()
-    {
+    if error.is::<sealane_policy::PolicyError>() || error.is::<sealane_postfix_import::ImportError>() {
         sealane_runtime::exit_code::CONFIG
     } else if error.is::<connect::Unreachable>() || error.is::<kubernetes::Unavailable>() {
         sealane_runtime::exit_code::UNAVAILABLE
@@ -206,11 +193,7 @@ mod tests {
     fn assert_documented(command: &Command, path: &str) {
         assert!(command.get_about().is_some(), "{path} has no help text");
         for a in command.get_arguments() {
-            assert!(
-                a.get_help().is_some(),
-                "{path}: {} has no help text",
-                a.get_id()
-            );
+            assert!(a.get_help().is_some(), "{path}: {} has no help text", a.get_id());
         }
         for c in command.get_subcommands() {
             assert_documented(c, &format!("{path} {}", c.get_name()));
@@ -225,13 +208,7 @@ mod tests {
 
     #[test]
     fn the_file_to_write_is_named_by_out_or_its_alias_to() {
-        for command in [
-            "backup create",
-            "certified evidence TX",
-            "message proof ID",
-            "node invite 2",
-            "statement",
-        ] {
+        for command in ["backup create", "certified evidence TX", "message proof ID", "node invite 2", "statement"] {
             for flag in ["--out", "--to"] {
                 let line = format!("sealane {command} {flag} a.file");
                 let parsed = Cli::try_parse_from(line.split(' ')).map(|cli| cli.command);

@@ -18,8 +18,7 @@ pub(crate) struct CertificateInfo {
 }
 
 pub(crate) fn info(certificate: &CertificateDer<'_>) -> anyhow::Result<CertificateInfo> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| anyhow::anyhow!("certificate: {e}"))?;
     let name = |name: &GeneralName<'_>| match name {
         GeneralName::DNSName(name) => Some(sanitize(name.as_bytes(), MAX_NAME_BYTES)),
         GeneralName::IPAddress(bytes) => {
@@ -30,9 +29,7 @@ pub(crate) fn info(certificate: &CertificateDer<'_>) -> anyhow::Result<Certifica
         _ => None,
     };
     let san = parsed.subject_alternative_name().ok().flatten();
-    let names = san
-        .iter()
-        .flat_map(|san| san.value.general_names.iter().filter_map(name));
+    let names = san.iter().flat_map(|san| san.value.general_names.iter().filter_map(name));
     Ok(CertificateInfo {
         names: names.collect(),
         not_before: parsed.validity().not_before.timestamp(),

@@ -97,9 +97,7 @@ pub async fn run(program: Program, arguments: &[OsString]) -> u8 {
 
 async fn execute(mode: Mode) -> Result<(), Failure> {
     // The caller may set these, because this process has no privileges to lend.
-    let path = |variable, default: &str| {
-        PathBuf::from(std::env::var_os(variable).unwrap_or_else(|| default.into()))
-    };
+    let path = |variable, default: &str| PathBuf::from(std::env::var_os(variable).unwrap_or_else(|| default.into()));
     let socket = path("SEALANE_SENDMAIL_SOCKET", DEFAULT_SOCKET);
     let load = || Config::load(&path("SEALANE_SENDMAIL_CONFIG", config::DEFAULT_PATH));
     match mode {
@@ -126,25 +124,16 @@ async fn execute(mode: Mode) -> Result<(), Failure> {
 
 /// Sends a request to the service, and prints its reply.
 async fn ask(socket: &Path, request: &Request, content: &[u8]) -> Result<(), Failure> {
-    let limits = FrameLimits {
-        head: u32::MAX.into(),
-        content: u32::MAX.into(),
-    };
+    let limits = FrameLimits { head: u32::MAX.into(), content: u32::MAX.into() };
     let exchange = async {
         let mut stream = UnixStream::connect(socket).await?;
         // The service refuses a message that is too large without reading it, and its reply says why.
         let _ = protocol::write(&mut stream, request, content).await;
         protocol::read::<Reply>(&mut stream, limits).await
     };
-    let (reply, content) =
-        within(SERVICE_TIMEOUT, exchange)
-            .await
-            .map_err(|error: ReadError| {
-                Exit::TempFail.because(format!(
-                    "no reply from the spool at {}: {error}",
-                    socket.display()
-                ))
-            })?;
+    let (reply, content) = within(SERVICE_TIMEOUT, exchange).await.map_err(|error: ReadError| {
+        Exit::TempFail.because(format!("no reply from the spool at {}: {error}", socket.display()))
+    })?;
     match reply? {
         Success::Listing(messages) => print(listing::render(&messages).as_bytes()),
         Success::Done => print(&content),

@@ -80,8 +80,7 @@ impl Site<'_> {
         };
         let configured = self.config.local_names.iter().map(|name| name.0.as_str());
         let mut own = self.names.iter().map(String::as_str).chain(configured);
-        own.any(|own| own.eq_ignore_ascii_case(domain.trim_end_matches('.')))
-            .then_some(name)
+        own.any(|own| own.eq_ignore_ascii_case(domain.trim_end_matches('.'))).then_some(name)
     }
 
     /// Parses an address. A local name gets the configured domain.
@@ -113,11 +112,9 @@ pub(crate) fn compose(
 
     let date = stamp.time.strftime("%a, %d %b %Y %H:%M:%S +0000");
     let (id, host) = (stamp.id, site.names.first().map_or("localhost", |n| n));
-    let mut content = format!(
-        "Received: by {host} (Sealane sendmail, from userid {})\r\n\tid {id}; {date}\r\n",
-        user.uid.0
-    )
-    .into_bytes();
+    let mut content =
+        format!("Received: by {host} (Sealane sendmail, from userid {})\r\n\tid {id}; {date}\r\n", user.uid.0)
+            .into_bytes();
     content.extend(authority.fields(&fields, sender.as_ref(), call.full_name.as_deref())?);
     for field in &fields {
         let is_named = |name: &&str| field.is(name);
@@ -155,9 +152,7 @@ fn is_empty_id(field: &Field<'_>) -> bool {
 }
 
 fn check_dsn(dsn: &Dsn) -> Result<(), Failure> {
-    let is_envid = |id: &str| {
-        id.len() <= MAX_ENVID_BYTES && id.bytes().all(|b| b == b' ' || b.is_ascii_graphic())
-    };
+    let is_envid = |id: &str| id.len() <= MAX_ENVID_BYTES && id.bytes().all(|b| b == b' ' || b.is_ascii_graphic());
     let fault = if (dsn.notify.as_deref()).is_some_and(|text| Notify::parse(text).is_none()) {
         "-N takes never, or a list of success, delay and failure"
     } else if (dsn.ret.as_deref()).is_some_and(|text| Returned::parse(text).is_none()) {

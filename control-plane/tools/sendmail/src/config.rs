@@ -55,8 +55,7 @@ impl Config {
             )),
             _ => Exit::Config.because(format!("{}: {error}", path.display())),
         })?;
-        Self::parse(&bytes)
-            .map_err(|why| Exit::Config.because(format!("{}: {why}", path.display())))
+        Self::parse(&bytes).map_err(|why| Exit::Config.because(format!("{}: {why}", path.display())))
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
@@ -76,10 +75,7 @@ impl Config {
             "limits.messageSize: give at most 256MiB, and more than 0"
         } else if limits.messages_per_user == 0 || limits.size_per_user < limits.message_size {
             "limits: messagesPerUser and sizePerUser must have room for one message of messageSize"
-        } else if [limits.timeout, limits.retry_interval]
-            .iter()
-            .any(|span| !(1..=86_400).contains(&span.0.as_secs()))
-        {
+        } else if [limits.timeout, limits.retry_interval].iter().any(|span| !(1..=86_400).contains(&span.0.as_secs())) {
             "limits: timeout and retryInterval must be between 1s and 1d"
         } else {
             return Ok(config);
@@ -127,10 +123,7 @@ impl TryFrom<String> for RelayAddress {
         let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = bracketed.or((!host.contains(':')).then_some(host));
         match (host, port) {
-            (Some(host), Some(port @ 1..)) if server_name(host).is_some() => Ok(Self {
-                host: host.to_owned(),
-                port,
-            }),
+            (Some(host), Some(port @ 1..)) if server_name(host).is_some() => Ok(Self { host: host.to_owned(), port }),
             _ => Err(format!("{text:?}: give host or host:port")),
         }
     }
@@ -155,10 +148,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(crate) fn login(&self) -> Login {
-        Login {
-            username: self.username.clone(),
-            secret: Secret::Password(self.password.clone()),
-        }
+        Login { username: self.username.clone(), secret: Secret::Password(self.password.clone()) }
     }
 }
 

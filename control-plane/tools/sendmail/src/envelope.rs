@@ -119,12 +119,7 @@ pub(crate) fn describe(reply: &sealane_types::Reply) -> String {
 impl Message {
     /// Returns the transaction for the pending recipients.
     pub(crate) fn transaction(&self) -> Transaction {
-        let Envelope {
-            sender,
-            pending,
-            dsn,
-            ..
-        } = &self.envelope;
+        let Envelope { sender, pending, dsn, .. } = &self.envelope;
         let notify = dsn.notify.as_deref().and_then(Notify::parse);
         let recipient = |address: &String| Recipient {
             address: address.clone(),

@@ -17,10 +17,7 @@ pub(crate) enum Exit {
 
 impl Exit {
     pub(crate) fn because(self, text: impl Into<String>) -> Failure {
-        Failure {
-            exit: self,
-            text: text.into(),
-        }
+        Failure { exit: self, text: text.into() }
     }
 }
 

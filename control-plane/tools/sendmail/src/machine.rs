@@ -29,10 +29,7 @@ pub(crate) fn hostname() -> String {
 /// Returns the names of this machine in lower case, its host name first.
 fn names() -> Vec<String> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    names_in(
-        read("/proc/sys/kernel/hostname").trim(),
-        &read("/etc/hosts"),
-    )
+    names_in(read("/proc/sys/kernel/hostname").trim(), &read("/etc/hosts"))
 }
 
 fn names_in(hostname: &str, hosts: &str) -> Vec<String> {
@@ -83,10 +80,7 @@ fn name_in(passwd: &[u8], uid: Uid) -> Option<String> {
 /// service's password, and read that in `mailq`.
 pub(crate) fn read_aliases(path: &Path) -> io::Result<String> {
     // Opening a FIFO would otherwise wait for a writer.
-    let file = OpenOptions::new()
-        .read(true)
-        .custom_flags(OFlag::O_NONBLOCK.bits())
-        .open(path)?;
+    let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.mode() & 0o004 == 0 {
         return Err(io::Error::other("it is no file that everybody can read"));
@@ -100,32 +94,15 @@ pub(crate) fn read_aliases(path: &Path) -> io::Result<String> {
 }
 
 /// Calls `compose` with this machine's present names and aliases, the time and a new id. Blocks.
-pub(crate) fn with_site<T>(
-    config: &Config,
-    compose: impl FnOnce(&Site<'_>, Stamp) -> T,
-) -> (SpoolId, T) {
-    let stamp = Stamp {
-        id: SpoolId(rand::random()),
-        time: jiff::Timestamp::now(),
-    };
-    let site = Site {
-        config,
-        names: &names(),
-        read: &read_aliases,
-    };
+pub(crate) fn with_site<T>(config: &Config, compose: impl FnOnce(&Site<'_>, Stamp) -> T) -> (SpoolId, T) {
+    let stamp = Stamp { id: SpoolId(rand::random()), time: jiff::Timestamp::now() };
+    let site = Site { config, names: &names(), read: &read_aliases };
     (stamp.id, compose(&site, stamp))
 }
 
 /// Composes the message of a call on this machine. Blocks.
-pub(crate) fn compose(
-    config: &Config,
-    user: &User,
-    call: &Call,
-    input: &[u8],
-) -> Result<(SpoolId, Composed), Failure> {
-    let (id, composed) = with_site(config, |site, stamp| {
-        compose::compose(site, stamp, user, call, input)
-    });
+pub(crate) fn compose(config: &Config, user: &User, call: &Call, input: &[u8]) -> Result<(SpoolId, Composed), Failure> {
+    let (id, composed) = with_site(config, |site, stamp| compose::compose(site, stamp, user, call, input));
     Ok((id, composed?))
 }
 
@@ -137,16 +114,9 @@ mod tests {
 
     #[test]
     fn the_web_sites_in_the_hosts_file_are_not_names_of_the_machine() {
-        let hosts =
-            "127.0.1.1 web1.a.example web1 shop.example # web1.old\n10.0.0.1 web1.b.example\n";
-        assert_eq!(
-            names_in("web1", hosts).join(" "),
-            "web1.a.example web1 localhost localhost.localdomain"
-        );
-        assert_eq!(
-            names_in("Web1.a.example", "")[..2],
-            ["web1.a.example", "web1"]
-        );
+        let hosts = "127.0.1.1 web1.a.example web1 shop.example # web1.old\n10.0.0.1 web1.b.example\n";
+        assert_eq!(names_in("web1", hosts).join(" "), "web1.a.example web1 localhost localhost.localdomain");
+        assert_eq!(names_in("Web1.a.example", "")[..2], ["web1.a.example", "web1"]);
         assert_eq!(names_in("", "")[0], "localhost");
     }
 

@@ -79,11 +79,7 @@ pub(crate) async fn write(
     let head = serde_json::to_vec(head)?;
     let mut start = MAGIC.to_vec();
     for length in [head.len(), content.len()] {
-        start.extend(
-            u32::try_from(length)
-                .map_err(io::Error::other)?
-                .to_be_bytes(),
-        );
+        start.extend(u32::try_from(length).map_err(io::Error::other)?.to_be_bytes());
     }
     start.extend(head);
     stream.write_all(&start).await?;
@@ -128,26 +124,16 @@ mod tests {
         let mut frame = Vec::new();
         write(&mut frame, &Request::List, b"text").await.unwrap();
         assert_eq!(frame, b"SLSEND01\0\0\0\x06\0\0\0\x04\"List\"text");
-        let read = async |mut bytes: &[u8], head, content| {
-            read::<Request>(&mut bytes, FrameLimits { head, content }).await
-        };
+        let read =
+            async |mut bytes: &[u8], head, content| read::<Request>(&mut bytes, FrameLimits { head, content }).await;
         let whole = read(&frame, 6, 4).await.unwrap();
         assert_eq!(whole, (Request::List, b"text".to_vec()));
         for length in 0..frame.len() {
             assert!(read(&frame[..length], 6, 4).await.is_err(), "{length}");
         }
-        assert!(matches!(
-            read(&frame, 6, 3).await,
-            Err(ReadError::TooLarge(3))
-        ));
-        assert!(matches!(
-            read(&frame, 5, 4).await,
-            Err(ReadError::Malformed)
-        ));
+        assert!(matches!(read(&frame, 6, 3).await, Err(ReadError::TooLarge(3))));
+        assert!(matches!(read(&frame, 5, 4).await, Err(ReadError::Malformed)));
         frame[7] = b'2';
-        assert!(matches!(
-            read(&frame, 6, 4).await,
-            Err(ReadError::Malformed)
-        ));
+        assert!(matches!(read(&frame, 6, 4).await, Err(ReadError::Malformed)));
     }
 }

@@ -5,9 +5,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use sealane_runtime::server_trust::{Roots, ServerTrust, server_name};
-use sealane_smtp::client::{
-    Action, ClientConfig, ClientSession, DotStuffer, Failure, PeerKind, RecipientOutcome,
-};
+use sealane_smtp::client::{Action, ClientConfig, ClientSession, DotStuffer, Failure, PeerKind, RecipientOutcome};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -59,12 +57,7 @@ impl Connection {
         Err(reasons.join("; "))
     }
 
-    async fn open_one(
-        config: &Config,
-        hostname: &str,
-        relay: &RelayAddress,
-        tls: &TlsConnector,
-    ) -> io::Result<Self> {
+    async fn open_one(config: &Config, hostname: &str, relay: &RelayAddress, tls: &TlsConnector) -> io::Result<Self> {
         let timeout = config.limits.timeout.0;
         let name = server_name(&relay.host).ok_or(io::ErrorKind::InvalidInput)?;
         let secure = async |stream: Box<dyn Stream>| -> io::Result<Box<dyn Stream>> {

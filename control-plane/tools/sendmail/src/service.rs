@@ -42,22 +42,12 @@ struct Service {
 pub(crate) async fn run(config: Config, folder: &Path) -> Result<(), Failure> {
     let stop = sealane_runtime::shutdown::token();
     let log = tracing_subscriber::fmt().with_writer(io::stderr);
-    log.with_ansi(false)
-        .with_target(false)
-        .without_time()
-        .init();
-    let listener = inherited_listener().map_err(|error| {
-        Exit::Usage.because(format!(
-            "standard input must be a listening Unix socket: {error}"
-        ))
-    })?;
+    log.with_ansi(false).with_target(false).without_time().init();
+    let listener = inherited_listener()
+        .map_err(|error| Exit::Usage.because(format!("standard input must be a listening Unix socket: {error}")))?;
     let spool = Spool::open(folder, config.limits, Instant::now())
         .map_err(|error| Exit::IoErr.because(format!("{}: {error}", folder.display())))?;
-    let service = Arc::new(Service {
-        config,
-        spool: SharedSpool::new(spool),
-        wake: Notify::new(),
-    });
+    let service = Arc::new(Service { config, spool: SharedSpool::new(spool), wake: Notify::new() });
     let delivery = tokio::spawn(delivery::run(service.clone()));
     let (mut callers, mut turns) = (JoinSet::new(), Turns::default());
     loop {

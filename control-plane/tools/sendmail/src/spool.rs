@@ -40,13 +40,7 @@ struct Entry {
 
 impl Entry {
     fn new(envelope: Option<Envelope>, size: u64, now: Instant) -> Self {
-        Self {
-            envelope,
-            size,
-            due: now,
-            wait: Duration::ZERO,
-            reason: None,
-        }
+        Self { envelope, size, due: now, wait: Duration::ZERO, reason: None }
     }
 
     fn owner(&self) -> Option<Uid> {
@@ -85,30 +79,19 @@ impl Spool {
             }
             entries.insert(id, entry);
         }
-        Ok(Self {
-            folder,
-            limits,
-            entries,
-        })
+        Ok(Self { folder, limits, entries })
     }
 
     /// Adds a message if its owner's share has room. When this returns, the message survives a power loss.
-    pub(crate) fn add(
-        &mut self,
-        id: SpoolId,
-        message: &Message,
-        now: Instant,
-    ) -> Result<(), Failure> {
+    pub(crate) fn add(&mut self, id: SpoolId, message: &Message, now: Instant) -> Result<(), Failure> {
         let (owner, bytes) = (&message.envelope.owner, file::encode(message));
         let own = self.entries.values();
         let own = own.filter(|entry| entry.owner() == Some(owner.uid));
         let (count, used) = own.fold((0, 0), |(count, used), e| (count + 1, used + e.size));
         let size = bytes.len() as u64;
         if count >= self.limits.messages_per_user || used + size > self.limits.size_per_user.0 {
-            return Err(Exit::TempFail.because(format!(
-                "the account {} has used up its share of the spool: see mailq",
-                owner.name
-            )));
+            return Err(Exit::TempFail
+                .because(format!("the account {} has used up its share of the spool: see mailq", owner.name)));
         }
         if let Err(error) = self.folder.write(id, &bytes) {
             // If only the last sync has failed, the file is there, and would be sent after a restart.
@@ -125,13 +108,8 @@ impl Spool {
     pub(crate) fn due(&self, now: Instant) -> Vec<SpoolId> {
         let due = self.entries.iter();
         let due = due.filter(|(_, entry)| entry.is_pending() && entry.due <= now);
-        let mut due: Vec<_> = due
-            .filter_map(|(id, e)| {
-                e.envelope
-                    .as_ref()
-                    .map(|e| (e.arrived_s, e.owner.uid.0, *id))
-            })
-            .collect();
+        let mut due: Vec<_> =
+            due.filter_map(|(id, e)| e.envelope.as_ref().map(|e| (e.arrived_s, e.owner.uid.0, *id))).collect();
         due.sort_unstable();
         let mut turns = BTreeMap::<u32, usize>::new();
         let mut turn = |owner| *turns.entry(owner).and_modify(|n| *n += 1).or_default();
@@ -161,11 +139,7 @@ impl Spool {
     /// been deleted.
     ///
     /// The index changes even if the file cannot, so that a full disk does not make us send a message again and again.
-    pub(crate) fn change<T>(
-        &mut self,
-        id: SpoolId,
-        change: impl FnOnce(&mut Envelope) -> T,
-    ) -> Option<T> {
+    pub(crate) fn change<T>(&mut self, id: SpoolId, change: impl FnOnce(&mut Envelope) -> T) -> Option<T> {
         let envelope = self.entries.get_mut(&id)?.envelope.as_mut()?;
         let before = envelope.clone();
         let result = change(envelope);
@@ -197,9 +171,7 @@ impl Spool {
         let Some(entry) = self.entries.get_mut(&id) else {
             return false;
         };
-        entry.wait = (entry.wait * 2)
-            .max(FIRST_WAIT)
-            .min(self.limits.retry_interval.0);
+        entry.wait = (entry.wait * 2).max(FIRST_WAIT).min(self.limits.retry_interval.0);
         entry.due = now + entry.wait;
         entry.reason.replace(reason.to_owned()).as_deref() != Some(reason)
     }
@@ -242,19 +214,11 @@ impl Spool {
     }
 
     pub(crate) fn flush(&mut self, caller: Uid, now: Instant) {
-        let visible = self
-            .entries
-            .values_mut()
-            .filter(|e| e.is_visible_to(caller));
+        let visible = self.entries.values_mut().filter(|e| e.is_visible_to(caller));
         visible.for_each(|entry| entry.due = now);
     }
 
-    pub(crate) fn retry(
-        &mut self,
-        caller: Uid,
-        selection: Selection,
-        now: Instant,
-    ) -> Result<(), Failure> {
+    pub(crate) fn retry(&mut self, caller: Uid, selection: Selection, now: Instant) -> Result<(), Failure> {
         for id in self.select(caller, selection)? {
             self.change(id, |envelope| {
                 let refused = envelope.refused.drain(..);
@@ -290,10 +254,7 @@ impl SharedSpool {
 
     /// # Cancel safety
     /// `work` runs to its end even if this is cancelled.
-    pub(crate) async fn with<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Spool) -> T + Send + 'static,
-    ) -> T {
+    pub(crate) async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut Spool) -> T + Send + 'static) -> T {
         let spool = self.0.clone();
         blocking(move || work(&mut spool.lock().unwrap_or_else(PoisonError::into_inner))).await
     }

@@ -5,17 +5,11 @@ const SECOND: u64 = 1_000;
 const HOUR: u64 = 3_600_000;
 
 fn at(ms: u64) -> Now {
-    Now {
-        wall_ms: ms,
-        steady_ms: ms,
-    }
+    Now { wall_ms: ms, steady_ms: ms }
 }
 
 fn event(sequence: u64) -> v1::Event {
-    v1::Event {
-        sequence,
-        ..Default::default()
-    }
+    v1::Event { sequence, ..Default::default() }
 }
 
 /// Returns an outbox that has read the events 1 to `last`, which all happened at time 0.
@@ -80,10 +74,7 @@ fn an_event_is_retried_at_doubling_intervals_for_three_days() {
     assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= 900));
     let last = times.last().unwrap() * SECOND;
     assert!((LIFETIME_MS..LIFETIME_MS + MAX_RETRY_DELAY_MS).contains(&last));
-    assert_eq!(
-        (outbox.totals.given_up, outbox.totals.last_loss_ms),
-        (1, last)
-    );
+    assert_eq!((outbox.totals.given_up, outbox.totals.last_loss_ms), (1, last));
     assert_eq!(outbox.totals.last_failure, "HTTP status 400");
     assert!(outbox.progress().unfinished.is_empty());
 }
@@ -130,11 +121,7 @@ fn beyond_the_limit_of_unfinished_events_the_others_wait_and_none_is_dropped() {
 
 #[test]
 fn events_that_left_the_log_are_counted() {
-    let progress = v1::WebhookProgress {
-        position: 10,
-        unfinished: vec![2, 4],
-        ..Default::default()
-    };
+    let progress = v1::WebhookProgress { position: 10, unfinished: vec![2, 4], ..Default::default() };
     let mut outbox = Outbox::resume(progress, &BTreeMap::from([(4, 0)]), at(0));
     assert_eq!(outbox.totals.overtaken, 1);
     assert_eq!(outbox.next_attempt(at(0)), Some(4));
@@ -142,10 +129,7 @@ fn events_that_left_the_log_are_counted() {
     outbox.skip_to(11, at(0));
     assert_eq!(outbox.totals.overtaken, 2);
     outbox.add(&event(16), true, at(5));
-    assert_eq!(
-        (outbox.totals.overtaken, outbox.totals.last_loss_ms),
-        (7, 5)
-    );
+    assert_eq!((outbox.totals.overtaken, outbox.totals.last_loss_ms), (7, 5));
     assert_eq!(outbox.progress().position, 15);
 }
 

@@ -9,10 +9,7 @@ fn message_id() -> MessageId {
 }
 
 fn label(name: &str, value: &str) -> v1::MessageLabel {
-    v1::MessageLabel {
-        name: name.to_owned(),
-        value: value.to_owned(),
-    }
+    v1::MessageLabel { name: name.to_owned(), value: value.to_owned() }
 }
 
 fn sample(kind: Kind) -> v1::Event {
@@ -31,10 +28,7 @@ fn sample(kind: Kind) -> v1::Event {
                 tags: vec![label("run", "7"), label("ses:caller-identity", "bank")],
                 configuration_set: "news".into(),
                 from: vec!["shop@shop.example".into()],
-                to: vec![
-                    "bob@b.example".into(),
-                    "(removed, somebody@forgotten.invalid)".into(),
-                ],
+                to: vec!["bob@b.example".into(), "(removed, somebody@forgotten.invalid)".into()],
                 fields: vec![label("X-Metadata", "{\"order\":\"\u{e4}\"}")],
             })),
         }),
@@ -93,10 +87,7 @@ fn every_event_describes_its_mail_with_the_submitters_labels() {
 
 #[test]
 fn each_kind_has_the_object_that_handlers_of_ses_read() {
-    let because = |kind, reason: &str| v1::Event {
-        reason: reason.to_owned(),
-        ..sample(kind)
-    };
+    let because = |kind, reason: &str| v1::Event { reason: reason.to_owned(), ..sample(kind) };
     let cases = [
         (
             answered(Kind::Delivered, 250, "2.0.0", "Ok"),
@@ -146,11 +137,7 @@ fn each_kind_has_the_object_that_handlers_of_ses_read() {
                 "complainedRecipients": [{ "emailAddress": "ann@b.example" }],
             }),
         ),
-        (
-            because(Kind::Deleted, "withdrawn"),
-            ("Reject", "reject"),
-            json!({ "reason": "withdrawn" }),
-        ),
+        (because(Kind::Deleted, "withdrawn"), ("Reject", "reject"), json!({ "reason": "withdrawn" })),
     ];
     for (given, (event_type, key), expected) in cases {
         let found = event(&given, "e", HOST);
@@ -198,11 +185,8 @@ fn the_type_of_a_bounce_follows_the_stage_and_the_stored_verdict() {
 fn only_the_event_of_a_letter_has_its_state() {
     let mut bounced = answered(Kind::Bounced, 0, "5.0.0", "returned");
     assert_eq!(event(&bounced, "e", HOST).get("letter"), None);
-    bounced.reply.as_mut().unwrap().letter = Some(Box::new(v1::Letter {
-        state: v1::LetterState::Opened.into(),
-        opened_at_ms: 3_000,
-        ..Default::default()
-    }));
+    bounced.reply.as_mut().unwrap().letter =
+        Some(Box::new(v1::Letter { state: v1::LetterState::Opened.into(), opened_at_ms: 3_000, ..Default::default() }));
     let expected = json!({ "state": "opened", "certified": false, "openedAt": AT });
     assert_eq!(event(&bounced, "e", HOST)["letter"], expected);
 }

@@ -48,10 +48,7 @@ pub(super) fn cron_job(i: &BuildInput<'_>, b: &Backup) -> CronJob {
             concurrency_policy: Some("Forbid".to_owned()),
             job_template: JobTemplateSpec {
                 // The operator finds the Jobs by these labels, also those started by hand.
-                metadata: Some(ObjectMeta {
-                    labels: Some(labels(n, BACKUP)),
-                    ..ObjectMeta::default()
-                }),
+                metadata: Some(ObjectMeta { labels: Some(labels(n, BACKUP)), ..ObjectMeta::default() }),
                 spec: Some(job),
             },
             ..CronJobSpec::default()

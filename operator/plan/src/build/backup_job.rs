@@ -10,10 +10,7 @@ use crate::names::RESTORE;
 use k8s_openapi::{
     api::{
         batch::v1::JobSpec,
-        core::v1::{
-            Container, PersistentVolumeClaimVolumeSource, PodSpec, PodTemplateSpec, Volume,
-            VolumeMount,
-        },
+        core::v1::{Container, PersistentVolumeClaimVolumeSource, PodSpec, PodTemplateSpec, Volume, VolumeMount},
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -75,10 +72,7 @@ fn pod_spec(i: &BuildInput<'_>, job: &BackupJob, mut command: JobCommand) -> Pod
             ..Volume::default()
         });
         let mounts = container.volume_mounts.get_or_insert_default();
-        mounts.push(VolumeMount {
-            read_only: (command.part == RESTORE).then_some(true),
-            ..mount("backups", BACKUPS)
-        });
+        mounts.push(VolumeMount { read_only: (command.part == RESTORE).then_some(true), ..mount("backups", BACKUPS) });
     }
     if let Some(location) = &job.s3 {
         s3::configure(location, &mut container, &mut volumes, &mut command.files);

@@ -147,10 +147,7 @@ fn control_with_references(i: &BuildInput<'_>, ordinal: u32) -> Map<String, Valu
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let name = n.control_pod(ordinal);
-    let mut peers: Vec<String> = (0..i.ordinals)
-        .filter(|o| *o != ordinal)
-        .map(|o| n.control_address(o))
-        .collect();
+    let mut peers: Vec<String> = (0..i.ordinals).filter(|o| *o != ordinal).map(|o| n.control_address(o)).collect();
     if peers.is_empty() && i.bootstrapped {
         // A node that does not bootstrap needs at least one peer. If the only node loses its
         // volume, it gets no answer from this address, and waits for an administrator instead of
@@ -213,10 +210,8 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let r = &s.relay;
-    let on: Map<String, Value> = listeners(r)
-        .into_iter()
-        .map(|l| (l.field.to_owned(), json!(any(i, l.container_port))))
-        .collect();
+    let on: Map<String, Value> =
+        listeners(r).into_iter().map(|l| (l.field.to_owned(), json!(any(i, l.container_port)))).collect();
     let mut ours = json!({
         "name": n.relay(),
         "hostname": r.hostname,
@@ -255,9 +250,7 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
 /// nodes from these.
 pub(super) fn seed_addresses(i: &BuildInput<'_>) -> Vec<String> {
     let ordinals = 0..i.cluster.spec().control_plane.copies;
-    ordinals
-        .map(|o| i.cluster.names().control_address(o))
-        .collect()
+    ordinals.map(|o| i.cluster.names().control_address(o)).collect()
 }
 
 fn acme_settings(acme: &Acme) -> Value {

@@ -26,10 +26,7 @@ pub(super) fn config_map(i: &BuildInput<'_>, c: &Console) -> ConfigMap {
     let (settings, _) = settings(i, c);
     ConfigMap {
         metadata: meta(i.cluster, i.cluster.names().console_config(), CONSOLE),
-        data: Some(BTreeMap::from([(
-            CONFIG_KEY.to_owned(),
-            config::yaml(&settings),
-        )])),
+        data: Some(BTreeMap::from([(CONFIG_KEY.to_owned(), config::yaml(&settings))])),
         ..ConfigMap::default()
     }
 }
@@ -55,9 +52,7 @@ fn settings(i: &BuildInput<'_>, c: &Console) -> (Map<String, Value>, Files) {
     // Relay nodes that use ACME announce their names themselves.
     let relay = &i.cluster.spec().relay;
     if relay.certificate.acme.is_none() {
-        settings
-            .entry("hostnames")
-            .or_insert_with(|| json!([relay.hostname]));
+        settings.entry("hostnames").or_insert_with(|| json!([relay.hostname]));
     }
     let files = Files::resolve(&mut settings);
     (settings, files)
@@ -78,9 +73,7 @@ fn oidc(o: &ConsoleOidc) -> Map<String, Value> {
         ("nameClaim", json!(o.name_claim)),
     ];
     let present = fields.into_iter().filter(|(_, value)| !value.is_null());
-    present
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+    present.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 pub(super) fn deployment(i: &BuildInput<'_>, c: &Console) -> Deployment {
@@ -148,24 +141,15 @@ fn container(i: &BuildInput<'_>, c: &Console) -> Container {
         image: Some(i.relay_image.to_owned()),
         image_pull_policy: Some(i.cluster.spec().image_pull_policy.as_str().to_owned()),
         command: Some(vec![ADMIN_PROGRAM.to_owned()]),
-        args: Some(vec![
-            "console".to_owned(),
-            format!("--config={CONFIG_DIR}/{CONFIG_KEY}"),
-        ]),
-        ports: Some(vec![
-            pod::port("https", CONSOLE_PORT, None),
-            pod::port("metrics", METRICS_PORT, None),
-        ]),
+        args: Some(vec!["console".to_owned(), format!("--config={CONFIG_DIR}/{CONFIG_KEY}")]),
+        ports: Some(vec![pod::port("https", CONSOLE_PORT, None), pod::port("metrics", METRICS_PORT, None)]),
         resources: Some(c.resources.clone()),
         startup_probe: Some(pod::startup_probe(2)),
         liveness_probe: Some(pod::liveness_probe()),
         readiness_probe: Some(pod::readiness_probe()),
         security_context: Some(pod::container_security()),
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        volume_mounts: Some(vec![
-            read_only("config", CONFIG_DIR),
-            read_only("identity", IDENTITY),
-        ]),
+        volume_mounts: Some(vec![read_only("config", CONFIG_DIR), read_only("identity", IDENTITY)]),
         ..Container::default()
     }
 }

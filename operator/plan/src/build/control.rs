@@ -2,8 +2,8 @@
 use super::{
     BuildInput, config, labels, meta,
     pod::{
-        self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security,
-        port, read_only, scratch_volume, secret_volume, some, spread,
+        self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security, port, read_only,
+        scratch_volume, secret_volume, some, spread,
     },
     selector, template,
 };
@@ -14,8 +14,7 @@ use crate::{
 use k8s_openapi::{
     api::{
         apps::v1::{
-            StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
-            StatefulSetUpdateStrategy,
+            StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec, StatefulSetUpdateStrategy,
         },
         core::v1::{
             Container, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec, PodTemplateSpec,
@@ -56,12 +55,10 @@ pub(super) fn stateful_set(i: &BuildInput<'_>) -> StatefulSet {
             }),
             // Only the operator deletes a volume, after the control plane confirms that its node is
             // removed.
-            persistent_volume_claim_retention_policy: Some(
-                StatefulSetPersistentVolumeClaimRetentionPolicy {
-                    when_deleted: Some("Retain".to_owned()),
-                    when_scaled: Some("Retain".to_owned()),
-                },
-            ),
+            persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
+                when_deleted: Some("Retain".to_owned()),
+                when_scaled: Some("Retain".to_owned()),
+            }),
             revision_history_limit: Some(10),
             template: PodTemplateSpec {
                 metadata: Some(pod_meta(i.cluster, CONTROL, config::control_digest(i))),
@@ -83,22 +80,14 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
         secret_volume("identity", n.control_identity()),
         scratch_volume("tmp"),
     ];
-    volumes.extend(
-        i.encrypted
-            .then(|| secret_volume("volume-key", n.volume_key())),
-    );
+    volumes.extend(i.encrypted.then(|| secret_volume("volume-key", n.volume_key())));
     PodSpec {
         service_account_name: Some(n.control()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         security_context: Some(pod_security()),
         termination_grace_period_seconds: Some(GRACE_PERIOD_SECS),
-        image_pull_secrets: some(
-            &s.image_pull_secrets
-                .iter()
-                .map(Into::into)
-                .collect::<Vec<_>>(),
-        ),
+        image_pull_secrets: some(&s.image_pull_secrets.iter().map(Into::into).collect::<Vec<_>>()),
         node_selector: (!c.node_selector.is_empty()).then(|| c.node_selector.clone()),
         tolerations: some(&c.tolerations),
         priority_class_name: c.priority_class_name.clone(),
@@ -118,24 +107,15 @@ fn container(i: &BuildInput<'_>) -> Container {
         read_only("identity", config::IDENTITY),
         mount("tmp", "/tmp"),
     ];
-    mounts.extend(
-        i.encrypted
-            .then(|| read_only("volume-key", config::VOLUME_KEY)),
-    );
-    let mut ports = vec![
-        port("grpc", GRPC_PORT, None),
-        port("metrics", METRICS_PORT, None),
-    ];
+    mounts.extend(i.encrypted.then(|| read_only("volume-key", config::VOLUME_KEY)));
+    let mut ports = vec![port("grpc", GRPC_PORT, None), port("metrics", METRICS_PORT, None)];
     ports.extend(trace_log::publication(s).map(|_| port("trace", TRACE_PORT, None)));
     Container {
         name: CONTROL.to_owned(),
         image: Some(s.image.clone()),
         image_pull_policy: Some(s.image_pull_policy.as_str().to_owned()),
         command: Some(vec![config::CONTROL_PROGRAM.to_owned()]),
-        args: Some(vec![format!(
-            "--config={}/$(POD_NAME).yaml",
-            config::CONFIG_DIR
-        )]),
+        args: Some(vec![format!("--config={}/$(POD_NAME).yaml", config::CONFIG_DIR)]),
         env: Some(vec![pod::pod_name("POD_NAME"), pod::zone()]),
         ports: Some(ports),
         resources: Some(s.control_plane.resources.clone()),
@@ -165,10 +145,7 @@ fn claim(i: &BuildInput<'_>) -> PersistentVolumeClaim {
             storage_class_name: storage.storage_class_name.clone(),
             volume_mode: Some("Filesystem".to_owned()),
             resources: Some(VolumeResourceRequirements {
-                requests: Some(BTreeMap::from([(
-                    "storage".to_owned(),
-                    Quantity(i.storage.to_owned()),
-                )])),
+                requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(i.storage.to_owned()))])),
                 limits: None,
             }),
             ..PersistentVolumeClaimSpec::default()

@@ -14,21 +14,9 @@ pub(super) fn all(c: &ValidCluster) -> Vec<PodDisruptionBudget> {
     vec![
         // Allow one member at a time, and only while all others are ready. Even an unready member
         // may hold a replica that a group needs.
-        budget(
-            c,
-            n.control(),
-            CONTROL,
-            IntOrString::Int(1),
-            "IfHealthyBudget",
-        ),
+        budget(c, n.control(), CONTROL, IntOrString::Int(1), "IfHealthyBudget"),
         // Relay nodes are stateless, so an unhealthy one may always be evicted.
-        budget(
-            c,
-            n.relay(),
-            RELAY,
-            IntOrString::String("25%".to_owned()),
-            "AlwaysAllow",
-        ),
+        budget(c, n.relay(), RELAY, IntOrString::String("25%".to_owned()), "AlwaysAllow"),
     ]
 }
 

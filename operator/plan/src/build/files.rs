@@ -24,11 +24,7 @@ impl Source {
 
     /// Builds a volume with only `keys`. The Secret of a CA's certificate may also hold its key.
     fn volume(&self, volume: &str, keys: &BTreeSet<String>) -> Volume {
-        let item = |key: &String| KeyToPath {
-            key: key.clone(),
-            path: key.clone(),
-            mode: None,
-        };
+        let item = |key: &String| KeyToPath { key: key.clone(), path: key.clone(), mode: None };
         let items = Some(keys.iter().map(item).collect());
         let mut volume = match self {
             Self::Secret(name) => secret_volume(volume, name.clone()),
@@ -97,9 +93,6 @@ impl Files {
 
 /// Returns the fields `certificate` and `key`, as references to a Secret of type kubernetes.io/tls.
 pub(super) fn key_pair(secret: &PublicCertificate) -> Value {
-    let entry = |key: &str| FileReference::SecretKeyRef {
-        name: secret.secret_name.clone(),
-        key: key.to_owned(),
-    };
+    let entry = |key: &str| FileReference::SecretKeyRef { name: secret.secret_name.clone(), key: key.to_owned() };
     json!({ "certificate": entry("tls.crt"), "key": entry("tls.key") })
 }

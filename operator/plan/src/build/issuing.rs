@@ -8,10 +8,7 @@ use serde_json::json;
 pub(super) fn certificates(i: &BuildInput<'_>) -> Vec<DynamicObject> {
     let n = i.cluster.names();
     let s = &i.cluster.spec().certificates;
-    let Some(manager) = s
-        .cert_manager
-        .as_ref()
-        .filter(|_| s.issuer == Issuer::CertManager && i.apis.cert_manager)
+    let Some(manager) = s.cert_manager.as_ref().filter(|_| s.issuer == Issuer::CertManager && i.apis.cert_manager)
     else {
         return Vec::new();
     };
@@ -19,8 +16,7 @@ pub(super) fn certificates(i: &BuildInput<'_>) -> Vec<DynamicObject> {
     workloads_of(i.cluster, i.ordinals)
         .into_iter()
         .map(|w| {
-            let mut object =
-                DynamicObject::new(&w.issued, &certificate_api()).within(n.namespace());
+            let mut object = DynamicObject::new(&w.issued, &certificate_api()).within(n.namespace());
             object.metadata = meta(i.cluster, w.issued.clone(), CERTIFICATES);
             let mut spec = json!({
                 "secretName": w.issued,

@@ -4,15 +4,15 @@ use super::{meta, relay::listeners, selector, selector_labels};
 use crate::{
     ValidCluster,
     names::{
-        BACKUP, CONSOLE, CONSOLE_PORT, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT,
-        OPERATOR_POD, RELAY, RESTORE, TRACE_PORT,
+        BACKUP, CONSOLE, CONSOLE_PORT, CONTROL, GRPC_PORT, LABEL_COMPONENT, METRICS_PORT, OPERATOR_POD, RELAY, RESTORE,
+        TRACE_PORT,
     },
     trace_log,
 };
 use k8s_openapi::{
     api::networking::v1::{
-        NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
-        NetworkPolicyPort, NetworkPolicySpec,
+        NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
+        NetworkPolicySpec,
     },
     apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
 };
@@ -37,10 +37,7 @@ pub(super) fn all(c: &ValidCluster) -> Vec<NetworkPolicy> {
 fn policy(c: &ValidCluster, name: String, part: &str, spec: NetworkPolicySpec) -> NetworkPolicy {
     NetworkPolicy {
         metadata: meta(c, name, part),
-        spec: Some(NetworkPolicySpec {
-            policy_types: Some(vec!["Ingress".to_owned(), "Egress".to_owned()]),
-            ..spec
-        }),
+        spec: Some(NetworkPolicySpec { policy_types: Some(vec!["Ingress".to_owned(), "Egress".to_owned()]), ..spec }),
     }
 }
 
@@ -49,10 +46,7 @@ fn deny(c: &ValidCluster) -> NetworkPolicy {
     let mut every = selector_labels(c.names(), CONTROL);
     every.remove(LABEL_COMPONENT);
     let spec = NetworkPolicySpec {
-        pod_selector: Some(LabelSelector {
-            match_labels: Some(every),
-            match_expressions: None,
-        }),
+        pod_selector: Some(LabelSelector { match_labels: Some(every), match_expressions: None }),
         ..NetworkPolicySpec::default()
     };
     policy(c, format!("{}-deny", c.names().cluster()), CONTROL, spec)
@@ -67,10 +61,7 @@ fn port(protocol: &str, number: u16) -> NetworkPolicyPort {
 }
 
 fn pods(c: &ValidCluster, part: &str) -> NetworkPolicyPeer {
-    NetworkPolicyPeer {
-        pod_selector: Some(selector(c.names(), part)),
-        ..NetworkPolicyPeer::default()
-    }
+    NetworkPolicyPeer { pod_selector: Some(selector(c.names(), part)), ..NetworkPolicyPeer::default() }
 }
 
 fn operator(c: &ValidCluster) -> NetworkPolicyPeer {
@@ -88,19 +79,13 @@ fn operator(c: &ValidCluster) -> NetworkPolicyPeer {
 
 /// Allows metrics scraping from this namespace and from those that `metricsFrom` selects.
 fn metrics(c: &ValidCluster) -> NetworkPolicyIngressRule {
-    let mut from = vec![NetworkPolicyPeer {
-        pod_selector: Some(LabelSelector::default()),
-        ..NetworkPolicyPeer::default()
-    }];
+    let mut from =
+        vec![NetworkPolicyPeer { pod_selector: Some(LabelSelector::default()), ..NetworkPolicyPeer::default() }];
     let others = c.spec().network_policy.metrics_from.iter();
-    from.extend(others.map(|s| NetworkPolicyPeer {
-        namespace_selector: Some(s.clone()),
-        ..NetworkPolicyPeer::default()
-    }));
-    NetworkPolicyIngressRule {
-        from: Some(from),
-        ports: Some(vec![port("TCP", METRICS_PORT)]),
-    }
+    from.extend(
+        others.map(|s| NetworkPolicyPeer { namespace_selector: Some(s.clone()), ..NetworkPolicyPeer::default() }),
+    );
+    NetworkPolicyIngressRule { from: Some(from), ports: Some(vec![port("TCP", METRICS_PORT)]) }
 }
 
 /// Allows DNS queries. Port 5353 is included because the cluster's DNS pods may listen there behind
@@ -108,19 +93,13 @@ fn metrics(c: &ValidCluster) -> NetworkPolicyIngressRule {
 fn dns(others: impl Iterator<Item = u16>) -> NetworkPolicyEgressRule {
     let ports: BTreeSet<u16> = [53, 5353].into_iter().chain(others).collect();
     let both = |number: &u16| ["UDP", "TCP"].map(|protocol| port(protocol, *number));
-    NetworkPolicyEgressRule {
-        to: None,
-        ports: Some(ports.iter().flat_map(both).collect()),
-    }
+    NetworkPolicyEgressRule { to: None, ports: Some(ports.iter().flat_map(both).collect()) }
 }
 
 /// Returns the ports in `relay.config.resolver.nameservers`.
 fn nameservers(c: &ValidCluster) -> impl Iterator<Item = u16> {
     let resolver = c.spec().relay.config.get("resolver");
-    let all = resolver
-        .and_then(|r| r.get("nameservers")?.as_array())
-        .into_iter()
-        .flatten();
+    let all = resolver.and_then(|r| r.get("nameservers")?.as_array()).into_iter().flatten();
     all.filter_map(|one| Some(one.as_str()?.parse::<SocketAddr>().ok()?.port()))
 }
 
@@ -128,10 +107,7 @@ fn nameservers(c: &ValidCluster) -> impl Iterator<Item = u16> {
 /// here.
 fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
     let number = super::telemetry::port(&c.spec().telemetry)?;
-    Some(NetworkPolicyEgressRule {
-        to: None,
-        ports: Some(vec![port("TCP", number)]),
-    })
+    Some(NetworkPolicyEgressRule { to: None, ports: Some(vec![port("TCP", number)]) })
 }
 
 /// Allows the control plane to connect to the ports of its witnesses and its time-stamping
@@ -157,31 +133,16 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
     callers.extend(c.active_restore().map(|_| pods(c, RESTORE)));
     callers.extend(c.spec().console.as_ref().map(|_| pods(c, CONSOLE)));
     let admins = c.spec().network_policy.admin_from.iter();
-    callers.extend(admins.map(|s| NetworkPolicyPeer {
-        pod_selector: Some(s.clone()),
-        ..NetworkPolicyPeer::default()
-    }));
+    callers.extend(admins.map(|s| NetworkPolicyPeer { pod_selector: Some(s.clone()), ..NetworkPolicyPeer::default() }));
     let egress = [
-        Some(NetworkPolicyEgressRule {
-            to: Some(vec![pods(c, CONTROL)]),
-            ports: grpc(),
-        }),
+        Some(NetworkPolicyEgressRule { to: Some(vec![pods(c, CONTROL)]), ports: grpc() }),
         outside(c),
         Some(dns(std::iter::empty())),
         telemetry(c),
     ];
-    let mut ingress = vec![
-        NetworkPolicyIngressRule {
-            from: Some(callers),
-            ports: grpc(),
-        },
-        metrics(c),
-    ];
+    let mut ingress = vec![NetworkPolicyIngressRule { from: Some(callers), ports: grpc() }, metrics(c)];
     if trace_log::publication(c.spec()).is_some() {
-        ingress.push(NetworkPolicyIngressRule {
-            from: None,
-            ports: Some(vec![port("TCP", TRACE_PORT)]),
-        });
+        ingress.push(NetworkPolicyIngressRule { from: None, ports: Some(vec![port("TCP", TRACE_PORT)]) });
     }
     let spec = NetworkPolicySpec {
         pod_selector: Some(selector(c.names(), CONTROL)),
@@ -195,10 +156,8 @@ fn control(c: &ValidCluster) -> NetworkPolicy {
 /// Builds the policy of backup or restore pods, which may reach only the control plane and the
 /// ports of S3.
 fn backup_job(c: &ValidCluster, name: String, part: &str, job: &BackupJob) -> NetworkPolicy {
-    let control_plane = NetworkPolicyEgressRule {
-        to: Some(vec![pods(c, CONTROL)]),
-        ports: Some(vec![port("TCP", GRPC_PORT)]),
-    };
+    let control_plane =
+        NetworkPolicyEgressRule { to: Some(vec![pods(c, CONTROL)]), ports: Some(vec![port("TCP", GRPC_PORT)]) };
     let mut egress = vec![control_plane, dns(std::iter::empty())];
     if let Some(numbers) = job.s3.as_ref().map(super::s3::ports) {
         egress.push(NetworkPolicyEgressRule {
@@ -223,21 +182,12 @@ fn console(c: &ValidCluster, console: &Console) -> NetworkPolicy {
     let name_server = console.config.get("nameServer");
     let name_server = name_server.and_then(|value| value.as_str()?.parse::<SocketAddr>().ok());
     let mut egress = vec![
-        NetworkPolicyEgressRule {
-            to: Some(vec![pods(c, CONTROL)]),
-            ports: Some(vec![port("TCP", GRPC_PORT)]),
-        },
-        NetworkPolicyEgressRule {
-            to: None,
-            ports: Some(provider.into_iter().map(|n| port("TCP", n)).collect()),
-        },
+        NetworkPolicyEgressRule { to: Some(vec![pods(c, CONTROL)]), ports: Some(vec![port("TCP", GRPC_PORT)]) },
+        NetworkPolicyEgressRule { to: None, ports: Some(provider.into_iter().map(|n| port("TCP", n)).collect()) },
         dns(name_server.map(|address| address.port()).into_iter()),
     ];
     egress.extend(telemetry(c));
-    let browsers = NetworkPolicyIngressRule {
-        from: None,
-        ports: Some(vec![port("TCP", CONSOLE_PORT)]),
-    };
+    let browsers = NetworkPolicyIngressRule { from: None, ports: Some(vec![port("TCP", CONSOLE_PORT)]) };
     let spec = NetworkPolicySpec {
         pod_selector: Some(selector(c.names(), CONSOLE)),
         ingress: Some(vec![browsers, metrics(c)]),
@@ -251,11 +201,7 @@ fn console(c: &ValidCluster, console: &Console) -> NetworkPolicy {
 /// and port.
 fn relay(c: &ValidCluster) -> NetworkPolicy {
     let smtp = listeners(&c.spec().relay);
-    let any_tcp = NetworkPolicyPort {
-        protocol: Some("TCP".to_owned()),
-        port: None,
-        end_port: None,
-    };
+    let any_tcp = NetworkPolicyPort { protocol: Some("TCP".to_owned()), port: None, end_port: None };
     let spec = NetworkPolicySpec {
         pod_selector: Some(selector(c.names(), RELAY)),
         ingress: Some(vec![
@@ -265,20 +211,12 @@ fn relay(c: &ValidCluster) -> NetworkPolicy {
             },
             metrics(c),
         ]),
-        egress: Some(vec![
-            NetworkPolicyEgressRule {
-                to: None,
-                ports: Some(vec![any_tcp]),
-            },
-            dns(nameservers(c)),
-        ]),
+        egress: Some(vec![NetworkPolicyEgressRule { to: None, ports: Some(vec![any_tcp]) }, dns(nameservers(c))]),
         policy_types: None,
     };
     policy(c, c.names().relay(), RELAY, spec)
 }
 
 pub(super) fn port_of(url: &str) -> Option<u16> {
-    sealane_config::ServiceUrl::parse(url)
-        .ok()
-        .map(|url| url.port)
+    sealane_config::ServiceUrl::parse(url).ok().map(|url| url.port)
 }

@@ -4,14 +4,12 @@ use super::{labels, meta, selector};
 use crate::{ValidCluster, names};
 use k8s_openapi::{
     api::core::v1::{
-        Affinity, Capabilities, ConfigMapVolumeSource, ContainerPort, EmptyDirVolumeSource, EnvVar,
-        EnvVarSource, HTTPGetAction, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity,
-        PodSecurityContext, Probe, SeccompProfile, SecretVolumeSource, SecurityContext,
-        ServiceAccount, TopologySpreadConstraint, Volume, VolumeMount, WeightedPodAffinityTerm,
+        Affinity, Capabilities, ConfigMapVolumeSource, ContainerPort, EmptyDirVolumeSource, EnvVar, EnvVarSource,
+        HTTPGetAction, ObjectFieldSelector, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, Probe,
+        SeccompProfile, SecretVolumeSource, SecurityContext, ServiceAccount, TopologySpreadConstraint, Volume,
+        VolumeMount, WeightedPodAffinityTerm,
     },
-    apimachinery::pkg::{
-        api::resource::Quantity, apis::meta::v1::ObjectMeta, util::intstr::IntOrString,
-    },
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 use sealane_crd::Spread;
 
@@ -52,11 +50,7 @@ pub(super) fn pod_meta(c: &ValidCluster, part: &str, config: String) -> ObjectMe
     };
     all.extend(labels(c.names(), part));
     annotations.insert(CONFIG_ANNOTATION.to_owned(), config);
-    ObjectMeta {
-        labels: Some(all),
-        annotations: Some(annotations),
-        ..ObjectMeta::default()
-    }
+    ObjectMeta { labels: Some(all), annotations: Some(annotations), ..ObjectMeta::default() }
 }
 
 pub(super) fn pod_security() -> PodSecurityContext {
@@ -77,20 +71,14 @@ pub(super) fn container_security() -> SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),
         run_as_non_root: Some(true),
-        capabilities: Some(Capabilities {
-            drop: Some(vec!["ALL".to_owned()]),
-            add: None,
-        }),
+        capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
         seccomp_profile: Some(seccomp()),
         ..SecurityContext::default()
     }
 }
 
 fn seccomp() -> SeccompProfile {
-    SeccompProfile {
-        type_: "RuntimeDefault".to_owned(),
-        localhost_profile: None,
-    }
+    SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None }
 }
 
 /// Spreads a component's pods over zones and machines where possible. The constraints are soft, so
@@ -122,19 +110,13 @@ pub(super) fn anti_affinity(c: &ValidCluster, part: &str) -> Affinity {
             ..PodAntiAffinity::default()
         }
     } else {
-        let term = WeightedPodAffinityTerm {
-            weight: 100,
-            pod_affinity_term: same_component,
-        };
+        let term = WeightedPodAffinityTerm { weight: 100, pod_affinity_term: same_component };
         PodAntiAffinity {
             preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
             ..PodAntiAffinity::default()
         }
     };
-    Affinity {
-        pod_anti_affinity: Some(pod_anti_affinity),
-        ..Affinity::default()
-    }
+    Affinity { pod_anti_affinity: Some(pod_anti_affinity), ..Affinity::default() }
 }
 
 fn probe(path: &str, period: i32, failures: i32) -> Probe {
@@ -169,11 +151,7 @@ pub(super) fn readiness_probe() -> Probe {
 }
 
 pub(super) fn variable(name: &str, value: String) -> EnvVar {
-    EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        value_from: None,
-    }
+    EnvVar { name: name.to_owned(), value: Some(value), value_from: None }
 }
 
 pub(super) fn pod_name(variable: &str) -> EnvVar {
@@ -184,10 +162,7 @@ pub(super) fn pod_name(variable: &str) -> EnvVar {
 /// the Node to the pod when it schedules it, so nobody needs permission to read Nodes. Without the
 /// label the variable is empty, and older images ignore it.
 pub(super) fn zone() -> EnvVar {
-    pod_field(
-        "SEALANE_ZONE",
-        "metadata.labels['topology.kubernetes.io/zone']",
-    )
+    pod_field("SEALANE_ZONE", "metadata.labels['topology.kubernetes.io/zone']")
 }
 
 fn pod_field(variable: &str, path: &str) -> EnvVar {
@@ -195,10 +170,7 @@ fn pod_field(variable: &str, path: &str) -> EnvVar {
         name: variable.to_owned(),
         value: None,
         value_from: Some(EnvVarSource {
-            field_ref: Some(ObjectFieldSelector {
-                api_version: Some("v1".to_owned()),
-                field_path: path.to_owned(),
-            }),
+            field_ref: Some(ObjectFieldSelector { api_version: Some("v1".to_owned()), field_path: path.to_owned() }),
             ..EnvVarSource::default()
         }),
     }
@@ -215,18 +187,11 @@ pub(super) fn port(name: &str, number: u16, host_port: Option<u16>) -> Container
 }
 
 pub(super) fn mount(name: &str, path: &str) -> VolumeMount {
-    VolumeMount {
-        name: name.to_owned(),
-        mount_path: path.to_owned(),
-        ..VolumeMount::default()
-    }
+    VolumeMount { name: name.to_owned(), mount_path: path.to_owned(), ..VolumeMount::default() }
 }
 
 pub(super) fn read_only(name: &str, path: &str) -> VolumeMount {
-    VolumeMount {
-        read_only: Some(true),
-        ..mount(name, path)
-    }
+    VolumeMount { read_only: Some(true), ..mount(name, path) }
 }
 
 pub(super) fn config_volume(name: &str, config_map: String) -> Volume {

@@ -2,22 +2,18 @@
 use super::{
     BuildInput, config, meta,
     pod::{
-        self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security,
-        port, read_only, scratch_volume, secret_volume, some, spread,
+        self, anti_affinity, config_volume, container_security, mount, pod_meta, pod_security, port, read_only,
+        scratch_volume, secret_volume, some, spread,
     },
     selector as label_selector, selector_labels, template,
 };
 use crate::names::{
-    HTTPS_PORT, METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT,
-    SUBMISSIONS_PORT,
+    HTTPS_PORT, METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT,
 };
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
-        core::v1::{
-            Container, ContainerPort, Lifecycle, LifecycleHandler, PodSpec, PodTemplateSpec,
-            SleepAction,
-        },
+        core::v1::{Container, ContainerPort, Lifecycle, LifecycleHandler, PodSpec, PodTemplateSpec, SleepAction},
     },
     apimachinery::pkg::util::intstr::IntOrString,
 };
@@ -96,12 +92,7 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
         enable_service_links: Some(false),
         security_context: Some(pod_security()),
         termination_grace_period_seconds: Some(i64::from(r.drain_seconds) + EXTRA_GRACE_SECS),
-        image_pull_secrets: some(
-            &s.image_pull_secrets
-                .iter()
-                .map(Into::into)
-                .collect::<Vec<_>>(),
-        ),
+        image_pull_secrets: some(&s.image_pull_secrets.iter().map(Into::into).collect::<Vec<_>>()),
         node_selector: (!r.node_selector.is_empty()).then(|| r.node_selector.clone()),
         tolerations: some(&r.tolerations),
         priority_class_name: r.priority_class_name.clone(),
@@ -138,9 +129,7 @@ fn container(i: &BuildInput<'_>) -> Container {
         security_context: Some(container_security()),
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
-                sleep: Some(SleepAction {
-                    seconds: PRE_STOP_SLEEP_SECS,
-                }),
+                sleep: Some(SleepAction { seconds: PRE_STOP_SLEEP_SECS }),
                 ..LifecycleHandler::default()
             }),
             ..Lifecycle::default()
@@ -168,13 +157,7 @@ pub(super) struct Listener {
 /// Returns the enabled listeners.
 pub(super) fn listeners(r: &Relay) -> Vec<Listener> {
     let (on, fixed) = (&r.listeners, r.expose.node_ports.unwrap_or_default());
-    let mx = Listener {
-        field: "mx",
-        port_name: "mx",
-        container_port: MX_PORT,
-        public_port: 25,
-        node_port: fixed.mx,
-    };
+    let mx = Listener { field: "mx", port_name: "mx", container_port: MX_PORT, public_port: 25, node_port: fixed.mx };
     let submission = Listener {
         field: "submission",
         port_name: "submission",
@@ -219,13 +202,7 @@ fn ports(r: &Relay) -> Vec<ContainerPort> {
     let on_host = r.expose.type_ == ExposeType::HostPort;
     let mut all: Vec<ContainerPort> = listeners(r)
         .into_iter()
-        .map(|l| {
-            port(
-                l.port_name,
-                l.container_port,
-                on_host.then_some(l.public_port),
-            )
-        })
+        .map(|l| port(l.port_name, l.container_port, on_host.then_some(l.public_port)))
         .collect();
     all.push(port("metrics", METRICS_PORT, None));
     all

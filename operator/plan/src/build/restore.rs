@@ -41,9 +41,5 @@ pub fn job(i: &BuildInput<'_>) -> Option<Job> {
     let digest = HEXLOWER.encode(&Sha256::digest(json));
     let mut metadata = meta(i.cluster, n.restore(), RESTORE);
     metadata.annotations = Some([(SPEC_ANNOTATION.to_owned(), digest)].into());
-    Some(Job {
-        metadata,
-        spec: Some(spec),
-        status: None,
-    })
+    Some(Job { metadata, spec: Some(spec), status: None })
 }

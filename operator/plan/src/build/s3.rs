@@ -5,8 +5,8 @@ use super::{
     pod::{read_only, variable},
 };
 use k8s_openapi::api::core::v1::{
-    Container, EnvVar, EnvVarSource, ProjectedVolumeSource, SecretKeySelector,
-    ServiceAccountTokenProjection, Volume, VolumeProjection,
+    Container, EnvVar, EnvVarSource, ProjectedVolumeSource, SecretKeySelector, ServiceAccountTokenProjection, Volume,
+    VolumeProjection,
 };
 use sealane_crd::{S3Location, WebIdentity};
 use std::collections::BTreeSet;
@@ -15,12 +15,7 @@ const TOKEN_VOLUME: &str = "sealane-web-identity";
 const TOKEN_DIRECTORY: &str = "/etc/sealane/web-identity";
 const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
 
-pub(super) fn configure(
-    s3: &S3Location,
-    container: &mut Container,
-    volumes: &mut Vec<Volume>,
-    files: &mut Files,
-) {
+pub(super) fn configure(s3: &S3Location, container: &mut Container, volumes: &mut Vec<Volume>, files: &mut Files) {
     let env = container.env.get_or_insert_default();
     let mut set = |name, value: Option<String>| env.extend(value.map(|v| variable(name, v)));
     set("AWS_REGION", s3.region.clone());
@@ -45,9 +40,7 @@ pub(super) fn configure(
 /// Returns the TCP ports of the S3 server and of the token service.
 pub(super) fn ports(s3: &S3Location) -> BTreeSet<u16> {
     let sts = s3.web_identity.iter().map(|w| &w.sts_endpoint);
-    sts.chain([&s3.endpoint])
-        .map(|url| url.as_deref().and_then(port_of).unwrap_or(443))
-        .collect()
+    sts.chain([&s3.endpoint]).map(|url| url.as_deref().and_then(port_of).unwrap_or(443)).collect()
 }
 
 fn credential(secret: &str, key: &str) -> EnvVar {
@@ -76,10 +69,7 @@ fn token_volume(identity: &WebIdentity) -> Volume {
     };
     Volume {
         name: TOKEN_VOLUME.to_owned(),
-        projected: Some(ProjectedVolumeSource {
-            sources: Some(vec![token]),
-            default_mode: None,
-        }),
+        projected: Some(ProjectedVolumeSource { sources: Some(vec![token]), default_mode: None }),
         ..Volume::default()
     }
 }

@@ -3,8 +3,8 @@
 use super::meta;
 use crate::{ValidCluster, names::RELAY};
 use k8s_openapi::api::autoscaling::v2::{
-    ContainerResourceMetricSource, CrossVersionObjectReference, HorizontalPodAutoscaler,
-    HorizontalPodAutoscalerSpec, MetricSpec, MetricTarget,
+    ContainerResourceMetricSource, CrossVersionObjectReference, HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec,
+    MetricSpec, MetricTarget,
 };
 use sealane_crd::{GROUP, VERSION};
 

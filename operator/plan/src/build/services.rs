@@ -158,9 +158,7 @@ fn console(c: &ValidCluster, spec: &Console) -> Service {
             external_traffic_policy: balanced.then(|| "Local".to_owned()),
             ports: Some(vec![ServicePort {
                 name: Some("https".to_owned()),
-                port: super::network::port_of(&spec.url)
-                    .expect("the spec is validated")
-                    .into(),
+                port: super::network::port_of(&spec.url).expect("the spec is validated").into(),
                 target_port: Some(IntOrString::String("https".to_owned())),
                 protocol: Some("TCP".to_owned()),
                 app_protocol: Some("https".to_owned()),

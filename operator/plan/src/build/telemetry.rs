@@ -15,13 +15,8 @@ fn directory(volume: &str) -> String {
 
 /// Builds the section `telemetry`. Absent fields are left out, because older images refuse them.
 pub(super) fn config(t: &Telemetry) -> Value {
-    let file = |secret: &Option<String>, volume, key| {
-        json!(
-            secret
-                .as_ref()
-                .map(|_| format!("{}/{key}", directory(volume)))
-        )
-    };
+    let file =
+        |secret: &Option<String>, volume, key| json!(secret.as_ref().map(|_| format!("{}/{key}", directory(volume))));
     let client = &t.otlp_certificate_secret;
     let fields = [
         ("logFormat", json!(t.log_format)),
@@ -30,19 +25,14 @@ pub(super) fn config(t: &Telemetry) -> Value {
         ("otlpProtocol", json!(t.otlp_protocol)),
         ("otlpCompression", json!(t.otlp_compression)),
         ("otlpSignals", json!(t.otlp_signals)),
-        (
-            "otlpHeadersFile",
-            file(&t.otlp_headers_secret, HEADERS, "headers"),
-        ),
+        ("otlpHeadersFile", file(&t.otlp_headers_secret, HEADERS, "headers")),
         ("otlpCa", file(&t.otlp_ca_secret, CA, "ca.crt")),
         ("otlpCertificate", file(client, CERTIFICATE, "tls.crt")),
         ("otlpKey", file(client, CERTIFICATE, "tls.key")),
         ("sampleRatio", json!(t.sample_ratio)),
     ];
     let present = fields.into_iter().filter(|(_, value)| !value.is_null());
-    let section: Map<_, _> = present
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect();
+    let section: Map<_, _> = present.map(|(name, value)| (name.to_owned(), value)).collect();
     section.into()
 }
 
@@ -51,11 +41,7 @@ pub(super) fn mount_secrets(mut pod: PodSpec, t: &Telemetry) -> PodSpec {
     for (name, secret, keys) in [
         (HEADERS, &t.otlp_headers_secret, &["headers"][..]),
         (CA, &t.otlp_ca_secret, &["ca.crt"]),
-        (
-            CERTIFICATE,
-            &t.otlp_certificate_secret,
-            &["tls.crt", "tls.key"],
-        ),
+        (CERTIFICATE, &t.otlp_certificate_secret, &["tls.crt", "tls.key"]),
     ] {
         if let (Some(secret), Some(container)) = (secret, pod.containers.first_mut()) {
             let mounts = container.volume_mounts.get_or_insert_default();
@@ -70,11 +56,7 @@ pub(super) fn mount_secrets(mut pod: PodSpec, t: &Telemetry) -> PodSpec {
 /// The volume is optional, so that a missing Secret stops the export and not the mail. It has only
 /// `keys`, because the Secret with a CA may also hold the collector's private key.
 fn volume(name: &str, secret: &str, keys: &[&str]) -> Volume {
-    let item = |key: &&str| KeyToPath {
-        key: (*key).to_owned(),
-        path: (*key).to_owned(),
-        mode: None,
-    };
+    let item = |key: &&str| KeyToPath { key: (*key).to_owned(), path: (*key).to_owned(), mode: None };
     let mut volume = secret_volume(name, secret.to_owned());
     if let Some(source) = &mut volume.secret {
         source.optional = Some(true);
@@ -105,10 +87,7 @@ mod tests {
             "sampleRatio": 0.1, "otlpCompression": "gzip",
         }))
         .unwrap();
-        let bare = PodSpec {
-            containers: vec![Container::default()],
-            ..PodSpec::default()
-        };
+        let bare = PodSpec { containers: vec![Container::default()], ..PodSpec::default() };
         assert_eq!(mount_secrets(bare.clone(), &Telemetry::default()), bare);
         let pod = mount_secrets(bare, &t);
         let mounts = pod.containers[0].volume_mounts.iter().flatten();
@@ -129,12 +108,9 @@ mod tests {
 
     #[test]
     fn the_port_is_that_of_the_url_or_of_its_scheme() {
-        for (url, expected) in [
-            ("http://c:4317/", 4317),
-            ("https://c:4318/otlp", 4318),
-            ("https://c/a:1", 443),
-            ("http://[::1]", 80),
-        ] {
+        for (url, expected) in
+            [("http://c:4317/", 4317), ("https://c:4318/otlp", 4318), ("https://c/a:1", 443), ("http://[::1]", 80)]
+        {
             let t = serde_json::from_value(json!({ "otlpEndpoint": url })).unwrap();
             assert_eq!(port(&t), Some(expected), "{url}");
         }

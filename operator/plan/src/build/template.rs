@@ -38,15 +38,10 @@ fn add(more: PodAdditions, pod: &mut PodSpec) {
     append(&mut main.volume_mounts, more.volume_mounts);
     append(&mut pod.volumes, more.volumes);
     // A native sidecar stops after the main container, so a hook still answers during the drain.
-    let sidecars = more.sidecars.into_iter().map(|sidecar| Container {
-        restart_policy: Some("Always".to_owned()),
-        ..sidecar
-    });
+    let sidecars =
+        more.sidecars.into_iter().map(|sidecar| Container { restart_policy: Some("Always".to_owned()), ..sidecar });
     let containers = more.init_containers.into_iter().chain(sidecars);
-    append(
-        &mut pod.init_containers,
-        containers.map(restricted).collect(),
-    );
+    append(&mut pod.init_containers, containers.map(restricted).collect());
     if let Some(affinity) = more.affinity {
         pod.affinity = Some(with_anti_affinity(affinity, pod.affinity.take()));
     }
@@ -71,10 +66,7 @@ fn append<T>(list: &mut Option<Vec<T>>, more: Vec<T>) {
 fn restricted(mut container: Container) -> Container {
     container
         .security_context
-        .get_or_insert_with(|| SecurityContext {
-            read_only_root_filesystem: None,
-            ..container_security()
-        });
+        .get_or_insert_with(|| SecurityContext { read_only_root_filesystem: None, ..container_security() });
     container
 }
 
@@ -84,13 +76,11 @@ fn with_anti_affinity(mut affinity: Affinity, ours: Option<Affinity>) -> Affinit
         let anti = affinity.pod_anti_affinity.get_or_insert_default();
         append(
             &mut anti.required_during_scheduling_ignored_during_execution,
-            ours.required_during_scheduling_ignored_during_execution
-                .unwrap_or_default(),
+            ours.required_during_scheduling_ignored_during_execution.unwrap_or_default(),
         );
         append(
             &mut anti.preferred_during_scheduling_ignored_during_execution,
-            ours.preferred_during_scheduling_ignored_during_execution
-                .unwrap_or_default(),
+            ours.preferred_during_scheduling_ignored_during_execution.unwrap_or_default(),
         );
     }
     affinity

@@ -101,10 +101,7 @@ fn full() -> Value {
     })
 }
 
-const ALL: Apis = Apis {
-    pod_monitor: true,
-    cert_manager: true,
-};
+const ALL: Apis = Apis { pod_monitor: true, cert_manager: true };
 
 fn objects(cluster: &ValidCluster, bootstrapped: bool) -> Vec<DynamicObject> {
     let spec = cluster.spec();
@@ -144,8 +141,7 @@ fn client_addresses_are_preserved_unless_the_spec_opts_out() {
         spec["relay"]["listeners"] = json!({"mx": false});
         spec["relay"]["expose"] = expose;
         let all = services::all(&raw(&spec));
-        all.into_iter()
-            .find_map(|s| s.spec?.external_traffic_policy)
+        all.into_iter().find_map(|s| s.spec?.external_traffic_policy)
     };
     let proxied = json!({"clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.0/8"]});
     assert_eq!(policy(proxied).as_deref(), Some("Local"));
@@ -171,11 +167,7 @@ fn the_pod_template_changes_only_when_a_restart_is_needed() {
     };
     let cluster = raw(&minimal());
     let first = template(&cluster, 3, false);
-    assert_eq!(
-        first,
-        template(&cluster, 5, true),
-        "size, and whether it is founded"
-    );
+    assert_eq!(first, template(&cluster, 5, true), "size, and whether it is founded");
     for (path, value) in [
         ("/relay/replicas", json!(9)),
         ("/controlPlane", json!({"replicas": 5})),
@@ -190,11 +182,7 @@ fn the_pod_template_changes_only_when_a_restart_is_needed() {
     }
     let mut spec = minimal();
     spec["controlPlane"] = json!({"config": {"lease": "30s"}});
-    assert_ne!(
-        first,
-        template(&raw(&spec), 3, false),
-        "it is read at start only"
-    );
+    assert_ne!(first, template(&raw(&spec), 3, false), "it is read at start only");
 }
 
 #[test]
@@ -226,9 +214,5 @@ fn kept_secrets_have_no_owner() {
     assert_eq!(kept.labels.unwrap()[names::LABEL_KEEP], "true");
     let (key, value) = names::NOT_PRUNED;
     assert_eq!(kept.annotations.unwrap()[key], value);
-    assert!(
-        secret_meta(&cluster, "x".to_owned(), false)
-            .owner_references
-            .is_some()
-    );
+    assert!(secret_meta(&cluster, "x".to_owned(), false).owner_references.is_some());
 }

@@ -1,8 +1,5 @@
 //! The certificate decision. The parent module describes the rules of CA rotation.
-use super::{
-    AuthorityFacts, CertAction, CertFacts, CertInput, CertPlan, CertState, IdentityFacts,
-    LeafFacts, Trust,
-};
+use super::{AuthorityFacts, CertAction, CertFacts, CertInput, CertPlan, CertState, IdentityFacts, LeafFacts, Trust};
 use sealane_crd::Issuer;
 
 /// Decides which certificates to issue and which CAs to trust.
@@ -26,11 +23,7 @@ pub fn decide(f: &CertInput) -> CertPlan {
             LeafDecision::Make(action) => actions.push(action),
             LeafDecision::Wait(why) => {
                 let name = &i.workload.name;
-                let list = if i.leaf.as_ref().is_some_and(|l| in_use(f, l)) {
-                    &mut waiting
-                } else {
-                    &mut missing
-                };
+                let list = if i.leaf.as_ref().is_some_and(|l| in_use(f, l)) { &mut waiting } else { &mut missing };
                 list.push(format!("{name}: {why}"));
             }
         }
@@ -43,10 +36,7 @@ pub fn decide(f: &CertInput) -> CertPlan {
     } else if !missing.is_empty() {
         CertState::Missing(missing.join("; "))
     } else if f.authority.next.is_some() || trusted.len() > 1 || !waiting.is_empty() {
-        waiting.push(
-            "a new CA is replacing the old one, and both are trusted during the rotation"
-                .to_owned(),
-        );
+        waiting.push("a new CA is replacing the old one, and both are trusted during the rotation".to_owned());
         CertState::Rotating(waiting.join("; "))
     } else {
         CertState::Ready
@@ -75,17 +65,11 @@ fn uses_any(f: &CertInput) -> bool {
 /// Whether this CA has signed a workload's current certificate, or is going to sign one.
 fn is_used(f: &CertInput, ca: &str) -> bool {
     let AuthorityFacts { signing, next, .. } = &f.authority;
-    let signs = [signing, next]
-        .into_iter()
-        .flatten()
-        .any(|c| c.fingerprint == ca);
+    let signs = [signing, next].into_iter().flatten().any(|c| c.fingerprint == ca);
     let of = |l: &Option<LeafFacts>| l.as_ref().is_some_and(|l| l.issuer.as_deref() == Some(ca));
     let signs = signs && f.issuer == Issuer::Operator;
     let offers = f.issuer == Issuer::CertManager;
-    signs
-        || f.identities
-            .iter()
-            .any(|i| of(&i.leaf) || (offers && of(&i.offered)))
+    signs || f.identities.iter().any(|i| of(&i.leaf) || (offers && of(&i.offered)))
 }
 
 /// Returns every known CA once, in a deterministic order.
@@ -94,11 +78,7 @@ fn known_cas(f: &CertInput) -> Vec<&CertFacts> {
     let own = a.signing.iter().chain(&a.next).chain(&a.bundle);
     let bundles = f.identities.iter().flat_map(|i| &i.bundle);
     let offers = f.issuer == Issuer::CertManager;
-    let offered = f
-        .identities
-        .iter()
-        .filter(|_| offers)
-        .flat_map(|i| &i.cert_manager_cas);
+    let offered = f.identities.iter().filter(|_| offers).flat_map(|i| &i.cert_manager_cas);
     let mut all: Vec<&CertFacts> = Vec::new();
     for ca in own.chain(bundles).chain(offered) {
         if !all.iter().any(|c| c.fingerprint == ca.fingerprint) {
@@ -113,32 +93,21 @@ fn trusted(f: &CertInput) -> Vec<Trust> {
     let mut all = Vec::new();
     for ca in known_cas(f) {
         let fingerprint = &ca.fingerprint;
-        let before = f
-            .authority
-            .trusted
-            .iter()
-            .find(|t| t.fingerprint == *fingerprint);
-        let everywhere = holders().all(|i| i.bundle.iter().any(|c| c.fingerprint == *fingerprint))
-            && holders().next().is_some();
+        let before = f.authority.trusted.iter().find(|t| t.fingerprint == *fingerprint);
+        let everywhere =
+            holders().all(|i| i.bundle.iter().any(|c| c.fingerprint == *fingerprint)) && holders().next().is_some();
         let since = match before.and_then(|t| t.since) {
             Some(since) if everywhere => Some(since),
             None if everywhere => Some(f.now),
             // Some workload's bundle lacks this CA, so the waiting period starts over.
             _ => None,
         };
-        let unused_since = if is_used(f, fingerprint) {
-            None
-        } else {
-            Some(before.and_then(|t| t.unused_since).unwrap_or(f.now))
-        };
+        let unused_since =
+            if is_used(f, fingerprint) { None } else { Some(before.and_then(|t| t.unused_since).unwrap_or(f.now)) };
         if unused_since.is_some_and(|at| at.saturating_add(f.mount) <= f.now) {
             continue;
         }
-        all.push(Trust {
-            fingerprint: fingerprint.clone(),
-            since,
-            unused_since,
-        });
+        all.push(Trust { fingerprint: fingerprint.clone(), since, unused_since });
     }
     all
 }
@@ -149,18 +118,14 @@ fn is_usable(f: &CertInput, trusted: &[Trust], ca: &str) -> bool {
     let Some(t) = trusted.iter().find(|t| t.fingerprint == ca) else {
         return false;
     };
-    let waited = t
-        .since
-        .is_some_and(|at| at.saturating_add(f.mount) <= f.now);
+    let waited = t.since.is_some_and(|at| at.saturating_add(f.mount) <= f.now);
     waited || signed_all_in_use(f, ca)
 }
 
 /// Whether all certificates in use are from this CA.
 fn signed_all_in_use(f: &CertInput, ca: &str) -> bool {
     let leaves = f.identities.iter().filter_map(|i| i.leaf.as_ref());
-    leaves
-        .filter(|l| in_use(f, l))
-        .all(|l| l.issuer.as_deref() == Some(ca))
+    leaves.filter(|l| in_use(f, l)).all(|l| l.issuer.as_deref() == Some(ca))
 }
 
 /// The CA that signs certificates in this pass.
@@ -214,22 +179,11 @@ fn leaf(f: &CertInput, trusted: &[Trust], signer: &Signer<'_>, i: &IdentityFacts
     }
 }
 
-fn issued(
-    f: &CertInput,
-    trusted: &[Trust],
-    signer: &Signer<'_>,
-    i: &IdentityFacts,
-) -> LeafDecision {
-    let good = i
-        .leaf
-        .as_ref()
-        .filter(|l| in_use(f, l) && l.cert.renew_at() > f.now);
+fn issued(f: &CertInput, trusted: &[Trust], signer: &Signer<'_>, i: &IdentityFacts) -> LeafDecision {
+    let good = i.leaf.as_ref().filter(|l| in_use(f, l) && l.cert.renew_at() > f.now);
     let until = f.now.saturating_add(f.validity);
     let make = |ca_until: u64| {
-        LeafDecision::Make(CertAction::Issue {
-            workload: i.workload.clone(),
-            until: until.min(ca_until),
-        })
+        LeafDecision::Make(CertAction::Issue { workload: i.workload.clone(), until: until.min(ca_until) })
     };
     match signer {
         Signer::New { until } => make(*until),
@@ -248,11 +202,7 @@ fn issued(
 }
 
 fn copied(f: &CertInput, trusted: &[Trust], i: &IdentityFacts) -> LeafDecision {
-    let same = |l: &LeafFacts| {
-        i.leaf
-            .as_ref()
-            .is_some_and(|own| own.cert.fingerprint == l.cert.fingerprint)
-    };
+    let same = |l: &LeafFacts| i.leaf.as_ref().is_some_and(|own| own.cert.fingerprint == l.cert.fingerprint);
     let secret = &i.workload.issued;
     match &i.offered {
         Some(l) if same(l) && in_use(f, l) => LeafDecision::Good,
@@ -260,21 +210,19 @@ fn copied(f: &CertInput, trusted: &[Trust], i: &IdentityFacts) -> LeafDecision {
             "the Secret {secret} has no certificate with the name {} and its key: the issuer must support URI SANs",
             i.workload.uri
         )),
-        Some(l) if l.cert.not_after <= f.now => LeafDecision::Wait(format!(
-            "the certificate in the Secret {secret} has expired"
-        )),
+        Some(l) if l.cert.not_after <= f.now => {
+            LeafDecision::Wait(format!("the certificate in the Secret {secret} has expired"))
+        }
         Some(l) => match &l.issuer {
             None => LeafDecision::Wait(format!(
                 "ca.crt of the Secret {secret} is not the CA that signed its certificate: the issuer must put its signing CA there"
             )),
-            Some(ca) if is_usable(f, trusted, ca) => LeafDecision::Make(CertAction::Copy {
-                workload: i.workload.clone(),
-            }),
+            Some(ca) if is_usable(f, trusted, ca) => {
+                LeafDecision::Make(CertAction::Copy { workload: i.workload.clone() })
+            }
             Some(_) => LeafDecision::Wait("its new CA is not trusted everywhere yet".to_owned()),
         },
-        None => LeafDecision::Wait(format!(
-            "cert-manager has not written the Secret {secret} yet"
-        )),
+        None => LeafDecision::Wait(format!("cert-manager has not written the Secret {secret} yet")),
     }
 }
 
@@ -282,14 +230,8 @@ fn copied(f: &CertInput, trusted: &[Trust], i: &IdentityFacts) -> LeafDecision {
 fn recheck_at(f: &CertInput, trusted: &[Trust]) -> u64 {
     let a = &f.authority;
     let leaves = f.identities.iter().filter_map(|i| i.leaf.as_ref());
-    let renewals = leaves
-        .map(|l| l.cert.renew_at())
-        .chain(a.signing.as_ref().map(CertFacts::renew_at));
+    let renewals = leaves.map(|l| l.cert.renew_at()).chain(a.signing.as_ref().map(CertFacts::renew_at));
     let waits = trusted.iter().flat_map(|t| [t.since, t.unused_since]);
     let waits = waits.flatten().map(|at| at.saturating_add(f.mount));
-    renewals
-        .chain(waits)
-        .filter(|at| *at > f.now)
-        .min()
-        .unwrap_or(f.now.saturating_add(f.mount))
+    renewals.chain(waits).filter(|at| *at > f.now).min().unwrap_or(f.now.saturating_add(f.mount))
 }

@@ -65,23 +65,14 @@ impl World {
 
     fn cert(&mut self, until: u64) -> CertFacts {
         self.made += 1;
-        CertFacts {
-            fingerprint: format!("c{}", self.made),
-            not_before: self.now - 3600,
-            not_after: until,
-        }
+        CertFacts { fingerprint: format!("c{}", self.made), not_before: self.now - 3600, not_after: until }
     }
 
     fn known(&self, fingerprint: &str) -> Option<CertFacts> {
         let a = &self.authority;
         let own = a.signing.iter().chain(&a.next).chain(&a.bundle);
-        let others = self
-            .identities
-            .iter()
-            .flat_map(|i| i.bundle.iter().chain(&i.cert_manager_cas));
-        own.chain(others)
-            .find(|c| c.fingerprint == fingerprint)
-            .cloned()
+        let others = self.identities.iter().flat_map(|i| i.bundle.iter().chain(&i.cert_manager_cas));
+        own.chain(others).find(|c| c.fingerprint == fingerprint).cloned()
     }
 
     /// Runs one pass as the operator would, but dies after `max_actions` actions or before writing
@@ -99,12 +90,8 @@ impl World {
         let bundle: Vec<CertFacts> = trusted
             .iter()
             .map(|t| {
-                let made = fresh
-                    .iter()
-                    .find(|c: &&CertFacts| c.fingerprint == t.fingerprint);
-                made.cloned()
-                    .or_else(|| self.known(&t.fingerprint))
-                    .unwrap()
+                let made = fresh.iter().find(|c: &&CertFacts| c.fingerprint == t.fingerprint);
+                made.cloned().or_else(|| self.known(&t.fingerprint)).unwrap()
             })
             .collect();
         self.authority.bundle.clone_from(&bundle);
@@ -120,11 +107,7 @@ impl World {
     fn act(&mut self, action: &CertAction, trusted: &mut Vec<Trust>, fresh: &mut Vec<CertFacts>) {
         let mut trust = |c: &CertFacts| {
             fresh.push(c.clone());
-            trusted.push(Trust {
-                fingerprint: c.fingerprint.clone(),
-                since: None,
-                unused_since: None,
-            });
+            trusted.push(Trust { fingerprint: c.fingerprint.clone(), since: None, unused_since: None });
         };
         match action {
             CertAction::CreateAuthority { until } => {
@@ -145,27 +128,15 @@ impl World {
                 assert!(*until <= ca.not_after, "a leaf outlives its CA");
                 let cert = self.cert(*until);
                 let issuer = Some(ca.fingerprint.clone());
-                let i = self
-                    .identities
-                    .iter_mut()
-                    .find(|i| i.workload == *workload)
-                    .unwrap();
-                i.leaf = Some(LeafFacts {
-                    cert,
-                    issuer,
-                    fits: true,
-                });
+                let i = self.identities.iter_mut().find(|i| i.workload == *workload).unwrap();
+                i.leaf = Some(LeafFacts { cert, issuer, fits: true });
                 // A Secret's certificate and bundle are written atomically.
                 if !i.bundle.iter().any(|c| c.fingerprint == ca.fingerprint) {
                     i.bundle.clone_from(&self.authority.bundle);
                 }
             }
             CertAction::Copy { workload } => {
-                let i = self
-                    .identities
-                    .iter_mut()
-                    .find(|i| i.workload == *workload)
-                    .unwrap();
+                let i = self.identities.iter_mut().find(|i| i.workload == *workload).unwrap();
                 i.leaf.clone_from(&i.offered);
             }
         }
@@ -191,10 +162,7 @@ impl World {
                     continue;
                 };
                 let issuer = leaf.issuer.as_ref().unwrap();
-                assert!(
-                    trust.contains(issuer),
-                    "{b} does not trust {a}, whose leaf is of {issuer}: {trust:?}"
-                );
+                assert!(trust.contains(issuer), "{b} does not trust {a}, whose leaf is of {issuer}: {trust:?}");
                 assert!(leaf.cert.not_after > self.now, "the leaf of {a} is over");
             }
         }
@@ -202,17 +170,10 @@ impl World {
 
     /// Whether no rotation is in progress, and no trace of an earlier one is left.
     fn is_at_rest(&self) -> bool {
-        let ca = self
-            .authority
-            .signing
-            .as_ref()
-            .map(|c| c.fingerprint.clone());
+        let ca = self.authority.signing.as_ref().map(|c| c.fingerprint.clone());
         self.authority.next.is_none()
             && self.authority.bundle.len() == 1
-            && self
-                .identities
-                .iter()
-                .all(|i| i.leaf.as_ref().is_some_and(|l| l.issuer == ca))
+            && self.identities.iter().all(|i| i.leaf.as_ref().is_some_and(|l| l.issuer == ca))
     }
 }
 
@@ -220,10 +181,7 @@ impl World {
 fn the_first_pass_creates_the_ca_and_all_certificates() {
     let mut w = World::new(3);
     let plan = w.pass(usize::MAX);
-    assert!(matches!(
-        plan.actions[0],
-        CertAction::CreateAuthority { .. }
-    ));
+    assert!(matches!(plan.actions[0], CertAction::CreateAuthority { .. }));
     assert_eq!(plan.actions.len(), 6);
     assert_eq!(plan.state, CertState::Ready);
     w.mount_all();
@@ -245,11 +203,7 @@ fn a_leaf_is_renewed_after_two_thirds_of_its_life_and_a_new_node_gets_one_at_onc
     assert_eq!(plan.actions.len(), 1);
     w.now += 2 * DAY;
     let plan = w.pass(usize::MAX);
-    assert_eq!(
-        plan.actions.len(),
-        5,
-        "all but the one that was issued two days ago"
-    );
+    assert_eq!(plan.actions.len(), 5, "all but the one that was issued two days ago");
 }
 
 #[test]
@@ -271,11 +225,7 @@ fn recheck_at_is_the_next_time_that_the_decision_can_change() {
         assert!(passes < 1000, "time stands still");
     }
     assert!(w.is_at_rest());
-    assert_ne!(
-        w.authority.signing.unwrap().fingerprint,
-        "c1",
-        "the CA was replaced"
-    );
+    assert_ne!(w.authority.signing.unwrap().fingerprint, "c1", "the CA was replaced");
 }
 
 #[test]
@@ -312,9 +262,7 @@ fn a_wrong_name_or_a_foreign_issuer_is_replaced() {
         w.now += SECRET_PROPAGATION_SECS;
         spoil(w.identities[0].leaf.as_mut().unwrap());
         let plan = decide(&w.facts());
-        assert!(
-            matches!(&plan.actions[..], [CertAction::Issue { workload, .. }] if workload.name == "mail-control-0")
-        );
+        assert!(matches!(&plan.actions[..], [CertAction::Issue { workload, .. }] if workload.name == "mail-control-0"));
     }
 }
 
@@ -326,22 +274,14 @@ fn what_cert_manager_issues_is_copied_and_its_new_ca_is_trusted_first() {
     let offer = |w: &mut World, ca: &CertFacts| {
         for n in 0..w.identities.len() {
             let cert = w.cert(w.now + 30 * DAY);
-            let leaf = LeafFacts {
-                cert,
-                issuer: Some(ca.fingerprint.clone()),
-                fits: true,
-            };
+            let leaf = LeafFacts { cert, issuer: Some(ca.fingerprint.clone()), fits: true };
             w.identities[n].offered = Some(leaf);
             w.identities[n].cert_manager_cas = vec![ca.clone()];
         }
     };
     let old = w.cert(w.now + 900 * DAY);
     offer(&mut w, &old);
-    assert_eq!(
-        w.pass(usize::MAX).actions.len(),
-        3,
-        "the first ones at once"
-    );
+    assert_eq!(w.pass(usize::MAX).actions.len(), 3, "the first ones at once");
     w.pass(usize::MAX);
     w.mount_all();
     w.check();

@@ -9,8 +9,7 @@ const LABEL_ADVICE: &str = "A pod gets the label topology.kubernetes.io/zone fro
 /// Returns the condition ZoneRedundant for the control plane's list of `nodes`, which is `None` if
 /// no node answers.
 pub fn zone_redundant(nodes: Option<&v1::ListNodesReply>) -> DesiredCondition {
-    let is =
-        |status, reason, message: &str| wanted(condition::ZONE_REDUNDANT, status, reason, message);
+    let is = |status, reason, message: &str| wanted(condition::ZONE_REDUNDANT, status, reason, message);
     let Some(nodes) = nodes else {
         return is(None, reason::UNREACHABLE, "no control-plane node answers");
     };
@@ -22,14 +21,8 @@ pub fn zone_redundant(nodes: Option<&v1::ListNodesReply>) -> DesiredCondition {
     match spread.state() {
         State::Spread => is(Some(true), reason::READY, text),
         State::Moving => is(Some(false), reason::STEPPING, text),
-        State::Impossible => is(
-            Some(false),
-            reason::TOO_FEW_ZONES,
-            &format!("{text}; {}", spread.advice),
-        ),
-        State::NoZones | State::Incomplete => {
-            is(None, reason::NO_ZONES, &format!("{text}. {LABEL_ADVICE}"))
-        }
+        State::Impossible => is(Some(false), reason::TOO_FEW_ZONES, &format!("{text}; {}", spread.advice)),
+        State::NoZones | State::Incomplete => is(None, reason::NO_ZONES, &format!("{text}. {LABEL_ADVICE}")),
         State::Unspecified => is(None, reason::NO_ZONES, text),
     }
 }
@@ -49,10 +42,7 @@ mod tests {
             (None, None, reason::NO_ZONES),
         ] {
             let nodes = v1::ListNodesReply {
-                zone_spread: state.map(|state| v1::ZoneSpread {
-                    state: state.into(),
-                    ..Default::default()
-                }),
+                zone_spread: state.map(|state| v1::ZoneSpread { state: state.into(), ..Default::default() }),
                 ..Default::default()
             };
             let found = zone_redundant(Some(&nodes));

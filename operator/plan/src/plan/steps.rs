@@ -12,11 +12,7 @@ type Rule = fn(&View<'_>, &StatefulSetFacts) -> Option<Decision>;
 
 /// The rules that need only Kubernetes' state. They run first, even if the control plane does not
 /// answer.
-const KUBERNETES_RULES: &[Rule] = &[
-    stateful_set_is_behind,
-    wait_for_pod_changes,
-    restart_stopped_pod,
-];
+const KUBERNETES_RULES: &[Rule] = &[stateful_set_is_behind, wait_for_pod_changes, restart_stopped_pod];
 
 /// The rules that need the control plane's state. After checking the cluster id, they do this in
 /// order:
@@ -54,19 +50,13 @@ const MEMBERSHIP_RULES: &[Rule] = &[
 /// Returns the next step, or the reason to wait.
 pub(super) fn next(v: &View<'_>) -> Decision {
     if v.o.wanted.paused {
-        return Decision::wait(
-            reason::PAUSED,
-            "spec.paused is true, so the operator makes no changes",
-        );
+        return Decision::wait(reason::PAUSED, "spec.paused is true, so the operator makes no changes");
     }
     let Some(set) = v.set() else {
         return create(v);
     };
     if set.terminating {
-        return Decision::wait(
-            reason::WAITING,
-            "the StatefulSet of the control plane is being deleted",
-        );
+        return Decision::wait(reason::WAITING, "the StatefulSet of the control plane is being deleted");
     }
     if let Some(next) = KUBERNETES_RULES.iter().find_map(|rule| rule(v, set)) {
         return next;
@@ -74,29 +64,17 @@ pub(super) fn next(v: &View<'_>) -> Decision {
     if v.o.cluster.is_none() {
         return control_plane_unreachable(v, set);
     }
-    MEMBERSHIP_RULES
-        .iter()
-        .find_map(|rule| rule(v, set))
-        .unwrap_or_default()
+    MEMBERSHIP_RULES.iter().find_map(|rule| rule(v, set)).unwrap_or_default()
 }
 
 /// Creates the StatefulSet: for the first time, over retained volumes, or for pods orphaned by a
 /// volume resize. It covers every ordinal with a volume, a pod or a member, because Kubernetes
 /// would otherwise stop members that are needed.
 fn create(v: &View<'_>) -> Decision {
-    let kept = v
-        .volumes
-        .iter()
-        .filter(|(n, x)| !x.terminating && !v.is_permanently_removed(**n))
-        .map(|(n, _)| n + 1);
+    let kept = v.volumes.iter().filter(|(n, x)| !x.terminating && !v.is_permanently_removed(**n)).map(|(n, _)| n + 1);
     let running = v.pods.keys().map(|n| n + 1);
     let members = v.current().map(|(n, _)| n + 1);
-    let replicas = kept
-        .chain(running)
-        .chain(members)
-        .max()
-        .unwrap_or(0)
-        .max(v.o.wanted.replicas);
+    let replicas = kept.chain(running).chain(members).max().unwrap_or(0).max(v.o.wanted.replicas);
     Decision::step(PlanStep::CreateControlPlane { replicas })
 }
 
@@ -107,16 +85,9 @@ pub(super) fn grow(v: &View<'_>) -> Vec<VolumeGrowth> {
         return Vec::new();
     };
     let wanted = &v.o.wanted.storage;
-    let small = |x: &&&VolumeFacts| {
-        x.ordinal < set.replicas && !x.terminating && quantity::is_less(&x.storage, wanted)
-    };
+    let small = |x: &&&VolumeFacts| x.ordinal < set.replicas && !x.terminating && quantity::is_less(&x.storage, wanted);
     let small = v.volumes.values().filter(small);
-    small
-        .map(|x| VolumeGrowth {
-            name: v.o.names.volume(x.ordinal),
-            storage: wanted.clone(),
-        })
-        .collect()
+    small.map(|x| VolumeGrowth { name: v.o.names.volume(x.ordinal), storage: wanted.clone() }).collect()
 }
 
 /// The status message while Kubernetes has not yet processed a change of the StatefulSet.
@@ -125,8 +96,7 @@ pub(super) const STATEFUL_SET_BEHIND: &str =
 
 /// Waits until the StatefulSet's status reflects the spec that was last applied.
 fn stateful_set_is_behind(_: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
-    (!set.is_current() || set.update_revision.is_none())
-        .then(|| Decision::wait(reason::STEPPING, STATEFUL_SET_BEHIND))
+    (!set.is_current() || set.update_revision.is_none()).then(|| Decision::wait(reason::STEPPING, STATEFUL_SET_BEHIND))
 }
 
 fn wait_for_pod_changes(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
@@ -141,10 +111,7 @@ fn wait_for_pod_changes(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision
     }
     if let Some(n) = v.pods.keys().find(|n| **n >= set.replicas) {
         let name = v.name(*n);
-        return Some(Decision::wait(
-            reason::STEPPING,
-            format!("{name} is about to be stopped"),
-        ));
+        return Some(Decision::wait(reason::STEPPING, format!("{name} is about to be stopped")));
     }
     // Do not wait for a missing pod that the spec no longer wants, as it may never start. This is
     // safe only if the control plane answers, because only it knows whether that pod is a member.
@@ -168,11 +135,7 @@ fn is_outdated(p: &PodFacts, set: &StatefulSetFacts) -> bool {
 }
 
 fn restart_pod(v: &View<'_>, p: &PodFacts) -> Decision {
-    Decision::step(PlanStep::RestartPod {
-        name: v.name(p.ordinal),
-        uid: p.uid.clone(),
-        works: p.ready,
-    })
+    Decision::step(PlanStep::RestartPod { name: v.name(p.ordinal), uid: p.uid.clone(), works: p.ready })
 }
 
 /// Restarts a pod that has an old template and no running process, as after a failed image pull,
@@ -233,11 +196,7 @@ fn foreign_cluster(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
 /// Scales the StatefulSet up if it is too small for a member that holds replicas, as after a manual
 /// scale-down.
 fn restore_member_pods(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
-    let needed = v
-        .current()
-        .filter(|(_, m)| m.state.holds_replicas())
-        .map(|(n, _)| n + 1)
-        .max()?;
+    let needed = v.current().filter(|(_, m)| m.state.holds_replicas()).map(|(n, _)| n + 1).max()?;
     (needed > set.replicas).then(|| Decision::step(PlanStep::RaiseReplicas { replicas: needed }))
 }
 
@@ -265,16 +224,13 @@ fn removal_in_progress(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
 fn scale_down(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     let highest = set.replicas.checked_sub(1)?;
     let unneeded = matches!(v.state(highest), None | Some(MemberState::Removed));
-    (highest >= v.o.wanted.replicas && unneeded)
-        .then(|| Decision::step(PlanStep::LowerReplicas { replicas: highest }))
+    (highest >= v.o.wanted.replicas && unneeded).then(|| Decision::step(PlanStep::LowerReplicas { replicas: highest }))
 }
 
 /// Whether volumes of removed members may be deleted now: the spec allows it, and the remaining
 /// cluster is settled and has its quorums.
 fn may_delete(v: &View<'_>) -> bool {
-    v.o.wanted.on_scale_down == OnScaleDown::Delete
-        && v.is_settled()
-        && v.groups_without_quorum(None).is_none()
+    v.o.wanted.on_scale_down == OnScaleDown::Delete && v.is_settled() && v.groups_without_quorum(None).is_none()
 }
 
 /// Deletes a volume whose pod is gone and whose member is permanently removed.
@@ -288,10 +244,7 @@ fn delete_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
             && !v.pods.contains_key(&x.ordinal)
             && v.is_permanently_removed(x.ordinal)
     })?;
-    Some(Decision::step(PlanStep::DeleteVolume {
-        name: v.o.names.volume(old.ordinal),
-        uid: old.uid.clone(),
-    }))
+    Some(Decision::step(PlanStep::DeleteVolume { name: v.o.names.volume(old.ordinal), uid: old.uid.clone() }))
 }
 
 /// Replaces the volume of a pod that is wanted again although its member was removed. Kubernetes
@@ -304,27 +257,19 @@ fn replace_retired_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decisi
     if old.terminating {
         return Some(restart_pod(v, pod));
     }
-    may_delete(v).then(|| {
-        Decision::step(PlanStep::DeleteVolume {
-            name: v.o.names.volume(n),
-            uid: old.uid.clone(),
-        })
-    })
+    may_delete(v).then(|| Decision::step(PlanStep::DeleteVolume { name: v.o.names.volume(n), uid: old.uid.clone() }))
 }
 
 /// Removes the highest unwanted member if it is a spare. It holds no data, so it need not be ready.
 fn remove_spare(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
     let (n, m) = unwanted(v)?;
-    (m.state == MemberState::Spare)
-        .then(|| Decision::step(PlanStep::RemoveMember { name: v.name(n) }))
+    (m.state == MemberState::Spare).then(|| Decision::step(PlanStep::RemoveMember { name: v.name(n) }))
 }
 
 /// Returns the member with the highest ordinal that the spec does not want, whether or not it has a
 /// pod.
 fn unwanted<'a>(v: &View<'a>) -> Option<(u32, &'a MemberFacts)> {
-    v.current()
-        .filter(|(n, _)| *n >= v.o.wanted.replicas)
-        .last()
+    v.current().filter(|(n, _)| *n >= v.o.wanted.replicas).last()
 }
 
 /// Restarts a pod that has an old template and is unready or not in sync, provided that all others
@@ -333,10 +278,8 @@ fn restart_unready_pod(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision>
     let mut outdated = v.pods.values().filter(|p| is_outdated(p, set));
     let unready = outdated.find(|p| !v.is_ready(p.ordinal))?;
     let id = v.member(unready.ordinal).map(|m| m.id);
-    let alone =
-        v.not_ready(Some(unready.ordinal)).is_none() && !v.restart_would_lose_data(unready.ordinal);
-    (alone && v.groups_without_quorum(id).is_none() && lost(v).is_none())
-        .then(|| restart_pod(v, unready))
+    let alone = v.not_ready(Some(unready.ordinal)).is_none() && !v.restart_would_lose_data(unready.ordinal);
+    (alone && v.groups_without_quorum(id).is_none() && lost(v).is_none()).then(|| restart_pod(v, unready))
 }
 
 const REPLICAS_MOVING: &str = "replicas are being moved between nodes";
@@ -357,10 +300,7 @@ fn instability(v: &View<'_>) -> Option<String> {
 
 fn lost(v: &View<'_>) -> Option<String> {
     let (n, _) = v.current().find(|(_, m)| m.state == MemberState::Lost)?;
-    Some(format!(
-        "{} was declared lost, and its replicas have not been replaced",
-        v.name(n)
-    ))
+    Some(format!("{} was declared lost, and its replicas have not been replaced", v.name(n)))
 }
 
 fn when_stable(v: &View<'_>, what: &str, step: PlanStep) -> Decision {
@@ -380,11 +320,7 @@ fn add_spare(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     let wanted = v.o.wanted.replicas.min(set.replicas);
     let spare = (0..wanted).find(|n| v.state(*n) == Some(MemberState::Spare))?;
     let name = v.name(spare);
-    Some(when_stable(
-        v,
-        &format!("adding {name}"),
-        PlanStep::AddMember { name },
-    ))
+    Some(when_stable(v, &format!("adding {name}"), PlanStep::AddMember { name }))
 }
 
 fn scale_up(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
@@ -402,23 +338,16 @@ fn scale_up(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     let new = set.replicas;
     let volume = v.o.names.volume(new);
     match v.volumes.get(&new) {
-        Some(x) if x.terminating => Some(Decision::wait(
-            reason::STEPPING,
-            format!("the volume {volume} of a removed member is being deleted"),
-        )),
+        Some(x) if x.terminating => {
+            Some(Decision::wait(reason::STEPPING, format!("the volume {volume} of a removed member is being deleted")))
+        }
         Some(_) if v.is_permanently_removed(new) => Some(blocked_by_volume(v, &volume)),
         // No node becomes ready until there are as many as the replication factor, so do not wait
         // for that. Adding a pod is harmless.
         _ if v.active() < usize::try_from(v.replication_factor()).unwrap_or(usize::MAX) => {
-            Some(Decision::step(PlanStep::RaiseReplicas {
-                replicas: new + 1,
-            }))
+            Some(Decision::step(PlanStep::RaiseReplicas { replicas: new + 1 }))
         }
-        _ => Some(when_stable(
-            v,
-            "starting another node",
-            PlanStep::RaiseReplicas { replicas: new + 1 },
-        )),
+        _ => Some(when_stable(v, "starting another node", PlanStep::RaiseReplicas { replicas: new + 1 })),
     }
 }
 
@@ -464,15 +393,11 @@ fn remove(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
             // The member itself need not be ready, because the others can supply its data.
             let others = v.not_ready(Some(n)).or_else(|| lost(v));
             let groups = v.groups_without_quorum(Some(m.id));
-            let groups =
-                groups.map(|g| format!("{g} would have no quorum of ready voters without it"));
+            let groups = groups.map(|g| format!("{g} would have no quorum of ready voters without it"));
             let moving = (!v.is_settled()).then(|| REPLICAS_MOVING.to_owned());
             match others.or(groups).or(moving) {
                 None => Some(Decision::step(step)),
-                Some(why) => Some(Decision::wait(
-                    reason::WAITING,
-                    format!("{what} is postponed: {why}"),
-                )),
+                Some(why) => Some(Decision::wait(reason::WAITING, format!("{what} is postponed: {why}"))),
             }
         }
         MemberState::Spare | MemberState::Leaving | MemberState::Removed => None,
@@ -491,18 +416,9 @@ fn restart(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     let order = |p: &&&PodFacts| {
         let m = v.member(p.ordinal);
         let holds = m.is_some_and(|m| m.state != MemberState::Spare);
-        (
-            v.is_ready(p.ordinal),
-            holds,
-            m.map_or(0, |m| m.leads),
-            u32::MAX - p.ordinal,
-        )
+        (v.is_ready(p.ordinal), holds, m.map_or(0, |m| m.leads), u32::MAX - p.ordinal)
     };
-    let old = v
-        .pods
-        .values()
-        .filter(|p| is_outdated(p, set))
-        .min_by_key(order)?;
+    let old = v.pods.values().filter(|p| is_outdated(p, set)).min_by_key(order)?;
     let name = v.name(old.ordinal);
     if v.restart_would_lose_data(old.ordinal) {
         return Some(Decision::wait(
@@ -513,9 +429,7 @@ fn restart(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
         ));
     }
     let id = v.member(old.ordinal).map(|m| m.id);
-    let groups = v
-        .groups_without_quorum(id)
-        .map(|g| format!("{g} would have no quorum of ready voters without it"));
+    let groups = v.groups_without_quorum(id).map(|g| format!("{g} would have no quorum of ready voters without it"));
     match instability(v).or_else(|| lost(v)).or(groups) {
         None => Some(restart_pod(v, old)),
         Some(why) => Some(Decision::wait(
@@ -531,11 +445,7 @@ fn recreate(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     if !quantity::is_less(&set.storage, &v.o.wanted.storage) || !grow(v).is_empty() {
         return None;
     }
-    Some(when_stable(
-        v,
-        "recreating the StatefulSet for larger volumes",
-        PlanStep::RecreateStatefulSet,
-    ))
+    Some(when_stable(v, "recreating the StatefulSet for larger volumes", PlanStep::RecreateStatefulSet))
 }
 
 /// Raises the replication factor to that of the spec. The earlier rules have started enough nodes.

@@ -1,8 +1,6 @@
 //! Indexes the observed state, and answers the questions that the rules ask about it.
 use super::{Problem, Quorum};
-use crate::observed::{
-    GroupFacts, MemberFacts, MemberState, Observed, PodFacts, StatefulSetFacts, VolumeFacts,
-};
+use crate::observed::{GroupFacts, MemberFacts, MemberState, Observed, PodFacts, StatefulSetFacts, VolumeFacts};
 use sealane_crd::{OnScaleDown, reason};
 use std::collections::BTreeMap;
 
@@ -73,9 +71,9 @@ impl<'a> View<'a> {
     /// Whether this ordinal has had a member, and all its members are removed. The data on its
     /// volume is then no longer needed or usable.
     pub(super) fn is_permanently_removed(&self, ordinal: u32) -> bool {
-        self.members.get(&ordinal).is_some_and(|all| {
-            !all.is_empty() && all.iter().all(|m| m.state == MemberState::Removed)
-        })
+        self.members
+            .get(&ordinal)
+            .is_some_and(|all| !all.is_empty() && all.iter().all(|m| m.state == MemberState::Removed))
     }
 
     /// Whether this ordinal's volume belongs to a removed member, and so can never rejoin. A volume
@@ -92,8 +90,7 @@ impl<'a> View<'a> {
     pub(super) fn is_volume_deletion_pending(&self, ordinal: u32) -> bool {
         let volume = self.volumes.get(&ordinal);
         // If the control plane does not answer, assume that the member is needed.
-        let needed = self.o.cluster.is_none()
-            || self.state(ordinal).is_some_and(MemberState::holds_replicas);
+        let needed = self.o.cluster.is_none() || self.state(ordinal).is_some_and(MemberState::holds_replicas);
         needed && volume.is_some_and(|x| x.terminating) && self.pods.contains_key(&ordinal)
     }
 
@@ -127,8 +124,7 @@ impl<'a> View<'a> {
     /// readiness alone follows the leaders late, and not at all in an older release.
     pub(super) fn is_ready(&self, ordinal: u32) -> bool {
         let (pod, member) = (self.pods.get(&ordinal), self.member(ordinal));
-        pod.is_some_and(|p| p.ready && !p.terminating)
-            && member.is_none_or(|m| self.out_of_sync(m.id).is_none())
+        pod.is_some_and(|p| p.ready && !p.terminating) && member.is_none_or(|m| self.out_of_sync(m.id).is_none())
     }
 
     /// Names the groups in which the member with this id is a voter that is not in sync.
@@ -141,8 +137,7 @@ impl<'a> View<'a> {
     /// Whether the member with this id is ready, which implies that all its replicas are up to
     /// date.
     fn is_up(&self, id: u64) -> bool {
-        self.current()
-            .any(|(n, m)| m.id == id && m.state.is_raft_peer() && self.is_ready(n))
+        self.current().any(|(n, m)| m.id == id && m.state.is_raft_peer() && self.is_ready(n))
     }
 
     pub(super) fn active(&self) -> usize {
@@ -169,11 +164,8 @@ impl<'a> View<'a> {
         if groups.is_empty() {
             return Some("the Raft groups".to_owned());
         }
-        let bad: Vec<String> = groups
-            .iter()
-            .filter(|g| !self.survives(g, without))
-            .map(|g| g.group.to_string())
-            .collect();
+        let bad: Vec<String> =
+            groups.iter().filter(|g| !self.survives(g, without)).map(|g| g.group.to_string()).collect();
         (!bad.is_empty()).then(|| format!("groups {}", bad.join(", ")))
     }
 
@@ -181,17 +173,10 @@ impl<'a> View<'a> {
         if g.leader.is_none() || !g.quorum {
             return false;
         }
-        if self.replication_factor() == 1
-            && g.voters.len() == 1
-            && g.voters.first().copied() == without
-        {
+        if self.replication_factor() == 1 && g.voters.len() == 1 && g.voters.first().copied() == without {
             return true;
         }
-        let up = g
-            .voters
-            .iter()
-            .filter(|id| Some(**id) != without && self.is_up(**id))
-            .count();
+        let up = g.voters.iter().filter(|id| Some(**id) != without && self.is_up(**id)).count();
         up * 2 > g.voters.len()
     }
 
@@ -230,45 +215,31 @@ impl<'a> View<'a> {
             let pod = self.pods.get(&n);
             pod.is_some_and(|p| p.revision.is_some() && p.revision == set.update_revision)
         };
-        set.is_current()
-            && set.image == self.o.wanted.image
-            && (0..set.replicas).all(|n| newest(n) && self.is_ready(n))
+        set.is_current() && set.image == self.o.wanted.image && (0..set.replicas).all(|n| newest(n) && self.is_ready(n))
     }
 
     pub(super) fn quorum(&self) -> Quorum {
         if self.o.cluster.is_none() {
             let (reason, message) = if self.o.bootstrapped {
-                (
-                    reason::UNREACHABLE,
-                    "no control-plane node answers the operator".to_owned(),
-                )
+                (reason::UNREACHABLE, "no control-plane node answers the operator".to_owned())
             } else {
                 (
                     reason::FOUNDING,
-                    "the cluster is bootstrapped once a majority of its nodes can reach each other"
-                        .to_owned(),
+                    "the cluster is bootstrapped once a majority of its nodes can reach each other".to_owned(),
                 )
             };
             return Quorum::Unknown { reason, message };
         }
-        let without_leader: Vec<String> = self
-            .groups()
-            .iter()
-            .filter(|g| g.leader.is_none() || !g.quorum)
-            .map(|g| g.group.to_string())
-            .collect();
+        let without_leader: Vec<String> =
+            self.groups().iter().filter(|g| g.leader.is_none() || !g.quorum).map(|g| g.group.to_string()).collect();
         if !without_leader.is_empty() || self.groups().is_empty() {
             return Quorum::Lost(format!(
                 "groups {} have no leader with a quorum. Their mail stays queued until a majority of their voters is available",
                 without_leader.join(", ")
             ));
         }
-        let mut down: Vec<u64> = self
-            .groups()
-            .iter()
-            .flat_map(|g| g.voters.iter().copied())
-            .filter(|id| !self.is_up(*id))
-            .collect();
+        let mut down: Vec<u64> =
+            self.groups().iter().flat_map(|g| g.voters.iter().copied()).filter(|id| !self.is_up(*id)).collect();
         down.sort_unstable();
         down.dedup();
         if down.is_empty() {
@@ -279,16 +250,12 @@ impl<'a> View<'a> {
             None => self.name_of(*id),
         };
         let names: Vec<String> = down.iter().map(describe).collect();
-        Quorum::Reduced(format!(
-            "every group has a quorum, but these voters are not ready: {}",
-            names.join(", ")
-        ))
+        Quorum::Reduced(format!("every group has a quorum, but these voters are not ready: {}", names.join(", ")))
     }
 
     fn name_of(&self, id: u64) -> String {
         let mut all = self.o.cluster.iter().flat_map(|c| &c.members);
-        all.find(|m| m.id == id)
-            .map_or_else(|| format!("node {id}"), |m| m.name.clone())
+        all.find(|m| m.id == id).map_or_else(|| format!("node {id}"), |m| m.name.clone())
     }
 
     /// Reports a spec that the cluster cannot follow: another shard count, or a lower replication
@@ -311,10 +278,7 @@ impl<'a> View<'a> {
         } else {
             return None;
         };
-        Some(Problem {
-            reason: reason::INVALID,
-            message,
-        })
+        Some(Problem { reason: reason::INVALID, message })
     }
 
     /// Returns all problems that need manual intervention. `first` is the one that blocks the next
@@ -336,25 +300,18 @@ impl<'a> View<'a> {
         all.extend(self.bootstrap_mismatch());
         // The operator cannot fix a stuck pod, except by restarting it after the template changes.
         for p in self.pods.values().filter(|p| p.stuck) {
-            let why = p
-                .problem
-                .as_deref()
-                .unwrap_or("Kubernetes reports no reason");
+            let why = p.problem.as_deref().unwrap_or("Kubernetes reports no reason");
             all.push(Problem {
                 reason: reason::PODS_STUCK,
                 message: format!("{} is not running: {why}", self.name(p.ordinal)),
             });
         }
         let creation_failure = self.set().and_then(|s| s.problem.as_ref());
-        all.extend(creation_failure.map(|why| Problem {
-            reason: reason::PODS_STUCK,
-            message: format!("control-plane nodes: {why}"),
-        }));
-        for n in self
-            .pods
-            .keys()
-            .filter(|n| self.is_volume_deletion_pending(**n))
-        {
+        all.extend(
+            creation_failure
+                .map(|why| Problem { reason: reason::PODS_STUCK, message: format!("control-plane nodes: {why}") }),
+        );
+        for n in self.pods.keys().filter(|n| self.is_volume_deletion_pending(**n)) {
             let (name, volume) = (self.name(*n), self.o.names.volume(*n));
             let then = if self.has_single_replicas() {
                 "It holds the only replica of some mail, so keep the pod running, and back up now (`sealane backup create`)"
@@ -380,10 +337,7 @@ impl<'a> View<'a> {
                 ),
             });
         }
-        let foreign = self
-            .foreign_members
-            .iter()
-            .filter(|m| m.state != MemberState::Removed);
+        let foreign = self.foreign_members.iter().filter(|m| m.state != MemberState::Removed);
         for m in foreign {
             all.push(Problem {
                 reason: reason::MEMBER_LOST,

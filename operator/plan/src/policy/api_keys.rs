@@ -12,9 +12,7 @@ pub(super) fn check_references(label: &str, document: &Value) -> Result<(), Stri
             ));
         }
         if key.get("secretSecretRef").is_none() {
-            return Err(format!(
-                "{label}: apiKeys.secretSecretRef: write {{ name, key }} of a Secret"
-            ));
+            return Err(format!("{label}: apiKeys.secretSecretRef: write {{ name, key }} of a Secret"));
         }
     }
     Ok(())
@@ -30,13 +28,9 @@ mod tests {
     const SECRET: &str = "0123456789abcdef0123456789abcdef01234567";
 
     fn merged(key: Value, sender: &str, secret: &str) -> Merged {
-        let document =
-            json!({ "kind": "Submitter", "name": "web", "senders": [sender], "apiKeys": [key] });
+        let document = json!({ "kind": "Submitter", "name": "web", "senders": [sender], "apiKeys": [key] });
         let spec = json!({ "clusterRef": { "name": "mail" }, "documents": [document] });
-        let policy = PolicyInput {
-            name: "p".to_owned(),
-            spec: serde_json::from_value(spec).unwrap(),
-        };
+        let policy = PolicyInput { name: "p".to_owned(), spec: serde_json::from_value(spec).unwrap() };
         let at = ("web-mail".to_owned(), "secret".to_owned());
         merge(&[policy], &Verifiers::from([(at, Some(secret.to_owned()))]))
     }
@@ -63,25 +57,12 @@ mod tests {
         let inline = json!({ "id": "web-1", "secret": SECRET });
         for (key, sender, secret, expected) in [
             (inline, "*", SECRET, "a RelayPolicy takes no secret"),
-            (
-                json!({ "id": "web-1" }),
-                "*",
-                SECRET,
-                "secretSecretRef: write",
-            ),
-            (
-                by_reference(),
-                "*",
-                &SECRET[..16],
-                "secret: needs 32 to 128",
-            ),
+            (json!({ "id": "web-1" }), "*", SECRET, "secretSecretRef: write"),
+            (by_reference(), "*", &SECRET[..16], "secret: needs 32 to 128"),
             (by_reference(), "nobody", SECRET, "\"nobody\""),
         ] {
             let why = merged(key, sender, secret).refusal().unwrap();
-            assert!(
-                why.contains(expected) && !why.contains(&SECRET[..16]),
-                "{why}"
-            );
+            assert!(why.contains(expected) && !why.contains(&SECRET[..16]), "{why}");
         }
     }
 }

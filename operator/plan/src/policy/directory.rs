@@ -4,19 +4,13 @@ use serde_json::Value;
 
 /// Fills in `document.bind.password` from its Secret. The API server does not look inside `bind`,
 /// so this is also where a password in the open is refused.
-pub(super) fn resolve_bind(
-    label: &str,
-    document: &mut Value,
-    values: &Verifiers,
-) -> Result<(), String> {
+pub(super) fn resolve_bind(label: &str, document: &mut Value, values: &Verifiers) -> Result<(), String> {
     let Some(bind) = document.get_mut("bind").filter(|bind| bind.is_object()) else {
         return Ok(());
     };
     match fill_in(label, "bind", "password", bind, values)? {
         true => Ok(()),
-        false => Err(format!(
-            "{label}: bind.passwordSecretRef: write {{ name, key }} of a Secret"
-        )),
+        false => Err(format!("{label}: bind.passwordSecretRef: write {{ name, key }} of a Secret")),
     }
 }
 
@@ -40,19 +34,14 @@ mod tests {
         };
         let secret = json!({ "name": "ldap", "key": "password" });
         let wanted = [read(json!({ "dn": "cn=relay", "passwordSecretRef": secret })).unwrap()];
-        let Some(Kind::Directory(directory)) = &wanted[0].kind else {
-            panic!("{wanted:?}")
-        };
+        let Some(Kind::Directory(directory)) = &wanted[0].kind else { panic!("{wanted:?}") };
         assert_eq!(directory.bind.as_ref().unwrap().password, "s3cret");
         let mut live = wanted.clone();
         sealane_policy::hide_passwords(&mut live);
         assert!(difference(&live, &wanted).unwrap().only_secrets);
 
         let why = read(json!({ "dn": "cn=relay", "password": "s3cret" })).unwrap_err();
-        assert!(
-            why.contains("bind.password: a RelayPolicy takes no"),
-            "{why}"
-        );
+        assert!(why.contains("bind.password: a RelayPolicy takes no"), "{why}");
         let why = read(json!({ "dn": "cn=relay" })).unwrap_err();
         assert!(why.contains("bind.passwordSecretRef: write"), "{why}");
     }

@@ -18,11 +18,7 @@ pub fn wanted(policies: &[PolicyInput]) -> Vec<PolicyOwner> {
 /// Returns the owners to record before the `live` documents are changed: those `recorded` for the
 /// documents that exist, and those `wanted` for the documents to be created. A document of the
 /// command line is taken over only once it has been replaced.
-pub fn while_changing(
-    recorded: &[PolicyOwner],
-    wanted: &[PolicyOwner],
-    live: &[v1::Document],
-) -> Vec<PolicyOwner> {
+pub fn while_changing(recorded: &[PolicyOwner], wanted: &[PolicyOwner], live: &[v1::Document]) -> Vec<PolicyOwner> {
     let live: BTreeSet<String> = live.iter().map(document_key).collect();
     let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for owner in wanted {
@@ -40,21 +36,14 @@ pub fn while_changing(
 
 /// Drops the documents of the command line from `live`: those that neither are nor were in a
 /// RelayPolicy.
-pub fn retain_owned(
-    live: &mut Vec<v1::Document>,
-    recorded: &[PolicyOwner],
-    wanted: &[PolicyOwner],
-) {
+pub fn retain_owned(live: &mut Vec<v1::Document>, recorded: &[PolicyOwner], wanted: &[PolicyOwner]) {
     let owners = recorded.iter().chain(wanted);
     let owned: BTreeSet<&String> = owners.flat_map(|owner| &owner.documents).collect();
     live.retain(|document| owned.contains(&document_key(document)));
 }
 
 fn sorted(all: BTreeMap<String, BTreeSet<String>>) -> Vec<PolicyOwner> {
-    let owner = |(name, keys): (String, BTreeSet<String>)| PolicyOwner {
-        name,
-        documents: keys.into_iter().collect(),
-    };
+    let owner = |(name, keys): (String, BTreeSet<String>)| PolicyOwner { name, documents: keys.into_iter().collect() };
     all.into_iter().map(owner).collect()
 }
 

@@ -5,11 +5,7 @@ use crate::conditions::{self, DesiredCondition, PolicyState};
 use sealane_crd::{RelayPolicy, condition, reason};
 
 /// Returns the conditions to set on a RelayPolicy after a pass over its cluster.
-pub fn after_pass(
-    policy: &RelayPolicy,
-    verdict: &PolicyVerdict,
-    state: &PolicyState,
-) -> Vec<DesiredCondition> {
+pub fn after_pass(policy: &RelayPolicy, verdict: &PolicyVerdict, state: &PolicyState) -> Vec<DesiredCondition> {
     let all = conditions::policy_conditions(verdict, state);
     match state {
         // The documents stay in effect while the cluster is paused or does not answer.
@@ -38,9 +34,7 @@ pub fn cluster_stalled(cluster: &str, why: &str) -> Vec<DesiredCondition> {
 /// Whether the policy's current generation was found to be in effect.
 pub fn is_ready(policy: &RelayPolicy) -> bool {
     policy.status.iter().flat_map(|s| &s.conditions).any(|c| {
-        c.type_ == condition::READY
-            && c.status == "True"
-            && c.observed_generation == policy.metadata.generation
+        c.type_ == condition::READY && c.status == "True" && c.observed_generation == policy.metadata.generation
     })
 }
 
@@ -53,15 +47,8 @@ fn summarized(mut all: Vec<DesiredCondition>, is_stalled: bool) -> Vec<DesiredCo
     });
     if let Some(cause) = cause.cloned() {
         let is_ready = cause.reason == reason::APPLIED;
-        for (type_, status) in [
-            (condition::READY, is_ready),
-            (condition::STALLED, is_stalled),
-        ] {
-            all.push(DesiredCondition {
-                type_,
-                status: Some(status),
-                ..cause.clone()
-            });
+        for (type_, status) in [(condition::READY, is_ready), (condition::STALLED, is_stalled)] {
+            all.push(DesiredCondition { type_, status: Some(status), ..cause.clone() });
         }
     }
     all

@@ -85,10 +85,7 @@ fn split_refusal<'a>(refusal: &'a str, sent: &[v1::Document]) -> Option<(String,
 fn without_reason(d: &PolicyDocument, references: &[SecretKey], reason: &str) -> String {
     let path = reason.split_once(": ").map(|(path, _)| path);
     let path = path.filter(|path| is_written_in(d, path));
-    let sources: Vec<String> = references
-        .iter()
-        .map(|r| format!("key {:?} of Secret {:?}", r.key, r.name))
-        .collect();
+    let sources: Vec<String> = references.iter().map(|r| format!("key {:?} of Secret {:?}", r.key, r.name)).collect();
     format!(
         "{}: {}is not valid. The reason is not shown, because it could quote {}. To see it, write the document with these values into a file, and run `sealane policy lint` on that",
         label_of(d),
@@ -100,10 +97,7 @@ fn without_reason(d: &PolicyDocument, references: &[SecretKey], reason: &str) ->
 /// Whether every name in a path such as "rules[2].client" occurs in the RelayPolicy's own text.
 fn is_written_in(d: &PolicyDocument, path: &str) -> bool {
     let text = json!(d).to_string();
-    let is_index = |rest: &str| {
-        rest.strip_suffix(']')
-            .is_some_and(|n| n.parse::<u16>().is_ok())
-    };
+    let is_index = |rest: &str| rest.strip_suffix(']').is_some_and(|n| n.parse::<u16>().is_ok());
     path.split('.').all(|part| {
         let indexed = part.split_once('[').filter(|(_, rest)| is_index(rest));
         let name = indexed.map_or(part, |(name, _)| name);

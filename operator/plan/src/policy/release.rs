@@ -99,8 +99,7 @@ impl Inventory {
         let is_adopted = self.manages_policy() || policy.creation_timestamp() >= self.created;
         // Only a rollback creates a RelayPolicy of an older chart after the inventory's last change.
         let is_rolled_back = policy.creation_timestamp() > self.modified;
-        let is_ours = self.reference_in(policy).is_some()
-            || (self.is_from_older_chart(policy) && !is_rolled_back);
+        let is_ours = self.reference_in(policy).is_some() || (self.is_from_older_chart(policy) && !is_rolled_back);
         is_adopted && is_ours && !self.entries.contains(&policy.name_any())
     }
 

@@ -3,11 +3,7 @@ use super::{Verifiers, secrets::fill_in};
 use serde_json::{Value, json};
 
 /// Resolves the routes in the rules of a Flow. `label` names the document in errors.
-pub(super) fn resolve_rules(
-    label: &str,
-    document: &mut Value,
-    values: &Verifiers,
-) -> Result<(), String> {
+pub(super) fn resolve_rules(label: &str, document: &mut Value, values: &Verifiers) -> Result<(), String> {
     let rules = document.get_mut("rules").and_then(Value::as_array_mut);
     for rule in rules.into_iter().flatten() {
         let name = rule.get("name").and_then(Value::as_str).unwrap_or_default();
@@ -24,23 +20,17 @@ pub(super) fn resolve(label: &str, route: &mut Value, values: &Verifiers) -> Res
     let is_alone = route.as_object().is_some_and(|fields| fields.len() == 1);
     if let Some(list) = route.get_mut("list") {
         if !is_alone {
-            return Err(format!(
-                "{label}: route.list: takes no other field beside it"
-            ));
+            return Err(format!("{label}: route.list: takes no other field beside it"));
         }
         *route = list.take();
     } else if let Some(mx) = route.get("mx") {
         if !is_alone || *mx != true {
-            return Err(format!(
-                "{label}: route.mx: write {{ mx: true }} without other fields"
-            ));
+            return Err(format!("{label}: route.mx: write {{ mx: true }} without other fields"));
         }
         *route = json!("mx");
     }
     if let Value::Array(entries) = route {
-        return entries
-            .iter_mut()
-            .try_for_each(|entry| resolve(label, entry, values));
+        return entries.iter_mut().try_for_each(|entry| resolve(label, entry, values));
     }
     let Some(login) = route.get_mut("login") else {
         return Ok(());
@@ -68,10 +58,7 @@ mod tests {
             { "kind": "Destination", "name": "*", "route": route },
             { "kind": "Flow", "name": "f", "rules": rules },
         ] });
-        [PolicyInput {
-            name: "p".to_owned(),
-            spec: serde_json::from_value(spec).unwrap(),
-        }]
+        [PolicyInput { name: "p".to_owned(), spec: serde_json::from_value(spec).unwrap() }]
     }
 
     #[test]
@@ -110,14 +97,8 @@ mod tests {
     fn a_secret_in_the_open_and_a_mixed_route_are_refused() {
         let login = json!({ "username": "u", "oauth": { "refreshToken": "s3cret" } });
         for (route, expected) in [
-            (
-                json!({ "list": [{ "host": "a.example", "login": login }] }),
-                "Name a Secret with refreshTokenSecretRef",
-            ),
-            (
-                json!({ "host": "a.example", "list": [{ "mx": true }] }),
-                "route.list: ",
-            ),
+            (json!({ "list": [{ "host": "a.example", "login": login }] }), "Name a Secret with refreshTokenSecretRef"),
+            (json!({ "host": "a.example", "list": [{ "mx": true }] }), "route.list: "),
             (json!({ "host": "a.example", "mx": true }), "route.mx: "),
         ] {
             let why = merge(&policy(&route), &Verifiers::new()).refusal().unwrap();
@@ -128,22 +109,14 @@ mod tests {
 
     #[test]
     fn every_form_of_a_policy_file_is_taken() {
-        for route in [
-            "mx",
-            "'a.example:2525'",
-            "[a.example, { socket: /run/lmtp }, mx]",
-        ] {
+        for route in ["mx", "'a.example:2525'", "[a.example, { socket: /run/lmtp }, mx]"] {
             let file = format!(
                 "kind: Destination\nname: '*'\nroute: {route}\n---\n\
                  kind: Flow\nname: f\nrules: [{{ name: r, route: {route} }}]\n"
             );
             let (expected, _) = sealane_policy::parse_with_passwords(&file, "t").unwrap();
             let input = policy(&serde_saphyr::from_str(route).unwrap());
-            assert_eq!(
-                merge(&input, &Verifiers::new()).documents,
-                Some(expected),
-                "{route}"
-            );
+            assert_eq!(merge(&input, &Verifiers::new()).documents, Some(expected), "{route}");
         }
     }
 
@@ -161,9 +134,7 @@ mod tests {
         };
         let secret = json!({ "name": "bulk", "key": "password" });
         let wanted = [read(json!({ "username": "u", "passwordSecretRef": secret })).unwrap()];
-        let Some(Kind::Flow(flow)) = &wanted[0].kind else {
-            panic!("{wanted:?}")
-        };
+        let Some(Kind::Flow(flow)) = &wanted[0].kind else { panic!("{wanted:?}") };
         let route = flow.rules[1].route.clone().unwrap();
         assert_eq!(route.login.unwrap().password, "s3cret");
         let mut live = wanted.clone();

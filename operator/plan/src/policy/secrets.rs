@@ -63,9 +63,7 @@ pub(super) fn fill_in(
         return Ok(false);
     };
     let Some((_, reference)) = reference(&key, &given) else {
-        return Err(format!(
-            "{label}: {field}: write {{ name, key }} of a Secret"
-        ));
+        return Err(format!("{label}: {field}: write {{ name, key }} of a Secret"));
     };
     // A Secret created from a file usually ends with a newline, which is not part of the value.
     let value = secret(label, &field, &reference, values)?.trim_end_matches(['\r', '\n']);
@@ -99,9 +97,7 @@ pub(super) fn resolve_references(
             Ok(Value::Object(out))
         }
         Value::Array(items) => {
-            let items = items
-                .into_iter()
-                .map(|item| resolve_references(label, path_prefix, item, values));
+            let items = items.into_iter().map(|item| resolve_references(label, path_prefix, item, values));
             items.collect::<Result<_, _>>().map(Value::Array)
         }
         Value::String(text) if text.contains("PRIVATE KEY") => {

@@ -5,9 +5,7 @@ use sealane_crd::{ClusterRef, DocumentKind, SecretKey};
 use sealane_policy::hash_password;
 
 fn document(kind: DocumentKind, name: &str, rest: Value) -> PolicyDocument {
-    let Value::Object(rest) = rest else {
-        panic!("{rest}")
-    };
+    let Value::Object(rest) = rest else { panic!("{rest}") };
     PolicyDocument {
         kind,
         name: name.to_owned(),
@@ -39,9 +37,7 @@ fn dkim_keys_come_from_a_secret_and_other_domains_keep_theirs() {
     // As the control plane shows it.
     let live = |name: &str| {
         let mut shown = wanted(name).remove(0);
-        let Some(Kind::DkimKey(dkim)) = &mut shown.kind else {
-            panic!("{shown:?}")
-        };
+        let Some(Kind::DkimKey(dkim)) = &mut shown.kind else { panic!("{shown:?}") };
         assert_eq!(std::mem::take(&mut dkim.keys[0].private_key), KEY);
         dkim.keys[0].public_key = vec![1, 2, 3].into();
         dkim.keys[0].set_algorithm(v1::dkim_key::Algorithm::Rsa);
@@ -58,18 +54,9 @@ fn dkim_keys_come_from_a_secret_and_other_domains_keep_theirs() {
 #[test]
 fn each_policy_gets_the_warnings_about_its_own_documents() {
     let rules = json!({"rules": [{"name": "r", "from": [], "then": "reject"}]});
-    let blocks = policy(
-        "a",
-        0,
-        vec![document(DocumentKind::Access, "blocks", rules)],
-    );
-    let merged = merge(
-        &[blocks, policy("b", 0, vec![domain("b.example")])],
-        &Verifiers::new(),
-    );
-    let [a, b] = &merged.verdicts[..] else {
-        panic!("{merged:?}")
-    };
+    let blocks = policy("a", 0, vec![document(DocumentKind::Access, "blocks", rules)]);
+    let merged = merge(&[blocks, policy("b", 0, vec![domain("b.example")])], &Verifiers::new());
+    let [a, b] = &merged.verdicts[..] else { panic!("{merged:?}") };
     assert!(
         matches!(&a.warnings[..], [only] if only.starts_with("Access/blocks: rules: r: from: is an empty list")),
         "{a:?}"
@@ -80,24 +67,12 @@ fn each_policy_gets_the_warnings_about_its_own_documents() {
 fn policy(name: &str, order: i32, documents: Vec<PolicyDocument>) -> PolicyInput {
     PolicyInput {
         name: name.to_owned(),
-        spec: RelayPolicySpec {
-            release: None,
-            cluster_ref: ClusterRef {
-                name: "mail".to_owned(),
-            },
-            order,
-            documents,
-        },
+        spec: RelayPolicySpec { release: None, cluster_ref: ClusterRef { name: "mail".to_owned() }, order, documents },
     }
 }
 
 fn keys(m: &Merged) -> Vec<String> {
-    m.documents
-        .as_ref()
-        .unwrap()
-        .iter()
-        .map(document_key)
-        .collect()
+    m.documents.as_ref().unwrap().iter().map(document_key).collect()
 }
 
 #[test]
@@ -109,28 +84,15 @@ fn documents_are_joined() {
                 0,
                 vec![
                     domain("b.example"),
-                    document(
-                        DocumentKind::Destination,
-                        "*",
-                        json!({"tls": {"level": "secure"}}),
-                    ),
+                    document(DocumentKind::Destination, "*", json!({"tls": {"level": "secure"}})),
                 ],
             ),
             policy("a", 5, vec![domain("a.example")]),
         ],
         &Verifiers::new(),
     );
-    assert_eq!(
-        keys(&m),
-        ["Domain/a.example", "Domain/b.example", "Destination/*"]
-    );
-    assert_eq!(
-        m.verdicts
-            .iter()
-            .map(|v| v.name.as_str())
-            .collect::<Vec<_>>(),
-        ["b", "a"]
-    );
+    assert_eq!(keys(&m), ["Domain/a.example", "Domain/b.example", "Destination/*"]);
+    assert_eq!(m.verdicts.iter().map(|v| v.name.as_str()).collect::<Vec<_>>(), ["b", "a"]);
     assert_eq!(m.refusal(), None);
 }
 
@@ -149,9 +111,15 @@ fn a_conflict_names_both_policies_and_refuses_all() {
     assert_eq!(
         conflicts,
         [
-            Some("Domain/a.example is in RelayPolicy \"one\" and in RelayPolicy \"two\": remove it from one of them".to_owned()),
+            Some(
+                "Domain/a.example is in RelayPolicy \"one\" and in RelayPolicy \"two\": remove it from one of them"
+                    .to_owned()
+            ),
             None,
-            Some("Domain/a.example is in RelayPolicy \"two\" and in RelayPolicy \"one\": remove it from one of them".to_owned()),
+            Some(
+                "Domain/a.example is in RelayPolicy \"two\" and in RelayPolicy \"one\": remove it from one of them"
+                    .to_owned()
+            ),
         ]
     );
 }
@@ -161,11 +129,7 @@ fn the_same_name_of_another_kind_is_no_conflict() {
     let m = merge(
         &[
             policy("one", 0, vec![domain("a.example")]),
-            policy(
-                "two",
-                0,
-                vec![document(DocumentKind::Destination, "a.example", json!({}))],
-            ),
+            policy("two", 0, vec![document(DocumentKind::Destination, "a.example", json!({}))]),
         ],
         &Verifiers::new(),
     );
@@ -174,11 +138,7 @@ fn the_same_name_of_another_kind_is_no_conflict() {
 
 #[test]
 fn rules_for_content_are_taken() {
-    let rule = document(
-        DocumentKind::Content,
-        "court",
-        json!({"encrypted": "smime", "to": "@court.example"}),
-    );
+    let rule = document(DocumentKind::Content, "court", json!({"encrypted": "smime", "to": "@court.example"}));
     let m = merge(&[policy("a", 0, vec![rule])], &Verifiers::new());
     assert_eq!(keys(&m), ["Content/court"]);
 }
@@ -187,48 +147,23 @@ fn rules_for_content_are_taken() {
 fn what_is_not_valid_is_named_with_document_and_field() {
     for (wrong, expected) in [
         (
-            document(
-                DocumentKind::Destination,
-                "*",
-                json!({"tls": {"level": "may"}}),
-            ),
+            document(DocumentKind::Destination, "*", json!({"tls": {"level": "may"}})),
             "documents[1]: Destination \"*\": tls.level: \"may\": plaintext has no spelling here",
         ),
+        (document(DocumentKind::Domain, "x.example", json!({"colour": "red"})), "documents[1]: Domain \"x.example\": "),
+        (domain("A.example"), "documents[1]: Domain \"A.example\": name: \"A.example\": write it as \"a.example\""),
+        (domain("a.example"), "documents[1]: Domain/a.example is defined twice in this RelayPolicy"),
+        (document(DocumentKind::Submitter, "app", json!({})), "documents[1]: Submitter \"app\": "),
         (
-            document(DocumentKind::Domain, "x.example", json!({"colour": "red"})),
-            "documents[1]: Domain \"x.example\": ",
-        ),
-        (
-            domain("A.example"),
-            "documents[1]: Domain \"A.example\": name: \"A.example\": write it as \"a.example\"",
-        ),
-        (
-            domain("a.example"),
-            "documents[1]: Domain/a.example is defined twice in this RelayPolicy",
-        ),
-        (
-            document(DocumentKind::Submitter, "app", json!({})),
-            "documents[1]: Submitter \"app\": ",
-        ),
-        (
-            PolicyDocument {
-                password: Some("x".to_owned()),
-                ..document(DocumentKind::Submitter, "app", json!({}))
-            },
+            PolicyDocument { password: Some("x".to_owned()), ..document(DocumentKind::Submitter, "app", json!({})) },
             "takes no password",
         ),
     ] {
-        let m = merge(
-            &[policy("p", 0, vec![domain("a.example"), wrong])],
-            &Verifiers::new(),
-        );
+        let m = merge(&[policy("p", 0, vec![domain("a.example"), wrong])], &Verifiers::new());
         assert_eq!(m.documents, None);
         let why = m.verdicts[0].invalid().unwrap();
         assert!(why.contains(expected), "{why} does not contain {expected}");
-        assert!(
-            !why.contains("document:"),
-            "{why}: a place in a text that nobody wrote"
-        );
+        assert!(!why.contains("document:"), "{why}: a place in a text that nobody wrote");
     }
 }
 
@@ -236,32 +171,20 @@ fn what_is_not_valid_is_named_with_document_and_field() {
 fn verifiers_come_from_secrets() {
     let mut app = document(DocumentKind::Submitter, "app", json!({}));
     app.senders = Some(json!(["@a.example"]));
-    app.password_verifier_secret_ref = Some(SecretKey {
-        name: "app".to_owned(),
-        key: "verifier".to_owned(),
-    });
+    app.password_verifier_secret_ref = Some(SecretKey { name: "app".to_owned(), key: "verifier".to_owned() });
     let input = [policy("p", 0, vec![app])];
     let at = ("app".to_owned(), "verifier".to_owned());
     assert_eq!(wanted_secrets(&input), BTreeSet::from([at.clone()]));
     let without = merge(&input, &Verifiers::from([(at.clone(), None)]));
     let why = without.verdicts[0].invalid().unwrap();
-    assert!(
-        why.contains("there is no Secret \"app\" with a key \"verifier\""),
-        "{why}"
-    );
+    assert!(why.contains("there is no Secret \"app\" with a key \"verifier\""), "{why}");
     let verifier = hash_password("secret", &[3; 16]).unwrap();
-    let with = merge(
-        &input,
-        &Verifiers::from([(at.clone(), Some(format!("{verifier}\n")))]),
-    );
+    let with = merge(&input, &Verifiers::from([(at.clone(), Some(format!("{verifier}\n")))]));
     assert_eq!(keys(&with), ["Submitter/app"]);
     let plain = merge(&input, &Verifiers::from([(at, Some("secret".to_owned()))]));
     let why = plain.verdicts[0].invalid().unwrap();
     assert!(why.contains("passwordVerifier"), "{why}");
-    assert!(
-        !why.contains("\"secret\""),
-        "what may be a password is not repeated: {why}"
-    );
+    assert!(!why.contains("\"secret\""), "what may be a password is not repeated: {why}");
 }
 
 #[test]
@@ -292,10 +215,7 @@ fn with_login() -> (PolicyDocument, (String, String)) {
     let secret = json!({ "name": "provider", "key": "password" });
     let login = json!({ "username": "relay", "passwordSecretRef": secret });
     let route = json!({ "host": "smtp.example", "login": login });
-    let d = PolicyDocument {
-        route: Some(route),
-        ..document(DocumentKind::Destination, "*", json!({}))
-    };
+    let d = PolicyDocument { route: Some(route), ..document(DocumentKind::Destination, "*", json!({})) };
     (d, ("provider".to_owned(), "password".to_owned()))
 }
 
@@ -309,24 +229,13 @@ fn passwords_for_next_hops_come_from_secrets() {
         merge(&input, &values)
     };
     let documents = with(Some(" s3cret \n")).documents.unwrap();
-    let Some(Kind::Destination(read)) = &documents[0].kind else {
-        panic!("{documents:?}")
-    };
+    let Some(Kind::Destination(read)) = &documents[0].kind else { panic!("{documents:?}") };
     let login = read.route.clone().unwrap().login.unwrap();
-    assert_eq!(
-        (login.username.as_str(), login.password.as_str()),
-        ("relay", " s3cret ")
-    );
+    assert_eq!((login.username.as_str(), login.password.as_str()), ("relay", " s3cret "));
     for (text, expected) in [
-        (
-            None,
-            "passwordSecretRef: there is no Secret \"provider\" with a key \"password\"",
-        ),
+        (None, "passwordSecretRef: there is no Secret \"provider\" with a key \"password\""),
         (Some("\n"), "passwordSecretRef: the Secret has no password"),
-        (
-            Some("s3\ncret"),
-            "route.login.password: has a control character",
-        ),
+        (Some("s3\ncret"), "route.login.password: has a control character"),
     ] {
         let why = with(text).verdicts[0].invalid().unwrap();
         assert!(why.contains(expected), "{why}");
@@ -334,13 +243,8 @@ fn passwords_for_next_hops_come_from_secrets() {
     }
     let mut plain = d;
     plain.route.as_mut().unwrap()["login"]["password"] = json!("s3cret");
-    let why = merge(&[policy("p", 0, vec![plain])], &Verifiers::new()).verdicts[0]
-        .invalid()
-        .unwrap();
-    assert!(
-        why.contains("Name a Secret with passwordSecretRef"),
-        "{why}"
-    );
+    let why = merge(&[policy("p", 0, vec![plain])], &Verifiers::new()).verdicts[0].invalid().unwrap();
+    assert!(why.contains("Name a Secret with passwordSecretRef"), "{why}");
     assert!(!why.contains("s3cret"), "{why}");
 }
 
@@ -352,10 +256,7 @@ fn passwords_that_are_not_shown_are_compared_by_the_control_plane() {
         let values = Verifiers::from([(at.clone(), Some("s3cret".to_owned()))]);
         merge(&input, &values).documents.unwrap()
     };
-    let live: Vec<v1::Document> = wanted("a.example")
-        .iter()
-        .map(|d| without_secrets(d).0)
-        .collect();
+    let live: Vec<v1::Document> = wanted("a.example").iter().map(|d| without_secrets(d).0).collect();
     let change = difference(&live, &wanted("a.example")).unwrap();
     assert!(change.only_secrets);
     assert_eq!(change.documents.len(), 1);
@@ -369,10 +270,7 @@ fn passwords_that_are_not_shown_are_compared_by_the_control_plane() {
 #[test]
 fn a_domain_in_two_scripts_is_one() {
     let m = merge(
-        &[
-            policy("one", 0, vec![domain("bücher.example")]),
-            policy("two", 0, vec![domain("xn--bcher-kva.example")]),
-        ],
+        &[policy("one", 0, vec![domain("bücher.example")]), policy("two", 0, vec![domain("xn--bcher-kva.example")])],
         &Verifiers::new(),
     );
     assert_eq!(m.documents, None);
@@ -385,17 +283,11 @@ fn a_document_may_hold_any_text() {
         &[policy(
             "p",
             0,
-            vec![document(
-                DocumentKind::Domain,
-                "a.example",
-                json!({"recipients": ["---", "a\"b", "ü", "x: y #z"]}),
-            )],
+            vec![document(DocumentKind::Domain, "a.example", json!({"recipients": ["---", "a\"b", "ü", "x: y #z"]}))],
         )],
         &Verifiers::new(),
     );
-    let Some(v1::document::Kind::Domain(d)) = &m.documents.unwrap()[0].kind else {
-        panic!()
-    };
+    let Some(v1::document::Kind::Domain(d)) = &m.documents.unwrap()[0].kind else { panic!() };
     assert_eq!(d.recipients, ["---", "a\"b", "ü", "x: y #z"]);
 }
 
@@ -408,14 +300,7 @@ fn only_what_differs_is_sent() {
     let live = set(&["a.example", "b.example"]);
     assert_eq!(difference(&live, &live), None);
     let change = difference(&live, &set(&["b.example", "c.example"])).unwrap();
-    assert_eq!(
-        change
-            .documents
-            .iter()
-            .map(document_key)
-            .collect::<Vec<_>>(),
-        ["Domain/c.example"]
-    );
+    assert_eq!(change.documents.iter().map(document_key).collect::<Vec<_>>(), ["Domain/c.example"]);
     assert_eq!(change.remove, ["Domain/a.example"]);
     assert_eq!(difference(&live, &[]).unwrap().remove.len(), 2);
 }

@@ -44,9 +44,7 @@ mod tests {
         };
         let [secret, url] = ["secret", "url"].map(|key| json!({ "name": "hook", "key": key }));
         let wanted = [read(json!({ "urlSecretRef": url, "secretSecretRef": secret })).unwrap()];
-        let Some(Kind::Webhook(webhook)) = &wanted[0].kind else {
-            panic!("{wanted:?}")
-        };
+        let Some(Kind::Webhook(webhook)) = &wanted[0].kind else { panic!("{wanted:?}") };
         assert_eq!(webhook.secret, SECRET);
         assert_eq!(webhook.credentials(), "ann:s3cret");
         let mut live = wanted.clone();
@@ -54,15 +52,9 @@ mod tests {
         assert!(difference(&live, &wanted).unwrap().only_secrets);
 
         for (document, expected) in [
-            (
-                json!({ "urlSecretRef": url, "secret": SECRET }),
-                "with secretSecretRef",
-            ),
+            (json!({ "urlSecretRef": url, "secret": SECRET }), "with secretSecretRef"),
             (json!({ "urlSecretRef": url }), "with secretSecretRef"),
-            (
-                json!({ "url": URL, "secretSecretRef": secret }),
-                "with urlSecretRef",
-            ),
+            (json!({ "url": URL, "secretSecretRef": secret }), "with urlSecretRef"),
         ] {
             let why = read(document).unwrap_err();
             assert!(why.ends_with(expected), "{why}");

@@ -25,10 +25,7 @@ fn input(cluster: &ValidCluster) -> BuildInput<'_> {
         relay_image: "i",
         bootstrapped: true,
         encrypted: true,
-        apis: Apis {
-            pod_monitor: false,
-            cert_manager: true,
-        },
+        apis: Apis { pod_monitor: false, cert_manager: true },
     }
 }
 
@@ -45,12 +42,7 @@ impl World {
                 "restore": {"backup": "a.sealane", "claimName": "b", "passphraseSecretRef": passphrase},
             },
         });
-        Self {
-            resource,
-            has_relays: false,
-            contents,
-            runs: JobRuns::default(),
-        }
+        Self { resource, has_relays: false, contents, runs: JobRuns::default() }
     }
 
     /// Returns a world in which the Job has just been created.

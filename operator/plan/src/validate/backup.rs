@@ -14,12 +14,7 @@ const MIN_MEMORY: u64 = 384 << 20;
 
 pub(super) fn check(e: &mut Errors, b: &Backup) {
     e.check(b.keep >= 1, "backup.keep", "must be at least 1");
-    job(
-        e,
-        &pod_template::BACKUP,
-        &b.job,
-        Some(&b.passphrase_secret_ref),
-    );
+    job(e, &pod_template::BACKUP, &b.job, Some(&b.passphrase_secret_ref));
 }
 
 pub(super) fn check_restore(e: &mut Errors, r: &Restore) {
@@ -28,12 +23,7 @@ pub(super) fn check_restore(e: &mut Errors, r: &Restore) {
         "restore.backup",
         "write only the file name, without a directory or URL",
     );
-    job(
-        e,
-        &pod_template::RESTORE,
-        &r.job,
-        r.passphrase_secret_ref.as_ref(),
-    );
+    job(e, &pod_template::RESTORE, &r.job, r.passphrase_secret_ref.as_ref());
 }
 
 fn job(e: &mut Errors, own: &OwnNames, job: &BackupJob, passphrase: Option<&SecretKey>) {
@@ -70,19 +60,9 @@ fn s3(e: &mut Errors, field: &str, s3: &S3Location) {
         field,
         "give either credentialsSecretRef or webIdentity",
     );
-    let sts = s3
-        .web_identity
-        .as_ref()
-        .and_then(|w| w.sts_endpoint.as_deref());
-    for (name, url) in [
-        ("endpoint", s3.endpoint.as_deref()),
-        ("webIdentity.stsEndpoint", sts),
-    ] {
-        e.check(
-            url.is_none_or(is_plain_https),
-            &format!("{field}.{name}"),
-            "write https://HOST or https://HOST:PORT",
-        );
+    let sts = s3.web_identity.as_ref().and_then(|w| w.sts_endpoint.as_deref());
+    for (name, url) in [("endpoint", s3.endpoint.as_deref()), ("webIdentity.stsEndpoint", sts)] {
+        e.check(url.is_none_or(is_plain_https), &format!("{field}.{name}"), "write https://HOST or https://HOST:PORT");
     }
     if let Some(name) = &s3.ca_secret {
         object_name(e, &format!("{field}.caSecret"), name);

@@ -12,41 +12,21 @@ pub(super) fn check(e: &mut Errors, c: &Console) {
         "console.url",
         "write https://HOST or https://HOST:PORT, without a path",
     );
-    object_name(
-        e,
-        "console.certificate.secretName",
-        &c.certificate.secret_name,
-    );
+    object_name(e, "console.certificate.secretName", &c.certificate.secret_name);
     oidc(e, &c.oidc);
-    e.check(
-        !c.roles.is_empty(),
-        "console.roles",
-        "give at least one group a role",
-    );
+    e.check(!c.roles.is_empty(), "console.roles", "give at least one group a role");
     for (n, entry) in c.roles.iter().enumerate() {
         group(e, &format!("console.roles[{n}]"), entry);
     }
-    e.check(
-        !c.egress_ports.contains(&0),
-        "console.egressPorts",
-        "a port must be 1 to 65535",
-    );
+    e.check(!c.egress_ports.contains(&0), "console.egressPorts", "a port must be 1 to 65535");
     programs::check::<ConsoleConfig>(e, "console.config", &c.config, &programs::console_owned());
     resources(e, "console", &c.resources);
     pod_template::check(e, &pod_template::CONSOLE, c.pod_template.as_ref());
 }
 
 fn oidc(e: &mut Errors, o: &ConsoleOidc) {
-    e.check(
-        is_plain_https(&o.issuer),
-        "console.oidc.issuer",
-        "write the provider's https:// URL, without a query",
-    );
-    e.check(
-        !o.issuer.contains("/.well-known/"),
-        "console.oidc.issuer",
-        "leave out /.well-known/openid-configuration",
-    );
+    e.check(is_plain_https(&o.issuer), "console.oidc.issuer", "write the provider's https:// URL, without a query");
+    e.check(!o.issuer.contains("/.well-known/"), "console.oidc.issuer", "leave out /.well-known/openid-configuration");
     for (field, value) in [
         ("console.oidc.clientId", Some(o.client_id.as_str())),
         ("console.oidc.groupsClaim", o.groups_claim.as_deref()),
@@ -68,16 +48,9 @@ fn oidc(e: &mut Errors, o: &ConsoleOidc) {
 }
 
 fn group(e: &mut Errors, field: &str, entry: &ConsoleGroup) {
-    e.check(
-        !entry.group.is_empty(),
-        &format!("{field}.group"),
-        "must not be empty",
-    );
+    e.check(!entry.group.is_empty(), &format!("{field}.group"), "must not be empty");
     // The author of an empty list means "no mail", and a role without limits has all mail.
-    for (name, limits) in [
-        ("domains", &entry.domains),
-        ("submitters", &entry.submitters),
-    ] {
+    for (name, limits) in [("domains", &entry.domains), ("submitters", &entry.submitters)] {
         e.check(
             limits.as_ref().is_none_or(|names| !names.is_empty()),
             &format!("{field}.{name}"),

@@ -10,15 +10,8 @@ const VOLUME_PREFIX: &str = "sealane-";
 /// The directories in which the operator mounts volumes.
 const DIRECTORIES: [&str; 2] = ["/etc/sealane", "/var/lib/sealane"];
 /// The variables through which the operator tells a program who and where it is.
-const VARIABLES: [&str; 7] = [
-    "POD_NAME",
-    "SEALANE_NAME",
-    "SEALANE_CONFIG",
-    "SEALANE_CONTROL",
-    "SEALANE_CERT",
-    "SEALANE_KEY",
-    "SEALANE_CA",
-];
+const VARIABLES: [&str; 7] =
+    ["POD_NAME", "SEALANE_NAME", "SEALANE_CONFIG", "SEALANE_CONTROL", "SEALANE_CERT", "SEALANE_KEY", "SEALANE_CA"];
 
 /// The names that the operator uses in one kind of pod.
 #[derive(Debug)]
@@ -29,11 +22,8 @@ pub(super) struct OwnNames {
     pub(super) volumes: &'static [&'static str],
 }
 
-pub(super) const RELAY: OwnNames = OwnNames {
-    part: "relay",
-    container: crate::names::RELAY,
-    volumes: &["config", "identity", "certificate", "tmp"],
-};
+pub(super) const RELAY: OwnNames =
+    OwnNames { part: "relay", container: crate::names::RELAY, volumes: &["config", "identity", "certificate", "tmp"] };
 
 pub(super) const CONTROL: OwnNames = OwnNames {
     part: "controlPlane",
@@ -41,23 +31,13 @@ pub(super) const CONTROL: OwnNames = OwnNames {
     volumes: &["config", "identity", "data", "volume-key", "tmp"],
 };
 
-pub(super) const BACKUP: OwnNames = OwnNames {
-    part: "backup",
-    container: crate::names::BACKUP,
-    volumes: &["identity", "backups"],
-};
+pub(super) const BACKUP: OwnNames =
+    OwnNames { part: "backup", container: crate::names::BACKUP, volumes: &["identity", "backups"] };
 
-pub(super) const RESTORE: OwnNames = OwnNames {
-    part: "restore",
-    container: crate::names::RESTORE,
-    ..BACKUP
-};
+pub(super) const RESTORE: OwnNames = OwnNames { part: "restore", container: crate::names::RESTORE, ..BACKUP };
 
-pub(super) const CONSOLE: OwnNames = OwnNames {
-    part: "console",
-    container: crate::names::CONSOLE,
-    volumes: &["config", "identity"],
-};
+pub(super) const CONSOLE: OwnNames =
+    OwnNames { part: "console", container: crate::names::CONSOLE, volumes: &["config", "identity"] };
 
 pub(super) fn check(e: &mut Errors, own: &OwnNames, template: Option<&PodTemplate>) {
     let mut check = |ok: bool, field: &str, reason: &str| {
@@ -79,10 +59,7 @@ pub(super) fn check(e: &mut Errors, own: &OwnNames, template: Option<&PodTemplat
         check(
             !volume.name.starts_with(VOLUME_PREFIX) && volumes.insert(&volume.name),
             &format!("volumes[{n}].name"),
-            &format!(
-                "must be unique, and not begin with {VOLUME_PREFIX}. The operator has {}",
-                own.volumes.join(", ")
-            ),
+            &format!("must be unique, and not begin with {VOLUME_PREFIX}. The operator has {}", own.volumes.join(", ")),
         );
     }
 
@@ -93,18 +70,12 @@ pub(super) fn check(e: &mut Errors, own: &OwnNames, template: Option<&PodTemplat
         check(
             is_free_path(&mount.mount_path),
             &field("mountPath"),
-            &format!(
-                "must be an absolute path other than /tmp, outside {}",
-                DIRECTORIES.join(" and ")
-            ),
+            &format!("must be an absolute path other than /tmp, outside {}", DIRECTORIES.join(" and ")),
         );
     }
 
     let mut containers = BTreeSet::from([own.container]);
-    for (list, all) in [
-        ("initContainers", &more.init_containers),
-        ("sidecars", &more.sidecars),
-    ] {
+    for (list, all) in [("initContainers", &more.init_containers), ("sidecars", &more.sidecars)] {
         for (n, container) in all.iter().enumerate() {
             let field = |name: &str| format!("{list}[{n}].{name}");
             check(

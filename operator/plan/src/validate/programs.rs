@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 const MOUNTED: &str = "/mounted";
 /// The section whose fields require each other, so that neither can be parsed alone.
 const KEY_PAIR_SECTION: &str = "clientCertificate";
-const FILE_FORMS: &str =
-    "write an absolute path, {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}";
+const FILE_FORMS: &str = "write an absolute path, {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}";
 
 /// Returns the fields of a relay node that the operator sets, each with a valid value.
 pub(crate) fn relay_owned() -> Value {
@@ -52,26 +51,20 @@ fn identity() -> Value {
 /// Validates the extra configuration `config` of a program, which is at `field` of the spec.
 ///
 /// The parser stops at the first error and names only its key, so each field is first parsed alone.
-pub(super) fn check<T: Config>(
-    e: &mut Errors,
-    field: &str,
-    config: &BTreeMap<String, Value>,
-    owned: &Value,
-) {
+pub(super) fn check<T: Config>(e: &mut Errors, field: &str, config: &BTreeMap<String, Value>, owned: &Value) {
     let before = e.0.len();
     let mut refuse = |path: &str, why: &str| e.check(false, &format!("{field}.{path}"), why);
     for (key, value) in config {
         let is_divisible = key != KEY_PAIR_SECTION && !is_reference(value);
         let alone: Vec<(String, Value)> = match value {
             _ if owned.get(key).is_some() => {
-                let why =
-                    "is set by the operator, from other fields of the RelayCluster: remove it here";
+                let why = "is set by the operator, from other fields of the RelayCluster: remove it here";
                 refuse(key, why);
                 continue;
             }
-            Value::Object(section) if !section.is_empty() && is_divisible => (section.iter())
-                .map(|(name, value)| (format!("{key}.{name}"), json!({ name: value })))
-                .collect(),
+            Value::Object(section) if !section.is_empty() && is_divisible => {
+                (section.iter()).map(|(name, value)| (format!("{key}.{name}"), json!({ name: value }))).collect()
+            }
             _ => vec![(key.clone(), value.clone())],
         };
         for (path, value) in alone {
@@ -91,22 +84,12 @@ pub(super) fn check<T: Config>(
 
 /// Parses `fields` together with the `owned` ones, from the YAML that a pod would get. The error names
 /// the wrong key unless `path` ends with it.
-fn parse<T: Config>(
-    owned: &Value,
-    fields: impl IntoIterator<Item = (String, Value)>,
-    path: &str,
-) -> Result<T, String> {
+fn parse<T: Config>(owned: &Value, fields: impl IntoIterator<Item = (String, Value)>, path: &str) -> Result<T, String> {
     let (mut all, mut references): (Map<_, _>, _) = (fields.into_iter().collect(), 0);
     for value in all.values_mut() {
         references += replace_references(value)?;
     }
-    all.extend(
-        owned
-            .as_object()
-            .into_iter()
-            .flatten()
-            .map(|(k, v)| (k.clone(), v.clone())),
-    );
+    all.extend(owned.as_object().into_iter().flatten().map(|(k, v)| (k.clone(), v.clone())));
     let parsed: T = sealane_yaml::parse(&yaml(&all)).map_err(|e| match &e.field {
         Some(key) if path.ends_with(key) => e.reason.clone(),
         _ => e.to_string(),
@@ -115,12 +98,7 @@ fn parse<T: Config>(
     if files.iter().any(|file| file.is_relative()) {
         return Err(FILE_FORMS.to_owned());
     }
-    if files
-        .iter()
-        .filter(|file| file.as_os_str() == MOUNTED)
-        .count()
-        < references
-    {
+    if files.iter().filter(|file| file.as_os_str() == MOUNTED).count() < references {
         return Err("only a file can come from a Secret or a ConfigMap".to_owned());
     }
     Ok(parsed)

@@ -16,9 +16,7 @@ impl FromStr for Hostname {
         let name = idna::domain_to_ascii_cow(name, idna::AsciiDenyList::EMPTY);
         let name = name.unwrap_or_default().into_owned();
         if name.starts_with('[') || DomainName::parse(&name).is_err() {
-            return Err(format!(
-                "{text:?} is not a host name, such as mx1.example.org"
-            ));
+            return Err(format!("{text:?} is not a host name, such as mx1.example.org"));
         }
         Ok(Self(name))
     }

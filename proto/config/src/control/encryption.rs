@@ -21,11 +21,7 @@ pub struct EncryptionConfig {
 
 impl Default for EncryptionConfig {
     fn default() -> Self {
-        Self {
-            key_file: None,
-            key_command: None,
-            key_command_timeout: ConfigSpan(Duration::from_secs(30)),
-        }
+        Self { key_file: None, key_command: None, key_command_timeout: ConfigSpan(Duration::from_secs(30)) }
     }
 }
 

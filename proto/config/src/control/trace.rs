@@ -10,8 +10,7 @@ const CERTIFIED: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Default of `timestampInterval`. Public authorities limit the rate of requests, and others charge
 /// for each.
 const TIMESTAMP_INTERVAL: Duration = Duration::from_secs(60);
-const TIMESTAMP_INTERVALS: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+const TIMESTAMP_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
 /// Settings of the evidence log of signed traces.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -66,8 +65,7 @@ impl TraceConfig {
 
     /// Returns the minimum time between two time stamps.
     pub fn timestamp_interval(&self) -> Duration {
-        self.timestamp_interval
-            .map_or(TIMESTAMP_INTERVAL, |span| span.0)
+        self.timestamp_interval.map_or(TIMESTAMP_INTERVAL, |span| span.0)
     }
 
     /// Checks the settings for consistency. `history` is the retention period of the message
@@ -80,15 +78,9 @@ impl TraceConfig {
                 "must not be less than history.keep: a trace record also holds the outcome of its message",
             );
         }
-        for (field, file) in [
-            ("trace.certificate", &self.certificate),
-            ("trace.key", &self.key),
-        ] {
+        for (field, file) in [("trace.certificate", &self.certificate), ("trace.key", &self.key)] {
             if file.is_some() != self.listen.is_some() {
-                return wrong(
-                    field,
-                    "goes with trace.listen: give listen, certificate and key, or none of them",
-                );
+                return wrong(field, "goes with trace.listen: give listen, certificate and key, or none of them");
             }
         }
         check(
@@ -97,11 +89,7 @@ impl TraceConfig {
             "goes with trace.timestamps",
         )?;
         let is_in_range = TIMESTAMP_INTERVALS.contains(&self.timestamp_interval());
-        check(
-            is_in_range,
-            "trace.timestampInterval",
-            "must be between 1s and 1d",
-        )
+        check(is_in_range, "trace.timestampInterval", "must be between 1s and 1d")
     }
 }
 
@@ -117,17 +105,11 @@ mod tests {
             let checked = config.check(span(7));
             checked.err().map_or_else(String::new, |e| e.to_string())
         };
-        let kept = |days| TraceConfig {
-            retention: Some(ConfigSpan(span(days))),
-            ..TraceConfig::default()
-        };
+        let kept = |days| TraceConfig { retention: Some(ConfigSpan(span(days))), ..TraceConfig::default() };
         assert_eq!(check(kept(7)), "");
         assert!(check(kept(6)).contains("trace.retention: must not be less"));
         assert_eq!(TraceConfig::default().certified(), span(90));
-        let only_ca = TraceConfig {
-            timestamp_ca: Some("/tsa.pem".into()),
-            ..TraceConfig::default()
-        };
+        let only_ca = TraceConfig { timestamp_ca: Some("/tsa.pem".into()), ..TraceConfig::default() };
         assert!(check(only_ca).contains("trace.timestampCa: goes with trace.timestamps"));
         let mut listens = TraceConfig {
             listen: Some(([127, 0, 0, 1], 0).into()),

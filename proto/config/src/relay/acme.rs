@@ -39,9 +39,8 @@ impl AcmeConfig {
         for name in &self.names {
             let parsed = DomainName::parse(name.trim_end_matches('.'));
             if !parsed.is_ok_and(|n| n.is_fully_qualified() && n.literal().is_none()) {
-                let why = format!(
-                    "{name:?}: write a fully qualified name in ASCII; TLS-ALPN-01 cannot validate wildcards"
-                );
+                let why =
+                    format!("{name:?}: write a fully qualified name in ASCII; TLS-ALPN-01 cannot validate wildcards");
                 return Err(ConfigError::field("certificate.acme.names", why));
             }
         }

@@ -25,11 +25,7 @@ pub struct ChecksConfig {
 
 impl Default for ChecksConfig {
     fn default() -> Self {
-        Self {
-            senders: true,
-            timeout: ConfigSpan(Duration::from_secs(5)),
-            hooks: Vec::new(),
-        }
+        Self { senders: true, timeout: ConfigSpan(Duration::from_secs(5)), hooks: Vec::new() }
     }
 }
 
@@ -212,11 +208,7 @@ impl HookConfig {
         };
         let HookTls { ca, names, pins } = &self.tls;
         let why = "needs a hook whose url is https or tls";
-        check(
-            is_tls || self.tls == HookTls::default(),
-            "checks.hooks.tls",
-            why,
-        )?;
+        check(is_tls || self.tls == HookTls::default(), "checks.hooks.tls", why)?;
         let why = "a pinned key is accepted with any certificate: remove ca and names";
         let is_unambiguous = pins.is_empty() || (ca.is_none() && names.is_empty());
         check(is_unambiguous, "checks.hooks.tls.pins", why)?;
@@ -237,10 +229,7 @@ impl HookConfig {
             HookListener::Submission | HookListener::Submissions => logins || trusted,
             HookListener::Https => logins,
         };
-        let is_used = self
-            .via
-            .as_ref()
-            .is_none_or(|all| all.iter().any(has_clients));
+        let is_used = self.via.as_ref().is_none_or(|all| all.iter().any(has_clients));
         let why = "the hook would check no mail there: set submissions: true or mx: true";
         check(is_used, "checks.hooks.via", why)
     }
@@ -250,58 +239,27 @@ impl HookConfig {
         let is_milter = self.protocol == Milter;
         let has_own_rule = matches!(self.protocol, Json | Policy);
         for (field, is_misplaced) in [
-            (
-                "checks.hooks.daemonName",
-                self.daemon_name.is_some() && !is_milter,
-            ),
+            ("checks.hooks.daemonName", self.daemon_name.is_some() && !is_milter),
             ("checks.hooks.atRcpt", self.at_rcpt && !is_milter),
             ("checks.hooks.replaceBody", self.replace_body && !is_milter),
-            (
-                "checks.hooks.afterFlow",
-                self.after_flow && self.protocol == Policy,
-            ),
-            (
-                "checks.hooks.trustIsLogin",
-                self.trust_is_login == Some(true) && has_own_rule,
-            ),
+            ("checks.hooks.afterFlow", self.after_flow && self.protocol == Policy),
+            ("checks.hooks.trustIsLogin", self.trust_is_login == Some(true) && has_own_rule),
         ] {
-            check(
-                !is_misplaced,
-                field,
-                "does not apply to this protocol: remove it",
-            )?;
+            check(!is_misplaced, field, "does not apply to this protocol: remove it")?;
         }
-        let is_short = self
-            .daemon_name
-            .as_ref()
-            .is_none_or(|name| name.len() <= 255);
-        check(
-            is_short,
-            "checks.hooks.daemonName",
-            "must be at most 255 bytes",
-        )?;
-        check(
-            self.edits() || !self.replace_body,
-            "checks.hooks.replaceBody",
-            "needs edit: true",
-        )
+        let is_short = self.daemon_name.as_ref().is_none_or(|name| name.len() <= 255);
+        check(is_short, "checks.hooks.daemonName", "must be at most 255 bytes")?;
+        check(self.edits() || !self.replace_body, "checks.hooks.replaceBody", "needs edit: true")
     }
 }
 
 impl ChecksConfig {
     /// Validates the section. The error names the first invalid field.
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
-        let spans = self
-            .hooks
-            .iter()
-            .filter_map(|hook| hook.timeout)
-            .map(|span| ("checks.hooks.timeout", span));
+        let spans = self.hooks.iter().filter_map(|hook| hook.timeout).map(|span| ("checks.hooks.timeout", span));
         for (field, span) in spans.chain([("checks.timeout", self.timeout)]) {
             if span.0.is_zero() || span.0 > Duration::from_secs(60) {
-                return Err(ConfigError::field(
-                    field,
-                    "must be 1ms to 60s: the client waits",
-                ));
+                return Err(ConfigError::field(field, "must be 1ms to 60s: the client waits"));
             }
         }
         let mut names = BTreeSet::new();
@@ -316,16 +274,9 @@ impl ChecksConfig {
             };
             return Err(ConfigError::field("checks.hooks.name", reason));
         }
-        let filters = self
-            .hooks
-            .iter()
-            .filter(|hook| hook.protocol != HookProtocol::Policy);
+        let filters = self.hooks.iter().filter(|hook| hook.protocol != HookProtocol::Policy);
         let why = "hooks are asked in their order: put those with afterFlow last";
-        check(
-            filters.is_sorted_by_key(|hook| hook.after_flow),
-            "checks.hooks.afterFlow",
-            why,
-        )?;
+        check(filters.is_sorted_by_key(|hook| hook.after_flow), "checks.hooks.afterFlow", why)?;
         self.hooks.iter().try_for_each(HookConfig::validate)
     }
 }
@@ -349,12 +300,7 @@ mod tests {
             ("rspamd", "http://127.0.0.1/", "atRcpt: true", "atRcpt"),
             ("milter", "unix:/a", "via: [submission]", "via"),
             ("milter", "unix:/a", "via: []", "via"),
-            (
-                "milter",
-                "unix:/a",
-                "replaceBody: true, edit: false",
-                "replaceBody",
-            ),
+            ("milter", "unix:/a", "replaceBody: true, edit: false", "replaceBody"),
             ("milter", "unix:/a", "afterFlow: true", "afterFlow"),
         ] {
             let yaml = format!(
@@ -363,11 +309,7 @@ mod tests {
             );
             let checks: ChecksConfig = sealane_yaml::parse(&yaml).unwrap();
             let field = checks.validate().err().map(|e| e.field).unwrap_or_default();
-            assert_eq!(
-                field.trim_start_matches("checks.hooks."),
-                expected,
-                "{yaml}"
-            );
+            assert_eq!(field.trim_start_matches("checks.hooks."), expected, "{yaml}");
         }
     }
 }

@@ -21,17 +21,11 @@ impl FromStr for PolicyAddress {
         let Some(rest) = text.trim().strip_prefix("tls:") else {
             return text.parse().map(Self::Local).map_err(|_| EXPECTED);
         };
-        let (host, port) = rest
-            .trim_start_matches('/')
-            .rsplit_once(':')
-            .ok_or(EXPECTED)?;
+        let (host, port) = rest.trim_start_matches('/').rsplit_once(':').ok_or(EXPECTED)?;
         let port = port.parse().ok().filter(|port| *port > 0).ok_or(EXPECTED)?;
         let host = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(ip) => ip.to_string(),
-            Err(_) => DomainName::parse(host)
-                .map_err(|_| EXPECTED)?
-                .as_str()
-                .to_owned(),
+            Err(_) => DomainName::parse(host).map_err(|_| EXPECTED)?.as_str().to_owned(),
         };
         Ok(Self::Tls(host, port))
     }

@@ -60,12 +60,8 @@ pub enum Dnssec {
 
 impl Dnssec {
     /// The modes with their names in the configuration.
-    pub const NAMES: [(&'static str, Self); 4] = [
-        ("auto", Self::Auto),
-        ("require", Self::Require),
-        ("server", Self::Server),
-        ("ignore", Self::Ignore),
-    ];
+    pub const NAMES: [(&'static str, Self); 4] =
+        [("auto", Self::Auto), ("require", Self::Require), ("server", Self::Server), ("ignore", Self::Ignore)];
 }
 
 impl FromStr for Dnssec {
@@ -73,9 +69,7 @@ impl FromStr for Dnssec {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::NAMES.iter().find(|(name, _)| *name == text);
-        found
-            .map(|(_, mode)| *mode)
-            .ok_or_else(|| format!("{text:?}: write auto, require, server or ignore"))
+        found.map(|(_, mode)| *mode).ok_or_else(|| format!("{text:?}: write auto, require, server or ignore"))
     }
 }
 

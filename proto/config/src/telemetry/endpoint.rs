@@ -36,12 +36,7 @@ impl FromStr for Endpoint {
         if host.is_empty() || (port.is_none() && !has_no_port) {
             return Err(InvalidEndpoint);
         }
-        Ok(Self {
-            is_tls,
-            host: host.to_ascii_lowercase(),
-            port,
-            path: uri.path().to_owned(),
-        })
+        Ok(Self { is_tls, host: host.to_ascii_lowercase(), port, path: uri.path().to_owned() })
     }
 }
 
@@ -49,8 +44,7 @@ impl Endpoint {
     /// Whether telemetry for this collector leaves the machine without TLS.
     pub fn is_exposed(&self) -> bool {
         let address = self.host().parse::<IpAddr>();
-        let is_loopback =
-            self.host == "localhost" || address.is_ok_and(|ip| ip.to_canonical().is_loopback());
+        let is_loopback = self.host == "localhost" || address.is_ok_and(|ip| ip.to_canonical().is_loopback());
         !self.is_tls && !is_loopback
     }
 
@@ -100,11 +94,7 @@ mod tests {
     fn a_url_keeps_only_its_scheme_host_port_and_path() {
         for (text, shown, address) in [
             ("http://c:4317", "http://c:4317/", "c:4317"),
-            (
-                "HTTPS://C.example/a\r\n",
-                "https://c.example/a",
-                "c.example:443",
-            ),
+            ("HTTPS://C.example/a\r\n", "https://c.example/a", "c.example:443"),
             ("http://[::1]", "http://[::1]/", "[::1]:80"),
             ("https://u:secret@c/?key=secret", "https://c/", "c:443"),
         ] {
@@ -112,15 +102,7 @@ mod tests {
             assert_eq!(endpoint.to_string(), shown);
             assert_eq!(endpoint.socket_address(), address);
         }
-        for bad in [
-            "",
-            "c",
-            "c:4317",
-            "ftp://c",
-            "http://",
-            "http://:1",
-            "http://c:70000",
-        ] {
+        for bad in ["", "c", "c:4317", "ftp://c", "http://", "http://:1", "http://c:70000"] {
             assert_eq!(bad.parse::<Endpoint>(), Err(InvalidEndpoint), "{bad}");
         }
     }
@@ -135,11 +117,7 @@ mod tests {
             ("http://localhost.example", true),
             ("http://192.0.2.1:4317", true),
         ] {
-            assert_eq!(
-                text.parse::<Endpoint>().unwrap().is_exposed(),
-                is_exposed,
-                "{text}"
-            );
+            assert_eq!(text.parse::<Endpoint>().unwrap().is_exposed(), is_exposed, "{text}");
         }
     }
 }

@@ -8,9 +8,7 @@ pub(crate) fn sender(message: &Entity<'_>) -> Result<String, &'static str> {
         return Err("the header has more than 2 MiB or 10,000 fields");
     }
     if message.has_malformed_field() {
-        return Err(
-            "the header has a line that is no field, so programs disagree on where it ends",
-        );
+        return Err("the header has a line that is no field, so programs disagree on where it ends");
     }
     match message.all("from").as_slice() {
         [] => Err("there is no From field"),
@@ -34,9 +32,9 @@ pub(crate) fn only_address(field: &str) -> Result<String, &'static str> {
 /// addresses.
 pub(crate) fn recipients(message: &Entity<'_>) -> Vec<String> {
     let values = [message.all("to"), message.all("cc")].concat();
-    let mailboxes = values.iter().flat_map(|value| {
-        address::parse(value).map_or_else(|_| address::recover(value), |list| list.mailboxes)
-    });
+    let mailboxes = values
+        .iter()
+        .flat_map(|value| address::parse(value).map_or_else(|_| address::recover(value), |list| list.mailboxes));
     mailboxes.map(|mailbox| mailbox.to_string()).collect()
 }
 
@@ -69,12 +67,8 @@ mod tests {
 
     #[test]
     fn a_name_or_comment_is_no_recipient() {
-        let message =
-            b"To: \"b@b.example\" <a@a.example> (c@c.example)\r\nCc: :-( <d@d.example>\r\n\r\n";
-        assert_eq!(
-            recipients(&Entity::parse(message)),
-            ["a@a.example", "d@d.example"]
-        );
+        let message = b"To: \"b@b.example\" <a@a.example> (c@c.example)\r\nCc: :-( <d@d.example>\r\n\r\n";
+        assert_eq!(recipients(&Entity::parse(message)), ["a@a.example", "d@d.example"]);
     }
 
     #[test]
@@ -82,10 +76,7 @@ mod tests {
         for (field, address) in [
             ("alice@law.example", "alice@law.example"),
             ("Alice <alice@law.example>", "alice@law.example"),
-            (
-                "\"Alice, (law) <x> a@b\" (a, b) <alice@law.example> (c)",
-                "alice@law.example",
-            ),
+            ("\"Alice, (law) <x> a@b\" (a, b) <alice@law.example> (c)", "alice@law.example"),
             ("<\"a b\"@law.example>", "\"a b\"@law.example"),
             ("Zoë <zoë@bücher.example>", "zoë@bücher.example"),
         ] {

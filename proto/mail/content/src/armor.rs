@@ -19,8 +19,7 @@ pub(crate) const PRIVACY_ENHANCED: &str = "PRIVACY-ENHANCED MESSAGE";
 /// Lines without their ends.
 pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let text = text.strip_suffix(b"\n").unwrap_or(text);
-    text.split(|b| *b == b'\n')
-        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+    text.split(|b| *b == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line))
 }
 
 /// Whether a line begins or ends a block with this label.
@@ -38,9 +37,7 @@ pub(crate) fn begins(line: &[u8]) -> Option<&'static str> {
     if !line.starts_with(b"-----BEGIN ") {
         return None;
     }
-    [SIGNED_MESSAGE, MESSAGE, PRIVACY_ENHANCED]
-        .into_iter()
-        .find(|label| is_mark(line, "BEGIN", label))
+    [SIGNED_MESSAGE, MESSAGE, PRIVACY_ENHANCED].into_iter().find(|label| is_mark(line, "BEGIN", label))
 }
 
 /// Decodes all blocks with this label (RFC 9580 section 6.2). The checksum is ignored, as section
@@ -75,24 +72,17 @@ pub(crate) struct KeyBlock {
 pub(crate) fn key_blocks(file: &[u8], label: &str) -> Vec<KeyBlock> {
     if is_binary(file) {
         let bytes = Zeroizing::new(file.to_vec());
-        return vec![KeyBlock {
-            bytes,
-            is_intact: true,
-        }];
+        return vec![KeyBlock { bytes, is_intact: true }];
     }
     let [begin, end] = ["BEGIN", "END"].map(|word| format!("-----{word} {label}-----"));
     let long_lines = lines(file).filter(|line| line.len() > begin.len() + end.len());
-    let mut blocks: Vec<_> = long_lines
-        .flat_map(|line| one_line::blocks(line, &begin, &end))
-        .collect();
+    let mut blocks: Vec<_> = long_lines.flat_map(|line| one_line::blocks(line, &begin, &end)).collect();
     let lines = lines(file).map(|line| {
         let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line);
         let is_margin = |byte: &&u8| byte.is_ascii_whitespace() || **byte == b'>';
         let line = &line[line.iter().take_while(is_margin).count()..];
         // gpg puts a colon before the first line of the revocation certificate that it saves.
-        line.strip_prefix(b":")
-            .filter(|rest| rest.starts_with(b"-----"))
-            .unwrap_or(line)
+        line.strip_prefix(b":").filter(|rest| rest.starts_with(b"-----")).unwrap_or(line)
     });
     // Published keys also have armor headers below the empty line. Base64 has no colon.
     let mut lines = lines.filter(|line| !line.contains(&b':')).peekable();
@@ -123,9 +113,7 @@ pub(crate) fn key_blocks(file: &[u8], label: &str) -> Vec<KeyBlock> {
 fn decode_start(data: &[u8]) -> Vec<u8> {
     let is_base64 = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(**byte, b'+' | b'/');
     let valid = data.iter().take_while(is_base64).count();
-    BASE64_NOPAD
-        .decode(&data[..valid - valid % 4])
-        .unwrap_or_default()
+    BASE64_NOPAD.decode(&data[..valid - valid % 4]).unwrap_or_default()
 }
 
 fn is_boundary(line: &[u8]) -> bool {
@@ -142,11 +130,7 @@ fn is_checksum(line: &[u8]) -> bool {
 }
 
 /// Appends the base64 text of a block whose first line has been read.
-fn read_block<'a>(
-    lines: &mut impl Iterator<Item = &'a [u8]>,
-    label: &str,
-    data: &mut Vec<u8>,
-) -> Option<()> {
+fn read_block<'a>(lines: &mut impl Iterator<Item = &'a [u8]>, label: &str, data: &mut Vec<u8>) -> Option<()> {
     lines.find(|line| ends_headers(line))?;
     loop {
         let line = lines.next()?;

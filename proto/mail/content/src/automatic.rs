@@ -4,9 +4,8 @@ use crate::mime::{Entity, entities};
 /// Whether a message invites to an appointment, or answers or cancels one (RFC 6047 section 2.4). A calendar
 /// file that is merely attached has no `method`.
 pub fn is_invitation(message: &[u8]) -> bool {
-    entities(message).any(|(_, content_type)| {
-        content_type.kind == "text/calendar" && content_type.parameter("method").is_some()
-    })
+    entities(message)
+        .any(|(_, content_type)| content_type.kind == "text/calendar" && content_type.parameter("method").is_some())
 }
 
 /// Whether a program has written a message in answer to another: an out-of-office notice (RFC 3834 section
@@ -19,9 +18,7 @@ pub fn is_automatic_reply(message: &[u8]) -> bool {
     };
     is_labelled("auto-replied")
         || (is_labelled("auto-generated") && !entity.all("in-reply-to").is_empty())
-        || entity
-            .content_type()
-            .is_ok_and(|content_type| content_type.kind == "multipart/report")
+        || entity.content_type().is_ok_and(|content_type| content_type.kind == "multipart/report")
 }
 
 #[cfg(test)]
@@ -35,9 +32,7 @@ mod tests {
                 "Content-Type: multipart/alternative; boundary=b\r\n\r\n--b\r\n\r\nHi\r\n--b\r\nContent-Type: {part}\r\n\r\nx\r\n--b--\r\n"
             )
         };
-        assert!(is_invitation(
-            with("text/calendar; charset=\"utf-8\"; method=REQUEST").as_bytes()
-        ));
+        assert!(is_invitation(with("text/calendar; charset=\"utf-8\"; method=REQUEST").as_bytes()));
         assert!(!is_invitation(with("text/calendar; name=a.ics").as_bytes()));
     }
 
@@ -50,11 +45,7 @@ mod tests {
             ("Auto-Submitted: auto-generated", false),
             ("Auto-Submitted: no\r\nIn-Reply-To: <a@b>", false),
         ] {
-            assert_eq!(
-                is_automatic_reply(format!("{header}\r\n\r\n").as_bytes()),
-                expected,
-                "{header}"
-            );
+            assert_eq!(is_automatic_reply(format!("{header}\r\n\r\n").as_bytes()), expected, "{header}");
         }
     }
 }

@@ -78,21 +78,11 @@ impl<'a> Reader<'a> {
         };
         let (content, rest) = rest.split_at_checked(length).ok_or(Malformed)?;
         self.0 = rest;
-        Ok(Value {
-            tag: *tag,
-            whole: &all[..all.len() - rest.len()],
-            content,
-            is_definite: true,
-        })
+        Ok(Value { tag: *tag, whole: &all[..all.len() - rest.len()], content, is_definite: true })
     }
 
     /// Reads a value of indefinite length, which ends with two zero bytes.
-    fn indefinite(
-        &mut self,
-        tag: u8,
-        rest: &'a [u8],
-        depth: usize,
-    ) -> Result<Value<'a>, Malformed> {
+    fn indefinite(&mut self, tag: u8, rest: &'a [u8], depth: usize) -> Result<Value<'a>, Malformed> {
         if tag & CONSTRUCTED == 0 {
             return Err(Malformed);
         }
@@ -103,31 +93,18 @@ impl<'a> Reader<'a> {
         }
         let content = &rest[..rest.len() - inside.0.len()];
         self.0 = &inside.0[2..];
-        Ok(Value {
-            tag,
-            whole: &all[..all.len() - self.0.len()],
-            content,
-            is_definite: false,
-        })
+        Ok(Value { tag, whole: &all[..all.len() - self.0.len()], content, is_definite: false })
     }
 
     /// Reads the next value, which must have this tag.
     pub(crate) fn expect(&mut self, tag: u8) -> Result<Value<'a>, Malformed> {
         let value = self.next()?;
-        if value.tag == tag {
-            Ok(value)
-        } else {
-            Err(Malformed)
-        }
+        if value.tag == tag { Ok(value) } else { Err(Malformed) }
     }
 
     /// Reads the next value if it has this tag.
     pub(crate) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, Malformed> {
-        if self.0.first() == Some(&tag) {
-            self.next().map(Some)
-        } else {
-            Ok(None)
-        }
+        if self.0.first() == Some(&tag) { self.next().map(Some) } else { Ok(None) }
     }
 }
 
@@ -139,9 +116,7 @@ impl<'a> Value<'a> {
     /// Iterates over the elements of a SEQUENCE OF or SET OF. Stops after the first error.
     pub(crate) fn items(&self) -> impl Iterator<Item = Result<Value<'a>, Malformed>> + use<'a> {
         let mut rest = self.inside();
-        std::iter::from_fn(move || {
-            (!rest.is_empty()).then(|| rest.next().inspect_err(|_| rest = Reader(&[])))
-        })
+        std::iter::from_fn(move || (!rest.is_empty()).then(|| rest.next().inspect_err(|_| rest = Reader(&[]))))
     }
 
     /// Reads a BOOLEAN.
@@ -241,11 +216,7 @@ pub(crate) fn encode_time(seconds: u64) -> Vec<u8> {
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let date = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
+    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
     let year = era * 400 + year + next;
     let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
     let text = format!("{month:02}{date:02}{hour:02}{minute:02}{second:02}Z");
@@ -273,14 +244,8 @@ mod tests {
     #[test]
     fn truncated_or_too_deeply_nested_values_are_refused() {
         let deep = [0x30u8, 0x80].repeat(100_000);
-        for bad in [
-            &b"\x30"[..],
-            b"\x30\x05\x02",
-            b"\x30\x80\x02\x01\x05",
-            b"\x04\x80\x00\x00",
-            b"\x3f\x01\x00",
-            &deep,
-        ] {
+        for bad in [&b"\x30"[..], b"\x30\x05\x02", b"\x30\x80\x02\x01\x05", b"\x04\x80\x00\x00", b"\x3f\x01\x00", &deep]
+        {
             assert!(Reader(bad).next().is_err());
         }
     }

@@ -54,8 +54,7 @@ pub(crate) fn evaluate(
         }
     };
     if !signer.allows(KeyUsage::DigitalSignature) && !signer.allows(KeyUsage::NonRepudiation) {
-        let why =
-            "the signer's certificate is not for signatures: its keyUsage lacks digitalSignature";
+        let why = "the signer's certificate is not for signatures: its keyUsage lacks digitalSignature";
         return answer(Signed::Policy, why);
     }
     let sender = match sender {
@@ -64,32 +63,21 @@ pub(crate) fn evaluate(
     };
     let mut addresses = signer.addresses.iter();
     match addresses.find(|address| trust.signer.accepts(address, sender)) {
-        Some(address) => Signature {
-            revocations,
-            ..Signature::new(Signed::Pass, "the signature holds").by(address.clone())
-        },
-        None => answer(
-            Signed::Policy,
-            &format!("the signer is not {sender}, the author of the message"),
-        ),
+        Some(address) => {
+            Signature { revocations, ..Signature::new(Signed::Pass, "the signature holds").by(address.clone()) }
+        }
+        None => answer(Signed::Policy, &format!("the signer is not {sender}, the author of the message")),
     }
 }
 
 fn intermediates(others: &[&[u8]]) -> Vec<Certificate> {
-    let others = others
-        .iter()
-        .filter(|der| der.len() <= MAX_CERTIFICATE_BYTES);
+    let others = others.iter().filter(|der| der.len() <= MAX_CERTIFICATE_BYTES);
     let others = others.take(MAX_INTERMEDIATES);
     others.flat_map(|der| Certificate::parse(der)).collect()
 }
 
 /// Returns a path for mail from `certificate` to a trusted one, through `others`, that is valid at `now`.
-pub(crate) fn valid_path(
-    certificate: &[u8],
-    others: &[&[u8]],
-    trust: &Trust,
-    now: u64,
-) -> Option<Vec<Certificate>> {
+pub(crate) fn valid_path(certificate: &[u8], others: &[&[u8]], trust: &Trust, now: u64) -> Option<Vec<Certificate>> {
     let certificate = Some(certificate).filter(|der| der.len() <= MAX_CERTIFICATE_BYTES)?;
     let (certificate, others) = (Certificate::parse(certificate).ok()?, intermediates(others));
     let time = i64::try_from(now).unwrap_or(i64::MAX);
@@ -107,9 +95,7 @@ pub(crate) fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
         _ => None,
     });
     let utf8 = alternatives().filter_map(|name| match name {
-        GeneralName::OtherName(id, value) if id.as_bytes() == oid::SMTP_UTF8_MAILBOX => {
-            utf8_mailbox(value)
-        }
+        GeneralName::OtherName(id, value) if id.as_bytes() == oid::SMTP_UTF8_MAILBOX => utf8_mailbox(value),
         _ => None,
     });
     let in_subject = certificate.subject().iter_email();

@@ -33,8 +33,7 @@ pub fn check(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
             Some(Ok(())) => first.reason.push_str(", also over the header"),
             Some(Err(field)) => {
                 first.signed = Signed::Policy;
-                first.reason =
-                    format!("the signature holds, but was made over another {field} field");
+                first.reason = format!("the signature holds, but was made over another {field} field");
             }
         }
     }
@@ -146,24 +145,17 @@ pub(crate) fn smime_signature(message: &[u8]) -> Option<SmimeSignature<'_>> {
     if is_opaque_smime(&entity, &content_type) {
         return Some((entity.decoded()?, None));
     }
-    let is_signed = content_type.kind == "multipart/signed"
-        && signature_format(&content_type) == Some(ContentFormat::Smime);
+    let is_signed =
+        content_type.kind == "multipart/signed" && signature_format(&content_type) == Some(ContentFormat::Smime);
     let [content, signature] = two_parts(&entity, &content_type).filter(|_| is_signed)?;
-    let signature =
-        Some(Entity::parse(signature)).filter(|part| is_signature(part, &content_type))?;
+    let signature = Some(Entity::parse(signature)).filter(|part| is_signature(part, &content_type))?;
     Some((signature.decoded()?, Some(content)))
 }
 
 /// Returns the format that the `protocol` of `multipart/signed` names.
 fn signature_format(content_type: &ContentType) -> Option<ContentFormat> {
-    match content_type
-        .parameter("protocol")?
-        .to_ascii_lowercase()
-        .as_str()
-    {
-        "application/pkcs7-signature" | "application/x-pkcs7-signature" => {
-            Some(ContentFormat::Smime)
-        }
+    match content_type.parameter("protocol")?.to_ascii_lowercase().as_str() {
+        "application/pkcs7-signature" | "application/x-pkcs7-signature" => Some(ContentFormat::Smime),
         "application/pgp-signature" => Some(ContentFormat::Openpgp),
         _ => None,
     }
@@ -173,10 +165,7 @@ fn signature_format(content_type: &ContentType) -> Option<ContentFormat> {
 fn is_signature(part: &Entity<'_>, multipart: &ContentType) -> bool {
     let own = part.content_type().unwrap_or_default();
     match (signature_format(multipart), own.kind.as_str()) {
-        (
-            Some(ContentFormat::Smime),
-            "application/pkcs7-signature" | "application/x-pkcs7-signature",
-        )
+        (Some(ContentFormat::Smime), "application/pkcs7-signature" | "application/x-pkcs7-signature")
         | (Some(ContentFormat::Openpgp), "application/pgp-signature") => true,
         (Some(ContentFormat::Smime), _) => relabelled::is_file(part, &own, "smime.p7s"),
         _ => false,
@@ -194,19 +183,14 @@ pub fn may_be_encrypted(beginning: &[u8]) -> bool {
         "multipart/encrypted" | "multipart/signed" => true,
         "application/pkcs7-mime" | "application/x-pkcs7-mime" => true,
         "multipart/mixed" => {
-            entity.body.len() < relabelled::CONTROL_PART_WINDOW
-                || relabelled::has_control_part(entity.body)
+            entity.body.len() < relabelled::CONTROL_PART_WINDOW || relabelled::has_control_part(entity.body)
         }
         _ => relabelled::has_smime_name(&entity, &content_type),
     }
 }
 
 fn outermost(message: &[u8]) -> Layer<'_> {
-    let context = Context {
-        trust: &Trust::default(),
-        sender: Err(""),
-        now: 0,
-    };
+    let context = Context { trust: &Trust::default(), sender: Err(""), now: 0 };
     layer(&Entity::parse(message), context)
 }
 
@@ -241,12 +225,10 @@ fn layer<'a>(entity: &Entity<'a>, context: Context<'_>) -> Layer<'a> {
             // Mail programs show such a message part by part, so a signature alone does not count.
             .filter(|finding| finding.encrypted != Encrypted::No)
             .map_or(Layer::None, Layer::Closed),
-        _ if is_opaque_smime(entity, &content_type) => {
-            match smime::opaque(entity.decoded().as_deref(), context) {
-                (finding, Some(content)) => Layer::Open(finding, Cow::Owned(content)),
-                (finding, None) => Layer::Closed(finding),
-            }
-        }
+        _ if is_opaque_smime(entity, &content_type) => match smime::opaque(entity.decoded().as_deref(), context) {
+            (finding, Some(content)) => Layer::Open(finding, Cow::Owned(content)),
+            (finding, None) => Layer::Closed(finding),
+        },
         "text/plain" => {
             let Some(text) = entity.decoded() else {
                 return Layer::None;
@@ -260,9 +242,7 @@ fn layer<'a>(entity: &Entity<'a>, context: Context<'_>) -> Layer<'a> {
                     let signature = openpgp::cleartext(text, context);
                     inline(Finding::signed(ContentFormat::Openpgp, signature))
                 }
-                Some(MESSAGE) if ends_with_block(text, MESSAGE) => {
-                    inline(openpgp::message(text, context))
-                }
+                Some(MESSAGE) if ends_with_block(text, MESSAGE) => inline(openpgp::message(text, context)),
                 _ => Layer::None,
             }
         }
@@ -272,34 +252,23 @@ fn layer<'a>(entity: &Entity<'a>, context: Context<'_>) -> Layer<'a> {
 
 /// Marks a finding as inline OpenPGP, which covers no header fields.
 fn inline<'a>(finding: Finding) -> Layer<'a> {
-    Layer::Closed(Finding {
-        inline: true,
-        reason: format!("inline: {}", finding.reason),
-        ..finding
-    })
+    Layer::Closed(Finding { inline: true, reason: format!("inline: {}", finding.reason), ..finding })
 }
 
 /// Whether the only END line with this label is the last line of the text.
 pub(crate) fn ends_with_block(text: &[u8], label: &str) -> bool {
     let marks = armor::lines(text).filter(|line| armor::is_mark(line, "END", label));
-    marks.count() == 1
-        && armor::lines(text)
-            .last()
-            .is_some_and(|line| armor::is_mark(line, "END", label))
+    marks.count() == 1 && armor::lines(text).last().is_some_and(|line| armor::is_mark(line, "END", label))
 }
 
 /// Whether the body of an entity is a CMS object with the content inside.
 pub(crate) fn is_opaque_smime(entity: &Entity<'_>, content_type: &ContentType) -> bool {
     let kind = content_type.kind.as_str();
-    matches!(kind, "application/pkcs7-mime" | "application/x-pkcs7-mime")
-        || relabelled::is_smime(entity, content_type)
+    matches!(kind, "application/pkcs7-mime" | "application/x-pkcs7-mime") || relabelled::is_smime(entity, content_type)
 }
 
 /// Returns the two parts of a `multipart/signed` or `multipart/encrypted` (RFC 1847).
-pub(crate) fn two_parts<'a>(
-    entity: &Entity<'a>,
-    content_type: &ContentType,
-) -> Option<[&'a [u8]; 2]> {
+pub(crate) fn two_parts<'a>(entity: &Entity<'a>, content_type: &ContentType) -> Option<[&'a [u8]; 2]> {
     entity.unencoded_parts(content_type)?.try_into().ok()
 }
 
@@ -307,12 +276,7 @@ fn signed<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<
     let Some(named) = signature_format(content_type) else {
         return Layer::None;
     };
-    let unreadable = |why: &str| {
-        Layer::Closed(Finding::signed(
-            named,
-            Signature::new(Signed::Permerror, why),
-        ))
-    };
+    let unreadable = |why: &str| Layer::Closed(Finding::signed(named, Signature::new(Signed::Permerror, why)));
     let Some([content, signature]) = two_parts(entity, content_type) else {
         return unreadable(match entity.encoding().as_deref() {
             Some("base64") => "multipart/signed is encoded as a whole, which MIME forbids",
@@ -321,9 +285,7 @@ fn signed<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<
     };
     let signature = Entity::parse(signature);
     if !is_signature(&signature, content_type) {
-        return unreadable(
-            "the second part of multipart/signed is no signature of the protocol that it names",
-        );
+        return unreadable("the second part of multipart/signed is no signature of the protocol that it names");
     }
     let bytes = signature.decoded();
     let result = match named {
@@ -334,11 +296,7 @@ fn signed<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<
 }
 
 /// Checks a `multipart/encrypted` entity (RFC 3156 section 4).
-fn encrypted<'a>(
-    entity: &Entity<'a>,
-    content_type: &ContentType,
-    context: Context<'_>,
-) -> Layer<'a> {
+fn encrypted<'a>(entity: &Entity<'a>, content_type: &ContentType, context: Context<'_>) -> Layer<'a> {
     let protocol = content_type.parameter("protocol").unwrap_or_default();
     if !protocol.eq_ignore_ascii_case("application/pgp-encrypted") {
         return Layer::None;
@@ -352,10 +310,7 @@ fn encrypted<'a>(
         Some(text) => openpgp::message(text.trim_ascii(), context),
         None => Finding::signed(
             ContentFormat::Openpgp,
-            Signature::new(
-                Signed::Permerror,
-                "multipart/encrypted has not the two parts of RFC 3156",
-            ),
+            Signature::new(Signed::Permerror, "multipart/encrypted has not the two parts of RFC 3156"),
         ),
     })
 }
@@ -365,29 +320,16 @@ fn find_protected_part(message: &[u8]) -> Option<Finding> {
     for (entity, content_type) in entities(message) {
         let protocol = content_type.parameter("protocol").unwrap_or_default();
         let kind = match content_type.kind.as_str() {
-            "multipart/signed" | "multipart/encrypted"
-                if protocol.to_ascii_lowercase().contains("pgp") =>
-            {
-                Some((
-                    ContentFormat::Openpgp,
-                    content_type.kind == "multipart/signed",
-                ))
+            "multipart/signed" | "multipart/encrypted" if protocol.to_ascii_lowercase().contains("pgp") => {
+                Some((ContentFormat::Openpgp, content_type.kind == "multipart/signed"))
             }
             "multipart/signed" => Some((ContentFormat::Smime, true)),
-            "application/pkcs7-mime" | "application/x-pkcs7-mime" => {
-                Some((ContentFormat::Smime, false))
-            }
+            "application/pkcs7-mime" | "application/x-pkcs7-mime" => Some((ContentFormat::Smime, false)),
             "application/pgp-encrypted" => Some((ContentFormat::Openpgp, false)),
-            _ if relabelled::is_file(&entity, &content_type, "smime.p7m") => {
-                Some((ContentFormat::Smime, false))
-            }
+            _ if relabelled::is_file(&entity, &content_type, "smime.p7m") => Some((ContentFormat::Smime, false)),
             "text/plain" => entity.decoded().and_then(|text| {
                 let label = armor::lines(&text).find_map(armor::begins)?;
-                let kind = if label == PRIVACY_ENHANCED {
-                    ContentFormat::Pem
-                } else {
-                    ContentFormat::Openpgp
-                };
+                let kind = if label == PRIVACY_ENHANCED { ContentFormat::Pem } else { ContentFormat::Openpgp };
                 Some((kind, label != MESSAGE))
             }),
             _ => None,

@@ -55,10 +55,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Cms<'_>, Malformed> {
     if kind == oid::COMPRESSED_DATA {
         return Ok(Cms::Compressed);
     }
-    let content = info
-        .expect(ber::context(0))?
-        .inside()
-        .expect(ber::SEQUENCE)?;
+    let content = info.expect(ber::context(0))?.inside().expect(ber::SEQUENCE)?;
     match kind {
         oid::SIGNED_DATA => signed_data(content).map(Cms::Signed),
         oid::ENVELOPED_DATA => cipher(content, false).map(Cms::Encrypted),
@@ -81,10 +78,8 @@ fn signed_data(value: Value<'_>) -> Result<SignedData<'_>, Malformed> {
     parts.expect(ber::SET)?;
     let mut encapsulated = parts.expect(ber::SEQUENCE)?.inside();
     let content_type = encapsulated.expect(ber::OBJECT_ID)?.content;
-    let content = encapsulated
-        .optional(ber::context(0))?
-        .map(|explicit| explicit.inside().next()?.octet_string())
-        .transpose()?;
+    let content =
+        encapsulated.optional(ber::context(0))?.map(|explicit| explicit.inside().next()?.octet_string()).transpose()?;
     let mut certificates = Vec::new();
     if let Some(set) = parts.optional(ber::context(0))? {
         let mut set = set.inside();
@@ -105,32 +100,18 @@ fn signed_data(value: Value<'_>) -> Result<SignedData<'_>, Malformed> {
         }
         signers.push(signer(set.expect(ber::SEQUENCE)?)?);
     }
-    Ok(SignedData {
-        content,
-        certificates,
-        signers,
-        content_type,
-    })
+    Ok(SignedData { content, certificates, signers, content_type })
 }
 
 fn signer(value: Value<'_>) -> Result<Signer<'_>, Malformed> {
     let mut parts = value.inside();
     parts.expect(ber::INTEGER)?;
     let id = parts.next()?;
-    let digest = parts
-        .expect(ber::SEQUENCE)?
-        .inside()
-        .expect(ber::OBJECT_ID)?;
+    let digest = parts.expect(ber::SEQUENCE)?.inside().expect(ber::OBJECT_ID)?;
     let attributes = parts.optional(ber::context(0))?;
     let algorithm = parts.expect(ber::SEQUENCE)?;
     let signature = parts.next()?.octet_string()?;
-    Ok(Signer {
-        id,
-        digest: digest.content,
-        attributes,
-        algorithm,
-        signature,
-    })
+    Ok(Signer { id, digest: digest.content, attributes, algorithm, signature })
 }
 
 fn cipher(value: Value<'_>, authenticated: bool) -> Result<Cipher, Malformed> {
@@ -143,11 +124,7 @@ fn cipher(value: Value<'_>, authenticated: bool) -> Result<Cipher, Malformed> {
     }
     let mut content = parts.expect(ber::SEQUENCE)?.inside();
     content.expect(ber::OBJECT_ID)?;
-    let algorithm = content
-        .expect(ber::SEQUENCE)?
-        .inside()
-        .expect(ber::OBJECT_ID)?
-        .content;
+    let algorithm = content.expect(ber::SEQUENCE)?.inside().expect(ber::OBJECT_ID)?.content;
     let known = algorithm.starts_with(oid::AES) || algorithm == oid::CHACHA20_POLY1305;
     Ok(match (known, authenticated) {
         (false, _) => Cipher::Broken,
@@ -159,18 +136,12 @@ fn cipher(value: Value<'_>, authenticated: bool) -> Result<Cipher, Malformed> {
 impl Signer<'_> {
     /// Returns the certificate that this signer names, among those that came with the signature.
     pub(crate) fn certificate<'c>(&self, certificates: &[&'c [u8]]) -> Option<&'c [u8]> {
-        certificates
-            .iter()
-            .copied()
-            .find(|c| Self::names(&self.id, c).unwrap_or(false))
+        certificates.iter().copied().find(|c| Self::names(&self.id, c).unwrap_or(false))
     }
 
     /// Returns the certificate that the signature names for encryption (RFC 8551 section 2.5.3), among
     /// those that came with it. The outer `None` means that it names none.
-    pub(crate) fn encryption_certificate<'c>(
-        &self,
-        certificates: &[&'c [u8]],
-    ) -> Option<Option<&'c [u8]>> {
+    pub(crate) fn encryption_certificate<'c>(&self, certificates: &[&'c [u8]]) -> Option<Option<&'c [u8]>> {
         let value = |wanted: &[u8]| {
             self.attributes.as_ref()?.items().find_map(|attribute| {
                 let mut attribute = attribute.ok()?.inside();
@@ -178,29 +149,20 @@ impl Signer<'_> {
                 attribute.expect(ber::SET).ok()?.inside().next().ok()
             })
         };
-        let mut named = value(oid::ENCRYPTION_KEY_PREFERENCE)
-            .or_else(|| value(oid::MICROSOFT_ENCRYPTION_CERTIFICATE))?;
+        let mut named =
+            value(oid::ENCRYPTION_KEY_PREFERENCE).or_else(|| value(oid::MICROSOFT_ENCRYPTION_CERTIFICATE))?;
         if named.tag == ber::context(0) {
             named.tag = ber::SEQUENCE;
         } else if named.tag == ber::context(1) {
             // A `RecipientKeyIdentifier` begins with the subject key identifier.
             named = named.inside().next().unwrap_or(named);
         }
-        Some(
-            certificates
-                .iter()
-                .copied()
-                .find(|c| Self::names(&named, c).unwrap_or(false)),
-        )
+        Some(certificates.iter().copied().find(|c| Self::names(&named, c).unwrap_or(false)))
     }
 
     /// Whether `named` identifies this certificate, by issuer and serial number or by key identifier.
     pub(crate) fn names(named: &Value<'_>, certificate: &[u8]) -> Result<bool, Malformed> {
-        let mut body = Reader(certificate)
-            .expect(ber::SEQUENCE)?
-            .inside()
-            .expect(ber::SEQUENCE)?
-            .inside();
+        let mut body = Reader(certificate).expect(ber::SEQUENCE)?.inside().expect(ber::SEQUENCE)?.inside();
         body.optional(ber::context(0))?;
         let serial = body.expect(ber::INTEGER)?;
         body.expect(ber::SEQUENCE)?;
@@ -228,10 +190,7 @@ impl Signer<'_> {
                 continue;
             }
             extension.optional(ber::BOOLEAN)?;
-            let value = extension
-                .expect(ber::OCTET_STRING)?
-                .inside()
-                .expect(ber::OCTET_STRING)?;
+            let value = extension.expect(ber::OCTET_STRING)?.inside().expect(ber::OCTET_STRING)?;
             return Ok(value.content == named.content);
         }
         Ok(false)
@@ -306,7 +265,5 @@ pub(crate) fn covered<'c>(
     if digest != Some(aws_lc_rs::digest::digest(algorithm, content).as_ref()) {
         return Ok(Covered::Changed);
     }
-    attributes
-        .retagged(ber::SET)
-        .map(|der| Covered::Bytes(Cow::Owned(der)))
+    attributes.retagged(ber::SET).map(|der| Covered::Bytes(Cow::Owned(der)))
 }

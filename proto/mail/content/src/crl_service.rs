@@ -35,17 +35,12 @@ pub fn answer_revocation_request(message: &[u8], trust: &Trust) -> Option<String
         };
         push_field(&mut fields, "CRL", &list.der);
         for (at, certificate) in path(issuer, trust).into_iter().enumerate() {
-            let name = if at == 0 {
-                "Originator-Certificate"
-            } else {
-                "Issuer-Certificate"
-            };
+            let name = if at == 0 { "Originator-Certificate" } else { "Issuer-Certificate" };
             push_field(&mut fields, name, certificate);
         }
     }
     if fields.is_empty() {
-        let text =
-            "There is no list of revoked certificates here for the issuers that you named.\r\n";
+        let text = "There is no list of revoked certificates here for the issuers that you named.\r\n";
         return Some(text.to_owned());
     }
     Some(format!(
@@ -60,8 +55,7 @@ fn requested(message: &Entity<'_>) -> Option<Vec<Name>> {
     }
     let text = message.decoded()?;
     let mut block = Vec::new();
-    let from_begin =
-        armor::lines(&text).skip_while(|line| !armor::is_mark(line, "BEGIN", PRIVACY_ENHANCED));
+    let from_begin = armor::lines(&text).skip_while(|line| !armor::is_mark(line, "BEGIN", PRIVACY_ENHANCED));
     for line in from_begin {
         block.extend_from_slice(line);
         block.extend_from_slice(b"\r\n");
@@ -73,11 +67,7 @@ fn requested(message: &Entity<'_>) -> Option<Vec<Name>> {
     let kind = request.single_field("proc-type")?.to_ascii_uppercase();
     (kind == "4,CRL-RETRIEVAL-REQUEST").then_some(())?;
     let names = request.all("issuer");
-    Some(
-        names
-            .filter_map(|name| Name::parse(&base64::decode(name.as_bytes())?).ok())
-            .collect(),
-    )
+    Some(names.filter_map(|name| Name::parse(&base64::decode(name.as_bytes())?).ok()).collect())
 }
 
 /// Returns the certificate of an issuer and of the issuers above it, as far as they are known.

@@ -50,10 +50,7 @@ mod tests {
     #[test]
     fn a_value_is_decoded_as_a_reader_sees_it() {
         for (value, expected) in [
-            (
-                &b"=?utf-8?q?wire_tr?=\r\n =?UTF-8?B?YW5zZmVy?="[..],
-                "wire transfer",
-            ),
+            (&b"=?utf-8?q?wire_tr?=\r\n =?UTF-8?B?YW5zZmVy?="[..], "wire transfer"),
             (b"a =?iso-8859-1?Q?f=FCr?= b", "a f\u{fc}r b"),
             (b"f\xfcr f\xc3\xbcr", "f\u{fc}r f\u{fc}r"),
             (b"wi=?utf-8?q?re?=s", "wires"),

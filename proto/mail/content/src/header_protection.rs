@@ -15,16 +15,11 @@ pub fn is_signed_field(name: &str) -> bool {
 
 /// Returns `None` if the content has no protected header. Otherwise an error names the first field
 /// that differs from the outer header.
-pub(crate) fn compare(
-    message: &Entity<'_>,
-    content: &Entity<'_>,
-) -> Option<Result<(), &'static str>> {
+pub(crate) fn compare(message: &Entity<'_>, content: &Entity<'_>) -> Option<Result<(), &'static str>> {
     // RFC 9788 section 2.1.1.
     content.content_type().ok()?.parameter("hp")?;
     let differs = |name: &&&str| texts(message, name) != texts(content, name);
-    let brought = ADDED_FIELDS
-        .iter()
-        .filter(|name| !texts(content, name).is_empty());
+    let brought = ADDED_FIELDS.iter().filter(|name| !texts(content, name).is_empty());
     Some(match COMPARED_FIELDS.iter().chain(brought).find(differs) {
         Some(name) => Err(name),
         None => Ok(()),

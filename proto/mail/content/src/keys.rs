@@ -9,11 +9,11 @@ use crate::{
     oid,
 };
 use aws_lc_rs::signature::{
-    self, ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA384_ASN1, ECDSA_P256_SHA512_ASN1,
-    ECDSA_P384_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P384_SHA512_ASN1, ECDSA_P521_SHA256_ASN1,
-    ECDSA_P521_SHA384_ASN1, ECDSA_P521_SHA512_ASN1, ED25519, RSA_PKCS1_2048_8192_SHA256,
-    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
-    RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, UnparsedPublicKey, VerificationAlgorithm,
+    self, ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA384_ASN1, ECDSA_P256_SHA512_ASN1, ECDSA_P384_SHA256_ASN1,
+    ECDSA_P384_SHA384_ASN1, ECDSA_P384_SHA512_ASN1, ECDSA_P521_SHA256_ASN1, ECDSA_P521_SHA384_ASN1,
+    ECDSA_P521_SHA512_ASN1, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
+    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
+    UnparsedPublicKey, VerificationAlgorithm,
 };
 
 /// Bits of the shortest RSA key that is accepted (RFC 8551 section 4.3).
@@ -98,13 +98,7 @@ impl PublicKey {
     }
 
     /// Verifies `signature` over `message` with this key.
-    pub(crate) fn verify(
-        &self,
-        hash: Hash,
-        padding: Padding,
-        message: &[u8],
-        signature: &[u8],
-    ) -> Verification {
+    pub(crate) fn verify(&self, hash: Hash, padding: Padding, message: &[u8], signature: &[u8]) -> Verification {
         match self.algorithm(hash, padding) {
             Err(why) => Verification::Refused(why),
             Ok((algorithm, key)) => {
@@ -120,13 +114,8 @@ impl PublicKey {
         }
     }
 
-    fn algorithm(
-        &self,
-        hash: Hash,
-        padding: Padding,
-    ) -> Result<(&'static dyn VerificationAlgorithm, &[u8]), String> {
-        hash.algorithm()
-            .map_err(|name| format!("it is made over {name}, which can be forged"))?;
+    fn algorithm(&self, hash: Hash, padding: Padding) -> Result<(&'static dyn VerificationAlgorithm, &[u8]), String> {
+        hash.algorithm().map_err(|name| format!("it is made over {name}, which can be forged"))?;
         let unknown = || "its algorithm is not accepted".to_owned();
         Ok(match self {
             PublicKey::Other => return Err(unknown()),
@@ -135,14 +124,10 @@ impl PublicKey {
                 let (modulus, _) = self.rsa_numbers().ok_or_else(unknown)?;
                 let bits = bits(modulus);
                 if bits < MIN_RSA_BITS {
-                    return Err(format!(
-                        "its RSA key has {bits} bits: {MIN_RSA_BITS} are needed"
-                    ));
+                    return Err(format!("its RSA key has {bits} bits: {MIN_RSA_BITS} are needed"));
                 }
                 if bits > MAX_RSA_BITS {
-                    return Err(format!(
-                        "its RSA key has {bits} bits: at most {MAX_RSA_BITS} are supported"
-                    ));
+                    return Err(format!("its RSA key has {bits} bits: at most {MAX_RSA_BITS} are supported"));
                 }
                 let algorithm: &signature::RsaParameters = match (padding, hash) {
                     (Padding::Pkcs1, Hash::Sha256) => &RSA_PKCS1_2048_8192_SHA256,
@@ -204,7 +189,5 @@ pub(crate) fn unsupported(spki: &[u8]) -> Result<Option<String>, Malformed> {
 /// Returns the bit length of a big-endian number.
 fn bits(number: &[u8]) -> usize {
     let zeros = number.iter().take_while(|b| **b == 0).count();
-    number.get(zeros).map_or(0, |first| {
-        (number.len() - zeros) * 8 - first.leading_zeros() as usize
-    })
+    number.get(zeros).map_or(0, |first| (number.len() - zeros) * 8 - first.leading_zeros() as usize)
 }

@@ -11,12 +11,7 @@ const MAX_KEY_BYTES: (usize, usize) = (1024, 16);
 const MAX_MD2_BYTES: usize = 1 << 20;
 
 /// Verifies `signature` over `message`. Returns `None` if it cannot be checked.
-pub(crate) fn verify(
-    key: &PublicKey,
-    digest: &[u8],
-    message: &[u8],
-    signature: &[u8],
-) -> Option<bool> {
+pub(crate) fn verify(key: &PublicKey, digest: &[u8], message: &[u8], signature: &[u8]) -> Option<bool> {
     let value = match digest {
         oid::MD5 => Md5::digest(message).to_vec(),
         oid::MD2 if message.len() <= MAX_MD2_BYTES => md2::Md2::digest(message).to_vec(),
@@ -30,10 +25,7 @@ pub(crate) fn verify(
     let length = usize::try_from(modulus.bits().div_ceil(8)).ok()?;
     // The DigestInfo is padded to the length of the modulus (RFC 8017 section 9.2).
     let algorithm = [ber::encode(ber::OBJECT_ID, digest), vec![5, 0]].concat();
-    let info = [
-        ber::encode(ber::SEQUENCE, &algorithm),
-        ber::encode(ber::OCTET_STRING, &value),
-    ];
+    let info = [ber::encode(ber::SEQUENCE, &algorithm), ber::encode(ber::OCTET_STRING, &value)];
     let info = ber::encode(ber::SEQUENCE, &info.concat());
     let padding = length.checked_sub(info.len() + 3).filter(|n| *n >= 8)?;
     let mut expected = vec![1];

@@ -53,8 +53,8 @@ mod trust;
 
 pub use automatic::{is_automatic_reply, is_invitation};
 pub use check::{
-    check, is_encrypted, is_protected, may_be_encrypted, readable_html, readable_text, sender,
-    signs_header, visible_recipients,
+    check, is_encrypted, is_protected, may_be_encrypted, readable_html, readable_text, sender, signs_header,
+    visible_recipients,
 };
 pub use cms::signed_content;
 pub use crl_service::answer_revocation_request;
@@ -65,11 +65,10 @@ pub use manifest::{Attachment, Manifest};
 pub use mime::quoted_printable::decode as decode_quoted_printable;
 pub use openpgp::{OpenpgpKey, RecipientKey};
 pub use protect::{
-    Author, CertifiedPartner, CrlSource, DOMAIN_AUTHORITIES, DecryptionKey, FetchedCrl, Format,
-    Identities, Identity, ImportedKey, KeyId, Keyring, NotDecrypted, Pkcs12Error, ProtectError,
-    Recipients, SigningCertificate, SigningKey, author, certificate_fingerprint,
-    certified_addresses, certified_keys, ciphertext, decrypt, encrypt, encrypt_openpgp, learn,
-    read_pkcs12, recipient_keys, sign, sign_openpgp, try_decrypt,
+    Author, CertifiedPartner, CrlSource, DOMAIN_AUTHORITIES, DecryptionKey, FetchedCrl, Format, Identities, Identity,
+    ImportedKey, KeyId, Keyring, NotDecrypted, Pkcs12Error, ProtectError, Recipients, SigningCertificate, SigningKey,
+    author, certificate_fingerprint, certified_addresses, certified_keys, ciphertext, decrypt, encrypt,
+    encrypt_openpgp, learn, read_pkcs12, recipient_keys, sign, sign_openpgp, try_decrypt,
 };
 pub use saved::as_sent;
 pub use trust::{SignerRule, Trust, TrustError};
@@ -217,19 +216,11 @@ struct Signature {
 
 impl Signature {
     fn new(result: Signed, reason: impl Into<String>) -> Self {
-        Self {
-            result,
-            signer: None,
-            reason: reason.into(),
-            revocations: None,
-        }
+        Self { result, signer: None, reason: reason.into(), revocations: None }
     }
 
     fn by(self, signer: impl Into<String>) -> Self {
-        Self {
-            signer: Some(signer.into()),
-            ..self
-        }
+        Self { signer: Some(signer.into()), ..self }
     }
 
     /// Combines the results of several signatures over the same content. One invalid signature
@@ -256,10 +247,7 @@ fn printable(text: &str) -> String {
         c.is_control()
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
     };
-    text.chars()
-        .take(300)
-        .map(|c| if odd(c) { '?' } else { c })
-        .collect()
+    text.chars().take(300).map(|c| if odd(c) { '?' } else { c }).collect()
 }
 
 #[cfg(test)]

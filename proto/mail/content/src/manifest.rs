@@ -70,8 +70,7 @@ fn attachment(part: &Part<'_>) -> Option<Attachment> {
 /// Returns a text with single spaces, and an ellipsis if it is too long. Characters that control a
 /// terminal or override the direction of writing are replaced, because they can disguise a name.
 fn one_line(text: &str) -> String {
-    let is_unsafe =
-        |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let is_unsafe = |c: char| c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let words: Vec<&str> = text.split_whitespace().collect();
     let mut line = words.join(" ").replace(is_unsafe, "\u{fffd}");
     if line.len() > MAX_TEXT_BYTES {
@@ -100,10 +99,7 @@ mod tests {
     fn a_subject_is_decoded_and_made_harmless() {
         for (fields, expected) in [
             ("To: a@b.example", ""),
-            (
-                "subject: =?utf-8?q?K=C3=BCn?=\r\n =?iso-8859-1?q?digung?=",
-                "K\u{fc}ndigung",
-            ),
+            ("subject: =?utf-8?q?K=C3=BCn?=\r\n =?iso-8859-1?q?digung?=", "K\u{fc}ndigung"),
             ("Subject: =?utf-8?q?a=0D=0Ato:_b=1B?=", "a to: b\u{fffd}"),
             ("Subject: a\u{202e}b", "a\u{fffd}b"),
             ("Subject: one\r\nSubject: two", "one two"),

@@ -27,11 +27,7 @@ impl<'a> Entity<'a> {
     pub(crate) fn parse(raw: &'a [u8]) -> Self {
         let parsed = Header::parse_within(raw, Limits::DEFAULT);
         let header = parsed.unwrap_or_else(|_| Header::parse(&[]));
-        Self {
-            body: header.body(),
-            header,
-            is_too_large: parsed.is_err(),
-        }
+        Self { body: header.body(), header, is_too_large: parsed.is_err() }
     }
 
     /// Whether the header has a line that is not a field. Programs disagree on where such a header
@@ -93,11 +89,7 @@ impl<'a> Entity<'a> {
             _ => return None,
         };
         let mut found: Option<&String> = None;
-        for (name, value) in content_type
-            .parameters
-            .iter()
-            .chain(&disposition.parameters)
-        {
+        for (name, value) in content_type.parameters.iter().chain(&disposition.parameters) {
             match name.strip_prefix("file").unwrap_or(name) {
                 "name" if found.is_none_or(|other| other == value) => found = Some(value),
                 // RFC 2231 gives a parameter further spellings, which mail programs prefer.
@@ -117,9 +109,9 @@ impl<'a> Entity<'a> {
         let boundary = content_type.parameter("boundary")?;
         match self.encoding()?.as_str() {
             "" | "7bit" | "8bit" | "binary" => self.parts(boundary),
-            "quoted-printable" if content_type.kind == "multipart/signed" => self
-                .parts(boundary)
-                .filter(|parts| quoted_printable::keeps_parts(self.body, boundary, parts)),
+            "quoted-printable" if content_type.kind == "multipart/signed" => {
+                self.parts(boundary).filter(|parts| quoted_printable::keeps_parts(self.body, boundary, parts))
+            }
             _ => None,
         }
     }
@@ -136,9 +128,7 @@ impl<'a> Entity<'a> {
         }
         // A body may have a closing delimiter and no part.
         let first = multipart::delimiters(self.body, boundary).next();
-        first
-            .filter(|(_, kind)| *kind == Delimiter::Closing)
-            .map(|_| parts)
+        first.filter(|(_, kind)| *kind == Delimiter::Closing).map(|_| parts)
     }
 }
 
@@ -173,10 +163,7 @@ pub(crate) struct ContentType {
 impl Default for ContentType {
     /// Returns the type of an entity without a Content-Type field (RFC 2045 section 5.2).
     fn default() -> Self {
-        Self {
-            kind: "text/plain".to_owned(),
-            parameters: Vec::new(),
-        }
+        Self { kind: "text/plain".to_owned(), parameters: Vec::new() }
     }
 }
 
@@ -274,8 +261,7 @@ mod tests {
     #[test]
     fn a_content_type_that_can_be_read_in_two_ways_is_refused() {
         let parsed = |text: &str| ContentType::parse(text);
-        let one = parsed("Multipart/Signed (c; x=y); MICALG=\"a\\\"b;c\" ; flag; boundary=x(y)z;;")
-            .unwrap();
+        let one = parsed("Multipart/Signed (c; x=y); MICALG=\"a\\\"b;c\" ; flag; boundary=x(y)z;;").unwrap();
         assert_eq!(one.kind, "multipart/signed");
         assert_eq!(one.parameter("micalg"), Some("a\"b;c"));
         assert_eq!(one.parameter("boundary"), Some("xz"));
@@ -294,10 +280,7 @@ mod tests {
             entity.decoded().map(|bytes| bytes.into_owned())
         };
         assert_eq!(decoded("Base64", "YW\r\nJj").unwrap(), b"abc");
-        assert_eq!(
-            decoded("quoted-printable", "a=3Db=\r\nc=").unwrap(),
-            b"a=bc="
-        );
+        assert_eq!(decoded("quoted-printable", "a=3Db=\r\nc=").unwrap(), b"a=bc=");
         assert_eq!(decoded("8bit", "=3D").unwrap(), b"=3D");
         assert_eq!(decoded("x-uuencode", "a"), None);
     }

@@ -88,9 +88,7 @@ fn signed_text(text: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
             None => line,
         };
         // Trailing whitespace is not signed, nor is the last line end.
-        let end = line
-            .iter()
-            .rposition(|b| !matches!(b, b' ' | b'\t' | b'\r'));
+        let end = line.iter().rposition(|b| !matches!(b, b' ' | b'\t' | b'\r'));
         content.extend_from_slice(&line[..end.map_or(0, |at| at + 1)]);
         content.extend_from_slice(b"\r\n");
     }
@@ -103,12 +101,7 @@ fn signed_text(text: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
 /// Checks an armored message, which is either encrypted or has its signatures inside.
 pub(crate) fn message(text: &[u8], context: Context<'_>) -> Finding {
     let blocks = armor::decode(text, MESSAGE);
-    let broken = |why: &str| {
-        Finding::signed(
-            ContentFormat::Openpgp,
-            Signature::new(Signed::Permerror, why),
-        )
-    };
+    let broken = |why: &str| Finding::signed(ContentFormat::Openpgp, Signature::new(Signed::Permerror, why));
     let Some([block]) = blocks.as_deref() else {
         return broken("the OpenPGP message cannot be read");
     };

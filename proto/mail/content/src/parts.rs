@@ -27,12 +27,7 @@ pub(crate) struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// Reads a whole message, whose lines end in CRLF, and keeps at most `max_files` files.
     pub(crate) fn of(message: &'a [u8], max_files: usize) -> Self {
-        let mut parts = Self {
-            files: Vec::new(),
-            is_partial: false,
-            max_files,
-            visited: 0,
-        };
+        let mut parts = Self { files: Vec::new(), is_partial: false, max_files, visited: 0 };
         parts.visit(message, 0);
         parts
     }
@@ -50,10 +45,7 @@ impl<'a> Parts<'a> {
         let entity = Entity::parse(raw);
         let content_type = entity.content_type().ok()?;
         if !content_type.is_multipart() {
-            let part = Part {
-                entity,
-                content_type,
-            };
+            let part = Part { entity, content_type };
             if part.is_text() {
                 return Some(());
             }

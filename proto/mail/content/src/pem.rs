@@ -27,50 +27,30 @@ pub(crate) struct Message {
 pub(crate) fn check(text: &[u8], context: Context<'_>) -> Finding {
     let signed = |signature| Finding::signed(ContentFormat::Pem, signature);
     let Some(message) = read(text) else {
-        return signed(Signature::new(
-            Signed::Permerror,
-            "the PEM message cannot be read",
-        ));
+        return signed(Signature::new(Signed::Permerror, "the PEM message cannot be read"));
     };
-    let kind = message
-        .single_field("proc-type")
-        .unwrap_or_default()
-        .to_ascii_uppercase();
+    let kind = message.single_field("proc-type").unwrap_or_default().to_ascii_uppercase();
     // The SEC's EDGAR system wrote version 2001.
     let kind = kind.strip_prefix("4,").or(kind.strip_prefix("2001,"));
     match kind {
         Some("MIC-CLEAR") => signed(signature(&message, &message.text, context)),
         Some("MIC-ONLY") => signed(match base64::decode(&message.text) {
             Some(text) => signature(&message, &text, context),
-            None => Signature::new(
-                Signed::Permerror,
-                "the text of the PEM message is not base64",
-            ),
+            None => Signature::new(Signed::Permerror, "the text of the PEM message is not base64"),
         }),
         Some("ENCRYPTED") => {
-            let info = message
-                .single_field("dek-info")
-                .unwrap_or_default()
-                .to_ascii_uppercase();
+            let info = message.single_field("dek-info").unwrap_or_default().to_ascii_uppercase();
             if info.starts_with("AES-256-GCM,") {
-                Finding::encrypted(
-                    ContentFormat::Pem,
-                    Encrypted::Yes,
-                    "encrypted, and changes would be noticed",
-                )
+                Finding::encrypted(ContentFormat::Pem, Encrypted::Yes, "encrypted, and changes would be noticed")
             } else {
                 let why = "encrypted with a cipher that is broken: AES-256-GCM is needed";
                 Finding::encrypted(ContentFormat::Pem, Encrypted::Weak, why)
             }
         }
-        Some("CRL" | "CRL-RETRIEVAL-REQUEST") => signed(Signature::new(
-            Signed::None,
-            "it is about revoked certificates and protects nothing",
-        )),
-        _ => signed(Signature::new(
-            Signed::Permerror,
-            "Proc-Type is missing or unknown",
-        )),
+        Some("CRL" | "CRL-RETRIEVAL-REQUEST") => {
+            signed(Signature::new(Signed::None, "it is about revoked certificates and protects nothing"))
+        }
+        _ => signed(Signature::new(Signed::Permerror, "Proc-Type is missing or unknown")),
     }
 }
 
@@ -134,16 +114,9 @@ impl Message {
 }
 
 fn signature(message: &Message, text: &[u8], context: Context<'_>) -> Signature {
-    let parts: Vec<&str> = message
-        .single_field("mic-info")
-        .unwrap_or_default()
-        .splitn(3, ',')
-        .collect();
+    let parts: Vec<&str> = message.single_field("mic-info").unwrap_or_default().splitn(3, ',').collect();
     let [digest, algorithm, value] = parts[..] else {
-        return Signature::new(
-            Signed::Permerror,
-            "there is not exactly one MIC-Info field with three parts",
-        );
+        return Signature::new(Signed::Permerror, "there is not exactly one MIC-Info field with three parts");
     };
     let Some(value) = base64::decode(value.as_bytes()) else {
         return Signature::new(Signed::Permerror, "the signature in MIC-Info is not base64");
@@ -161,39 +134,24 @@ fn signature(message: &Message, text: &[u8], context: Context<'_>) -> Signature 
     let Ok(key) = key else {
         return Signature::new(Signed::Permerror, "the signer's key cannot be read");
     };
-    let broken = || {
-        Signature::new(
-            Signed::Fail,
-            "the content was changed, or the signature is forged",
-        )
-    };
+    let broken = || Signature::new(Signed::Fail, "the content was changed, or the signature is forged");
     let hash = match digest.to_ascii_uppercase().as_str() {
         "SHA256" => Hash::Sha256,
         "SHA384" => Hash::Sha384,
         "SHA512" => Hash::Sha512,
         name @ ("RSA-MD5" | "RSA-MD2") => {
-            let id = if name == "RSA-MD5" {
-                oid::MD5
-            } else {
-                oid::MD2
-            };
+            let id = if name == "RSA-MD5" { oid::MD5 } else { oid::MD2 };
             return match legacy_rsa::verify(&key, id, text, &value) {
                 Some(false) => broken(),
                 Some(true) => Signature::new(
                     Signed::Policy,
                     format!("the signature holds, but {name} can be forged: SHA256 is needed"),
                 ),
-                None => Signature::new(
-                    Signed::Policy,
-                    format!("{name} can be forged: SHA256 is needed"),
-                ),
+                None => Signature::new(Signed::Policy, format!("{name} can be forged: SHA256 is needed")),
             };
         }
         _ => {
-            return Signature::new(
-                Signed::Neutral,
-                format!("the digest {digest} in MIC-Info is not known"),
-            );
+            return Signature::new(Signed::Neutral, format!("the digest {digest} in MIC-Info is not known"));
         }
     };
     let is_named = match &key {
@@ -203,28 +161,17 @@ fn signature(message: &Message, text: &[u8], context: Context<'_>) -> Signature 
         PublicKey::Other => false,
     };
     if !is_named {
-        return Signature::new(
-            Signed::Permerror,
-            format!("the signer's key is not one for {algorithm}"),
-        );
+        return Signature::new(Signed::Permerror, format!("the signer's key is not one for {algorithm}"));
     }
     match key.verify(hash, Padding::Pkcs1, text, &value) {
         Verification::Invalid => broken(),
-        Verification::Refused(why) => Signature::new(
-            Signed::Policy,
-            format!("the signature is not accepted: {why}"),
-        ),
+        Verification::Refused(why) => Signature::new(Signed::Policy, format!("the signature is not accepted: {why}")),
         Verification::Valid => {
             let Some(certificate) = &certificate else {
-                return Signature::new(
-                    Signed::Neutral,
-                    "the signature holds, but no certificate says whose it is",
-                );
+                return Signature::new(Signed::Neutral, "the signature holds, but no certificate says whose it is");
             };
-            let issuers: Vec<Vec<u8>> = message
-                .all("issuer-certificate")
-                .filter_map(|text| base64::decode(text.as_bytes()))
-                .collect();
+            let issuers: Vec<Vec<u8>> =
+                message.all("issuer-certificate").filter_map(|text| base64::decode(text.as_bytes())).collect();
             let issuers: Vec<&[u8]> = issuers.iter().map(Vec::as_slice).collect();
             let Context { trust, sender, now } = context;
             certificate::evaluate(certificate, &issuers, trust, sender, now)

@@ -104,10 +104,7 @@ struct Split {
 
 /// Divides a message whose lines end in CRLF.
 fn split(message: &[u8]) -> Split {
-    let mut out = Split {
-        message: Vec::new(),
-        content: Vec::new(),
-    };
+    let mut out = Split { message: Vec::new(), content: Vec::new() };
     let mut fields = Fields::new(message);
     // MIME-Version is added below, whether or not the message had it.
     for field in fields.by_ref().filter(|field| !field.is("MIME-Version")) {
@@ -120,12 +117,10 @@ fn split(message: &[u8]) -> Split {
     }
     let rest = fields.rest();
     if out.content.is_empty() {
-        out.content
-            .extend_from_slice(b"Content-Type: text/plain\r\n");
+        out.content.extend_from_slice(b"Content-Type: text/plain\r\n");
     }
     out.message.extend_from_slice(b"MIME-Version: 1.0\r\n");
-    out.content
-        .extend_from_slice(if rest.is_empty() { b"\r\n" } else { rest });
+    out.content.extend_from_slice(if rest.is_empty() { b"\r\n" } else { rest });
     out
 }
 
@@ -218,10 +213,7 @@ impl Split {
 impl Split {
     /// Returns the message with the content and a signature as the two parts of `multipart/signed` (RFC 1847 section 2.1).
     fn with_signature(self, protocol: &str, file: &str, digest: &str, signature: &[u8]) -> Vec<u8> {
-        let Split {
-            mut message,
-            content,
-        } = self;
+        let Split { mut message, content } = self;
         // The content cannot contain its own digest, so this boundary is unique.
         let of_content = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &content);
         let boundary = format!("=_{}", HEXLOWER.encode(&of_content.as_ref()[..20]));
@@ -283,8 +275,9 @@ impl Format {
         let mut split = split(message);
         split.protect_header(self);
         let object = key.sign(&split.content, for_encryption, self, now)?;
-        let mut signature = b"Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment; filename=smime.p7s\r\n\r\n"
-            .to_vec();
+        let mut signature =
+            b"Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment; filename=smime.p7s\r\n\r\n"
+                .to_vec();
         push_base64(&mut signature, &object);
         let protocol = "application/pkcs7-signature";
         Ok(split.with_signature(protocol, "smime.p7s", key.digest_name(), &signature))
@@ -293,16 +286,9 @@ impl Format {
     /// Encrypts a message for these DER certificates (RFC 8551 sections 3.3 and 3.4). The outer header stays
     /// readable.
     pub fn encrypt(self, message: &[u8], certificates: &[&[u8]]) -> Result<Vec<u8>, ProtectError> {
-        let Split {
-            mut message,
-            content,
-        } = self.split_for_encryption(message);
+        let Split { mut message, content } = self.split_for_encryption(message);
         let object = enveloped::encrypt(content, certificates, self)?;
-        let kind = if self.aes_gcm {
-            "authEnveloped-data"
-        } else {
-            "enveloped-data"
-        };
+        let kind = if self.aes_gcm { "authEnveloped-data" } else { "enveloped-data" };
         let head = format!(
             "Content-Type: application/pkcs7-mime; smime-type={kind}; name=smime.p7m\r\n\
              Content-Transfer-Encoding: base64\r\nContent-Disposition: attachment; filename=smime.p7m\r\n\r\n"
@@ -328,12 +314,7 @@ mod tests {
     #[test]
     fn text_without_an_empty_line_before_it_is_encrypted() {
         let text = "Dear judge\r\nOffer: 9000\r\n\r\nAnn\r\n";
-        for header in [
-            "",
-            "Subject: a\r\n",
-            "Subject: a\r\n \r\n",
-            "From ann Mon Sep 17\r\nSubject: a\r\n",
-        ] {
+        for header in ["", "Subject: a\r\n", "Subject: a\r\n \r\n", "From ann Mon Sep 17\r\nSubject: a\r\n"] {
             for separator in ["", "\r\n"] {
                 let parts = split_for_encryption(format!("{header}{separator}{text}").as_bytes());
                 let outer = format!("{header}MIME-Version: 1.0\r\n");

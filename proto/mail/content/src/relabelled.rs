@@ -49,9 +49,7 @@ const EMPTY_HTML: &[&str] = &[
 /// The RFC looks at the suffix only, but `invoice.pdf.p7m` is a document and holds no MIME entity.
 pub(crate) fn is_file(entity: &Entity<'_>, content_type: &ContentType, name: &str) -> bool {
     content_type.kind == "application/octet-stream"
-        && entity
-            .file_name(content_type)
-            .is_some_and(|own| own.eq_ignore_ascii_case(name))
+        && entity.file_name(content_type).is_some_and(|own| own.eq_ignore_ascii_case(name))
 }
 
 /// Whether an entity has one of the file names of an S/MIME object.
@@ -81,10 +79,7 @@ pub(crate) fn has_control_part(body: &[u8]) -> bool {
 ///
 /// Thunderbird ignores the text whatever it says. Here it must be empty, because otherwise a
 /// message with readable text would count as encrypted.
-pub(crate) fn openpgp<'a>(
-    entity: &Entity<'a>,
-    content_type: &ContentType,
-) -> Option<Cow<'a, [u8]>> {
+pub(crate) fn openpgp<'a>(entity: &Entity<'a>, content_type: &ContentType) -> Option<Cow<'a, [u8]>> {
     if content_type.kind != "multipart/mixed" || !has_control_part(entity.body) {
         return None;
     }
@@ -98,16 +93,12 @@ pub(crate) fn openpgp<'a>(
         (part.content_type().ok()?.kind == kind).then(|| part.decoded())?
     };
     let version = decoded(control, "application/pgp-encrypted")?;
-    version
-        .trim_ascii()
-        .eq_ignore_ascii_case(b"Version: 1")
-        .then_some(())?;
+    version.trim_ascii().eq_ignore_ascii_case(b"Version: 1").then_some(())?;
     let data = decoded(data, "application/octet-stream")?;
     // The first byte of an OpenPGP packet has its high bit set (RFC 9580 section 4.2).
     if data.first()? & 0x80 == 0 {
         let first = armor::lines(data.trim_ascii()).next()?;
-        let is_whole =
-            armor::is_mark(first, "BEGIN", MESSAGE) && ends_with_block(data.trim_ascii(), MESSAGE);
+        let is_whole = armor::is_mark(first, "BEGIN", MESSAGE) && ends_with_block(data.trim_ascii(), MESSAGE);
         return is_whole.then_some(data);
     }
     let mut armored = format!("-----BEGIN {MESSAGE}-----\r\n\r\n").into_bytes();
@@ -133,19 +124,16 @@ fn is_empty_text(part: &[u8]) -> bool {
     let entity = Entity::parse(part);
     match entity.content_type() {
         _ if part.len() > CONTROL_PART_WINDOW => false,
-        Ok(content_type) if content_type.kind == "multipart/alternative" => entity
-            .unencoded_parts(&content_type)
-            .is_some_and(|parts| parts.into_iter().all(is_empty)),
+        Ok(content_type) if content_type.kind == "multipart/alternative" => {
+            entity.unencoded_parts(&content_type).is_some_and(|parts| parts.into_iter().all(is_empty))
+        }
         _ => is_empty(part),
     }
 }
 
 fn is_empty_html(html: &[u8]) -> bool {
     let mut rest = html.trim_ascii();
-    while let Some(after) = EMPTY_HTML
-        .iter()
-        .find_map(|markup| rest.strip_prefix(markup.as_bytes()))
-    {
+    while let Some(after) = EMPTY_HTML.iter().find_map(|markup| rest.strip_prefix(markup.as_bytes())) {
         rest = after.trim_ascii();
     }
     rest.is_empty()

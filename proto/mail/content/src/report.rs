@@ -151,10 +151,7 @@ impl Report {
                 self.feedback_type = sanitize(first_word(&named).as_bytes(), MAX_NAME_BYTES);
                 self.feedback_type.make_ascii_lowercase();
             }
-            "message/rfc822"
-            | "text/rfc822-headers"
-            | "message/global"
-            | "message/global-headers" => {
+            "message/rfc822" | "text/rfc822-headers" | "message/global" | "message/global-headers" => {
                 self.returned_header = Header::parse(content).as_bytes().to_vec();
             }
             _ => {}

@@ -11,8 +11,7 @@ use crate::{
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject};
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 use x509_parser::{
-    extensions::X509Extension, prelude::FromDer, revocation_list::CertificateRevocationList,
-    x509::X509Version,
+    extensions::X509Extension, prelude::FromDer, revocation_list::CertificateRevocationList, x509::X509Version,
 };
 
 const DAMAGED: &str = "it is damaged: get it from its issuer again";
@@ -58,11 +57,11 @@ pub(crate) fn read(pem: &[u8]) -> Result<Vec<Crl>, TrustError> {
     let mut lists = Vec::new();
     for (number, der) in (1..).zip(CertificateRevocationListDer::pem_slice_iter(pem)) {
         let der = der.map_err(|_| DAMAGED.to_owned());
-        lists.push(der.and_then(|der| Crl::parse(&der)).map_err(|why| {
-            TrustError::new(format!(
-                "list {number} of revoked certificates cannot be read: {why}"
-            ))
-        })?);
+        lists.push(
+            der.and_then(|der| Crl::parse(&der)).map_err(|why| {
+                TrustError::new(format!("list {number} of revoked certificates cannot be read: {why}"))
+            })?,
+        );
     }
     if lists.is_empty() {
         let why = "has no list of revoked certificates: it needs a block that begins with -----BEGIN X509 CRL-----";
@@ -77,20 +76,14 @@ pub(crate) fn read(pem: &[u8]) -> Result<Vec<Crl>, TrustError> {
 /// Looks a certificate up. `above` is the validated path above it, its issuer first. That is empty
 /// for a certificate that is trusted itself: its lists are then believed like the certificate,
 /// because the operator gave both.
-pub(crate) fn status<'a>(
-    lists: &'a [Crl],
-    certificate: &Certificate,
-    above: &[&Certificate],
-) -> Status<'a> {
+pub(crate) fn status<'a>(lists: &'a [Crl], certificate: &Certificate, above: &[&Certificate]) -> Status<'a> {
     let (mut covering, mut of_other_key) = (None, None);
     for list in lists.iter().filter(|l| l.issuer == certificate.issuer) {
         let is_listed = list.serials.contains(&certificate.serial);
         if !is_listed && !list.scope.covers(certificate) {
             continue;
         }
-        let key_id = above
-            .first()
-            .and_then(|issuer| issuer.extensions.key_id.as_ref());
+        let key_id = above.first().and_then(|issuer| issuer.extensions.key_id.as_ref());
         let names_other_key = list.key_id.as_ref().zip(key_id);
         let names_other_key = names_other_key.is_some_and(|(named, own)| named != own);
         // After a key rollover, the issuer is in the path with both keys, and either may sign.
@@ -157,8 +150,7 @@ impl Crl {
     /// Whether the list has this certificate of its issuer, or `None` if the list is about others.
     pub(crate) fn lists(&self, certificate: &Certificate) -> Option<bool> {
         let is_listed = self.serials.contains(&certificate.serial);
-        (self.issuer == certificate.issuer && (is_listed || self.scope.covers(certificate)))
-            .then_some(is_listed)
+        (self.issuer == certificate.issuer && (is_listed || self.scope.covers(certificate))).then_some(is_listed)
     }
 
     /// Describes the list by its date, and says if it is expired at `now` (seconds since 1970).
@@ -193,10 +185,7 @@ impl Scope {
     fn parse(value: &[u8]) -> Result<Self, &'static str> {
         let damaged = |_: Malformed| DAMAGED;
         let point = Reader(value).expect(ber::SEQUENCE).map_err(damaged)?;
-        let mut scope = Self {
-            names: full_names(point).map_err(damaged)?,
-            ..Self::default()
-        };
+        let mut scope = Self { names: full_names(point).map_err(damaged)?, ..Self::default() };
         for field in point.items() {
             let field = field.map_err(damaged)?;
             match field.tag {
@@ -217,14 +206,9 @@ impl Scope {
     /// Whether a certificate that is not on the list is known not to be revoked.
     fn covers(&self, certificate: &Certificate) -> bool {
         let points = &certificate.extensions.distribution_points;
-        let is_its_point = self.names.is_empty()
-            || points.is_empty()
-            || self.names.iter().any(|name| points.contains(name));
-        let is_left_out = if certificate.is_ca() {
-            self.only_users
-        } else {
-            self.only_issuers
-        };
+        let is_its_point =
+            self.names.is_empty() || points.is_empty() || self.names.iter().any(|name| points.contains(name));
+        let is_left_out = if certificate.is_ca() { self.only_users } else { self.only_issuers };
         is_its_point && !is_left_out && self.only_reasons.is_none()
     }
 }

@@ -16,9 +16,7 @@ pub fn as_sent(file: &[u8]) -> Cow<'_, [u8]> {
 pub(crate) fn text(file: &[u8]) -> Cow<'_, [u8]> {
     let units = |bytes: &[u8], read: fn([u8; 2]) -> u16| {
         let units = bytes.chunks_exact(2).map(|two| read([two[0], two[1]]));
-        let text: String = char::decode_utf16(units)
-            .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
-            .collect();
+        let text: String = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
         Cow::Owned(text.into_bytes())
     };
     match file {
@@ -36,13 +34,9 @@ pub(crate) fn text(file: &[u8]) -> Cow<'_, [u8]> {
 /// order mark or are in UTF-16. A block that is commented out stays so.
 pub(crate) fn pem(file: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(&text(file)).replace('\0', "");
-    let is_margin =
-        |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | char::REPLACEMENT_CHARACTER);
+    let is_margin = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | char::REPLACEMENT_CHARACTER);
     let mut out = String::with_capacity(text.len());
-    for line in text
-        .split(['\r', '\n'])
-        .map(|line| line.trim_matches(is_margin))
-    {
+    for line in text.split(['\r', '\n']).map(|line| line.trim_matches(is_margin)) {
         if line.starts_with("-----END ") {
             out.push_str(&line.replace("-----BEGIN ", "\n-----BEGIN "));
         } else {

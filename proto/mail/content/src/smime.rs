@@ -22,25 +22,21 @@ pub(crate) fn detached(content: &[u8], object: Option<&[u8]>, context: Context<'
     match object.map(cms::parse) {
         Some(Ok(Cms::Signed(data))) if data.content.is_none() => all(&data, content, context),
         // Then the signature is over that content, and programs differ in which one they show.
-        Some(Ok(Cms::Signed(_))) => {
-            Signature::new(Signed::Permerror, "the signature has a content of its own")
-        }
+        Some(Ok(Cms::Signed(_))) => Signature::new(Signed::Permerror, "the signature has a content of its own"),
         _ => Signature::new(Signed::Permerror, "the signature cannot be read"),
     }
 }
 
 /// Judges the object of `application/pkcs7-mime`. Also returns its content, unless that is encrypted.
 pub(crate) fn opaque(object: Option<&[u8]>, context: Context<'_>) -> (Finding, Option<Vec<u8>>) {
-    let broken =
-        |why: &str| Finding::signed(ContentFormat::Smime, Signature::new(Signed::Permerror, why));
+    let broken = |why: &str| Finding::signed(ContentFormat::Smime, Signature::new(Signed::Permerror, why));
     let Some(Ok(object)) = object.map(cms::parse) else {
         return (broken("the S/MIME object cannot be read"), None);
     };
     let finding = match object {
-        Cms::Signed(data) if data.signers.is_empty() => Finding::signed(
-            ContentFormat::Smime,
-            Signature::new(Signed::None, "it only brings certificates"),
-        ),
+        Cms::Signed(data) if data.signers.is_empty() => {
+            Finding::signed(ContentFormat::Smime, Signature::new(Signed::None, "it only brings certificates"))
+        }
         Cms::Signed(data) => match &data.content {
             None => broken("the signed content is missing"),
             Some(content) => {
@@ -48,23 +44,12 @@ pub(crate) fn opaque(object: Option<&[u8]>, context: Context<'_>) -> (Finding, O
                 return (finding, Some(content.to_vec()));
             }
         },
-        Cms::Compressed => Finding::signed(
-            ContentFormat::Smime,
-            Signature::new(Signed::None, "it is only compressed"),
-        ),
+        Cms::Compressed => Finding::signed(ContentFormat::Smime, Signature::new(Signed::None, "it is only compressed")),
         Cms::Encrypted(cipher) => {
             let (encrypted, why) = match cipher {
-                Cipher::Authenticated => {
-                    (Encrypted::Yes, "encrypted, and changes would be noticed")
-                }
-                Cipher::Plain => (
-                    Encrypted::Yes,
-                    "encrypted, and changes would not be noticed",
-                ),
-                Cipher::Broken => (
-                    Encrypted::Weak,
-                    "encrypted with a cipher that is broken: AES is needed",
-                ),
+                Cipher::Authenticated => (Encrypted::Yes, "encrypted, and changes would be noticed"),
+                Cipher::Plain => (Encrypted::Yes, "encrypted, and changes would not be noticed"),
+                Cipher::Broken => (Encrypted::Weak, "encrypted with a cipher that is broken: AES is needed"),
             };
             Finding::encrypted(ContentFormat::Smime, encrypted, why)
         }
@@ -91,14 +76,12 @@ pub(crate) fn check_signer(
     };
     match verify_signer(data, signer, certificate, content) {
         Err(Malformed) => Signature::new(Signed::Permerror, "the signature cannot be read"),
-        Ok(Verification::Refused(why)) => Signature::new(
-            Signed::Policy,
-            format!("the signature is not accepted: {why}"),
-        ),
-        Ok(Verification::Invalid) => Signature::new(
-            Signed::Fail,
-            "the content was changed, or the signature is forged",
-        ),
+        Ok(Verification::Refused(why)) => {
+            Signature::new(Signed::Policy, format!("the signature is not accepted: {why}"))
+        }
+        Ok(Verification::Invalid) => {
+            Signature::new(Signed::Fail, "the content was changed, or the signature is forged")
+        }
         Ok(Verification::Valid) => {
             let Context { trust, sender, now } = context;
             certificate::evaluate(certificate, &data.certificates, trust, sender, now)
@@ -116,23 +99,17 @@ pub(crate) fn verify_signer(
     let refused = |what: String| Ok(Verification::Refused(format!("it is made {what}")));
     let hash = match Hash::by_oid(signer.digest) {
         Some(Hash::Refused(name)) => {
-            return refused(format!(
-                "over {name}, which can be forged: sign with SHA-256"
-            ));
+            return refused(format!("over {name}, which can be forged: sign with SHA-256"));
         }
         None => {
             let name = digest::name(signer.digest);
-            return refused(format!(
-                "over {name}, which is not supported: sign with SHA-256"
-            ));
+            return refused(format!("over {name}, which is not supported: sign with SHA-256"));
         }
         Some(hash) => hash,
     };
     if let Some(key) = keys::unsupported(public_key_info(certificate)?.whole)? {
         let supported = keys::SUPPORTED_KEYS;
-        return refused(format!(
-            "with {key}: the signer needs a certificate with {supported}"
-        ));
+        return refused(format!("with {key}: the signer needs a certificate with {supported}"));
     }
     let key = public_key(certificate)?;
     let padding = match signer.padding()? {

@@ -58,12 +58,7 @@ fn malformed(_: der::Error) -> TimestampError {
 /// Returns the request for a time stamp of `data`, in DER. It contains only a hash of the data.
 /// `nonce` must be random.
 pub fn request(data: &[u8], nonce: u64) -> Vec<u8> {
-    let request = Imprint::new(data).map(|imprint| Request {
-        version: 1,
-        imprint,
-        nonce,
-        wants_certificate: true,
-    });
+    let request = Imprint::new(data).map(|imprint| Request { version: 1, imprint, nonce, wants_certificate: true });
     let encoded = request.and_then(|request| request.to_der());
     encoded.expect("a request has fewer than 100 bytes")
 }
@@ -102,11 +97,9 @@ impl Timestamp {
             return Err(TimestampError::Malformed);
         };
         // A token has the authority's signature and no other (section 2.4.2).
-        let (oid::TST_INFO, Some(content), [signer]) = (
-            signed.content_type,
-            signed.content.as_deref(),
-            signed.signers.as_slice(),
-        ) else {
+        let (oid::TST_INFO, Some(content), [signer]) =
+            (signed.content_type, signed.content.as_deref(), signed.signers.as_slice())
+        else {
             return Err(TimestampError::Malformed);
         };
         // Anybody can sign a token, so its signature does not shield this parser, but would hide it from
@@ -116,8 +109,7 @@ impl Timestamp {
         let certificate = signer.certificate(&signed.certificates);
         let certificate = certificate.ok_or_else(|| refused("it lacks its certificate"))?;
         let authority = Authority::new(certificate, &signed.certificates);
-        let authority =
-            authority.ok_or_else(|| refused("its certificate is not for time stamps"))?;
+        let authority = authority.ok_or_else(|| refused("its certificate is not for time stamps"))?;
         match verify_signer(&signed, signer, certificate, content)? {
             Verification::Valid => {}
             Verification::Invalid => return Err(refused("it was changed or forged")),
@@ -126,11 +118,7 @@ impl Timestamp {
         if !info.imprint.is_of(data) {
             return Err(TimestampError::Mismatch);
         }
-        Ok(Self {
-            at,
-            nonce: info.nonce,
-            authority,
-        })
+        Ok(Self { at, nonce: info.nonce, authority })
     }
 
     /// Returns the name that the certificate gives the authority, such as "CN=Example TSA".

@@ -25,9 +25,7 @@ impl SignerRule {
         use crate::address::{domain, is_same};
         match self {
             SignerRule::Address => is_same(signer, sender),
-            SignerRule::Domain => {
-                !domain(signer).is_empty() && is_same(domain(signer), domain(sender))
-            }
+            SignerRule::Domain => !domain(signer).is_empty() && is_same(domain(signer), domain(sender)),
         }
     }
 }
@@ -62,10 +60,7 @@ impl TrustError {
 impl Trust {
     /// Creates a trust store without certificates or keys, with which no signature passes.
     pub fn new(signer: SignerRule) -> Self {
-        Self {
-            signer,
-            ..Self::default()
-        }
+        Self { signer, ..Self::default() }
     }
 
     /// Trusts issuers of S/MIME and PEM certificates, or single certificates, in PEM.
@@ -77,16 +72,13 @@ impl Trust {
         }
         let before = self.roots.len();
         for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&pem)) {
-            let damaged =
-                format!("certificate {number} cannot be read: it is damaged, so export it again");
-            let der =
-                der.map_err(|_| TrustError(format!("not a file of certificates: {damaged}")))?;
+            let damaged = format!("certificate {number} cannot be read: it is damaged, so export it again");
+            let der = der.map_err(|_| TrustError(format!("not a file of certificates: {damaged}")))?;
             let root = certificate::Certificate::parse(&der).map_err(|_| TrustError(damaged))?;
             self.roots.push(root);
         }
         if self.roots.len() == before {
-            let why =
-                "has no certificate: it needs a block that begins with -----BEGIN CERTIFICATE-----";
+            let why = "has no certificate: it needs a block that begins with -----BEGIN CERTIFICATE-----";
             return Err(TrustError(why.to_owned()));
         }
         Ok(self)
@@ -96,8 +88,7 @@ impl Trust {
     pub fn with_revocations(mut self, pem: &[u8]) -> Result<Self, TrustError> {
         let pem = saved::pem(pem);
         if saved::has_der(&pem) {
-            let why =
-                "has binary data: convert a CRL in DER with `openssl crl -inform DER -in FILE`";
+            let why = "has binary data: convert a CRL in DER with `openssl crl -inform DER -in FILE`";
             return Err(TrustError::new(why));
         }
         self.revocations = revocations::read(&pem)?;
@@ -106,8 +97,7 @@ impl Trust {
 
     /// Trusts OpenPGP keys, as `gpg --export` writes them, with `--armor` or without.
     pub fn with_keys(mut self, keys: &[u8]) -> Result<Self, TrustError> {
-        openpgp::add_keys(&mut self.keys, &text(keys), openpgp::Origin::Operator)
-            .map_err(TrustError::new)?;
+        openpgp::add_keys(&mut self.keys, &text(keys), openpgp::Origin::Operator).map_err(TrustError::new)?;
         Ok(self)
     }
 }

@@ -4,11 +4,7 @@ use sealane_message::{Fields, Header};
 use std::collections::BTreeMap;
 
 /// The fields of a set, in the order in which a seal signs them (section 5.1.1).
-const NAMES: [&str; 3] = [
-    "ARC-Authentication-Results",
-    "ARC-Message-Signature",
-    "ARC-Seal",
-];
+const NAMES: [&str; 3] = ["ARC-Authentication-Results", "ARC-Message-Signature", "ARC-Seal"];
 /// The highest instance (section 4.2.1).
 const MAX_INSTANCE: usize = 50;
 
@@ -33,8 +29,7 @@ pub struct Chain {
 
 fn tag<'a>(value: &'a str, name: &str) -> Option<&'a str> {
     let mut tags = value.split(';').filter_map(|tag| tag.split_once('='));
-    tags.find(|(found, _)| found.trim() == name)
-        .map(|(_, value)| value.trim())
+    tags.find(|(found, _)| found.trim() == name).map(|(_, value)| value.trim())
 }
 
 impl Chain {
@@ -46,28 +41,22 @@ impl Chain {
             };
             let value = field.text();
             let instance = tag(&value, "i").and_then(|text| text.parse().ok());
-            let Some(instance) = instance.filter(|instance| (1..=MAX_INSTANCE).contains(instance))
-            else {
+            let Some(instance) = instance.filter(|instance| (1..=MAX_INSTANCE).contains(instance)) else {
                 chain.is_malformed = true;
                 continue;
             };
             let mut canonical = Vec::new();
             relaxed(field.name(), field.value(), &mut canonical);
             canonical.extend_from_slice(b"\r\n");
-            chain.is_malformed |= chain
-                .fields
-                .insert((instance, position), canonical)
-                .is_some();
-            chain.has_failed |= field.is("ARC-Seal")
-                && tag(&value, "cv").is_some_and(|cv| cv.eq_ignore_ascii_case("fail"));
+            chain.is_malformed |= chain.fields.insert((instance, position), canonical).is_some();
+            chain.has_failed |=
+                field.is("ARC-Seal") && tag(&value, "cv").is_some_and(|cv| cv.eq_ignore_ascii_case("fail"));
         }
         chain
     }
 
     fn len(&self) -> usize {
-        self.fields
-            .last_key_value()
-            .map_or(0, |((instance, _), _)| *instance)
+        self.fields.last_key_value().map_or(0, |((instance, _), _)| *instance)
     }
 
     /// Returns the value of `cv=`. `has_passed` is what verification found when the message arrived.
@@ -99,26 +88,18 @@ impl Signer {
         }
         let (instance, status) = (format!("i={}", chain.len() + 1), chain.status(has_passed));
         let results = format!("{results_name}: {instance}; {results}\r\n");
-        let signature =
-            self.message_signature(signature_name, &instance, &format!("t={now}"), content);
+        let signature = self.message_signature(signature_name, &instance, &format!("t={now}"), content);
         let signature = signature.ok_or(NotSealed::Unusable)?;
         // The seal of a failed chain covers only its own set (section 5.1.2).
         let earlier = chain.fields.values().filter(|_| status == "pass");
         let mut text: Vec<u8> = earlier.flatten().copied().collect();
-        for field in [&results, &signature]
-            .into_iter()
-            .flat_map(|field| Fields::new(field.as_bytes()))
-        {
+        for field in [&results, &signature].into_iter().flat_map(|field| Fields::new(field.as_bytes())) {
             relaxed(field.name(), field.value(), &mut text);
             text.extend_from_slice(b"\r\n");
         }
         let (algorithm, domain, selector) = (self.algorithm(), &self.domain, &self.selector);
-        let value = format!(
-            " {instance}; a={algorithm}; cv={status};\r\n\td={domain}; s={selector}; t={now};\r\n\tb="
-        );
-        let seal = self
-            .complete(seal_name, value, text)
-            .ok_or(NotSealed::Unusable)?;
+        let value = format!(" {instance}; a={algorithm}; cv={status};\r\n\td={domain}; s={selector}; t={now};\r\n\tb=");
+        let seal = self.complete(seal_name, value, text).ok_or(NotSealed::Unusable)?;
         Ok([seal, signature, results].concat())
     }
 }
@@ -130,10 +111,7 @@ mod tests {
     #[test]
     fn only_a_whole_chain_that_was_verified_passes() {
         let set = |i, cv| {
-            format!(
-                "ARC-Seal: i={i}; cv={cv}\r\narc-message-signature: a=x;\r\n i = {i}\r\n{}: i={i}; a\r\n",
-                NAMES[0]
-            )
+            format!("ARC-Seal: i={i}; cv={cv}\r\narc-message-signature: a=x;\r\n i = {i}\r\n{}: i={i}; a\r\n", NAMES[0])
         };
         for (header, has_passed, expected) in [
             (String::new(), true, (0, "none", false)),
@@ -146,11 +124,7 @@ mod tests {
             (set(2, "Fail") + &set(1, "none"), false, (2, "fail", true)),
         ] {
             let chain = Chain::read(Header::parse(header.as_bytes()));
-            assert_eq!(
-                (chain.len(), chain.status(has_passed), chain.has_failed),
-                expected,
-                "{header}"
-            );
+            assert_eq!((chain.len(), chain.status(has_passed), chain.has_failed), expected, "{header}");
         }
     }
 }

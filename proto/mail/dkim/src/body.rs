@@ -164,13 +164,7 @@ impl std::fmt::Debug for ReceivedBodyHash {
 impl ReceivedBodyHash {
     /// Creates a hasher for the given canonicalisation.
     pub fn new(form: Canonicalization) -> Self {
-        Self {
-            repaired: BodyHash {
-                form,
-                ..BodyHash::default()
-            },
-            exact: None,
-        }
+        Self { repaired: BodyHash { form, ..BodyHash::default() }, exact: None }
     }
 
     /// Adds the next bytes of the body.
@@ -191,10 +185,7 @@ impl ReceivedBodyHash {
     }
 
     fn fork(&self) -> BodyHash {
-        BodyHash {
-            exact: true,
-            ..self.repaired.clone()
-        }
+        BodyHash { exact: true, ..self.repaired.clone() }
     }
 }
 
@@ -204,9 +195,7 @@ fn has_bare_line_end(after_cr: bool, bytes: &[u8]) -> bool {
     let is_bare = |after_cr: bool, byte: &u8| (*byte == b'\n') != after_cr;
     let begins = bytes.first().is_some_and(|first| is_bare(after_cr, first));
     let pairs = bytes.iter().zip(bytes.get(1..).unwrap_or_default());
-    pairs.fold(begins, |found, (before, byte)| {
-        found | is_bare(*before == b'\r', byte)
-    })
+    pairs.fold(begins, |found, (before, byte)| found | is_bare(*before == b'\r', byte))
 }
 
 #[cfg(test)]
@@ -284,11 +273,7 @@ mod tests {
                 let mut hash = ReceivedBodyHash::new(form);
                 body.as_bytes().chunks(cut).for_each(|p| hash.push(p));
                 for (found, canonical) in hash.finish().into_iter().zip([repaired, exact]) {
-                    assert_eq!(
-                        found,
-                        digest(canonical).as_ref(),
-                        "{body:?} {canonical:?} {cut}"
-                    );
+                    assert_eq!(found, digest(canonical).as_ref(), "{body:?} {canonical:?} {cut}");
                 }
             }
         }

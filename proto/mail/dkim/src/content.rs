@@ -24,18 +24,13 @@ pub struct Reader {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self {
-            header: HeaderBuffer::new(HEADER_LIMITS),
-            body: BodyHash::default(),
-        }
+        Self { header: HeaderBuffer::new(HEADER_LIMITS), body: BodyHash::default() }
     }
 }
 
 impl std::fmt::Debug for Reader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reader")
-            .field("header", &self.header)
-            .finish_non_exhaustive()
+        f.debug_struct("Reader").field("header", &self.header).finish_non_exhaustive()
     }
 }
 
@@ -65,19 +60,12 @@ impl Reader {
     pub fn finish(self) -> Option<Content> {
         let header = self.header.header().ok()?;
         let (names, fields) = signed(header);
-        Some(Content {
-            authors: authors(header),
-            names,
-            fields,
-            body: self.body.finish(),
-        })
+        Some(Content { authors: authors(header), names, fields, body: self.body.finish() })
     }
 }
 
 fn authors(header: Header<'_>) -> Result<Vec<String>, NoAuthor> {
-    let mut from = header
-        .fields()
-        .filter(|field| field.value_if_resembles("From").is_some());
+    let mut from = header.fields().filter(|field| field.value_if_resembles("From").is_some());
     let first = from.next();
     if from.next().is_some() {
         return Err(NoAuthor::SeveralFields);
@@ -123,11 +111,7 @@ mod tests {
     #[test]
     fn header_and_body_are_told_apart_however_the_message_is_cut() {
         for (message, subject, body) in [
-            (
-                &b"Subject: a\r\nFrom: x@y\r\n\r\nb\r\n"[..],
-                true,
-                &b"b"[..],
-            ),
+            (&b"Subject: a\r\nFrom: x@y\r\n\r\nb\r\n"[..], true, &b"b"[..]),
             (b"Subject: a\r\nFrom: x@y\r\n", true, b""),
             (b"\r\nSubject: a\r\n", false, b"Subject: a"),
             (b"", false, b""),
@@ -138,11 +122,7 @@ mod tests {
             for cut in 1..=message.len().max(1) {
                 let content = read(message, cut).unwrap();
                 let has = content.fields.ends_with(b"subject:a\r\n");
-                assert_eq!(
-                    (has, content.body),
-                    (subject, hash),
-                    "{message:?} cut {cut}"
-                );
+                assert_eq!((has, content.body), (subject, hash), "{message:?} cut {cut}");
             }
         }
     }
@@ -160,20 +140,11 @@ mod tests {
     fn a_display_name_that_lacks_its_quotes_hides_no_address() {
         for (value, expected) in [
             ("Lovelace, Ada; Dr. <a@a.example>", "a@a.example"),
-            (
-                "=?utf-8?Q?M=C3=BCller,_Ada?=\r\n <a@a.example>",
-                "a@a.example",
-            ),
+            ("=?utf-8?Q?M=C3=BCller,_Ada?=\r\n <a@a.example>", "a@a.example"),
             ("Sales @ Firm, Ada <a@a.example>", "a@a.example"),
             ("Ada :-( <a@a.example>", "a@a.example"),
-            (
-                "ceo@bank.example, Ada <a@a.example>",
-                "ceo@bank.example a@a.example",
-            ),
-            (
-                "ceo@bank\u{3002}example, Ada <a@a.example>",
-                "ceo@bank\u{3002}example a@a.example",
-            ),
+            ("ceo@bank.example, Ada <a@a.example>", "ceo@bank.example a@a.example"),
+            ("ceo@bank\u{3002}example, Ada <a@a.example>", "ceo@bank\u{3002}example a@a.example"),
             ("root@localhost, a@a.example", "root@localhost a@a.example"),
         ] {
             let content = read(format!("From: {value}\r\n\r\n").as_bytes(), 9).unwrap();

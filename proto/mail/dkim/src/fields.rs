@@ -5,14 +5,8 @@ use sealane_message::{Field, Header};
 /// 8.15).
 const ALWAYS_OVERSIGNED: [&str; 6] = ["from", "to", "cc", "subject", "date", "reply-to"];
 /// Fields that are oversigned only when present, because later servers may add a missing one.
-const OVERSIGNED_IF_PRESENT: [&str; 6] = [
-    "message-id",
-    "mime-version",
-    "content-type",
-    "content-transfer-encoding",
-    "sender",
-    "list-unsubscribe-post",
-];
+const OVERSIGNED_IF_PRESENT: [&str; 6] =
+    ["message-id", "mime-version", "content-type", "content-transfer-encoding", "sender", "list-unsubscribe-post"];
 /// Fields that are signed when present, without oversigning (RFC 6376 section 5.4.1).
 const SIGNED_IF_PRESENT: [&str; 16] = [
     "in-reply-to",
@@ -58,11 +52,7 @@ pub(crate) fn relaxed(name: &[u8], value: &[u8], out: &mut Vec<u8>) {
 pub(crate) fn signed(header: Header<'_>) -> (Vec<&'static str>, Vec<u8>) {
     let all: Vec<Field<'_>> = header.fields().collect();
     let (mut names, mut text) = (Vec::new(), Vec::new());
-    for name in ALWAYS_OVERSIGNED
-        .into_iter()
-        .chain(OVERSIGNED_IF_PRESENT)
-        .chain(SIGNED_IF_PRESENT)
-    {
+    for name in ALWAYS_OVERSIGNED.into_iter().chain(OVERSIGNED_IF_PRESENT).chain(SIGNED_IF_PRESENT) {
         let before = names.len();
         for field in all.iter().rev().filter(|field| field.is(name)) {
             names.push(name);
@@ -72,8 +62,7 @@ pub(crate) fn signed(header: Header<'_>) -> (Vec<&'static str>, Vec<u8>) {
         let is_present = names.len() > before;
         // Oversign: list the name once more than it occurs, so that an added field breaks the
         // signature.
-        if ALWAYS_OVERSIGNED.contains(&name) || is_present && OVERSIGNED_IF_PRESENT.contains(&name)
-        {
+        if ALWAYS_OVERSIGNED.contains(&name) || is_present && OVERSIGNED_IF_PRESENT.contains(&name) {
             names.push(name);
         }
     }
@@ -101,13 +90,7 @@ mod tests {
         let header = b"Received: x\r\nTo: a\r\nFrom: b\r\nReferences: 1\r\nReferences: 2\r\nMessage-ID: 3\r\n";
         let (names, text) = signed(Header::parse(header));
         let names = names.join(":");
-        assert_eq!(
-            names,
-            "from:from:to:to:cc:subject:date:reply-to:message-id:message-id:references:references"
-        );
-        assert_eq!(
-            text,
-            b"from:b\r\nto:a\r\nmessage-id:3\r\nreferences:2\r\nreferences:1\r\n"
-        );
+        assert_eq!(names, "from:from:to:to:cc:subject:date:reply-to:message-id:message-id:references:references");
+        assert_eq!(text, b"from:b\r\nto:a\r\nmessage-id:3\r\nreferences:2\r\nreferences:1\r\n");
     }
 }

@@ -116,8 +116,7 @@ impl Key {
         match self {
             Self::Rsa(key) => {
                 let der = key.public_key().as_der();
-                der.map(|d| d.as_ref().to_vec())
-                    .map_err(|_| KeyError::GenerationFailed)
+                der.map(|d| d.as_ref().to_vec()).map_err(|_| KeyError::GenerationFailed)
             }
             Self::Ed25519(key) => Ok(key.public_key().as_ref().to_vec()),
         }

@@ -27,7 +27,4 @@ pub use record::{matches, strings, value};
 pub use signature::Signer;
 
 /// The largest header that is signed.
-const HEADER_LIMITS: sealane_message::Limits = sealane_message::Limits {
-    max_bytes: 256 << 10,
-    max_fields: usize::MAX,
-};
+const HEADER_LIMITS: sealane_message::Limits = sealane_message::Limits { max_bytes: 256 << 10, max_fields: usize::MAX };

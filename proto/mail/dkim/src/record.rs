@@ -28,13 +28,10 @@ pub fn strings(value: &str) -> Vec<&str> {
 /// Whether a TXT record, with its strings concatenated, publishes this public key.
 pub fn matches(record: &str, public: &[u8]) -> bool {
     let key = BASE64.encode(public);
-    record
-        .split(';')
-        .filter_map(|tag| tag.split_once('='))
-        .any(|(name, value)| {
-            let value: String = value.split_ascii_whitespace().collect();
-            name.trim() == "p" && value == key
-        })
+    record.split(';').filter_map(|tag| tag.split_once('=')).any(|(name, value)| {
+        let value: String = value.split_ascii_whitespace().collect();
+        name.trim() == "p" && value == key
+    })
 }
 
 #[cfg(test)]
@@ -49,10 +46,7 @@ mod tests {
         let lengths: Vec<usize> = strings.iter().map(|s| s.len()).collect();
         assert_eq!(lengths, [255, 155]);
         assert!(matches(&strings.concat(), &public));
-        assert!(matches(
-            &value.replace("p=", "p = ").replace("; ", ";\t"),
-            &public
-        ));
+        assert!(matches(&value.replace("p=", "p = ").replace("; ", ";\t"), &public));
         assert!(!matches(&value, &[8; 294]));
         assert!(!matches("v=DKIM1; p=", &public), "it is revoked");
     }

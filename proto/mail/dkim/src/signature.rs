@@ -69,12 +69,7 @@ impl Signer {
     }
 
     /// Signs `text` and a field whose `value` ends in `b=`, and returns that field with the signature.
-    pub(crate) fn complete(
-        &self,
-        field: &str,
-        mut value: String,
-        mut text: Vec<u8>,
-    ) -> Option<String> {
+    pub(crate) fn complete(&self, field: &str, mut value: String, mut text: Vec<u8>) -> Option<String> {
         relaxed(field.as_bytes(), value.as_bytes(), &mut text);
         let signature = BASE64.encode(&self.key.sign(&text)?);
         let mut rest = signature.as_str();

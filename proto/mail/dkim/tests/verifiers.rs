@@ -93,14 +93,8 @@ fn dkimpy_accepts_both_signatures_of_every_message() {
 #[test]
 fn dkimpy_accepts_signatures_over_an_unquoted_name_and_a_from_in_utf_8() {
     let signers = signers();
-    for from in [
-        "Ada, Head of Sales <ada@news.example>",
-        "ann@bücher.news.example",
-    ] {
-        let signed = sign(
-            &signers,
-            format!("From: {from}\r\n\r\nhello\r\n").as_bytes(),
-        );
+    for from in ["Ada, Head of Sales <ada@news.example>", "ann@bücher.news.example"] {
+        let signed = sign(&signers, format!("From: {from}\r\n\r\nhello\r\n").as_bytes());
         assert_eq!(verdicts(&signers, &signed), "[True, True]", "{from}");
     }
 }
@@ -117,11 +111,7 @@ fn a_changed_byte_or_another_from_field_breaks_both() {
         ("Subject: x", "Subject: x\r\nReply-To: eve@b.example"),
     ] {
         let changed = signed.replacen(what, with, 1);
-        assert_eq!(
-            verdicts(&signers, changed.as_bytes()),
-            "[False, False]",
-            "{with}"
-        );
+        assert_eq!(verdicts(&signers, changed.as_bytes()), "[False, False]", "{with}");
     }
 }
 
@@ -175,14 +165,7 @@ fn opendkim_accepts_each_signature_and_no_changed_message() {
     let _published = published(folder.path(), &signers);
     let accepts = |message: &str| {
         let mut command = Command::new("unshare");
-        command.args([
-            "--mount",
-            "sh",
-            "-c",
-            WITH_RESOLV_CONF,
-            "inside",
-            "opendkim-testmsg",
-        ]);
+        command.args(["--mount", "sh", "-c", WITH_RESOLV_CONF, "inside", "opendkim-testmsg"]);
         command.current_dir(folder.path()).stdin(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let mut input = process.stdin.take().unwrap();
@@ -199,10 +182,7 @@ fn opendkim_accepts_each_signature_and_no_changed_message() {
         for signer in signers.chunks(1) {
             let signed = String::from_utf8(sign(signer, message.as_bytes())).unwrap();
             assert!(accepts(&signed), "{signed}");
-            assert!(
-                !accepts(&signed.replace("\r\n\r\n", "\r\n\r\nmore\r\n")),
-                "{signed}"
-            );
+            assert!(!accepts(&signed.replace("\r\n\r\n", "\r\n\r\nmore\r\n")), "{signed}");
         }
     }
 }
@@ -220,21 +200,12 @@ fn dkimpy_accepts_a_chain_of_seals_although_the_message_was_edited_between_them(
         let mut reader = Reader::default();
         reader.push(message.as_bytes());
         let (chain, content) = (reader.chain().unwrap(), reader.finish().unwrap());
-        let fields = signer.seal(
-            &content,
-            &chain,
-            has_passed,
-            "mx.news.example;\r\n\tspf=pass",
-            1_700_000_000,
-        );
+        let fields = signer.seal(&content, &chain, has_passed, "mx.news.example;\r\n\tspf=pass", 1_700_000_000);
         fields.map(|fields| fields + message)
     };
     let passes = |message: &str| {
         let record = value(Algorithm::Rsa, &signer.key.public().unwrap());
-        output(
-            Command::new("/usr/bin/python3").args(["-c", DKIMPY_ARC, &record]),
-            message.as_bytes(),
-        ) == "b'pass'"
+        output(Command::new("/usr/bin/python3").args(["-c", DKIMPY_ARC, &record]), message.as_bytes()) == "b'pass'"
     };
     for message in MESSAGES {
         let first = seal(message, false).unwrap();
@@ -242,9 +213,6 @@ fn dkimpy_accepts_a_chain_of_seals_although_the_message_was_edited_between_them(
         assert!(passes(&first) && !passes(&edited), "{first}");
         assert!(passes(&seal(&edited, true).unwrap()), "{edited}");
         let failed = seal(&edited, false).unwrap();
-        assert!(
-            failed.contains("i=2; a=rsa-sha256; cv=fail") && seal(&failed, false).is_err(),
-            "{failed}"
-        );
+        assert!(failed.contains("i=2; a=rsa-sha256; cv=fail") && seal(&failed, false).is_err(), "{failed}");
     }
 }

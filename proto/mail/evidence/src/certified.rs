@@ -23,9 +23,7 @@ mod reply;
 
 pub use answer::{DomainAnswer, has_offer_id, verb, word};
 pub use bounce::{FailedRecipient, OfferDsn, TOKEN_FIELD, bounce_token};
-pub use letter::{
-    FIELD, OFFER_FILE, OFFER_ID_PREFIX, SEALED_FILE, answered, attachment, read_offer,
-};
+pub use letter::{FIELD, OFFER_FILE, OFFER_ID_PREFIX, SEALED_FILE, answered, attachment, read_offer};
 pub use mailbox::MailboxAnswer;
 pub use offer::{Offer, Secret};
 pub use proof::{Assurance, Finding, Logged, Outcome, Proof, ProofError, verify};

@@ -31,9 +31,7 @@ impl Head {
         Some(Self {
             origin: lines.next().filter(|line| !line.is_empty())?.to_owned(),
             size: lines.next()?.parse().ok()?,
-            root: (BASE64.decode(lines.next()?.as_bytes()).ok()?)
-                .try_into()
-                .ok()?,
+            root: (BASE64.decode(lines.next()?.as_bytes()).ok()?).try_into().ok()?,
         })
     }
 }
@@ -54,9 +52,7 @@ pub enum Refusal {
     #[error("a later head is signed already")]
     Older,
     /// The log is not an extension of the earlier one: it was tampered with, or is corrupt.
-    #[error(
-        "the log was changed: its entries are not those that were there before, with new ones behind them"
-    )]
+    #[error("the log was changed: its entries are not those that were there before, with new ones behind them")]
     Forked,
 }
 
@@ -91,10 +87,7 @@ fn message(text: &str, seconds: u64) -> Vec<u8> {
 /// Returns the cosignature line for a checkpoint text. The time is in `seconds` since 1970.
 pub fn cosign(text: &str, key: &SigningKey, seconds: u64) -> String {
     let signature = key.sign(&message(text, seconds));
-    note::line(
-        key.public(),
-        &[&seconds.to_be_bytes()[..], &signature].concat(),
-    )
+    note::line(key.public(), &[&seconds.to_be_bytes()[..], &signature].concat())
 }
 
 /// Returns the key id in a signature line, as "name+1a2b3c4d".
@@ -150,18 +143,14 @@ mod tests {
     use crate::merkle::{Batch, leaf};
 
     /// The example of C2SP tlog-cosignature.
-    const EXAMPLE: &str =
-        "example.com/behind-the-sofa\n20852163\nCsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=\n";
+    const EXAMPLE: &str = "example.com/behind-the-sofa\n20852163\nCsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=\n";
     const LINE: &str = "\u{2014} witness.example.com/w1 jWbPPwAAAABkGFDLEZMHwSRaJNiIDoe9DYn/zXcrtPHeolMI5OWXEhZCB9dlrDJsX3b2oyin1nPZqhf5nNo0xUe+mbIUBkBIfZ+qnA==";
 
     #[test]
     fn a_head_is_written_as_in_the_specification() {
         let head = Head::parse(EXAMPLE).unwrap();
         assert_eq!((head.size, head.text().as_str()), (20_852_163, EXAMPLE));
-        assert_eq!(
-            named(LINE).as_deref(),
-            Some("witness.example.com/w1+8d66cf3f")
-        );
+        assert_eq!(named(LINE).as_deref(), Some("witness.example.com/w1+8d66cf3f"));
         for none in ["", "a\n1\n", "a\n-1\nAAAA\n", "a\n1\nAAAA\n"] {
             assert_eq!(Head::parse(none), None, "{none}");
         }
@@ -172,23 +161,13 @@ mod tests {
         let key = |seed| SigningKey::cosigner("w.example/1", &[seed; 32]).unwrap();
         let log = SigningKey::new("example.com/behind-the-sofa", &[9; 32]).unwrap();
         let lines = [1, 2, 1].map(|seed| cosign(EXAMPLE, &key(seed), 1_679_315_147));
-        let signed = format!(
-            "{}{}\n{LINE}\n",
-            note::sign(EXAMPLE, &log),
-            lines.join("\n")
-        );
+        let signed = format!("{}{}\n{LINE}\n", note::sign(EXAMPLE, &log), lines.join("\n"));
         let trusted = format!("{}\n{}", log.public().line(), key(1).public().line());
         let keys = Keys::parse(&trusted).unwrap();
         let found = cosigned(&signed, &keys).unwrap();
         assert_eq!(found.len(), 1, "one key of two, once");
-        assert_eq!(
-            (found[0].at, &found[0].by),
-            (1_679_315_147, &key(1).public().id())
-        );
-        assert!(
-            note::open(&signed, &keys).is_some(),
-            "the log's own signature counts beside them"
-        );
+        assert_eq!((found[0].at, &found[0].by), (1_679_315_147, &key(1).public().id()));
+        assert!(note::open(&signed, &keys).is_some(), "the log's own signature counts beside them");
 
         let other = signed.replace("20852163", "20852164");
         assert_eq!(cosigned(&other, &keys), None);
@@ -203,27 +182,15 @@ mod tests {
     #[test]
     fn a_log_that_is_not_append_only_is_not_cosigned() {
         let tree = |entries: &str| Batch::new(entries.bytes().map(|b| leaf(&[b])).collect());
-        let head = |entries: &str| Head {
-            origin: "a".into(),
-            size: entries.len() as u64,
-            root: tree(entries).root(),
-        };
-        let look = |seen, signed: &str, kept: &str| {
-            check(&head(signed), seen, &mut tree(kept).tree())
-                .ok()
-                .unwrap()
-        };
+        let head = |entries: &str| Head { origin: "a".into(), size: entries.len() as u64, root: tree(entries).root() };
+        let look = |seen, signed: &str, kept: &str| check(&head(signed), seen, &mut tree(kept).tree()).ok().unwrap();
         let seen = look(None, "abc", "abcde").unwrap();
         assert_eq!(seen.size, 3);
         assert_eq!(look(Some(seen), "abc", "abcde"), Ok(seen));
         assert_eq!(look(Some(seen), "abcde", "abcde").map(|s| s.size), Ok(5));
         assert_eq!(look(Some(seen), "ab", "abcde"), Err(Refusal::Older));
         for (signed, kept) in [("abx", "abx"), ("abxde", "abxde"), ("abcdx", "abcde")] {
-            assert_eq!(
-                look(Some(seen), signed, kept),
-                Err(Refusal::Forked),
-                "{signed}"
-            );
+            assert_eq!(look(Some(seen), signed, kept), Err(Refusal::Forked), "{signed}");
         }
     }
 }

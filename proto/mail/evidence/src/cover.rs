@@ -64,11 +64,7 @@ impl Covered {
     pub fn new(below: &[u8], whole: bool) -> Self {
         let mut hasher = Hasher::default();
         hasher.push(below);
-        if whole {
-            hasher.finish()
-        } else {
-            hasher.so_far()
-        }
+        if whole { hasher.finish() } else { hasher.so_far() }
     }
 
     /// Hashes what a field with this reach covers of a message.
@@ -108,13 +104,7 @@ impl Covered {
 
     /// Reads the hashes from the value of a trace field without white space.
     pub fn from_field(value: &str) -> Option<Self> {
-        let hash = |name: &str| -> Option<Hash> {
-            HEXLOWER
-                .decode(tag(value, name)?.as_bytes())
-                .ok()?
-                .try_into()
-                .ok()
-        };
+        let hash = |name: &str| -> Option<Hash> { HEXLOWER.decode(tag(value, name)?.as_bytes()).ok()?.try_into().ok() };
         Some(Self {
             coverage: Coverage::parse(tag(value, "c")?)?,
             trace_fields: hash("th")?,
@@ -156,11 +146,7 @@ impl Covered {
     pub(crate) fn write_tags(&self, text: &mut String) {
         *text += "c=";
         *text += &self.coverage.to_string();
-        let hashes = [
-            ("th", &self.trace_fields),
-            ("hh", &self.content),
-            ("bh", &self.body),
-        ];
+        let hashes = [("th", &self.trace_fields), ("hh", &self.content), ("bh", &self.body)];
         let extra = self.extra.as_ref().map(|extra| ("xh", extra));
         for (name, hash) in hashes.into_iter().chain(extra) {
             *text += ";\r\n\t";
@@ -225,12 +211,6 @@ impl Hasher {
     fn into_covered(self, coverage: Coverage) -> Covered {
         let trimmed = self.before_line_ends.filter(|_| coverage == Coverage::All);
         let (trace_fields, content, extra) = self.header.finish();
-        Covered {
-            coverage,
-            trace_fields,
-            content,
-            body: trimmed.unwrap_or(self.body).finish(),
-            extra,
-        }
+        Covered { coverage, trace_fields, content, body: trimmed.unwrap_or(self.body).finish(), extra }
     }
 }

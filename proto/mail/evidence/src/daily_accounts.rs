@@ -121,10 +121,7 @@ fn parse_time(text: &str) -> Option<u64> {
 /// Parses an interval of ISO 8601, as "start/end".
 fn parse_period(text: &str) -> Option<UnknownPeriod> {
     let (from, until) = text.split_once('/')?;
-    Some(UnknownPeriod {
-        from_ms: parse_time(from)?,
-        until_ms: parse_time(until)?,
-    })
+    Some(UnknownPeriod { from_ms: parse_time(from)?, until_ms: parse_time(until)? })
 }
 
 impl Statement {
@@ -183,10 +180,7 @@ impl Statement {
                 "only" => statement.only.push(value.to_owned()),
                 "account" => accounts.push((parse_holder(value)?, BookAccount::default())),
                 _ => {
-                    let mut known = accounts
-                        .last_mut()
-                        .into_iter()
-                        .flat_map(|a| terms(&mut a.1));
+                    let mut known = accounts.last_mut().into_iter().flat_map(|a| terms(&mut a.1));
                     if let Some((_, count)) = known.find(|(term, _)| *term == name) {
                         *count = value.parse().ok()?;
                     }
@@ -254,13 +248,7 @@ waiting-after: 4
     fn a_day_is_a_date_without_a_time() {
         assert_eq!(" 2026-03-31\n".parse::<Day>(), Ok(Day(20_543)));
         assert_eq!(Day::of(20_544 * 86_400_000 - 1).to_string(), "2026-03-31");
-        for bad in [
-            "",
-            "31.3.2026",
-            "2026-02-30",
-            "1969-12-31",
-            "2026-03-31T23:00-05",
-        ] {
+        for bad in ["", "31.3.2026", "2026-02-30", "1969-12-31", "2026-03-31T23:00-05"] {
             assert!(bad.parse::<Day>().is_err(), "{bad}");
         }
     }
@@ -273,14 +261,8 @@ waiting-after: 4
 
         statement.counted_from_ms = Some(statement.issued_ms - 1);
         statement.only = vec!["a: b ".into()];
-        statement.unknown = vec![UnknownPeriod {
-            from_ms: 1,
-            until_ms: 2000,
-        }];
-        let unbalanced = BookAccount {
-            accepted: 1,
-            ..Default::default()
-        };
+        statement.unknown = vec![UnknownPeriod { from_ms: 1, until_ms: 2000 }];
+        let unbalanced = BookAccount { accepted: 1, ..Default::default() };
         for holder in [AccountHolder::Cluster, AccountHolder::Unauthenticated] {
             statement.accounts.insert(holder, unbalanced);
         }

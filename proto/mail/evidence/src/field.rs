@@ -53,12 +53,7 @@ impl Seal {
     /// Creates the writer. Only the reverse-path and recipient mailboxes of `envelope` are used.
     pub fn new(key: Arc<SigningKey>, entry: v1::EntryRecord, envelope: v1::Envelope) -> Self {
         let parts = parts(key.public(), &pseudonym(&key, &entry), &entry);
-        Self {
-            key,
-            entry,
-            envelope,
-            parts,
-        }
+        Self { key, entry, envelope, parts }
     }
 
     /// Returns the maximum length of the field in bytes.
@@ -153,11 +148,7 @@ fn parts(key: &PublicKey, who: &str, e: &v1::EntryRecord) -> [String; 2] {
         Some((kind, _)) if kind != "Domain" => kind,
         _ => &e.rule,
     };
-    let before = format!(
-        "{NAME}: v=1; k={}; t={};\r\n\tid=",
-        key.id(),
-        e.accepted_at_ms / 1000
-    );
+    let before = format!("{NAME}: v=1; k={}; t={};\r\n\tid=", key.id(), e.accepted_at_ms / 1000);
     let behind = format!(
         "; in={}; tls={};\r\n\twho={who}; rule={}@{};\r\n\trec=",
         word(&e.listener),
@@ -176,18 +167,10 @@ fn value(field: &str) -> String {
 
 /// Recreates the value of a message's trace field, without white space, from its stored record.
 /// `key` must be the key that signed the original.
-pub fn again(
-    key: Arc<SigningKey>,
-    id: &str,
-    entry: &v1::EntryRecord,
-    envelope: &v1::Envelope,
-) -> Option<String> {
+pub fn again(key: Arc<SigningKey>, id: &str, entry: &v1::EntryRecord, envelope: &v1::Envelope) -> Option<String> {
     let kept = entry.relay_trace.as_ref()?;
     let covered = Covered::from_record(kept)?;
-    let entry = v1::EntryRecord {
-        accepted_at_ms: kept.at_ms,
-        ..entry.clone()
-    };
+    let entry = v1::EntryRecord { accepted_at_ms: kept.at_ms, ..entry.clone() };
     let seal = Seal::new(key, entry, envelope.clone());
     // A record that has lost a recipient no longer has the hash that was signed.
     let record = match record::forgotten(envelope) {
@@ -200,10 +183,7 @@ pub fn again(
 /// Recreates a field up to `s=` from the stored hashes.
 fn unsigned_again(key: &PublicKey, who: &str, id: &str, entry: &v1::EntryRecord) -> Option<String> {
     let kept = entry.relay_trace.as_ref()?;
-    let entry = v1::EntryRecord {
-        accepted_at_ms: kept.at_ms,
-        ..entry.clone()
-    };
+    let entry = v1::EntryRecord { accepted_at_ms: kept.at_ms, ..entry.clone() };
     let (record, covered) = (kept.hashes.first_chunk()?, Covered::from_record(kept)?);
     Some(unsigned(&parts(key, who, &entry), id, record, &covered))
 }
@@ -240,20 +220,12 @@ mod tests {
     #[test]
     fn a_field_is_recreated_from_its_stored_record() {
         let key = Arc::new(SigningKey::new("a", &[1; 32]).unwrap());
-        let entry = v1::EntryRecord {
-            accepted_at_ms: 5000,
-            submitter: "ann".into(),
-            ..Default::default()
-        };
+        let entry = v1::EntryRecord { accepted_at_ms: 5000, submitter: "ann".into(), ..Default::default() };
         let seal = Seal::new(key.clone(), entry.clone(), v1::Envelope::default());
         let covered = Covered::new(b"From: a\r\nBcc: b\r\n\r\nx", false);
         let (field, kept) = seal.write("0abc", &covered);
         // The message was accepted some time after its field was written.
-        let entry = v1::EntryRecord {
-            accepted_at_ms: 9000,
-            relay_trace: Some(kept),
-            ..entry
-        };
+        let entry = v1::EntryRecord { accepted_at_ms: 9000, relay_trace: Some(kept), ..entry };
         let found = again(key, "0abc", &entry, &v1::Envelope::default());
         assert_eq!(found, Some(value(&field)));
     }
@@ -262,11 +234,7 @@ mod tests {
     fn a_backup_recreates_the_field_and_the_record_without_the_private_key() {
         let key = Arc::new(SigningKey::new("a", &[1; 32]).unwrap());
         let envelope = v1::Envelope::default();
-        let mut entry = v1::EntryRecord {
-            accepted_at_ms: 5000,
-            submitter: "ann".into(),
-            ..Default::default()
-        };
+        let mut entry = v1::EntryRecord { accepted_at_ms: 5000, submitter: "ann".into(), ..Default::default() };
         let seal = Seal::new(key.clone(), entry.clone(), envelope.clone());
         let (field, kept) = seal.write("0abc", &Covered::new(b"From: a\r\n\r\nx", false));
         (entry.relay_trace, entry.accepted_at_ms) = (Some(kept), 9000);
@@ -275,32 +243,22 @@ mod tests {
         assert_eq!(restored(key.public(), "0abc", &entry), Some(value(&field)));
         let text = record::text(&key, "0abc", &entry, &envelope);
         assert_eq!(record::restored("0abc", &entry, &envelope), text);
-        assert_eq!(
-            restored(key.public(), "0abd", &entry),
-            None,
-            "another message"
-        );
+        assert_eq!(restored(key.public(), "0abd", &entry), None, "another message");
     }
 
     #[test]
     fn a_field_outlives_a_forgotten_recipient_whom_the_record_cannot_confirm() {
         let key = Arc::new(SigningKey::new("a", &[1; 32]).unwrap());
-        let recipients = ["ann@a.example", "bob@b.example"].map(|mailbox| v1::Recipient {
-            mailbox: mailbox.into(),
-            ..Default::default()
-        });
-        let mut envelope = v1::Envelope {
-            recipients: recipients.into(),
-            ..Default::default()
-        };
+        let recipients = ["ann@a.example", "bob@b.example"]
+            .map(|mailbox| v1::Recipient { mailbox: mailbox.into(), ..Default::default() });
+        let mut envelope = v1::Envelope { recipients: recipients.into(), ..Default::default() };
         let mut entry = v1::EntryRecord::default();
         let seal = Seal::new(key.clone(), entry.clone(), envelope.clone());
         let (field, kept) = seal.write("0abc", &Covered::new(b"From: a\r\n\r\nx", false));
         entry.relay_trace = Some(kept);
         envelope.recipients[0] = v1::Recipient::default();
         let text = record::text(&key, "0abc", &entry, &envelope);
-        let start =
-            "sealane-record/v1\nforgotten-recipients: 1\nid: 0abc\nfrom: \nto: bob@b.example\nl";
+        let start = "sealane-record/v1\nforgotten-recipients: 1\nid: 0abc\nfrom: \nto: bob@b.example\nl";
         assert!(text.starts_with(start), "{text}");
         assert_eq!(again(key, "0abc", &entry, &envelope), Some(value(&field)));
     }

@@ -70,11 +70,7 @@ impl JoinedTree {
         sorted.sort_by_key(|(_, subtree)| Reverse(subtree.leaves()));
         let mut positions = vec![Position::default(); subtrees.len()];
         let root = join(&sorted, 0, &mut positions)?;
-        Some(Self {
-            leaves: subtrees.iter().map(Subtree::leaves).sum(),
-            root,
-            positions,
-        })
+        Some(Self { leaves: subtrees.iter().map(Subtree::leaves).sum(), root, positions })
     }
 }
 

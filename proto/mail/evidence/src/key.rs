@@ -66,10 +66,7 @@ impl SigningKey {
         key.copy_from_slice(pair.public_key().as_ref());
         // Derive a separate key for pseudonyms, so that they can be checked without the ability to
         // sign.
-        let secret = hmac::sign(
-            &hmac::Key::new(hmac::HMAC_SHA256, seed),
-            b"sealane pseudonyms",
-        );
+        let secret = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, seed), b"sealane pseudonyms");
         Ok(Self {
             pair,
             secret: hmac::Key::new(hmac::HMAC_SHA256, secret.as_ref()),
@@ -152,9 +149,7 @@ impl PublicKey {
     /// Formats the key as PEM, for use with OpenSSL.
     pub fn pem(&self) -> String {
         // The DER prefix of an Ed25519 SubjectPublicKeyInfo (RFC 8410 section 4).
-        let frame = [
-            0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00,
-        ];
+        let frame = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
         let key = BASE64.encode(&[&frame[..], &self.key].concat());
         format!("-----BEGIN PUBLIC KEY-----\n{key}\n-----END PUBLIC KEY-----\n")
     }
@@ -254,10 +249,7 @@ mod tests {
         assert_eq!(keys.cosigners().collect::<Vec<_>>(), [node]);
         for (file, expected) in [
             ("# mine\n".to_owned(), "has no key"),
-            (
-                format!("\n{}", &line[..line.len() - 4]),
-                "line 2: the key is not 32 bytes long",
-            ),
+            (format!("\n{}", &line[..line.len() - 4]), "line 2: the key is not 32 bytes long"),
             (format!("x{line}"), "do not belong together"),
             ("mail".to_owned(), "line 1: is no key"),
         ] {
@@ -269,9 +261,6 @@ mod tests {
     #[test]
     fn a_key_that_is_printed_does_not_show_its_seed() {
         let key = SigningKey::new("a", &[0xab; 32]).unwrap();
-        assert_eq!(
-            format!("{key:?}"),
-            format!("SigningKey({})", key.public().id())
-        );
+        assert_eq!(format!("{key:?}"), format!("SigningKey({})", key.public().id()));
     }
 }

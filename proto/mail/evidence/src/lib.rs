@@ -68,9 +68,5 @@ pub fn hex(bytes: &[u8]) -> String {
 /// lines or tags into a signed text.
 fn plain<'a>(text: &'a str, forbidden: &[char]) -> Cow<'a, str> {
     let has_meaning = |c: char| c.is_control() || forbidden.contains(&c);
-    if text.contains(has_meaning) {
-        text.replace(has_meaning, "?").into()
-    } else {
-        text.into()
-    }
+    if text.contains(has_meaning) { text.replace(has_meaning, "?").into() } else { text.into() }
 }

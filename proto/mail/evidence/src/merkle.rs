@@ -64,10 +64,7 @@ impl<E, F: FnMut(u8, u64) -> Result<Hash, E>> Tree<F> {
             return (self.read)(u8::try_from(level).unwrap_or(u8::MAX), first >> level);
         }
         let k = split(n);
-        Ok(parent(
-            &self.range(first, k)?,
-            &self.range(first + k, n - k)?,
-        ))
+        Ok(parent(&self.range(first, k)?, &self.range(first + k, n - k)?))
     }
 
     /// Returns the inclusion proof of leaf `index` in the tree of `size` leaves, from the bottom up
@@ -159,11 +156,7 @@ pub fn is_consistent(old: (u64, &Hash), new: (u64, &Hash), path: &[Hash]) -> boo
         (at, last) = (at / 2, last / 2);
     }
     let mut path = path.iter();
-    let begin = if old.is_power_of_two() {
-        Some(old_root)
-    } else {
-        path.next()
-    };
+    let begin = if old.is_power_of_two() { Some(old_root) } else { path.next() };
     let Some(begin) = begin else { return false };
     let (mut in_old, mut in_new) = (*begin, *begin);
     for other in path {

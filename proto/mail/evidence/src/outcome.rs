@@ -60,12 +60,7 @@ fn line(text: &mut String, name: &str, value: &str) {
 impl<'a> Writer<'a> {
     /// Creates the writer. Salts are derived from the secret `salt_key`, so that nobody can guess
     /// another recipient from a hash in a proof.
-    pub fn new(
-        salt_key: &'a [u8],
-        id: MessageId,
-        envelope: &'a v1::Envelope,
-        entry: &v1::EntryRecord,
-    ) -> Self {
+    pub fn new(salt_key: &'a [u8], id: MessageId, envelope: &'a v1::Envelope, entry: &v1::EntryRecord) -> Self {
         let mut message = "sealane-outcome/v1\n".to_owned();
         let mut add = |name: &str, value: &str| line(&mut message, name, value);
         add("id", &id.to_string());
@@ -85,13 +80,7 @@ impl<'a> Writer<'a> {
         // The prefix of a leaf (RFC 6962 section 2.1).
         hashed.update(&[0]);
         hashed.update(message.as_bytes());
-        Self {
-            salt_key,
-            id,
-            recipients: &envelope.recipients,
-            message,
-            hashed,
-        }
+        Self { salt_key, id, recipients: &envelope.recipients, message, hashed }
     }
 
     /// Returns the text of an outcome, or `None` if it is not final.
@@ -178,15 +167,9 @@ mod tests {
     use super::*;
 
     fn envelope(mailboxes: &[&str]) -> v1::Envelope {
-        let recipients = mailboxes.iter().map(|mailbox| v1::Recipient {
-            mailbox: (*mailbox).to_owned(),
-            ..Default::default()
-        });
-        v1::Envelope {
-            reverse_path: "ann@a.example".into(),
-            recipients: recipients.collect(),
-            ..Default::default()
-        }
+        let recipients =
+            mailboxes.iter().map(|mailbox| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() });
+        v1::Envelope { reverse_path: "ann@a.example".into(), recipients: recipients.collect(), ..Default::default() }
     }
 
     fn text(envelope: &v1::Envelope, state: State) -> Option<String> {
@@ -224,13 +207,7 @@ mod tests {
             peer_certificate_sha256: vec![6; 2].into(),
             ..Default::default()
         };
-        let outcome = Outcome {
-            recipient: 0,
-            state,
-            at_ms: 1_700_000_001_250,
-            reply: Some(&reply),
-            tls: Some(&tls),
-        };
+        let outcome = Outcome { recipient: 0, state, at_ms: 1_700_000_001_250, reply: Some(&reply), tls: Some(&tls) };
         let id = MessageId::from_slice(&[1; 16]).unwrap();
         let writer = Writer::new(&[7; 32], id, envelope, &entry);
         let text = writer.text(&outcome);

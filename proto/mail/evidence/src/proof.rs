@@ -64,9 +64,7 @@ impl File {
     pub fn proof(&self) -> Option<v1::TraceProof> {
         let bytes = |hashes: &[String]| {
             let hashes = hashes.iter().map(|h| HEXLOWER.decode(h.as_bytes()).ok());
-            hashes
-                .map(|h| h.map(Into::into))
-                .collect::<Option<Vec<_>>>()
+            hashes.map(|h| h.map(Into::into)).collect::<Option<Vec<_>>>()
         };
         Some(v1::TraceProof {
             shard: self.shard,
@@ -117,12 +115,8 @@ fn root_from_path(leaf: Hash, p: &v1::TraceProof, keys: &Keys) -> Option<InLog> 
     let head = Head::parse(text)?;
     let leaf = merkle::leaf(entry(p.shard, p.batch, p.records, &batch).as_bytes());
     let top = merkle::root_from_path(leaf, p.index, head.size, &hashes(&p.to_log)?)?;
-    let shown = InLog {
-        origin: head.origin,
-        entry: p.index,
-        entries: head.size,
-        cosigned: cosigned(&p.checkpoint, keys)?,
-    };
+    let shown =
+        InLog { origin: head.origin, entry: p.index, entries: head.size, cosigned: cosigned(&p.checkpoint, keys)? };
     (top == head.root).then_some(shown)
 }
 

@@ -38,10 +38,7 @@ fn with_salt(salt: &[u8], id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope
         count => line("forgotten-recipients", &count.to_string()),
     }
     line("id", id);
-    line(
-        "from",
-        e.original_sender().unwrap_or(&envelope.reverse_path),
-    );
+    line("from", e.original_sender().unwrap_or(&envelope.reverse_path));
     for r in (envelope.requested_recipients()).filter(|r| !r.is_forgotten()) {
         line("to", &r.mailbox);
     }

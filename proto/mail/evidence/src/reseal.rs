@@ -51,13 +51,7 @@ impl<'a> StoredField<'a> {
     ///
     /// `leaf` is the message's leaf hash in the log. Pass it if it cannot be computed from
     /// `covered`.
-    pub fn resign(
-        &self,
-        key: &SigningKey,
-        id: &str,
-        covered: &Covered,
-        leaf: Option<&Hash>,
-    ) -> Option<String> {
+    pub fn resign(&self, key: &SigningKey, id: &str, covered: &Covered, leaf: Option<&Hash>) -> Option<String> {
         let stored = strip_white_space(self.raw);
         let tag = |name: &str| {
             let mut tags = stored.split(';').filter_map(|tag| tag.split_once('='));
@@ -116,11 +110,7 @@ mod tests {
     }
 
     fn seal() -> Seal {
-        let entry = v1::EntryRecord {
-            submitter: "ann".into(),
-            listener: "mx".into(),
-            ..Default::default()
-        };
+        let entry = v1::EntryRecord { submitter: "ann".into(), listener: "mx".into(), ..Default::default() };
         Seal::new(key(), entry, v1::Envelope::default())
     }
 
@@ -144,10 +134,7 @@ mod tests {
 
     #[test]
     fn a_provisional_field_is_completed_in_the_same_length_wherever_it_was_written() {
-        for below in [
-            "From: a\r\n\r\nsome lines\r\nof text\r\n",
-            "Bcc: a\r\n\r\nx",
-        ] {
+        for below in ["From: a\r\n\r\nsome lines\r\nof text\r\n", "Bcc: a\r\n\r\nx"] {
             for arrived in 0..=below.len() {
                 let begun = Covered::new(&below.as_bytes()[..arrived], false);
                 let stored = seal().field("0abc", &begun) + below;

@@ -40,10 +40,7 @@ pub fn delivery(
     let recipients = (0..).zip(&envelope.recipients);
     let (meant, others): (Vec<_>, Vec<_>) = recipients.partition(|(_, r)| is_meant(r));
     let others = others.iter().map(|(_, r)| r.mailbox.to_ascii_lowercase());
-    let mut s = Statement {
-        text: "sealane-delivery/v1\n".to_owned(),
-        hidden: others.collect(),
-    };
+    let mut s = Statement { text: "sealane-delivery/v1\n".to_owned(), hidden: others.collect() };
     s.line("server", server);
     s.line("id", id);
     s.line("message-id", &entry.message_id);
@@ -70,10 +67,7 @@ pub fn delivery(
     s.checks(m, &entry);
     // A statement about all recipients must not look complete when it is not.
     if only.is_empty() && m.forgotten_recipients() > 0 {
-        s.line(
-            "forgotten-recipients",
-            &m.forgotten_recipients().to_string(),
-        );
+        s.line("forgotten-recipients", &m.forgotten_recipients().to_string());
     }
     let room = MAX_ATTEMPTS_BYTES / meant.len().max(1);
     for (n, recipient) in meant {
@@ -159,14 +153,10 @@ impl Statement {
         let last_attempts = m.recipients.iter().map(|part| part.last_attempt_ms);
         let letters = m.letters.iter().flat_map(|l| &l.letter);
         let of_letters = letters.flat_map(|l| &l.steps).map(|step| step.at_ms);
-        let mut times = last_attempts
-            .chain(m.steps.iter().map(|step| step.at_ms))
-            .chain(of_letters);
+        let mut times = last_attempts.chain(m.steps.iter().map(|step| step.at_ms)).chain(of_letters);
         if times.any(|at| (jump.noticed_ms..jump.to_ms).contains(&at)) {
             let (from, to) = (date(jump.noticed_ms), date(jump.to_ms));
-            let text = format!(
-                "was behind from {from}: an attempt dated since then may have been as late as {to}"
-            );
+            let text = format!("was behind from {from}: an attempt dated since then may have been as late as {to}");
             self.line("clock", &text);
         }
     }
@@ -176,9 +166,7 @@ impl Statement {
         let are_known = accepted_ms > 0 && enqueued_ms > 0;
         if are_known && !clock::agree(accepted_ms, enqueued_ms) {
             let at = date(enqueued_ms);
-            let text = format!(
-                "may have been wrong at acceptance: by the queue's clock, that was at {at}"
-            );
+            let text = format!("may have been wrong at acceptance: by the queue's clock, that was at {at}");
             self.line("clock", &text);
         }
     }
@@ -203,19 +191,12 @@ impl Statement {
                 handling.hide_other_recipients();
             }
             for (name, value) in handling.lines() {
-                let value = if self.names_other(&value) {
-                    NAMES_OTHER
-                } else {
-                    &value
-                };
+                let value = if self.names_other(&value) { NAMES_OTHER } else { &value };
                 self.line(name, value);
             }
         }
         for decision in &part.decisions {
-            self.line(
-                "decision",
-                &format!("{} {}", date(decision.at_ms), decision.text()),
-            );
+            self.line("decision", &format!("{} {}", date(decision.at_ms), decision.text()));
         }
     }
 
@@ -234,10 +215,7 @@ impl Statement {
         }
         for c in &entry.checks {
             let reason = if names_all { c.reason.as_str() } else { "" };
-            self.line(
-                "check",
-                &with_reason(&[&c.method, &c.result, &c.about], reason),
-            );
+            self.line("check", &with_reason(&[&c.method, &c.result, &c.about], reason));
         }
         if !names_all {
             return;
@@ -262,10 +240,7 @@ impl Statement {
         let names_other = self.names_other(&reply.text);
         let protection = reply.stated_protection().to_owned();
         let reply_text = if names_other { "" } else { reply.text.as_str() };
-        let reply_text = with_reason(
-            &[&code.unwrap_or_default(), &reply.enhanced, reply_text],
-            "",
-        );
+        let reply_text = with_reason(&[&code.unwrap_or_default(), &reply.enhanced, reply_text], "");
         let over = match reply.is_from_unix_socket() {
             true => "unix-socket".to_owned(),
             false => record::tls(session, " "),
@@ -339,10 +314,7 @@ mod tests {
 
     #[test]
     fn a_statement_has_one_line_per_fact_and_a_reply_cannot_inject_one() {
-        let recipient = |mailbox: &str| v1::Recipient {
-            mailbox: mailbox.to_owned(),
-            ..Default::default()
-        };
+        let recipient = |mailbox: &str| v1::Recipient { mailbox: mailbox.to_owned(), ..Default::default() };
         let m = v1::MessageHistory {
             envelope: Some(v1::Envelope {
                 reverse_path: "ann@a.example".into(),
@@ -371,11 +343,7 @@ mod tests {
                     }),
                     ..Default::default()
                 },
-                v1::MessageHistoryPart {
-                    recipients: vec![1],
-                    state: State::Failed.into(),
-                    ..Default::default()
-                },
+                v1::MessageHistoryPart { recipients: vec![1], state: State::Failed.into(), ..Default::default() },
             ],
             ..Default::default()
         };
@@ -394,11 +362,7 @@ mod tests {
     fn a_delivery_to_a_unix_socket_claims_no_tls() {
         let mut m = delivered(&["bob@b.example"]);
         m.recipients[0].tls = None;
-        m.recipients[0].reply = Some(v1::Reply {
-            code: 250,
-            remote: "unix:/run/lmtp".into(),
-            ..Default::default()
-        });
+        m.recipients[0].reply = Some(v1::Reply { code: 250, remote: "unix:/run/lmtp".into(), ..Default::default() });
         let text = delivery("0abc", "mail.example", "", "", &m, &[], &[]);
         let expected = "\ntaken-by: unix:/run/lmtp\nover: unix-socket\nreply: 250\n";
         assert!(text.contains(expected), "{text}");
@@ -406,15 +370,10 @@ mod tests {
 
     /// Returns the history of a message that was delivered to each mailbox at the second attempt.
     fn delivered(mailboxes: &[&str]) -> v1::MessageHistory {
-        let recipients = mailboxes.iter().map(|mailbox| v1::Recipient {
-            mailbox: (*mailbox).to_owned(),
-            ..Default::default()
-        });
+        let recipients =
+            mailboxes.iter().map(|mailbox| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() });
         v1::MessageHistory {
-            envelope: Some(v1::Envelope {
-                recipients: recipients.collect(),
-                ..Default::default()
-            }),
+            envelope: Some(v1::Envelope { recipients: recipients.collect(), ..Default::default() }),
             recipients: vec![v1::MessageHistoryPart {
                 recipients: (0..).take(mailboxes.len()).collect(),
                 state: State::Delivered.into(),
@@ -431,11 +390,7 @@ mod tests {
             relay: "relay-1".into(),
             parts: vec![v1::MessageHistoryPart {
                 recipients,
-                reply: Some(v1::Reply {
-                    code,
-                    text: text.into(),
-                    ..Default::default()
-                }),
+                reply: Some(v1::Reply { code, text: text.into(), ..Default::default() }),
                 ..Default::default()
             }],
             ..Default::default()
@@ -467,10 +422,7 @@ mod tests {
             attempt(vec![1], 0, "no STARTTLS"),
             attempt(vec![0, 1], 452, "<Eve@e.example> is full"),
             // A step without a relay is not a delivery attempt, and is not listed.
-            v1::MessageHistoryStep {
-                relay: String::new(),
-                ..attempt(vec![0, 1], 0, "out of time")
-            },
+            v1::MessageHistoryStep { relay: String::new(), ..attempt(vec![0, 1], 0, "out of time") },
         ];
         let head = "sealane-delivery/v1\nfrom: <>\nsize: 0\nchecked: at acceptance\ncheck: spf pass a.example";
         let end = "state: delivered\nattempts: 2\n";
@@ -511,25 +463,16 @@ mod tests {
         m.steps = vec![attempt((0..1000).collect(), 451, &"x".repeat(500)); 64];
         let all = delivery("", "", "", "", &m, &[], &[]);
         assert!(all.len() < 2 * MAX_ATTEMPTS_BYTES, "{}", all.len());
-        assert!(
-            all.split("\nto: ")
-                .skip(1)
-                .all(|r| r.contains("attempt-at"))
-        );
+        assert!(all.split("\nto: ").skip(1).all(|r| r.contains("attempt-at")));
         let one = delivery("", "", "", "7@b.example", &m, &[], &[]);
         assert_eq!(one.matches("attempt-at").count(), 64);
     }
 
     #[test]
     fn a_time_of_acceptance_that_the_queue_contradicts_is_stated_with_a_caveat() {
-        for (accepted_at_ms, expected) in
-            [(0, false), (7_100_000, false), (1, true), (1 << 40, true)]
-        {
+        for (accepted_at_ms, expected) in [(0, false), (7_100_000, false), (1, true), (1 << 40, true)] {
             let m = v1::MessageHistory {
-                entry: Some(v1::EntryRecord {
-                    accepted_at_ms,
-                    ..Default::default()
-                }),
+                entry: Some(v1::EntryRecord { accepted_at_ms, ..Default::default() }),
                 enqueued_at_ms: 7_200_000,
                 ..Default::default()
             };
@@ -541,22 +484,12 @@ mod tests {
 
     #[test]
     fn a_time_from_an_unconfirmed_clock_is_stated_with_a_caveat() {
-        let jump = v1::ClockJump {
-            noticed_ms: 2000,
-            from_ms: 4000,
-            to_ms: 9000,
-        };
+        let jump = v1::ClockJump { noticed_ms: 2000, from_ms: 4000, to_ms: 9000 };
         let caveat = "clock: was behind from 1970-01-01T00:00:02Z: an attempt dated since then may have been \
                       as late as 1970-01-01T00:00:09Z\n";
         for (last_attempt_ms, expected) in [(1000, false), (3000, true), (9000, false)] {
-            let part = v1::MessageHistoryPart {
-                last_attempt_ms,
-                ..Default::default()
-            };
-            let m = v1::MessageHistory {
-                recipients: vec![part],
-                ..Default::default()
-            };
+            let part = v1::MessageHistoryPart { last_attempt_ms, ..Default::default() };
+            let m = v1::MessageHistory { recipients: vec![part], ..Default::default() };
             let text = delivery("", "", "", "", &m, &[jump], &[]);
             assert_eq!(text.contains(caveat), expected, "{text}");
         }

@@ -157,13 +157,7 @@ fn check(value: &str, below: &[u8], objection: Option<&str>, keys: &Keys) -> Hop
             Err(why) => (Status::Broken, why.to_owned()),
         },
     };
-    Hop {
-        status,
-        why,
-        signer,
-        tags,
-        received: String::new(),
-    }
+    Hop { status, why, signer, tags, received: String::new() }
 }
 
 /// Verifies a trace field. Returns a description of what a valid field leaves uncovered, if
@@ -195,9 +189,7 @@ fn verify_field<'a>(
         return Err("a Received or Relay-Trace field below it was changed, added or removed");
     }
     if found.content != signed.content {
-        return Err(
-            "From, To, Subject or another field of the content was changed, added or removed",
-        );
+        return Err("From, To, Subject or another field of the content was changed, added or removed");
     }
     if !found.has_body_of(&signed) {
         return Err("the body was changed");
@@ -209,9 +201,9 @@ fn verify_field<'a>(
     Ok(match signed.coverage {
         Coverage::Nothing => Some("covers the session only, and nothing of the message".to_owned()),
         Coverage::First(bytes) => Some(format!("covers only the first {bytes} bytes of the body")),
-        Coverage::All if !has_same_header => Some(
-            "does not cover Content-Disposition, Bcc, a similar field or a malformed line".into(),
-        ),
+        Coverage::All if !has_same_header => {
+            Some("does not cover Content-Disposition, Bcc, a similar field or a malformed line".into())
+        }
         Coverage::All => None,
     })
 }

@@ -95,22 +95,13 @@ mod tests {
         let key = SigningKey::cosigner("w.example/1", &[1; 32]).unwrap();
         let line = format!("witness w1 {} https://w.example/\r\n", key.public().line());
         let file = format!("\u{feff}# ours\r\nlog x\n\n \t{line}group g 1 w1\nquorum g\n");
-        let expected = Witness {
-            key: key.public().clone(),
-            url: "https://w.example".into(),
-        };
+        let expected = Witness { key: key.public().clone(), url: "https://w.example".into() };
         assert_eq!(parse(&file).unwrap(), [expected]);
         let log = SigningKey::new("a", &[1; 32]).unwrap().public().line();
         for (file, why) in [
             (String::new(), "has no line"),
-            (
-                format!("{line}{line}"),
-                "line 2: names a witness for the second",
-            ),
-            (
-                format!("witness a {log} https://a"),
-                "line 1: is the key of a log",
-            ),
+            (format!("{line}{line}"), "line 2: names a witness for the second"),
+            (format!("witness a {log} https://a"), "line 1: is the key of a log"),
             (format!("witness a {}", key.public().line()), "has no URL"),
             ("witness a b c".into(), "line 1: is no key"),
             ("https://w.example".into(), "line 1: is not of the form"),
@@ -134,9 +125,6 @@ mod tests {
         assert!(matches!(ask(200, &sign("b\n", 1)), Answer::Refused(_)));
         assert_eq!(ask(409, "17\n"), Answer::SizeConflict(17));
         assert!(matches!(ask(409, ""), Answer::Refused(_)));
-        assert_eq!(
-            request(3, &[[0; 32]], "x"),
-            format!("old 3\n{}=\n\nx", "A".repeat(43))
-        );
+        assert_eq!(request(3, &[[0; 32]], "x"), format!("old 3\n{}=\n\nx", "A".repeat(43)));
     }
 }

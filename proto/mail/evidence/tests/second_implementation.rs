@@ -15,12 +15,7 @@ const CONTENT: &str = "Received: from a by b; Tue, 14 Nov 2023 22:13:00 +0000\r\
 
 /// Flips the lowest bit of each byte of `files[changed]` in turn, and runs `program` on the result.
 /// Returns each modified file with the program's exit status and number of output lines.
-fn every_byte(
-    folder: &Path,
-    program: &str,
-    files: &[(&str, &[u8])],
-    changed: usize,
-) -> Vec<(Vec<u8>, String)> {
+fn every_byte(folder: &Path, program: &str, files: &[(&str, &[u8])], changed: usize) -> Vec<(Vec<u8>, String)> {
     let tests = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests"));
     let (name, bytes) = files[changed];
     let mut run = Command::new("python3");
@@ -56,13 +51,8 @@ fn other(folder: &Path, message: &[u8], keys: &str) -> Option<i32> {
     let (file, trusted) = (folder.join("message"), folder.join("keys"));
     fs::write(&file, message).unwrap();
     fs::write(&trusted, keys).unwrap();
-    let script = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/second_implementation.py"
-    );
-    let run = Command::new("python3")
-        .args([script.as_ref(), file.as_path(), &trusted])
-        .output();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/second_implementation.py");
+    let run = Command::new("python3").args([script.as_ref(), file.as_path(), &trusted]).output();
     let run = run.expect("python3 and openssl are installed");
     let printed = String::from_utf8_lossy(&run.stderr).into_owned();
     assert!(!printed.contains("Traceback"), "{printed}");
@@ -74,10 +64,7 @@ fn a_second_implementation_agrees_on_trace_fields() {
     let key = Arc::new(SigningKey::new("mail.example/trace", &[5; 32]).unwrap());
     let line = key.public().line();
     let keys = Keys::parse(&line).unwrap();
-    let entry = v1::EntryRecord {
-        listener: "mx".into(),
-        ..Default::default()
-    };
+    let entry = v1::EntryRecord { listener: "mx".into(), ..Default::default() };
     let seal = Seal::new(key, entry, v1::Envelope::default());
     let field = seal.field("0abc", &Covered::new(CONTENT.as_bytes(), true));
     let message = format!("{field}{CONTENT}").into_bytes();
@@ -97,30 +84,15 @@ fn a_second_implementation_agrees_on_trace_fields() {
         assert_eq!(format!("{} 0", exit(ours.status())), others, "{text}");
     }
     let begun = seal.field("0abc", &Covered::new(&CONTENT.as_bytes()[..100], false));
-    assert_eq!(
-        agree(format!("{begun}{CONTENT}").as_bytes()),
-        Status::Partial
-    );
-    assert_eq!(
-        agree(&[b"To: eve\r\n", &message[..]].concat()),
-        Status::Broken
-    );
-    assert_eq!(
-        agree(&[b"X-To: eve\r\n", &message[..]].concat()),
-        Status::Verified
-    );
+    assert_eq!(agree(format!("{begun}{CONTENT}").as_bytes()), Status::Partial);
+    assert_eq!(agree(&[b"To: eve\r\n", &message[..]].concat()), Status::Broken);
+    assert_eq!(agree(&[b"X-To: eve\r\n", &message[..]].concat()), Status::Verified);
     for line in ["Bcc: eve\r\n", "eve\r\n", "X: a\reve\r\n"] {
         let content = format!("{line}{CONTENT}");
-        assert_eq!(
-            agree(format!("{field}{content}").as_bytes()),
-            Status::Partial
-        );
+        assert_eq!(agree(format!("{field}{content}").as_bytes()), Status::Partial);
         let signed = seal.field("0abc", &Covered::new(content.as_bytes(), true)) + &content;
         assert_eq!(agree(signed.as_bytes()), Status::Verified);
-        assert_eq!(
-            agree(signed.replace("eve", "bob").as_bytes()),
-            Status::Broken
-        );
+        assert_eq!(agree(signed.replace("eve", "bob").as_bytes()), Status::Broken);
     }
 }
 
@@ -147,11 +119,7 @@ fn a_second_implementation_says_who_cosigned() {
     let lines = [&*key, &nodes[0], &nodes[1]].map(|key| key.public().line());
     let trusted = lines.join("\n") + "\n";
     let keys = Keys::parse(&trusted).unwrap();
-    let seal = Seal::new(
-        key.clone(),
-        v1::EntryRecord::default(),
-        v1::Envelope::default(),
-    );
+    let seal = Seal::new(key.clone(), v1::EntryRecord::default(), v1::Envelope::default());
     let field = seal.field("0abc", &Covered::new(CONTENT.as_bytes(), true));
     let message = format!("{field}{CONTENT}").into_bytes();
     let hop = verify(&message, &keys).hops.remove(0);
@@ -164,14 +132,8 @@ fn a_second_implementation_says_who_cosigned() {
     let batch = Batch::new(vec![[1; 32], [2; 32], leaf(&hashes.concat())]);
     let entry = proof::entry(4, 9, 3, &batch.root());
     let log = Batch::new(vec![[3; 32], leaf(entry.as_bytes()), [4; 32]]);
-    let head = Head {
-        origin: "mail.example/trace".into(),
-        size: 3,
-        root: log.root(),
-    };
-    let cosigned: String = (nodes.iter().zip(7..))
-        .map(|(node, at)| cosign(&head.text(), node, at) + "\n")
-        .collect();
+    let head = Head { origin: "mail.example/trace".into(), size: 3, root: log.root() };
+    let cosigned: String = (nodes.iter().zip(7..)).map(|(node, at)| cosign(&head.text(), node, at) + "\n").collect();
     let made = v1::TraceProof {
         shard: 4,
         batch: 9,
@@ -183,19 +145,13 @@ fn a_second_implementation_says_who_cosigned() {
         checkpoint: note::sign(&head.text(), &key) + &cosigned,
     };
     let shown = proof::check_hop(&hop, &made, &keys).unwrap();
-    let expected: String = (shown.cosigned.iter())
-        .map(|c| format!("{} {}\n", c.by, c.at))
-        .collect();
+    let expected: String = (shown.cosigned.iter()).map(|c| format!("{} {}\n", c.by, c.at)).collect();
     assert_eq!(expected.lines().count(), 2);
     let file = serde_json::to_vec(&proof::File::new(&made, &shown)).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let other = |file: &[u8]| other_on_proof(folder.path(), [&message, file, trusted.as_bytes()]);
     assert_eq!(other(&file), Some(expected));
-    let files = [
-        ("message", &message[..]),
-        ("proof", &file[..]),
-        ("keys", trusted.as_bytes()),
-    ];
+    let files = [("message", &message[..]), ("proof", &file[..]), ("keys", trusted.as_bytes())];
     for (changed, others) in every_byte(folder.path(), "logged.py", &files, 1) {
         let ours = serde_json::from_slice::<proof::File>(&changed).ok();
         let ours = ours.and_then(|file| proof::check_hop(&hop, &file.proof()?, &keys));
@@ -207,11 +163,7 @@ fn a_second_implementation_says_who_cosigned() {
 
 #[test]
 fn a_second_implementation_has_at_most_60_lines() {
-    for program in [
-        include_str!("second_implementation.py"),
-        include_str!("logged.py"),
-        include_str!("certified.py"),
-    ] {
+    for program in [include_str!("second_implementation.py"), include_str!("logged.py"), include_str!("certified.py")] {
         assert!(program.lines().count() <= 60, "{program}");
     }
 }

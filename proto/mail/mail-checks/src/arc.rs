@@ -8,8 +8,7 @@ use mail_auth::{ArcOutput, AuthenticatedMessage, DkimResult};
 
 /// Whether a seal or signature of the chain uses SHA-1 or an RSA key below 1024 bits.
 pub(crate) fn has_weak(message: &AuthenticatedMessage<'_>) -> bool {
-    message.as_headers.iter().any(|h| is_weak(&h.header))
-        || message.ams_headers.iter().any(|h| is_weak(&h.header))
+    message.as_headers.iter().any(|h| is_weak(&h.header)) || message.ams_headers.iter().any(|h| is_weak(&h.header))
 }
 
 /// Returns the failure of a chain that would cost too much to verify.
@@ -34,11 +33,7 @@ pub(crate) fn finding(arc: &ArcOutput<'_>) -> Option<Finding> {
 
 /// Returns the ARC sealer that recorded a DMARC pass for `author`. It and all later sealers must be
 /// among the trusted `sealers`, because an untrusted one could have forged the result.
-pub(crate) fn trusted_sealer(
-    arc: &ArcOutput<'_>,
-    sealers: &[String],
-    author: &str,
-) -> Option<String> {
+pub(crate) fn trusted_sealer(arc: &ArcOutput<'_>, sealers: &[String], author: &str) -> Option<String> {
     if *arc.result() != DkimResult::Pass {
         return None;
     }
@@ -75,11 +70,7 @@ fn normalize_value(value: &[u8]) -> String {
             '\\' if is_quoted || depth > 0 => drop(all.next()),
             '"' if depth == 0 => is_quoted = !is_quoted,
             // Mask separators inside a quoted string, so that its text cannot pose as a result.
-            c if is_quoted => out.push(if c.is_alphanumeric() || ".-_@".contains(c) {
-                c
-            } else {
-                '?'
-            }),
+            c if is_quoted => out.push(if c.is_alphanumeric() || ".-_@".contains(c) { c } else { '?' }),
             '(' => depth += 1,
             ')' => depth = depth.saturating_sub(1),
             _ if depth > 0 => {}
@@ -101,35 +92,19 @@ mod tests {
     #[test]
     fn only_a_result_of_dmarc_for_the_author_counts() {
         for (value, expected) in [
-            (
-                " i=1; l.example; spf=pass; dmarc=pass header.from=a.example",
-                true,
-            ),
-            (
-                " i=1; l.example;\r\n\tDMARC = Pass (p=reject) header.from=A.example",
-                true,
-            ),
+            (" i=1; l.example; spf=pass; dmarc=pass header.from=a.example", true),
+            (" i=1; l.example;\r\n\tDMARC = Pass (p=reject) header.from=A.example", true),
             (" i=1; l.example; dmarc=pass", true),
-            (
-                " i=1; l.example; dmarc=pass header.from=\"a.example\"",
-                true,
-            ),
+            (" i=1; l.example; dmarc=pass header.from=\"a.example\"", true),
             (" i=1; l.example; dmarc=pass header.from=b.example", false),
             (" i=1; l.example; dmarc=fail header.from=a.example", false),
             (" i=1; l.example; dmarc=passed", false),
             (" i=1; l.example (; dmarc=pass); dkim=pass", false),
             (" i=1; l.example; dkim=fail reason=\"; dmarc=pass \"", false),
-            (
-                " i=1; l.example; dkim=fail reason=\"\\\"; dmarc=pass \"",
-                false,
-            ),
+            (" i=1; l.example; dkim=fail reason=\"\\\"; dmarc=pass \"", false),
             ("", false),
         ] {
-            assert_eq!(
-                has_dmarc_pass(value.as_bytes(), "a.example"),
-                expected,
-                "{value}"
-            );
+            assert_eq!(has_dmarc_pass(value.as_bytes(), "a.example"), expected, "{value}");
         }
     }
 }

@@ -62,23 +62,14 @@ impl Checker {
     /// Every DNS query goes through `resolver`. `timeout` applies to SPF, to each DKIM signature
     /// and to ARC, which run side by side, and then again to DMARC.
     pub fn new(resolver: Arc<Resolver>, timeout: Duration) -> Self {
-        Self {
-            verifier: Verifier::new(resolver.clone(), timeout),
-            resolver,
-            timeout,
-        }
+        Self { verifier: Verifier::new(resolver.clone(), timeout), resolver, timeout }
     }
 
     /// Runs all checks on a completely received message. `sealers` are the trusted ARC sealers.
     ///
     /// # Cancel safety
     /// Cancelling only abandons the pending DNS queries.
-    pub async fn check(
-        &self,
-        evidence: &mut Evidence,
-        session: &Session,
-        sealers: &[String],
-    ) -> Report {
+    pub async fn check(&self, evidence: &mut Evidence, session: &Session, sealers: &[String]) -> Report {
         evidence.finish();
         let message = evidence.message().unwrap_or_default();
         let mut ignored = Vec::new();
@@ -92,20 +83,15 @@ impl Checker {
         let dkim: Vec<(&Signature, DkimResult)> = headers.map(|h| &h.header).zip(dkim).collect();
         let identifiers = identifiers(session, spf, &dkim);
         let authors = Authors::of(evidence.header());
-        let trusted_sealer_for =
-            |dmarc: &Assessment| arc::trusted_sealer(&arc, sealers, &dmarc.domain);
-        let is_refused =
-            |dmarc: &Assessment| dmarc.wants_rejection() && trusted_sealer_for(dmarc).is_none();
+        let trusted_sealer_for = |dmarc: &Assessment| arc::trusted_sealer(&arc, sealers, &dmarc.domain);
+        let is_refused = |dmarc: &Assessment| dmarc.wants_rejection() && trusted_sealer_for(dmarc).is_none();
         let dmarc = match &authors {
             Ok(authors) => Box::pin(self.dmarc(authors, &identifiers, is_refused)).await,
             Err(TooManyAuthors) => Assessment::without_policy("", DmarcResult::PermError),
         };
         let trusted_sealer = trusted_sealer_for(&dmarc);
 
-        let mut signatures: Vec<_> = dkim
-            .iter()
-            .map(|(s, r)| SignatureFinding::of(s, r))
-            .collect();
+        let mut signatures: Vec<_> = dkim.iter().map(|(s, r)| SignatureFinding::of(s, r)).collect();
         signatures.extend(ignored);
         if signatures.is_empty() {
             signatures.push(SignatureFinding::new(SignatureResult::None, ""));
@@ -204,20 +190,14 @@ impl Checker {
         let all = join_all(pending).await.into_iter().rev();
         match all.max_by_key(|one| (is_refused(one), one.severity())) {
             Some(worst) => worst,
-            None if authors.has_unreadable_field => {
-                Assessment::without_policy("", DmarcResult::PermError)
-            }
+            None if authors.has_unreadable_field => Assessment::without_policy("", DmarcResult::PermError),
             None => Assessment::default(),
         }
     }
 }
 
 /// The domains that SPF and DKIM offer to DMARC.
-fn identifiers(
-    session: &Session,
-    spf: SpfResult,
-    dkim: &[(&Signature, DkimResult)],
-) -> Vec<Identifier> {
+fn identifiers(session: &Session, spf: SpfResult, dkim: &[(&Signature, DkimResult)]) -> Vec<Identifier> {
     let mut identifiers = Vec::new();
     if matches!(spf, SpfResult::Pass | SpfResult::TempError) {
         identifiers.push(Identifier {

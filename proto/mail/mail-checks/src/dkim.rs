@@ -17,8 +17,7 @@ const MAX_NAMES: usize = 256;
 /// Maximum total length of the names in `h=`, in bytes.
 const MAX_NAMES_BYTES: usize = 8 << 10;
 /// The reason that is given for a signature beyond these limits.
-pub(crate) const TOO_MANY_NAMES: &str =
-    "the signature names more than 256 fields, or 8 KiB of names";
+pub(crate) const TOO_MANY_NAMES: &str = "the signature names more than 256 fields, or 8 KiB of names";
 /// Length of a signature made with a 1024-bit RSA key, in bytes.
 const MIN_RSA_SIGNATURE_BYTES: usize = 128;
 
@@ -127,8 +126,7 @@ pub(crate) fn per_signature<'x>(
             per_signature.push(one);
             continue;
         };
-        ignored
-            .push(SignatureFinding::new(SignatureResult::Policy, why).with_properties(signature));
+        ignored.push(SignatureFinding::new(SignatureResult::Policy, why).with_properties(signature));
     }
     let malformed = message.errors.iter().filter_map(|e| match &e.header {
         e @ Error::Dkim(_) => Some(SignatureFinding::new(SignatureResult::Neutral, e)),
@@ -146,18 +144,10 @@ pub(crate) fn classify(result: &DkimResult) -> (SignatureResult, String) {
         DkimResult::None => (SignatureResult::None, String::new()),
         DkimResult::TempError(_) => (TempError, "DNS does not answer".to_owned()),
         DkimResult::Neutral(e) | DkimResult::Fail(e) | DkimResult::PermError(e) => match e {
-            Error::Dkim(DkimError::FailedBodyHashMatch) => {
-                (Fail, "the body was changed".to_owned())
-            }
-            Error::Crypto(CryptoError::FailedVerification) => {
-                (Fail, "the signature does not match".to_owned())
-            }
-            Error::Dkim(DkimError::SignatureExpired | DkimError::FailedAuidMatch) => {
-                (Fail, e.to_string())
-            }
-            Error::Dns(DnsError::RecordNotFound(_)) => {
-                (PermError, "there is no such key".to_owned())
-            }
+            Error::Dkim(DkimError::FailedBodyHashMatch) => (Fail, "the body was changed".to_owned()),
+            Error::Crypto(CryptoError::FailedVerification) => (Fail, "the signature does not match".to_owned()),
+            Error::Dkim(DkimError::SignatureExpired | DkimError::FailedAuidMatch) => (Fail, e.to_string()),
+            Error::Dns(DnsError::RecordNotFound(_)) => (PermError, "there is no such key".to_owned()),
             Error::Dns(_) | Error::Crypto(_) => (PermError, e.to_string()),
             _ => (Neutral, e.to_string()),
         },

@@ -68,12 +68,7 @@ pub(crate) struct Assessment {
 
 impl Assessment {
     pub(crate) fn without_policy(domain: &str, result: DmarcResult) -> Self {
-        Self {
-            domain: domain.to_owned(),
-            result,
-            policy: None,
-            applied: None,
-        }
+        Self { domain: domain.to_owned(), result, policy: None, applied: None }
     }
 
     /// Orders the assessments of several authors. A message passes only if all of them do.
@@ -116,12 +111,7 @@ pub(crate) struct Identifier {
 ///
 /// # Cancel safety
 /// Cancelling only abandons the pending DNS query.
-pub(crate) async fn assess(
-    resolver: &Resolver,
-    author: &str,
-    identifiers: &[Identifier],
-    draw: u8,
-) -> Assessment {
+pub(crate) async fn assess(resolver: &Resolver, author: &str, identifiers: &[Identifier], draw: u8) -> Assessment {
     let unchecked = |result| Assessment::without_policy(author, result);
     let found = match tree_walk::policy_record(resolver, author).await {
         Ok(Some(found)) => found,
@@ -138,11 +128,7 @@ pub(crate) async fn assess(
     // RFC 9989 dropped `pct`. A domain that publishes it still means what RFC 7489 section 6.6.4
     // says: failing mail outside the sample gets the next milder policy.
     let is_outside_sample = result == DmarcResult::Fail && draw >= record.percent;
-    let policy = if record.is_testing || is_outside_sample {
-        requested.milder()
-    } else {
-        requested
-    };
+    let policy = if record.is_testing || is_outside_sample { requested.milder() } else { requested };
     Assessment {
         domain: author.to_owned(),
         result,
@@ -152,12 +138,7 @@ pub(crate) async fn assess(
 }
 
 /// Chooses among `p`, `sp` and `np` (section 4.10.1).
-async fn select_policy(
-    resolver: &Resolver,
-    author: &str,
-    found: &PolicyRecord,
-    policies: Policies,
-) -> Policy {
+async fn select_policy(resolver: &Resolver, author: &str, found: &PolicyRecord, policies: Policies) -> Policy {
     let (existing, nonexistent) = (policies.subdomain, policies.nonexistent);
     if !found.is_inherited {
         return policies.domain;
@@ -175,22 +156,12 @@ async fn select_policy(
 
 /// Passes if an authenticated identifier is aligned with the author (section 4.10.2). A DNS failure
 /// that could hide one makes it neither pass nor fail (section 5.3.6).
-async fn align(
-    resolver: &Resolver,
-    author: &str,
-    record: &Record,
-    identifiers: &[Identifier],
-) -> DmarcResult {
-    let (identical, different): (Vec<_>, Vec<_>) =
-        identifiers.iter().partition(|id| id.domain == author);
+async fn align(resolver: &Resolver, author: &str, record: &Record, identifiers: &[Identifier]) -> DmarcResult {
+    let (identical, different): (Vec<_>, Vec<_>) = identifiers.iter().partition(|id| id.domain == author);
     if identical.iter().any(|id| id.is_authenticated) {
         return DmarcResult::Pass;
     }
-    let mut result = if identical.is_empty() {
-        DmarcResult::Fail
-    } else {
-        DmarcResult::TempError
-    };
+    let mut result = if identical.is_empty() { DmarcResult::Fail } else { DmarcResult::TempError };
     let is_relaxed = |id: &&Identifier| match id.method {
         Method::Spf => record.spf_alignment == Alignment::Relaxed,
         Method::Dkim => record.dkim_alignment == Alignment::Relaxed,

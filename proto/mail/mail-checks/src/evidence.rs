@@ -5,10 +5,7 @@ use sealane_dkim::ReceivedBodyHash;
 use sealane_message::{Fields, Header, HeaderBuffer, Limits};
 
 /// The largest header that is checked. Each signature looks for its fields among all of them.
-const HEADER_LIMITS: Limits = Limits {
-    max_bytes: 1 << 20,
-    max_fields: 5000,
-};
+const HEADER_LIMITS: Limits = Limits { max_bytes: 1 << 20, max_fields: 5000 };
 /// Bytes of From fields whose encoded-words are decoded.
 const MAX_ENCODED_FROM_BYTES: usize = 8 << 10;
 /// The most signatures of a message that is cheap to verify: its author's and its provider's.
@@ -51,9 +48,7 @@ impl Default for Evidence {
 
 impl std::fmt::Debug for Evidence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Evidence")
-            .field("header", &self.kept())
-            .finish_non_exhaustive()
+        f.debug_struct("Evidence").field("header", &self.kept()).finish_non_exhaustive()
     }
 }
 
@@ -143,21 +138,13 @@ impl Evidence {
         for (form, algorithm, _, hash) in &mut message.body_hashes {
             let own = self.hashes.iter().find(|(f, _)| f == form);
             let own = own.filter(|_| *algorithm == HashAlgorithm::Sha256);
-            *hash = own
-                .map(|(_, [repaired, _])| repaired.to_vec())
-                .unwrap_or_default();
+            *hash = own.map(|(_, [repaired, _])| repaired.to_vec()).unwrap_or_default();
         }
         // mail-auth compares `bh=` with only one hash per canonicalization. So if `bh=` matches the
         // exact body, substitute the hash of the repaired body. The signature still verifies,
         // because it covers the raw text of the field.
-        let dkim = message
-            .dkim_headers
-            .iter_mut()
-            .map(|h| (h.header.cb, &mut h.header.bh));
-        let arc = message
-            .ams_headers
-            .iter_mut()
-            .map(|h| (h.header.cb, &mut h.header.bh));
+        let dkim = message.dkim_headers.iter_mut().map(|h| (h.header.cb, &mut h.header.bh));
+        let arc = message.ams_headers.iter_mut().map(|h| (h.header.cb, &mut h.header.bh));
         for (form, claimed) in dkim.chain(arc) {
             if let Some((_, [repaired, exact])) = self.hashes.iter().find(|(f, _)| *f == form)
                 && claimed == exact
@@ -228,10 +215,7 @@ mod tests {
                 }
                 evidence.finish();
                 let found = evidence.message().unwrap();
-                assert_eq!(
-                    found.body_hashes, expected.body_hashes,
-                    "{body:?} cut {cut}"
-                );
+                assert_eq!(found.body_hashes, expected.body_hashes, "{body:?} cut {cut}");
                 assert_eq!(found.from, expected.from);
             }
         }
@@ -293,17 +277,7 @@ mod tests {
         // Replace each byte in turn with a syntax character, delete it, or truncate the message
         // there.
         for at in 0..text.len() {
-            for with in [
-                &b"\0"[..],
-                b";",
-                b"=",
-                b":",
-                b"\"",
-                b"(",
-                b"\xff",
-                b"\r\n",
-                b"",
-            ] {
+            for with in [&b"\0"[..], b";", b"=", b":", b"\"", b"(", b"\xff", b"\r\n", b""] {
                 let bytes = [&text.as_bytes()[..at], with, &text.as_bytes()[at + 1..]].concat();
                 for bytes in [&bytes[..], &bytes[..at]] {
                     let mut evidence = Evidence::default();

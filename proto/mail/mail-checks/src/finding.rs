@@ -8,15 +8,7 @@ use std::{borrow::Cow, fmt};
 const MAX_TEXT_BYTES: usize = 200;
 
 /// The results other than "none". Only DKIM can have several, of which the first in this list counts.
-const RESULTS: [&str; 7] = [
-    "pass",
-    "temperror",
-    "fail",
-    "policy",
-    "permerror",
-    "neutral",
-    "softfail",
-];
+const RESULTS: [&str; 7] = ["pass", "temperror", "fail", "policy", "permerror", "neutral", "softfail"];
 
 /// One entry of Authentication-Results (RFC 8601 section 2.2). Its `Display` form is appended after
 /// the authserv-id.
@@ -34,27 +26,13 @@ pub struct Finding {
 
 impl Finding {
     pub(crate) fn new(method: &'static str, result: &'static str, reason: impl ToString) -> Self {
-        Self {
-            method: method.into(),
-            result,
-            reason: reason.to_string(),
-            properties: Vec::new(),
-        }
+        Self { method: method.into(), result, reason: reason.to_string(), properties: Vec::new() }
     }
 
     /// Recovers a recorded result of SPF, DKIM, DMARC or ARC, with the property that [`Self::about`] has returned.
     pub fn of_recorded(method: &str, result: &str, about: &str, has_sender: bool) -> Option<Self> {
-        let spf = if has_sender {
-            "smtp.mailfrom"
-        } else {
-            "smtp.helo"
-        };
-        let properties = [
-            ("spf", spf),
-            ("dkim", "header.d"),
-            ("dmarc", "header.from"),
-            ("arc", "header.d"),
-        ];
+        let spf = if has_sender { "smtp.mailfrom" } else { "smtp.helo" };
+        let properties = [("spf", spf), ("dkim", "header.d"), ("dmarc", "header.from"), ("arc", "header.d")];
         let (method, property) = properties.into_iter().find(|(known, _)| *known == method)?;
         let result = RESULTS.into_iter().find(|known| *known == result);
         Some(Self::new(method, result.unwrap_or("none"), "").with(property, about))
@@ -81,11 +59,7 @@ fn quoted(text: &str) -> String {
 /// Formats a property value, quoting it unless it is a plain token, domain or address.
 fn value(text: &str) -> Cow<'_, str> {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._+@".contains(&b);
-    if text.len() <= MAX_TEXT_BYTES && text.bytes().all(plain) {
-        Cow::Borrowed(text)
-    } else {
-        Cow::Owned(quoted(text))
-    }
+    if text.len() <= MAX_TEXT_BYTES && text.bytes().all(plain) { Cow::Borrowed(text) } else { Cow::Owned(quoted(text)) }
 }
 
 impl fmt::Display for Finding {
@@ -118,12 +92,7 @@ pub struct Facts {
 
 impl Default for Facts {
     fn default() -> Self {
-        Self {
-            spf: "none",
-            dkim: "none",
-            dmarc: "none",
-            arc: "none",
-        }
+        Self { spf: "none", dkim: "none", dmarc: "none", arc: "none" }
     }
 }
 
@@ -132,25 +101,14 @@ impl Facts {
     pub fn of_recorded<'a>(findings: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Self {
         let result = |method| {
             let mut all = RESULTS.into_iter();
-            all.find(|result| findings.clone().any(|found| found == (method, *result)))
-                .unwrap_or("none")
+            all.find(|result| findings.clone().any(|found| found == (method, *result))).unwrap_or("none")
         };
-        Self {
-            spf: result("spf"),
-            dkim: result("dkim"),
-            dmarc: result("dmarc"),
-            arc: result("arc"),
-        }
+        Self { spf: result("spf"), dkim: result("dkim"), dmarc: result("dmarc"), arc: result("arc") }
     }
 
     /// Returns all results as (method, result) pairs.
     pub fn named(&self) -> [(&'static str, &'static str); 4] {
-        [
-            ("spf", self.spf),
-            ("dkim", self.dkim),
-            ("dmarc", self.dmarc),
-            ("arc", self.arc),
-        ]
+        [("spf", self.spf), ("dkim", self.dkim), ("dmarc", self.dmarc), ("arc", self.arc)]
     }
 }
 

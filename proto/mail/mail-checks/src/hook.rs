@@ -77,9 +77,7 @@ impl From<&HookConfig> for Settings {
             fails_open: config.on_failure.unwrap_or(on_failure) == OnFailure::Accept,
             edits: config.edits(),
             replaces_body: config.replace_body,
-            trust_is_login: config
-                .trust_is_login
-                .unwrap_or(config.protocol != Protocol::Policy),
+            trust_is_login: config.trust_is_login.unwrap_or(config.protocol != Protocol::Policy),
             daemon_name: config.daemon_name.clone(),
         }
     }
@@ -139,11 +137,7 @@ impl Mail {
 
     fn cipher_bits(&self) -> &'static str {
         // All other cipher suites of rustls use AES-256 or ChaCha20.
-        if self.tls_cipher.contains("AES_128") {
-            "128"
-        } else {
-            "256"
-        }
+        if self.tls_cipher.contains("AES_128") { "128" } else { "256" }
     }
 }
 
@@ -172,14 +166,8 @@ impl HookError {
     fn reply(&self) -> Reply {
         match self {
             // Reject permanently, because a retry would be just as large.
-            Self::TooLong => {
-                Reply::new(552, (5, 3, 4), "Message is longer than can be checked here")
-            }
-            _ => Reply::new(
-                451,
-                (4, 3, 0),
-                "Mail cannot be checked now, try again later",
-            ),
+            Self::TooLong => Reply::new(552, (5, 3, 4), "Message is longer than can be checked here"),
+            _ => Reply::new(451, (4, 3, 0), "Mail cannot be checked now, try again later"),
         }
     }
 }
@@ -213,12 +201,7 @@ struct Answer {
 
 impl Answer {
     fn refusal(reply: Reply) -> Self {
-        Self {
-            action: Action::Reply(reply),
-            text: String::new(),
-            score: None,
-            changes: Changes::default(),
-        }
+        Self { action: Action::Reply(reply), text: String::new(), score: None, changes: Changes::default() }
     }
 }
 
@@ -260,11 +243,7 @@ impl Hook {
             Protocol::Milter => Peer::Milter(Milter::new(settings.url.parse()?)),
             Protocol::Policy => return Err("a policy service gets no content".to_owned()),
         };
-        Ok(Self {
-            settings,
-            peer,
-            last_failure: LastFailure::default(),
-        })
+        Ok(Self { settings, peer, last_failure: LastFailure::default() })
     }
 
     pub fn settings(&self) -> &Settings {
@@ -303,9 +282,7 @@ impl Hook {
         let Peer::Milter(milter) = &self.peer else {
             return (None, None);
         };
-        let asked = milter
-            .ask_recipient(&self.settings, mail, to, is_first, session)
-            .await;
+        let asked = milter.ask_recipient(&self.settings, mail, to, is_first, session).await;
         self.last_failure.note(&asked);
         match asked {
             Ok(refusal) => (refusal, None),
@@ -340,9 +317,7 @@ impl Hook {
         }
         match &self.peer {
             Peer::Rspamd(client) => {
-                let body = self
-                    .post(client, rspamd::request(mail, &self.settings))
-                    .await?;
+                let body = self.post(client, rspamd::request(mail, &self.settings)).await?;
                 blocking::if_large(body.len(), || rspamd::answer(&body))
             }
             Peer::Json(client) => {
@@ -397,12 +372,7 @@ impl Hook {
             }
         };
         let hold = format!("hook {}: {}", self.settings.name, reasons.join("; "));
-        Verdict::Accept {
-            finding,
-            hold: (!reasons.is_empty()).then_some(hold),
-            changes,
-            body,
-        }
+        Verdict::Accept { finding, hold: (!reasons.is_empty()).then_some(hold), changes, body }
     }
 
     /// Returns the changes that do not depend on the hook's answer.
@@ -431,11 +401,7 @@ fn deferral(text: &str) -> Reply {
 }
 
 fn rejection(text: &str) -> Reply {
-    Reply::new(
-        550,
-        (5, 7, 1),
-        or(text, "The content of this mail is refused"),
-    )
+    Reply::new(550, (5, 7, 1), or(text, "The content of this mail is refused"))
 }
 
 fn or<'a>(text: &'a str, default: &'a str) -> &'a str {

@@ -47,12 +47,8 @@ pub struct Preflight<'a> {
 impl Preflight<'_> {
     /// Evaluates SPF for mail of `postmaster@domain` from `address`, which says `helo` in EHLO.
     pub async fn spf(&self, domain: &str, address: IpAddr, helo: &str) -> SpfResult {
-        let sender = spf::Sender {
-            ip: address.to_canonical(),
-            local_part: "postmaster",
-            domain: &normalize(domain),
-            helo,
-        };
+        let sender =
+            spf::Sender { ip: address.to_canonical(), local_part: "postmaster", domain: &normalize(domain), helo };
         let evaluation = Box::pin(spf::check_host(self.resolver, sender));
         let result = timeout(self.timeout, evaluation).await;
         result.unwrap_or(SpfResult::TempError)
@@ -71,26 +67,15 @@ impl Preflight<'_> {
         match timeout(self.timeout, Box::pin(self.resolver.texts(&name))).await {
             Ok(Ok(texts)) => check_key(&texts, algorithm, public),
             Ok(Err(Missing::NoDomain | Missing::NoData { .. })) => Err(KeyDefect::NoRecord),
-            Ok(Err(Missing::Bogus | Missing::Temporary(_))) | Err(_) => {
-                Err(KeyDefect::LookupFailed)
-            }
+            Ok(Err(Missing::Bogus | Missing::Temporary(_))) | Err(_) => Err(KeyDefect::LookupFailed),
         }
     }
 
     /// Evaluates DMARC for mail with `author` in From, given the domains for which SPF and DKIM
     /// pass. Also returns the policy for mail that fails, if a record applies.
-    pub async fn dmarc(
-        &self,
-        author: &str,
-        spf: Option<&str>,
-        dkim: Option<&str>,
-    ) -> (DmarcResult, Option<Policy>) {
+    pub async fn dmarc(&self, author: &str, spf: Option<&str>, dkim: Option<&str>) -> (DmarcResult, Option<Policy>) {
         let identifier = |method, domain: Option<&str>| {
-            domain.map(|domain| Identifier {
-                method,
-                domain: normalize(domain),
-                is_authenticated: true,
-            })
+            domain.map(|domain| Identifier { method, domain: normalize(domain), is_authenticated: true })
         };
         let identifiers = [identifier(Method::Spf, spf), identifier(Method::Dkim, dkim)];
         let identifiers: Vec<Identifier> = identifiers.into_iter().flatten().collect();
@@ -115,9 +100,7 @@ fn check_key(texts: &[Vec<u8>], algorithm: Algorithm, public: &[u8]) -> Result<(
         Algorithm::Ed25519 => crypto::Algorithm::Ed25519Sha256,
     };
     // mail-auth reveals the type of a key only in the error of a verification.
-    if let Err(Error::Crypto(CryptoError::IncompatibleAlgorithms)) =
-        key.p.verify_bytes(&[], &[], algorithm)
-    {
+    if let Err(Error::Crypto(CryptoError::IncompatibleAlgorithms)) = key.p.verify_bytes(&[], &[], algorithm) {
         return Err(KeyDefect::OtherAlgorithm);
     }
     // mail-auth does not act on these tags, but other verifiers do.
@@ -152,13 +135,7 @@ mod tests {
         let other = value(Algorithm::Ed25519, &generate());
         for (texts, expected) in [
             (vec![ours.clone()], Ok(())),
-            (
-                vec![
-                    "junk".into(),
-                    format!("{ours}; h=sha1:sha256; s=email; t=s"),
-                ],
-                Ok(()),
-            ),
+            (vec!["junk".into(), format!("{ours}; h=sha1:sha256; s=email; t=s")], Ok(())),
             (vec![other, ours.clone()], Err(OtherKey)),
             (vec!["v=DKIM1; p=".into()], Err(Unusable)),
             (vec![ours.replace("DKIM1", "DKIM2")], Err(Unusable)),
@@ -168,11 +145,7 @@ mod tests {
             (vec![format!("{ours}; t=s:y")], Err(Testing)),
         ] {
             let bytes: Vec<_> = texts.iter().map(|text| text.clone().into_bytes()).collect();
-            assert_eq!(
-                check_key(&bytes, Algorithm::Ed25519, &public),
-                expected,
-                "{texts:?}"
-            );
+            assert_eq!(check_key(&bytes, Algorithm::Ed25519, &public), expected, "{texts:?}");
         }
         let for_rsa = check_key(&[ours.into_bytes()], Algorithm::Rsa, &public);
         assert_eq!(for_rsa, Err(OtherAlgorithm));

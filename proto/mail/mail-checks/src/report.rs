@@ -38,9 +38,7 @@ impl Report {
             // parent's policy.
             Rejection::Policy(domain) => sanitize(domain.as_bytes(), MAX_NAME_BYTES),
             Rejection::TooManyAuthors => {
-                let text = format!(
-                    "From names more than {MAX_AUTHOR_DOMAINS} domains, too many to check DMARC"
-                );
+                let text = format!("From names more than {MAX_AUTHOR_DOMAINS} domains, too many to check DMARC");
                 return Some(Reply::new(550, (5, 7, 26), text));
             }
         };

@@ -32,10 +32,7 @@ pub(crate) fn accelerate(mut key: DomainKey, record: &[u8]) -> DomainKey {
 
 /// Decodes the `p=` tag of a key record. Returns `None` unless there is exactly one.
 fn public_key(record: &[u8]) -> Option<Vec<u8>> {
-    let record: String = std::str::from_utf8(record)
-        .ok()?
-        .split_ascii_whitespace()
-        .collect();
+    let record: String = std::str::from_utf8(record).ok()?.split_ascii_whitespace().collect();
     let tags = record.split(';').filter_map(|tag| tag.split_once('='));
     let mut keys = tags.filter(|(name, _)| name.eq_ignore_ascii_case("p"));
     match (keys.next(), keys.next()) {
@@ -57,12 +54,7 @@ impl VerifyingKey for RsaKey {
         self.verify_bytes(&input, signature, algorithm)
     }
 
-    fn verify_bytes(
-        &self,
-        input: &[u8],
-        signature: &[u8],
-        algorithm: Algorithm,
-    ) -> Result<(), Error> {
+    fn verify_bytes(&self, input: &[u8], signature: &[u8], algorithm: Algorithm) -> Result<(), Error> {
         let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, &self.der);
         if matches!(algorithm, Algorithm::RsaSha256) && key.verify(input, signature).is_ok() {
             return Ok(());
@@ -92,21 +84,12 @@ mod tests {
         der[100] ^= 1;
         let other = format!("p={}", BASE64.encode(&der));
         let passes = |record: &str, text: &str, algorithm: Algorithm| {
-            let key = accelerate(
-                DomainKey::parse(other.as_bytes()).unwrap(),
-                record.as_bytes(),
-            );
-            key.p
-                .verify_bytes(text.as_bytes(), &signature, algorithm)
-                .is_ok()
+            let key = accelerate(DomainKey::parse(other.as_bytes()).unwrap(), record.as_bytes());
+            key.p.verify_bytes(text.as_bytes(), &signature, algorithm).is_ok()
         };
         assert!(passes(&record, "text", Algorithm::RsaSha256));
         assert!(!passes(&record, "next", Algorithm::RsaSha256));
         assert!(!passes(&record, "text", Algorithm::Ed25519Sha256));
-        assert!(!passes(
-            &format!("{record}; {other}"),
-            "text",
-            Algorithm::RsaSha256
-        ));
+        assert!(!passes(&format!("{record}; {other}"), "text", Algorithm::RsaSha256));
     }
 }

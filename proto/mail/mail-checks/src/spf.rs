@@ -72,9 +72,7 @@ struct SyntaxError;
 /// Whether `label` can end a domain name: letters, digits and inner hyphens, and not only digits
 /// (`toplabel` in RFC 7208 section 7.1).
 fn is_top_label(label: &str) -> bool {
-    label
-        .bytes()
-        .all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
         && !label.bytes().all(|b| b.is_ascii_digit())
         && !label.starts_with('-')
         && !label.ends_with('-')

@@ -14,8 +14,7 @@ use hickory_resolver::{
     proto::op::ResponseCode,
 };
 use mail_auth::{
-    ArcOutput, AuthenticatedMessage, DkimResult, DnsError, Error, MessageAuthenticator, Parameters,
-    ResolverCache, Txt,
+    ArcOutput, AuthenticatedMessage, DkimResult, DnsError, Error, MessageAuthenticator, Parameters, ResolverCache, Txt,
     common::{
         parse::TxtRecordParser,
         resolver::ToFqdn,
@@ -41,17 +40,10 @@ pub(crate) struct Verifier {
 impl Verifier {
     pub(crate) fn new(resolver: Arc<Resolver>, timeout: Duration) -> Self {
         let no_servers = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
-        let mut unused =
-            TokioResolver::builder_with_config(no_servers, TokioRuntimeProvider::default());
+        let mut unused = TokioResolver::builder_with_config(no_servers, TokioRuntimeProvider::default());
         unused.options_mut().use_hosts_file = ResolveHosts::Never;
-        let unused = unused
-            .build()
-            .expect("only the set-up of encrypted DNS can fail, and that is not compiled in");
-        Self {
-            library: MessageAuthenticator(unused),
-            resolver,
-            timeout,
-        }
+        let unused = unused.build().expect("only the set-up of encrypted DNS can fail, and that is not compiled in");
+        Self { library: MessageAuthenticator(unused), resolver, timeout }
     }
 
     /// Verifies the signature of a message that has exactly one.
@@ -95,11 +87,7 @@ impl Verifier {
         result.unwrap_or(DkimResult::None)
     }
 
-    async fn verify_arc<'x>(
-        &self,
-        message: &'x AuthenticatedMessage<'x>,
-        keys: &'x Keys,
-    ) -> ArcOutput<'x> {
+    async fn verify_arc<'x>(&self, message: &'x AuthenticatedMessage<'x>, keys: &'x Keys) -> ArcOutput<'x> {
         let parameters = Parameters::new(message).with_txt_cache(keys);
         Box::pin(self.library.verify_arc(parameters)).await
     }

@@ -1,9 +1,7 @@
 //! Tests of hooks against a mock HTTP server.
 #![allow(clippy::unwrap_used, reason = "tests")]
 use bytes::Bytes;
-use sealane_mail_checks::{
-    Hook, HookError, Mail, MilterSession, Protocol, Sent, Settings, Verdict,
-};
+use sealane_mail_checks::{Hook, HookError, Mail, MilterSession, Protocol, Sent, Settings, Verdict};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -24,27 +22,19 @@ async fn mock_hook(status: u16, body: Option<&'static str>) -> (String, mpsc::Re
                 request.push(stream.read_u8().await.unwrap());
                 if request.ends_with(b"\r\n\r\n") {
                     let head = String::from_utf8_lossy(&request).to_lowercase();
-                    let length = head
-                        .lines()
-                        .find_map(|l| l.strip_prefix("content-length: "));
+                    let length = head.lines().find_map(|l| l.strip_prefix("content-length: "));
                     break length.map_or(0, |l| l.parse().unwrap());
                 }
             };
             let mut content = vec![0; length];
             stream.read_exact(&mut content).await.unwrap();
             request.extend(content);
-            sender
-                .send(String::from_utf8_lossy(&request).into_owned())
-                .await
-                .unwrap();
+            sender.send(String::from_utf8_lossy(&request).into_owned()).await.unwrap();
             let Some(body) = body else {
                 tokio::spawn(async move { stream.read_u8().await });
                 continue;
             };
-            let answer = format!(
-                "HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            );
+            let answer = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
             stream.write_all(answer.as_bytes()).await.unwrap();
         }
     });
@@ -102,64 +92,25 @@ fn text(verdict: &Verdict) -> String {
 #[tokio::test]
 async fn rspamd_gets_the_message_and_is_obeyed() {
     for (body, expected) in [
-        (
-            r#"{"action":"no action","score":1.5}"#,
-            ";\r\n\tx-filter=pass\r\n\tpolicy.score=1.50",
-        ),
-        (
-            r#"{"action":"add header","score":7}"#,
-            ";\r\n\tx-filter=fail reason=\"add header\"\r\n\tpolicy.score=7.00",
-        ),
-        (
-            r#"{"action":"rewrite subject"}"#,
-            ";\r\n\tx-filter=fail reason=\"rewrite subject\"",
-        ),
+        (r#"{"action":"no action","score":1.5}"#, ";\r\n\tx-filter=pass\r\n\tpolicy.score=1.50"),
+        (r#"{"action":"add header","score":7}"#, ";\r\n\tx-filter=fail reason=\"add header\"\r\n\tpolicy.score=7.00"),
+        (r#"{"action":"rewrite subject"}"#, ";\r\n\tx-filter=fail reason=\"rewrite subject\""),
         (
             r#"{"action":"greylist","messages":{"smtp_message":"Try again later"}}"#,
             ";\r\n\tx-filter=pass reason=\"greylist\"",
         ),
         (r#"{"action":"discard"}"#, "550 5.7.1 The content"),
         (r#"{"action":"drop","reject":"discard"}"#, "550 5.7.1 "),
-        (
-            r#"{"action":"reject","milter":{"reject":"discard"}}"#,
-            "550 5.7.1 ",
-        ),
-        (
-            r#"{"action":"reject","messages":["in the old format"]}"#,
-            "550 5.7.1 ",
-        ),
-        (
-            r#"{"action":"quarantine"}"#,
-            "held by hook filter: quarantine;\r\n\tx-filter=fail reason=\"quarantine\"",
-        ),
-        (
-            r#"{"action":"virus","reject":"quarantine","messages":{"smtp_message":"a\nb"}}"#,
-            "held by hook filter: a?b;",
-        ),
-        (
-            r#"{"action":"reject","milter":{"reject":"quarantine"}}"#,
-            "held by hook filter: reject;",
-        ),
-        (
-            r#"{"action":"no action","milter":{"reject":"quarantine"}}"#,
-            ";\r\n\tx-filter=pass",
-        ),
-        (
-            r#"{"action":"reject","milter":{"no_action":true}}"#,
-            ";\r\n\tx-filter=fail reason=\"reject\"",
-        ),
-        (
-            r#"{"action":"phishing"}"#,
-            ";\r\n\tx-filter=neutral reason=\"phishing\"",
-        ),
-        (
-            r#"{"action":"soft reject","messages":{"smtp_message":"Later\r\n250 ok"}}"#,
-            "451 4.7.1 Later??250 ok",
-        ),
-        (
-            r#"{"action":"reject","messages":{"smtp_message":"Spam"}}"#,
-            "550 5.7.1 Spam",
-        ),
+        (r#"{"action":"reject","milter":{"reject":"discard"}}"#, "550 5.7.1 "),
+        (r#"{"action":"reject","messages":["in the old format"]}"#, "550 5.7.1 "),
+        (r#"{"action":"quarantine"}"#, "held by hook filter: quarantine;\r\n\tx-filter=fail reason=\"quarantine\""),
+        (r#"{"action":"virus","reject":"quarantine","messages":{"smtp_message":"a\nb"}}"#, "held by hook filter: a?b;"),
+        (r#"{"action":"reject","milter":{"reject":"quarantine"}}"#, "held by hook filter: reject;"),
+        (r#"{"action":"no action","milter":{"reject":"quarantine"}}"#, ";\r\n\tx-filter=pass"),
+        (r#"{"action":"reject","milter":{"no_action":true}}"#, ";\r\n\tx-filter=fail reason=\"reject\""),
+        (r#"{"action":"phishing"}"#, ";\r\n\tx-filter=neutral reason=\"phishing\""),
+        (r#"{"action":"soft reject","messages":{"smtp_message":"Later\r\n250 ok"}}"#, "451 4.7.1 Later??250 ok"),
+        (r#"{"action":"reject","messages":{"smtp_message":"Spam"}}"#, "550 5.7.1 Spam"),
     ] {
         let (url, mut asked) = mock_hook(200, Some(body)).await;
         let (verdict, failure) = hook(&url, Protocol::Rspamd, Sent::Content, false)
@@ -191,18 +142,9 @@ async fn rspamd_gets_the_message_and_is_obeyed() {
 async fn rspamd_gets_no_header_for_a_fact_that_is_missing_or_not_plain_text() {
     for client_name in ["", "mx.a.example\r\nSettings: {}"] {
         let (url, mut asked) = mock_hook(200, Some(r#"{"action":"no action"}"#)).await;
-        let mail = Mail {
-            client_name: client_name.into(),
-            from: String::new(),
-            ..mail()
-        };
+        let mail = Mail { client_name: client_name.into(), from: String::new(), ..mail() };
         let hook = hook(&url, Protocol::Rspamd, Sent::Content, false);
-        assert_eq!(
-            hook.ask(&mail, MilterSession::default(), &mut |_| Ok(()))
-                .await
-                .1,
-            None
-        );
+        assert_eq!(hook.ask(&mail, MilterSession::default(), &mut |_| Ok(())).await.1, None);
         let asked = asked.recv().await.unwrap();
         assert!(asked.contains("\r\nfrom: <>\r\n"), "{asked}");
         for absent in ["hostname", "Settings", "\nuser:"] {
@@ -214,43 +156,22 @@ async fn rspamd_gets_no_header_for_a_fact_that_is_missing_or_not_plain_text() {
 #[tokio::test]
 async fn a_json_hook_gets_the_configured_parts_and_decides() {
     for (sent, body, expected) in [
-        (
-            Sent::Envelope,
-            r#"{"action":"accept"}"#,
-            ";\r\n\tx-filter=pass",
-        ),
-        (
-            Sent::Header,
-            r#"{"action":"tag","text":"odd"}"#,
-            ";\r\n\tx-filter=fail reason=\"odd\"",
-        ),
-        (
-            Sent::Content,
-            r#"{"action":"tempfail"}"#,
-            "451 4.7.1 Not now",
-        ),
-        (
-            Sent::Content,
-            r#"{"action":"reject","text":"No"}"#,
-            "550 5.7.1 No",
-        ),
+        (Sent::Envelope, r#"{"action":"accept"}"#, ";\r\n\tx-filter=pass"),
+        (Sent::Header, r#"{"action":"tag","text":"odd"}"#, ";\r\n\tx-filter=fail reason=\"odd\""),
+        (Sent::Content, r#"{"action":"tempfail"}"#, "451 4.7.1 Not now"),
+        (Sent::Content, r#"{"action":"reject","text":"No"}"#, "550 5.7.1 No"),
     ] {
         let (url, mut asked) = mock_hook(200, Some(body)).await;
-        let (verdict, failure) = hook(&url, Protocol::Json, sent, false)
-            .ask(&mail(), MilterSession::default(), &mut |_| Ok(()))
-            .await;
+        let (verdict, failure) =
+            hook(&url, Protocol::Json, sent, false).ask(&mail(), MilterSession::default(), &mut |_| Ok(())).await;
         assert_eq!(failure, None);
         assert!(text(&verdict).starts_with(expected), "{}", text(&verdict));
         let asked = asked.recv().await.unwrap();
-        let question: serde_json::Value =
-            serde_json::from_str(asked.split_once("\r\n\r\n").unwrap().1).unwrap();
+        let question: serde_json::Value = serde_json::from_str(asked.split_once("\r\n\r\n").unwrap().1).unwrap();
         assert_eq!(question["from"], "ann@a.example");
         assert_eq!(question["facts"]["dmarc"], "none");
         let header = serde_json::json!([["Subject", "a b"]]);
-        assert_eq!(
-            question.get("header"),
-            (sent != Sent::Envelope).then_some(&header)
-        );
+        assert_eq!(question.get("header"), (sent != Sent::Envelope).then_some(&header));
         assert_eq!(question.get("content").is_some(), sent == Sent::Content);
     }
 }
@@ -266,33 +187,20 @@ async fn a_failed_hook_accepts_or_defers_as_configured() {
         (&broken, true, HookError::Status(500)),
     ] {
         let hook = hook(url, Protocol::Rspamd, Sent::Content, fails_open);
-        let (verdict, failure) = hook
-            .ask(&mail(), MilterSession::default(), &mut |_| Ok(()))
-            .await;
+        let (verdict, failure) = hook.ask(&mail(), MilterSession::default(), &mut |_| Ok(())).await;
         assert_eq!(failure, Some(expected));
-        let prefix = if fails_open {
-            ";\r\n\tx-filter=temperror"
-        } else {
-            "451 4.3.0 "
-        };
+        let prefix = if fails_open { ";\r\n\tx-filter=temperror" } else { "451 4.3.0 " };
         assert!(text(&verdict).starts_with(prefix), "{}", text(&verdict));
     }
     for protocol in [Protocol::Rspamd, Protocol::Json] {
         let hook = hook(&strange, protocol, Sent::Envelope, false);
-        let (verdict, failure) = hook
-            .ask(&mail(), MilterSession::default(), &mut |_| Ok(()))
-            .await;
+        let (verdict, failure) = hook.ask(&mail(), MilterSession::default(), &mut |_| Ok(())).await;
         assert!(matches!(failure, Some(HookError::Answer(_))), "{failure:?}");
         assert!(text(&verdict).starts_with("451 "));
     }
-    let long = Mail {
-        content: None,
-        ..mail()
-    };
+    let long = Mail { content: None, ..mail() };
     let hook = hook(&strange, Protocol::Rspamd, Sent::Content, false);
-    let (verdict, failure) = hook
-        .ask(&long, MilterSession::default(), &mut |_| Ok(()))
-        .await;
+    let (verdict, failure) = hook.ask(&long, MilterSession::default(), &mut |_| Ok(())).await;
     assert_eq!(failure, Some(HookError::TooLong));
     assert!(text(&verdict).starts_with("552 5.3.4 "));
 }

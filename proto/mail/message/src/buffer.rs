@@ -13,13 +13,7 @@ pub struct HeaderBuffer {
 impl HeaderBuffer {
     /// Creates an empty buffer.
     pub fn new(limits: Limits) -> Self {
-        Self {
-            scanner: Scanner::default(),
-            limits,
-            bytes: Vec::new(),
-            fields: 0,
-            exceeded: None,
-        }
+        Self { scanner: Scanner::default(), limits, bytes: Vec::new(), fields: 0, exceeded: None }
     }
 
     /// Reads the next chunk, and returns the part of it that belongs to the body. After an error
@@ -69,8 +63,7 @@ impl HeaderBuffer {
 
     /// The header as far as it has arrived.
     pub fn header(&self) -> Result<Header<'_>, TooLarge> {
-        self.exceeded
-            .map_or_else(|| Ok(Header::parse(&self.bytes)), Err)
+        self.exceeded.map_or_else(|| Ok(Header::parse(&self.bytes)), Err)
     }
 
     /// Returns the buffered bytes, including the empty line.
@@ -87,8 +80,6 @@ impl HeaderBuffer {
 impl std::fmt::Debug for HeaderBuffer {
     /// Prints only the length, to keep message content out of logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HeaderBuffer")
-            .field("bytes", &self.bytes.len())
-            .finish_non_exhaustive()
+        f.debug_struct("HeaderBuffer").field("bytes", &self.bytes.len()).finish_non_exhaustive()
     }
 }

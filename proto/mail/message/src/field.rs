@@ -103,11 +103,7 @@ impl<'a> Iterator for Fields<'a> {
         let end = splits.find(|(_, rest)| !Line::is_continuation(rest));
         let raw;
         (raw, self.rest) = end.unwrap_or((text, &[]));
-        Some(Field {
-            raw,
-            name,
-            value_offset,
-        })
+        Some(Field { raw, name, value_offset })
     }
 }
 

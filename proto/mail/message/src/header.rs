@@ -13,10 +13,7 @@ pub struct Limits {
 impl Limits {
     /// Limits far above real mail, whose header has at most tens of kilobytes and a few hundred
     /// fields.
-    pub const DEFAULT: Self = Self {
-        max_bytes: 2 << 20,
-        max_fields: 10_000,
-    };
+    pub const DEFAULT: Self = Self { max_bytes: 2 << 20, max_fields: 10_000 };
 }
 
 /// A header exceeds its [`Limits`].
@@ -69,11 +66,7 @@ impl<'a> Header<'a> {
             Some(Line::Empty { length }) => rest.split_at(length),
             _ => (&[][..], rest),
         };
-        Self {
-            fields,
-            separator,
-            body,
-        }
+        Self { fields, separator, body }
     }
 
     /// All fields as they stand in the message, without the empty line.

@@ -42,10 +42,7 @@ impl<'a> Line<'a> {
         let (name, rest) = start.split_at(name_length);
         let padding = rest.iter().take_while(|b| is_blank(**b)).count();
         match rest.get(padding) {
-            Some(b':') if !name.is_empty() => Some(Self::Field {
-                name,
-                value_offset: name_length + padding + 1,
-            }),
+            Some(b':') if !name.is_empty() => Some(Self::Field { name, value_offset: name_length + padding + 1 }),
             None if start.len() < MAX_NAME_BYTES => None,
             _ => Some(Self::Malformed),
         }

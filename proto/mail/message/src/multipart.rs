@@ -18,11 +18,7 @@ impl Delimiter {
     /// Recognises a line, with or without its end. White space may follow the boundary, but other
     /// text may not, as in most mail programs.
     pub fn of_line(line: &[u8], boundary: &[u8]) -> Option<Self> {
-        match line
-            .strip_prefix(b"--")?
-            .strip_prefix(boundary)?
-            .trim_ascii_end()
-        {
+        match line.strip_prefix(b"--")?.strip_prefix(boundary)?.trim_ascii_end() {
             b"" => Some(Self::Opening),
             b"--" => Some(Self::Closing),
             _ => None,
@@ -32,10 +28,7 @@ impl Delimiter {
 
 /// Returns the offsets of the lines that begin with `prefix`. The LF is part of the search, so that
 /// a prefix that is repeated within a line costs nothing.
-pub fn lines_starting_with<'a>(
-    text: &'a [u8],
-    prefix: &str,
-) -> impl Iterator<Item = usize> + use<'a> {
+pub fn lines_starting_with<'a>(text: &'a [u8], prefix: &str) -> impl Iterator<Item = usize> + use<'a> {
     let first = text.starts_with(prefix.as_bytes()).then_some(0);
     let needle = format!("\n{prefix}");
     let finder = memmem::Finder::new(&needle).into_owned();
@@ -66,16 +59,11 @@ pub fn delimiters(body: &[u8], boundary: &str) -> impl Iterator<Item = (Range<us
 
 /// Returns each part of a body with the delimiter that ends it. That is `None` for the last part of a
 /// body that lacks its closing delimiter.
-pub fn parts<'a>(
-    body: &'a [u8],
-    boundary: &str,
-) -> impl Iterator<Item = (&'a [u8], Option<Delimiter>)> {
+pub fn parts<'a>(body: &'a [u8], boundary: &str) -> impl Iterator<Item = (&'a [u8], Option<Delimiter>)> {
     let mut lines = delimiters(body, boundary);
     let mut previous = lines.next();
     iter::from_fn(move || {
-        let (opening, _) = previous
-            .take()
-            .filter(|(_, kind)| *kind == Delimiter::Opening)?;
+        let (opening, _) = previous.take().filter(|(_, kind)| *kind == Delimiter::Opening)?;
         previous = lines.next();
         let Some((line, kind)) = &previous else {
             return Some((&body[opening.end..], None));
@@ -97,11 +85,7 @@ mod tests {
         for end in ["\r\n", "\n"] {
             let (body, first) = (body.replace('|', end), "A: b||x||--bc".replace('|', end));
             let last = format!("{end}last");
-            let expected = [
-                (first.as_bytes(), Some(Opening)),
-                (b"", Some(Opening)),
-                (last.as_bytes(), Some(Closing)),
-            ];
+            let expected = [(first.as_bytes(), Some(Opening)), (b"", Some(Opening)), (last.as_bytes(), Some(Closing))];
             assert_eq!(parts(body.as_bytes(), "b").collect::<Vec<_>>(), expected);
         }
     }

@@ -53,12 +53,7 @@ struct Position<'a> {
 
 impl Search {
     pub(crate) fn of(message: &[u8], select: Select) -> Self {
-        let mut search = Self {
-            candidates: Vec::new(),
-            exceeded: None,
-            parts: 0,
-            select,
-        };
+        let mut search = Self { candidates: Vec::new(), exceeded: None, parts: 0, select };
         match message.len() {
             ..=MAX_MESSAGE_BYTES => search.visit(message, Position::default()),
             _ => search.exceed(Limit::Size),
@@ -82,11 +77,7 @@ impl Search {
             other => other.is_empty() && position.in_digest,
         };
         if is_message {
-            let inside = Position {
-                depth: position.depth + 1,
-                forwards: position.forwards + 1,
-                ..Position::default()
-            };
+            let inside = Position { depth: position.depth + 1, forwards: position.forwards + 1, ..Position::default() };
             self.visit(&entity.decoded(), inside);
         } else if header.media_type == "multipart" && !header.boundary.is_empty() {
             let inside = Position {
@@ -103,11 +94,7 @@ impl Search {
                 self.visit(part, inside);
             }
         } else if let Some(content) = (self.select)(&entity) {
-            self.candidates.push(Attachment {
-                message: message.clone(),
-                part: header.clone(),
-                content,
-            });
+            self.candidates.push(Attachment { message: message.clone(), part: header.clone(), content });
         }
     }
 
@@ -127,9 +114,7 @@ pub(crate) fn gunzip(content: &[u8], max_bytes: usize) -> Result<Cow<'_, [u8]>, 
 /// Reads what a decompressor yields, and stops just beyond `max_bytes`.
 pub(crate) fn unpack(decoder: impl Read, max_bytes: usize) -> Result<Vec<u8>, ReadError> {
     let mut unpacked = Vec::new();
-    let read = decoder
-        .take(max_bytes as u64 + 1)
-        .read_to_end(&mut unpacked);
+    let read = decoder.take(max_bytes as u64 + 1).read_to_end(&mut unpacked);
     read.map_err(|e| ReadError::Decompression(e.to_string()))?;
     within(unpacked, max_bytes)
 }

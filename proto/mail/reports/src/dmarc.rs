@@ -28,9 +28,7 @@ pub fn message(report: &Report<'_, DmarcCounts>, to: &[Mailbox], now: i64) -> io
         multipart: "multipart/mixed",
         text: [
             format!("This is a DMARC aggregate report about mail in the name of {domain}."),
-            format!(
-                "It comes from {submitter}, which received that mail. {domain} asks for such reports in DNS."
-            ),
+            format!("It comes from {submitter}, which received that mail. {domain} asks for such reports in DNS."),
         ],
         media_type: "application/gzip",
         extension: "xml.gz",

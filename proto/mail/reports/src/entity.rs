@@ -57,11 +57,7 @@ impl<'a> Entity<'a> {
                 None => {}
             }
         }
-        Self {
-            header: Header::parse(&fields).unwrap_or_default(),
-            exceeded,
-            body: header.body(),
-        }
+        Self { header: Header::parse(&fields).unwrap_or_default(), exceeded, body: header.body() }
     }
 
     /// Returns the body without its transfer encoding, or as it is if that cannot be undone.
@@ -73,11 +69,7 @@ impl<'a> Entity<'a> {
             _ => return self.body.into(),
         };
         // This is how mail-parser reports a failure.
-        if end == usize::MAX {
-            self.body.into()
-        } else {
-            decoded
-        }
+        if end == usize::MAX { self.body.into() } else { decoded }
     }
 
     /// Returns the parts of a multipart. The closing delimiter may be missing.

@@ -35,12 +35,7 @@ pub(crate) struct Contents<'a> {
 }
 
 /// Returns a 7-bit mail message. `now` is in seconds since 1970.
-pub(crate) fn compose<Counts>(
-    report: &Report<'_, Counts>,
-    contents: Contents<'_>,
-    to: &[Mailbox],
-    now: i64,
-) -> String {
+pub(crate) fn compose<Counts>(report: &Report<'_, Counts>, contents: Contents<'_>, to: &[Mailbox], now: i64) -> String {
     let (begin, end) = report.range();
     let (id, submitter, domain) = (report.id, report.submitter, contents.domain);
     let date = Timestamp::from_second(now).unwrap_or(Timestamp::UNIX_EPOCH);

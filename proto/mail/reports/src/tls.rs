@@ -39,9 +39,7 @@ pub fn message(report: &Report<'_, TlsSessions>, to: &[Mailbox], now: i64) -> io
         multipart: "multipart/report; report-type=\"tlsrpt\"",
         text: [
             format!("This is a report about TLS sessions with the mail servers of {domain}."),
-            format!(
-                "It comes from {submitter}, which sent mail there. {domain} asks for such reports in DNS."
-            ),
+            format!("It comes from {submitter}, which sent mail there. {domain} asks for such reports in DNS."),
         ],
         media_type: MEDIA_TYPE,
         extension: "json.gz",

@@ -3,8 +3,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use sealane_types::Mailbox;
 
 pub(crate) fn has_scheme(uri: &str, scheme: &str) -> bool {
-    uri.get(..scheme.len())
-        .is_some_and(|s| s.eq_ignore_ascii_case(scheme))
+    uri.get(..scheme.len()).is_some_and(|s| s.eq_ignore_ascii_case(scheme))
 }
 
 /// Returns the mailboxes of the `mailto:` destinations (RFC 6068).

@@ -65,22 +65,14 @@ fn python_reads_a_report_and_its_json_meets_the_schema() {
         policy: vec!["version: STSv1".into(), "mode: enforce".into()],
         mx_host: vec!["*.partner.example".into()],
         successful: 7,
-        failures: vec![
-            failure("certificate-expired", "192.0.2.1"),
-            failure("validation-failure", ""),
-        ],
+        failures: vec![failure("certificate-expired", "192.0.2.1"), failure("validation-failure", "")],
     };
     let sessions = v1::TlsSessions {
         domain: "partner.example".into(),
         rua: vec!["mailto:tls@partner.example".into()],
         policies: vec![sts, v1::TlsPolicySessions::default()],
     };
-    let report = Report {
-        counts: &sessions,
-        day: 20_000,
-        id: "abc123",
-        submitter: "mail.example.org",
-    };
+    let report = Report { counts: &sessions, day: 20_000, id: "abc123", submitter: "mail.example.org" };
     let text = message(&report, &addresses(&sessions.rua), 1_728_100_000).unwrap();
     let mut python = Command::new("python3");
     let piped = python.args(["-c", READER]).stdin(Stdio::piped());

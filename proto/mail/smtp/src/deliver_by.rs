@@ -33,20 +33,15 @@ impl DeliverBy {
             _ => return None,
         };
         let seconds = time.parse().ok()?;
-        (notify || seconds > 0).then_some(Self {
-            seconds,
-            notify,
-            trace,
-        })
+        (notify || seconds > 0).then_some(Self { seconds, notify, trace })
     }
 
     /// Returns the reason why the message must not be relayed to a server, if there is one.
     /// `min_seconds` is the shortest deadline that the server accepts, or `None` if it does not
     /// offer DELIVERBY.
     pub(crate) fn obstacle(self, min_seconds: Option<u64>) -> Option<&'static str> {
-        let meets_minimum = |min_seconds: u64| {
-            i64::try_from(min_seconds).is_ok_and(|min_seconds| self.seconds >= min_seconds)
-        };
+        let meets_minimum =
+            |min_seconds: u64| i64::try_from(min_seconds).is_ok_and(|min_seconds| self.seconds >= min_seconds);
         if self.notify {
             None
         } else if self.seconds <= 0 {
@@ -54,9 +49,7 @@ impl DeliverBy {
         } else if min_seconds.is_none() {
             // In mode `R`, a message may be relayed only to a server with DELIVERBY (RFC 2852
             // section 4.1.4.1).
-            Some(
-                "next hop does not offer DELIVERBY, and the sender wants the message back rather than late",
-            )
+            Some("next hop does not offer DELIVERBY, and the sender wants the message back rather than late")
         } else if !min_seconds.is_some_and(meets_minimum) {
             Some("next hop does not deliver as soon as the sender wants")
         } else {
@@ -104,11 +97,7 @@ mod tests {
 
     #[test]
     fn rfc2852_4_1_4_1_mode_r_needs_a_server_that_can_meet_the_deadline() {
-        let by = |seconds, notify| DeliverBy {
-            seconds,
-            notify,
-            trace: false,
-        };
+        let by = |seconds, notify| DeliverBy { seconds, notify, trace: false };
         for (by, min_seconds, good) in [
             (by(98, false), Some(30), true),
             (by(98, false), Some(98), true),
@@ -119,11 +108,7 @@ mod tests {
             (by(-5, true), None, true),
             (by(98, true), Some(240), true),
         ] {
-            assert_eq!(
-                by.obstacle(min_seconds).is_none(),
-                good,
-                "{by} {min_seconds:?}"
-            );
+            assert_eq!(by.obstacle(min_seconds).is_none(), good, "{by} {min_seconds:?}");
         }
     }
 }

@@ -115,12 +115,9 @@ fn parse_v1_line(line: &[u8]) -> Result<ProxySource, Malformed> {
         Some(b"TCP6") => text.parse::<Ipv6Addr>().ok().map(IpAddr::V6),
         _ => None,
     };
-    let (Some(source), Some(_), Some(port), Some(_)) = (
-        address(source),
-        address(destination),
-        decimal(port),
-        decimal(other),
-    ) else {
+    let (Some(source), Some(_), Some(port), Some(_)) =
+        (address(source), address(destination), decimal(port), decimal(other))
+    else {
         return Err(Malformed::Line);
     };
     Ok(ProxySource::Client(SocketAddr::new(source, port)))
@@ -166,9 +163,7 @@ fn parse_v2(head: &[u8]) -> Result<ParseStatus, Malformed> {
         }),
         _ => return Err(Malformed::Family),
     };
-    client
-        .map(|c| ParseStatus::Done(ProxySource::Client(c)))
-        .ok_or(Malformed::Short)
+    client.map(|c| ParseStatus::Done(ProxySource::Client(c))).ok_or(Malformed::Short)
 }
 
 #[cfg(test)]

@@ -10,7 +10,5 @@ mod session;
 mod tests;
 
 pub use config::{Listener, ServerConfig};
-pub use events::{
-    Action, AuthOutcome, BodyOutcome, Event, Mechanism, Phase, Refused, Secret, Verdict,
-};
+pub use events::{Action, AuthOutcome, BodyOutcome, Event, Mechanism, Phase, Refused, Secret, Verdict};
 pub use session::ServerSession;

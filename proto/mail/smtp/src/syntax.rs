@@ -37,10 +37,7 @@ pub struct RcptParameters {
 
 impl Default for RcptParameters {
     fn default() -> Self {
-        Self {
-            notify: Notify::UNSPECIFIED,
-            orcpt: String::new(),
-        }
+        Self { notify: Notify::UNSPECIFIED, orcpt: String::new() }
     }
 }
 
@@ -93,10 +90,8 @@ fn without_route(path: &str) -> &str {
     let Some((route, rest)) = path.split_once(':').filter(|_| path.starts_with('@')) else {
         return path;
     };
-    let hops = route.split(',').all(|hop| {
-        hop.strip_prefix('@')
-            .is_some_and(|domain| DomainName::parse(domain).is_ok())
-    });
+    let hops =
+        route.split(',').all(|hop| hop.strip_prefix('@').is_some_and(|domain| DomainName::parse(domain).is_ok()));
     if hops && !rest.is_empty() { rest } else { path }
 }
 
@@ -104,9 +99,7 @@ fn without_route(path: &str) -> &str {
 fn address<'a>(path: &'a str, default_domain: Option<&DomainName>) -> Cow<'a, str> {
     let address = without_route(path);
     match default_domain {
-        Some(domain) if !address.is_empty() && !address.contains('@') => {
-            format!("{address}@{domain}").into()
-        }
+        Some(domain) if !address.is_empty() && !address.contains('@') => format!("{address}@{domain}").into(),
         _ => address.into(),
     }
 }
@@ -122,12 +115,11 @@ pub(crate) fn mail(
     brackets: Brackets,
     default_domain: Option<&DomainName>,
 ) -> Result<(ReversePath, MailParameters), Reply> {
-    let rest = after_keyword(argument, "FROM:")
-        .ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: MAIL FROM:<address>"))?;
-    let (path, parameters) =
-        split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 7), e))?;
-    let path = ReversePath::parse(&address(path, default_domain))
-        .map_err(|e| Reply::new(501, (5, 1, 7), e.to_string()))?;
+    let rest =
+        after_keyword(argument, "FROM:").ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: MAIL FROM:<address>"))?;
+    let (path, parameters) = split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 7), e))?;
+    let path =
+        ReversePath::parse(&address(path, default_domain)).map_err(|e| Reply::new(501, (5, 1, 7), e.to_string()))?;
     Ok((path, mail_parameters(parameters)?))
 }
 
@@ -183,14 +175,10 @@ fn mail_parameters(text: &str) -> Result<MailParameters, Reply> {
     let mut out = MailParameters::default();
     parameters(text, "MAIL", |key, value| match (key, value) {
         ("SIZE", v) => ParameterStatus::set(&mut out.size, v.and_then(size).map(Some)),
-        ("BODY", Some(v)) if v.eq_ignore_ascii_case("BINARYMIME") => {
-            ParameterStatus::set(&mut out.binary, Some(true))
-        }
+        ("BODY", Some(v)) if v.eq_ignore_ascii_case("BINARYMIME") => ParameterStatus::set(&mut out.binary, Some(true)),
         // The declared body type (RFC 6152) is not recorded. The content itself shows whether it is
         // 8-bit.
-        ("BODY", Some(v))
-            if v.eq_ignore_ascii_case("8BITMIME") || v.eq_ignore_ascii_case("7BIT") =>
-        {
+        ("BODY", Some(v)) if v.eq_ignore_ascii_case("8BITMIME") || v.eq_ignore_ascii_case("7BIT") => {
             ParameterStatus::Valid
         }
         // The AUTH parameter is validated but not trusted: it is treated as `AUTH=<>` (RFC 4954
@@ -208,9 +196,7 @@ fn mail_parameters(text: &str) -> Result<MailParameters, Reply> {
         ("HOLDFOR" | "HOLDUNTIL", _) if out.hold.is_some() => ParameterStatus::Invalid,
         ("HOLDFOR", v) => ParameterStatus::set(&mut out.hold, v.and_then(Hold::seconds).map(Some)),
         ("HOLDUNTIL", v) => ParameterStatus::set(&mut out.hold, v.and_then(Hold::date).map(Some)),
-        ("MT-PRIORITY", v) => {
-            ParameterStatus::set(&mut out.priority, v.and_then(priority).map(Some))
-        }
+        ("MT-PRIORITY", v) => ParameterStatus::set(&mut out.priority, v.and_then(priority).map(Some)),
         ("BODY" | "AUTH" | "SMTPUTF8" | "REQUIRETLS", _) => ParameterStatus::Invalid,
         _ => ParameterStatus::Unknown,
     })?;
@@ -233,9 +219,7 @@ fn size(v: &str) -> Option<u64> {
 /// Decodes an ENVID value. It is limited to the 100 characters that every server must accept (RFC
 /// 3461 section 5.4), and to printable ones, because a DSN repeats it in a field.
 fn envid(v: &str) -> Option<String> {
-    (!v.is_empty() && v.len() <= 100)
-        .then(|| xtext::decode(v))
-        .flatten()
+    (!v.is_empty() && v.len() <= 100).then(|| xtext::decode(v)).flatten()
 }
 
 fn rcpt_parameters(text: &str) -> Result<RcptParameters, Reply> {
@@ -271,11 +255,9 @@ pub(crate) fn rcpt(
     brackets: Brackets,
     default_domain: Option<&DomainName>,
 ) -> Result<(Mailbox, RcptParameters), Reply> {
-    let rest = after_keyword(argument, "TO:")
-        .ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: RCPT TO:<address>"))?;
-    let (path, parameters) =
-        split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 3), e))?;
-    let mailbox = Mailbox::parse(&address(path, default_domain))
-        .map_err(|e| Reply::new(501, (5, 1, 3), e.to_string()))?;
+    let rest = after_keyword(argument, "TO:").ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: RCPT TO:<address>"))?;
+    let (path, parameters) = split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 3), e))?;
+    let mailbox =
+        Mailbox::parse(&address(path, default_domain)).map_err(|e| Reply::new(501, (5, 1, 3), e.to_string()))?;
     Ok((mailbox, rcpt_parameters(parameters)?))
 }

@@ -127,10 +127,7 @@ mod tests {
     #[test]
     fn a_generated_orcpt_is_valid_xtext() {
         for (address, orcpt) in [
-            (
-                r#""a b+c=d"@x.example"#,
-                r#"rfc822;"a+20b+2Bc+3Dd"@x.example"#,
-            ),
+            (r#""a b+c=d"@x.example"#, r#"rfc822;"a+20b+2Bc+3Dd"@x.example"#),
             ("j\u{fc}+x@x.example", r"utf-8;j\x{FC}\x{2B}x@x.example"),
         ] {
             assert_eq!(original_recipient(address), orcpt);

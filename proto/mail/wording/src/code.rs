@@ -17,10 +17,8 @@ impl Code<'_> {
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
         let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
-        let subject = language.pick(
-            format!("Your code for the message from {name}"),
-            format!("Ihr Code für die Nachricht von {name}"),
-        );
+        let subject = language
+            .pick(format!("Your code for the message from {name}"), format!("Ihr Code für die Nachricht von {name}"));
         let mut mail = ComposedMail::new(style, &subject);
         mail.paragraph(&language.pick(
             format!("This is your code for the message from {sender}:"),

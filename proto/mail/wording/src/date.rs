@@ -110,18 +110,12 @@ mod tests {
     #[test]
     fn a_date_follows_its_zone_and_states_the_offset() {
         let date = |at, language, zone| for_people(at, language, TimeZone::named(zone).unwrap());
-        assert_eq!(
-            date(NOON + 59, English, "utc"),
-            "Monday, 23 November 2026, 12:00 UTC"
-        );
+        assert_eq!(date(NOON + 59, English, "utc"), "Monday, 23 November 2026, 12:00 UTC");
         assert_eq!(
             date(SUMMER - 1, German, "europe/berlin"),
             "Sonntag, 29. März 2026, 01:59 Uhr (Europe/Berlin, UTC+1)"
         );
-        assert_eq!(
-            date(SUMMER, German, "Europe/Berlin"),
-            "Sonntag, 29. März 2026, 03:00 Uhr (Europe/Berlin, UTC+2)"
-        );
+        assert_eq!(date(SUMMER, German, "Europe/Berlin"), "Sonntag, 29. März 2026, 03:00 Uhr (Europe/Berlin, UTC+2)");
         assert_eq!(
             date(NOON, English, "America/St_Johns"),
             "Monday, 23 November 2026, 08:30 (America/St_Johns, UTC-3:30)"

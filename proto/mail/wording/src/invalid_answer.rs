@@ -53,14 +53,10 @@ impl AnswerFault {
                 "It is not from the address to which the notice was sent.",
                 "Sie kommt nicht von der Adresse, an die die Ankündigung ging.",
             ),
-            Self::Unsigned => (
-                "It is not digitally signed.",
-                "Sie ist nicht digital signiert.",
-            ),
-            Self::BadSignature(_) => (
-                "This mail system does not trust its signature.",
-                "Dieses Mailsystem vertraut ihrer Signatur nicht.",
-            ),
+            Self::Unsigned => ("It is not digitally signed.", "Sie ist nicht digital signiert."),
+            Self::BadSignature(_) => {
+                ("This mail system does not trust its signature.", "Dieses Mailsystem vertraut ihrer Signatur nicht.")
+            }
             Self::NoTrust => (
                 "This mail system is not set up to check your signature, so another reply will not \
                  help.",
@@ -93,13 +89,8 @@ impl InvalidAnswer<'_> {
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let (language, sender) = (style.language, style.sender(self.sender));
         let subject = match self.fault {
-            AnswerFault::TooLate => {
-                language.pick("Your answer came too late", "Ihre Antwort kam zu spät")
-            }
-            _ => language.pick(
-                "Your answer does not count yet",
-                "Ihre Antwort konnte nicht berücksichtigt werden",
-            ),
+            AnswerFault::TooLate => language.pick("Your answer came too late", "Ihre Antwort kam zu spät"),
+            _ => language.pick("Your answer does not count yet", "Ihre Antwort konnte nicht berücksichtigt werden"),
         };
         let mut mail = ComposedMail::new(style, subject);
         let why = self.fault.sentence(language);
@@ -133,10 +124,7 @@ impl InvalidAnswer<'_> {
         if let Some(link) = self.link {
             answer_on_page(mail, link);
         }
-        let needs_trust = matches!(
-            self.fault,
-            AnswerFault::NoTrust | AnswerFault::BadSignature(_)
-        );
+        let needs_trust = matches!(self.fault, AnswerFault::NoTrust | AnswerFault::BadSignature(_));
         if !needs_trust {
             let offer = language.pick("the original notice", "die ursprüngliche Ankündigung");
             answer_by_mail(mail, offer);

@@ -54,11 +54,7 @@ impl ComposedMail {
         out.extend(self.readable_part());
         for (name, content) in &self.attachments {
             delimiter(&mut out, MIXED, "");
-            let media_type = if name.ends_with(".txt") {
-                "text/plain"
-            } else {
-                "application/octet-stream"
-            };
+            let media_type = if name.ends_with(".txt") { "text/plain" } else { "application/octet-stream" };
             attachment(&mut out, name, media_type, content);
         }
         delimiter(&mut out, MIXED, "--");
@@ -128,8 +124,7 @@ pub(crate) fn text_part(out: &mut Vec<u8>, subtype: &str, text: &str) {
     let content_type = format!("text/{subtype}; charset=utf-8");
     field(out, "Content-Type", &content_type);
     // Without `=`, a text can imitate neither a boundary nor the name of an attachment.
-    let is_plain =
-        |line: &str| line.is_ascii() && line.len() <= MAX_LINE_BYTES && !line.contains('=');
+    let is_plain = |line: &str| line.is_ascii() && line.len() <= MAX_LINE_BYTES && !line.contains('=');
     let with_crlf = text.replace('\n', "\r\n");
     if text.lines().all(is_plain) {
         out.extend_from_slice(b"\r\n");
@@ -145,30 +140,17 @@ pub(crate) fn text_part(out: &mut Vec<u8>, subtype: &str, text: &str) {
 pub(crate) fn attachment(out: &mut Vec<u8>, name: &str, media_type: &str, content: &[u8]) {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     let ascii = name.replace(|c: char| !is_plain(c) && c != ' ', "_");
-    field(
-        out,
-        "Content-Type",
-        &format!("{media_type}; name=\"{ascii}\""),
-    );
+    field(out, "Content-Type", &format!("{media_type}; name=\"{ascii}\""));
     field(out, "Content-Transfer-Encoding", "base64");
     let parameter = if ascii == name {
         format!("filename=\"{name}\"")
     } else {
         // RFC 2231 section 4.
         let encode = |byte: u8| {
-            if is_plain(byte.into()) {
-                char::from(byte).to_string()
-            } else {
-                format!("%{byte:02X}")
-            }
+            if is_plain(byte.into()) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
         };
-        format!(
-            "filename*=UTF-8''{}",
-            name.bytes().map(encode).collect::<String>()
-        )
+        format!("filename*=UTF-8''{}", name.bytes().map(encode).collect::<String>())
     };
-    out.extend_from_slice(
-        format!("Content-Disposition: attachment; {parameter}\r\n\r\n").as_bytes(),
-    );
+    out.extend_from_slice(format!("Content-Disposition: attachment; {parameter}\r\n\r\n").as_bytes());
     Base64Encoder::new().wrap_lines().encode_into(content, out);
 }

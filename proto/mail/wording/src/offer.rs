@@ -26,10 +26,8 @@ impl Offer<'_> {
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
         let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
-        let subject = language.pick(
-            format!("Certified message from {name}"),
-            format!("Nachricht mit Empfangsbestätigung von {name}"),
-        );
+        let subject = language
+            .pick(format!("Certified message from {name}"), format!("Nachricht mit Empfangsbestätigung von {name}"));
         let mut mail = ComposedMail::new(style, &subject);
         mail.paragraph(&language.pick(
             format!(
@@ -100,10 +98,7 @@ pub(crate) fn answer_on_page(mail: &mut ComposedMail, link: &str) {
         "Auf der folgenden Seite können Sie die Nachricht annehmen oder ablehnen. Die Seite sendet \
          einen kurzen Code an dieses Postfach und fragt nie nach einem Passwort oder einer Zahlung.",
     ));
-    mail.link(
-        language.pick("Accept or refuse", "Annehmen oder ablehnen"),
-        link,
-    );
+    mail.link(language.pick("Accept or refuse", "Annehmen oder ablehnen"), link);
 }
 
 /// Explains a signed reply. `offer` is what the reader calls the mail with the offer. The keywords

@@ -45,21 +45,14 @@ pub struct PickupAnswer<'a> {
 
 /// Returns the message ids in the value of a field.
 fn ids(value: &str) -> impl DoubleEndedIterator<Item = &str> {
-    let all = value
-        .split_inclusive('>')
-        .filter_map(|part| part.get(part.rfind('<')?..));
-    all.filter(|id| {
-        id.ends_with('>') && id.len() <= MAX_ID_BYTES && id.bytes().all(|b| b.is_ascii_graphic())
-    })
+    let all = value.split_inclusive('>').filter_map(|part| part.get(part.rfind('<')?..));
+    all.filter(|id| id.ends_with('>') && id.len() <= MAX_ID_BYTES && id.bytes().all(|b| b.is_ascii_graphic()))
 }
 
 /// Returns a claimed media type if it is that of a plain file. Mail programs would open any other as a part of the answer.
 fn file_type(claimed: &str) -> &str {
     let is_token = |text: &str| {
-        (1..=127).contains(&text.len())
-            && text
-                .bytes()
-                .all(|b| b.is_ascii_alphanumeric() || b".+-_".contains(&b))
+        (1..=127).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b".+-_".contains(&b))
     };
     match claimed.split_once('/') {
         Some(("application" | "audio" | "image" | "video", subtype))
@@ -76,32 +69,16 @@ impl PickupAnswer<'_> {
     pub fn write(&self, style: &Style) -> Vec<u8> {
         let (language, recipient) = (style.language, printable(self.recipient));
         // Spam filters take a whole address in a display name for a forgery.
-        let name = format!(
-            "{} ({})",
-            recipient.replace('@', " at "),
-            language.pick("pick-up", "Abruf")
-        );
+        let name = format!("{} ({})", recipient.replace('@', " at "), language.pick("pick-up", "Abruf"));
         let mut out = Vec::new();
         for (label, address) in [("From: ", self.from), ("Reply-To: ", self.reply_to)] {
             out.extend_from_slice(label.as_bytes());
-            Address::new_address(Some(name.as_str()), printable(address))
-                .write_header(&mut out, label.len());
+            Address::new_address(Some(name.as_str()), printable(address)).write_header(&mut out, label.len());
         }
         field(&mut out, "To", self.author);
-        let subject: String = self
-            .subject
-            .trim()
-            .chars()
-            .take(MAX_SUBJECT_CHARS)
-            .collect();
-        let is_reply = subject
-            .get(..3)
-            .is_some_and(|start| start.eq_ignore_ascii_case("re:"));
-        let subject = if is_reply {
-            subject
-        } else {
-            format!("Re: {subject}")
-        };
+        let subject: String = self.subject.trim().chars().take(MAX_SUBJECT_CHARS).collect();
+        let is_reply = subject.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("re:"));
+        let subject = if is_reply { subject } else { format!("Re: {subject}") };
         out.extend(ComposedMail::new(style, &subject).subject_field());
         field(&mut out, "Date", &date::for_header(self.date));
         field(&mut out, "Message-ID", &format!("<{}>", self.message_id));
@@ -127,12 +104,7 @@ impl PickupAnswer<'_> {
         text_part(&mut out, "plain", &text);
         for file in self.attachments {
             delimiter(&mut out, MIXED, "");
-            attachment(
-                &mut out,
-                file.name,
-                file_type(file.media_type),
-                file.content,
-            );
+            attachment(&mut out, file.name, file_type(file.media_type), file.content);
         }
         delimiter(&mut out, MIXED, "--");
         out
@@ -147,11 +119,7 @@ mod tests {
     #[test]
     fn nothing_that_a_recipient_enters_becomes_a_field_or_a_part() {
         let hostile = "a\"\r\nBcc: eve@far.example\r\n\r\n--=_sealane";
-        let file = AnswerAttachment {
-            name: hostile,
-            media_type: "multipart/mixed",
-            content: b"x",
-        };
+        let file = AnswerAttachment { name: hostile, media_type: "multipart/mixed", content: b"x" };
         let answer = PickupAnswer {
             recipient: "pat@home.example",
             from: "reply=h@clinic.example",
@@ -167,11 +135,7 @@ mod tests {
         };
         let mail = String::from_utf8(answer.write(&Style::default())).unwrap();
         let (header, _) = mail.split_once("\r\n\r\n").unwrap();
-        assert!(
-            !header.contains("\nBcc")
-                && header.contains("References: <1@a>\r\n <2@a>\r\n <3@a>\r\n"),
-            "{header}"
-        );
+        assert!(!header.contains("\nBcc") && header.contains("References: <1@a>\r\n <2@a>\r\n <3@a>\r\n"), "{header}");
         assert_eq!(mail.matches("\r\n--=_sealane").count(), 3, "{mail}");
         assert!(
             mail.contains("application/octet-stream; name=\"a___Bcc_ eve")

@@ -30,22 +30,20 @@ impl PickupNotice<'_> {
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
         let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
-        let subject = language.pick(
-            format!("Protected message from {name}"),
-            format!("Geschützte Nachricht von {name}"),
-        );
+        let subject =
+            language.pick(format!("Protected message from {name}"), format!("Geschützte Nachricht von {name}"));
         let mut mail = ComposedMail::new(style, &subject);
         mail.paragraph(&match self.cause {
- PickupCause::NoKey => language.pick(
-            format!(
-                "{sender} has sent you a protected message. It could not be encrypted for your \
+            PickupCause::NoKey => language.pick(
+                format!(
+                    "{sender} has sent you a protected message. It could not be encrypted for your \
                      address, so you can read it in your browser instead."
-            ),
-            format!(
-                "{sender} hat Ihnen eine geschützte Nachricht gesendet. Sie ließ sich für Ihre \
+                ),
+                format!(
+                    "{sender} hat Ihnen eine geschützte Nachricht gesendet. Sie ließ sich für Ihre \
                      Adresse nicht verschlüsseln. Deshalb können Sie sie im Browser lesen."
+                ),
             ),
-        ),
             PickupCause::Undelivered => language.pick(
                 format!(
                     "You have accepted a certified message from {sender}. It could not be delivered \
@@ -63,10 +61,7 @@ impl PickupNotice<'_> {
             (language.pick("Sender", "Absender"), self.sender),
             (language.pick("Recipient", "Empfänger"), self.recipient),
             (language.pick("Sent", "Gesendet"), sent.as_str()),
-            (
-                language.pick("Available until", "Abrufbar bis"),
-                until.as_str(),
-            ),
+            (language.pick("Available until", "Abrufbar bis"), until.as_str()),
         ]);
         if self.cause == PickupCause::NoKey {
             mail.paragraph(language.pick(
@@ -81,10 +76,7 @@ impl PickupNotice<'_> {
             "Auf der folgenden Seite können Sie die Nachricht lesen. Die Seite sendet einen kurzen \
              Code an dieses Postfach und fragt nie nach einem Passwort oder einer Zahlung.",
         ));
-        mail.link(
-            language.pick("Read the message", "Nachricht lesen"),
-            self.link,
-        );
+        mail.link(language.pick("Read the message", "Nachricht lesen"), self.link);
         mail.paragraph(language.pick(
             "Save what you need while the message is available. It is not sent to you by mail.",
             "Speichern Sie, was Sie brauchen, solange die Nachricht abrufbar ist. Sie wird Ihnen \

@@ -35,9 +35,7 @@ impl Report<'_> {
     /// or its domain has a style.
     pub fn needs_composing(&self, style: &Style) -> bool {
         let mut events = self.recipients.iter().map(|(_, event)| event);
-        self.is_about_offer
-            || *style != Style::default()
-            || events.any(|event| matches!(event, Event::Letter(_)))
+        self.is_about_offer || *style != Style::default() || events.any(|event| matches!(event, Event::Letter(_)))
     }
 
     /// Returns the first of the most severe events.
@@ -54,11 +52,7 @@ impl Report<'_> {
 
     /// Returns the text of the classic form. The caller reduces each line to printable ASCII.
     pub fn classic_lines(&self) -> Vec<String> {
-        let wording = Wording {
-            language: Language::English,
-            date: &date::for_header,
-            is_about_offer: false,
-        };
+        let wording = Wording { language: Language::English, date: &date::for_header, is_about_offer: false };
         let mut lines = vec![format!("This is the mail system at {}.", self.host)];
         for (event, addresses) in groups(self.recipients, &wording) {
             let opening = wording.opening(event, "");
@@ -77,11 +71,7 @@ impl Report<'_> {
     /// Writes the text in a domain's style. Its first sentence says what happened.
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let (language, main_event) = (style.language, self.main_event());
-        let wording = Wording {
-            language,
-            date: &|seconds| style.date(seconds),
-            is_about_offer: self.is_about_offer,
-        };
+        let wording = Wording { language, date: &|seconds| style.date(seconds), is_about_offer: self.is_about_offer };
         let mut mail = ComposedMail::new(style, main_event.subject(language));
         let named = self.recipients.get(..MAX_NAMED_RECIPIENTS);
         let named = named.unwrap_or(self.recipients);
@@ -118,10 +108,7 @@ const ADMINISTRATORS: &str = "For administrators of mail systems:";
 const ATTACHED: &str = "The details and the header of your message are attached.";
 
 /// Groups the recipients whose events read the same.
-fn groups<'r>(
-    recipients: &'r [(String, Event)],
-    wording: &Wording<'_>,
-) -> Vec<(Event, Vec<&'r str>)> {
+fn groups<'r>(recipients: &'r [(String, Event)], wording: &Wording<'_>) -> Vec<(Event, Vec<&'r str>)> {
     let mut texts: Vec<[String; 2]> = Vec::new();
     let mut groups: Vec<(Event, Vec<&str>)> = Vec::new();
     for (address, event) in recipients {

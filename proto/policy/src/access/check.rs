@@ -48,8 +48,7 @@ pub(crate) fn check_rules<R>(
     name_of: fn(&R) -> &str,
     check: fn(&R) -> Result<(), FieldError>,
 ) -> Result<(), FieldError> {
-    let name =
-        "needs 1 to 64 letters, digits or signs without blanks and slashes: refusals name it";
+    let name = "needs 1 to 64 letters, digits or signs without blanks and slashes: refusals name it";
     if !is_name(document) {
         return err("name", name);
     }
@@ -63,15 +62,9 @@ pub(crate) fn check_rules<R>(
             return err("rules", format!("rule {n}: name: {name}"));
         }
         if !seen.insert(name_of(one)) {
-            return err(
-                "rules",
-                format!("{}: two rules have this name", name_of(one)),
-            );
+            return err("rules", format!("{}: two rules have this name", name_of(one)));
         }
-        check(one).map_err(|e| FieldError {
-            field: "rules".to_owned(),
-            reason: format!("{}: {e}", name_of(one)),
-        })?;
+        check(one).map_err(|e| FieldError { field: "rules".to_owned(), reason: format!("{}: {e}", name_of(one)) })?;
     }
     Ok(())
 }
@@ -107,19 +100,11 @@ pub(super) fn conditions(x: &v1::AccessRule) -> Result<(), FieldError> {
     ] {
         if entries.len() > MAX_ENTRIES {
             let n = entries.len();
-            return err(
-                field,
-                format!("has {n} entries, at most {MAX_ENTRIES} are taken"),
-            );
+            return err(field, format!("has {n} entries, at most {MAX_ENTRIES} are taken"));
         }
     }
-    if let Some(unknown) =
-        (x.empty_conditions.iter()).find(|name| !super::LIST_CONDITIONS.contains(&name.as_str()))
-    {
-        return err(
-            "emptyConditions",
-            format!("{unknown:?} is no condition with a list"),
-        );
+    if let Some(unknown) = (x.empty_conditions.iter()).find(|name| !super::LIST_CONDITIONS.contains(&name.as_str())) {
+        return err("emptyConditions", format!("{unknown:?} is no condition with a list"));
     }
     listeners::check(x)?;
     networks("client", &x.client)?;
@@ -136,10 +121,7 @@ pub(super) fn conditions(x: &v1::AccessRule) -> Result<(), FieldError> {
     check_addresses("to", &x.to)?;
     if !["", EXISTS, MISSING, NO_MAIL].contains(&x.from_domain.as_str()) {
         let all = [EXISTS, MISSING, NO_MAIL].join(", ");
-        return err(
-            "fromDomain",
-            format!("{:?}: write one of {all}", x.from_domain),
-        );
+        return err("fromDomain", format!("{:?}: write one of {all}", x.from_domain));
     }
     if !["", "1.2", "1.3"].contains(&x.tls.as_str()) {
         return err("tls", format!("{:?}: write 1.2 or 1.3", x.tls));
@@ -156,26 +138,16 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
     condition(x)?;
     let printable = x.text.bytes().all(|b| (0x20..0x7f).contains(&b));
     if !printable || x.text.len() > MAX_TEXT_BYTES {
-        let why = format!(
-            "needs one line of at most {MAX_TEXT_BYTES} ASCII characters: it is part of a reply"
-        );
+        let why = format!("needs one line of at most {MAX_TEXT_BYTES} ASCII characters: it is part of a reply");
         return err("text", why);
     }
     match x.then() {
-        Decision::Unspecified => err(
-            "then",
-            "is missing: write accept, slow, tempfail, reject or greylist",
-        ),
-        Decision::Greylist if !(1_000..=DAY).contains(&x.delay_ms) => {
-            err("delay", "must be from 1s to 1d")
+        Decision::Unspecified => err("then", "is missing: write accept, slow, tempfail, reject or greylist"),
+        Decision::Greylist if !(1_000..=DAY).contains(&x.delay_ms) => err("delay", "must be from 1s to 1d"),
+        Decision::Slow if !(1..=MAX_DELAY_MS).contains(&x.delay_ms) => err("delay", "must be above 0 and at most 1m"),
+        Decision::Accept | Decision::Slow if !x.text.is_empty() => {
+            err("text", "is for tempfail and reject: nobody hears it otherwise")
         }
-        Decision::Slow if !(1..=MAX_DELAY_MS).contains(&x.delay_ms) => {
-            err("delay", "must be above 0 and at most 1m")
-        }
-        Decision::Accept | Decision::Slow if !x.text.is_empty() => err(
-            "text",
-            "is for tempfail and reject: nobody hears it otherwise",
-        ),
         _ => Ok(()),
     }
 }
@@ -192,11 +164,8 @@ fn condition(x: &v1::AccessRule) -> Result<(), FieldError> {
         let why = "spf, dkim, dmarc and arc go with accept, tempfail or reject, and without a rate";
         return err("if", why);
     }
-    if x.listener().any(|l| l == Listener::Submission)
-        || !listeners::applies_to(x, ListenerRole::Mx)
-    {
-        let why =
-            "spf, dkim, dmarc and arc are for listener: mx, because submissions are not checked";
+    if x.listener().any(|l| l == Listener::Submission) || !listeners::applies_to(x, ListenerRole::Mx) {
+        let why = "spf, dkim, dmarc and arc are for listener: mx, because submissions are not checked";
         return err("if", why);
     }
     Ok(())
@@ -209,17 +178,11 @@ fn rate(x: &v1::AccessRule) -> Result<(), FieldError> {
         return err("rate", why);
     }
     if !matches!(x.then(), Decision::Tempfail | Decision::Slow) {
-        return err(
-            "rate",
-            "goes with tempfail or slow: what comes too fast may come later",
-        );
+        return err("rate", "goes with tempfail or slow: what comes too fast may come later");
     }
     let at_mx = listeners::applies_to(x, ListenerRole::Mx);
     if at_mx && rate.per().any(|per| per == Per::Submitter) {
-        return err(
-            "per",
-            "submitter is for listener: submission, because nobody logs in at mx",
-        );
+        return err("per", "submitter is for listener: submission, because nobody logs in at mx");
     }
     Ok(())
 }
@@ -234,39 +197,27 @@ fn networks(field: &str, all: &[String]) -> Result<(), FieldError> {
 fn lists(x: &v1::AccessRule) -> Result<(), FieldError> {
     if x.lists.len() > MAX_LISTS {
         let n = x.lists.len();
-        return err(
-            "lists",
-            format!("has {n} zones, at most {MAX_LISTS} are taken"),
-        );
+        return err("lists", format!("has {n} zones, at most {MAX_LISTS} are taken"));
     }
     for list in &x.lists {
         // The zone must leave room for a reversed IPv6 address, which takes 64 bytes of the query
         // name.
-        let is_zone = DomainName::parse(&list.zone)
-            .is_ok_and(|zone| zone.is_fully_qualified() && zone.literal().is_none());
+        let is_zone =
+            DomainName::parse(&list.zone).is_ok_and(|zone| zone.is_fully_qualified() && zone.literal().is_none());
         if !is_zone || list.zone.len() > 180 {
             let zone = &list.zone;
-            return err(
-                "lists",
-                format!("{zone:?} is no zone: write a name such as bl.example"),
-            );
+            return err("lists", format!("{zone:?} is no zone: write a name such as bl.example"));
         }
         networks("lists.answers", &list.answers)?;
         if list.weight == 0 {
             return err("lists.weight", "0 would count for nothing");
         }
     }
-    let most = x
-        .lists
-        .iter()
-        .fold(0, |sum: u32, l| sum.saturating_add(l.weight));
+    let most = x.lists.iter().fold(0, |sum: u32, l| sum.saturating_add(l.weight));
     match x.lists.is_empty() {
         true if x.score != 0 => err("score", "is about lists, and there are none"),
         false if x.score == 0 => err("score", "0 would fit everybody"),
-        false if x.score > most => err(
-            "score",
-            format!("{} is never reached: all lists weigh {most}", x.score),
-        ),
+        false if x.score > most => err("score", format!("{} is never reached: all lists weigh {most}", x.score)),
         _ => Ok(()),
     }
 }

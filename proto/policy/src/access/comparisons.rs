@@ -20,14 +20,8 @@ pub(super) struct Variables {
     pub(super) negated: &'static str,
 }
 
-pub(super) const FROM: Variables = Variables {
-    positive: "+from",
-    negated: "-from",
-};
-pub(super) const TO: Variables = Variables {
-    positive: "+to",
-    negated: "-to",
-};
+pub(super) const FROM: Variables = Variables { positive: "+from", negated: "-from" };
+pub(super) const TO: Variables = Variables { positive: "+to", negated: "-to" };
 
 /// Which addresses a condition compares.
 #[derive(Debug, Clone, Copy, Default)]
@@ -95,11 +89,7 @@ impl Comparisons {
             _ => return,
         };
         *is_compared = true;
-        let variable = if is_negated {
-            variables.negated
-        } else {
-            variables.positive
-        };
+        let variable = if is_negated { variables.negated } else { variables.positive };
         variable.clone_into(name);
     }
 }
@@ -116,9 +106,7 @@ fn reads_address(expression: &Expr) -> bool {
             let mut operands = call.target.as_deref().into_iter().chain(&call.args);
             operands.any(|e| reads_address(&e.expr))
         }
-        Expr::Comprehension(each) => {
-            reads_address(&each.iter_range.expr) || reads_address(&each.loop_step.expr)
-        }
+        Expr::Comprehension(each) => reads_address(&each.iter_range.expr) || reads_address(&each.loop_step.expr),
         _ => false,
     }
 }

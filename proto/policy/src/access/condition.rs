@@ -104,9 +104,7 @@ impl Condition {
     /// Checks that the `rule` with this condition keeps it from the relays that cannot load it.
     pub(super) fn check_marked(&self, rule: &v1::AccessRule) -> Result<(), String> {
         if self.has_large_pattern && !rule.has_large_pattern {
-            return Err(
-                "has a pattern above the size limit of 64 KiB: set has_large_pattern".into(),
-            );
+            return Err("has a pattern above the size limit of 64 KiB: set has_large_pattern".into());
         }
         Ok(())
     }
@@ -123,15 +121,10 @@ impl Condition {
             return Ok(None);
         }
         if text.len() > MAX_CONDITION_BYTES {
-            return Err(format!(
-                "has {} bytes, at most {MAX_CONDITION_BYTES} are taken",
-                text.len()
-            ));
+            return Err(format!("has {} bytes, at most {MAX_CONDITION_BYTES} are taken", text.len()));
         }
         if depth(text) > usize::from(MAX_DEPTH) {
-            return Err(format!(
-                "has more than {MAX_DEPTH} brackets inside of each other"
-            ));
+            return Err(format!("has more than {MAX_DEPTH} brackets inside of each other"));
         }
         let parser = LANGUAGE.parser().max_recursion_depth(4 * MAX_DEPTH);
         let mut expression = parser.parse(text).map_err(|e| {
@@ -155,9 +148,7 @@ impl Condition {
                 true => ", or its patterns simpler",
                 false => "",
             };
-            Some(format!(
-                "may take {steps} steps, at most {MAX_STEPS} are allowed: make its lists shorter{patterns}"
-            ))
+            Some(format!("may take {steps} steps, at most {MAX_STEPS} are allowed: make its lists shorter{patterns}"))
         } else if cost::bytes(&expression.expr, MAX_NAMES as u64) > MAX_COST_BYTES {
             Some(format!(
                 "may process more than {} MiB of text and lists: join and repeat fewer values",
@@ -186,19 +177,15 @@ impl Condition {
 
     /// Evaluates the condition on sample values, to detect type errors early.
     fn check_types(&self) -> Result<(), String> {
-        let (Ok(from), Ok(null), Ok(to)) = (
-            ReversePath::parse("a@b.example"),
-            ReversePath::parse(""),
-            Mailbox::parse("c@d.example"),
-        ) else {
+        let (Ok(from), Ok(null), Ok(to)) =
+            (ReversePath::parse("a@b.example"), ReversePath::parse(""), Mailbox::parse("c@d.example"))
+        else {
             return Ok(());
         };
         for from in [&from, &null] {
             let facts = Facts::of_addresses(ListenerRole::Mx, from, &to);
             let findings = Findings::default();
-            let values = self
-                .facts()
-                .map(|name| (name, value(name, &facts, &findings)));
+            let values = self.facts().map(|name| (name, value(name, &facts, &findings)));
             let (from, to) = (from.to_string(), to.to_string());
             let compared = variables((&from, &to), (&from, &to));
             self.holds(values.chain(compared), &self.content.samples(), &[])?;
@@ -262,14 +249,9 @@ impl Condition {
         }
         let mut context = Context::with_env(LANGUAGE.clone());
         self.patterns.declare(&mut context);
-        let content = content
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.clone()));
+        let content = content.iter().map(|(name, value)| (name.as_str(), value.clone()));
         let mut long_texts = Vec::new();
-        for (name, value) in values
-            .map(|(name, value)| (name as &str, value))
-            .chain(content)
-        {
+        for (name, value) in values.map(|(name, value)| (name as &str, value)).chain(content) {
             if let Value::String(text) = &value
                 && text.len() as u64 > cost::FACT_BYTES
             {
@@ -279,8 +261,7 @@ impl Condition {
         }
         // The bound of `read` holds only for texts of the length that it assumes.
         if !long_texts.is_empty()
-            && cost::allocated_bytes(self.expression(), MAX_NAMES as u64, &long_texts)
-                > MAX_COST_BYTES
+            && cost::allocated_bytes(self.expression(), MAX_NAMES as u64, &long_texts) > MAX_COST_BYTES
         {
             return Err(format!(
                 "its condition would build more than {} MiB of text from this message",
@@ -366,9 +347,7 @@ impl Analysis {
                 let result = self.steps(&each.result.expr)?;
                 self.items.truncate(outer);
                 let times = length(&each.iter_range.expr);
-                range
-                    .saturating_add(one.saturating_mul(times))
-                    .saturating_add(result)
+                range.saturating_add(one.saturating_mul(times)).saturating_add(result)
             }
             Expr::Map(_) | Expr::Struct(_) => {
                 return Err("has braces: only lists are known".to_owned());
@@ -386,9 +365,7 @@ impl Analysis {
     }
 
     fn sum<'a>(&mut self, all: impl IntoIterator<Item = &'a Expression>) -> Result<u64, String> {
-        all.into_iter().try_fold(0_u64, |sum, one| {
-            Ok(sum.saturating_add(self.steps(&one.expr)?))
-        })
+        all.into_iter().try_fold(0_u64, |sum, one| Ok(sum.saturating_add(self.steps(&one.expr)?)))
     }
 }
 
@@ -417,11 +394,7 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_found_before_any_mail_comes() {
-        let many = format!(
-            "[{}].exists(a, [{}].exists(b, a == b))",
-            "1,".repeat(200) + "1",
-            "1,".repeat(200) + "1"
-        );
+        let many = format!("[{}].exists(a, [{}].exists(b, a == b))", "1,".repeat(200) + "1", "1,".repeat(200) + "1");
         for (text, expected) in [
             ("helo ==", ""),
             ("hello == 'a'", "write helo"),
@@ -450,8 +423,7 @@ mod tests {
     fn a_pattern_is_compiled_once_for_all_evaluations() {
         for text in [r"helo.matches(r'\w+@\w+')", r"matches(helo, r'\w+@\w+')"] {
             let condition = Condition::parse(text).unwrap().unwrap();
-            let holds =
-                |helo: &str| condition.holds([("helo", Value::from(helo))].into_iter(), &[], &[]);
+            let holds = |helo: &str| condition.holds([("helo", Value::from(helo))].into_iter(), &[], &[]);
             assert_eq!((holds("a@b"), holds("ab")), (Ok(true), Ok(false)));
             let again = allocation_counter::measure(|| assert_eq!(holds("a@b"), Ok(true)));
             assert!(again.bytes_total < 16 << 10, "{again:?}");
@@ -460,11 +432,7 @@ mod tests {
 
     #[test]
     fn ordinary_patterns_with_unicode_classes_are_accepted_and_marked() {
-        for (pattern, is_large) in [
-            (r"DE\d{20}", true),
-            (r"\w+@\w+", true),
-            (r"DE[0-9]{20}", false),
-        ] {
+        for (pattern, is_large) in [(r"DE\d{20}", true), (r"\w+@\w+", true), (r"DE[0-9]{20}", false)] {
             let yaml = format!(
                 "kind: Flow\nname: f\nrules:\n- name: r\n  hold: x\n  if: subject.matches(r'{pattern}')\n---\n\
                  kind: Access\nname: a\nrules:\n- name: r\n  then: reject\n  if: helo.matches(r'{pattern}')\n"
@@ -476,10 +444,7 @@ mod tests {
                 crate::Document::check_new(&document).unwrap();
             }
             let condition = Condition::parse(&format!("helo.matches(r'{pattern}')"));
-            let checked = condition
-                .unwrap()
-                .unwrap()
-                .check_marked(&v1::AccessRule::default());
+            let checked = condition.unwrap().unwrap().check_marked(&v1::AccessRule::default());
             assert_eq!(checked.is_err(), is_large);
         }
     }
@@ -489,10 +454,7 @@ mod tests {
         for (text, reads) in [
             ("helo == 'localhost' || !helo.contains('.')", &["helo"][..]),
             ("from.matches('^[0-9]+@') && size(to) > 3", &["from", "to"]),
-            (
-                "certificateNames.exists(n, n.endsWith('.example'))",
-                &["certificateNames"],
-            ),
+            ("certificateNames.exists(n, n.endsWith('.example'))", &["certificateNames"]),
             ("clientName in ['a.example', 'b.example']", &["clientName"]),
         ] {
             let condition = Condition::parse(text).expect(text).expect(text);

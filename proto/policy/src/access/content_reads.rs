@@ -109,9 +109,7 @@ impl ContentReads {
         {
             *pattern = format!("(?i){}", pattern.inner()).into();
         }
-        operands
-            .into_iter()
-            .try_for_each(|o| self.visit(&mut o.expr))
+        operands.into_iter().try_for_each(|o| self.visit(&mut o.expr))
     }
 }
 

@@ -23,11 +23,7 @@ pub(super) fn bytes(condition: &Expr, names: u64) -> u64 {
 /// `long_texts` have these lengths in bytes. Reading such a text is not charged, because that takes linear time.
 pub(super) fn allocated_bytes(condition: &Expr, names: u64, long_texts: &[(&str, u64)]) -> u64 {
     let mut scope = Scope::new(Charges::Allocations, names);
-    (scope.variables).extend(
-        long_texts
-            .iter()
-            .map(|(name, bytes)| (*name, Size::text(*bytes))),
-    );
+    (scope.variables).extend(long_texts.iter().map(|(name, bytes)| (*name, Size::text(*bytes))));
     scope.estimate(condition).cost
 }
 
@@ -77,10 +73,7 @@ impl Size {
     }
 
     fn concatenated(self, other: Self) -> Self {
-        Self {
-            length: self.length.saturating_add(other.length),
-            ..self.either(other)
-        }
+        Self { length: self.length.saturating_add(other.length), ..self.either(other) }
     }
 }
 
@@ -99,10 +92,7 @@ struct Scope<'a> {
 impl<'a> Scope<'a> {
     fn new(charges: Charges, names: u64) -> Self {
         let names = Size::list(names, Size::text(FACT_BYTES));
-        Self {
-            variables: vec![("certificateNames", names)],
-            charges,
-        }
+        Self { variables: vec![("certificateNames", names)], charges }
     }
 
     fn estimate(&mut self, expression: &'a Expr) -> Estimate {
@@ -130,9 +120,7 @@ impl<'a> Scope<'a> {
         let own = match (self.charges, expression) {
             (Charges::All, _) => STEP_BYTES.saturating_add(size.bytes()),
             (Charges::Allocations, Expr::List(_)) => size.bytes(),
-            (Charges::Allocations, Expr::Call(call)) if call.func_name == operators::ADD => {
-                size.bytes()
-            }
+            (Charges::Allocations, Expr::Call(call)) if call.func_name == operators::ADD => size.bytes(),
             (Charges::Allocations, _) => 0,
         };
         let cost = cost.saturating_add(own);

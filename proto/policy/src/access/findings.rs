@@ -62,10 +62,7 @@ impl Findings {
     }
 
     pub(super) fn all(&self, lookup: &Lookup) -> &[String] {
-        self.0
-            .get(lookup)
-            .and_then(Option::as_deref)
-            .unwrap_or_default()
+        self.0.get(lookup).and_then(Option::as_deref).unwrap_or_default()
     }
 
     /// Whether the lookup was made and failed.

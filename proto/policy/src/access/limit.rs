@@ -50,12 +50,7 @@ fn host(client: IpAddr) -> IpAddr {
     }
 }
 
-fn by(
-    per: Per,
-    facts: &Facts<'_>,
-    from: Option<&CanonicalAddress>,
-    to: &CanonicalAddress,
-) -> Option<String> {
+fn by(per: Per, facts: &Facts<'_>, from: Option<&CanonicalAddress>, to: &CanonicalAddress) -> Option<String> {
     match per {
         Per::Client => facts.client.map(|c| host(c).to_string()),
         Per::Network => facts.client.map(|c| network(c).to_string()),
@@ -94,12 +89,7 @@ pub(super) fn is_limit(spec: &AccessRule) -> bool {
 
 /// Builds the control-plane query for mail that matches the rule. Returns `None` if the mail lacks
 /// a value that the rule counts by, in which case the rule does not apply.
-pub(super) fn question(
-    rule: &Rule,
-    facts: &Facts<'_>,
-    addresses: &Addresses<'_>,
-    reach: &Reach,
-) -> Option<Lookup> {
+pub(super) fn question(rule: &Rule, facts: &Facts<'_>, addresses: &Addresses<'_>, reach: &Reach) -> Option<Lookup> {
     let spec = rule.spec();
     let (from, to) = (addresses.from.as_ref(), addresses.reached(reach)?);
     let Some(rate) = &spec.rate else {
@@ -133,11 +123,7 @@ pub(super) fn ruling(rule: &Rule, wait_ms: u64) -> Ruling {
     let why = match (&spec.rate, spec.text.as_str()) {
         (None, "") => "Greylisted".to_owned(),
         (Some(rate), "") => {
-            let what = if rate.recipients {
-                "recipients"
-            } else {
-                "messages"
-            };
+            let what = if rate.recipients { "recipients" } else { "messages" };
             let per: Vec<Per> = rate.per().collect();
             let (most, span) = (rate.most, ms(rate.per_ms));
             format!("More than {most} {what} in {span}{}", words(&per))
@@ -149,8 +135,5 @@ pub(super) fn ruling(rule: &Rule, wait_ms: u64) -> Ruling {
         Then::Slow => Decision::Slow(std::time::Duration::from_millis(spec.delay_ms)),
         _ => Decision::Refuse(Reply::new(450, (4, 7, 1), text)),
     };
-    Ruling {
-        rule: key.to_owned(),
-        decision,
-    }
+    Ruling { rule: key.to_owned(), decision }
 }

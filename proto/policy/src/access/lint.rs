@@ -10,16 +10,8 @@ use cel::common::ast::{Expr, LiteralValue, operators};
 use sealane_records::v1::{AccessDocument, AccessRule};
 
 /// The values of `spf`, `dkim`, `dmarc` and `arc` (RFC 8601 section 2.7).
-pub(crate) const RESULT_WORDS: [&str; 8] = [
-    "pass",
-    "fail",
-    "softfail",
-    "neutral",
-    "none",
-    "policy",
-    "temperror",
-    "permerror",
-];
+pub(crate) const RESULT_WORDS: [&str; 8] =
+    ["pass", "fail", "softfail", "neutral", "none", "policy", "temperror", "permerror"];
 
 /// A variable that a condition compares with a text.
 struct Comparison<'a> {
@@ -52,17 +44,11 @@ pub(crate) fn flow_condition_hints(rule: &AccessRule, policy: &PolicySnapshot) -
 }
 
 fn condition_hints(rule: &AccessRule, dialect: Dialect, policy: &PolicySnapshot) -> Vec<String> {
-    let empty = |field| {
-        format!(
-            "{field}: is an empty list, so the rule matches no mail. To match all, leave the field out"
-        )
-    };
+    let empty =
+        |field| format!("{field}: is an empty list, so the rule matches no mail. To match all, leave the field out");
     let mut out: Vec<String> = rule.empty_conditions.iter().map(empty).collect();
     for list in &rule.lists {
-        let never = list
-            .answers
-            .iter()
-            .filter(|text| text.parse().is_ok_and(|network| !can_be_answer(&network)));
+        let never = list.answers.iter().filter(|text| text.parse().is_ok_and(|network| !can_be_answer(&network)));
         out.extend(never.map(|text| {
             format!("lists: {}: answers: {text} never counts: a list answers from 127.0.0.0/8, and 127.255.255.0/24 means an error", list.zone)
         }));
@@ -72,36 +58,24 @@ fn condition_hints(rule: &AccessRule, dialect: Dialect, policy: &PolicySnapshot)
     };
     let mut all = Vec::new();
     collect(condition.expression(), &mut all);
-    let names_submission = all
-        .iter()
-        .any(|c| (c.variable, c.text) == ("listener", "submission"));
-    if (condition.reads("submitter") || names_submission)
-        && !applies_to(rule, ListenerRole::Submission)
-    {
-        out.push("if: is about submitters, but the rule does not apply to their mail: add the line listener: submission".to_owned());
-    }
-    if condition.needs_message() && !applies_to(rule, ListenerRole::Mx) {
+    let names_submission = all.iter().any(|c| (c.variable, c.text) == ("listener", "submission"));
+    if (condition.reads("submitter") || names_submission) && !applies_to(rule, ListenerRole::Submission) {
         out.push(
-            "if: spf, dkim, dmarc and arc are always none, because submissions are not checked"
+            "if: is about submitters, but the rule does not apply to their mail: add the line listener: submission"
                 .to_owned(),
         );
     }
-    out.extend(
-        all.iter()
-            .filter_map(|comparison| comparison.fault(policy))
-            .map(|fault| format!("if: {fault}")),
-    );
+    if condition.needs_message() && !applies_to(rule, ListenerRole::Mx) {
+        out.push("if: spf, dkim, dmarc and arc are always none, because submissions are not checked".to_owned());
+    }
+    out.extend(all.iter().filter_map(|comparison| comparison.fault(policy)).map(|fault| format!("if: {fault}")));
     out
 }
 
 impl Comparison<'_> {
     /// Says why the variable can never match the text, if so.
     fn fault(&self, policy: &PolicySnapshot) -> Option<String> {
-        let Self {
-            variable,
-            text,
-            extent,
-        } = *self;
+        let Self { variable, text, extent } = *self;
         let never = |why: String| Some(format!("{variable} never matches '{text}': {why}"));
         if extent == Extent::Pattern {
             return never("it is in lower case, so write the pattern in lower case".to_owned())
@@ -129,8 +103,7 @@ impl Comparison<'_> {
             "submitter" => {
                 let mut names = policy.submitters().documents.keys();
                 // A file without any Submitter is only a part of the policy.
-                let is_unknown =
-                    policy.submitters().any() && !names.any(|name| name.to_lowercase() == text);
+                let is_unknown = policy.submitters().any() && !names.any(|name| name.to_lowercase() == text);
                 return never("there is no such Submitter".to_owned()).filter(|_| is_unknown);
             }
             "spf" | "dkim" | "dmarc" | "arc" => &RESULT_WORDS,
@@ -157,9 +130,7 @@ fn collect<'a>(expression: &'a Expr, out: &mut Vec<Comparison<'a>>) {
         Expr::Comprehension(each) => return collect(&each.loop_step.expr, out),
         _ => return,
     };
-    let operands: Vec<&Expr> = (call.target.as_deref().into_iter().chain(&call.args))
-        .map(|o| &o.expr)
-        .collect();
+    let operands: Vec<&Expr> = (call.target.as_deref().into_iter().chain(&call.args)).map(|o| &o.expr).collect();
     operands.iter().for_each(|operand| collect(operand, out));
     let extent = match call.func_name.as_str() {
         operators::EQUALS | operators::NOT_EQUALS | operators::IN => Extent::Whole,
@@ -178,11 +149,7 @@ fn collect<'a>(expression: &'a Expr, out: &mut Vec<Comparison<'a>>) {
         if let Expr::Literal(LiteralValue::String(text)) = item {
             // `Comparisons` has put a sign before `from` and `to`.
             let variable = name.trim_start_matches(['+', '-']);
-            out.push(Comparison {
-                variable,
-                text: text.inner(),
-                extent,
-            });
+            out.push(Comparison { variable, text: text.inner(), extent });
         }
     }
 }

@@ -45,19 +45,9 @@ pub(super) fn check(rule: &AccessRule) -> Result<(), FieldError> {
         return err("via", "has an unknown listener, or too many");
     }
     let roles = [ListenerRole::Mx, ListenerRole::Submission];
-    let is_possible = |via| {
-        roles
-            .iter()
-            .any(|role| applies_at(rule, *role, via) && role.occurs_at(via))
-    };
+    let is_possible = |via| roles.iter().any(|role| applies_at(rule, *role, via) && role.occurs_at(via));
     match via(rule).find(|via| !is_possible(*via)) {
-        Some(via) => err(
-            "via",
-            format!(
-                "{} gets no mail that `listener` selects",
-                name_of(via, NAMES)
-            ),
-        ),
+        Some(via) => err("via", format!("{} gets no mail that `listener` selects", name_of(via, NAMES))),
         None => Ok(()),
     }
 }
@@ -79,6 +69,5 @@ pub(crate) fn applies_to(rule: &AccessRule, role: ListenerRole) -> bool {
 
 /// Whether a rule applies to mail of this role on this listener.
 pub(super) fn applies_at(rule: &AccessRule, role: ListenerRole, via: Listener) -> bool {
-    applies_to(rule, role)
-        && (rule.via.is_empty() || rule.via.iter().any(|name| name == via.as_str()))
+    applies_to(rule, role) && (rule.via.is_empty() || rule.via.iter().any(|name| name == via.as_str()))
 }

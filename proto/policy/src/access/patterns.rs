@@ -40,9 +40,7 @@ impl Patterns {
                 Err(e) => return refused(e.to_string().lines().last().unwrap_or_default().trim()),
             }
         }
-        refused(
-            "exceeds the size limit of 1 MiB when compiled: repeat less, or write [a-z0-9] in place of \\w",
-        )
+        refused("exceeds the size limit of 1 MiB when compiled: repeat less, or write [a-z0-9] in place of \\w")
     }
 
     pub(super) fn forget_compiled(&mut self) {
@@ -61,10 +59,7 @@ impl Patterns {
             let compile = || Regex::new(&pattern).expect("`add` has compiled it");
             match all.get(pattern.as_str()) {
                 Some(compiled) => Ok(compiled.get_or_init(compile).is_match(&text)),
-                None => Err(cel::ExecutionError::function_error(
-                    "matches",
-                    "takes one pattern",
-                )),
+                None => Err(cel::ExecutionError::function_error("matches", "takes one pattern")),
             }
         };
         let declared = context.add_function("matches", matches);

@@ -38,17 +38,10 @@ impl Postponed {
 
     /// Returns the names, as "document/rule", of the rules that read a check which is not among `results`.
     /// `policy` must be the one that postponed them.
-    pub fn undecided_rules<'a>(
-        &self,
-        policy: &'a PolicySnapshot,
-        results: &[(&str, &str)],
-    ) -> Vec<&'a str> {
+    pub fn undecided_rules<'a>(&self, policy: &'a PolicySnapshot, results: &[(&str, &str)]) -> Vec<&'a str> {
         let rules = policy.access_rules();
         let rules = self.0.iter().filter_map(|one| rules.get(one.rule_index));
-        rules
-            .filter(|rule| rule.lacks_result(results))
-            .map(Rule::key)
-            .collect()
+        rules.filter(|rule| rule.lacks_result(results)).map(Rule::key).collect()
     }
 
     /// Returns the ruling of the first rule that matches, given check results such as `("spf",
@@ -62,8 +55,7 @@ impl Postponed {
             }
             let rule = policy.access_rules().get(one.rule_index)?;
             let condition = rule.condition()?;
-            let failed =
-                |(name, result): &(&str, &str)| *result == TEMPERROR && condition.reads(name);
+            let failed = |(name, result): &(&str, &str)| *result == TEMPERROR && condition.reads(name);
             let lookup_failed = one.lookup_failed || results.iter().any(failed);
             match one.values.narrow(rule, condition, &one.reach, &[], results) {
                 Ok(reach) if exempt.covers(&reach) => in_doubt |= lookup_failed && !rule.refuses(),

@@ -19,15 +19,8 @@ pub(crate) struct Addresses<'a> {
 
 impl<'a> Addresses<'a> {
     /// `to` is the recipient, followed by every address that its mail passes.
-    pub(crate) fn new(
-        policy: &PolicySnapshot,
-        from: &ReversePath,
-        to: impl Into<Cow<'a, [CanonicalAddress]>>,
-    ) -> Self {
-        Self {
-            from: from.mailbox().map(|from| policy.domains().canonical(from)),
-            to: to.into(),
-        }
+    pub(crate) fn new(policy: &PolicySnapshot, from: &ReversePath, to: impl Into<Cow<'a, [CanonicalAddress]>>) -> Self {
+        Self { from: from.mailbox().map(|from| policy.domains().canonical(from)), to: to.into() }
     }
 
     pub(crate) fn of(policy: &PolicySnapshot, facts: &Facts<'a>) -> Self {

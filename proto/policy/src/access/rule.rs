@@ -58,8 +58,7 @@ pub(crate) fn refuses(rule: &v1::AccessRule) -> bool {
 pub(super) fn can_be_answer(network: &Network) -> bool {
     let is_within = |outer: &str| {
         let outer = outer.parse::<Network>();
-        outer
-            .is_ok_and(|outer| outer.contains(network.base()) && outer.prefix() <= network.prefix())
+        outer.is_ok_and(|outer| outer.contains(network.base()) && outer.prefix() <= network.prefix())
     };
     let covers_all = network.contains(IpAddr::from([127, 0, 0, 2]));
     covers_all || (is_within(LISTED) && !is_within(NO_ANSWER))
@@ -167,28 +166,17 @@ impl Rule {
     /// Whether the rule tells recipients apart, and reads nothing else but the role.
     pub(super) fn reads_only_recipient(&self) -> bool {
         let spec = &self.spec;
-        let others = [
-            &spec.via,
-            &spec.client,
-            &spec.helo,
-            &spec.from,
-            &spec.certificate,
-        ];
+        let others = [&spec.via, &spec.client, &spec.helo, &spec.from, &spec.certificate];
         others.into_iter().all(Vec::is_empty)
             && spec.tls.is_empty()
             && self.lookups.is_empty()
-            && self
-                .condition()
-                .map_or(!self.to.is_empty(), Condition::reads_only_recipient)
+            && self.condition().map_or(!self.to.is_empty(), Condition::reads_only_recipient)
     }
 
     /// Returns the addresses of a recipient that the rule sees. The first is the one that the client
     /// named.
     pub(super) fn visible<'a>(&self, addresses: &'a [CanonicalAddress]) -> &'a [CanonicalAddress] {
-        addresses
-            .get(..1)
-            .filter(|_| self.spec.named_only)
-            .unwrap_or(addresses)
+        addresses.get(..1).filter(|_| self.spec.named_only).unwrap_or(addresses)
     }
 
     pub(super) fn recipients(&self) -> &AddressPatterns {
@@ -198,14 +186,13 @@ impl Rule {
     /// Whether all fields that need no lookup match, apart from the recipient.
     pub(super) fn may_match(&self, facts: &Facts<'_>, from: Option<&CanonicalAddress>) -> bool {
         let spec = &self.spec;
-        let any = |patterns: &[String], fits: &dyn Fn(&str) -> bool| {
-            patterns.is_empty() || patterns.iter().any(|p| fits(p))
-        };
+        let any =
+            |patterns: &[String], fits: &dyn Fn(&str) -> bool| patterns.is_empty() || patterns.iter().any(|p| fits(p));
         let inside = |a: IpAddr| self.client.iter().any(|n| n.contains(a));
         let shown = |pattern: &str| {
-            facts.certificate.is_some_and(|c| {
-                c.key == pattern || c.names.iter().any(|n| n.eq_ignore_ascii_case(pattern))
-            })
+            facts
+                .certificate
+                .is_some_and(|c| c.key == pattern || c.names.iter().any(|n| n.eq_ignore_ascii_case(pattern)))
         };
         spec.empty_conditions.is_empty()
             && listeners::applies_at(spec, facts.listener_role, facts.via)
@@ -220,15 +207,12 @@ impl Rule {
     /// 2505 section 2.6.1), and for postmaster, unless the rule names it (RFC 5321 section 4.5.1).
     pub(super) fn exempts(&self, facts: &Facts<'_>) -> bool {
         let reads = |c: &Arc<Condition>| c.reads("from") || c.reads("fromDomain");
-        let about_sender =
-            !self.spec.from_domain.is_empty() || self.condition.as_ref().is_some_and(reads);
+        let about_sender = !self.spec.from_domain.is_empty() || self.condition.as_ref().is_some_and(reads);
         let names_postmaster = || {
             let named = self.spec.to.iter().filter_map(|p| Mailbox::parse(p).ok());
             named.into_iter().any(|m| is_postmaster(&m))
         };
-        self.refuses()
-            && ((facts.from.is_null() && about_sender)
-                || (is_postmaster(facts.to) && !names_postmaster()))
+        self.refuses() && ((facts.from.is_null() && about_sender) || (is_postmaster(facts.to) && !names_postmaster()))
     }
 
     /// Returns the part of `reach` for which the looked-up fields and the condition also match.
@@ -255,8 +239,7 @@ impl Rule {
         let hosts = findings.all(&Lookup::ClientName);
         let named = |pattern: &String| hosts.iter().any(|host| names(pattern, host));
         (spec.client_name.is_empty() || spec.client_name.iter().any(named))
-            && (spec.from_domain.is_empty()
-                || spec.from_domain == findings.first(&Lookup::FromDomain))
+            && (spec.from_domain.is_empty() || spec.from_domain == findings.first(&Lookup::FromDomain))
             && (self.lists.is_empty() || self.score(findings) >= spec.score)
     }
 
@@ -270,11 +253,7 @@ impl Rule {
                 is_answer && (answers.is_empty() || answers.iter().any(|n| n.contains(a)))
             };
             let answers_found = findings.all(lookup).iter().filter_map(|a| a.parse().ok());
-            if answers_found.into_iter().any(counts) {
-                *weight
-            } else {
-                0
-            }
+            if answers_found.into_iter().any(counts) { *weight } else { 0 }
         });
         weights.fold(0, u32::saturating_add)
     }
@@ -282,10 +261,7 @@ impl Rule {
     /// Returns the temporary refusal for a condition that could not be evaluated.
     pub(super) fn undecided(&self, why: &str) -> Ruling {
         let text = format!("Rule {} cannot decide: {why}", self.key);
-        Ruling {
-            rule: self.key.clone(),
-            decision: Decision::Refuse(Reply::new(451, (4, 3, 5), text)),
-        }
+        Ruling { rule: self.key.clone(), decision: Decision::Refuse(Reply::new(451, (4, 3, 5), text)) }
     }
 
     /// Returns the rule's decision. If `in_doubt`, a DNS failure may have caused the match, so a
@@ -300,18 +276,13 @@ impl Rule {
         let decision = match self.spec.then() {
             Action::Unspecified | Action::Accept => Decision::Accept,
             Action::Slow => Decision::Slow(Duration::from_millis(self.spec.delay_ms)),
-            Action::Tempfail | Action::Greylist => {
-                refuse(450, (4, 7, 1), reply_text("Not now, try again later"))
-            }
+            Action::Tempfail | Action::Greylist => refuse(450, (4, 7, 1), reply_text("Not now, try again later")),
             Action::Reject if in_doubt => {
                 let text = format!("DNS does not answer, try again later (rule {})", self.key);
                 refuse(451, (4, 4, 3), text)
             }
             Action::Reject => refuse(550, (5, 7, 1), reply_text("Refused by local policy")),
         };
-        Ruling {
-            rule: self.key.clone(),
-            decision,
-        }
+        Ruling { rule: self.key.clone(), decision }
     }
 }

@@ -41,9 +41,7 @@ impl Selector {
     /// has a large pattern.
     pub(crate) fn check_cost(text: &str) -> Result<bool, String> {
         match Condition::read(text, Dialect::Flow)? {
-            Some(condition) => condition
-                .check_cost()
-                .map(|()| condition.has_large_pattern()),
+            Some(condition) => condition.check_cost().map(|()| condition.has_large_pattern()),
             None => Ok(false),
         }
     }
@@ -99,12 +97,7 @@ impl Selector {
     }
 
     /// Whether the conditions choose `to` on this listener by its address, and ask for nothing else.
-    pub(crate) fn selects_mailbox(
-        &self,
-        policy: &PolicySnapshot,
-        listener_role: ListenerRole,
-        to: &Mailbox,
-    ) -> bool {
+    pub(crate) fn selects_mailbox(&self, policy: &PolicySnapshot, listener_role: ListenerRole, to: &Mailbox) -> bool {
         if !self.0.is_for(listener_role) || !self.0.reads_only_recipient() {
             return false;
         }
@@ -116,18 +109,10 @@ impl Selector {
     }
 
     /// Returns what `if` needs of a recipient, or `None` if `to` does not match it.
-    pub(crate) fn select(
-        &self,
-        facts: &Facts<'_>,
-        findings: &Findings,
-        addresses: &Addresses<'_>,
-    ) -> Option<Pending> {
+    pub(crate) fn select(&self, facts: &Facts<'_>, findings: &Findings, addresses: &Addresses<'_>) -> Option<Pending> {
         let reach = Reach::of(&self.0, &addresses.to);
         let values = |condition| Values::new(&self.0, condition, facts, findings, addresses);
-        (reach != Reach::NONE).then(|| Pending {
-            reach,
-            values: self.0.condition().map(values),
-        })
+        (reach != Reach::NONE).then(|| Pending { reach, values: self.0.condition().map(values) })
     }
 
     pub(crate) fn address_cost(&self, listener_role: ListenerRole) -> u64 {
@@ -137,9 +122,7 @@ impl Selector {
     /// Returns the cost of one call of [`Self::holds`], in a [`crate::RuleBudget`].
     pub(crate) fn cost(&self, pending: &Pending) -> u64 {
         let both = self.0.condition().zip(pending.values.as_ref());
-        both.map_or(0, |(condition, values)| {
-            condition.cost() * values.address_count() as u64
-        })
+        both.map_or(0, |(condition, values)| condition.cost() * values.address_count() as u64)
     }
 
     /// Evaluates `if`. `fields` has one value for each of [`Self::fields`].

@@ -25,8 +25,7 @@ pub(super) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
         let mut before = rules.iter().take(n);
         let skips_role = |listener_role| !rule.is_for(listener_role);
         let earlier = before.find(|earlier| {
-            let everywhere =
-                |listener_role| skips_role(listener_role) || earlier.is_for(listener_role);
+            let everywhere = |listener_role| skips_role(listener_role) || earlier.is_for(listener_role);
             let exempts = earlier.refuses() && names_postmaster(rule.spec());
             everywhere(ListenerRole::Mx)
                 && everywhere(ListenerRole::Submission)
@@ -35,10 +34,7 @@ pub(super) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
                 && covers(earlier.spec(), rule.spec(), &budget)
         });
         if let Some(earlier) = earlier {
-            out.push(format!(
-                "rules: {name}: never decides: {} fits wherever it does",
-                earlier.key()
-            ));
+            out.push(format!("rules: {name}: never decides: {} fits wherever it does", earlier.key()));
         }
         if had_budget && budget.get() == 0 {
             out.push(format!(
@@ -47,9 +43,7 @@ pub(super) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
             ));
         }
         let is_ours = |from: &&String| {
-            let domain = from
-                .rsplit_once('@')
-                .map(|(_, domain)| DomainName::parse(domain));
+            let domain = from.rsplit_once('@').map(|(_, domain)| DomainName::parse(domain));
             domain.is_some_and(|d| d.is_ok_and(|d| policy.domains().serves(&d)))
         };
         let alone = rule.spec().client.is_empty() && rule.spec().client_name.is_empty();
@@ -120,9 +114,8 @@ fn address(one: &str, other: &str) -> bool {
     }
     match other.strip_prefix('@') {
         Some(domain) => one.strip_prefix('@').is_some_and(|one| host(one, domain)),
-        None => Mailbox::parse(other).is_ok_and(|m| {
-            AddressPatterns::new(&[one]).matches(&CanonicalAddress::without_extensions(&m))
-        }),
+        None => Mailbox::parse(other)
+            .is_ok_and(|m| AddressPatterns::new(&[one]).matches(&CanonicalAddress::without_extensions(&m))),
     }
 }
 
@@ -132,10 +125,7 @@ mod tests {
 
     #[test]
     fn once_the_budget_is_spent_only_a_rule_without_lists_shadows_another() {
-        let rule = AccessRule {
-            client: vec!["10.0.0.0/8".into(), "192.0.2.0/24".into()],
-            ..Default::default()
-        };
+        let rule = AccessRule { client: vec!["10.0.0.0/8".into(), "192.0.2.0/24".into()], ..Default::default() };
         let budget = Cell::new(5);
         assert!(covers(&rule, &rule, &budget));
         assert!(!covers(&rule, &rule, &budget));

@@ -21,17 +21,12 @@ fn rules(rules: &str) -> PolicySnapshot {
     policy(&format!("kind: Access\nname: a\nrules:\n{rules}"))
 }
 
-static FROM: LazyLock<ReversePath> =
-    LazyLock::new(|| ReversePath::parse("x@client.example").unwrap());
+static FROM: LazyLock<ReversePath> = LazyLock::new(|| ReversePath::parse("x@client.example").unwrap());
 static TO: LazyLock<Mailbox> = LazyLock::new(|| Mailbox::parse("bob@served.example").unwrap());
 
 /// Evaluates the rules for mail from `x@client.example` at 192.0.2.7, with EHLO `client.example`,
 /// to `bob@served.example`.
-fn ask<'a>(
-    policy: &PolicySnapshot,
-    findings: &Findings,
-    change: impl FnOnce(&mut Facts<'a>),
-) -> Access {
+fn ask<'a>(policy: &PolicySnapshot, findings: &Findings, change: impl FnOnce(&mut Facts<'a>)) -> Access {
     ask_all(policy, findings, change).0
 }
 
@@ -73,10 +68,7 @@ fn decided(access: Access) -> (String, u16) {
 
 fn found(lookup: Lookup, texts: &[&str]) -> Findings {
     let mut findings = Findings::default();
-    findings.add(
-        lookup,
-        Some(texts.iter().map(ToString::to_string).collect()),
-    );
+    findings.add(lookup, Some(texts.iter().map(ToString::to_string).collect()));
     findings
 }
 
@@ -118,26 +110,18 @@ fn the_first_matching_rule_decides() {
 #[test]
 fn documents_are_asked_by_their_order_and_then_by_name() {
     let document = |name: &str, order: &str| {
-        format!(
-            "kind: Access\nname: {name}\n{order}rules: [{{ name: all, then: tempfail }}]\n---\n"
-        )
+        format!("kind: Access\nname: {name}\n{order}rules: [{{ name: all, then: tempfail }}]\n---\n")
     };
     let (a, b) = (document("a", ""), document("b", ""));
     let first = |yaml: String| decided(ask(&policy(&yaml), &Findings::default(), |_| {})).0;
     assert_eq!(first(format!("{b}{a}")), "a/all");
-    assert_eq!(
-        first(format!("{a}{}", document("b", "order: 99\n"))),
-        "b/all"
-    );
+    assert_eq!(first(format!("{a}{}", document("b", "order: 99\n"))), "b/all");
 }
 
 #[test]
 fn a_rule_matches_only_if_all_its_fields_match() {
     let one = |fields: &str| rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
-    let shown = PresentedCertificate {
-        key: "ab".repeat(32),
-        names: vec!["App.example".to_owned()],
-    };
+    let shown = PresentedCertificate { key: "ab".repeat(32), names: vec!["App.example".to_owned()] };
     for (fields, fits) in [
         ("client: 192.0.2.*", true),
         ("client: 198.51.100.0/24", false),
@@ -154,19 +138,11 @@ fn a_rule_matches_only_if_all_its_fields_match() {
         ("certificate: other.example", false),
         ("listener: submission", false),
         ("listener: [submission, mx]", true),
-        (
-            "if: \"from.startsWith('x@') && client.endsWith('.7')\"",
-            true,
-        ),
-        (
-            "if: \"certificateNames.exists(n, n == 'app.example')\"",
-            true,
-        ),
+        ("if: \"from.startsWith('x@') && client.endsWith('.7')\"", true),
+        ("if: \"certificateNames.exists(n, n == 'app.example')\"", true),
         ("if: \"helo.matches('^[0-9.]+$')\"", false),
     ] {
-        let access = ask(&one(fields), &Findings::default(), |f| {
-            f.certificate = Some(&shown)
-        });
+        let access = ask(&one(fields), &Findings::default(), |f| f.certificate = Some(&shown));
         assert_eq!(decided(access).1 == 550, fits, "{fields}");
     }
 }
@@ -179,20 +155,10 @@ fn nothing_is_looked_up_that_no_rule_asks_for() {
     );
     let none = Findings::default();
     let lookups = vec![Lookup::List("bl.example".to_owned()), Lookup::ClientName];
-    let needs = Access::Needs {
-        rule: "a/two".to_owned(),
-        lookups,
-    };
+    let needs = Access::Needs { rule: "a/two".to_owned(), lookups };
     assert_eq!(ask(&policy, &none, |_| {}), needs);
-    assert_eq!(
-        ask(&policy, &none, |f| f.helo = "other.example"),
-        Access::Open
-    );
-    assert_eq!(
-        ask(&policy, &none, |f| f.listener_role =
-            ListenerRole::Submission),
-        Access::Open
-    );
+    assert_eq!(ask(&policy, &none, |f| f.helo = "other.example"), Access::Open);
+    assert_eq!(ask(&policy, &none, |f| f.listener_role = ListenerRole::Submission), Access::Open);
 }
 
 #[test]
@@ -212,15 +178,8 @@ fn blocklist_weights_add_up_and_error_answers_do_not_count() {
         ("127.0.0.2", "nonsense", 250),
     ] {
         let mut findings = found(Lookup::List("one.example".to_owned()), &[one]);
-        findings.add(
-            Lookup::List("two.example".to_owned()),
-            Some(vec![two.to_owned()]),
-        );
-        assert_eq!(
-            decided(ask(&policy, &findings, |_| {})).1,
-            code,
-            "{one} {two}"
-        );
+        findings.add(Lookup::List("two.example".to_owned()), Some(vec![two.to_owned()]));
+        assert_eq!(decided(ask(&policy, &findings, |_| {})).1, code, "{one} {two}");
     }
 }
 
@@ -238,11 +197,7 @@ fn a_dns_failure_is_never_a_550() {
         (&rules(nameless), found(by_name.clone(), &[]), 550),
         (&rules(nameless), failed(by_name), 451),
     ] {
-        assert_eq!(
-            decided(ask(policy, &findings, |_| {})).1,
-            code,
-            "{findings:?}"
-        );
+        assert_eq!(decided(ask(policy, &findings, |_| {})).1, code, "{findings:?}");
     }
 }
 
@@ -276,12 +231,9 @@ fn the_sender_domain_must_exist_and_accept_mail() {
 #[test]
 fn bounces_are_not_refused_for_their_sender() {
     let null = ReversePath::parse("").unwrap();
-    for (fields, code) in [
-        ("if: \"from == ''\"", 250),
-        ("from: '*'", 250),
-        ("fromDomain: missing", 250),
-        ("client: 192.0.2.7", 550),
-    ] {
+    for (fields, code) in
+        [("if: \"from == ''\"", 250), ("from: '*'", 250), ("fromDomain: missing", 250), ("client: 192.0.2.7", 550)]
+    {
         let policy = rules(&format!("  - {{ name: r, {fields}, then: reject }}\n"));
         let access = ask(&policy, &Findings::default(), |f| {
             f.from = &null;
@@ -325,25 +277,13 @@ fn rules_about_checks_of_the_message_keep_their_place_in_the_order() {
         ("client.example", &[fail][..], ("a/forged", 550)),
         ("friend.example", &[fail], ("", 250)),
         ("list.example", &[fail], ("", 250)),
-        (
-            "client.example",
-            &[fail, ("arc", "pass")],
-            ("a/sealed", 250),
-        ),
+        ("client.example", &[fail, ("arc", "pass")], ("a/sealed", 250)),
         ("client.example", &weak, ("", 250)),
         ("client.test", &weak, ("a/weak", 450)),
         // A temperror in this rule, or in an earlier accepting one, makes the refusal temporary.
         ("client.example", &[("spf", "temperror")], ("a/forged", 451)),
-        (
-            "a.example",
-            &[fail, ("arc", "temperror")],
-            ("a/forged", 451),
-        ),
-        (
-            "a.example",
-            &[fail, ("dkim", "temperror")],
-            ("a/forged", 550),
-        ),
+        ("a.example", &[fail, ("arc", "temperror")], ("a/forged", 451)),
+        ("a.example", &[fail, ("dkim", "temperror")], ("a/forged", 550)),
     ] {
         let (access, postponed) = ask_all(&policy, &Findings::default(), |f| f.helo = helo);
         assert_eq!(decided(access).1, 250, "{helo}");
@@ -375,10 +315,7 @@ fn replies_name_the_rule() {
     let reply = |then: &str| {
         let policy = rules(&format!("  - {{ name: r, then: {then} }}\n"));
         match ask(&policy, &Findings::default(), |_| {}) {
-            Access::Ruled(Ruling {
-                decision: Decision::Refuse(reply),
-                ..
-            }) => reply.to_string(),
+            Access::Ruled(Ruling { decision: Decision::Refuse(reply), .. }) => reply.to_string(),
             other => format!("{other:?}"),
         }
     };
@@ -396,25 +333,16 @@ fn replies_name_the_rule() {
 fn an_invalid_rule_is_refused_with_a_suggestion() {
     let start = "kind: Access\nname: a\nrules:\n  - { name: r, ";
     for (fields, expected) in [
-        (
-            "then: refuse",
-            "rules: r: then: \"refuse\" is unknown: write one of accept",
-        ),
+        ("then: refuse", "rules: r: then: \"refuse\" is unknown: write one of accept"),
         ("then: rejekt", "write reject"),
         ("client: 10.0.0.5/8, then: reject", "rules: r: client: "),
-        (
-            "clientName: 'a b', then: reject",
-            "write host.example, or .example",
-        ),
+        ("clientName: 'a b', then: reject", "write host.example, or .example"),
         ("from: client.example, then: reject", "user@domain"),
         ("fromDomain: gone, then: reject", "write one of exists"),
         ("tls: 1.1, then: reject", "write 1.2 or 1.3"),
         ("if: 'helo >', then: reject", "rules: r: if: "),
         ("score: 2, then: reject", "there are none"),
-        (
-            "lists: [bl.example], score: 2, then: reject",
-            "never reached",
-        ),
+        ("lists: [bl.example], score: 2, then: reject", "never reached"),
         ("lists: [bl], then: reject", "no zone"),
         ("text: hello, then: accept", "nobody hears it"),
         ("text: 'grüß', then: reject", "ASCII"),
@@ -427,36 +355,20 @@ fn an_invalid_rule_is_refused_with_a_suggestion() {
         ("rate: 5/1h, then: reject", "goes with tempfail or slow"),
         ("rate: 5/1h, then: greylist", "goes with tempfail or slow"),
         ("rate: 5/1h, per: user, then: slow", "write one of client"),
-        (
-            "rate: 5/1h, per: submitter, listener: mx, then: slow",
-            "nobody logs in at mx",
-        ),
+        ("rate: 5/1h, per: submitter, listener: mx, then: slow", "nobody logs in at mx"),
         ("per: client, then: slow", "there is none"),
         ("delay: 2d, then: greylist", "from 1s to 1d"),
         ("if: \"spf == 'fail'\", then: slow", "go with accept"),
         ("if: \"arc == 'fail'\", then: greylist", "go with accept"),
-        (
-            "if: \"dkim == 'none'\", rate: 5/1h, then: tempfail",
-            "without a rate",
-        ),
-        (
-            "if: \"dmarc == 'fail'\", listener: submission, then: reject",
-            "submissions are not checked",
-        ),
+        ("if: \"dkim == 'none'\", rate: 5/1h, then: tempfail", "without a rate"),
+        ("if: \"dmarc == 'fail'\", listener: submission, then: reject", "submissions are not checked"),
         ("client: 10.0.0.1", "then"),
     ] {
-        let error = parsed(&format!("{start}{fields} }}\n"))
-            .unwrap_err()
-            .to_string();
+        let error = parsed(&format!("{start}{fields} }}\n")).unwrap_err().to_string();
         assert!(error.contains(expected), "{fields}: {error}");
     }
     let twice = format!("{start}then: accept }}\n  - {{ name: r, then: accept }}\n");
-    assert!(
-        parsed(&twice)
-            .unwrap_err()
-            .to_string()
-            .contains("two rules")
-    );
+    assert!(parsed(&twice).unwrap_err().to_string().contains("two rules"));
 }
 
 #[test]
@@ -495,9 +407,7 @@ rules:
 
 #[test]
 fn lint_finds_rules_that_never_decide() {
-    let of = |rules: &str| {
-        hints(&parsed(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}")).unwrap())
-    };
+    let of = |rules: &str| hints(&parsed(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}")).unwrap());
     assert_eq!(of(RFC_2505), Vec::<String>::new());
     let all = of("
   - { name: net, client: 10.0.0.0/8, then: reject }
@@ -523,20 +433,14 @@ fn lint_finds_rules_that_never_decide() {
 fn lint_says_where_it_stops_comparing_rules() {
     let rule = |n: u32| {
         let names: Vec<String> = (0..100).map(|k| format!("h{k}.r{n}.example")).collect();
-        format!(
-            "  - {{ name: r{n}, helo: [{}], then: reject }}",
-            names.join(", ")
-        )
+        format!("  - {{ name: r{n}, helo: [{}], then: reject }}", names.join(", "))
     };
     let rules = (0..150).map(rule).collect::<Vec<_>>().join("\n");
     let all = hints(&parsed(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}\n")).unwrap());
     let ends = all.iter().filter(|hint| hint.contains("the search ends"));
     let ends: Vec<&String> = ends.collect();
     assert_eq!(ends.len(), 1, "{all:?}");
-    assert!(
-        ends[0].starts_with("Access/a: rules: r141: from this rule on"),
-        "{all:?}"
-    );
+    assert!(ends[0].starts_with("Access/a: rules: r141: from this rule on"), "{all:?}");
 }
 
 /// Returns the rate limit query to the cluster, as "rule and key, unit".
@@ -557,10 +461,7 @@ fn a_rate_is_keyed_by_the_per_fields_of_its_rule() {
         ("", "a/r, "),
         ("per: client", "a/r 192.0.2.7, "),
         ("per: network", "a/r 192.0.2.0, "),
-        (
-            "per: [fromDomain, toDomain]",
-            "a/r client.example served.example, ",
-        ),
+        ("per: [fromDomain, toDomain]", "a/r client.example served.example, "),
         ("count: recipients", "a/r, bob@served.example"),
     ] {
         let comma = if fields.is_empty() { "" } else { ", " };
@@ -587,9 +488,7 @@ fn a_rate_limit_reply_says_when_to_retry() {
         "  - { name: r, rate: 5/1h, per: toDomain, then: tempfail }
   - { name: rest, helo: client.example, then: reject }\n",
     );
-    let Access::Needs { lookups, .. } = ask(&policy, &Findings::default(), |_| {}) else {
-        panic!("it is counted")
-    };
+    let Access::Needs { lookups, .. } = ask(&policy, &Findings::default(), |_| {}) else { panic!("it is counted") };
     let findings = |wait: Option<&str>| {
         let mut findings = Findings::default();
         findings.add(lookups[0].clone(), wait.map(|w| vec![w.to_owned()]));
@@ -597,20 +496,11 @@ fn a_rate_limit_reply_says_when_to_retry() {
     };
     for (wait, expected) in [
         (Some("0"), "550 5.7.1 Refused by local policy (rule a/rest)"),
-        (
-            Some("719001"),
-            "450 4.7.1 More than 5 messages in 1h to this domain, try again in 12m (rule a/r)",
-        ),
-        (
-            None,
-            "451 4.3.0 Cannot be counted now, try again later (rule a/r)",
-        ),
+        (Some("719001"), "450 4.7.1 More than 5 messages in 1h to this domain, try again in 12m (rule a/r)"),
+        (None, "451 4.3.0 Cannot be counted now, try again later (rule a/r)"),
     ] {
         match ask(&policy, &findings(wait), |_| {}) {
-            Access::Ruled(Ruling {
-                decision: Decision::Refuse(reply),
-                ..
-            }) => assert_eq!(reply.to_string(), expected),
+            Access::Ruled(Ruling { decision: Decision::Refuse(reply), .. }) => assert_eq!(reply.to_string(), expected),
             other => panic!("{other:?}"),
         }
     }

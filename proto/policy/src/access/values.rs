@@ -125,13 +125,8 @@ fn names(address: Option<&CanonicalAddress>) -> Vec<String> {
 
 /// Returns the variables that comparisons read in place of `from` and `to`.
 pub(super) fn variables(positive: Pair<'_>, negated: Pair<'_>) -> [(&'static str, Value); 4] {
-    [
-        (FROM.positive, positive.0),
-        (TO.positive, positive.1),
-        (FROM.negated, negated.0),
-        (TO.negated, negated.1),
-    ]
-    .map(|(name, text)| (name, text.to_owned().into()))
+    [(FROM.positive, positive.0), (TO.positive, positive.1), (FROM.negated, negated.0), (TO.negated, negated.1)]
+        .map(|(name, text)| (name, text.to_owned().into()))
 }
 
 /// Returns the value of a condition variable, in lower case so that comparisons ignore case.

@@ -38,21 +38,10 @@ const PER: [(&str, Per); 5] = [
     ("toDomain", Per::ToDomain),
 ];
 const COUNTED: [(&str, bool); 2] = [("messages", false), ("recipients", true)];
-pub(crate) const LISTENERS: [(&str, Listener); 2] =
-    [("mx", Listener::Mx), ("submission", Listener::Submission)];
+pub(crate) const LISTENERS: [(&str, Listener); 2] = [("mx", Listener::Mx), ("submission", Listener::Submission)];
 /// The conditions of Access and Flow rules that take a list.
-pub(crate) const LIST_CONDITIONS: [&str; 10] = [
-    "listener",
-    "via",
-    "submitter",
-    "client",
-    "clientName",
-    "helo",
-    "from",
-    "to",
-    "certificate",
-    "lists",
-];
+pub(crate) const LIST_CONDITIONS: [&str; 10] =
+    ["listener", "via", "submitter", "client", "clientName", "helo", "from", "to", "certificate", "lists"];
 /// The default `order` of a document.
 pub(crate) const DEFAULT_ORDER: u32 = 100;
 /// The default delays of `slow` and of `greylist`, in milliseconds.
@@ -217,11 +206,7 @@ impl<'de> Deserialize<'de> for YamlList {
                 f.write_str("a zone, or { zone: bl.example, weight: 2 }")
             }
             fn visit_str<E: Error>(self, zone: &str) -> Result<YamlList, E> {
-                Ok(YamlList(Fields {
-                    zone: zone.to_owned(),
-                    answers: Words::default(),
-                    weight: one(),
-                }))
+                Ok(YamlList(Fields { zone: zone.to_owned(), answers: Words::default(), weight: one() }))
             }
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<YamlList, A::Error> {
                 Fields::deserialize(MapAccessDeserializer::new(map)).map(YamlList)
@@ -246,10 +231,7 @@ fn network(text: &str) -> String {
 
 /// Normalises a host pattern: `*.example` becomes `.example`.
 fn host(text: &str) -> Result<String, String> {
-    let text = text
-        .strip_prefix('*')
-        .filter(|rest| rest.starts_with('.'))
-        .unwrap_or(text);
+    let text = text.strip_prefix('*').filter(|rest| rest.starts_with('.')).unwrap_or(text);
     stored_domain(text.strip_suffix('.').unwrap_or(text))
 }
 
@@ -262,11 +244,7 @@ fn rate(text: &str) -> Result<(u32, u64), ConversionError> {
     let most = most.trim().parse();
     let most = most.or_else(|_| wrong("rate", format!("{text:?}: {suggestion}")))?;
     let time = time.trim();
-    let one = if time.starts_with(|c: char| c.is_ascii_alphabetic()) {
-        "1"
-    } else {
-        ""
-    };
+    let one = if time.starts_with(|c: char| c.is_ascii_alphabetic()) { "1" } else { "" };
     Ok((most, span("rate", &format!("{one}{time}"))?))
 }
 
@@ -274,9 +252,7 @@ impl YamlAccess {
     pub(crate) fn into_wire(self) -> Result<AccessDocument, ConversionError> {
         let rule = |rule: YamlRule| {
             let name = rule.name.0.clone();
-            let named = |(field, why): ConversionError| {
-                ("rules".to_owned(), format!("{name}: {field}: {why}"))
-            };
+            let named = |(field, why): ConversionError| ("rules".to_owned(), format!("{name}: {field}: {why}"));
             rule.into_wire().map_err(named)
         };
         Ok(AccessDocument {
@@ -300,9 +276,7 @@ impl YamlRule {
     fn into_wire(self) -> Result<AccessRule, ConversionError> {
         let then = parse_keyword("then", &self.then.0, DECISIONS)?;
         let delay_ms = match self.delay {
-            Some(text) if matches!(then, Decision::Slow | Decision::Greylist) => {
-                span("delay", &text)?
-            }
+            Some(text) if matches!(then, Decision::Slow | Decision::Greylist) => span("delay", &text)?,
             Some(_) => return wrong("delay", "is for slow and greylist only"),
             None if then == Decision::Slow => DEFAULT_SLOW_DELAY_MS,
             None if then == Decision::Greylist => DEFAULT_GREYLIST_DELAY_MS,
@@ -316,12 +290,9 @@ impl YamlRule {
             None => false,
         };
         let rate = match self.rate.as_deref().map(rate).transpose()? {
-            Some((most, per_ms)) => Some(Rate {
-                most,
-                per_ms,
-                per: per.iter().map(|per| (*per).into()).collect(),
-                recipients,
-            }),
+            Some((most, per_ms)) => {
+                Some(Rate { most, per_ms, per: per.iter().map(|per| (*per).into()).collect(), recipients })
+            }
             None if !per.is_empty() || self.count.is_some() => {
                 let field = if per.is_empty() { "count" } else { "per" };
                 return wrong(field, "is about a rate, and there is none");
@@ -353,13 +324,7 @@ impl YamlRule {
         if rule.listener.is_empty() && per.contains(&Per::Submitter) {
             rule.listener.push(Listener::Submission.into());
         }
-        Ok(AccessRule {
-            then: then.into(),
-            text: self.text.unwrap_or_default(),
-            delay_ms,
-            rate,
-            ..rule
-        })
+        Ok(AccessRule { then: then.into(), text: self.text.unwrap_or_default(), delay_ms, rate, ..rule })
     }
 
     fn readable(rule: &AccessRule) -> Self {
@@ -383,14 +348,8 @@ impl YamlRule {
             score: when.score,
             condition: when.condition,
             rate: rate.map(|r| format!("{}/{}", r.most, ms(r.per_ms))),
-            per: rate
-                .into_iter()
-                .flat_map(|r| r.per())
-                .map(|per| name_of(per, PER))
-                .collect(),
-            count: rate
-                .filter(|r| r.recipients)
-                .map(|r| Word(name_of(r.recipients, COUNTED))),
+            per: rate.into_iter().flat_map(|r| r.per()).map(|per| name_of(per, PER)).collect(),
+            count: rate.filter(|r| r.recipients).map(|r| Word(name_of(r.recipients, COUNTED))),
             then: Word(name_of(rule.then(), DECISIONS)),
             delay: (rule.delay_ms > 0).then(|| ms(rule.delay_ms)),
             text: text(&rule.text),
@@ -442,10 +401,7 @@ impl YamlConditions {
             via: listeners::stored(take("via", self.via))?,
             from_domain: self.from_domain.map(|w| w.0).unwrap_or_default(),
             tls: self.tls.map(|w| w.0).unwrap_or_default(),
-            certificate: certificates
-                .iter()
-                .map(|c| certificates::stored(c))
-                .collect(),
+            certificate: certificates.iter().map(|c| certificates::stored(c)).collect(),
             listener: listeners.map(listener).collect::<Result<_, _>>()?,
             condition: self.condition.unwrap_or_default().trim().to_owned(),
             ..Default::default()
@@ -462,29 +418,18 @@ impl YamlConditions {
             });
         }
         rule.score = self.score.unwrap_or(u32::from(!rule.lists.is_empty()));
-        Ok(AccessRule {
-            empty_conditions,
-            ..rule
-        })
+        Ok(AccessRule { empty_conditions, ..rule })
     }
 
     pub(crate) fn readable(rule: &AccessRule) -> Self {
         let words = |field, texts: &[String]| written_words(field, Words::of(texts), rule);
         let text = |text: &String| (!text.is_empty()).then(|| text.clone());
         let lists = rule.lists.iter().map(|list| {
-            YamlList(Fields {
-                zone: list.zone.clone(),
-                answers: Words::of(&list.answers),
-                weight: list.weight,
-            })
+            YamlList(Fields { zone: list.zone.clone(), answers: Words::of(&list.answers), weight: list.weight })
         });
         Self {
             name: Word(rule.name.clone()),
-            listener: written_words(
-                "listener",
-                rule.listener().map(|l| name_of(l, LISTENERS)).collect(),
-                rule,
-            ),
+            listener: written_words("listener", rule.listener().map(|l| name_of(l, LISTENERS)).collect(), rule),
             via: written_words("via", listeners::readable(rule), rule),
             client: words("client", &rule.client),
             client_name: words("clientName", &rule.client_name),
@@ -495,10 +440,7 @@ impl YamlConditions {
             from_domain: text(&rule.from_domain).map(Word),
             tls: text(&rule.tls).map(Word),
             certificate: words("certificate", &rule.certificate),
-            lists: Entries(
-                (!rule.lists.is_empty() || is_written_empty("lists", rule))
-                    .then(|| lists.collect()),
-            ),
+            lists: Entries((!rule.lists.is_empty() || is_written_empty("lists", rule)).then(|| lists.collect())),
             score: (rule.score > 1).then_some(rule.score),
             condition: text(&rule.condition),
         }

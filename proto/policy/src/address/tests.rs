@@ -1,8 +1,8 @@
 //! Every kind of rule with every spelling of an address.
 use super::*;
 use crate::{
-    Access, Decision, Encryption, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Postponed,
-    Question, Ruling, explain, parse_yaml,
+    Access, Decision, Encryption, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, Postponed, Question, Ruling,
+    explain, parse_yaml,
 };
 use sealane_types::ReversePath;
 
@@ -21,12 +21,8 @@ const BOARD: &str = "board@xn--bcher-kva.example";
 const OTHER: &str = "x@other.example";
 
 /// Ways to write a pattern for the mailbox `board`.
-const PATTERNS: [&str; 4] = [
-    "board@bücher.example",
-    "Board@XN--BCHER-KVA.example",
-    "\"board\"@bücher.example",
-    "board@xn--bcher-kva.example.",
-];
+const PATTERNS: [&str; 4] =
+    ["board@bücher.example", "Board@XN--BCHER-KVA.example", "\"board\"@bücher.example", "board@xn--bcher-kva.example."];
 
 /// Ways to write that mailbox.
 const SPELLINGS: [&str; 10] = [
@@ -43,12 +39,8 @@ const SPELLINGS: [&str; 10] = [
 ];
 
 /// Aliases that lead to the mailbox `board`.
-const ALIASES: [&str; 4] = [
-    "directors@bücher.example",
-    "\"Directors+x\"@bücher.example",
-    "top@bücher.example",
-    "all@bücher.example",
-];
+const ALIASES: [&str; 4] =
+    ["directors@bücher.example", "\"Directors+x\"@bücher.example", "top@bücher.example", "all@bücher.example"];
 
 /// Addresses that must not match `board`. The domain lists `board+press` as a separate alias.
 const OTHERS: [&str; 5] = [
@@ -67,18 +59,10 @@ fn policy(documents: &str) -> PolicySnapshot {
 fn access_rules(rules: &[&str]) -> PolicySnapshot {
     let rules = rules.iter().enumerate();
     let rules: Vec<String> = rules.map(|(n, r)| format!("{{name: r{n}, {r}}}")).collect();
-    policy(&format!(
-        "kind: Access\nname: a\nrules: [{}]\n",
-        rules.join(", ")
-    ))
+    policy(&format!("kind: Access\nname: a\nrules: [{}]\n", rules.join(", ")))
 }
 
-fn access_with(
-    policy: &PolicySnapshot,
-    from: &str,
-    to: &str,
-    findings: &Findings,
-) -> (Access, Postponed) {
+fn access_with(policy: &PolicySnapshot, from: &str, to: &str, findings: &Findings) -> (Access, Postponed) {
     let to = &Mailbox::parse(to).unwrap();
     let facts = Facts {
         listener_role: ListenerRole::Mx,
@@ -107,10 +91,7 @@ fn delay(policy: &PolicySnapshot, to: &str) -> Option<u64> {
         findings.add(question, Some(vec!["1".to_owned()]));
     }
     match access_with(policy, OTHER, to, &findings).0 {
-        Access::Ruled(Ruling {
-            decision: Decision::Slow(delay),
-            ..
-        }) => Some(delay.as_secs()),
+        Access::Ruled(Ruling { decision: Decision::Slow(delay), .. }) => Some(delay.as_secs()),
         _ => None,
     }
 }
@@ -154,8 +135,7 @@ const REFUSED_TO: Applies = |policy, to| is_refused(policy, OTHER, to);
 const REFUSED_FROM: Applies = |policy, from| is_refused(policy, from, OTHER);
 const SLOWED: Applies = |policy, to| delay(policy, to).is_some();
 /// The address shares its count, or its greylist entry, with the mailbox.
-const COUNTED_TO: Applies =
-    |policy, to| question(policy, OTHER, to) == Some(question(policy, OTHER, BOARD).unwrap());
+const COUNTED_TO: Applies = |policy, to| question(policy, OTHER, to) == Some(question(policy, OTHER, BOARD).unwrap());
 const COUNTED_FROM: Applies =
     |policy, from| question(policy, from, OTHER) == Some(question(policy, BOARD, OTHER).unwrap());
 
@@ -166,103 +146,51 @@ const KINDS: &[(&str, bool, Applies)] = &[
     ("{name: r, from: $P, then: reject}", false, REFUSED_FROM),
     ("{name: r, to: $P, then: slow}", true, SLOWED),
     ("{name: r, to: $P, rate: 1/1h, then: slow}", true, SLOWED),
-    (
-        "{name: r, to: $P, rate: 1/1h, per: toDomain, then: tempfail}",
-        true,
-        COUNTED_TO,
-    ),
-    (
-        "{name: r, from: $P, rate: 1/1h, per: fromDomain, then: tempfail}",
-        false,
-        COUNTED_FROM,
-    ),
+    ("{name: r, to: $P, rate: 1/1h, per: toDomain, then: tempfail}", true, COUNTED_TO),
+    ("{name: r, from: $P, rate: 1/1h, per: fromDomain, then: tempfail}", false, COUNTED_FROM),
     ("{name: r, to: $P, then: greylist}", true, COUNTED_TO),
     ("{name: r, from: $P, then: greylist}", false, COUNTED_FROM),
-    (
-        r#"{name: r, if: "to == $A", then: reject}"#,
-        true,
-        REFUSED_TO,
-    ),
-    (
-        r#"{name: r, if: "to in [$A] && from != $A", then: reject}"#,
-        true,
-        REFUSED_TO,
-    ),
-    (
-        r#"{name: r, if: "[$A].exists(a, to.startsWith(a))", then: reject}"#,
-        true,
-        REFUSED_TO,
-    ),
+    (r#"{name: r, if: "to == $A", then: reject}"#, true, REFUSED_TO),
+    (r#"{name: r, if: "to in [$A] && from != $A", then: reject}"#, true, REFUSED_TO),
+    (r#"{name: r, if: "[$A].exists(a, to.startsWith(a))", then: reject}"#, true, REFUSED_TO),
     (r#"{name: r, if: "!(to != $A)", then: slow}"#, true, SLOWED),
-    (
-        r#"{name: r, if: "$A == from", then: reject}"#,
-        false,
-        REFUSED_FROM,
-    ),
-    (
-        r#"{name: r, if: "to != $A", then: accept}, {name: s, then: reject}"#,
-        true,
-        REFUSED_TO,
-    ),
-    (
-        r#"{name: r, if: "from != $A", then: accept}, {name: s, then: reject}"#,
-        false,
-        REFUSED_FROM,
-    ),
+    (r#"{name: r, if: "$A == from", then: reject}"#, false, REFUSED_FROM),
+    (r#"{name: r, if: "to != $A", then: accept}, {name: s, then: reject}"#, true, REFUSED_TO),
+    (r#"{name: r, if: "from != $A", then: accept}, {name: s, then: reject}"#, false, REFUSED_FROM),
     (
         r#"{name: r, if: "to == $A", then: accept}, {name: s, to: $P, then: reject}, {name: t, then: slow}"#,
         false,
         |policy, to| !REFUSED_TO(policy, to) && !SLOWED(policy, to),
     ),
-    (
-        r#"{name: r, if: "to == $A && spf != 'pass'", then: reject}"#,
-        true,
-        |policy, to| access(policy, OTHER, to).1.ruling(policy, &[]).is_some(),
-    ),
+    (r#"{name: r, if: "to == $A && spf != 'pass'", then: reject}"#, true, |policy, to| {
+        access(policy, OTHER, to).1.ruling(policy, &[]).is_some()
+    }),
     (
         "kind: Content\nname: c\nto: $P\nencrypted: smime\n---\nkind: Domain\nname: bucher.example\n\
          ---\nkind: Domain\nname: a.bücher.example",
         true,
         |policy, to| has_content_rule(policy, OTHER, to),
     ),
-    (
-        "kind: Content\nname: c\nfrom: $P\nencrypted: smime",
-        false,
-        |policy, from| has_content_rule(policy, from, "ann@bücher.example"),
-    ),
-    (
-        "kind: Protection\nname: law.example\nencrypt: {require: $P}",
-        true,
-        |policy, to| encryption(policy, to) == Encryption::Required,
-    ),
-    (
-        "kind: Protection\nname: law.example\nencrypt: {prefer: $P}",
-        true,
-        |policy, to| encryption(policy, to) == Encryption::Preferred,
-    ),
-    (
-        "kind: Submitter\nname: s\ntokens: s\nsenders: $P",
-        false,
-        |policy, from| policy.may_send_as("s", &ReversePath::parse(from).unwrap()),
-    ),
-    (
-        "kind: Submitter\nname: s\ntokens: s\nsenders: $P\nfrom: strict",
-        false,
-        |policy, author| {
-            policy
-                .admit_author("s", "From", &Mailbox::parse(author).unwrap())
-                .is_ok()
-        },
-    ),
+    ("kind: Content\nname: c\nfrom: $P\nencrypted: smime", false, |policy, from| {
+        has_content_rule(policy, from, "ann@bücher.example")
+    }),
+    ("kind: Protection\nname: law.example\nencrypt: {require: $P}", true, |policy, to| {
+        encryption(policy, to) == Encryption::Required
+    }),
+    ("kind: Protection\nname: law.example\nencrypt: {prefer: $P}", true, |policy, to| {
+        encryption(policy, to) == Encryption::Preferred
+    }),
+    ("kind: Submitter\nname: s\ntokens: s\nsenders: $P", false, |policy, from| {
+        policy.may_send_as("s", &ReversePath::parse(from).unwrap())
+    }),
+    ("kind: Submitter\nname: s\ntokens: s\nsenders: $P\nfrom: strict", false, |policy, author| {
+        policy.admit_author("s", "From", &Mailbox::parse(author).unwrap()).is_ok()
+    }),
 ];
 
 fn encryption(policy: &PolicySnapshot, to: &str) -> Encryption {
-    let rule = policy
-        .protections()
-        .of(&DomainName::parse("law.example").unwrap());
-    let to = policy
-        .domains()
-        .addresses_behind(&Mailbox::parse(to).unwrap());
+    let rule = policy.protections().of(&DomainName::parse("law.example").unwrap());
+    let to = policy.domains().addresses_behind(&Mailbox::parse(to).unwrap());
     let each = to.iter().map(|to| rule.unwrap().encryption(to));
     each.max().unwrap()
 }
@@ -281,11 +209,7 @@ fn every_kind_of_rule_applies_to_every_spelling_of_its_address() {
                 .chain(ALIASES.map(|a| (a, *covers_aliases)))
                 .chain(OTHERS.map(|a| (a, false)));
             for (address, expected) in cases {
-                assert_eq!(
-                    applies(&policy, address),
-                    expected,
-                    "{address} in\n{document}"
-                );
+                assert_eq!(applies(&policy, address), expected, "{address} in\n{document}");
             }
         }
     }
@@ -303,9 +227,7 @@ fn a_domain_pattern_may_have_capitals_and_a_final_dot() {
         ("a@outlaw.example", false),
         ("\"a@court.example\"@other.example", false),
     ] {
-        let canonical = policy
-            .domains()
-            .canonical(&Mailbox::parse(address).unwrap());
+        let canonical = policy.domains().canonical(&Mailbox::parse(address).unwrap());
         assert_eq!(patterns.matches(&canonical), expected, "{address}");
     }
 }
@@ -344,35 +266,18 @@ fn rules_that_wait_for_the_message_apply_behind_an_alias_too() {
 
 #[test]
 fn a_condition_sees_addresses_without_quotes() {
-    let policy =
-        access_rules(&["if: \"to.startsWith('board@') && from == 'x@a.example'\", then: reject"]);
-    assert!(is_refused(
-        &policy,
-        "\"X\"@a.example",
-        "\"Board\"@bücher.example"
-    ));
+    let policy = access_rules(&["if: \"to.startsWith('board@') && from == 'x@a.example'\", then: reject"]);
+    assert!(is_refused(&policy, "\"X\"@a.example", "\"Board\"@bücher.example"));
 }
 
 #[test]
 fn other_names_do_not_turn_a_condition_against_what_it_lets_through() {
     for (condition, from, to) in [
         // The members of the alias have other names.
-        (
-            "!to.startsWith('directors@')",
-            OTHER,
-            "directors@bücher.example",
-        ),
-        (
-            "to.contains('@xn--') && !to.startsWith('top@')",
-            OTHER,
-            "top@bücher.example",
-        ),
+        ("!to.startsWith('directors@')", OTHER, "directors@bücher.example"),
+        ("to.contains('@xn--') && !to.startsWith('top@')", OTHER, "top@bücher.example"),
         // The exception is for the member.
-        (
-            "to.startsWith('b') && !to.startsWith('board@')",
-            OTHER,
-            "top@bücher.example",
-        ),
+        ("to.startsWith('b') && !to.startsWith('board@')", OTHER, "top@bücher.example"),
         ("!to.contains('+')", OTHER, "board+x@bücher.example"),
         ("size(to) < 28", OTHER, "directors@bücher.example"),
         ("from == to", "ann@bücher.example", "all@bücher.example"),

@@ -13,10 +13,7 @@ const MIN_DELAY_NOTICE_MS: u64 = 600_000;
 
 pub(crate) fn check(x: &v1::DestinationDocument) -> Result<(), FieldError> {
     if let Some(parent) = x.name.strip_prefix("*.") {
-        return err(
-            "name",
-            format!("{:?}: write \".{parent}\" for all that is below it", x.name),
-        );
+        return err("name", format!("{:?}: write \".{parent}\" for all that is below it", x.name));
     }
     if x.name != "*" {
         name_is_domain("name", x.name.strip_prefix('.').unwrap_or(&x.name))?;
@@ -41,10 +38,7 @@ pub(crate) fn check(x: &v1::DestinationDocument) -> Result<(), FieldError> {
         egress::check(e)?;
     }
     if let Some(n) = &x.delay_notice {
-        for (field, after) in [
-            ("retry.delayNotice", n.after_ms),
-            ("retry.tlsDelayNotice", n.tls_after_ms),
-        ] {
+        for (field, after) in [("retry.delayNotice", n.after_ms), ("retry.tlsDelayNotice", n.tls_after_ms)] {
             if (1..MIN_DELAY_NOTICE_MS).contains(&after) {
                 return err(field, "is below 10m: write a longer time, or never");
             }
@@ -56,10 +50,7 @@ pub(crate) fn check(x: &v1::DestinationDocument) -> Result<(), FieldError> {
 pub(crate) fn limits(l: &v1::Limits) -> Result<(), FieldError> {
     for (field, value) in [
         ("limits.connections", Some(l.connections)),
-        (
-            "limits.messagesPerConnection",
-            Some(l.messages_per_connection),
-        ),
+        ("limits.messagesPerConnection", Some(l.messages_per_connection)),
         ("limits.messagesPerMinute", l.messages_per_minute),
         ("limits.connectionsPerMinute", l.connections_per_minute),
     ] {

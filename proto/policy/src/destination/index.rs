@@ -12,10 +12,7 @@ pub struct Destinations {
 
 impl Destinations {
     pub(crate) fn new(documents: BTreeMap<String, v1::DestinationDocument>) -> Self {
-        Self {
-            providers: Providers::new(documents.values()),
-            documents,
-        }
+        Self { providers: Providers::new(documents.values()), documents }
     }
 
     /// Returns the names of the Destination documents that have `watch` set.
@@ -32,11 +29,7 @@ impl Destinations {
     }
 
     /// Returns the most specific Destination for `domain` that satisfies `has`, as "Kind/name".
-    pub(crate) fn key_with(
-        &self,
-        domain: &str,
-        has: impl Fn(&v1::DestinationDocument) -> bool,
-    ) -> Option<String> {
+    pub(crate) fn key_with(&self, domain: &str, has: impl Fn(&v1::DestinationDocument) -> bool) -> Option<String> {
         let domain = domain.to_ascii_lowercase();
         let found = self.matching(&domain).find(|d| has(d))?;
         Some(format!("Destination/{}", found.name))
@@ -57,11 +50,7 @@ impl Destinations {
         match self.matching(&domain).find_map(|d| d.retry.as_ref()) {
             None => default,
             Some(r) => RetrySchedule {
-                delays_ms: if r.delays_ms.is_empty() {
-                    default.delays_ms
-                } else {
-                    r.delays_ms.clone()
-                },
+                delays_ms: if r.delays_ms.is_empty() { default.delays_ms } else { r.delays_ms.clone() },
                 lifetime_ms: r.lifetime_ms,
                 tls_lifetime_ms: r.tls_lifetime_ms,
             },
@@ -80,10 +69,7 @@ impl Destinations {
         let domain = domain.to_ascii_lowercase();
         let found = self.matching(&domain).find(|d| d.retry.is_some());
         let notice = found.and_then(|d| d.delay_notice.as_ref());
-        notice.map_or_else(DelayNotice::default, |n| DelayNotice {
-            after_ms: n.after_ms,
-            tls_after_ms: n.tls_after_ms,
-        })
+        notice.map_or_else(DelayNotice::default, |n| DelayNotice { after_ms: n.after_ms, tls_after_ms: n.tls_after_ms })
     }
 
     /// Returns the document that sets the TLS requirement for `domain`, as "Kind/name", if any.

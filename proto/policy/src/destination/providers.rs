@@ -32,17 +32,11 @@ pub(crate) fn check(x: &v1::DestinationDocument) -> Result<(), FieldError> {
         return Ok(());
     }
     if x.name.starts_with(['*', '.', '[']) {
-        return err(
-            "name",
-            "with mx it names the provider: write a word, such as microsoft",
-        );
+        return err("name", "with mx it names the provider: write a word, such as microsoft");
     }
     for pattern in &x.mx {
         if let Some(parent) = pattern.strip_prefix("*.") {
-            return err(
-                "mx",
-                format!("{pattern:?}: write \".{parent}\" for all hosts below it"),
-            );
+            return err("mx", format!("{pattern:?}: write \".{parent}\" for all hosts below it"));
         }
         let name = pattern.strip_prefix('.').unwrap_or(pattern);
         name_is_domain("mx", name)?;
@@ -123,10 +117,7 @@ impl PolicySnapshot {
         }
         let has_own_limits = |d: &v1::DestinationDocument| d.limits.is_some() && d.name != "*";
         !DomainName::parse(domain).is_ok_and(|name| name.literal().is_some())
-            && self
-                .destinations()
-                .key_with(domain, has_own_limits)
-                .is_none()
+            && self.destinations().key_with(domain, has_own_limits).is_none()
             && self.destination(domain).route.is_none()
     }
 }

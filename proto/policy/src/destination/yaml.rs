@@ -127,8 +127,7 @@ impl YamlLimits {
         let default = super::Limits::default();
         v1::Limits {
             connections: self.connections.unwrap_or(default.connections),
-            messages_per_connection: (self.messages_per_connection)
-                .unwrap_or(default.messages_per_connection),
+            messages_per_connection: (self.messages_per_connection).unwrap_or(default.messages_per_connection),
             messages_per_minute: self.messages_per_minute,
             connections_per_minute: self.connections_per_minute,
         }
@@ -163,19 +162,7 @@ pub fn level_name(level: Level) -> &'static str {
 
 impl YamlDestination {
     pub(crate) fn into_wire(self) -> Result<v1::DestinationDocument, ConversionError> {
-        let Self {
-            kind: _,
-            name,
-            mx,
-            route,
-            tls,
-            retry,
-            limits,
-            watch,
-            egress,
-            replies,
-            utf8_header,
-        } = self;
+        let Self { kind: _, name, mx, route, tls, retry, limits, watch, egress, replies, utf8_header } = self;
         Ok(v1::DestinationDocument {
             name: stored_domain(&name).or_else(|e| wrong("name", e))?,
             route: route.map(YamlRoute::into_wire).transpose()?,
@@ -190,9 +177,7 @@ impl YamlDestination {
             watch,
             egress: egress.map(|e| e.into_wire()).transpose()?,
             replies: replies.into_iter().map(YamlReplyRule::into_wire).collect(),
-            sends_utf8_header: utf8_header
-                .map(|word| parse_keyword("utf8Header", &word, UTF8_HEADER))
-                .transpose()?,
+            sends_utf8_header: utf8_header.map(|word| parse_keyword("utf8Header", &word, UTF8_HEADER)).transpose()?,
         })
     }
 
@@ -236,20 +221,14 @@ impl YamlTls {
             None if matches!(self.level.as_str(), "none" | "may") => {
                 return wrong(
                     "tls.level",
-                    format!(
-                        "{:?}: plaintext has no spelling here; encrypt, the default, is the least",
-                        self.level
-                    ),
+                    format!("{:?}: plaintext has no spelling here; encrypt, the default, is the least", self.level),
                 );
             }
             None => {
                 let names = LEVELS.map(|(n, _)| n);
                 let suggestion = closest_name(&self.level, names)
                     .map_or_else(|| format!("one of {}", names.join(", ")), str::to_owned);
-                return wrong(
-                    "tls.level",
-                    format!("{:?} is unknown: write {suggestion}", self.level),
-                );
+                return wrong("tls.level", format!("{:?} is unknown: write {suggestion}", self.level));
             }
         };
         let v1::ServerIdentity { names, pins } = server_tls::identity(self.names, self.pins)?;
@@ -274,11 +253,7 @@ impl YamlRetry {
         };
         let notice = v1::DelayNotice {
             after_ms: after("retry.delayNotice", &self.delay_notice, default.after_ms)?,
-            tls_after_ms: after(
-                "retry.tlsDelayNotice",
-                &self.tls_delay_notice,
-                default.tls_after_ms,
-            )?,
+            tls_after_ms: after("retry.tlsDelayNotice", &self.tls_delay_notice, default.tls_after_ms)?,
         };
         let given = self.delay_notice.is_some() || self.tls_delay_notice.is_some();
         Ok(given.then_some(notice))
@@ -286,23 +261,11 @@ impl YamlRetry {
 
     fn into_wire(self) -> Result<v1::RetrySchedule, ConversionError> {
         let default = crate::RetrySchedule::default();
-        let delays_ms = self
-            .delays
-            .into_texts()
-            .iter()
-            .map(|d| span("retry.delays", d))
-            .collect::<Result<_, _>>()?;
-        let lifetime_ms = self
-            .lifetime
-            .map_or(Ok(default.lifetime_ms), |l| span("retry.lifetime", &l))?;
-        let tls_lifetime_ms = self.tls_lifetime.map_or(Ok(default.tls_lifetime_ms), |l| {
-            span("retry.tlsLifetime", &l)
-        })?;
-        Ok(v1::RetrySchedule {
-            delays_ms,
-            lifetime_ms,
-            tls_lifetime_ms,
-        })
+        let delays_ms = self.delays.into_texts().iter().map(|d| span("retry.delays", d)).collect::<Result<_, _>>()?;
+        let lifetime_ms = self.lifetime.map_or(Ok(default.lifetime_ms), |l| span("retry.lifetime", &l))?;
+        let tls_lifetime_ms =
+            self.tls_lifetime.map_or(Ok(default.tls_lifetime_ms), |l| span("retry.tlsLifetime", &l))?;
+        Ok(v1::RetrySchedule { delays_ms, lifetime_ms, tls_lifetime_ms })
     }
 }
 

@@ -1,7 +1,6 @@
 //! Validation of Directory documents, and of the fields that refer to one.
 use super::{
-    DeliverTo, Directory, DirectoryProtocol, DirectoryServer, has_placeholders, server::URL_FORMS,
-    user::owned_key,
+    DeliverTo, Directory, DirectoryProtocol, DirectoryServer, has_placeholders, server::URL_FORMS, user::owned_key,
 };
 use crate::{FieldError, document::err, submitter::senders};
 use sealane_records::v1::{
@@ -59,11 +58,7 @@ fn foreign_field(x: &v1::DirectoryDocument) -> Option<&'static str> {
     let is_ldap = x.protocol() == DirectoryProtocol::Ldap;
     let is_socketmap = x.protocol() == DirectoryProtocol::Socketmap;
     let has_filters = !x.recipient_filter.is_empty() || !x.login_filter.is_empty();
-    let attributes = [
-        &x.address_attributes,
-        &x.login_attributes,
-        &x.member_attributes,
-    ];
+    let attributes = [&x.address_attributes, &x.login_attributes, &x.member_attributes];
     let has_attributes = attributes.into_iter().any(Option::is_some);
     let has_maps = !x.alias_maps.is_empty() || !x.recipient_maps.is_empty();
     let fields = [
@@ -84,15 +79,9 @@ fn foreign_field(x: &v1::DirectoryDocument) -> Option<&'static str> {
 /// another protocol from them.
 fn maps(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
     if x.alias_maps.is_empty() && x.recipient_maps.is_empty() {
-        return err(
-            "maps",
-            "is missing: write { aliases: NAME, recipients: NAME }, or one of them",
-        );
+        return err("maps", "is missing: write { aliases: NAME, recipients: NAME }, or one of them");
     }
-    for (field, names) in [
-        ("maps.aliases", &x.alias_maps),
-        ("maps.recipients", &x.recipient_maps),
-    ] {
+    for (field, names) in [("maps.aliases", &x.alias_maps), ("maps.recipients", &x.recipient_maps)] {
         if names.len() > MAX_MAPS {
             return err(field, format!("has more than {MAX_MAPS} names"));
         }
@@ -103,26 +92,15 @@ fn maps(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
 
 fn owners(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
     if x.user_senders() == UserSenders::Listed && x.owners.is_empty() {
-        return err(
-            "owners",
-            "is missing: with userSenders: listed, no user could send",
-        );
+        return err("owners", "is missing: with userSenders: listed, no user could send");
     }
-    if x.owners
-        .iter()
-        .map(|o| o.logins.len().max(1))
-        .sum::<usize>()
-        > MAX_OWNERS
-    {
+    if x.owners.iter().map(|o| o.logins.len().max(1)).sum::<usize>() > MAX_OWNERS {
         return err("owners", format!("has more than {MAX_OWNERS} login names"));
     }
     let mut keys = HashSet::new();
     for v1::DirectoryOwners { address, logins } in &x.owners {
         let Some(key) = owned_key(address) else {
-            return err(
-                "owners",
-                format!("{address:?} is neither user@domain nor @domain"),
-            );
+            return err("owners", format!("{address:?} is neither user@domain nor @domain"));
         };
         if !keys.insert(key) {
             return err("owners", format!("{address:?} is listed twice"));
@@ -154,13 +132,8 @@ fn ldap(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
     }
     let unescaped = x.recipient_filter.replace("%%", "");
     let mut placeholders = unescaped.split('%').skip(1);
-    if has_placeholders(&x.recipient_filter)
-        && !placeholders.all(|rest| rest.starts_with(['s', 'u', 'd']))
-    {
-        return err(
-            "filters.recipients",
-            "has a placeholder other than %s, %u, %d and %%",
-        );
+    if has_placeholders(&x.recipient_filter) && !placeholders.all(|rest| rest.starts_with(['s', 'u', 'd'])) {
+        return err("filters.recipients", "has a placeholder other than %s, %u, %d and %%");
     }
     if has_placeholders(&x.login_filter) {
         let why = "takes no placeholder such as %s: leave that part out, and name the attributes \
@@ -172,13 +145,8 @@ fn ldap(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
     attributes("attributes.addresses", x.address_attributes.as_ref(), 1)?;
     attributes("attributes.logins", x.login_attributes.as_ref(), 1)?;
     attributes("attributes.members", x.member_attributes.as_ref(), 0)?;
-    if x.deliver_to() == DeliverTo::PrimarySmtp
-        && !Directory::new(x.clone()).reads_proxy_addresses()
-    {
-        return err(
-            "deliverTo",
-            "primarySmtp needs proxyAddresses in attributes.addresses",
-        );
+    if x.deliver_to() == DeliverTo::PrimarySmtp && !Directory::new(x.clone()).reads_proxy_addresses() {
+        return err("deliverTo", "primarySmtp needs proxyAddresses in attributes.addresses");
     }
     Ok(())
 }
@@ -253,11 +221,7 @@ fn filter(field: &str, filter: &str) -> Result<(), FieldError> {
     if depth > 0 { unbalanced() } else { Ok(()) }
 }
 
-fn attributes(
-    field: &str,
-    given: Option<&v1::DirectoryAttributes>,
-    min: usize,
-) -> Result<(), FieldError> {
+fn attributes(field: &str, given: Option<&v1::DirectoryAttributes>, min: usize) -> Result<(), FieldError> {
     let Some(given) = given else {
         return Ok(());
     };

@@ -5,8 +5,8 @@
 //! ```
 use super::{DirectoryPaths, DirectoryProtocol};
 use crate::{
-    AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot,
-    domain::served::ServedDomain, yaml::names::written_local_part,
+    AcceptedRecipient, CanonicalAddress, ListenerRole, PolicySnapshot, domain::served::ServedDomain,
+    yaml::names::written_local_part,
 };
 use sealane_records::v1::ReportKind;
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Reply};
@@ -127,13 +127,7 @@ impl PolicySnapshot {
         let mut walk = Walk {
             policy: self,
             answers,
-            steps: taken
-                .mailboxes
-                .iter()
-                .rev()
-                .cloned()
-                .map(Step::Visit)
-                .collect(),
+            steps: taken.mailboxes.iter().rev().cloned().map(Step::Visit).collect(),
             visited: HashMap::new(),
             primary: HashSet::new(),
             questions: BTreeSet::new(),
@@ -168,9 +162,7 @@ impl<'a> Walk<'a> {
                 Step::Visit(mailbox) => self.visit(mailbox)?,
                 Step::Leave(identity) => drop(self.visited.insert(identity, None)),
             }
-            if self.mailboxes.len() > MAX_RECIPIENTS
-                || self.answers.len() + self.questions.len() > MAX_QUESTIONS
-            {
+            if self.mailboxes.len() > MAX_RECIPIENTS || self.answers.len() + self.questions.len() > MAX_QUESTIONS {
                 return Err(TooLarge);
             }
         }
@@ -200,10 +192,7 @@ impl<'a> Walk<'a> {
     }
 
     fn deliver(&mut self, mailbox: Mailbox) {
-        if self
-            .delivered
-            .insert(self.policy.domains().identity(&mailbox))
-        {
+        if self.delivered.insert(self.policy.domains().identity(&mailbox)) {
             self.mailboxes.push(mailbox);
         }
     }
@@ -213,11 +202,7 @@ impl<'a> Walk<'a> {
     fn answer(&mut self, mailbox: &Mailbox) -> Option<&'a DirectoryAnswer> {
         const UNKNOWN: &DirectoryAnswer = &DirectoryAnswer::Unknown;
         let directory = self.policy.domains().directory_of(mailbox);
-        let directory = directory.filter(|_| {
-            !self
-                .primary
-                .contains(&self.policy.domains().identity(mailbox))
-        });
+        let directory = directory.filter(|_| !self.primary.contains(&self.policy.domains().identity(mailbox)));
         let Some(directory) = directory else {
             return Some(UNKNOWN);
         };
@@ -253,22 +238,10 @@ impl<'a> Walk<'a> {
     fn replace(&mut self, mailbox: &Mailbox, listing: &Listing) -> Result<(), TooLarge> {
         let (policy, passed) = (self.policy, self.path.len());
         let real = listing.groups.is_empty().then(|| mailbox.clone());
-        self.visited
-            .insert(policy.domains().identity(mailbox), real);
-        self.steps
-            .push(Step::Leave(policy.domains().identity(mailbox)));
-        (self.path).extend(
-            listing
-                .groups
-                .iter()
-                .map(|group| policy.domains().canonical(group)),
-        );
-        (self.primary).extend(
-            listing
-                .mailboxes
-                .iter()
-                .map(|m| policy.domains().identity(m)),
-        );
+        self.visited.insert(policy.domains().identity(mailbox), real);
+        self.steps.push(Step::Leave(policy.domains().identity(mailbox)));
+        (self.path).extend(listing.groups.iter().map(|group| policy.domains().canonical(group)));
+        (self.primary).extend(listing.mailboxes.iter().map(|m| policy.domains().identity(m)));
         let own_names = self.own_names(mailbox);
         for member in listing.mailboxes.iter().chain(&listing.forwards).rev() {
             if own_names.contains(&CanonicalAddress::without_extensions(member).text()) {
@@ -293,16 +266,9 @@ impl<'a> Walk<'a> {
     /// form of it, a shorter one is another recipient, as `it` is for the group `it-team`.
     fn own_names(&self, mailbox: &Mailbox) -> Vec<String> {
         let names: Vec<String> = self.policy.domains().canonical(mailbox).names().collect();
-        let directory = self
-            .policy
-            .domains()
-            .directory_of(mailbox)
-            .unwrap_or_default();
+        let directory = self.policy.domains().directory_of(mailbox).unwrap_or_default();
         let listed = names.iter().find(|address| {
-            let question = DirectoryQuestion {
-                directory: directory.to_owned(),
-                address: (*address).clone(),
-            };
+            let question = DirectoryQuestion { directory: directory.to_owned(), address: (*address).clone() };
             let answer = self.answers.get(&question);
             matches!(answer, Some(DirectoryAnswer::Listed(_)))
         });
@@ -314,27 +280,18 @@ impl<'a> Walk<'a> {
         let served = self.policy.domains().of(mailbox)?;
         let is_certain = served.directory.is_empty()
             || served.lists(mailbox)
-            || self
-                .primary
-                .contains(&self.policy.domains().identity(mailbox));
+            || self.primary.contains(&self.policy.domains().identity(mailbox));
         (!is_certain).then_some(served)
     }
 
     /// Returns the catch-all that gets the mail of a mailbox that no directory knows.
     fn catch_all(&self, mailbox: &Mailbox) -> Option<Listing> {
-        Some(Listing {
-            forwards: self.domain_in_doubt(mailbox)?.catch_all()?.to_vec(),
-            ..Listing::default()
-        })
+        Some(Listing { forwards: self.domain_in_doubt(mailbox)?.catch_all()?.to_vec(), ..Listing::default() })
     }
 
     /// Whether neither the directory of its domain nor the Domain document knows the recipient.
     fn is_unknown(&mut self, named: &Mailbox) -> bool {
-        if self
-            .policy
-            .domains()
-            .takes_reports(named, ReportKind::Dmarc)
-        {
+        if self.policy.domains().takes_reports(named, ReportKind::Dmarc) {
             return false;
         }
         let named = self.policy.domains().redirected(named);

@@ -18,22 +18,10 @@ pub struct DirectoryPaths {
 
 impl DirectoryPaths {
     /// The paths of a message that passes no directory.
-    pub const NONE: &Self = &Self {
-        by_recipient: BTreeMap::new(),
-        listings: Vec::new(),
-        addresses: 0,
-    };
+    pub const NONE: &Self = &Self { by_recipient: BTreeMap::new(), listings: Vec::new(), addresses: 0 };
 
-    pub(super) fn new(
-        named: &Mailbox,
-        path: Vec<CanonicalAddress>,
-        listings: Vec<(Mailbox, Listing)>,
-    ) -> Self {
-        Self {
-            listings,
-            addresses: path.len(),
-            by_recipient: [(named.to_string(), path)].into(),
-        }
+    pub(super) fn new(named: &Mailbox, path: Vec<CanonicalAddress>, listings: Vec<(Mailbox, Listing)>) -> Self {
+        Self { listings, addresses: path.len(), by_recipient: [(named.to_string(), path)].into() }
     }
 
     /// Adds the paths of a further recipient. Returns false, and adds nothing, if there is no room.
@@ -57,11 +45,7 @@ impl DirectoryPaths {
     }
 
     /// Like [`crate::ServedDomains::addresses_behind`], with the addresses from directories at the end.
-    pub fn addresses_behind(
-        &self,
-        policy: &PolicySnapshot,
-        named: &Mailbox,
-    ) -> Vec<CanonicalAddress> {
+    pub fn addresses_behind(&self, policy: &PolicySnapshot, named: &Mailbox) -> Vec<CanonicalAddress> {
         let mut all = policy.domains().addresses_behind(named);
         if self.addresses > 0 {
             let path = self.by_recipient.get(&named.to_string());

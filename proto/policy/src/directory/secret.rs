@@ -14,10 +14,7 @@ pub(crate) fn password(document: &v1::Document) -> Option<&str> {
 
 /// Fills in an omitted password from the `stored` document of the same name, unless it would go to
 /// a new host or serve another DN. Returns whether it did.
-pub(crate) fn keep_password(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub(crate) fn keep_password(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let Some(Kind::Directory(new)) = &mut document.kind else {
         return Ok(false);
     };

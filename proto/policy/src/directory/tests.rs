@@ -2,8 +2,8 @@ mod expansion;
 
 use super::*;
 use crate::{
-    PolicySnapshot, Question, compare, describe_change, explain, hide_passwords, hints,
-    keep_passwords, parse_with_passwords, to_yaml,
+    PolicySnapshot, Question, compare, describe_change, explain, hide_passwords, hints, keep_passwords,
+    parse_with_passwords, to_yaml,
 };
 use sealane_types::ReversePath;
 
@@ -19,8 +19,7 @@ bind: { dn: cn=relay, password: s3cret }
 const DOVECOT: &str = "kind: Directory\nname: corp\nprotocol: dovecot\nurl: unix:/run/auth\n";
 const SOCKETMAP: &str = "kind: Directory\nname: corp\nprotocol: socketmap\nurl: tls://a.example:1\n\
                          maps: { aliases: [a, b], recipients: c }\n";
-const OWNERS: &str =
-    "owners: { Info@clinic.example: [ANN, bob], boss@b.example: bob, '@b.example': ann }\n";
+const OWNERS: &str = "owners: { Info@clinic.example: [ANN, bob], boss@b.example: bob, '@b.example': ann }\n";
 const DOMAIN: &str = "\
 ---
 kind: Domain
@@ -39,11 +38,7 @@ fn policy(yaml: &str) -> PolicySnapshot {
 }
 
 fn mailbox(text: &str) -> Mailbox {
-    let domain = if text.contains('@') {
-        ""
-    } else {
-        "@clinic.example"
-    };
+    let domain = if text.contains('@') { "" } else { "@clinic.example" };
     Mailbox::parse(&format!("{text}{domain}")).unwrap()
 }
 
@@ -87,10 +82,7 @@ fn urls_are_read_as_people_write_them() {
     for (url, expected) in [
         ("ldaps://dc.example", Some("ldaps://dc.example:636")),
         ("LDAP://DC.example./", Some("ldap://dc.example:389")),
-        (
-            "ldaps://zürich.example:3269",
-            Some("ldaps://xn--zrich-kva.example:3269"),
-        ),
+        ("ldaps://zürich.example:3269", Some("ldaps://xn--zrich-kva.example:3269")),
         ("ldaps://[2001:DB8::1]", Some("ldaps://[2001:db8::1]:636")),
         ("ldap://192.0.2.1:1389", Some("ldap://192.0.2.1:1389")),
         ("tls://[::1]:7", Some("tls://[::1]:7")),
@@ -123,57 +115,23 @@ fn a_filter_may_span_lines_and_lack_its_outer_parentheses() {
 
 #[test]
 fn a_mistake_is_refused_with_its_field() {
-    let deep = format!(
-        "filters: {{ logins: '{}(a=b){}' }}",
-        "(!".repeat(16),
-        ")".repeat(16)
-    );
+    let deep = format!("filters: {{ logins: '{}(a=b){}' }}", "(!".repeat(16), ")".repeat(16));
     let with = |more: &str| format!("{CORP}{more}\n");
     for (yaml, expected) in [
         (CORP.replace("ldaps", "https"), "url: write ldaps://"),
-        (
-            CORP.replace("activeDirectory", "ActiveDirectory"),
-            "write activeDirectory",
-        ),
-        (
-            CORP.replace("dc=clinic,dc=example", "clinic"),
-            "base: is not a DN",
-        ),
+        (CORP.replace("activeDirectory", "ActiveDirectory"), "write activeDirectory"),
+        (CORP.replace("dc=clinic,dc=example", "clinic"), "base: is not a DN"),
         (CORP.replace("s3cret", "''"), "bind.password: is empty"),
         (CORP.replace("corp", "a b"), "name: needs 1 to 63"),
-        (
-            with("filters: { logins: '(uid=%s)' }"),
-            "filters.logins: takes no placeholder",
-        ),
-        (
-            with("filters: { logins: '(a=b)(c=d)' }"),
-            "filters.logins: must be one filter",
-        ),
-        (
-            with("filters: { logins: '(&(a=b)' }"),
-            "filters.logins: must be one filter",
-        ),
+        (with("filters: { logins: '(uid=%s)' }"), "filters.logins: takes no placeholder"),
+        (with("filters: { logins: '(a=b)(c=d)' }"), "filters.logins: must be one filter"),
+        (with("filters: { logins: '(&(a=b)' }"), "filters.logins: must be one filter"),
         (with(&deep), "filters.logins: has more than 16 levels"),
-        (
-            with("attributes: { addresses: [] }"),
-            "attributes.addresses: needs 1 to",
-        ),
-        (
-            with("attributes: { logins: 'a=*)(b' }"),
-            "is not the name of an attribute",
-        ),
-        (
-            with("filters: { recipients: mail=%s }"),
-            "without deliverTo",
-        ),
-        (
-            with("filters: { recipients: mail=%u@%2 }").replace("primarySmtp", "recipient"),
-            "other than %s",
-        ),
-        (
-            with("attributes: { addresses: mail }"),
-            "needs proxyAddresses",
-        ),
+        (with("attributes: { addresses: [] }"), "attributes.addresses: needs 1 to"),
+        (with("attributes: { logins: 'a=*)(b' }"), "is not the name of an attribute"),
+        (with("filters: { recipients: mail=%s }"), "without deliverTo"),
+        (with("filters: { recipients: mail=%u@%2 }").replace("primarySmtp", "recipient"), "other than %s"),
+        (with("attributes: { addresses: mail }"), "needs proxyAddresses"),
         (with("protocol: dovecot"), "url: write"),
         (with("maps: { aliases: a }"), "maps: does not go"),
         (with("userSenders: listed"), "owners: is missing"),
@@ -182,25 +140,13 @@ fn a_mistake_is_refused_with_its_field() {
         (DOVECOT.replace("dovecot", "ldap"), "url: write"),
         (DOVECOT.replace("dovecot", "socketmap"), "maps: is missing"),
         (format!("{DOVECOT}base: dc=a"), "base: does not go"),
-        (
-            SOCKETMAP.replace("[a, b]", "\"a\\nb\""),
-            "maps.aliases: needs",
-        ),
+        (SOCKETMAP.replace("[a, b]", "\"a\\nb\""), "maps.aliases: needs"),
         (with("timeout: 1m"), "timeout: must be between"),
         (DOMAIN.replace("corp", "''"), "or { directory: NAME }"),
-        (
-            format!("{STAFF}networks: 10.0.0.1\n"),
-            "senders: is missing",
-        ),
-        (
-            format!("{DOMAIN}aliasOf: b.example\n"),
-            "recipients: does not go with aliasOf",
-        ),
+        (format!("{STAFF}networks: 10.0.0.1\n"), "senders: is missing"),
+        (format!("{DOMAIN}aliasOf: b.example\n"), "recipients: does not go with aliasOf"),
         (format!("{STAFF}from: any\n"), "senders: is missing"),
-        (
-            STAFF.replace("directory: corp", "password: p"),
-            "senders: names nobody",
-        ),
+        (STAFF.replace("directory: corp", "password: p"), "senders: names nobody"),
     ] {
         let error = parse_with_passwords(&yaml, "f").unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -211,10 +157,7 @@ fn a_mistake_is_refused_with_its_field() {
 fn lint_names_a_missing_directory_and_a_submitter_that_nobody_reaches() {
     assert!(hints(&documents(&format!("{CORP}{DOMAIN}{STAFF}"))).is_empty());
     let second = STAFF.replace("staff", "visitors");
-    let hints = hints(&documents(&format!(
-        "{CORP}{}{STAFF}{second}",
-        DOMAIN.replace("corp", "x")
-    )));
+    let hints = hints(&documents(&format!("{CORP}{}{STAFF}{second}", DOMAIN.replace("corp", "x"))));
     assert_eq!(hints.len(), 2, "{hints:?}");
     assert!(hints[0].starts_with("Domain/clinic.example: recipients: Directory/x"));
     assert!(hints[1].starts_with("Submitter/visitors: directory: all its users"));
@@ -224,10 +167,7 @@ fn lint_names_a_missing_directory_and_a_submitter_that_nobody_reaches() {
 fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() {
     let user = DirectoryUser::new("ann".into(), &[mailbox("Ann"), mailbox("a@b.example")]);
     let with_staff = policy(&format!("{DOMAIN}{STAFF}"));
-    assert!(
-        with_staff.submitters().checks_authors("staff"),
-        "strict is the default"
-    );
+    assert!(with_staff.submitters().checks_authors("staff"), "strict is the default");
     for (from, is_own) in [
         ("\"ANN\"@clinic.example.", true),
         ("ann+x@clinic.example", true),
@@ -251,10 +191,7 @@ fn a_user_sends_only_from_own_addresses_while_the_submitter_has_the_directory() 
 fn a_user_does_not_own_a_longer_name_with_another_delimiter() {
     let user = DirectoryUser::new("ann".into(), &[mailbox("ann")]);
     let policy = policy(&format!("{}{STAFF}", DOMAIN.replace('+', "-")));
-    let owns = |name| {
-        user.admit_author(&policy, "staff", "From", &mailbox(name))
-            .is_ok()
-    };
+    let owns = |name| user.admit_author(&policy, "staff", "From", &mailbox(name)).is_ok();
     assert!(owns("ann"));
     assert!(!owns("ann-marie"));
 }
@@ -262,8 +199,7 @@ fn a_user_does_not_own_a_longer_name_with_another_delimiter() {
 #[test]
 fn scram_is_not_offered_once_a_directory_verifies_passwords() {
     let verifiers = crate::verifiers_of("p", &[1; 16]).unwrap();
-    let app =
-        format!("kind: Submitter\nname: app\npasswordVerifier: '{verifiers}'\nsenders: '*'\n");
+    let app = format!("kind: Submitter\nname: app\npasswordVerifier: '{verifiers}'\nsenders: '*'\n");
     assert!(policy(&app).submitters().offers_scram());
     assert!(!policy(&format!("{app}{STAFF}")).submitters().offers_scram());
 }
@@ -292,10 +228,7 @@ fn explain_names_the_directories_that_it_does_not_ask() {
 
 #[test]
 fn documents_of_the_other_protocols_are_written_back() {
-    for yaml in [
-        SOCKETMAP,
-        &format!("{DOVECOT}{OWNERS}userSenders: listed\n"),
-    ] {
+    for yaml in [SOCKETMAP, &format!("{DOVECOT}{OWNERS}userSenders: listed\n")] {
         let stored = documents(yaml);
         assert_eq!(documents(&to_yaml(&stored)), stored);
     }
@@ -305,9 +238,7 @@ fn documents_of_the_other_protocols_are_written_back() {
 fn lint_names_implied_rewriting_and_a_protocol_that_cannot_answer() {
     let implied = CORP.replace("deliverTo: primarySmtp\n", "");
     let openldap = implied.replace("activeDirectory", "openldap");
-    let later = format!("{CORP}{STAFF}")
-        .replace("corp", "x")
-        .replace("staff", "x");
+    let later = format!("{CORP}{STAFF}").replace("corp", "x").replace("staff", "x");
     for (yaml, expected) in [
         (format!("{implied}{DOMAIN}"), Some("write primarySmtp")),
         (format!("{openldap}{DOMAIN}"), Some("write recipient")),
@@ -319,24 +250,17 @@ fn lint_names_implied_rewriting_and_a_protocol_that_cannot_answer() {
         (format!("{DOVECOT}{STAFF}---\n{later}"), Some("decides all")),
     ] {
         let hints = hints(&documents(&yaml)).concat();
-        assert!(
-            expected.map_or(hints.is_empty(), |text| hints.contains(text)),
-            "{yaml}{hints}"
-        );
+        assert!(expected.map_or(hints.is_empty(), |text| hints.contains(text)), "{yaml}{hints}");
     }
 }
 
 #[test]
 fn owners_decide_first_and_user_senders_for_the_rest() {
     let user = DirectoryUser::new("Ann".into(), &[mailbox("ann")]);
-    for (mode, expected) in [
-        ("own", "ann info+x x@b.example"),
-        ("any", "ann bob info+x x@b.example"),
-        ("listed", "info+x x@b.example"),
-    ] {
-        let policy = policy(&format!(
-            "{DOVECOT}{OWNERS}userSenders: {mode}\n{DOMAIN}{STAFF}"
-        ));
+    for (mode, expected) in
+        [("own", "ann info+x x@b.example"), ("any", "ann bob info+x x@b.example"), ("listed", "info+x x@b.example")]
+    {
+        let policy = policy(&format!("{DOVECOT}{OWNERS}userSenders: {mode}\n{DOMAIN}{STAFF}"));
         let mut allowed = vec!["ann", "bob", "info+x", "x@b.example", "boss@b.example"];
         allowed.retain(|name| {
             let path = ReversePath::parse(&mailbox(name).to_string()).unwrap();

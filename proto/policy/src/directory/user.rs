@@ -17,9 +17,7 @@ pub(super) fn owned_key(address: &str) -> Option<String> {
     if let Some(domain) = address.strip_prefix('@') {
         return Some(format!("@{}", DomainName::parse(domain).ok()?));
     }
-    let mailbox = Mailbox::parse(address)
-        .ok()
-        .filter(|m| m.domain().is_some())?;
+    let mailbox = Mailbox::parse(address).ok().filter(|m| m.domain().is_some())?;
     Some(CanonicalAddress::without_extensions(&mailbox).text())
 }
 
@@ -29,10 +27,7 @@ impl Ownership {
             let logins: HashSet<String> = entry.logins.iter().map(|login| fold(login)).collect();
             Some((owned_key(&entry.address)?, logins))
         };
-        Self {
-            owners: document.owners.iter().filter_map(entry).collect(),
-            unlisted: document.user_senders(),
-        }
+        Self { owners: document.owners.iter().filter_map(entry).collect(), unlisted: document.user_senders() }
     }
 
     /// Returns whether `login` may send as `address`, or `None` if the user's own addresses decide.
@@ -76,18 +71,9 @@ impl DirectoryUser {
     }
 
     /// Checks MAIL FROM. It fails for any address once `submitter` no longer has a directory.
-    pub fn admit_sender(
-        &self,
-        policy: &PolicySnapshot,
-        submitter: &str,
-        path: &ReversePath,
-    ) -> Result<(), Reply> {
+    pub fn admit_sender(&self, policy: &PolicySnapshot, submitter: &str, path: &ReversePath) -> Result<(), Reply> {
         let is_current = policy.directories.by_submitter.contains_key(submitter);
-        if is_current
-            && path
-                .mailbox()
-                .is_none_or(|from| self.may_use(policy, submitter, from))
-        {
+        if is_current && path.mailbox().is_none_or(|from| self.may_use(policy, submitter, from)) {
             return Ok(());
         }
         let text = "Not allowed to send as this address";

@@ -25,25 +25,16 @@ use serde::{
 use std::{collections::BTreeMap, fmt};
 
 const RECIPIENTS_FORMS: &str = "a list, such as [one, another], or { directory: NAME }";
-const SCHEMAS: [(&str, Schema); 2] = [
-    ("activeDirectory", Schema::ActiveDirectory),
-    ("openldap", Schema::Openldap),
-];
-const PROTOCOLS: [(&str, Protocol); 3] = [
-    ("ldap", Protocol::Ldap),
-    ("dovecot", Protocol::Dovecot),
-    ("socketmap", Protocol::Socketmap),
-];
+const SCHEMAS: [(&str, Schema); 2] = [("activeDirectory", Schema::ActiveDirectory), ("openldap", Schema::Openldap)];
+const PROTOCOLS: [(&str, Protocol); 3] =
+    [("ldap", Protocol::Ldap), ("dovecot", Protocol::Dovecot), ("socketmap", Protocol::Socketmap)];
 const DELIVER_TO: [(&str, DeliverTo); 3] = [
     ("firstAddress", DeliverTo::FirstAddress),
     ("primarySmtp", DeliverTo::PrimarySmtp),
     ("recipient", DeliverTo::Recipient),
 ];
-const USER_SENDERS: [(&str, UserSenders); 3] = [
-    ("own", UserSenders::Own),
-    ("any", UserSenders::Any),
-    ("listed", UserSenders::Listed),
-];
+const USER_SENDERS: [(&str, UserSenders); 3] =
+    [("own", UserSenders::Own), ("any", UserSenders::Any), ("listed", UserSenders::Listed)];
 
 /// A server that knows recipients or checks logins. See docs/directory.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -161,9 +152,7 @@ fn stored_keyword<T: Copy + Into<i32>, const N: usize>(
     word: Option<Word>,
     all: [(&str, T); N],
 ) -> Result<i32, ConversionError> {
-    word.map_or(Ok(0), |word| {
-        parse_keyword(field, &word.0, all).map(T::into)
-    })
+    word.map_or(Ok(0), |word| parse_keyword(field, &word.0, all).map(T::into))
 }
 
 fn written_keyword<T: Copy + Default + PartialEq, const N: usize>(
@@ -236,9 +225,7 @@ impl YamlDirectory {
 
     /// Converts a document to its YAML form, without the password.
     pub(crate) fn readable(x: &v1::DirectoryDocument) -> Self {
-        let names = |stored: &Option<v1::DirectoryAttributes>| {
-            Some(stored.as_ref()?.names.iter().cloned().collect())
-        };
+        let names = |stored: &Option<v1::DirectoryAttributes>| Some(stored.as_ref()?.names.iter().cloned().collect());
         Self {
             kind: KindName::Directory,
             name: x.name.clone(),
@@ -246,29 +233,18 @@ impl YamlDirectory {
             protocol: written_keyword(x.protocol(), PROTOCOLS),
             schema: written_keyword(x.schema(), SCHEMAS),
             base: x.base.clone(),
-            bind: x.bind.as_ref().map(|bind| DirectoryBind {
-                dn: bind.dn.clone(),
-                password: None,
-            }),
+            bind: x.bind.as_ref().map(|bind| DirectoryBind { dn: bind.dn.clone(), password: None }),
             tls: YamlServerTls::readable(&x.roots_pem, x.server_identity.as_ref()),
-            filters: DirectoryFilters {
-                recipients: x.recipient_filter.clone(),
-                logins: x.login_filter.clone(),
-            },
+            filters: DirectoryFilters { recipients: x.recipient_filter.clone(), logins: x.login_filter.clone() },
             attributes: DirectoryAttributes {
                 addresses: names(&x.address_attributes),
                 logins: names(&x.login_attributes),
                 members: names(&x.member_attributes),
             },
             deliver_to: written_keyword(x.deliver_to(), DELIVER_TO),
-            maps: DirectoryMaps {
-                aliases: Words::of(&x.alias_maps),
-                recipients: Words::of(&x.recipient_maps),
-            },
+            maps: DirectoryMaps { aliases: Words::of(&x.alias_maps), recipients: Words::of(&x.recipient_maps) },
             user_senders: written_keyword(x.user_senders(), USER_SENDERS),
-            owners: (x.owners.iter())
-                .map(|o| (o.address.clone(), Words::of(&o.logins)))
-                .collect(),
+            owners: (x.owners.iter()).map(|o| (o.address.clone(), Words::of(&o.logins))).collect(),
             timeout: x.timeout_ms.map(ms),
             cache: x.cache_ms.map(ms),
         }
@@ -281,10 +257,7 @@ impl DirectoryBind {
             let why = "is empty: leave the line out to keep the stored one";
             return wrong("bind.password", why);
         }
-        Ok(v1::DirectoryBind {
-            dn: self.dn,
-            password: self.password.unwrap_or_default(),
-        })
+        Ok(v1::DirectoryBind { dn: self.dn, password: self.password.unwrap_or_default() })
     }
 }
 
@@ -349,12 +322,9 @@ impl<'de> Deserialize<'de> for YamlRecipients {
             // Any other map gets an empty name, which `split` refuses. An error from here would
             // name the map's key as the field.
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<YamlRecipients, A::Error> {
-                let mut fields =
-                    BTreeMap::<Word, Word>::deserialize(MapAccessDeserializer::new(map))?;
+                let mut fields = BTreeMap::<Word, Word>::deserialize(MapAccessDeserializer::new(map))?;
                 let directory = fields.remove(&Word("directory".to_owned()));
-                let directory = directory
-                    .filter(|_| fields.is_empty())
-                    .unwrap_or(Word(String::new()));
+                let directory = directory.filter(|_| fields.is_empty()).unwrap_or(Word(String::new()));
                 Ok(YamlRecipients::Directory(DirectoryReference { directory }))
             }
         }

@@ -37,10 +37,7 @@ pub(crate) fn identity(domains: &ServedDomains, mailbox: &Mailbox) -> String {
 
 /// Expands `named` into distinct mailboxes. An address that is no alias expands to itself. Where an
 /// alias leads back to itself, it means the real mailbox, spelt as it was on the way in.
-pub(crate) fn resolve(
-    domains: &ServedDomains,
-    named: &Mailbox,
-) -> Result<Vec<Mailbox>, TooManyMailboxes> {
+pub(crate) fn resolve(domains: &ServedDomains, named: &Mailbox) -> Result<Vec<Mailbox>, TooManyMailboxes> {
     let mut found = Vec::new();
     let mut known = HashSet::new();
     // Maps each visited alias to the address that led to it, or to `None` once fully expanded.
@@ -79,12 +76,7 @@ pub(crate) fn resolve(
 
 /// Returns the mailbox that `member` means when it leads back to the alias `name`, which the address
 /// `entered` is expanding.
-fn real_mailbox(
-    domains: &ServedDomains,
-    (_, local): Name<'_>,
-    entered: &Mailbox,
-    member: &Mailbox,
-) -> Mailbox {
+fn real_mailbox(domains: &ServedDomains, (_, local): Name<'_>, entered: &Mailbox, member: &Mailbox) -> Mailbox {
     // A catch-all, and an alias for all subdomains, also match addresses other than the member's.
     let is_same = local != CATCH_ALL && entered.domain() == member.domain();
     let mailbox = if is_same { entered } else { member };
@@ -94,10 +86,7 @@ fn real_mailbox(
 }
 
 /// Returns `named`, and every address that it leads to. Each alias is expanded once.
-pub(crate) fn reachable<'a>(
-    domains: &'a ServedDomains,
-    named: &'a Mailbox,
-) -> Vec<Cow<'a, Mailbox>> {
+pub(crate) fn reachable<'a>(domains: &'a ServedDomains, named: &'a Mailbox) -> Vec<Cow<'a, Mailbox>> {
     let (mut all, mut expanded) = (Vec::new(), HashSet::new());
     let mut pending = VecDeque::new();
     let mut next = Some(named);
@@ -120,10 +109,7 @@ pub(crate) fn is_alias(domains: &ServedDomains, mailbox: &Mailbox) -> bool {
 }
 
 /// Returns the name and the members of the alias that `mailbox` matches, if any.
-pub(crate) fn alias<'a>(
-    domains: &'a ServedDomains,
-    mailbox: &Mailbox,
-) -> Option<(Name<'a>, &'a [Mailbox])> {
+pub(crate) fn alias<'a>(domains: &'a ServedDomains, mailbox: &Mailbox) -> Option<(Name<'a>, &'a [Mailbox])> {
     let served = domains.of(mailbox)?;
     let (local, mailboxes) = served.alias(mailbox)?;
     Some(((&served.name, local), mailboxes))
@@ -171,11 +157,7 @@ mod tests {
             let found = behind(&d, named);
             assert_eq!(found, ["Ann@a.example", "bob@partner.example"], "{named}");
         }
-        for other in [
-            "ann+x@a.example",
-            "sales@b.example",
-            "sales@partner.example",
-        ] {
+        for other in ["ann+x@a.example", "sales@b.example", "sales@partner.example"] {
             assert_eq!(behind(&d, other), [other]);
         }
     }
@@ -183,10 +165,7 @@ mod tests {
     #[test]
     fn aliases_name_aliases_and_nobody_gets_it_twice() {
         let d = domains(&[
-            (
-                "all@a.example",
-                &["sales@b.example", "it@a.example", "eve@c.example"],
-            ),
+            ("all@a.example", &["sales@b.example", "it@a.example", "eve@c.example"]),
             ("sales@b.example", &["ann@a.example", "it@a.example"]),
             ("it@a.example", &["bob@a.example", "ANN@a.example"]),
         ]);
@@ -215,9 +194,7 @@ mod tests {
 
     #[test]
     fn there_is_a_bound_to_what_an_alias_stands_for_and_none_to_its_depth() {
-        let many: Vec<String> = (0..=MAX_MAILBOXES)
-            .map(|n| format!("u{n}@c.example"))
-            .collect();
+        let many: Vec<String> = (0..=MAX_MAILBOXES).map(|n| format!("u{n}@c.example")).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
         let d = domains(&[("most@a.example", &many[1..]), ("more@a.example", &many)]);
         assert_eq!(behind(&d, "most@a.example").len(), MAX_MAILBOXES);
@@ -226,10 +203,7 @@ mod tests {
 
         let chain: Vec<String> = (0..50_000).map(|n| format!("c{n}@a.example")).collect();
         let next: Vec<[&str; 1]> = chain[1..].iter().map(|c| [c.as_str()]).collect();
-        let links = chain
-            .iter()
-            .map(String::as_str)
-            .zip(next.iter().map(|n| &n[..]));
+        let links = chain.iter().map(String::as_str).zip(next.iter().map(|n| &n[..]));
         let d = domains(&links.collect::<Vec<_>>());
         assert_eq!(behind(&d, "c0@a.example"), ["c49999@a.example"]);
     }

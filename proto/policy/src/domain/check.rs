@@ -20,10 +20,7 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
     directory::check_domain(x)?;
     let delimiter = &x.recipient_delimiter;
     if !delimiter.is_empty() && (delimiter.len() != 1 || !DELIMITERS.contains(delimiter.as_str())) {
-        return err(
-            "recipientDelimiter",
-            format!("{delimiter:?}: write one character, such as \"+\" or \"-\""),
-        );
+        return err("recipientDelimiter", format!("{delimiter:?}: write one character, such as \"+\" or \"-\""));
     }
     let mut seen = BTreeSet::new();
     for alias in &x.aliases {
@@ -38,10 +35,7 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
         for target in &alias.mailboxes {
             let full = Mailbox::parse(target).is_ok_and(|m| m.domain().is_some());
             if !full {
-                return err(
-                    "aliases",
-                    format!("{name:?}: {target:?} is no mailbox: write user@domain"),
-                );
+                return err("aliases", format!("{name:?}: {target:?} is no mailbox: write user@domain"));
             }
         }
     }
@@ -61,9 +55,7 @@ pub(crate) fn check(x: &v1::DomainDocument) -> Result<(), FieldError> {
 
 /// Refuses what is rather a slip than a local part, because nobody would notice that no reports arrive.
 fn dmarc_address(text: &str) -> Result<(), FieldError> {
-    let is_plain = text
-        .bytes()
-        .all(|b| b.is_ascii_alphanumeric() || b"._+-".contains(&b));
+    let is_plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._+-".contains(&b));
     if !is_plain || ["true", "false"].contains(&text) {
         let why = format!("{text:?}: write what stands before the @, such as dmarc-reports");
         return err("dmarcReports", why);
@@ -73,10 +65,7 @@ fn dmarc_address(text: &str) -> Result<(), FieldError> {
 
 fn local_part(field: &str, text: &str) -> Result<(), FieldError> {
     if text.is_empty() || text.contains('@') || text.len() > Mailbox::MAX_BYTES {
-        return err(
-            field,
-            format!("{text:?} is no local part: write what stands before the @"),
-        );
+        return err(field, format!("{text:?} is no local part: write what stands before the @"));
     }
     Ok(())
 }
@@ -94,9 +83,7 @@ fn addressing(x: &v1::DomainDocument) -> Result<(), FieldError> {
     if !x.alias_of.is_empty() {
         alias_of(x, has_catch_all)?;
     }
-    x.srs
-        .as_ref()
-        .map_or(Ok(()), |srs| srs::check_secret("srs", &srs.secret))
+    x.srs.as_ref().map_or(Ok(()), |srs| srs::check_secret("srs", &srs.secret))
 }
 
 fn name(name: &str) -> Result<(), FieldError> {
@@ -123,10 +110,7 @@ fn alias_of(x: &v1::DomainDocument, has_catch_all: bool) -> Result<(), FieldErro
         return err("aliasOf", "names this domain itself");
     }
     for (field, is_set) in [
-        (
-            "recipients",
-            !x.recipients.is_empty() || x.asks_next_hop || !x.directory.is_empty(),
-        ),
+        ("recipients", !x.recipients.is_empty() || x.asks_next_hop || !x.directory.is_empty()),
         ("route", x.route.is_some()),
     ] {
         if is_set {

@@ -18,17 +18,12 @@ pub struct DmarcRule {
 
 impl DmarcRule {
     pub(crate) fn new(document: &DomainDocument) -> Self {
-        Self {
-            observes: document.dmarc() == Dmarc::Observe,
-            sealers: document.trusted_sealers.clone(),
-        }
+        Self { observes: document.dmarc() == Dmarc::Observe, sealers: document.trusted_sealers.clone() }
     }
 }
 
 pub(crate) fn stored(given: Option<Word>) -> Result<Dmarc, ConversionError> {
-    given.map_or(Ok(Dmarc::Follow), |word| {
-        parse_keyword("dmarc", &word.0, NAMES)
-    })
+    given.map_or(Ok(Dmarc::Follow), |word| parse_keyword("dmarc", &word.0, NAMES))
 }
 
 /// Returns the YAML keyword, or `None` for the default.
@@ -51,11 +46,7 @@ mod tests {
         let documents: Vec<_> = documents.iter().map(|d| d.wire().clone()).collect();
         let again = parse_yaml(to_yaml(&documents), "f", &mut || [0; 16]).unwrap();
         assert!(again.iter().map(|d| d.wire()).eq(&documents));
-        let policy = PolicySnapshot::from_wire(&PolicySet {
-            revision: 1,
-            documents,
-        })
-        .unwrap();
+        let policy = PolicySnapshot::from_wire(&PolicySet { revision: 1, documents }).unwrap();
         let rule = |mailbox: &str| policy.domains().dmarc(&Mailbox::parse(mailbox).unwrap());
         assert_eq!(rule("x@a.example"), super::DmarcRule::default());
         let of_b = rule("x@b.example");

@@ -110,10 +110,7 @@ impl YamlLetters {
             None | Some("en" | "english") => StoredLanguage::English,
             Some("de" | "german" | "deutsch") => StoredLanguage::German,
             Some(other) => {
-                return wrong(
-                    "letters.language",
-                    format!("{other:?} is unknown: write en or de"),
-                );
+                return wrong("letters.language", format!("{other:?} is unknown: write en or de"));
             }
         };
         let zone = TimeZone::named(self.time_zone.trim());
@@ -213,11 +210,7 @@ mod tests {
         assert_eq!(style.texts.footer, "Bahnhofstr. 1\nZürich");
         assert_eq!(policy.domains().wording_style("ann@old.example"), style);
         for other in ["ann@b.example", "ann@sub.a.example", ""] {
-            assert_eq!(
-                *policy.domains().wording_style(other),
-                Style::default(),
-                "{other}"
-            );
+            assert_eq!(*policy.domains().wording_style(other), Style::default(), "{other}");
         }
     }
 
@@ -227,10 +220,7 @@ mod tests {
         for (field, expected) in [
             ("{ language: fr }", "letters.language"),
             ("{ timeZone: Berlin }", "such as Europe/Berlin"),
-            (
-                r#"{ organisation: "A\r\nBcc: x@y" }"#,
-                "letters.organisation",
-            ),
+            (r#"{ organisation: "A\r\nBcc: x@y" }"#, "letters.organisation"),
             ("{ texts: { ofer: x } }", "ofer"),
             (long.as_str(), "letters.texts.bounce"),
         ] {

@@ -28,11 +28,7 @@ const MAX_PATTERNS: usize = 100;
 const ID_BYTES: usize = 16;
 const HOST_PREFIX: &str = "mta-sts.";
 
-const MODES: [(&str, Mode); 3] = [
-    ("enforce", Mode::Enforce),
-    ("testing", Mode::Testing),
-    ("none", Mode::None),
-];
+const MODES: [(&str, Mode); 3] = [("enforce", Mode::Enforce), ("testing", Mode::Testing), ("none", Mode::None)];
 
 /// Returns the name of the host that serves the policy of `domain` (RFC 8461 section 3.2).
 pub fn mta_sts_host(domain: &str) -> String {
@@ -54,9 +50,7 @@ impl MtaStsPolicy {
         let mode = name_of(field.mode(), MODES);
         let mx: String = field.mx.iter().map(|mx| format!("mx: {mx}\r\n")).collect();
         let max_age = field.max_age_s;
-        Self(format!(
-            "version: STSv1\r\nmode: {mode}\r\n{mx}max_age: {max_age}\r\n"
-        ))
+        Self(format!("version: STSv1\r\nmode: {mode}\r\n{mx}max_age: {max_age}\r\n"))
     }
 
     /// Returns the content of the file.

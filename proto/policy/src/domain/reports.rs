@@ -15,9 +15,9 @@ impl ServedDomains {
     pub fn takes_reports(&self, mailbox: &Mailbox, kind: ReportKind) -> bool {
         match kind {
             ReportKind::Dmarc => self.lists_dmarc_address(mailbox).is_some(),
-            ReportKind::Tls => self.of(mailbox).is_some_and(|served| {
-                !served.tls_reports.is_empty() && served.tls_reports == local_part(mailbox)
-            }),
+            ReportKind::Tls => self
+                .of(mailbox)
+                .is_some_and(|served| !served.tls_reports.is_empty() && served.tls_reports == local_part(mailbox)),
         }
     }
 
@@ -26,9 +26,7 @@ impl ServedDomains {
     fn lists_dmarc_address(&self, mailbox: &Mailbox) -> Option<bool> {
         self.path(mailbox).find_map(|address| {
             let served = self.of(&address)?;
-            served
-                .is_dmarc_address(&address)
-                .then(|| served.lists(&address))
+            served.is_dmarc_address(&address).then(|| served.lists(&address))
         })
     }
 
@@ -59,12 +57,9 @@ impl PolicySnapshot {
     /// an active DKIM key, and is the domain of the relay's `hostname` or else one that sends reports.
     pub fn dmarc_report_submitter(&self, hostname: &str) -> Option<&str> {
         let sending = self.domains().iter().filter(|(_, d)| d.sends_dmarc_reports);
-        let mut sending = sending
-            .map(|(name, _)| name.trim_start_matches('.'))
-            .peekable();
+        let mut sending = sending.map(|(name, _)| name.trim_start_matches('.')).peekable();
         sending.peek()?;
-        let mut documents =
-            (with_parents(hostname).chain(sending)).filter_map(|name| self.dkim_keys().of(name));
+        let mut documents = (with_parents(hostname).chain(sending)).filter_map(|name| self.dkim_keys().of(name));
         let signing = documents.find(|document| document.keys.iter().any(in_use))?;
         Some(&signing.name)
     }
@@ -87,9 +82,7 @@ mod tests {
 
     #[test]
     fn the_address_for_dmarc_reports_needs_no_mailbox() {
-        for (recipients, is_only_for_reports) in
-            [("[ann]", true), ("ask", true), ("[dmarc]", false)]
-        {
+        for (recipients, is_only_for_reports) in [("[ann]", true), ("ask", true), ("[dmarc]", false)] {
             let policy = policy(&format!(
                 "kind: Domain\nname: a.example\nroute: mx\ndmarcReports: Dmarc\nrecipients: {recipients}\n"
             ));
@@ -107,31 +100,21 @@ mod tests {
         let policy = policy(
             "kind: Domain\nname: a.example\ndmarcReports: d\n---\nkind: Domain\nname: b.example\naliasOf: a.example\n",
         );
-        assert!(
-            policy
-                .domains()
-                .is_only_for_reports(&Mailbox::parse("d@b.example").unwrap())
-        );
+        assert!(policy.domains().is_only_for_reports(&Mailbox::parse("d@b.example").unwrap()));
     }
 
     #[test]
     fn a_slip_is_no_address() {
         for slip in ["true", "'mailto:dmarc'", "'a b'", "'*'"] {
             let yaml = format!("kind: Domain\nname: a.example\ndmarcReports: {slip}\n");
-            let error = parse_yaml(&yaml, "t", &mut || [7; 16])
-                .err()
-                .unwrap()
-                .to_string();
+            let error = parse_yaml(&yaml, "t", &mut || [7; 16]).err().unwrap().to_string();
             assert!(error.contains("such as dmarc-reports"), "{error}");
         }
     }
 
     #[test]
     fn a_report_belongs_to_the_nearest_document() {
-        let policy = policy(&format!(
-            "kind: Domain\nname: a.example\n{}",
-            key("news.a.example")
-        ));
+        let policy = policy(&format!("kind: Domain\nname: a.example\n{}", key("news.a.example")));
         for (about, owner) in [
             ("a.example", Some("a.example")),
             ("x.y.a.example", Some("a.example")),
@@ -144,10 +127,7 @@ mod tests {
 
     #[test]
     fn reports_are_sent_only_if_switched_on_and_signed() {
-        let (off, on) = (
-            "kind: Domain\nname: a.example\n",
-            "sendDmarcReports: true\n",
-        );
+        let (off, on) = ("kind: Domain\nname: a.example\n", "sendDmarcReports: true\n");
         let (own, host) = (key("a.example"), key("host.example"));
         for (yaml, submitter) in [
             (format!("{off}{own}{host}"), None),
@@ -155,10 +135,7 @@ mod tests {
             (format!("{off}{on}{own}"), Some("a.example")),
             (format!("{off}{on}{own}{host}"), Some("host.example")),
         ] {
-            assert_eq!(
-                policy(&yaml).dmarc_report_submitter("mx1.host.example"),
-                submitter
-            );
+            assert_eq!(policy(&yaml).dmarc_report_submitter("mx1.host.example"), submitter);
         }
     }
 }

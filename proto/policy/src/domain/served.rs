@@ -64,10 +64,7 @@ impl ServedDomain {
         let lower = |s: &String| s.to_ascii_lowercase();
         // The document was validated, so the filters drop nothing.
         let mailboxes = |alias: &v1::Alias| -> Vec<Mailbox> {
-            let parsed = alias
-                .mailboxes
-                .iter()
-                .filter_map(|m| Mailbox::parse(m).ok());
+            let parsed = alias.mailboxes.iter().filter_map(|m| Mailbox::parse(m).ok());
             parsed.filter(|m| m.domain().is_some()).collect()
         };
         let mut aliases: HashMap<_, _> = (document.aliases.iter())
@@ -89,11 +86,7 @@ impl ServedDomain {
             mta_sts: document.mta_sts.as_deref().map(crate::MtaStsPolicy::new),
             dmarc: DmarcRule::new(&document),
             accepts_certified: document.accepts_certified,
-            letters: document
-                .letters
-                .as_deref()
-                .map(letters::style)
-                .map(Arc::new),
+            letters: document.letters.as_deref().map(letters::style).map(Arc::new),
             asks_next_hop: document.asks_next_hop,
             directory: document.directory.clone(),
             route: document.route,
@@ -124,8 +117,7 @@ impl ServedDomain {
         if self.is_srs(mailbox) {
             return srs::original(mailbox);
         }
-        self.in_target(mailbox)
-            .filter(|_| self.alias(mailbox).is_none())
+        self.in_target(mailbox).filter(|_| self.alias(mailbox).is_none())
     }
 
     /// Returns `mailbox` in the domain that `aliasOf` names, unless that address is too long.
@@ -198,9 +190,7 @@ impl ServedDomain {
 
     /// Returns the longest listed name that matches `local`, removing one extension at a time.
     fn entry<'a>(&self, local: &'a str) -> Option<&'a str> {
-        std::iter::once(local)
-            .chain(self.shortened(local))
-            .find(|name| self.names(name))
+        std::iter::once(local).chain(self.shortened(local)).find(|name| self.names(name))
     }
 
     fn shortened<'a>(&self, local: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
@@ -226,10 +216,7 @@ mod tests {
             name: "served.example".into(),
             recipients: recipients.iter().map(ToString::to_string).collect(),
             recipient_delimiter: "+".into(),
-            aliases: vec![v1::Alias {
-                local_part: "Sales".into(),
-                mailboxes: vec!["ann@served.example".into()],
-            }],
+            aliases: vec![v1::Alias { local_part: "Sales".into(), mailboxes: vec!["ann@served.example".into()] }],
             ..Default::default()
         })
     }
@@ -257,19 +244,11 @@ mod tests {
             "sales+user%elsewhere.example",
             "postmaster+user%elsewhere.example",
         ] {
-            assert_eq!(
-                check(&any, local),
-                Err(RecipientRefusal::Relaying),
-                "{local}"
-            );
+            assert_eq!(check(&any, local), Err(RecipientRefusal::Relaying), "{local}");
         }
-        for local in [
-            "user",
-            r#""a b""#,
-            "o'neil/sales",
-            "bounces+user=elsewhere.example",
-            "SRS0=HHH=TT=elsewhere.example=user",
-        ] {
+        for local in
+            ["user", r#""a b""#, "o'neil/sales", "bounces+user=elsewhere.example", "SRS0=HHH=TT=elsewhere.example=user"]
+        {
             assert_eq!(check(&any, local), Ok(()), "{local}");
         }
     }
@@ -281,38 +260,20 @@ mod tests {
             assert_eq!(check(&some, local), Ok(()), "{local}");
         }
         for local in ["eve", "eve%way", "user%elsewhere.example"] {
-            assert_eq!(
-                check(&some, local),
-                Err(RecipientRefusal::Unknown),
-                "{local}"
-            );
+            assert_eq!(check(&some, local), Err(RecipientRefusal::Unknown), "{local}");
         }
     }
 
     #[test]
     fn an_extension_does_not_count() {
         let some = served(&["bob", "x+y"]);
-        for local in [
-            "bob+news",
-            "BOB+a+b",
-            "bob+",
-            "x+y+z",
-            "postmaster+x",
-            "sales+x",
-        ] {
+        for local in ["bob+news", "BOB+a+b", "bob+", "x+y+z", "postmaster+x", "sales+x"] {
             assert_eq!(check(&some, local), Ok(()), "{local}");
         }
         for local in ["x", "x+z", "+bob", "bob-news", "bobby+news"] {
-            assert_eq!(
-                check(&some, local),
-                Err(RecipientRefusal::Unknown),
-                "{local}"
-            );
+            assert_eq!(check(&some, local), Err(RecipientRefusal::Unknown), "{local}");
         }
-        let without = ServedDomain {
-            delimiter: None,
-            ..some
-        };
+        let without = ServedDomain { delimiter: None, ..some };
         assert_eq!(check(&without, "bob+news"), Err(RecipientRefusal::Unknown));
     }
 }

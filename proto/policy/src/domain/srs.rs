@@ -58,20 +58,13 @@ pub fn complete_address_secrets(
     stored: &[v1::Document],
     mut random: impl FnMut() -> [u8; SECRET_BYTES],
 ) -> bool {
-    let known = stored.iter().filter_map(|old| {
-        secret(old)
-            .filter(|secret| !secret.is_empty())
-            .map(|secret| (document_key(old), secret))
-    });
+    let known = stored
+        .iter()
+        .filter_map(|old| secret(old).filter(|secret| !secret.is_empty()).map(|secret| (document_key(old), secret)));
     let known: HashMap<_, _> = known.collect();
     let mut was_missing = false;
-    for document in documents
-        .iter_mut()
-        .filter(|new| secret(new).is_some_and(String::is_empty))
-    {
-        let kept = known
-            .get(&document_key(document))
-            .map(|kept| (*kept).clone());
+    for document in documents.iter_mut().filter(|new| secret(new).is_some_and(String::is_empty)) {
+        let kept = known.get(&document_key(document)).map(|kept| (*kept).clone());
         if let Some(secret) = secret_mut(document) {
             *secret = kept.unwrap_or_else(|| data_encoding::HEXLOWER.encode(&random()));
         }
@@ -96,12 +89,7 @@ pub enum NotRewritten {
 
 impl ServedDomains {
     /// Returns the SRS address in `domain` that stands for `sender` from `now_ms` on.
-    pub fn srs_sender(
-        &self,
-        domain: &str,
-        sender: &Mailbox,
-        now_ms: u64,
-    ) -> Result<Mailbox, NotRewritten> {
+    pub fn srs_sender(&self, domain: &str, sender: &Mailbox, now_ms: u64) -> Result<Mailbox, NotRewritten> {
         let srs = self.get(domain).and_then(|d| d.srs.as_ref());
         let secret = &srs.ok_or(NotRewritten::SwitchedOff)?.secret;
         if secret.is_empty() {
@@ -139,12 +127,7 @@ impl PolicySnapshot {
     /// Returns the domain of the SRS address for mail to `named`, or `None` if the mail keeps its
     /// sender. This applies only to those mailboxes behind `named` that are not
     /// [local](Self::is_local).
-    pub fn srs_domain(
-        &self,
-        submitter: Option<&str>,
-        sender: &ReversePath,
-        named: &Mailbox,
-    ) -> Option<DomainName> {
+    pub fn srs_domain(&self, submitter: Option<&str>, sender: &ReversePath, named: &Mailbox) -> Option<DomainName> {
         sender.mailbox().filter(|sender| self.is_outsider(sender))?;
         // The holder of one SRS address could otherwise write to it in anybody's name, and so
         // obtain a valid address for that sender (INV-3).
@@ -183,11 +166,7 @@ impl PolicySnapshot {
             let served = self.domains().get(domain.as_str());
             served.is_some_and(|served| served.srs.is_some())
         };
-        self.submitters()
-            .senders(submitter)?
-            .domains()
-            .find(has_srs)
-            .cloned()
+        self.submitters().senders(submitter)?.domains().find(has_srs).cloned()
     }
 }
 

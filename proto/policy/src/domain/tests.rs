@@ -1,6 +1,6 @@
 use crate::{
-    Explanation, Listener, ListenerRole, PolicySnapshot, Question, explain, hints,
-    parse_with_passwords, parse_yaml, to_yaml,
+    Explanation, Listener, ListenerRole, PolicySnapshot, Question, explain, hints, parse_with_passwords, parse_yaml,
+    to_yaml,
 };
 use sealane_records::v1;
 use sealane_types::{Mailbox, ReversePath};
@@ -37,12 +37,7 @@ fn assert_inbound(policy: &PolicySnapshot, cases: &[(&str, &str)]) {
 }
 
 /// Explains mail that arrives on port 25 from `client`.
-pub(crate) fn explained(
-    policy: &PolicySnapshot,
-    client: &str,
-    from: &str,
-    to: &str,
-) -> Explanation {
+pub(crate) fn explained(policy: &PolicySnapshot, client: &str, from: &str, to: &str) -> Explanation {
     let question = Question {
         from: ReversePath::parse(from).unwrap(),
         author: None,
@@ -68,11 +63,7 @@ fn every_look_up_takes_the_most_specific_domain() {
     for (domain, document, route) in [
         ("a.clinic.example", ".clinic.example", Some("all.example")),
         ("lab.clinic.example", ".clinic.example", Some("all.example")),
-        (
-            "a.b.lab.clinic.example",
-            ".lab.clinic.example",
-            Some("labs.example"),
-        ),
+        ("a.b.lab.clinic.example", ".lab.clinic.example", Some("labs.example")),
         ("x.lab.clinic.example", "x.lab.clinic.example", None),
     ] {
         let (key, to) = (format!("Domain/{document}"), format!("eve@{domain}"));
@@ -81,14 +72,8 @@ fn every_look_up_takes_the_most_specific_domain() {
         assert_eq!(policy.route_document(domain), route.map(|_| key.clone()));
         assert_eq!(explained(&policy, "", "", &to).decided_by.document, key);
         let to = mailbox(&to);
-        assert_eq!(
-            policy.domains().dmarc(&to).observes,
-            document == ".clinic.example"
-        );
-        assert_eq!(
-            policy.domains().asks_next_hop(&to),
-            route == Some("labs.example")
-        );
+        assert_eq!(policy.domains().dmarc(&to).observes, document == ".clinic.example");
+        assert_eq!(policy.domains().asks_next_hop(&to), route == Some("labs.example"));
     }
 }
 
@@ -110,21 +95,13 @@ fn a_domain_for_subdomains_serves_neither_its_parent_nor_a_similar_name() {
 #[test]
 fn an_alias_for_all_subdomains_can_name_a_mailbox_in_one_of_them() {
     let policy = policy(&["kind: Domain, name: .a.example, aliases: { it: it@hq.a.example }"]);
-    assert_inbound(
-        &policy,
-        &[
-            ("it@lab.a.example", "it@hq.a.example"),
-            ("it@hq.a.example", "it@hq.a.example"),
-        ],
-    );
+    assert_inbound(&policy, &[("it@lab.a.example", "it@hq.a.example"), ("it@hq.a.example", "it@hq.a.example")]);
 }
 
 #[test]
 fn the_catch_all_gets_only_what_nothing_else_names() {
-    let policy = policy(&[
-        "kind: Domain, name: a.example, recipients: [ann], recipientDelimiter: '+', \
-         aliases: { '*': [inbox@a.example], sales: [ann@a.example], old: [gone@a.example] }",
-    ]);
+    let policy = policy(&["kind: Domain, name: a.example, recipients: [ann], recipientDelimiter: '+', \
+         aliases: { '*': [inbox@a.example], sales: [ann@a.example], old: [gone@a.example] }"]);
     assert_inbound(
         &policy,
         &[
@@ -227,25 +204,14 @@ fn deduplicate_is_off_by_default_and_survives_a_round_trip() {
 #[test]
 fn only_a_submitter_with_mx_relays_on_port_25() {
     let policy = policy(EXCHANGE);
-    for (client, submitter) in [
-        ("10.0.0.1", Some("exchange")),
-        ("10.1.0.1", Some("only25")),
-        ("10.0.8.1", None),
-        ("192.0.2.1", None),
-    ] {
+    for (client, submitter) in
+        [("10.0.0.1", Some("exchange")), ("10.1.0.1", Some("only25")), ("10.0.8.1", None), ("192.0.2.1", None)]
+    {
         let output = explained(&policy, client, "ann@a.example", "x@far.example");
-        assert_eq!(
-            (output.listener, output.submitter.as_deref()),
-            ("mx", submitter)
-        );
+        assert_eq!((output.listener, output.submitter.as_deref()), ("mx", submitter));
         assert_eq!(output.refused.is_none(), submitter.is_some(), "{output}");
     }
-    assert!(
-        policy
-            .submitters()
-            .admit(ListenerRole::Submission, "only25")
-            .is_err()
-    );
+    assert!(policy.submitters().admit(ListenerRole::Submission, "only25").is_err());
 }
 
 #[test]
@@ -259,26 +225,15 @@ fn forwards_allows_the_addresses_of_outsiders_only() {
         ("ceo@signed.example", None),
     ] {
         let output = explained(&policy, "10.0.0.1", from, "x@far.example");
-        let accepted_by = output
-            .refused
-            .is_none()
-            .then_some(&*output.decided_by.field);
+        let accepted_by = output.refused.is_none().then_some(&*output.decided_by.field);
         assert_eq!(accepted_by, field, "{from}");
         let author = policy.admit_author("exchange", "From", &mailbox(from));
         assert_eq!(author.is_ok(), field.is_some(), "{from}");
     }
     let without = explained(&policy, "10.1.0.1", "eve@far.example", "x@far.example");
     assert!(without.refused.is_some());
-    for (domain, may) in [
-        ("x.y.a.example", true),
-        ("xa.example", false),
-        ("far.example", false),
-    ] {
-        assert_eq!(
-            policy.submitters().may_send_from("exchange", domain),
-            may,
-            "{domain}"
-        );
+    for (domain, may) in [("x.y.a.example", true), ("xa.example", false), ("far.example", false)] {
+        assert_eq!(policy.submitters().may_send_from("exchange", domain), may, "{domain}");
     }
 }
 
@@ -295,49 +250,17 @@ fn the_fields_survive_get_and_apply() {
 fn a_mistake_is_refused_with_the_way_out() {
     let submitter = "kind: Submitter, name: s, tokens: t, senders: '*'";
     for (document, more, expected) in [
-        (
-            "kind: Domain",
-            "name: '*.a.example'",
-            "write \".a.example\"",
-        ),
+        ("kind: Domain", "name: '*.a.example'", "write \".a.example\""),
         ("kind: Domain", "name: .com", "write a domain of yours"),
-        (
-            "kind: Domain",
-            "name: '.[10.0.0.1]'",
-            "write a domain of yours",
-        ),
-        (
-            "kind: Domain, name: a.example",
-            "aliasOf: a.example",
-            "names this domain itself",
-        ),
-        (
-            "kind: Domain, name: a.example",
-            "aliasOf: .b.example",
-            "aliasOf: \".b.example\"",
-        ),
-        (
-            "kind: Domain, name: a.example",
-            "aliasOf: b.example, route: h.example",
-            "route: does not go",
-        ),
-        (
-            "kind: Domain, name: a.example",
-            "recipients: ask, aliases: { '*': a@b.example }",
-            "list the recipients",
-        ),
-        (
-            submitter,
-            "listener: mx",
-            "mx needs networks or certificates",
-        ),
+        ("kind: Domain", "name: '.[10.0.0.1]'", "write a domain of yours"),
+        ("kind: Domain, name: a.example", "aliasOf: a.example", "names this domain itself"),
+        ("kind: Domain, name: a.example", "aliasOf: .b.example", "aliasOf: \".b.example\""),
+        ("kind: Domain, name: a.example", "aliasOf: b.example, route: h.example", "route: does not go"),
+        ("kind: Domain, name: a.example", "recipients: ask, aliases: { '*': a@b.example }", "list the recipients"),
+        (submitter, "listener: mx", "mx needs networks or certificates"),
         (submitter, "listener: []", "listener: is empty"),
         (submitter, "listener: [submision]", "write submission"),
-        (
-            submitter,
-            "defaultDomain: localhost",
-            "must be fully qualified",
-        ),
+        (submitter, "defaultDomain: localhost", "must be fully qualified"),
     ] {
         let yaml = format!("{{ {document}, {more} }}");
         let error = parse_yaml(&yaml, "t", &mut || [1; 16]).unwrap_err();
@@ -371,9 +294,7 @@ fn lint_warns_of_lost_mail_and_of_backscatter() {
 
 #[test]
 fn a_domain_may_have_a_hundred_thousand_aliases() {
-    let aliases: String = (0..100_000)
-        .map(|n| format!("  u{n}: [u{n}@b.example]\n"))
-        .collect();
+    let aliases: String = (0..100_000).map(|n| format!("  u{n}: [u{n}@b.example]\n")).collect();
     let yaml = format!("kind: Domain\nname: a.example\naliases:\n{aliases}");
     let documents = crate::parse_yaml(yaml, "t", &mut || [1; 16]).unwrap();
     let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();

@@ -132,11 +132,7 @@ impl YamlDomain {
             recipients: given.map_or_else(|| Ok(Vec::new()), |all| recipients(all, local_part))?,
             route: route.map(YamlRoute::into_wire).transpose()?,
             recipient_delimiter: recipient_delimiter.unwrap_or_default(),
-            aliases: aliases
-                .unwrap_or_default()
-                .into_iter()
-                .map(alias)
-                .collect::<Result<_, _>>()?,
+            aliases: aliases.unwrap_or_default().into_iter().map(alias).collect::<Result<_, _>>()?,
             alias_of: domain_name("aliasOf", alias_of)?,
             srs: srs.then(v1::Srs::default),
             proof_manifest,
@@ -153,9 +149,7 @@ impl YamlDomain {
                 None => false,
                 Some(Word(word)) if word == "accept" => true,
                 Some(Word(word)) => {
-                    let why = format!(
-                        "{word:?} is unknown: write accept, or leave it out and users answer themselves"
-                    );
+                    let why = format!("{word:?} is unknown: write accept, or leave it out and users answer themselves");
                     return wrong("certified", why);
                 }
             },
@@ -163,14 +157,12 @@ impl YamlDomain {
     }
 
     pub(crate) fn readable(x: &v1::DomainDocument) -> Self {
-        let report_address =
-            |local: &str| (!local.is_empty()).then(|| Word(written_local_part(local)));
+        let report_address = |local: &str| (!local.is_empty()).then(|| Word(written_local_part(local)));
         Self {
             kind: KindName::Domain,
             name: x.name.clone(),
             recipients: Some(YamlRecipients::readable(x)),
-            recipient_delimiter: (!x.recipient_delimiter.is_empty())
-                .then(|| x.recipient_delimiter.clone()),
+            recipient_delimiter: (!x.recipient_delimiter.is_empty()).then(|| x.recipient_delimiter.clone()),
             aliases: (!x.aliases.is_empty()).then(|| {
                 let pair = |a: &v1::Alias| {
                     let name = Word(written_local_part(&a.local_part));
@@ -188,10 +180,7 @@ impl YamlDomain {
             dmarc: dmarc::readable(x.dmarc()),
             trusted_sealers: Words::of(&x.trusted_sealers),
             certified: x.accepts_certified.then(|| Word("accept".to_owned())),
-            letters: x
-                .letters
-                .as_deref()
-                .map(|x| YamlLetters::readable(x).into()),
+            letters: x.letters.as_deref().map(|x| YamlLetters::readable(x).into()),
             route: x.route.as_ref().map(YamlRoute::readable),
         }
     }
@@ -203,10 +192,7 @@ fn asks_next_hop(given: &Words) -> bool {
 }
 
 /// Converts `recipients` to a list of local parts. An empty list means that any is accepted.
-fn recipients(
-    given: Words,
-    stored: impl Fn(&str) -> Result<String, String>,
-) -> Result<Vec<String>, ConversionError> {
+fn recipients(given: Words, stored: impl Fn(&str) -> Result<String, String>) -> Result<Vec<String>, ConversionError> {
     let any = |text: &str| text.eq_ignore_ascii_case("any");
     let why = match &given {
         Words::One(Word(text)) if text == "*" || any(text) => return Ok(Vec::new()),

@@ -50,11 +50,7 @@ impl YamlWarmUp {
             return wrong("egress.warmUp.begins", reason);
         };
         let otherwise = self.otherwise.map(|o| o.into_wire()).transpose()?;
-        Ok(v1::WarmUp {
-            begins,
-            per_day: self.per_day,
-            otherwise: otherwise.map(Into::into),
-        })
+        Ok(v1::WarmUp { begins, per_day: self.per_day, otherwise: otherwise.map(Into::into) })
     }
 
     pub(crate) fn readable(w: &v1::WarmUp) -> Self {
@@ -76,24 +72,15 @@ pub(crate) fn check(w: &v1::WarmUp) -> Result<(), FieldError> {
         return Ok(());
     };
     if otherwise.warm_up.is_some() {
-        return err(
-            "egress.warmUp.otherwise.warmUp",
-            "one address warms up at a time: leave it out",
-        );
+        return err("egress.warmUp.otherwise.warmUp", "one address warms up at a time: leave it out");
     }
-    egress::check(otherwise).map_err(|e| FieldError {
-        field: e.field.replacen("egress", "egress.warmUp.otherwise", 1),
-        ..e
-    })
+    egress::check(otherwise)
+        .map_err(|e| FieldError { field: e.field.replacen("egress", "egress.warmUp.otherwise", 1), ..e })
 }
 
 /// Returns the source that is warming up: the egress address, or else the proxy.
 pub fn source_of(egress: &v1::Egress) -> &str {
-    if egress.address.is_empty() {
-        &egress.proxy
-    } else {
-        &egress.address
-    }
+    if egress.address.is_empty() { &egress.proxy } else { &egress.address }
 }
 
 /// Returns the message limit per receiver on `day`, counted in UTC days since 1970. It is
@@ -117,24 +104,17 @@ mod tests {
         let egress = format!("{{address: 192.0.2.9, warmUp: {{{warm_up}}}}}");
         let yaml = format!("kind: Destination\nname: '*'\negress: {egress}\n");
         let parsed = parse_yaml(yaml, "t", &mut || [9; 16]);
-        parsed
-            .map(|d| d[0].wire().clone())
-            .map_err(|e| e.to_string())
+        parsed.map(|d| d[0].wire().clone()).map_err(|e| e.to_string())
     }
 
     #[test]
     fn each_day_has_its_limit_and_later_there_is_none() {
-        let document = parse(
-            "begins: 2026-12-01, perDay: [50, 100], otherwise: {address: 192.0.2.5, hostname: out.example.org}",
-        );
+        let document =
+            parse("begins: 2026-12-01, perDay: [50, 100], otherwise: {address: 192.0.2.5, hostname: out.example.org}");
         let document = document.unwrap();
-        let again = parse_yaml(to_yaml(std::slice::from_ref(&document)), "t", &mut || {
-            [9; 16]
-        });
+        let again = parse_yaml(to_yaml(std::slice::from_ref(&document)), "t", &mut || [9; 16]);
         assert_eq!(again.unwrap()[0].wire(), &document);
-        let Some(Kind::Destination(d)) = document.kind else {
-            panic!("another kind")
-        };
+        let Some(Kind::Destination(d)) = document.kind else { panic!("another kind") };
         let warm_up = d.egress.unwrap().warm_up.unwrap();
         let first = day("2026-12-01").unwrap();
         let limits = [first - 1, first, first + 1, first + 2].map(|day| day_limit(&warm_up, day));
@@ -147,10 +127,7 @@ mod tests {
             ("begins: soon, perDay: [50]", "egress.warmUp.begins"),
             ("begins: 2026-12-01, perDay: []", "egress.warmUp.perDay"),
             ("begins: 2026-12-01, perDay: [1, 0]", "egress.warmUp.perDay"),
-            (
-                "begins: 2026-12-01, perDay: [1], otherwise: {address: x}",
-                "egress.warmUp.otherwise.address",
-            ),
+            ("begins: 2026-12-01, perDay: [1], otherwise: {address: x}", "egress.warmUp.otherwise.address"),
         ] {
             let error = parse(warm_up).unwrap_err();
             assert!(error.contains(&format!("{field}: ")), "{error}");

@@ -11,28 +11,14 @@ const MAX_NAMED_MAILBOXES: usize = 5;
 pub(super) fn compare(expect: &ExpectedOutcome, explanation: &Explanation) -> Result<(), Failure> {
     let differs = |field: &'static str, expected: &str, found: &str, by: Source| {
         let named = |value: &str| {
-            if field.is_empty() {
-                value.to_owned()
-            } else {
-                format!("{field}: {value}")
-            }
+            if field.is_empty() { value.to_owned() } else { format!("{field}: {value}") }
         };
-        Err(Failure::Differs {
-            field,
-            expected: named(expected),
-            found: named(found),
-            by,
-        })
+        Err(Failure::Differs { field, expected: named(expected), found: named(found), by })
     };
     match (&explanation.refused, expect.is_refused) {
         (Some(_), true) => return Ok(()),
         (Some(reply), false) => {
-            return differs(
-                "",
-                "accepted",
-                &format!("refused with {reply}"),
-                source("", explanation),
-            );
+            return differs("", "accepted", &format!("refused with {reply}"), source("", explanation));
         }
         (None, true) => return differs("", "refused", "accepted", source("", explanation)),
         (None, false) => {}
@@ -43,50 +29,21 @@ pub(super) fn compare(expect: &ExpectedOutcome, explanation: &Explanation) -> Re
         (Some(_), false) => "submitted",
     };
     if !expect.origin.is_empty() && expect.origin != origin {
-        return differs(
-            "origin",
-            &expect.origin,
-            origin,
-            source("origin", explanation),
-        );
+        return differs("origin", &expect.origin, origin, source("origin", explanation));
     }
-    let (copies, own): (Vec<_>, Vec<_>) = explanation
-        .deliveries
-        .iter()
-        .partition(|delivery| delivery.copy.is_some());
+    let (copies, own): (Vec<_>, Vec<_>) = explanation.deliveries.iter().partition(|delivery| delivery.copy.is_some());
     let mailboxes = Some(&expect.mailboxes).filter(|all| !all.is_empty());
-    for (field, expected, deliveries) in [
-        ("mailboxes", mailboxes, &own),
-        (
-            "copies",
-            expect.copies.as_ref().map(|list| &list.mailboxes),
-            &copies,
-        ),
-    ] {
-        let found: BTreeSet<_> = deliveries
-            .iter()
-            .map(|delivery| fold(&delivery.mailbox))
-            .collect();
+    for (field, expected, deliveries) in
+        [("mailboxes", mailboxes, &own), ("copies", expect.copies.as_ref().map(|list| &list.mailboxes), &copies)]
+    {
+        let found: BTreeSet<_> = deliveries.iter().map(|delivery| fold(&delivery.mailbox)).collect();
         let expected = expected.map(|all| all.iter().map(|mailbox| fold(mailbox)).collect());
         if let Some(expected) = expected.filter(|expected| *expected != found) {
-            return differs(
-                field,
-                &list(&expected),
-                &list(&found),
-                source(field, explanation),
-            );
+            return differs(field, &list(&expected), &list(&found), source(field, explanation));
         }
     }
-    if let Some(expected) = expect
-        .is_held
-        .filter(|is_held| *is_held != explanation.held.is_some())
-    {
-        return differs(
-            "held",
-            &expected.to_string(),
-            &(!expected).to_string(),
-            source("held", explanation),
-        );
+    if let Some(expected) = expect.is_held.filter(|is_held| *is_held != explanation.held.is_some()) {
+        return differs("held", &expected.to_string(), &(!expected).to_string(), source("held", explanation));
     }
     let text = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
     let expected = [
@@ -117,10 +74,7 @@ pub(super) fn source(field: &str, explanation: &Explanation) -> Source {
                 .rule
                 .as_ref()
                 .filter(|_| explanation.refused.is_none())
-                .map_or_else(
-                    || explanation.decided_by.clone(),
-                    |rule| Source::of_rule("Access", rule),
-                ),
+                .map_or_else(|| explanation.decided_by.clone(), |rule| Source::of_rule("Access", rule)),
         ),
         "origin" => Some(explanation.decided_by.clone()),
         "held" => explanation.held.clone(),
@@ -135,51 +89,29 @@ pub(super) fn source(field: &str, explanation: &Explanation) -> Source {
 fn value(field: &str, delivery: &Delivery) -> (String, Source) {
     let protection = delivery.protection.as_ref();
     let by = |field: &'static str| Source {
-        document: protection
-            .map(|owed| owed.document.clone())
-            .unwrap_or_default(),
+        document: protection.map(|owed| owed.document.clone()).unwrap_or_default(),
         field: field.into(),
     };
     match field {
         "route" => {
             let address = delivery.next_hop.as_deref().unwrap_or("mx");
-            (
-                address.trim_start_matches("unix:").to_owned(),
-                delivery.route.clone(),
-            )
+            (address.trim_start_matches("unix:").to_owned(), delivery.route.clone())
         }
         "tls" => (delivery.tls_level.to_owned(), delivery.tls.clone()),
-        "encrypted" => (
-            protection
-                .map_or("never", |owed| owed.encryption)
-                .to_owned(),
-            by("encrypt"),
-        ),
-        "signed" => (
-            protection.is_some_and(|owed| owed.signature).to_string(),
-            by("sign"),
-        ),
-        _ => (
-            delivery.pickup.is_some().to_string(),
-            by("encrypt.otherwise"),
-        ),
+        "encrypted" => (protection.map_or("never", |owed| owed.encryption).to_owned(), by("encrypt")),
+        "signed" => (protection.is_some_and(|owed| owed.signature).to_string(), by("sign")),
+        _ => (delivery.pickup.is_some().to_string(), by("encrypt.otherwise")),
     }
 }
 
 /// Whether `expected`, which may lack the port, names the next hop `found`.
 fn is_same_host(expected: &str, found: &str) -> bool {
     let host = found.rsplit_once(':').map_or(found, |(host, _)| host);
-    [found, host, host.trim_matches(['[', ']'])]
-        .iter()
-        .any(|form| form.eq_ignore_ascii_case(expected))
+    [found, host, host.trim_matches(['[', ']'])].iter().any(|form| form.eq_ignore_ascii_case(expected))
 }
 
 fn list(mailboxes: &BTreeSet<String>) -> String {
-    let mut named: Vec<&str> = mailboxes
-        .iter()
-        .take(MAX_NAMED_MAILBOXES)
-        .map(String::as_str)
-        .collect();
+    let mut named: Vec<&str> = mailboxes.iter().take(MAX_NAMED_MAILBOXES).map(String::as_str).collect();
     named.extend((mailboxes.len() > MAX_NAMED_MAILBOXES).then_some("…"));
     format!("[{}]", named.join(", "))
 }

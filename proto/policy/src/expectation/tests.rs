@@ -39,9 +39,7 @@ impl KeyLookup for NoKeys {
 }
 
 fn read(yaml: &str) -> Result<Vec<v1::Document>, String> {
-    parse_with_passwords(yaml, "t")
-        .map(|(documents, _)| documents)
-        .map_err(|e| e.to_string())
+    parse_with_passwords(yaml, "t").map(|(documents, _)| documents).map_err(|e| e.to_string())
 }
 
 fn expectation(case: &str) -> String {
@@ -52,14 +50,9 @@ fn expectation(case: &str) -> String {
 fn run(more: &str, case: &str) -> Result<(), Failure> {
     let written = read(&expectation(case)).unwrap();
     assert_eq!(read(&to_yaml(&written)).unwrap(), written);
-    let documents = read(&format!("{SITE}---\n{more}"))
-        .unwrap()
-        .into_iter()
-        .chain(written);
+    let documents = read(&format!("{SITE}---\n{more}")).unwrap().into_iter().chain(written);
     let policy = PolicySnapshot::new(1, documents).unwrap();
-    policy
-        .trials()
-        .try_for_each(|trial| trial.run(&policy, &NoKeys))
+    policy.trials().try_for_each(|trial| trial.run(&policy, &NoKeys))
 }
 
 fn rule(kind: &str, fields: &str) -> String {
@@ -68,21 +61,10 @@ fn rule(kind: &str, fields: &str) -> String {
 
 #[test]
 fn each_field_of_expect_holds_for_the_true_value_only() {
-    let (sales, court) = (
-        format!("{STRANGER}, to: sales@law.example"),
-        format!("{ANN}, to: clerk@court.example"),
-    );
-    let more = rule(
-        "Flow",
-        "to: sales@law.example, copyTo: file@law.example, hold: look",
-    );
+    let (sales, court) = (format!("{STRANGER}, to: sales@law.example"), format!("{ANN}, to: clerk@court.example"));
+    let more = rule("Flow", "to: sales@law.example, copyTo: file@law.example, hold: look");
     for (mail, right, wrong, failure) in [
-        (
-            &sales,
-            "accepted",
-            "refused",
-            "expects refused, but gets accepted (Domain/law.example: recipients)",
-        ),
+        (&sales, "accepted", "refused", "expects refused, but gets accepted (Domain/law.example: recipients)"),
         (
             &format!("{STRANGER}, to: y@far.example"),
             "refused",
@@ -95,57 +77,21 @@ fn each_field_of_expect_holds_for_the_true_value_only() {
             "{ mailboxes: [bob@law.example] }",
             "mailboxes: [ann@law.example] (Domain/law.example: aliases)",
         ),
-        (
-            &sales,
-            "{ copies: [file@law.example] }",
-            "{ copies: [] }",
-            "copies: [file@law.example] (Flow/d: r)",
-        ),
-        (
-            &sales,
-            "{ held: true }",
-            "{ held: false }",
-            "held: true (Flow/d: r)",
-        ),
+        (&sales, "{ copies: [file@law.example] }", "{ copies: [] }", "copies: [file@law.example] (Flow/d: r)"),
+        (&sales, "{ held: true }", "{ held: false }", "held: true (Flow/d: r)"),
         (
             &sales,
             "{ route: imap.law.example }",
             "{ route: 'imap.law.example:26' }",
             "route: imap.law.example:25 (Domain/law.example: route)",
         ),
-        (
-            &sales,
-            "{ tls: encrypt }",
-            "{ tls: secure }",
-            "tls: encrypt (default)",
-        ),
-        (
-            &sales,
-            "{ signed: false, pickup: false }",
-            "{ signed: true }",
-            "signed: false",
-        ),
-        (
-            &sales,
-            "{ encrypted: never }",
-            "{ encrypted: required }",
-            "encrypted: never",
-        ),
-        (
-            &court,
-            "{ encrypted: required, route: mx }",
-            "{ encrypted: required, route: a.example }",
-            "route: mx",
-        ),
+        (&sales, "{ tls: encrypt }", "{ tls: secure }", "tls: encrypt (default)"),
+        (&sales, "{ signed: false, pickup: false }", "{ signed: true }", "signed: false"),
+        (&sales, "{ encrypted: never }", "{ encrypted: required }", "encrypted: never"),
+        (&court, "{ encrypted: required, route: mx }", "{ encrypted: required, route: a.example }", "route: mx"),
     ] {
-        assert_eq!(
-            run(&more, &format!("{mail}, expect: {right}")),
-            Ok(()),
-            "{right}"
-        );
-        let found = run(&more, &format!("{mail}, expect: {wrong}"))
-            .unwrap_err()
-            .to_string();
+        assert_eq!(run(&more, &format!("{mail}, expect: {right}")), Ok(()), "{right}");
+        let found = run(&more, &format!("{mail}, expect: {wrong}")).unwrap_err().to_string();
         assert!(found.contains(failure), "{found}");
     }
 }
@@ -174,12 +120,7 @@ fn a_case_that_depends_on_an_outside_fact_holds_only_once_it_states_that() {
             "fromDomain: exists",
             "fromDomain: missing",
         ),
-        (
-            rule("Access", "if: \"spf == 'fail'\", then: reject"),
-            incoming.clone(),
-            "spf: pass",
-            "spf: fail",
-        ),
+        (rule("Access", "if: \"spf == 'fail'\", then: reject"), incoming.clone(), "spf: pass", "spf: fail"),
         (
             directory.to_owned(),
             format!("{STRANGER}, to: all@corp.example"),
@@ -192,82 +133,35 @@ fn a_case_that_depends_on_an_outside_fact_holds_only_once_it_states_that() {
             "recipients: { a@b.example: true }",
             "recipients: { a@b.example: false }",
         ),
-        (
-            String::new(),
-            format!("{ANN}, to: clerk@court.example"),
-            "publishedKey: true",
-            "publishedKey: false",
-        ),
+        (String::new(), format!("{ANN}, to: clerk@court.example"), "publishedKey: true", "publishedKey: false"),
     ] {
         for expect in ["accepted", "refused"] {
             let failure = run(&more, &format!("{mail}, expect: {expect}")).unwrap_err();
             let field = accepting.split(':').next().unwrap();
-            assert!(
-                matches!(&failure, Failure::Depends(text) if text.contains(field)),
-                "{failure}"
-            );
+            assert!(matches!(&failure, Failure::Depends(text) if text.contains(field)), "{failure}");
         }
-        assert_eq!(
-            run(
-                &more,
-                &format!("{mail}, given: {{ {accepting} }}, expect: accepted")
-            ),
-            Ok(())
-        );
-        assert_eq!(
-            run(
-                &more,
-                &format!("{mail}, given: {{ {refusing} }}, expect: refused")
-            ),
-            Ok(())
-        );
+        assert_eq!(run(&more, &format!("{mail}, given: {{ {accepting} }}, expect: accepted")), Ok(()));
+        assert_eq!(run(&more, &format!("{mail}, given: {{ {refusing} }}, expect: refused")), Ok(()));
         let relaying = format!("{STRANGER}, to: y@far.example, expect: refused");
-        assert_eq!(
-            run(&more, &relaying),
-            Ok(()),
-            "that is decided before any look-up"
-        );
+        assert_eq!(run(&more, &relaying), Ok(()), "that is decided before any look-up");
     }
 }
 
 #[test]
 fn a_case_gives_header_fields_a_size_and_a_certificate_and_its_message_is_plain() {
     let incoming = format!("{STRANGER}, to: ann@law.example");
-    let holds = rule(
-        "Flow",
-        "if: \"subject.contains('wire') || size > 1000000\", hold: look",
-    );
+    let holds = rule("Flow", "if: \"subject.contains('wire') || size > 1000000\", hold: look");
     let sealed = "kind: Content\nname: sealed\nto: '*@law.example'\nencrypted: smime\n";
     let exchange = "client: 192.0.2.1, from: ann@law.example, to: y@far.example, via: mx";
     for (more, case) in [
         (&*holds, format!("{incoming}, expect: {{ held: false }}")),
-        (
-            &holds,
-            format!(
-                "{incoming}, headers: {{ Subject: A wire transfer }}, expect: {{ held: true }}"
-            ),
-        ),
-        (
-            &holds,
-            format!("{incoming}, size: 25MB, expect: {{ held: true }}"),
-        ),
+        (&holds, format!("{incoming}, headers: {{ Subject: A wire transfer }}, expect: {{ held: true }}")),
+        (&holds, format!("{incoming}, size: 25MB, expect: {{ held: true }}")),
         (sealed, format!("{incoming}, expect: refused")),
-        (
-            sealed,
-            format!("{incoming}, given: {{ meetsContentRules: true }}, expect: accepted"),
-        ),
-        (
-            "",
-            format!("{exchange}, certificate: exchange.law.example, expect: accepted"),
-        ),
-        (
-            "",
-            format!("{exchange}, certificate: other.law.example, expect: refused"),
-        ),
-        (
-            &rule("Access", "then: greylist"),
-            format!("{incoming}, expect: accepted"),
-        ),
+        (sealed, format!("{incoming}, given: {{ meetsContentRules: true }}, expect: accepted")),
+        ("", format!("{exchange}, certificate: exchange.law.example, expect: accepted")),
+        ("", format!("{exchange}, certificate: other.law.example, expect: refused")),
+        (&rule("Access", "then: greylist"), format!("{incoming}, expect: accepted")),
     ] {
         assert_eq!(run(more, &case), Ok(()), "{case}");
     }
@@ -276,42 +170,15 @@ fn a_case_gives_header_fields_a_size_and_a_certificate_and_its_message_is_plain(
 #[test]
 fn a_malformed_case_is_refused_with_its_number_and_field() {
     for (case, error) in [
-        (
-            "from: a@b.example, to: c@d.example, expect: refused",
-            "case 1: client: is missing",
-        ),
-        (
-            "client: 10.0.0.0/8, from: a@b.example, to: c@d.example, expect: refused",
-            "is no IP address",
-        ),
-        (
-            "submitter: s, from: a@b.example, to: '*@d.example', expect: refused",
-            "is no single address",
-        ),
-        (
-            "submitter: s, from: a, to: c@d.example, expect: refused",
-            "from: \"a\" is no address",
-        ),
-        (
-            "submitter: s, from: '', to: c@d.example, expect: refuse",
-            "write refused",
-        ),
-        (
-            "submitter: s, from: '', to: c@d.example, expect: { encrypted: true }",
-            "required, preferred, never",
-        ),
-        (
-            "submitter: s, from: '', to: c@d.example, expect: { mailboxes: [] }",
-            "write expect: refused",
-        ),
-        (
-            "submitter: s, from: '', to: c@d.example, expect: { encrypt: required }",
-            "write encrypted",
-        ),
-        (
-            "submitter: s, from: '', to: c@d.example, given: { spf: ok }, expect: refused",
-            "given.spf",
-        ),
+        ("from: a@b.example, to: c@d.example, expect: refused", "case 1: client: is missing"),
+        ("client: 10.0.0.0/8, from: a@b.example, to: c@d.example, expect: refused", "is no IP address"),
+        ("submitter: s, from: a@b.example, to: '*@d.example', expect: refused", "is no single address"),
+        ("submitter: s, from: a, to: c@d.example, expect: refused", "from: \"a\" is no address"),
+        ("submitter: s, from: '', to: c@d.example, expect: refuse", "write refused"),
+        ("submitter: s, from: '', to: c@d.example, expect: { encrypted: true }", "required, preferred, never"),
+        ("submitter: s, from: '', to: c@d.example, expect: { mailboxes: [] }", "write expect: refused"),
+        ("submitter: s, from: '', to: c@d.example, expect: { encrypt: required }", "write encrypted"),
+        ("submitter: s, from: '', to: c@d.example, given: { spf: ok }, expect: refused", "given.spf"),
     ] {
         let found = read(&expectation(case)).unwrap_err();
         assert!(found.contains(error), "{found}");
@@ -325,51 +192,30 @@ fn a_stated_fact_counts_without_a_rule_that_reads_it() {
         ("b", "fromDomain: missing", "refused"),
         ("b", "dmarc: fail, dmarcPolicy: reject", "refused"),
         ("b", "dmarc: fail, dmarcPolicy: none", "accepted"),
-        (
-            "b",
-            "dmarc: fail, dmarcPolicy: reject, sealer: list.example",
-            "accepted",
-        ),
+        ("b", "dmarc: fail, dmarcPolicy: reject, sealer: list.example", "accepted"),
         ("c", "dmarc: fail", "accepted"),
     ] {
-        let case =
-            format!("{STRANGER}, to: a@{to}.example, given: {{ {given} }}, expect: {expect}");
+        let case = format!("{STRANGER}, to: a@{to}.example, given: {{ {given} }}, expect: {expect}");
         assert_eq!(run(more, &case), Ok(()), "{case}");
     }
     let open = format!("{STRANGER}, to: a@b.example, given: {{ dmarc: fail }}, expect: accepted");
-    assert!(
-        run(more, &open)
-            .unwrap_err()
-            .to_string()
-            .contains("dmarcPolicy")
-    );
+    assert!(run(more, &open).unwrap_err().to_string().contains("dmarcPolicy"));
 }
 
 #[test]
 fn a_case_with_a_misspelt_submitter_does_not_hold() {
-    let failure = run(
-        "",
-        "submitter: exchnage, from: x@far.example, to: y@far.example, expect: refused",
-    );
+    let failure = run("", "submitter: exchnage, from: x@far.example, to: y@far.example, expect: refused");
     assert!(failure.unwrap_err().to_string().contains("does not exist"));
 }
 
 #[test]
 fn header_fields_count_as_they_do_for_a_relay() {
-    let strict =
-        "kind: Submitter\nname: app\nnetworks: 10.0.0.0/8\nsenders: '@law.example'\nfrom: strict\n";
+    let strict = "kind: Submitter\nname: app\nnetworks: 10.0.0.0/8\nsenders: '@law.example'\nfrom: strict\n";
     let mail = "submitter: app, from: ann@law.example, to: y@far.example";
-    for (sender, expect) in [
-        ("bob@law.example", "accepted"),
-        ("ceo@bank.example", "refused"),
-    ] {
+    for (sender, expect) in [("bob@law.example", "accepted"), ("ceo@bank.example", "refused")] {
         let case = format!("{mail}, headers: {{ Sender: {sender} }}, expect: {expect}");
         assert_eq!(run(strict, &case), Ok(()));
     }
     let encoded = format!("{mail}, headers: {{ Subject: '=?utf-8?q?a?=' }}, expect: accepted");
-    assert!(
-        read(&expectation(&encoded))
-            .unwrap_err()
-            .contains("as the reader sees it")
-    );
+    assert!(read(&expectation(&encoded)).unwrap_err().contains("as the reader sees it"));
 }

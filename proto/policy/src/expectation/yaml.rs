@@ -74,17 +74,14 @@ fn word(stored: &str) -> Option<Word> {
 
 /// Converts an address, which may stand in angle brackets, to its stored form.
 fn address(field: &str, text: &str) -> Result<String, ConversionError> {
-    let bare = text
-        .strip_prefix('<')
-        .and_then(|text| text.strip_suffix('>'));
+    let bare = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
     stored_mailbox(bare.unwrap_or(text)).or_else(|why| wrong(field, why))
 }
 
 impl YamlExpectation {
     pub(crate) fn into_wire(self) -> Result<v1::ExpectationDocument, ConversionError> {
         let case = |(number, case): (usize, YamlCase)| {
-            case.into_wire()
-                .or_else(|(field, why)| wrong("cases", format!("case {number}: {field}: {why}")))
+            case.into_wire().or_else(|(field, why)| wrong("cases", format!("case {number}: {field}: {why}")))
         };
         Ok(v1::ExpectationDocument {
             name: self.name.0,
@@ -115,9 +112,7 @@ impl YamlCase {
             from: address("from", &self.from)?,
             to: address("to", &self.to)?,
             headers: self.headers.into_iter().map(field).collect(),
-            size: size
-                .or_else(|why| wrong("size", why))?
-                .map_or(0, |size| size.0),
+            size: size.or_else(|why| wrong("size", why))?.map_or(0, |size| size.0),
             given: self.given.map(YamlGiven::into_wire).transpose()?,
             expect: Some(self.expect.into_wire()?),
         })

@@ -1,9 +1,7 @@
 //! Evaluates Access rules for `policy explain`. No lookups are made: they count as not found, and
 //! are listed in the output.
 use super::{Client, Explanation, Fact, Given, Question, Refusal, Source};
-use crate::{
-    Access, CanonicalAddress, Decision, Facts, Findings, Lookup, PolicySnapshot, Postponed, Ruling,
-};
+use crate::{Access, CanonicalAddress, Decision, Facts, Findings, Lookup, PolicySnapshot, Postponed, Ruling};
 use sealane_types::Mailbox;
 
 /// Returns what rules can read of the question.
@@ -77,21 +75,16 @@ pub(super) fn ask(
         return Ok(accepting_rule(postponed.ruling(policy, &given.results))?.or(accepting));
     }
     for rule in undecided {
-        out.note(
-            Fact::Results,
-            "checks of the message",
-            Source::of_rule("Access", rule),
-        );
+        out.note(Fact::Results, "checks of the message", Source::of_rule("Access", rule));
     }
     Ok(accepting)
 }
 
 fn accepting_rule(ruling: Option<Ruling>) -> Result<Option<String>, Refusal> {
     match ruling {
-        Some(Ruling {
-            rule,
-            decision: Decision::Refuse(reply),
-        }) => Err(Refusal::new(&reply, Source::of_rule("Access", &rule))),
+        Some(Ruling { rule, decision: Decision::Refuse(reply) }) => {
+            Err(Refusal::new(&reply, Source::of_rule("Access", &rule)))
+        }
         other => Ok(other.map(|ruling| ruling.rule)),
     }
 }

@@ -14,13 +14,8 @@ impl PolicySnapshot {
         client: Option<IpAddr>,
     ) -> (Listener, Option<&'a str>) {
         let known = user.or_else(|| self.submitters().at(client?));
-        let submits =
-            known.is_some_and(|name| self.submitters().may_use(ListenerRole::Submission, name));
-        let listener = given.unwrap_or(if submits {
-            Listener::Submission
-        } else {
-            Listener::Mx
-        });
+        let submits = known.is_some_and(|name| self.submitters().may_use(ListenerRole::Submission, name));
+        let listener = given.unwrap_or(if submits { Listener::Submission } else { Listener::Mx });
         let submitter = match listener {
             Listener::Submission | Listener::Submissions => known,
             Listener::Https => user,
@@ -62,17 +57,7 @@ pub(super) fn refusing_field(policy: &PolicySnapshot, named: &Mailbox) -> Source
 
 /// Returns the field that leads from `named` to other mailboxes.
 pub(super) fn expanding_field(policy: &PolicySnapshot, named: &Mailbox) -> Source {
-    let is_alias = policy
-        .domains()
-        .of(named)
-        .is_some_and(|domain| domain.alias(named).is_some());
-    let otherwise = if is_alias || policy.domains().directory_of(named).is_none() {
-        "aliases"
-    } else {
-        "recipients"
-    };
-    source(
-        policy.domains().key_of(named),
-        redirecting_field(policy, named).unwrap_or(otherwise),
-    )
+    let is_alias = policy.domains().of(named).is_some_and(|domain| domain.alias(named).is_some());
+    let otherwise = if is_alias || policy.domains().directory_of(named).is_none() { "aliases" } else { "recipients" };
+    source(policy.domains().key_of(named), redirecting_field(policy, named).unwrap_or(otherwise))
 }

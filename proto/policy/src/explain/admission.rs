@@ -15,8 +15,7 @@ pub(super) struct Client<'a> {
 impl Client<'_> {
     /// Returns the role under which rules see its mail.
     pub(super) fn role(self) -> ListenerRole {
-        self.submitter
-            .map_or(ListenerRole::of(self.port), |_| ListenerRole::Submission)
+        self.submitter.map_or(ListenerRole::of(self.port), |_| ListenerRole::Submission)
     }
 }
 
@@ -54,9 +53,7 @@ pub(super) fn sender(
         let why = "there is no such submitter with a password";
         return Err(Refusal::new(&reply, field_of(name, "password")).because(Some(why)));
     }
-    let admitted = policy
-        .submitters()
-        .admit(ListenerRole::of(client.port), name);
+    let admitted = policy.submitters().admit(ListenerRole::of(client.port), name);
     admitted.map_err(|reply| Refusal::new(&reply, field_of(name, "listener")))?;
     if client.port == Listener::Mx {
         out.because = Some("its mail counts as a submission");
@@ -85,11 +82,7 @@ pub(super) fn recipient(
     out: &mut Explanation,
 ) -> Result<AcceptedRecipient, Refusal> {
     if answered.is_some() {
-        out.note_as(
-            Fact::Srs,
-            "the hash of the reply address".to_owned(),
-            Source::default(),
-        );
+        out.note_as(Fact::Srs, "the hash of the reply address".to_owned(), Source::default());
     }
     let admitted = policy.admit_unverified(client.role(), answered.unwrap_or(&question.to));
     let taken = admitted.map_err(|reply| {
@@ -112,11 +105,7 @@ pub(super) fn verification(
 ) -> Result<(), Refusal> {
     if policy.domains().is_srs(named) {
         let text = "the hash and the age of the SRS address".to_owned();
-        out.note_as(
-            Fact::Srs,
-            text,
-            source(policy.domains().key_of(named), "srs"),
-        );
+        out.note_as(Fact::Srs, text, source(policy.domains().key_of(named), "srs"));
     }
     let redirected = policy.domains().redirected(named);
     if client.role() == ListenerRole::Mx && policy.domains().asks_next_hop(&redirected) {
@@ -125,10 +114,7 @@ pub(super) fn verification(
         match given.recipients.get(&address) {
             None => out.note(Fact::Recipient(address), "the next hop", by),
             Some(DirectoryAnswer::Unknown) => {
-                return Err(Refusal::new(
-                    &Reply::new(550, (5, 1, 1), "No such mailbox here"),
-                    by,
-                ));
+                return Err(Refusal::new(&Reply::new(550, (5, 1, 1), "No such mailbox here"), by));
             }
             Some(_) => {}
         }
@@ -179,9 +165,7 @@ pub(super) fn submission(
         let by = field_of(name, "from");
         let sender = given.message.address("sender");
         for (field, author) in [("From", &question.author), ("Sender", &sender)] {
-            let admitted = author
-                .iter()
-                .try_for_each(|author| policy.admit_author(name, field, author));
+            let admitted = author.iter().try_for_each(|author| policy.admit_author(name, field, author));
             admitted.map_err(|reply| Refusal::new(&reply, by.clone()))?;
         }
         if question.author.is_none() {
@@ -193,23 +177,14 @@ pub(super) fn submission(
 
 impl PolicySnapshot {
     /// Returns the document and field that cause a recipient to be refused.
-    fn refusal_source(
-        &self,
-        question: &Question,
-        client: Client<'_>,
-    ) -> (Source, Option<&'static str>) {
+    fn refusal_source(&self, question: &Question, client: Client<'_>) -> (Source, Option<&'static str>) {
         let Some(named) = self.qualified(&question.to) else {
             return (source("", "name"), Some("no domain is served"));
         };
         let key = self.domains().key_of(&named);
         if !named.domain().is_some_and(|d| self.domains().serves(d)) {
-            let known = question
-                .user
-                .as_deref()
-                .or_else(|| self.submitters().at(question.client?));
-            return match known.filter(|name| {
-                client.port == Listener::Mx && self.submitters().senders(name).is_some()
-            }) {
+            let known = question.user.as_deref().or_else(|| self.submitters().at(question.client?));
+            return match known.filter(|name| client.port == Listener::Mx && self.submitters().senders(name).is_some()) {
                 Some(name) => (
                     field_of(name, "listener"),
                     Some(

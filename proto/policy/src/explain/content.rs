@@ -14,11 +14,7 @@ pub(super) fn explain(
     if given.meets_content_rules != Some(false) {
         return Ok(());
     }
-    for rule in draft
-        .content_rules()
-        .iter()
-        .filter_map(|name| policy.contents().get(name))
-    {
+    for rule in draft.content_rules().iter().filter_map(|name| policy.contents().get(name)) {
         let rule = rule.document();
         let by = |field| source(format!("Content/{}", rule.name), field);
         let lacks = match (rule.signed.is_empty(), rule.encrypted.is_empty()) {
@@ -26,19 +22,11 @@ pub(super) fn explain(
             (false, _) if !applied.is_signed => "signed",
             (_, false) if applied.is_encrypted == Some(false) => "encrypted",
             (true, false) if applied.is_encrypted.is_none() => {
-                out.note(
-                    Fact::PublishedKey,
-                    "whether the recipients have keys",
-                    by("encrypted"),
-                );
+                out.note(Fact::PublishedKey, "whether the recipients have keys", by("encrypted"));
                 continue;
             }
             (false, _) => {
-                out.note(
-                    Fact::ContentRules,
-                    "whether the relay's signature is trusted",
-                    by("trust"),
-                );
+                out.note(Fact::ContentRules, "whether the relay's signature is trusted", by("trust"));
                 continue;
             }
             _ => continue,

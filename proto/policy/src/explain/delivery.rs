@@ -69,27 +69,15 @@ pub struct Delivery {
 
 impl PolicySnapshot {
     /// Describes the sender, the route and the limits for a recipient of `envelope`.
-    pub(super) fn delivery(
-        &self,
-        envelope: &v1::Envelope,
-        recipient: &FinalRecipient,
-    ) -> Result<Delivery, RouteGone> {
-        let FinalRecipient {
-            number, mailbox, ..
-        } = recipient;
+    pub(super) fn delivery(&self, envelope: &v1::Envelope, recipient: &FinalRecipient) -> Result<Delivery, RouteGone> {
+        let FinalRecipient { number, mailbox, .. } = recipient;
         let domain = mailbox.domain().map_or("", DomainName::as_str);
-        let routed = envelope
-            .flow
-            .as_ref()
-            .and_then(|flow| flow.route_of(*number));
+        let routed = envelope.flow.as_ref().and_then(|flow| flow.route_of(*number));
         let way = match routed {
             Some(route) => self.flow_destination(domain, route)?,
             None => self.destination(domain),
         };
-        let srs = envelope
-            .srs
-            .iter()
-            .find(|forward| forward.recipients.contains(number));
+        let srs = envelope.srs.iter().find(|forward| forward.recipients.contains(number));
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
         let (retry, limits) = (&way.retry, &way.limits);
         let first = NextHop::of(&way);
@@ -117,25 +105,16 @@ impl PolicySnapshot {
             },
             tls_level: first.tls_level,
             tls_names: way.tls.names.clone(),
-            tls: from(
-                self.destinations().key_with(domain, |d| d.tls.is_some()),
-                "tls",
-            ),
+            tls: from(self.destinations().key_with(domain, |d| d.tls.is_some()), "tls"),
             delays: retry.delays_ms.iter().map(|ms| yaml::ms(*ms)).collect(),
             lifetime: yaml::ms(retry.lifetime_ms),
             tls_lifetime: yaml::ms(retry.tls_lifetime_ms),
-            retry: from(
-                self.destinations().key_with(domain, |d| d.retry.is_some()),
-                "retry",
-            ),
+            retry: from(self.destinations().key_with(domain, |d| d.retry.is_some()), "retry"),
             connections: limits.connections,
             messages_per_connection: limits.messages_per_connection,
             messages_per_minute: limits.messages_per_minute,
             connections_per_minute: limits.connections_per_minute,
-            limits: from(
-                self.destinations().key_with(domain, |d| d.limits.is_some()),
-                "limits",
-            ),
+            limits: from(self.destinations().key_with(domain, |d| d.limits.is_some()), "limits"),
         })
     }
 }

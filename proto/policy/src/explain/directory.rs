@@ -2,8 +2,8 @@
 //! password.
 use super::{Explanation, Fact, Given, Question, Refusal, source};
 use crate::{
-    AcceptedRecipient, DirectoryAnswers, Draft, ExpandedRecipient, Expansion, FinalRecipient,
-    ListenerRole, PolicySnapshot,
+    AcceptedRecipient, DirectoryAnswers, Draft, ExpandedRecipient, Expansion, FinalRecipient, ListenerRole,
+    PolicySnapshot,
 };
 use sealane_records::v1;
 use sealane_types::Mailbox;
@@ -17,44 +17,23 @@ pub(super) struct Login<'a> {
 
 impl Login<'_> {
     pub(super) fn note(self, out: &mut Explanation) {
-        let Self {
-            submitter,
-            directory,
-        } = self;
-        let text = format!(
-            "Directory/{directory}, for Submitter/{submitter}: the password and the user's own addresses"
-        );
-        out.note_as(
-            Fact::OwnAddresses,
-            text,
-            source(format!("Directory/{directory}"), "owners"),
-        );
+        let Self { submitter, directory } = self;
+        let text =
+            format!("Directory/{directory}, for Submitter/{submitter}: the password and the user's own addresses");
+        out.note_as(Fact::OwnAddresses, text, source(format!("Directory/{directory}"), "owners"));
     }
 }
 
 /// Returns the directory login for a user who is not a submitter with credentials of its own. The
 /// question may also name the submitter that has the directory. A client that is identified as that one
 /// counts as its user, so that the outcome does not depend on the submitter's other credentials.
-pub(super) fn login<'a>(
-    policy: &'a PolicySnapshot,
-    question: &Question,
-    given: &Given<'_>,
-) -> Option<Login<'a>> {
+pub(super) fn login<'a>(policy: &'a PolicySnapshot, question: &Question, given: &Given<'_>) -> Option<Login<'a>> {
     let user = question.user.as_deref();
     let user = user.filter(|user| given.is_identified || !policy.submitters().can_log_in(user))?;
     let named = policy.directories().submitters().find(|(s, _)| *s == user);
-    let first = || {
-        policy
-            .directories()
-            .submitters()
-            .next()
-            .filter(|_| !given.is_identified)
-    };
+    let first = || policy.directories().submitters().next().filter(|_| !given.is_identified);
     let (submitter, directory) = named.or_else(first)?;
-    Some(Login {
-        submitter,
-        directory,
-    })
+    Some(Login { submitter, directory })
 }
 
 /// Expands a recipient with the answers that are given, and returns the first address that lacks one. Only its
@@ -75,23 +54,12 @@ pub(super) fn expand(
         match expansion.map_err(|reply| Refusal::new(&reply, by()))? {
             Expansion::Done { mailboxes, paths } => {
                 let behind = paths.addresses_behind(policy, &taken.named);
-                return Ok((
-                    ExpandedRecipient {
-                        named: taken.named,
-                        mailboxes,
-                        paths,
-                        behind,
-                    },
-                    None,
-                ));
+                return Ok((ExpandedRecipient { named: taken.named, mailboxes, paths, behind }, None));
             }
             Expansion::Needs(questions) => {
                 for question in questions {
                     let Some(answer) = given.recipients.get(&question.address) else {
-                        return Ok((
-                            ExpandedRecipient::without_directories(policy, taken),
-                            Some(question.address),
-                        ));
+                        return Ok((ExpandedRecipient::without_directories(policy, taken), Some(question.address)));
                     };
                     answers.insert(question, answer.clone());
                 }
@@ -110,14 +78,8 @@ pub(super) fn resolve_copies(
 ) {
     let mut copies = FinalRecipient::all(&envelope.recipients);
     copies.retain(|copy| (envelope.plan.iter()).any(|plan| plan.unresolved.contains(&copy.number)));
-    for FinalRecipient {
-        number, mailbox, ..
-    } in copies
-    {
-        let taken = AcceptedRecipient {
-            named: mailbox.clone(),
-            mailboxes: vec![mailbox.clone()],
-        };
+    for FinalRecipient { number, mailbox, .. } in copies {
+        let taken = AcceptedRecipient { named: mailbox.clone(), mailboxes: vec![mailbox.clone()] };
         match expand(policy, ListenerRole::Submission, taken, given) {
             Ok((group, None)) => {
                 let members = policy.members(&mailbox, group.mailboxes, &group.paths);
@@ -144,10 +106,7 @@ pub(super) fn note<'a>(
     for mailbox in mailboxes {
         if let Some(directory) = policy.domains().directory_of(mailbox) {
             let document = format!("Directory/{directory}");
-            let text = format!(
-                "{document}, for {}: recipients",
-                policy.domains().key_of(mailbox)
-            );
+            let text = format!("{document}, for {}: recipients", policy.domains().key_of(mailbox));
             out.note_as(fact.clone(), text, source(document, "url"));
         }
     }

@@ -50,16 +50,11 @@ pub(super) fn rewrite(
     draft: &Draft,
     matches: &[Match],
 ) -> Option<Rewrite> {
-    let target = matches
-        .iter()
-        .rev()
-        .find_map(|found| found.rule.new_author());
+    let target = matches.iter().rev().find_map(|found| found.rule.new_author());
     let author = question.author.as_ref();
-    let rewrite = target
-        .map(|target| draft.rewrite(policy, target, author))
-        .unwrap_or_default();
-    let is_withheld = (rewrite.address())
-        .is_some_and(|new| draft.would_lose_protection(policy, domains_of(author), new));
+    let rewrite = target.map(|target| draft.rewrite(policy, target, author)).unwrap_or_default();
+    let is_withheld =
+        (rewrite.address()).is_some_and(|new| draft.would_lose_protection(policy, domains_of(author), new));
     (!is_withheld).then_some(rewrite)
 }
 
@@ -73,23 +68,15 @@ fn unknown(rule: &FlowRule, facts: &Facts<'_>, given: &Given<'_>) -> Option<(Fac
         return Some((Fact::Message, "the size".to_owned()));
     }
     let is_unknown = |name: &&String| !given.is_header_complete && !given.message.has_field(name);
-    Some((
-        Fact::Message,
-        format!("the {} field", rule.fields().iter().find(is_unknown)?),
-    ))
+    Some((Fact::Message, format!("the {} field", rule.fields().iter().find(is_unknown)?)))
 }
 
 /// Lists those actions of a rule that take effect.
 pub(super) fn step(found: &Match, has_new_author: bool) -> FlowStep {
     let describe = |action| match action {
         Action::Route(_) if found.recipients.is_empty() => None,
-        Action::RewriteFrom(_) if !has_new_author => {
-            Some(format!("{action}, withheld to preserve protection"))
-        }
+        Action::RewriteFrom(_) if !has_new_author => Some(format!("{action}, withheld to preserve protection")),
         _ => Some(action.to_string()),
     };
-    FlowStep {
-        rule: found.rule.key().to_owned(),
-        actions: found.rule.actions().filter_map(describe).collect(),
-    }
+    FlowStep { rule: found.rule.key().to_owned(), actions: found.rule.actions().filter_map(describe).collect() }
 }

@@ -49,9 +49,7 @@ impl NextHop {
             token_url: login.and_then(|l| Some(l.oauth.as_ref()?.token_url.clone())),
             tenant: route.is_some_and(|r| r.to_tenant),
             client_certificate: route.and_then(|r| r.client_certificate.clone()),
-            seal: route
-                .map(|r| r.seal.clone())
-                .filter(|domain| !domain.is_empty()),
+            seal: route.map(|r| r.seal.clone()).filter(|domain| !domain.is_empty()),
             tls_level: match entry.tls.level() {
                 _ if entry.socket().is_some() => Self::UNIX_SOCKET,
                 Level::Unspecified => level_name(Level::Encrypt),

@@ -1,8 +1,6 @@
 //! Describes the content protection that the planner gives each delivery of a submission, and whether there are keys for it.
 use super::{Explanation, Fact, Given, RecipientKeys, Refusal, source};
-use crate::{
-    Draft, Encryption, FinalRecipient, Mail, Owed, PolicySnapshot, ProtectionPlan, ProtectionRule,
-};
+use crate::{Draft, Encryption, FinalRecipient, Mail, Owed, PolicySnapshot, ProtectionPlan, ProtectionRule};
 use sealane_records::v1::{self, content_document::Protection as Format};
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use serde::Serialize;
@@ -60,20 +58,15 @@ pub(super) fn explain(
     envelope: &mut v1::Envelope,
     out: &mut Explanation,
 ) -> Result<Applied, Refusal> {
-    let described = draft.store_protection(policy, authors, envelope, |mail, plan| {
-        describe(policy, mail, &plan, author, given, out)
-    });
-    let is_required =
-        |number| (envelope.plan.as_ref()).is_some_and(|plan| plan.requires_encryption(number));
+    let described = draft
+        .store_protection(policy, authors, envelope, |mail, plan| describe(policy, mail, &plan, author, given, out));
+    let is_required = |number| (envelope.plan.as_ref()).is_some_and(|plan| plan.requires_encryption(number));
     let reads_author = draft.may_be_protected(policy) && policy.protections().requires_encryption();
     if reads_author && author.is_none() && !(0..).take(out.deliveries.len()).all(is_required) {
         let text = "the From field, for encrypt.require of its domain".to_owned();
         out.note_as(Fact::Message, text, super::Source::default());
     }
-    described.flatten().unwrap_or(Ok(Applied {
-        is_signed: false,
-        is_encrypted: Some(false),
-    }))
+    described.flatten().unwrap_or(Ok(Applied { is_signed: false, is_encrypted: Some(false) }))
 }
 
 fn describe(
@@ -85,9 +78,7 @@ fn describe(
     out: &mut Explanation,
 ) -> Option<Result<Applied, Refusal>> {
     let author = author.or(mail.sender.mailbox());
-    let signer = author
-        .and_then(Mailbox::domain)
-        .filter(|own| plan.signers.contains(own));
+    let signer = author.and_then(Mailbox::domain).filter(|own| plan.signers.contains(own));
     let signer = signer.unwrap_or(&plan.domain);
     let document = format!("Protection/{signer}");
     let signing = match plan.signers.contains(signer) {
@@ -99,20 +90,12 @@ fn describe(
             let text = format!(
                 "Protection of {signer}: the message has to be signed, and there is no key for its From address, or its submitter may not use that"
             );
-            return Some(Err(Refusal::new(
-                &Reply::new(550, (5, 7, 5), text),
-                source(document, "sign"),
-            )));
+            return Some(Err(Refusal::new(&Reply::new(550, (5, 7, 5), text), source(document, "sign"))));
         }
         Ok(is_signed) => is_signed,
         Err(why) => {
-            let text = format!(
-                "Protection of {signer} does not work: {why}. Its policy document has to be corrected"
-            );
-            return Some(Err(Refusal::new(
-                &Reply::new(451, (4, 7, 5), text),
-                source(document, "sign"),
-            )));
+            let text = format!("Protection of {signer} does not work: {why}. Its policy document has to be corrected");
+            return Some(Err(Refusal::new(&Reply::new(451, (4, 7, 5), text), source(document, "sign"))));
         }
     };
     let mut is_encrypted = Some(true);
@@ -127,12 +110,9 @@ fn describe(
         };
         let (key, chosen) = key(policy, rule, recipient, owed, given);
         let names = || Vec::from_iter(policy.domains().canonical(&recipient.mailbox).names());
-        let decrypting = policy
-            .decrypting_for(&recipient.mailbox, owed)
-            .zip(given.keys);
+        let decrypting = policy.decrypting_for(&recipient.mailbox, owed).zip(given.keys);
         let is_futile = decrypting.is_some_and(|(own, keys)| {
-            keys.decrypting(own.document(), &names())
-                .make_encryption_futile(chosen.as_deref())
+            keys.decrypting(own.document(), &names()).make_encryption_futile(chosen.as_deref())
         });
         let is_apart = is_futile || (owed.is_excepted && owed.encryption == Encryption::Never);
         let encryption = match owed.encryption {
@@ -141,32 +121,20 @@ fn describe(
             Encryption::Required | Encryption::Preferred => "preferred",
             Encryption::Never => "never",
         };
-        let protection = OwedProtection {
-            document: document.clone(),
-            encryption,
-            signature: is_signed,
-        };
+        let protection = OwedProtection { document: document.clone(), encryption, signature: is_signed };
         delivery.protection = (is_signed || encryption != "never").then_some(protection);
         if is_apart {
             is_encrypted = is_encrypted.map(|all| all && delivery.copy.is_some());
             continue;
         }
-        let addressee = Addressee {
-            recipient,
-            owed,
-            rule,
-            key,
-        };
+        let addressee = Addressee { recipient, owed, rule, key };
         delivery.is_key_unknown = addressee.key == Key::Unknown;
         if owed.encryption == Encryption::Required && addressee.may_pick_up() {
             delivery.pickup = Some(source(document, "encrypt.otherwise"));
         }
         // The fault of a copy refuses no message.
         if delivery.copy.is_none() {
-            parts
-                .entry(recipient.mailbox.domain())
-                .or_default()
-                .push(addressee);
+            parts.entry(recipient.mailbox.domain()).or_default().push(addressee);
         }
     }
     for part in parts.into_values() {
@@ -175,10 +143,7 @@ fn describe(
             Err(refusal) => return Some(Err(refusal)),
         }
     }
-    Some(Ok(Applied {
-        is_signed,
-        is_encrypted,
-    }))
+    Some(Ok(Applied { is_signed, is_encrypted }))
 }
 
 /// Returns whether the relay signs the message, or why it cannot although it has to.
@@ -218,33 +183,17 @@ fn key(
         return (Key::Unknown, None);
     };
     let canonical = policy.domains().canonical(&recipient.mailbox);
-    let names = Vec::from_iter(
-        [recipient.mailbox.to_string()]
-            .into_iter()
-            .chain(canonical.names()),
-    );
-    let documents = owed
-        .documents
-        .iter()
-        .filter_map(|name| policy.protections().of(name));
-    let found: Vec<RecipientKeys> = documents
-        .map(|rule| keys.recipient(rule.document(), &names))
-        .collect();
+    let names = Vec::from_iter([recipient.mailbox.to_string()].into_iter().chain(canonical.names()));
+    let documents = owed.documents.iter().filter_map(|name| policy.protections().of(name));
+    let found: Vec<RecipientKeys> = documents.map(|rule| keys.recipient(rule.document(), &names)).collect();
     let is_listed = found.iter().any(|keys| keys.is_listed);
     let has_valid_smime = found.iter().any(|keys| keys.has_valid_smime);
     let has_valid_openpgp = found.iter().any(|keys| keys.has_valid_openpgp);
     let is_taken = |format: Format| {
-        let mut rules = owed
-            .content_rules
-            .iter()
-            .filter_map(|name| policy.contents().get(name));
-        rules.all(|rule| {
-            rule.document().encrypted.is_empty() || rule.document().encrypted().any(|f| f == format)
-        })
+        let mut rules = owed.content_rules.iter().filter_map(|name| policy.contents().get(name));
+        rules.all(|rule| rule.document().encrypted.is_empty() || rule.document().encrypted().any(|f| f == format))
     };
-    let key = if (has_valid_smime && is_taken(Format::Smime))
-        || (has_valid_openpgp && is_taken(Format::Openpgp))
-    {
+    let key = if (has_valid_smime && is_taken(Format::Smime)) || (has_valid_openpgp && is_taken(Format::Openpgp)) {
         Key::Usable
     } else if has_valid_smime || has_valid_openpgp {
         Key::OtherFormat
@@ -254,16 +203,10 @@ fn key(
     {
         Key::Missing
     } else {
-        given.has_published_key.map_or(
-            Key::Unknown,
-            |has| if has { Key::Usable } else { Key::Missing },
-        )
+        given.has_published_key.map_or(Key::Unknown, |has| if has { Key::Usable } else { Key::Missing })
     };
     let chosen: Vec<_> = found.into_iter().flat_map(|keys| keys.chosen).collect();
-    (
-        key,
-        Some(chosen).filter(|chosen| key == Key::Missing || !chosen.is_empty()),
-    )
+    (key, Some(chosen).filter(|chosen| key == Key::Missing || !chosen.is_empty()))
 }
 
 impl Addressee<'_> {
@@ -276,20 +219,13 @@ impl Addressee<'_> {
 }
 
 /// Returns whether the content that the recipients in one domain share is encrypted, or `None` if that is not known.
-fn encrypts(
-    policy: &PolicySnapshot,
-    part: Vec<Addressee<'_>>,
-    out: &mut Explanation,
-) -> Result<Option<bool>, Refusal> {
-    let by = |to: &Addressee<'_>, field| {
-        source(format!("Protection/{}", to.rule.document().name), field)
-    };
+fn encrypts(policy: &PolicySnapshot, part: Vec<Addressee<'_>>, out: &mut Explanation) -> Result<Option<bool>, Refusal> {
+    let by = |to: &Addressee<'_>, field| source(format!("Protection/{}", to.rule.document().name), field);
     let (picking, mut others): (Vec<_>, Vec<_>) = part.into_iter().partition(|to| to.may_pick_up());
     let is_required = |to: &Addressee<'_>| to.owed.encryption == Encryption::Required;
     if others.iter().any(is_required) {
         for to in picking {
-            out.deliveries[to.recipient.number as usize].pickup =
-                Some(by(&to, "encrypt.otherwise"));
+            out.deliveries[to.recipient.number as usize].pickup = Some(by(&to, "encrypt.otherwise"));
         }
     } else {
         others.extend(picking.into_iter().filter(|to| !is_required(to)));
@@ -297,31 +233,18 @@ fn encrypts(
     let Some(needy) = others.iter().find(|to| policy.needs_key(to.owed)) else {
         // Preferred encryption needs the wish and a key for each of them.
         let prevents = |to: &Addressee<'_>| {
-            to.owed.encryption == Encryption::Never
-                || matches!(to.key, Key::Missing | Key::OtherFormat)
+            to.owed.encryption == Encryption::Never || matches!(to.key, Key::Missing | Key::OtherFormat)
         };
         return Ok(match others.is_empty() || others.iter().any(prevents) {
             true => Some(false),
-            false => others
-                .iter()
-                .all(|to| to.key == Key::Usable)
-                .then_some(true),
+            false => others.iter().all(|to| to.key == Key::Usable).then_some(true),
         });
     };
     let (rule, name) = (needy.rule, &needy.rule.document().name);
-    let lacking = others
-        .iter()
-        .find(|to| matches!(to.key, Key::Missing | Key::OtherFormat));
-    let unknown = others
-        .iter()
-        .find(|to| to.key == Key::Unknown)
-        .filter(|_| lacking.is_none());
+    let lacking = others.iter().find(|to| matches!(to.key, Key::Missing | Key::OtherFormat));
+    let unknown = others.iter().find(|to| to.key == Key::Unknown).filter(|_| lacking.is_none());
     if unknown.is_some() {
-        out.note(
-            Fact::PublishedKey,
-            "whether the recipients have keys",
-            by(needy, "encrypt"),
-        );
+        out.note(Fact::PublishedKey, "whether the recipients have keys", by(needy, "encrypt"));
     }
     // A domain has pick-up because its recipients usually have no key.
     let Some(to) = lacking.or(unknown.filter(|_| rule.document().pickup)) else {

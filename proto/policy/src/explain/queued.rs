@@ -15,10 +15,7 @@ impl PolicySnapshot {
         recipients: Vec<FinalRecipient>,
     ) -> Vec<(u32, v1::RecipientPlan)> {
         let (stored, sender) = (envelope.plan.as_deref(), ReversePath::NULL);
-        let mail = Mail {
-            stored,
-            ..Mail::new("", &sender, recipients)
-        };
+        let mail = Mail { stored, ..Mail::new("", &sender, recipients) };
         let plan = |(recipient, via): (&FinalRecipient, _)| {
             let number = recipient.number;
             let mut plan = v1::RecipientPlan {
@@ -29,10 +26,7 @@ impl PolicySnapshot {
                 ..Default::default()
             };
             match self.delivery(envelope, recipient) {
-                Ok(delivery) => {
-                    (plan.route, plan.tls) =
-                        (route(&delivery), tls(&delivery, envelope, plan.is_copy))
-                }
+                Ok(delivery) => (plan.route, plan.tls) = (route(&delivery), tls(&delivery, envelope, plan.is_copy)),
                 Err(gone) => plan.route = gone.to_string(),
             }
             let given = envelope.recipients.get(number as usize);
@@ -41,11 +35,7 @@ impl PolicySnapshot {
             }
             (number, plan)
         };
-        mail.recipients
-            .iter()
-            .zip(self.stored_origins(&mail, MAX_ORIGINS))
-            .map(plan)
-            .collect()
+        mail.recipients.iter().zip(self.stored_origins(&mail, MAX_ORIGINS)).map(plan).collect()
     }
 }
 

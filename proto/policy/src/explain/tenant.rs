@@ -3,35 +3,22 @@ use super::{Client, Explanation, Given, Question, Refusal, access, admission};
 use crate::{PolicySnapshot, ProviderClient, TenantFields};
 
 /// Returns the tenant that the client and the header prove.
-pub(super) fn identify<'a>(
-    policy: &'a PolicySnapshot,
-    question: &Question,
-    given: &Given<'_>,
-) -> Option<&'a str> {
+pub(super) fn identify<'a>(policy: &'a PolicySnapshot, question: &Question, given: &Given<'_>) -> Option<&'a str> {
     let client = ProviderClient {
         names: given.certificate.as_ref().map_or(&[], |shown| &shown.names),
         address: question.client,
     };
-    policy
-        .tenants()
-        .identify(client, &TenantFields::of(&given.message))
+    policy.tenants().identify(client, &TenantFields::of(&given.message))
 }
 
 /// Whether the message is one that the `tenant` passes on. If the question names the submitter, the provider's
 /// stamps go without saying.
-pub(super) fn is_forwarded(
-    policy: &PolicySnapshot,
-    tenant: &str,
-    question: &Question,
-    given: &Given<'_>,
-) -> bool {
+pub(super) fn is_forwarded(policy: &PolicySnapshot, tenant: &str, question: &Question, given: &Given<'_>) -> bool {
     let mut fields = TenantFields::of(&given.message);
     if question.user.is_some() {
         fields.assume_written_there();
     }
-    policy
-        .tenants()
-        .is_forwarded(tenant, &question.from, &fields)
+    policy.tenants().is_forwarded(tenant, &question.from, &fields)
 }
 
 /// Explains RCPT TO, at which the tenant is not known yet.
@@ -45,10 +32,7 @@ pub(super) fn before_header(
     if policy.is_provisional(&question.to) {
         return Ok(());
     }
-    let client = Client {
-        submitter: None,
-        ..tenant
-    };
+    let client = Client { submitter: None, ..tenant };
     let named = admission::recipient(policy, question, None, client, out)?.named;
     let behind = policy.domains().addresses_behind(&named);
     let facts = access::facts(question, client, given, &named, &behind);

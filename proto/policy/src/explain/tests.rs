@@ -62,41 +62,14 @@ fn a_refusal_names_reply_document_and_field() {
     };
     let unauthenticated = |to| ask("eve@a.example", to, |_| {});
     for (output, reply, by) in [
-        (
-            unauthenticated("eve@example.org"),
-            "550 5.1.1",
-            "Domain/example.org: recipients",
-        ),
-        (
-            unauthenticated("x@other.example"),
-            "550 5.7.1",
-            "Domain/other.example: name",
-        ),
-        (
-            ask("eve@a.example", "x@b.example", user("app")),
-            "550 5.7.1",
-            "Submitter/app: senders",
-        ),
-        (
-            ask("a@example.org", "x@b.example", user("printers")),
-            "535 5.7.8",
-            "Submitter/printers: password",
-        ),
-        (
-            ask("a@example.org", "x@b.example", client("10.0.9.1")),
-            "530 5.7.0",
-            "default",
-        ),
-        (
-            ask("a@example.org", "x@b.example", client("10.0.8.1")),
-            "550 5.7.1",
-            "Submitter/printers: senders",
-        ),
+        (unauthenticated("eve@example.org"), "550 5.1.1", "Domain/example.org: recipients"),
+        (unauthenticated("x@other.example"), "550 5.7.1", "Domain/other.example: name"),
+        (ask("eve@a.example", "x@b.example", user("app")), "550 5.7.1", "Submitter/app: senders"),
+        (ask("a@example.org", "x@b.example", user("printers")), "535 5.7.8", "Submitter/printers: password"),
+        (ask("a@example.org", "x@b.example", client("10.0.9.1")), "530 5.7.0", "default"),
+        (ask("a@example.org", "x@b.example", client("10.0.8.1")), "550 5.7.1", "Submitter/printers: senders"),
     ] {
-        assert!(
-            output.refused.as_ref().unwrap().starts_with(reply),
-            "{output}"
-        );
+        assert!(output.refused.as_ref().unwrap().starts_with(reply), "{output}");
         assert_eq!(output.decided_by.to_string(), by, "{output}");
         assert!(output.deliveries.is_empty());
     }
@@ -167,8 +140,8 @@ not asked  bl.example, for rule a/listed"
 fn each_delivery_setting_is_explained_with_its_source() {
     let output = ask("eve@a.example", "sales@example.org", |_| {});
     assert_eq!(
-            output.to_string(),
-            "\
+        output.to_string(),
+        "\
 listener   mx
 accepted
 because    Domain/example.org: recipients
@@ -184,7 +157,7 @@ next hop   smtp.provider.example:587, login as us (Destination/*: route)
 TLS        fingerprint (Destination/partner.example: tls)
 retries    after 1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h; returned after 5d, or after 1d if TLS fails (default)
 limits     5 connections, 100 messages on each (Destination/partner.example: limits)"
-        );
+    );
     let output = ask("scanner@example.org", "x@b.example", |q| {
         q.client = Some("10.0.8.1".parse().unwrap());
     });
@@ -199,26 +172,16 @@ fn submit(from: &str, actions: &str, more: &str) -> Explanation {
         "kind: Submitter\nname: app\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
          kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, {actions} }}]\n---\n{more}"
     );
-    ask_under(&yaml, from, "bob@b.example", |q| {
-        q.client = Some([192, 0, 2, 1].into())
-    })
+    ask_under(&yaml, from, "bob@b.example", |q| q.client = Some([192, 0, 2, 1].into()))
 }
 
 #[test]
 fn certified_delivery_that_a_relay_would_refuse_is_refused() {
     let served = "kind: Domain\nname: a.example";
-    assert_eq!(
-        submit("ann@a.example", "certified: true", served).refused,
-        None
-    );
+    assert_eq!(submit("ann@a.example", "certified: true", served).refused, None);
     let output = submit("ann@other.example", "certified: true", served);
     assert_eq!(output.decided_by.to_string(), "Flow/f: r");
-    assert!(
-        output
-            .refused
-            .unwrap()
-            .starts_with("550 5.7.1 Certified-Delivery")
-    );
+    assert!(output.refused.unwrap().starts_with("550 5.7.1 Certified-Delivery"));
 }
 
 #[test]
@@ -230,17 +193,11 @@ fn a_new_author_brings_protection_and_takes_none_away() {
         ("root@host.example", "it@law.example", false),
     ] {
         let output = submit(from, &format!("rewriteFrom: {new}"), law).to_string();
-        assert!(
-            output.contains("protection encryption required"),
-            "{output}"
-        );
+        assert!(output.contains("protection encryption required"), "{output}");
         assert_eq!(output.contains("withheld"), is_withheld, "{output}");
     }
     let unknown = submit("root@host.example", "hold: x", law).not_asked;
-    assert_eq!(
-        unknown,
-        ["the From field, for encrypt.require of its domain"]
-    );
+    assert_eq!(unknown, ["the From field, for encrypt.require of its domain"]);
 }
 
 #[test]
@@ -249,10 +206,7 @@ fn a_content_rule_for_the_alias_of_a_copy_makes_its_members_need_keys() {
                 kind: Content\nname: c\nto: file@law.example\nencrypted: smime\n---\n\
                 kind: Protection\nname: law.example\nencrypt: { prefer: '*' }";
     let unknown = submit("ann@law.example", "copyTo: file@law.example", more).not_asked;
-    assert_eq!(
-        unknown,
-        ["whether the recipients have keys, for Protection/law.example: encrypt"]
-    );
+    assert_eq!(unknown, ["whether the recipients have keys, for Protection/law.example: encrypt"]);
 }
 
 #[test]
@@ -260,14 +214,6 @@ fn a_device_on_port_25_is_told_which_field_its_submitter_lacks() {
     let answer = ask("scanner@example.org", "you@partner.example", |q| {
         (q.client, q.listener) = (Some([10, 0, 8, 5].into()), Some(Listener::Mx));
     });
-    assert_eq!(
-        answer.decided_by.to_string(),
-        "Submitter/printers: listener"
-    );
-    assert!(
-        answer
-            .because
-            .unwrap()
-            .contains("listener: [submission, mx]")
-    );
+    assert_eq!(answer.decided_by.to_string(), "Submitter/printers: listener");
+    assert!(answer.because.unwrap().contains("listener: [submission, mx]"));
 }

@@ -19,11 +19,7 @@ impl fmt::Display for Explanation {
             _ => self.decided_by.to_string(),
         };
         let because = self.because.unwrap_or_default();
-        let between = if by.is_empty() || because.is_empty() {
-            ""
-        } else {
-            ": "
-        };
+        let between = if by.is_empty() || because.is_empty() { "" } else { ": " };
         write!(f, "\nbecause    {by}{between}{because}")?;
         if let Some(rule) = &self.rule {
             write!(f, "\nrule       {rule}")?;
@@ -46,9 +42,7 @@ impl fmt::Display for Explanation {
         for what in &self.not_asked {
             write!(f, "\nnot asked  {what}")?;
         }
-        self.deliveries
-            .iter()
-            .try_for_each(|d| write!(f, "\n\n{d}"))
+        self.deliveries.iter().try_for_each(|d| write!(f, "\n\n{d}"))
     }
 }
 
@@ -67,16 +61,11 @@ impl fmt::Display for Delivery {
         if let Some(owed) = &self.protection {
             let encryption = format!("encryption {}", owed.encryption);
             let encryption = Some(&*encryption).filter(|_| owed.encryption != "never");
-            let both: Vec<_> = (encryption.into_iter())
-                .chain(owed.signature.then_some("signed"))
-                .collect();
+            let both: Vec<_> = (encryption.into_iter()).chain(owed.signature.then_some("signed")).collect();
             write!(f, "\nprotection {} ({})", both.join(", "), owed.document)?;
         }
         if let Some(setting) = &self.pickup {
-            write!(
-                f,
-                "\npick-up    unless a key is found to encrypt it ({setting})"
-            )?;
+            write!(f, "\npick-up    unless a key is found to encrypt it ({setting})")?;
         }
         if let Some(setting) = &self.utf8_header {
             write!(f, "\nSMTPUTF8   not required for the header ({setting})")?;
@@ -105,11 +94,7 @@ impl fmt::Display for Delivery {
             self.tls_lifetime,
             self.retry
         )?;
-        write!(
-            f,
-            "\nlimits     {} connections, {} messages on each",
-            self.connections, self.messages_per_connection
-        )?;
+        write!(f, "\nlimits     {} connections, {} messages on each", self.connections, self.messages_per_connection)?;
         if let Some(n) = self.messages_per_minute {
             write!(f, ", {n} messages a minute")?;
         }

@@ -19,12 +19,7 @@ const MAX_REASON_BYTES: usize = 200;
 const MAX_VALUE_BYTES: usize = 900;
 
 /// The fields that say how to read the body. Changing them would damage it, and any signature.
-const MIME_FIELDS: [&str; 4] = [
-    "MIME-Version",
-    "Content-Type",
-    "Content-Transfer-Encoding",
-    "Content-Disposition",
-];
+const MIME_FIELDS: [&str; 4] = ["MIME-Version", "Content-Type", "Content-Transfer-Encoding", "Content-Disposition"];
 /// The fields that a message may have only once (RFC 5322 section 3.6), and that it has already or
 /// gets from the relay.
 const SINGLE_FIELDS: [&str; 5] = ["Date", "Message-ID", "To", "Cc", "Bcc"];
@@ -46,8 +41,7 @@ pub(crate) fn check(x: &v1::FlowDocument) -> Result<(), FieldError> {
 /// Refuses conditions that cost too much. [`check`] must let them pass in stored documents.
 pub(crate) fn check_cost(x: &v1::FlowDocument) -> Result<(), FieldError> {
     for when in x.rules.iter().filter_map(|rule| rule.when.as_ref()) {
-        Selector::check_cost(&when.condition)
-            .or_else(|why| err("rules", format!("{}: if: {why}", when.name)))?;
+        Selector::check_cost(&when.condition).or_else(|why| err("rules", format!("{}: if: {why}", when.name)))?;
     }
     Ok(())
 }
@@ -62,22 +56,19 @@ fn rule(x: &v1::FlowRule) -> Result<(), FieldError> {
         let why = "is for listener: submission, because nobody logs in at mx";
         return err("submitter", why);
     }
-    let only_submissions =
-        !when.listener.is_empty() && when.listener().all(|l| l == Listener::Submission);
+    let only_submissions = !when.listener.is_empty() && when.listener().all(|l| l == Listener::Submission);
     if x.certified && !only_submissions {
         let why = "is only for listener: submission, because the answers go to your own senders";
         return err("certified", why);
     }
-    let protecting =
-        Action::all(x).find(|action| matches!(action, Action::Encrypt(_) | Action::Sign));
+    let protecting = Action::all(x).find(|action| matches!(action, Action::Encrypt(_) | Action::Sign));
     if let Some(action) = protecting.filter(|_| !only_submissions) {
         let why = "is only for listener: submission, because the relays protect only the mail of your own senders";
         return err(action.name(), why);
     }
     if x.hide_client {
         if !only_submissions {
-            let why =
-                "is only for listener: submission, because the results of SPF name the client";
+            let why = "is only for listener: submission, because the results of SPF name the client";
             return err("hideClient", why);
         }
         let compiled = FlowRule::new("", x.clone());
@@ -93,10 +84,7 @@ fn rule(x: &v1::FlowRule) -> Result<(), FieldError> {
         own_mail(x, when)?;
     }
     if when.named_only && x.route.is_some() {
-        return err(
-            "followAliases",
-            "cannot be false with a route, which goes by the final mailbox",
-        );
+        return err("followAliases", "cannot be false with a route, which goes by the final mailbox");
     }
     if Action::all(x).next().is_none() {
         let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hideClient, hold, reject, rewriteFrom, certified, encrypt, sign or route";
@@ -116,21 +104,12 @@ fn own_mail(x: &v1::FlowRule, when: &v1::AccessRule) -> Result<(), FieldError> {
         return err("rewriteFrom", "needs a whole address with ownMail");
     }
     if *when != allowed {
-        return err(
-            "ownMail",
-            "takes no condition but `to`, because that mail has no client",
-        );
+        return err("ownMail", "takes no condition but `to`, because that mail has no client");
     }
-    match Action::all(x).find(|action| {
-        !matches!(
-            action,
-            Action::Route(_) | Action::RewriteFrom(_) | Action::KeepReplyTo
-        )
-    }) {
-        Some(action) => err(
-            action.name(),
-            "does not go with ownMail, which takes route and rewriteFrom",
-        ),
+    match Action::all(x)
+        .find(|action| !matches!(action, Action::Route(_) | Action::RewriteFrom(_) | Action::KeepReplyTo))
+    {
+        Some(action) => err(action.name(), "does not go with ownMail, which takes route and rewriteFrom"),
         None => Ok(()),
     }
 }
@@ -140,17 +119,14 @@ fn action(action: Action<'_>) -> Result<(), FieldError> {
         Action::RemoveHeaders(names) => each(names, |name| removable(name)),
         Action::AddHeaders(fields) => each(fields, addable),
         Action::SubjectPrefix(text) => one_line(text, MAX_PREFIX_BYTES),
-        Action::RewriteFrom(address) if !address.is_ascii() => Err(format!(
-            "{address:?} is not ASCII: next hops without SMTPUTF8 would refuse the mail"
-        )),
-        Action::RewriteFrom(domain) if domain.starts_with('@') => mailbox(&format!("user{domain}"))
-            .map_err(|_| format!("{domain:?} is not @ and a full domain name")),
+        Action::RewriteFrom(address) if !address.is_ascii() => {
+            Err(format!("{address:?} is not ASCII: next hops without SMTPUTF8 would refuse the mail"))
+        }
+        Action::RewriteFrom(domain) if domain.starts_with('@') => {
+            mailbox(&format!("user{domain}")).map_err(|_| format!("{domain:?} is not @ and a full domain name"))
+        }
         Action::RewriteFrom(address) => mailbox(address),
-        Action::HideClient
-        | Action::KeepReplyTo
-        | Action::Certified
-        | Action::Encrypt(_)
-        | Action::Sign => Ok(()),
+        Action::HideClient | Action::KeepReplyTo | Action::Certified | Action::Encrypt(_) | Action::Sign => Ok(()),
         Action::CopyTo(addresses) => each(addresses, |address| mailbox(address)),
         Action::Reject(text) if !text.is_ascii() => Err("a reply must be ASCII".to_owned()),
         Action::Hold(reason) | Action::Reject(reason) => one_line(reason, MAX_REASON_BYTES),
@@ -180,9 +156,7 @@ fn mailbox(address: &str) -> Result<(), String> {
 
 fn one_line(text: &str, max_bytes: usize) -> Result<(), String> {
     if text.contains(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')) {
-        return Err(format!(
-            "{text:?} has a line end or another control character: write one line of text"
-        ));
+        return Err(format!("{text:?} has a line end or another control character: write one line of text"));
     }
     if text.trim().is_empty() || text.len() > max_bytes {
         return Err(format!("needs 1 to {max_bytes} bytes of text"));

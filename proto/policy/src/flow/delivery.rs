@@ -26,11 +26,7 @@ pub struct FlowPlan<'a> {
 
 impl<'a> FlowPlan<'a> {
     /// Combines the `matches`, which are in the order of their rules, for mail to `mailboxes`.
-    pub(crate) fn new(
-        policy: &PolicySnapshot,
-        matches: &'a [Match],
-        mailboxes: &[Mailbox],
-    ) -> Self {
+    pub(crate) fn new(policy: &PolicySnapshot, matches: &'a [Match], mailboxes: &[Mailbox]) -> Self {
         let mut plan = Self::default();
         for Match { rule, recipients } in matches {
             let rule = rule.as_ref();
@@ -42,8 +38,7 @@ impl<'a> FlowPlan<'a> {
                             if all.iter().ne([&named]) {
                                 plan.copy_aliases.insert(named.to_string());
                             }
-                            plan.copies
-                                .extend(all.into_iter().map(|mailbox| (mailbox, rule)));
+                            plan.copies.extend(all.into_iter().map(|mailbox| (mailbox, rule)));
                         }
                     }
                     Action::Certified => plan.certified_by = Some(rule),
@@ -62,10 +57,7 @@ impl<'a> FlowPlan<'a> {
             }
         }
         if !plan.copies.is_empty() {
-            let mut known: HashSet<_> = mailboxes
-                .iter()
-                .map(|m| policy.domains().identity(m))
-                .collect();
+            let mut known: HashSet<_> = mailboxes.iter().map(|m| policy.domains().identity(m)).collect();
             (plan.copies).retain(|(mailbox, _)| known.insert(policy.domains().identity(mailbox)));
         }
         plan
@@ -87,21 +79,13 @@ impl FlowRule {
     /// Returns the rule's route for these recipients, as the queue stores it.
     pub(crate) fn queued_route(&self, recipients: Vec<u32>) -> v1::FlowRoute {
         let route = self.route().filter(|route| !has_secret(route));
-        v1::FlowRoute {
-            rule: self.key().to_owned(),
-            recipients,
-            route: route.map(without_limits),
-        }
+        v1::FlowRoute { rule: self.key().to_owned(), recipients, route: route.map(without_limits) }
     }
 }
 
 /// Copies a route without its limits, which always come from the present policy.
 fn without_limits(route: &v1::Route) -> v1::Route {
-    v1::Route {
-        limits: None,
-        fallbacks: route.fallbacks.iter().map(without_limits).collect(),
-        ..route.clone()
-    }
+    v1::Route { limits: None, fallbacks: route.fallbacks.iter().map(without_limits).collect(), ..route.clone() }
 }
 
 /// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
@@ -120,24 +104,13 @@ impl PolicySnapshot {
     pub fn encrypted_copies(&self) -> Vec<(&FlowRule, Mailbox, &ProtectionRule)> {
         let mut found = Vec::new();
         for rule in self.all_flow_rules() {
-            for named in rule
-                .spec
-                .copy_to
-                .iter()
-                .flat_map(|text| Mailbox::parse(text))
-            {
+            for named in rule.spec.copy_to.iter().flat_map(|text| Mailbox::parse(text)) {
                 for mailbox in expanded(self, &named) {
                     let both = [&named, &mailbox].map(|address| self.domains().canonical(address));
                     let requires = |p: &&ProtectionRule| {
-                        both.iter().any(|a| p.encryption(a) == Encryption::Required)
-                            && !p.excepts(&both[1])
+                        both.iter().any(|a| p.encryption(a) == Encryption::Required) && !p.excepts(&both[1])
                     };
-                    found.extend(
-                        self.protections()
-                            .iter()
-                            .filter(requires)
-                            .map(|p| (rule, mailbox.clone(), p)),
-                    );
+                    found.extend(self.protections().iter().filter(requires).map(|p| (rule, mailbox.clone(), p)));
                 }
             }
         }
@@ -146,11 +119,7 @@ impl PolicySnapshot {
 
     /// Returns the delivery settings for mail to `domain` that a Flow rule has routed. Everything
     /// but the route is as in [`Self::destination`].
-    pub fn flow_destination(
-        &self,
-        domain: &str,
-        queued: &v1::FlowRoute,
-    ) -> Result<Destination, RouteGone> {
+    pub fn flow_destination(&self, domain: &str, queued: &v1::FlowRoute) -> Result<Destination, RouteGone> {
         let mut rules = self.all_flow_rules().chain(self.own_mail_rules());
         let rule = rules.find(|rule| rule.key() == queued.rule);
         let route = rule.and_then(|rule| rule.route()).or(queued.route.as_ref());

@@ -11,36 +11,25 @@ pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec
         let Some(when) = &rule.when else { continue };
         let mut hint = |text| out.push(format!("rules: {}: {text}", name_of(rule)));
         // A file without any Submitter is only a part of the policy.
-        let is_unknown = |name: &&String| {
-            policy.submitters().any() && policy.submitters().senders(name).is_none()
-        };
+        let is_unknown = |name: &&String| policy.submitters().any() && policy.submitters().senders(name).is_none();
         for name in rule.submitters.iter().filter(is_unknown) {
             hint(format!("submitter: there is no Submitter {name:?}"));
         }
-        if when.listener.is_empty()
-            && when.via.is_empty()
-            && when.from.iter().any(|from| is_own(from, policy))
-        {
+        if when.listener.is_empty() && when.via.is_empty() && when.from.iter().any(|from| is_own(from, policy)) {
             hint(
                 "from: names our own senders, but a rule without `listener` does not apply to \
                  submissions: write listener: submission, or listener: mx if that is meant"
                     .to_owned(),
             );
         }
-        if when.listener.is_empty()
-            && when.via.is_empty()
-            && !rule.rewrite_from.is_empty()
-            && !rule.own_mail
-        {
+        if when.listener.is_empty() && when.via.is_empty() && !rule.rewrite_from.is_empty() && !rule.own_mail {
             hint(
                 "rewriteFrom: a rule without `listener` applies only to the mail of other servers, and would put your address \
                  on it: add the line listener: submission, or listener: mx if that is meant"
                     .to_owned(),
             );
         }
-        crate::access::flow_condition_hints(when, policy)
-            .into_iter()
-            .for_each(&mut hint);
+        crate::access::flow_condition_hints(when, policy).into_iter().for_each(&mut hint);
         for action in Action::all(rule) {
             for text in about(action, when, policy) {
                 hint(format!("{}: {text}", action.name()));
@@ -59,9 +48,7 @@ fn is_own(pattern: &str, policy: &PolicySnapshot) -> bool {
 
 fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
     match action {
-        Action::CopyTo(addresses) => mailboxes(addresses)
-            .flat_map(|mailbox| about_copy(&mailbox, policy))
-            .collect(),
+        Action::CopyTo(addresses) => mailboxes(addresses).flat_map(|mailbox| about_copy(&mailbox, policy)).collect(),
         Action::RewriteFrom(address) => about_new_sender(address, when, policy),
         Action::Route(route) => about_route(route, when, policy),
         Action::RemoveHeaders(names) => {
@@ -82,10 +69,7 @@ fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> 
         Action::Encrypt(v1::AskedEncryption::Required) | Action::Sign
             if policy.submitters().any() && !policy.protections().any() =>
         {
-            vec![
-                "there is no Protection document, so all mail that this rule matches is refused"
-                    .to_owned(),
-            ]
+            vec!["there is no Protection document, so all mail that this rule matches is refused".to_owned()]
         }
         Action::HideClient
         | Action::KeepReplyTo
@@ -105,21 +89,14 @@ fn mailboxes(addresses: &[String]) -> impl Iterator<Item = Mailbox> {
 
 fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
-    if mailbox.domain().is_some_and(|d| policy.domains().serves(d))
-        && policy.domains().accepts(mailbox).is_err()
-    {
-        out.push(format!(
-            "{mailbox} is in no `recipients`: does the mailbox exist?"
-        ));
+    if mailbox.domain().is_some_and(|d| policy.domains().serves(d)) && policy.domains().accepts(mailbox).is_err() {
+        out.push(format!("{mailbox} is in no `recipients`: does the mailbox exist?"));
     }
     let behind = policy.domains().addresses_behind(mailbox);
     for content in policy.contents().iter().map(|rule| rule.document()) {
         let to = crate::address::AddressPatterns::restricting(&content.to);
         if behind.iter().any(|address| to.matches(address)) {
-            out.push(format!(
-                "{mailbox} gets copies that have not met Content/{}",
-                content.name
-            ));
+            out.push(format!("{mailbox} gets copies that have not met Content/{}", content.name));
         }
     }
     out
@@ -148,33 +125,22 @@ fn about_new_sender(address: &str, when: &v1::AccessRule, policy: &PolicySnapsho
             rule.document().name
         )
     };
-    policy
-        .contents()
-        .iter()
-        .filter(is_evaded)
-        .map(warning)
-        .collect()
+    policy.contents().iter().filter(is_evaded).map(warning).collect()
 }
 
 fn about_route(route: &v1::Route, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
     for named in mailboxes(&when.to) {
-        let is_itself =
-            |m: &Mailbox| policy.domains().identity(m) == policy.domains().identity(&named);
+        let is_itself = |m: &Mailbox| policy.domains().identity(m) == policy.domains().identity(&named);
         if (policy.domains().mailboxes(&named)).is_ok_and(|all| !all.iter().any(is_itself)) {
-            out.push(format!(
-                "{named} is an alias, and routes go by the final mailbox: name its members in `to`"
-            ));
+            out.push(format!("{named} is an alias, and routes go by the final mailbox: name its members in `to`"));
         }
     }
     let domains = when.to.iter().filter_map(|to| Some(to.rsplit_once('@')?.1));
     let mut domains = domains.chain(when.to.is_empty().then_some("*"));
     let level = |domain| policy.destination_via(domain, Some(route)).tls.level();
     if route.logins().next().is_some() && domains.any(|domain| level(domain) == Level::Encrypt) {
-        out.push(
-            "with tls.level encrypt any server that answers gets the password: write secure"
-                .to_owned(),
-        );
+        out.push("with tls.level encrypt any server that answers gets the password: write secure".to_owned());
     }
     out
 }

@@ -42,11 +42,7 @@ impl ReceivedMessage {
 
     /// Returns the values of the field `name`, which must be in lower case.
     pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.fields
-            .get(name)
-            .into_iter()
-            .flatten()
-            .map(String::as_str)
+        self.fields.get(name).into_iter().flatten().map(String::as_str)
     }
 
     /// Whether a field is recorded under this name, which must be in lower case.
@@ -127,20 +123,11 @@ impl Candidate {
     }
 
     /// Refuses a message whose repeated fields would make its `candidates` cost too much to evaluate.
-    pub fn check_repetitions(
-        candidates: &[Self],
-        message: &ReceivedMessage,
-    ) -> Result<(), Undecided> {
+    pub fn check_repetitions(candidates: &[Self], message: &ReceivedMessage) -> Result<(), Undecided> {
         let cost = |Self { rule, groups }: &Self| {
-            let values = rule
-                .fields()
-                .iter()
-                .filter_map(|name| message.fields.get(name));
-            let combinations =
-                values.fold(1, |n: u64, values| n.saturating_mul(values.len() as u64));
-            let once = groups
-                .iter()
-                .map(|(pending, _)| rule.selector.cost(pending));
+            let values = rule.fields().iter().filter_map(|name| message.fields.get(name));
+            let combinations = values.fold(1, |n: u64, values| n.saturating_mul(values.len() as u64));
+            let once = groups.iter().map(|(pending, _)| rule.selector.cost(pending));
             (combinations - 1).saturating_mul(once.sum())
         };
         let total = candidates.iter().map(cost).fold(0, u64::saturating_add);
@@ -150,11 +137,7 @@ impl Candidate {
     /// Evaluates the rule's `if`, given check results such as `("spf", "fail")`. Where fields are
     /// repeated, it suffices that the condition holds for one of them, because mail programs
     /// disagree on which they show.
-    pub fn evaluate(
-        &self,
-        message: &ReceivedMessage,
-        results: &[(&str, &str)],
-    ) -> Result<Option<Match>, Undecided> {
+    pub fn evaluate(&self, message: &ReceivedMessage, results: &[(&str, &str)]) -> Result<Option<Match>, Undecided> {
         let rule = &self.rule;
         let combinations = message.combinations(rule.fields());
         let combinations = combinations.ok_or(Undecided::RepeatedFields)?;
@@ -163,20 +146,14 @@ impl Candidate {
         for (pending, positions) in &self.groups {
             for fields in &combinations {
                 let holds = rule.selector.holds(pending, fields, size, results);
-                let undecided = |why| Undecided::Condition {
-                    rule: rule.key().to_owned(),
-                    why,
-                };
+                let undecided = |why| Undecided::Condition { rule: rule.key().to_owned(), why };
                 if holds.map_err(undecided)? {
                     recipients.get_or_insert_default().extend(positions);
                     break;
                 }
             }
         }
-        Ok(recipients.map(|recipients| Match {
-            rule: rule.clone(),
-            recipients,
-        }))
+        Ok(recipients.map(|recipients| Match { rule: rule.clone(), recipients }))
     }
 }
 
@@ -185,8 +162,7 @@ impl FlowRule {
     fn may_match(&self, facts: &Facts<'_>, from: Option<&CanonicalAddress>) -> bool {
         let submitters = &self.spec.submitters;
         let is_client = |name: &String| Some(name.as_str()) == facts.submitter;
-        (submitters.is_empty() || submitters.iter().any(is_client))
-            && self.selector.may_match(facts, from)
+        (submitters.is_empty() || submitters.iter().any(is_client)) && self.selector.may_match(facts, from)
     }
 }
 
@@ -216,17 +192,9 @@ impl PolicySnapshot {
     }
 
     /// Returns the rules with `ownMail` that match `mailbox`, the last one first.
-    pub(crate) fn own_mail_rules_for<'a>(
-        &'a self,
-        mailbox: &'a Mailbox,
-    ) -> impl Iterator<Item = &'a FlowRule> {
+    pub(crate) fn own_mail_rules_for<'a>(&'a self, mailbox: &'a Mailbox) -> impl Iterator<Item = &'a FlowRule> {
         let rules = self.own_mail_rules().iter().rev();
-        rules.filter(move |rule| {
-            rule.matches_all
-                || rule
-                    .selector
-                    .selects_mailbox(self, ListenerRole::Mx, mailbox)
-        })
+        rules.filter(move |rule| rule.matches_all || rule.selector.selects_mailbox(self, ListenerRole::Mx, mailbox))
     }
 
     /// Returns the lookups that Flow rules need for this recipient, each with a rule that needs it.
@@ -235,10 +203,7 @@ impl PolicySnapshot {
         let mut lookups = BTreeMap::new();
         for rule in self.flow_rules() {
             let needed = rule.selector.lookups();
-            if !needed.is_empty()
-                && rule.may_match(facts, addresses.sender())
-                && rule.selector.reaches(&addresses)
-            {
+            if !needed.is_empty() && rule.may_match(facts, addresses.sender()) && rule.selector.reaches(&addresses) {
                 lookups.extend(needed.iter().map(|lookup| (lookup, rule.key())));
             }
         }
@@ -251,25 +216,12 @@ impl PolicySnapshot {
     ///
     /// A route is matched against each mailbox, because the members of an alias may be at different
     /// hosts. All other actions also match through aliases, as an Access rule does.
-    pub fn flow_candidates(
-        &self,
-        facts: &Facts<'_>,
-        findings: &Findings,
-        draft: &Draft,
-    ) -> Vec<Candidate> {
-        let named: Vec<_> = draft
-            .named()
-            .iter()
-            .flat_map(|text| Mailbox::parse(text))
-            .collect();
+    pub fn flow_candidates(&self, facts: &Facts<'_>, findings: &Findings, draft: &Draft) -> Vec<Candidate> {
+        let named: Vec<_> = draft.named().iter().flat_map(|text| Mailbox::parse(text)).collect();
         let mailboxes = draft.mailboxes();
-        let from = facts
-            .from
-            .mailbox()
-            .map(|from| self.domains().canonical(from));
+        let from = facts.from.mailbox().map(|from| self.domains().canonical(from));
         let behind = LazyCell::new(|| {
-            let addresses =
-                |to| Addresses::new(self, facts.from, draft.paths().addresses_behind(self, to));
+            let addresses = |to| Addresses::new(self, facts.from, draft.paths().addresses_behind(self, to));
             named.iter().map(addresses).collect::<Vec<_>>()
         });
         let alone = LazyCell::new(|| {

@@ -11,14 +11,9 @@ use sealane_records::{
 use std::slice;
 
 fn as_destination(name: &str, route: &v1::Route) -> v1::Document {
-    let destination = v1::DestinationDocument {
-        name: name.to_owned(),
-        route: Some(route.clone()),
-        ..Default::default()
-    };
-    v1::Document {
-        kind: Some(Kind::Destination(destination)),
-    }
+    let destination =
+        v1::DestinationDocument { name: name.to_owned(), route: Some(route.clone()), ..Default::default() };
+    v1::Document { kind: Some(Kind::Destination(destination)) }
 }
 
 fn destination_of(rule: &v1::FlowRule) -> Option<v1::Document> {
@@ -32,10 +27,7 @@ pub(super) fn has_secret(route: &v1::Route) -> bool {
 
 /// Fills in the omitted secrets of a Flow document from the `stored` rules of the same names.
 /// Returns whether it filled any.
-pub(crate) fn keep_passwords(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub(crate) fn keep_passwords(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let Some(Kind::Flow(flow)) = &mut document.kind else {
         return Ok(false);
     };
@@ -53,10 +45,7 @@ pub(crate) fn keep_passwords(
         let key = document_key(&destination);
         let place = format!("Flow/{}: rules: {}", flow.name, name_of(rule));
         let filled = logins::keep_passwords(slice::from_mut(&mut destination), &old);
-        kept |= filled.map_err(|e| FieldError {
-            field: e.field.replacen(&key, &place, 1),
-            ..e
-        })?;
+        kept |= filled.map_err(|e| FieldError { field: e.field.replacen(&key, &place, 1), ..e })?;
         rule.route = logins::route(&destination).cloned();
     }
     Ok(kept)

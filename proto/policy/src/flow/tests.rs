@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
-    Given, Listener, ListenerRole, PolicySnapshot, Question, explain_message, hide_passwords,
-    hints, keep_passwords, parse_yaml, to_yaml,
+    Given, Listener, ListenerRole, PolicySnapshot, Question, explain_message, hide_passwords, hints, keep_passwords,
+    parse_yaml, to_yaml,
 };
 use sealane_types::{Mailbox, ReversePath};
 
@@ -70,9 +70,7 @@ fn explain_names_each_rule_that_acts_and_each_delivery() {
     let explained = |question| {
         let text = crate::explain(&policy, &question).to_string();
         let labels = ["flow ", "not asked ", "to ", "next hop "];
-        let lines = text
-            .lines()
-            .filter(|l| labels.iter().any(|x| l.starts_with(x)));
+        let lines = text.lines().filter(|l| labels.iter().any(|x| l.starts_with(x)));
         lines.collect::<Vec<_>>().join("\n")
     };
     assert_eq!(
@@ -114,10 +112,7 @@ fn a_rule_asks_for_certified_delivery_of_submissions_only() {
     let submission = question("ann@clinic.example", "x@b.example", Listener::Submission);
     let answer = explain_message(&policy(&rule), &submission, &given);
     assert_eq!(answer.flow[0].actions, ["certified"]);
-    let why = read(&flow(&[
-        "name: r, listener: [mx, submission], certified: true",
-    ]))
-    .unwrap_err();
+    let why = read(&flow(&["name: r, listener: [mx, submission], certified: true"])).unwrap_err();
     assert!(why.contains("is only for listener: submission"), "{why}");
 }
 
@@ -192,10 +187,7 @@ fn what_could_inject_a_field_or_damage_a_message_is_refused_with_its_place() {
         ("to: [a@b.example]", "action: is missing"),
         ("listener: mx, hideClient: true", "hideClient: is only for"),
         ("if: size > 1, hideClient: true", "cannot read the message"),
-        (
-            "if: subject == 'a', hideClient: true",
-            "cannot read the message",
-        ),
+        ("if: subject == 'a', hideClient: true", "cannot read the message"),
         ("followAliases: false, route: a.example", "followAliases: "),
         ("listener: mx, submitter: a, hold: x", "nobody logs in"),
         ("if: \"subjet == ''\", hold: x", "write subject"),
@@ -203,10 +195,7 @@ fn what_could_inject_a_field_or_damage_a_message_is_refused_with_its_place() {
         ("if: \"size > 'a'\", hold: x", "if: "),
     ] {
         let why = read(&flow(&[&format!("name: r, {fields}")])).unwrap_err();
-        assert!(
-            why.contains("rules: r: ") && why.contains(expected),
-            "{why}"
-        );
+        assert!(why.contains("rules: r: ") && why.contains(expected), "{why}");
     }
     let access = "kind: Access\nname: a\nrules: [{ name: r, if: \"subject == ''\", then: reject }]";
     assert!(read(access).unwrap_err().contains("nothing to read"));
@@ -255,9 +244,7 @@ fn queued_routes(policy: &PolicySnapshot) -> Vec<v1::FlowRoute> {
     let evaluate = |c: &Candidate| c.evaluate(&ReceivedMessage::default(), &[]).unwrap();
     let matches: Vec<_> = candidates.iter().filter_map(evaluate).collect();
     let mut envelope = draft.to_envelope(policy);
-    draft
-        .apply_flow(policy, &matches, &Default::default(), 0, &mut envelope)
-        .unwrap();
+    draft.apply_flow(policy, &matches, &Default::default(), 0, &mut envelope).unwrap();
     envelope.flow.unwrap().routes
 }
 
@@ -268,10 +255,7 @@ fn a_queued_route_follows_its_rule_and_outlives_it_unless_it_has_a_secret() {
     let [plain, secret] = &queued_routes(&first)[..] else {
         panic!("not two routes");
     };
-    assert_eq!(
-        (&plain.recipients, &secret.recipients),
-        (&vec![0], &vec![1])
-    );
+    assert_eq!((&plain.recipients, &secret.recipients), (&vec![0], &vec![1]));
     assert_eq!(secret.route, None);
     let way = first.flow_destination("clinic.example", secret).unwrap();
     assert_eq!(way.tls.level(), v1::tls_requirement::Level::Secure);
@@ -313,10 +297,7 @@ fn likely_mistakes_get_a_warning() {
     ];
     assert_eq!(hints.len(), expected.len(), "{hints:?}");
     for (hint, start) in hints.iter().zip(expected) {
-        assert!(
-            hint.starts_with(&format!("Flow/f: rules: {start}")),
-            "{hint}"
-        );
+        assert!(hint.starts_with(&format!("Flow/f: rules: {start}")), "{hint}");
     }
 }
 
@@ -332,9 +313,7 @@ fn a_new_sender_that_a_content_rule_covers_gets_a_warning_unless_the_given_ones_
     ] {
         let content = format!("kind: Content\nname: sealed\nfrom: {from}\nencrypted: smime\n---\n");
         let mut found = hints(&read(&format!("{SITE}{content}{flow}")).unwrap());
-        found.retain(|hint| {
-            hint.contains("can leave as it@clinic.example without having met Content/sealed")
-        });
+        found.retain(|hint| hint.contains("can leave as it@clinic.example without having met Content/sealed"));
         assert_eq!(found.len(), warnings, "{from}");
     }
 }

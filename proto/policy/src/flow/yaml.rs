@@ -11,16 +11,12 @@ use crate::{
     },
 };
 use schemars::JsonSchema;
-use sealane_records::v1::{
-    AskedEncryption, FlowDocument, FlowRule, HeaderField, access_rule::Listener,
-};
+use sealane_records::v1::{AskedEncryption, FlowDocument, FlowRule, HeaderField, access_rule::Listener};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const ENCRYPT: [(&str, AskedEncryption); 2] = [
-    ("required", AskedEncryption::Required),
-    ("preferred", AskedEncryption::Preferred),
-];
+const ENCRYPT: [(&str, AskedEncryption); 2] =
+    [("required", AskedEncryption::Required), ("preferred", AskedEncryption::Preferred)];
 
 /// Rules that edit, copy, hold, protect or route mail. See docs/flow.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -148,9 +144,7 @@ impl YamlFlow {
     pub(crate) fn into_wire(self) -> Result<FlowDocument, ConversionError> {
         let rule = |rule: YamlFlowRule| {
             let name = rule.name.0.clone();
-            let named = |(field, why): ConversionError| {
-                ("rules".to_owned(), format!("{name}: {field}: {why}"))
-            };
+            let named = |(field, why): ConversionError| ("rules".to_owned(), format!("{name}: {field}: {why}"));
             rule.into_wire().map_err(named)
         };
         Ok(FlowDocument {
@@ -198,24 +192,19 @@ impl YamlFlowRule {
             condition: self.condition,
         };
         let mut when = conditions.into_wire()?;
-        when.has_large_pattern =
-            Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
+        when.has_large_pattern = Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
         let submitters = take_words("submitter", self.submitter, &mut when.empty_conditions);
-        let encrypt =
-            self.encrypt
-                .map_or(Ok(AskedEncryption::None), |word| match word.0.as_str() {
-                    "true" | "require" => Ok(AskedEncryption::Required),
-                    "prefer" => Ok(AskedEncryption::Preferred),
-                    word => parse_keyword("encrypt", word, ENCRYPT),
-                })?;
+        let encrypt = self.encrypt.map_or(Ok(AskedEncryption::None), |word| match word.0.as_str() {
+            "true" | "require" => Ok(AskedEncryption::Required),
+            "prefer" => Ok(AskedEncryption::Preferred),
+            word => parse_keyword("encrypt", word, ENCRYPT),
+        })?;
         let sign = self.sign.map_or(Ok(false), |word| match word.0.as_str() {
             "true" | "require" => Ok(true),
             word => parse_keyword("sign", word, [("required", true)]),
         })?;
         let protects = sign || encrypt != AskedEncryption::None;
-        if when.listener.is_empty()
-            && (!submitters.is_empty() || self.certified || self.hide_client || protects)
-        {
+        if when.listener.is_empty() && (!submitters.is_empty() || self.certified || self.hide_client || protects) {
             when.listener.push(Listener::Submission.into());
         }
         let mailbox = |field, text: &str| stored_mailbox(text).or_else(|e| wrong(field, e));

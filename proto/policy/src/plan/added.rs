@@ -68,22 +68,14 @@ impl PolicySnapshot {
     }
 
     /// Describes the result of expanding the unresolved recipient `group`.
-    pub fn members(
-        &self,
-        group: &Mailbox,
-        mailboxes: Vec<Mailbox>,
-        paths: &DirectoryPaths,
-    ) -> Members {
+    pub fn members(&self, group: &Mailbox, mailboxes: Vec<Mailbox>, paths: &DirectoryPaths) -> Members {
         let recipient = |(number, mailbox): (u32, &Mailbox)| FinalRecipient {
             number,
             mailbox: mailbox.clone(),
             original: Some(group.clone()),
         };
         let (sender, recipients) = (ReversePath::NULL, (0..).zip(&mailboxes).map(recipient));
-        let mail = Mail {
-            paths,
-            ..Mail::new("", &sender, recipients.collect())
-        };
+        let mail = Mail { paths, ..Mail::new("", &sender, recipients.collect()) };
         let paths = AddressGraph::expanded(self, &mail).to_record(&mail);
         Members { mailboxes, paths }
     }
@@ -127,10 +119,7 @@ impl PolicySnapshot {
         if !submitter.is_empty() && self.protections().any() {
             if plan.paths.is_empty() {
                 let all = FinalRecipient::all(&envelope.recipients);
-                let mail = Mail {
-                    stored: Some(&plan),
-                    ..Mail::new(submitter, &sender, all)
-                };
+                let mail = Mail { stored: Some(&plan), ..Mail::new(submitter, &sender, all) };
                 plan.paths = AddressGraph::expanded(self, &mail).to_record(&mail);
             }
             append_paths(&mut plan.paths, number, members.paths, &numbers);
@@ -145,10 +134,7 @@ impl PolicySnapshot {
         let recipients = numbers.iter().filter_map(|n| recipient(envelope, *n));
         let mail = Mail::new(submitter, &sender, recipients.collect());
         self.store_pending(&mail, &mut plan);
-        let mail = Mail {
-            stored: Some(&plan),
-            ..mail
-        };
+        let mail = Mail { stored: Some(&plan), ..mail };
         if let Some(protection) = self.plan_protection(&mail) {
             let recipients = mail.recipients;
             store_encryption(&recipients, &protection.owed, &mut plan);
@@ -185,20 +171,16 @@ impl PolicySnapshot {
     ) -> Result<(Vec<u32>, Vec<NewRecipient<'a>>), TooManyMembers> {
         let others = FinalRecipient::all(&envelope.recipients).into_iter();
         let others = others.filter(|other| other.number != number);
-        let mut known: HashMap<_, _> = others
-            .map(|o| (self.domains().identity(&o.mailbox), o.number))
-            .collect();
+        let mut known: HashMap<_, _> = others.map(|o| (self.domains().identity(&o.mailbox), o.number)).collect();
         let count = u32::try_from(envelope.recipients.len()).unwrap_or(u32::MAX);
         let mut free = [number].into_iter().chain(count..);
         let (mut numbers, mut new) = (Vec::new(), Vec::new());
         for mailbox in mailboxes {
-            let number = known
-                .entry(self.domains().identity(mailbox))
-                .or_insert_with(|| {
-                    let number = free.next().unwrap_or(u32::MAX);
-                    new.push((number, mailbox));
-                    number
-                });
+            let number = known.entry(self.domains().identity(mailbox)).or_insert_with(|| {
+                let number = free.next().unwrap_or(u32::MAX);
+                new.push((number, mailbox));
+                number
+            });
             numbers.push(*number);
         }
         match envelope.recipients.len() + new.len() > MAX_RECIPIENTS + 1 {
@@ -208,12 +190,7 @@ impl PolicySnapshot {
     }
 
     /// Writes the `new` recipients into the envelope in place of `group`, each with its route.
-    fn replace(
-        &self,
-        envelope: &mut v1::Envelope,
-        group: &FinalRecipient,
-        new: &[NewRecipient<'_>],
-    ) {
+    fn replace(&self, envelope: &mut v1::Envelope, group: &FinalRecipient, new: &[NewRecipient<'_>]) {
         let template = v1::Recipient {
             orcpt: xtext::original_recipient(&group.named().to_string()),
             ..envelope.recipients[group.number as usize].clone()
@@ -228,10 +205,7 @@ impl PolicySnapshot {
             }
         }
         for &(number, mailbox) in new {
-            let member = v1::Recipient {
-                mailbox: mailbox.as_given().to_owned(),
-                ..template.clone()
-            };
+            let member = v1::Recipient { mailbox: mailbox.as_given().to_owned(), ..template.clone() };
             match envelope.recipients.get_mut(number as usize) {
                 Some(replaced) => *replaced = member,
                 None => envelope.recipients.push(member),
@@ -245,26 +219,20 @@ impl PolicySnapshot {
         let mut known = HashSet::new();
         for recipient in mem::take(&mut envelope.recipients) {
             let named = Mailbox::parse(&recipient.mailbox).ok();
-            let Some(mailboxes) = named.and_then(|named| self.domains().mailboxes(&named).ok())
-            else {
+            let Some(mailboxes) = named.and_then(|named| self.domains().mailboxes(&named).ok()) else {
                 envelope.recipients.push(recipient);
                 continue;
             };
-            let new = mailboxes
-                .iter()
-                .filter(|m| known.insert(self.domains().identity(m)));
-            envelope.recipients.extend(new.map(|mailbox| v1::Recipient {
-                mailbox: mailbox.as_given().to_owned(),
-                ..recipient.clone()
-            }));
+            let new = mailboxes.iter().filter(|m| known.insert(self.domains().identity(m)));
+            envelope.recipients.extend(
+                new.map(|mailbox| v1::Recipient { mailbox: mailbox.as_given().to_owned(), ..recipient.clone() }),
+            );
         }
     }
 
     fn plan_added(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
         self.add_route(envelope, recipient);
-        if self.domains().directory_of(&recipient.mailbox).is_some()
-            && !mutant!(LeavesOwnMailUnplanned)
-        {
+        if self.domains().directory_of(&recipient.mailbox).is_some() && !mutant!(LeavesOwnMailUnplanned) {
             let plan = envelope.plan.get_or_insert_default();
             insert(&mut plan.unresolved, recipient.number);
         }
@@ -302,24 +270,14 @@ fn recipient(envelope: &v1::Envelope, number: u32) -> Option<FinalRecipient> {
 }
 
 /// Continues the paths to the recipient `group` with those to its members, who have these `numbers`.
-fn append_paths(
-    paths: &mut Vec<v1::PathNode>,
-    group: u32,
-    more: Vec<v1::PathNode>,
-    numbers: &[u32],
-) {
+fn append_paths(paths: &mut Vec<v1::PathNode>, group: u32, more: Vec<v1::PathNode>, numbers: &[u32]) {
     for node in paths.iter_mut().filter(|n| n.recipients.contains(&group)) {
         node.recipients.extend(numbers);
     }
     let offset = u32::try_from(paths.len()).unwrap_or(u32::MAX);
     for mut node in more {
-        node.next
-            .iter_mut()
-            .for_each(|n| *n = n.saturating_add(offset));
-        let members = node
-            .recipients
-            .iter()
-            .filter_map(|n| numbers.get(*n as usize));
+        node.next.iter_mut().for_each(|n| *n = n.saturating_add(offset));
+        let members = node.recipients.iter().filter_map(|n| numbers.get(*n as usize));
         node.recipients = members.copied().collect();
         paths.push(node);
     }

@@ -7,12 +7,7 @@ use sealane_types::DomainName;
 impl PolicySnapshot {
     /// Tightens `owed` by what was asked for, with the keys of `rule`. Returns the strictest setting for any
     /// recipient, or `None` if nothing was asked for.
-    pub(super) fn apply_asked(
-        &self,
-        rule: &ProtectionRule,
-        mail: &Mail<'_>,
-        owed: &mut [Owed],
-    ) -> Option<Encryption> {
+    pub(super) fn apply_asked(&self, rule: &ProtectionRule, mail: &Mail<'_>, owed: &mut [Owed]) -> Option<Encryption> {
         let stored = mail.stored?;
         let asked = Encryption::from(stored.asked_encryption());
         if asked == Encryption::Never {
@@ -48,13 +43,11 @@ impl PolicySnapshot {
             ..Owed::default()
         };
         let owed: Vec<_> = mail.recipients.iter().map(owed).collect();
-        owed.iter()
-            .any(|owed| owed.encryption == Encryption::Required)
-            .then_some(ProtectionPlan {
-                domain,
-                signers: Vec::new(),
-                is_signature_asked: false,
-                owed,
-            })
+        owed.iter().any(|owed| owed.encryption == Encryption::Required).then_some(ProtectionPlan {
+            domain,
+            signers: Vec::new(),
+            is_signature_asked: false,
+            owed,
+        })
     }
 }

@@ -20,12 +20,7 @@ impl RuleBudget {
     /// Charges a further recipient whose mail passes so many `addresses`, and returns whether the message
     /// can afford it. It can always afford its first one, whose cost only the policy determines.
     #[must_use]
-    pub fn try_add(
-        &mut self,
-        policy: &PolicySnapshot,
-        role: ListenerRole,
-        addresses: usize,
-    ) -> bool {
+    pub fn try_add(&mut self, policy: &PolicySnapshot, role: ListenerRole, addresses: usize) -> bool {
         let cost = (addresses as u64).saturating_mul(policy.address_costs().of(role));
         let spent = self.spent.saturating_add(cost);
         let is_affordable = self.spent == 0 || spent <= BUDGET;
@@ -52,17 +47,11 @@ pub(crate) struct AddressCosts {
 impl AddressCosts {
     pub(crate) fn new(policy: &PolicySnapshot) -> Self {
         let cost = |role| {
-            let access = policy
-                .access_rules()
-                .iter()
-                .map(|rule| rule.address_cost(role));
+            let access = policy.access_rules().iter().map(|rule| rule.address_cost(role));
             let flow = (policy.flow_rules().iter()).map(|rule| rule.selector().address_cost(role));
             access.chain(flow).sum::<u64>() + policy.contents().iter().len() as u64
         };
-        Self {
-            mx: cost(ListenerRole::Mx),
-            submission: cost(ListenerRole::Submission),
-        }
+        Self { mx: cost(ListenerRole::Mx), submission: cost(ListenerRole::Submission) }
     }
 
     fn of(self, role: ListenerRole) -> u64 {

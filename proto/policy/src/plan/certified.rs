@@ -11,22 +11,13 @@ const MAX_RECIPIENTS: usize = 20;
 
 impl PolicySnapshot {
     /// Marks the envelope if a client or a rule has `asked` for certified delivery of a message of `size` bytes.
-    pub fn request_certified(
-        &self,
-        envelope: &mut v1::Envelope,
-        asked: &str,
-        size: u64,
-    ) -> Result<(), Reply> {
+    pub fn request_certified(&self, envelope: &mut v1::Envelope, asked: &str, size: u64) -> Result<(), Reply> {
         if asked.is_empty() {
             return Ok(());
         }
         let needs_signature = asked.eq_ignore_ascii_case("signature");
         if !needs_signature && !asked.eq_ignore_ascii_case("request") {
-            return refused(
-                550,
-                (5, 6, 0),
-                "write request or signature, or leave the field out",
-            );
+            return refused(550, (5, 6, 0), "write request or signature, or leave the field out");
         }
         check_certified_size(size)?;
         if envelope.recipients.len() > MAX_RECIPIENTS {
@@ -60,11 +51,7 @@ pub fn check_certified_size(size: u64) -> Result<(), Reply> {
 }
 
 fn refused(code: u16, enhanced: (u8, u16, u16), why: &str) -> Result<(), Reply> {
-    Err(Reply::new(
-        code,
-        enhanced,
-        format!("Certified-Delivery: {why}"),
-    ))
+    Err(Reply::new(code, enhanced, format!("Certified-Delivery: {why}")))
 }
 
 #[cfg(test)]
@@ -74,32 +61,21 @@ mod tests {
 
     #[test]
     fn a_request_that_cannot_be_met_is_refused_with_the_reason() {
-        let document = v1::DomainDocument {
-            name: "a.example".into(),
-            ..Default::default()
-        };
+        let document = v1::DomainDocument { name: "a.example".into(), ..Default::default() };
         let policy = PolicySnapshot::from_wire(&v1::PolicySet {
             revision: 1,
-            documents: vec![v1::Document {
-                kind: Some(v1::document::Kind::Domain(document)),
-            }],
+            documents: vec![v1::Document { kind: Some(v1::document::Kind::Domain(document)) }],
         });
         let policy = policy.unwrap();
         let ask = |from: &str, to: &str, recipients, asked: &str, size| {
-            let recipient = v1::Recipient {
-                mailbox: to.into(),
-                ..Default::default()
-            };
+            let recipient = v1::Recipient { mailbox: to.into(), ..Default::default() };
             let mut envelope = v1::Envelope {
                 reverse_path: from.into(),
                 recipients: vec![recipient; recipients],
                 ..Default::default()
             };
             let marked = policy.request_certified(&mut envelope, asked, size);
-            (
-                marked.map_err(|e| e.to_string()).err(),
-                envelope.certified(),
-            )
+            (marked.map_err(|e| e.to_string()).err(), envelope.certified())
         };
         let (alice, bob) = ("alice@a.example", "bob@b.example");
         let good = ask(alice, bob, 1, "Request", 9);
@@ -108,16 +84,10 @@ mod tests {
         assert_eq!(ask("", bob, 1, "", 9), (None, CertifiedMail::Unspecified));
         for (asked, expected) in [
             (ask(alice, bob, 1, "yes", 9), "write request"),
-            (
-                ask(alice, bob, 1, "request", MAX_CERTIFIED_BYTES + 1),
-                "10 MiB",
-            ),
+            (ask(alice, bob, 1, "request", MAX_CERTIFIED_BYTES + 1), "10 MiB"),
             (ask(alice, bob, 21, "request", 9), "20 recipients"),
             (ask(alice, "b\u{f6}b@b.example", 1, "request", 9), "ASCII"),
-            (
-                ask("x@x.example", bob, 1, "request", 9),
-                "no Domain document",
-            ),
+            (ask("x@x.example", bob, 1, "request", 9), "no Domain document"),
             (ask("", bob, 1, "request", 9), "no Domain document"),
         ] {
             let (refused, mark) = asked;

@@ -111,41 +111,26 @@ impl Draft {
         recipient: ExpandedRecipient,
         asked: &RcptParameters,
     ) -> Result<(), TooManyRecipients> {
-        let ExpandedRecipient {
-            named,
-            mailboxes,
-            paths,
-            behind,
-        } = recipient;
+        let ExpandedRecipient { named, mailboxes, paths, behind } = recipient;
         let (is_alias, count) = (mailboxes.iter().ne([&named]), mailboxes.len());
         let mailboxes = mailboxes.into_iter();
-        let mut new: Vec<_> = mailboxes
-            .map(|m| (policy.domains().identity(&m), m))
-            .collect();
+        let mut new: Vec<_> = mailboxes.map(|m| (policy.domains().identity(&m), m)).collect();
         new.retain(|(identity, _)| !self.known.contains(identity));
         if self.recipients.len() + new.len() > MAX_RECIPIENTS || !self.paths.try_add(paths) {
             return Err(TooManyRecipients);
         }
 
-        let has_other_orcpt = || {
-            !asked.orcpt.is_empty()
-                && xtext::original_address(&asked.orcpt).as_deref() != Some(named.as_given())
-        };
+        let has_other_orcpt =
+            || !asked.orcpt.is_empty() && xtext::original_address(&asked.orcpt).as_deref() != Some(named.as_given());
         if is_alias && (new.len() < count || has_other_orcpt()) {
             self.named_aliases.insert(named.to_string());
         }
         let rules = policy.content_rules_along(&self.sender, behind);
         (self.content_rules).extend(rules.map(|rule| rule.document().name.clone()));
         if self.manifest_keeper.is_none() {
-            let mut parties = self
-                .sender
-                .mailbox()
-                .into_iter()
-                .chain([&named])
-                .chain(new.iter().map(|(_, mailbox)| mailbox));
-            self.manifest_keeper = parties
-                .find(|party| policy.domains().keeps_manifest(party))
-                .cloned();
+            let mut parties =
+                self.sender.mailbox().into_iter().chain([&named]).chain(new.iter().map(|(_, mailbox)| mailbox));
+            self.manifest_keeper = parties.find(|party| policy.domains().keeps_manifest(party)).cloned();
         }
         self.note_forwards(policy, &named, new.iter().map(|(_, mailbox)| mailbox));
 
@@ -182,9 +167,7 @@ impl Draft {
         mailboxes: impl Iterator<Item = &'a Mailbox>,
     ) {
         let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
-        let outside = mailboxes
-            .zip(next..)
-            .filter(|(m, _)| !policy.domains().is_local(m));
+        let outside = mailboxes.zip(next..).filter(|(m, _)| !policy.domains().is_local(m));
         let mut numbers = outside.map(|(_, number)| number).peekable();
         if numbers.peek().is_some()
             && let Some(domain) = policy.srs_domain(self.submitter.as_deref(), &self.sender, named)
@@ -199,10 +182,7 @@ impl Draft {
     }
 
     pub(crate) fn mailboxes(&self) -> Vec<Mailbox> {
-        self.recipients
-            .iter()
-            .flat_map(|r| Mailbox::parse(&r.mailbox))
-            .collect()
+        self.recipients.iter().flat_map(|r| Mailbox::parse(&r.mailbox)).collect()
     }
 
     /// Returns the recipients as the client gave them.
@@ -231,16 +211,13 @@ impl Draft {
 
     /// Whether a message with this address in its From field may keep its SRS addresses.
     pub fn allows_srs_for(&self, policy: &PolicySnapshot, author: &Mailbox) -> bool {
-        self.srs
-            .keys()
-            .all(|domain| policy.allows_srs_for(author, domain))
+        self.srs.keys().all(|domain| policy.allows_srs_for(author, domain))
     }
 
     /// Whether the message may be an outsider's that a submitter passes on.
     pub fn may_be_forwarded(&self, policy: &PolicySnapshot) -> bool {
         let submitter = self.submitter.as_deref();
-        self.is_forwarded
-            || submitter.is_some_and(|name| policy.may_be_forwarded(name, &self.sender))
+        self.is_forwarded || submitter.is_some_and(|name| policy.may_be_forwarded(name, &self.sender))
     }
 
     /// Returns the envelope as far as its addresses decide it.
@@ -257,11 +234,7 @@ impl Draft {
             forwarded: self.may_be_forwarded(policy),
             asked_encryption: asked.into(),
             is_pickup_answer: self.answered_domain.is_some(),
-            protecting_domain: self
-                .answered_domain
-                .iter()
-                .map(DomainName::as_str)
-                .collect(),
+            protecting_domain: self.answered_domain.iter().map(DomainName::as_str).collect(),
             named: self.named_aliases.iter().cloned().collect(),
             ..Default::default()
         };

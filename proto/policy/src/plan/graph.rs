@@ -95,9 +95,8 @@ impl AddressGraph {
 
     /// Returns, for each recipient, whether an address that `matches` is on a path to it.
     pub(super) fn covered(&self, matches: impl Fn(&CanonicalAddress) -> bool) -> Vec<bool> {
-        let mut is_covered: Vec<bool> = (self.nodes.iter())
-            .map(|node| node.canonical().is_some_and(&matches))
-            .collect();
+        let mut is_covered: Vec<bool> =
+            (self.nodes.iter()).map(|node| node.canonical().is_some_and(&matches)).collect();
         let mut pending: Vec<usize> = (0..self.nodes.len()).filter(|n| is_covered[*n]).collect();
         if mutant!(PlansFinalAddressOnly) {
             pending.clear();
@@ -127,10 +126,7 @@ impl AddressGraph {
             found.extend(previous.filter(|node| seen.insert(*node)));
             done += 1;
         }
-        found
-            .into_iter()
-            .filter_map(|node| self.nodes[node].canonical())
-            .collect()
+        found.into_iter().filter_map(|node| self.nodes[node].canonical()).collect()
     }
 
     /// Returns, for each recipient, the named addresses that lead to it, in lower case.
@@ -174,9 +170,7 @@ impl AddressGraph {
 
 impl Builder<'_> {
     fn mailbox(&mut self, mailbox: &Mailbox) -> usize {
-        let entry = self
-            .mailboxes
-            .entry(self.policy.domains().identity(mailbox));
+        let entry = self.mailboxes.entry(self.policy.domains().identity(mailbox));
         *entry.or_insert_with(|| self.graph.add(self.policy, Some(mailbox)))
     }
 

@@ -22,16 +22,13 @@ impl PolicySnapshot {
             document: rule.document().name.clone(),
             require: bounded(&rule.document().require).unwrap_or_else(everybody),
             prefer: match concern {
-                Concern::Sender | Concern::GivenSender => {
-                    bounded(&rule.document().prefer).unwrap_or_else(everybody)
-                }
+                Concern::Sender | Concern::GivenSender => bounded(&rule.document().prefer).unwrap_or_else(everybody),
                 Concern::Author => Vec::new(),
             },
             except: bounded(&rule.document().except).unwrap_or_default(),
         };
         let all = rules.into_iter().map(lists);
-        all.filter(|lists| !lists.require.is_empty() || !lists.prefer.is_empty())
-            .collect()
+        all.filter(|lists| !lists.require.is_empty() || !lists.prefer.is_empty()).collect()
     }
 
     /// Adds to `record` what its pending lists ask for the recipients of `members`.
@@ -41,14 +38,7 @@ impl PolicySnapshot {
         }
         let graph = AddressGraph::new(
             self,
-            &Mail {
-                stored: Some(record),
-                ..Mail::new(
-                    members.submitter,
-                    members.sender,
-                    members.recipients.clone(),
-                )
-            },
+            &Mail { stored: Some(record), ..Mail::new(members.submitter, members.sender, members.recipients.clone()) },
         );
         let mut owed = vec![Owed::default(); members.recipients.len()];
         for lists in &record.pending {

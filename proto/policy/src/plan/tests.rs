@@ -43,9 +43,7 @@ fn to(mailboxes: &[&str]) -> Vec<FinalRecipient> {
 
 fn encryption(policy: &PolicySnapshot, mail: &Mail<'_>) -> Vec<Encryption> {
     let plan = policy.plan_protection(mail);
-    let owed = plan.map_or(vec![Owed::default(); mail.recipients.len()], |plan| {
-        plan.owed
-    });
+    let owed = plan.map_or(vec![Owed::default(); mail.recipients.len()], |plan| plan.owed);
     owed.iter().map(|owed| owed.encryption).collect()
 }
 
@@ -76,9 +74,7 @@ fn a_rule_follows_an_alias_into_a_group_of_a_directory_and_out_of_it() {
     ] {
         let policy = law(domain, &format!("require: {required}@law.example"));
         let role = ListenerRole::Submission;
-        let taken = policy
-            .admit_recipient(role, &mailbox("top@law.example"), 0)
-            .unwrap();
+        let taken = policy.admit_recipient(role, &mailbox("top@law.example"), 0).unwrap();
         let mut answers = DirectoryAnswers::new();
         let paths = loop {
             match policy.expand_recipient(role, &taken, &answers).unwrap() {
@@ -89,22 +85,12 @@ fn a_rule_follows_an_alias_into_a_group_of_a_directory_and_out_of_it() {
                 }
             }
         };
-        let base = v1::DeliveryPlan {
-            named: vec!["top@law.example".into()],
-            ..Default::default()
-        };
+        let base = v1::DeliveryPlan { named: vec!["top@law.example".into()], ..Default::default() };
         let sender = path("eve@law.example");
         let recipients = to(&["ann@home.example", "bob@law.example", "kim@b.example"]);
-        let accepted = Mail {
-            paths: &paths,
-            stored: Some(&base),
-            ..Mail::new("app", &sender, recipients.clone())
-        };
+        let accepted = Mail { paths: &paths, stored: Some(&base), ..Mail::new("app", &sender, recipients.clone()) };
         let record = stored(&policy, &accepted);
-        let leased = Mail {
-            stored: Some(&record),
-            ..Mail::new("app", &sender, recipients)
-        };
+        let leased = Mail { stored: Some(&record), ..Mail::new("app", &sender, recipients) };
         assert_eq!(encryption(&policy, &leased), expected, "{required}");
     }
 }
@@ -122,32 +108,20 @@ fn the_requirement_of_the_author_and_of_the_domain_behind_an_alias_domain_applie
         ("x@bounces.law.example", "b.example", [no, no]),
     ] {
         let (sender, authors) = (path(sender), [DomainName::parse(author).unwrap()]);
-        let mut mail = Mail::new(
-            "app",
-            &sender,
-            to(&["clerk@court.example", "bob@b.example"]),
-        );
+        let mut mail = Mail::new("app", &sender, to(&["clerk@court.example", "bob@b.example"]));
         mail.authors = &authors;
         let record = stored(&policy, &mail);
         (mail.authors, mail.stored) = (&[], Some(&record));
         assert_eq!(encryption(&policy, &mail), expected, "{sender} {author}");
         mail.submitter = "";
-        assert!(
-            policy.plan_protection(&mail).is_none(),
-            "it is no submission"
-        );
+        assert!(policy.plan_protection(&mail).is_none(), "it is no submission");
     }
 }
 
 #[test]
 fn a_content_rule_for_an_alias_stays_with_a_member_who_has_left_it() {
     let rule = "\n---\nkind: Content\nname: court\nto: team@law.example\nencrypted: openpgp";
-    let with = |member: &str| {
-        law(
-            &format!("aliases: {{ team: [{member}] }}{rule}"),
-            "prefer: '*'",
-        )
-    };
+    let with = |member: &str| law(&format!("aliases: {{ team: [{member}] }}{rule}"), "prefer: '*'");
     let sender = path("ann@law.example");
     let member = FinalRecipient::new(0, mailbox("bob@b.example"), "rfc822;team@law.example");
     let mut mail = Mail::new("app", &sender, vec![member]);
@@ -164,18 +138,11 @@ fn forwarded_mail_stays_an_outsiders_when_forwarding_is_switched_off() {
                              senders: '@law.example'\nforwards: true\n---\n\
                              kind: Domain\nname: law.example",
     );
-    for (sender, expected) in [
-        ("eve@b.example", true),
-        ("", true),
-        ("ann@law.example", false),
-    ] {
+    for (sender, expected) in [("eve@b.example", true), ("", true), ("ann@law.example", false)] {
         let found = forwarding.is_outsiders_mail("exchange", &path(sender), None);
         assert_eq!(found, expected, "{sender}");
     }
-    let record = v1::DeliveryPlan {
-        forwarded: true,
-        ..Default::default()
-    };
+    let record = v1::DeliveryPlan { forwarded: true, ..Default::default() };
     let sender = path("eve@b.example");
     assert!(!forwarding.is_outsiders_mail("app", &sender, None));
     assert!(forwarding.is_outsiders_mail("app", &sender, Some(&record)));
@@ -184,18 +151,9 @@ fn forwarded_mail_stays_an_outsiders_when_forwarding_is_switched_off() {
 #[test]
 fn the_memory_for_a_ring_of_aliases_grows_with_its_size() {
     let allocated = |size: usize| {
-        let alias = |n| {
-            format!(
-                "a{n}: [a{}@law.example, m{}@b.example]",
-                (n + 1) % size,
-                n % 50
-            )
-        };
+        let alias = |n| format!("a{n}: [a{}@law.example, m{}@b.example]", (n + 1) % size, n % 50);
         let aliases: Vec<_> = (0..size).map(alias).collect();
-        let policy = law(
-            &format!("aliases: {{ {} }}", aliases.join(", ")),
-            "require: a7@law.example",
-        );
+        let policy = law(&format!("aliases: {{ {} }}", aliases.join(", ")), "require: a7@law.example");
         let member = |n| {
             let orcpt = format!("rfc822;a{n}@law.example");
             FinalRecipient::new(n, mailbox(&format!("m{n}@b.example")), &orcpt)
@@ -220,28 +178,17 @@ fn our_own_mail_is_expanded_and_routed_unless_it_goes_to_a_final_mailbox() {
     );
     let planned = |addressed| {
         let mut envelope = v1::Envelope::default();
-        envelope.recipients.push(v1::Recipient {
-            mailbox: "ann@law.example".into(),
-            ..Default::default()
-        });
+        envelope.recipients.push(v1::Recipient { mailbox: "ann@law.example".into(), ..Default::default() });
         policy.plan_own_mail(&mut envelope, addressed);
         let flow = envelope.flow.unwrap_or_default();
         let describe = |(n, r): (u32, v1::Recipient)| {
-            format!(
-                "{} {}",
-                r.mailbox,
-                flow.route_of(n).map_or("-", |route| &route.rule)
-            )
+            format!("{} {}", r.mailbox, flow.route_of(n).map_or("-", |route| &route.rule))
         };
         let mut all: Vec<_> = (0..).zip(envelope.recipients).map(describe).collect();
         all.sort();
         all
     };
-    let named = [
-        "ann@b.example -",
-        "ann@law.example f/moved",
-        "bob@c.example f/partner",
-    ];
+    let named = ["ann@b.example -", "ann@law.example f/moved", "bob@c.example f/partner"];
     assert_eq!(planned(Addressed::Named), named);
     assert_eq!(planned(Addressed::Mailbox), [named[1]]);
 }
@@ -256,22 +203,14 @@ fn a_copy_that_is_resolved_late_gives_its_members_what_their_paths_are_owed() {
         groups: vec![group.clone()],
         ..Listing::default()
     };
-    let question = crate::DirectoryQuestion {
-        directory: "corp".into(),
-        address: group.to_string(),
-    };
+    let question = crate::DirectoryQuestion { directory: "corp".into(), address: group.to_string() };
     answers.insert(question, DirectoryAnswer::Listed(listing.into()));
-    let taken = policy
-        .admit_unverified(ListenerRole::Submission, &group)
-        .unwrap();
+    let taken = policy.admit_unverified(ListenerRole::Submission, &group).unwrap();
     let expanded = policy.expand_recipient(ListenerRole::Submission, &taken, &answers);
     let Ok(Expansion::Done { mailboxes, paths }) = expanded else {
         panic!("{expanded:?}");
     };
-    let recipient = |mailbox: &str| v1::Recipient {
-        mailbox: mailbox.into(),
-        ..Default::default()
-    };
+    let recipient = |mailbox: &str| v1::Recipient { mailbox: mailbox.into(), ..Default::default() };
     let mut envelope = v1::Envelope {
         reverse_path: "kim@law.example".into(),
         recipients: ["x@b.example", "staff@law.example"].map(recipient).into(),
@@ -284,28 +223,16 @@ fn a_copy_that_is_resolved_late_gives_its_members_what_their_paths_are_owed() {
     let members = policy.members(&group, mailboxes, &paths);
     policy.resolve(&mut envelope, "app", 1, members).unwrap();
     let mailboxes: Vec<_> = envelope.recipients.iter().map(|r| &r.mailbox).collect();
-    assert_eq!(
-        mailboxes,
-        ["x@b.example", "bob@law.example", "ann@home.example"]
-    );
+    assert_eq!(mailboxes, ["x@b.example", "bob@law.example", "ann@home.example"]);
     assert_eq!(envelope.flow.unwrap().copies, [1, 2]);
     let plan = envelope.plan.unwrap();
-    assert_eq!(
-        (plan.unresolved, plan.encryption_required),
-        (vec![], vec![2])
-    );
+    assert_eq!((plan.unresolved, plan.encryption_required), (vec![], vec![2]));
 }
 
 #[test]
 fn a_second_copy_is_owed_what_a_later_group_owes_its_mailbox() {
-    let policy = law(
-        "recipients: { directory: corp }",
-        "require: board@law.example",
-    );
-    let recipient = |name: &str| v1::Recipient {
-        mailbox: format!("{name}@law.example"),
-        ..Default::default()
-    };
+    let policy = law("recipients: { directory: corp }", "require: board@law.example");
+    let recipient = |name: &str| v1::Recipient { mailbox: format!("{name}@law.example"), ..Default::default() };
     let mut envelope = v1::Envelope {
         reverse_path: "kim@law.example".into(),
         recipients: ["staff", "board", "bob"].map(recipient).into(),
@@ -320,10 +247,7 @@ fn a_second_copy_is_owed_what_a_later_group_owes_its_mailbox() {
             groups: vec![named(group)],
             ..Listing::default()
         };
-        let question = crate::DirectoryQuestion {
-            directory: "corp".into(),
-            address: named(group).to_string(),
-        };
+        let question = crate::DirectoryQuestion { directory: "corp".into(), address: named(group).to_string() };
         let mut answers = DirectoryAnswers::new();
         answers.insert(question, DirectoryAnswer::Listed(listing.into()));
         let taken = policy.admit_unverified(ListenerRole::Submission, &named(group));
@@ -332,9 +256,7 @@ fn a_second_copy_is_owed_what_a_later_group_owes_its_mailbox() {
             panic!("{expanded:?}");
         };
         let members = policy.members(&named(group), mailboxes, &paths);
-        policy
-            .resolve(&mut envelope, "app", number, members)
-            .unwrap();
+        policy.resolve(&mut envelope, "app", number, members).unwrap();
     }
     assert_eq!(envelope.recipients[0].mailbox, "bob@law.example");
     assert_eq!(envelope.plan.unwrap().encryption_required, [0, 1, 2]);

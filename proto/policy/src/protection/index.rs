@@ -30,12 +30,7 @@ impl Protections {
         for user in users {
             let name = sealane_records::domain_of(&user.name);
             let document =
-                documents
-                    .entry(name.clone())
-                    .or_insert_with(|| v1::ProtectionDocument {
-                        name,
-                        ..Default::default()
-                    });
+                documents.entry(name.clone()).or_insert_with(|| v1::ProtectionDocument { name, ..Default::default() });
             document.smime_users.extend(user.smime);
         }
         let lists = contents.iter().map(|rule| &rule.document().revocations_pem);
@@ -43,9 +38,7 @@ impl Protections {
         let mut all = Self::default();
         for mut document in documents.into_values() {
             if !document.recipients_pem.is_empty() || document.learning.is_some() {
-                document
-                    .revocations_pem
-                    .extend(lists.iter().flat_map(|list| ["\n", list.as_str()]));
+                document.revocations_pem.extend(lists.iter().flat_map(|list| ["\n", list.as_str()]));
             }
             all.add(document);
         }
@@ -54,16 +47,14 @@ impl Protections {
 
     fn add(&mut self, document: v1::ProtectionDocument) {
         if let Some(answers) = &document.answers {
-            self.reply_domains
-                .extend([document.name.clone(), answers.domain.clone()]);
+            self.reply_domains.extend([document.name.clone(), answers.domain.clone()]);
         }
         let decrypting = DomainName::parse(&document.name).ok();
         (self.decrypting).extend(decrypting.filter(|_| document.decrypt));
         self.has_pickup |= document.pickup;
         self.has_learning |= document.learning.is_some();
         self.requires_encryption |= !document.require.is_empty();
-        self.rules
-            .insert(document.name.clone(), ProtectionRule::new(document));
+        self.rules.insert(document.name.clone(), ProtectionRule::new(document));
     }
 
     /// Returns the Protection rule for mail submitted by senders of this domain.

@@ -11,10 +11,7 @@ pub(crate) fn hints(document: &v1::ProtectionDocument, policy: &PolicySnapshot) 
     };
     let mut actions = policy.all_flow_rules().flat_map(|rule| rule.actions());
     let is_asked = actions.any(|action| matches!(action, Action::Encrypt(_)));
-    let whole = policy
-        .protections()
-        .of(&domain)
-        .map_or(document, |rule| rule.document());
+    let whole = policy.protections().of(&domain).map_or(document, |rule| rule.document());
     let mut out = Vec::from_iter(lacking(whole, is_asked).err().map(|why| why.to_string()));
     // A file without any Domain is only a part of the policy.
     if policy.domains().home().is_some() && !policy.domains().serves(&domain) {

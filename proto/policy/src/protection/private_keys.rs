@@ -11,10 +11,7 @@ fn all_keys(document: &mut ProtectionDocument) -> impl Iterator<Item = &mut Smim
 
 /// Fills the empty keys of a Protection or UserKey document from the `stored` document of the same name. An
 /// S/MIME key is kept only for the same certificate text. Returns whether any key was filled in.
-pub(crate) fn keep_key(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub(crate) fn keep_key(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let name = document_key(document);
     let new = match &mut document.kind {
         Some(Kind::Protection(new)) => new,
@@ -36,9 +33,8 @@ pub(crate) fn keep_key(
         kept = true;
     }
     let old_entries = old.into_iter().flat_map(smime_entries);
-    let by_certificate: BTreeMap<&String, &String> = old_entries
-        .map(|entry| (&entry.key.certificate_pem, &entry.key.key_pem))
-        .collect();
+    let by_certificate: BTreeMap<&String, &String> =
+        old_entries.map(|entry| (&entry.key.certificate_pem, &entry.key.key_pem)).collect();
     for smime in all_keys(new).filter(|smime| smime.key_pem.is_empty()) {
         if let Some(key) = by_certificate.get(&smime.certificate_pem) {
             smime.key_pem.clone_from(key);
@@ -46,31 +42,20 @@ pub(crate) fn keep_key(
         }
     }
     match smime_entries(new).find(|entry| entry.key.key_pem.is_empty()) {
-        Some(entry) => Err(entry.error(
-            &format!("{name}: sign.smime.key"),
-            "is missing, and none is stored there for this certificate",
-        )),
+        Some(entry) => Err(entry
+            .error(&format!("{name}: sign.smime.key"), "is missing, and none is stored there for this certificate")),
         None => Ok(kept),
     }
 }
 
-fn keep_user_keys(
-    new: &mut v1::UserKeyDocument,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+fn keep_user_keys(new: &mut v1::UserKeyDocument, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let mut kept = false;
-    for smime in new
-        .smime
-        .iter_mut()
-        .filter(|smime| smime.key_pem.is_empty())
-    {
+    for smime in new.smime.iter_mut().filter(|smime| smime.key_pem.is_empty()) {
         let mut old = stored.iter().flat_map(|document| match &document.kind {
             Some(Kind::UserKey(old)) if old.name == new.name => &old.smime[..],
             _ => &[],
         });
-        let Some(old) =
-            old.find(|old| old.certificate_pem == smime.certificate_pem && !old.key_pem.is_empty())
-        else {
+        let Some(old) = old.find(|old| old.certificate_pem == smime.certificate_pem && !old.key_pem.is_empty()) else {
             return err(
                 &format!("UserKey/{}: smime.key", new.name),
                 "is missing, and none is stored there for this certificate",

@@ -41,9 +41,7 @@ impl Answering<'_> {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.answers.secret.as_bytes());
         let recipient = CanonicalAddress::without_extensions(recipient).text();
         let tag = hmac::sign(&key, format!("{}\n{recipient}", self.author).as_bytes());
-        data_encoding::BASE32_NOPAD
-            .encode(&tag.as_ref()[..HASH_BYTES])
-            .to_ascii_lowercase()
+        data_encoding::BASE32_NOPAD.encode(&tag.as_ref()[..HASH_BYTES]).to_ascii_lowercase()
     }
 }
 
@@ -67,35 +65,20 @@ impl PolicySnapshot {
     fn answering<'a>(&'a self, author: &'a Mailbox) -> Option<Answering<'a>> {
         let rule_of = |domain| self.protections().of(domain).map(ProtectionRule::document);
         let mut domains = self.domains().with_targets(author.domain()?);
-        let (domain, answers) =
-            domains.find_map(|domain| Some((domain, rule_of(domain)?.answers.as_deref()?)))?;
+        let (domain, answers) = domains.find_map(|domain| Some((domain, rule_of(domain)?.answers.as_deref()?)))?;
         let base = self.domains().canonical(author).base();
         let author = format!("{}@{domain}", base.rsplit_once('@')?.0);
-        Some(Answering {
-            domain,
-            answers,
-            author,
-        })
+        Some(Answering { domain, answers, author })
     }
 
     /// Returns the addresses that stand for `recipient` in an answer to `author`. Returns `None` if there can be no
     /// answer: the author's domain takes none, or the author has no mailbox in a served domain.
     pub fn reply_address(&self, author: &Mailbox, recipient: &Mailbox) -> Option<ReplyAddress> {
-        let answering = self
-            .answering(author)
-            .filter(|of| !of.answers.secret.is_empty())?;
+        let answering = self.answering(author).filter(|of| !of.answers.secret.is_empty())?;
         let domains = self.domains();
         domains.accepts(author).ok()?;
-        domains
-            .mailboxes(author)
-            .ok()?
-            .iter()
-            .find(|mailbox| domains.is_local(mailbox))?;
-        let (hash, user, host) = (
-            answering.hash(recipient),
-            recipient.local_part_unquoted(),
-            recipient.domain()?,
-        );
+        domains.mailboxes(author).ok()?.iter().find(|mailbox| domains.is_local(mailbox))?;
+        let (hash, user, host) = (answering.hash(recipient), recipient.local_part_unquoted(), recipient.domain()?);
         let at = |domain: &str| {
             joined(&format!("{PREFIX}{hash}={host}={user}"), domain)
                 .filter(|address| address.as_given().len() <= MAX_ADDRESS_BYTES)
@@ -104,26 +87,18 @@ impl PolicySnapshot {
         Some(ReplyAddress {
             domain: answering.domain.clone(),
             from: at(own)?,
-            reply_to: at(Some(answering.answers.domain.as_str())
-                .filter(|other| !other.is_empty())
-                .unwrap_or(own))?,
+            reply_to: at(Some(answering.answers.domain.as_str()).filter(|other| !other.is_empty()).unwrap_or(own))?,
         })
     }
 
     /// Refuses a recipient that has the form of a reply address. One is replaced before it is admitted.
     pub(crate) fn refuse_reply_address(&self, address: &Mailbox) -> Result<(), Reply> {
-        let is_ours = address
-            .domain()
-            .is_some_and(|domain| self.protections().has_reply_addresses(domain));
+        let is_ours = address.domain().is_some_and(|domain| self.protections().has_reply_addresses(domain));
         let has_prefix = || {
-            address
-                .local_part_unquoted()
-                .get(..PREFIX.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+            address.local_part_unquoted().get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
         };
         // A `replyDomain` has no other addresses, and a mistyped one must not leave in clear.
-        let is_only_for_replies =
-            |domain| !self.domains().serves(domain) && self.protections().of(domain).is_none();
+        let is_only_for_replies = |domain| !self.domains().serves(domain) && self.protections().of(domain).is_none();
         if is_ours && (has_prefix() || address.domain().is_some_and(is_only_for_replies)) {
             Err(refusal())
         } else {
@@ -142,15 +117,9 @@ impl PolicySnapshot {
     pub fn behind_reply_address(&self, sender: &ReversePath, address: &Mailbox) -> Option<Mailbox> {
         self.refuse_reply_address(address).err()?;
         // Anybody could compute the hashes of an empty secret.
-        let answering = self
-            .answering(sender.mailbox()?)
-            .filter(|of| !of.answers.secret.is_empty())?;
+        let answering = self.answering(sender.mailbox()?).filter(|of| !of.answers.secret.is_empty())?;
         let (hash, recipient) = parse(address)?;
-        constant_time::verify_slices_are_equal(
-            answering.hash(&recipient).as_bytes(),
-            hash.as_bytes(),
-        )
-        .ok()?;
+        constant_time::verify_slices_are_equal(answering.hash(&recipient).as_bytes(), hash.as_bytes()).ok()?;
         Some(recipient)
     }
 }
@@ -180,14 +149,8 @@ mod tests {
     fn an_address_stands_for_one_recipient_towards_one_author() {
         let policy = policy("{ answers: true, replyDomain: secure.clinic.example }");
         let pat = mailbox("pat=x@home.example");
-        let made = policy
-            .reply_address(&mailbox("Ann+lab@klinik.example"), &pat)
-            .unwrap();
-        assert!(
-            made.reply_to
-                .as_given()
-                .ends_with("=home.example=pat=x@secure.clinic.example")
-        );
+        let made = policy.reply_address(&mailbox("Ann+lab@klinik.example"), &pat).unwrap();
+        assert!(made.reply_to.as_given().ends_with("=home.example=pat=x@secure.clinic.example"));
         let behind = |sender, address: &str| {
             policy.behind_reply_address(&ReversePath::parse(sender).unwrap(), &mailbox(address))
         };
@@ -196,15 +159,9 @@ mod tests {
             assert!(behind("ann@clinic.example", &address.to_uppercase()).is_some());
             assert_eq!(behind("bob@clinic.example", address), None);
             assert_eq!(behind("", address), None);
-            assert_eq!(
-                behind("ann@clinic.example", &address.replace("home.", "evil.")),
-                None
-            );
+            assert_eq!(behind("ann@clinic.example", &address.replace("home.", "evil.")), None);
             for role in [ListenerRole::Mx, ListenerRole::Submission] {
-                assert_eq!(
-                    policy.admit_recipient(role, &mailbox(address), 0),
-                    Err(refusal())
-                );
+                assert_eq!(policy.admit_recipient(role, &mailbox(address), 0), Err(refusal()));
             }
         }
     }
@@ -213,14 +170,8 @@ mod tests {
     fn only_an_author_with_a_mailbox_here_gets_answers() {
         let pat = mailbox("pat@home.example");
         for author in ["away@clinic.example", "ann@far.example"] {
-            assert_eq!(
-                policy("{ answers: true }").reply_address(&mailbox(author), &pat),
-                None
-            );
+            assert_eq!(policy("{ answers: true }").reply_address(&mailbox(author), &pat), None);
         }
-        assert_eq!(
-            policy("{}").reply_address(&mailbox("ann@clinic.example"), &pat),
-            None
-        );
+        assert_eq!(policy("{}").reply_address(&mailbox("ann@clinic.example"), &pat), None);
     }
 }

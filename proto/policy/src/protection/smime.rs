@@ -64,24 +64,15 @@ impl<'de> Deserialize<'de> for YamlSmime {
 impl YamlSmime {
     /// Returns the domain's key and those of its users.
     pub(super) fn into_wire(self) -> Result<(Option<SmimeKey>, Vec<SmimeKey>), ConversionError> {
-        let wire = |entry: YamlSmimeKey| SmimeKey {
-            certificate_pem: entry.certificate,
-            key_pem: entry.key,
-        };
+        let wire = |entry: YamlSmimeKey| SmimeKey { certificate_pem: entry.certificate, key_pem: entry.key };
         let (mut defaults, users): (Vec<_>, Vec<_>) = match self {
             Self::One(entry) => (vec![entry], Vec::new()),
             Self::List(entries) => entries.into_iter().partition(|entry| entry.default),
         };
         if defaults.len() > 1 {
-            return wrong(
-                "sign.smime.default",
-                "is true in several entries: keep it in one",
-            );
+            return wrong("sign.smime.default", "is true in several entries: keep it in one");
         }
-        Ok((
-            defaults.pop().map(wire),
-            users.into_iter().map(wire).collect(),
-        ))
+        Ok((defaults.pop().map(wire), users.into_iter().map(wire).collect()))
     }
 
     /// Returns a list of these certificates without their keys.
@@ -102,11 +93,7 @@ impl YamlSmime {
             key: String::new(),
             default: is_list && entry.user.is_none(),
         });
-        if is_list {
-            Some(Self::List(entries.collect()))
-        } else {
-            entries.next().map(Self::One)
-        }
+        if is_list { Some(Self::List(entries.collect())) } else { entries.next().map(Self::One) }
     }
 }
 
@@ -149,9 +136,7 @@ impl SmimeEntry<'_> {
 pub fn smime_entries(document: &ProtectionDocument) -> impl Iterator<Item = SmimeEntry<'_>> {
     let domain = document.smime.iter().map(|key| (key, None));
     let users = document.smime_users.iter().zip((1..).map(Some));
-    domain
-        .chain(users)
-        .map(|(key, user)| SmimeEntry { key, user })
+    domain.chain(users).map(|(key, user)| SmimeEntry { key, user })
 }
 
 /// Returns the S/MIME keys of a document of any kind.

@@ -32,21 +32,16 @@ fn assert_keys_are_hidden_and_kept(stored: &[v1::Document]) -> String {
 fn a_key_is_never_shown_and_is_kept_for_its_certificate_only() {
     let stored = parsed(LAW).unwrap();
     let shown = assert_keys_are_hidden_and_kept(&stored);
-    let mut other =
-        parsed(&shown.replacen("CERTIFICATE-----", "CERTIFICATE----- other", 1)).unwrap();
+    let mut other = parsed(&shown.replacen("CERTIFICATE-----", "CERTIFICATE----- other", 1)).unwrap();
     let why = keep_passwords(&mut other, &stored).unwrap_err().to_string();
-    assert!(
-        why.starts_with("Protection/law.example: sign.smime.key: is missing"),
-        "{why}"
-    );
+    assert!(why.starts_with("Protection/law.example: sign.smime.key: is missing"), "{why}");
 }
 
 /// A document with a list in `sign.smime`. Each entry is a name and further fields.
 fn list(entries: &[(&str, &str)]) -> String {
     let mut yaml = "kind: Protection\nname: law.example\nsign:\n  smime:\n".to_owned();
     for (name, more) in entries {
-        yaml +=
-            &format!("    - {{certificate: \"-----BEGIN CERTIFICATE-----\\n{name}\\n\"{more}}}\n");
+        yaml += &format!("    - {{certificate: \"-----BEGIN CERTIFICATE-----\\n{name}\\n\"{more}}}\n");
     }
     yaml
 }
@@ -55,34 +50,20 @@ const KEY: &str = ", key: '-----BEGIN PRIVATE KEY----- secret'";
 
 #[test]
 fn keys_of_users_are_never_shown_and_are_kept_by_their_certificates() {
-    let (bobs, default) = (
-        KEY.replace("secret", "secret of bob"),
-        format!("{KEY}, default: true"),
-    );
+    let (bobs, default) = (KEY.replace("secret", "secret of bob"), format!("{KEY}, default: true"));
     let stored = parsed(&list(&[("ann", KEY), ("office", &default), ("bob", &bobs)])).unwrap();
     let Some(Kind::Protection(law)) = &stored[0].kind else {
         panic!("{stored:?}");
     };
-    assert!(
-        law.smime
-            .as_ref()
-            .unwrap()
-            .certificate_pem
-            .contains("office")
-    );
+    assert!(law.smime.as_ref().unwrap().certificate_pem.contains("office"));
     assert_eq!(law.smime_users.len(), 2);
     assert_keys_are_hidden_and_kept(&stored);
 
     let mut changed = parsed(&list(&[("bob", ""), ("carl", KEY)])).unwrap();
     assert!(keep_passwords(&mut changed, &stored).unwrap());
-    assert_eq!(
-        changed,
-        parsed(&list(&[("bob", &bobs), ("carl", KEY)])).unwrap()
-    );
+    assert_eq!(changed, parsed(&list(&[("bob", &bobs), ("carl", KEY)])).unwrap());
     let mut unknown = parsed(&list(&[("bob", ""), ("carl", "")])).unwrap();
-    let why = keep_passwords(&mut unknown, &stored)
-        .unwrap_err()
-        .to_string();
+    let why = keep_passwords(&mut unknown, &stored).unwrap_err().to_string();
     assert!(why.contains("sign.smime.key: user 2: is missing"), "{why}");
 }
 
@@ -102,8 +83,7 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
         panic!("{documents:?}");
     };
     let (rule, policy) = (ProtectionRule::new(law.clone()), PolicySnapshot::default());
-    let wish =
-        |to: &str| rule.encryption(&policy.domains().canonical(&Mailbox::parse(to).unwrap()));
+    let wish = |to: &str| rule.encryption(&policy.domains().canonical(&Mailbox::parse(to).unwrap()));
     assert_eq!(wish("clerk@court.example"), Encryption::Required);
     assert_eq!(wish("bob@other.example"), Encryption::Preferred);
 
@@ -117,20 +97,13 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
         ("ann@other.example", "clerk@court.example", false),
         ("", "clerk@court.example", false),
     ] {
-        let recipient = |to: &str| v1::Recipient {
-            mailbox: to.into(),
-            ..Default::default()
-        };
+        let recipient = |to: &str| v1::Recipient { mailbox: to.into(), ..Default::default() };
         let envelope = v1::Envelope {
             reverse_path: from.into(),
             recipients: vec![recipient("eve@other.example"), recipient(to)],
             ..Default::default()
         };
-        assert_eq!(
-            policy.has_to_be_encrypted(&envelope, "office"),
-            expected,
-            "{from} {to}"
-        );
+        assert_eq!(policy.has_to_be_encrypted(&envelope, "office"), expected, "{from} {to}");
     }
 }
 
@@ -141,51 +114,30 @@ fn an_openpgp_key_is_hidden_and_kept_like_one_of_smime() {
     let stored = parsed(yaml).unwrap();
     let shown = to_yaml(&stored);
     assert!(!shown.contains("secret") && !format!("{stored:?}").contains("secret"));
-    assert!(
-        shown.contains("decrypt: true") && !shown.contains("lookUp"),
-        "{shown}"
-    );
+    assert!(shown.contains("decrypt: true") && !shown.contains("lookUp"), "{shown}");
     let mut again = parsed(&shown).unwrap();
     assert!(keep_passwords(&mut again, &stored).unwrap());
     assert_eq!(again, stored);
     again.iter_mut().for_each(hide_private_keys);
     assert_eq!(again, parsed(&shown).unwrap());
     let why = keep_passwords(&mut again, &[]).unwrap_err().to_string();
-    assert!(
-        why.starts_with("Protection/law.example: sign.openpgp.key: is missing"),
-        "{why}"
-    );
+    assert!(why.starts_with("Protection/law.example: sign.openpgp.key: is missing"), "{why}");
 }
 
 /// Returns the error, or else the warnings: a UserKey or a Flow rule may complete a document.
 fn objection(parsed: Result<Vec<v1::Document>, impl ToString>) -> String {
-    parsed.map_or_else(
-        |why| why.to_string(),
-        |documents| crate::hints(&documents).concat(),
-    )
+    parsed.map_or_else(|why| why.to_string(), |documents| crate::hints(&documents).concat())
 }
 
 #[test]
 fn a_document_that_does_nothing_is_refused_or_warned_of() {
     for (yaml, reason) in [
         ("kind: Protection\nname: law.example\n", "sign: is missing"),
+        ("kind: Protection\nname: law.example\ndecrypt: true\nencrypt: {require: '*'}\n", "decrypt: needs"),
+        ("kind: Protection\nname: law.example\nencrypt: {require: '*', lookUp: false}\n", "encrypt.lookUp: "),
+        (&LAW.replace("PRIVATE KEY", "KEY"), "sign.smime.key: is no private key"),
         (
-            "kind: Protection\nname: law.example\ndecrypt: true\nencrypt: {require: '*'}\n",
-            "decrypt: needs",
-        ),
-        (
-            "kind: Protection\nname: law.example\nencrypt: {require: '*', lookUp: false}\n",
-            "encrypt.lookUp: ",
-        ),
-        (
-            &LAW.replace("PRIVATE KEY", "KEY"),
-            "sign.smime.key: is no private key",
-        ),
-        (
-            &LAW.replace(
-                "  certificates: '-----BEGIN CERTIFICATE-----'",
-                "  certificates: 'x'",
-            ),
+            &LAW.replace("  certificates: '-----BEGIN CERTIFICATE-----'", "  certificates: 'x'"),
             "encrypt.certificates: ",
         ),
     ] {
@@ -196,38 +148,21 @@ fn a_document_that_does_nothing_is_refused_or_warned_of() {
 
 #[test]
 fn pickup_needs_no_keys_and_survives_a_round_trip() {
-    let with = |fields: &str| {
-        parsed(&format!(
-            "kind: Protection\nname: law.example\nencrypt: {{{fields}}}\n"
-        ))
-    };
-    for (fields, looks_up) in [
-        ("require: '*', otherwise: pickup", true),
-        ("require: '*', otherwise: pickup, lookUp: false", false),
-    ] {
+    let with = |fields: &str| parsed(&format!("kind: Protection\nname: law.example\nencrypt: {{{fields}}}\n"));
+    for (fields, looks_up) in
+        [("require: '*', otherwise: pickup", true), ("require: '*', otherwise: pickup, lookUp: false", false)]
+    {
         let stored = with(fields).unwrap();
         assert_eq!(parsed(&to_yaml(&stored)).unwrap(), stored);
         let policy = PolicySnapshot::new(1, stored).unwrap();
-        let rule = policy
-            .protections()
-            .of(&DomainName::parse("law.example").unwrap())
-            .unwrap();
+        let rule = policy.protections().of(&DomainName::parse("law.example").unwrap()).unwrap();
         assert!(policy.protections().has_pickup());
         // Older relays would reject a document with `only_given` and no keys.
-        assert_eq!(
-            (rule.looks_up(), rule.document().only_given),
-            (looks_up, false)
-        );
+        assert_eq!((rule.looks_up(), rule.document().only_given), (looks_up, false));
     }
-    assert_eq!(
-        with("require: '*', otherwise: reject").unwrap(),
-        with("require: '*'").unwrap()
-    );
+    assert_eq!(with("require: '*', otherwise: reject").unwrap(), with("require: '*'").unwrap());
     for (fields, expected) in [
-        (
-            "prefer: '*', otherwise: pickup",
-            "encrypt.require is missing",
-        ),
+        ("prefer: '*', otherwise: pickup", "encrypt.require is missing"),
         ("require: '*', otherwise: pick-up", "write pickup"),
     ] {
         let why = objection(with(fields));

@@ -35,10 +35,7 @@ impl YamlUserKey {
             list => match list.into_wire()? {
                 (None, users) => users,
                 (Some(_), _) => {
-                    return wrong(
-                        "smime.default",
-                        "is for the domain's key, which belongs in its Protection document",
-                    );
+                    return wrong("smime.default", "is for the domain's key, which belongs in its Protection document");
                 }
             },
         };
@@ -47,30 +44,17 @@ impl YamlUserKey {
     }
 
     pub(crate) fn readable(document: &UserKeyDocument) -> Self {
-        Self {
-            kind: KindName::UserKey,
-            name: document.name.clone(),
-            smime: YamlSmime::list(&document.smime),
-        }
+        Self { kind: KindName::UserKey, name: document.name.clone(), smime: YamlSmime::list(&document.smime) }
     }
 }
 
 /// Validates a UserKey document. Errors never quote a key.
 pub(crate) fn check(x: &UserKeyDocument) -> Result<(), FieldError> {
     if user_key_name(&x.name).as_ref() != Some(&x.name) {
-        return err(
-            "name",
-            format!(
-                "{:?} is no address in small letters, such as ann@example.org",
-                x.name
-            ),
-        );
+        return err("name", format!("{:?} is no address in small letters, such as ann@example.org", x.name));
     }
     if x.smime.is_empty() {
-        return err(
-            "smime",
-            "has no key: give a certificate and its key, or remove the document",
-        );
+        return err("smime", "has no key: give a certificate and its key, or remove the document");
     }
     (x.smime.iter()).try_for_each(|key| SmimeEntry { key, user: None }.check("smime"))
 }

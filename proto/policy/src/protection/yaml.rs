@@ -206,9 +206,7 @@ impl Default for YamlEncrypt {
 
 impl YamlLearn {
     fn into_wire(self) -> Result<Box<Learning>, ConversionError> {
-        let time = |field, text: Option<String>, default| {
-            text.map_or(Ok(default), |text| span(field, &text))
-        };
+        let time = |field, text: Option<String>, default| text.map_or(Ok(default), |text| span(field, &text));
         let host = |text: &str| stored_domain(&text.to_lowercase());
         Ok(Box::new(Learning {
             roots_pem: self.roots_pem,
@@ -231,30 +229,19 @@ impl YamlLearn {
 impl YamlPickup {
     /// Returns the lifetime of a link in milliseconds, and the settings for answers.
     fn into_wire(self) -> Result<(u64, Option<Box<PickupAnswers>>), ConversionError> {
-        let lifetime_ms = self
-            .lifetime
-            .map(|text| span("pickup.lifetime", &text))
-            .transpose()?;
+        let lifetime_ms = self.lifetime.map(|text| span("pickup.lifetime", &text)).transpose()?;
         if !self.answers && self.reply_domain.is_some() {
             return wrong("pickup.replyDomain", "needs answers: true");
         }
         let domain = stored_domain(&self.reply_domain.unwrap_or_default().to_lowercase());
-        let answers = PickupAnswers {
-            secret: String::new(),
-            domain: domain.or_else(|e| wrong("pickup.replyDomain", e))?,
-        };
+        let answers =
+            PickupAnswers { secret: String::new(), domain: domain.or_else(|e| wrong("pickup.replyDomain", e))? };
         // 0 would stand for the default, and escape the check of the range.
-        Ok((
-            lifetime_ms.map_or(0, |ms| ms.max(1)),
-            self.answers.then(|| Box::new(answers)),
-        ))
+        Ok((lifetime_ms.map_or(0, |ms| ms.max(1)), self.answers.then(|| Box::new(answers))))
     }
 
     fn readable(document: &ProtectionDocument) -> Self {
-        let domain = document
-            .answers
-            .as_ref()
-            .map(|answers| answers.domain.clone());
+        let domain = document.answers.as_ref().map(|answers| answers.domain.clone());
         Self {
             lifetime: (document.link_lifetime_ms > 0).then(|| ms(document.link_lifetime_ms)),
             answers: document.answers.is_some(),
@@ -270,28 +257,15 @@ impl YamlProtection {
             || self.algorithms.is_some()
             || !self.exempt.is_empty()
             || self.sign.as_ref().is_some_and(|sign| sign.when.is_some());
-        let (encrypt, sign) = (
-            self.encrypt.unwrap_or_default(),
-            self.sign.unwrap_or_default(),
-        );
-        let keyword = |field, word: Option<Word>, values| {
-            word.map_or(Ok(false), |word| parse_keyword(field, &word.0, values))
-        };
+        let (encrypt, sign) = (self.encrypt.unwrap_or_default(), self.sign.unwrap_or_default());
+        let keyword =
+            |field, word: Option<Word>, values| word.map_or(Ok(false), |word| parse_keyword(field, &word.0, values));
         let pickup = keyword("encrypt.otherwise", encrypt.otherwise, OTHERWISE)?;
-        let none_given =
-            encrypt.certificates.trim().is_empty() && encrypt.openpgp_keys.trim().is_empty();
+        let none_given = encrypt.certificates.trim().is_empty() && encrypt.openpgp_keys.trim().is_empty();
         let no_keys = (pickup || encrypt.learn.is_some()) && none_given && !encrypt.look_up;
-        let (smime, smime_users) = sign
-            .smime
-            .map(YamlSmime::into_wire)
-            .transpose()?
-            .unwrap_or_default();
+        let (smime, smime_users) = sign.smime.map(YamlSmime::into_wire).transpose()?.unwrap_or_default();
         let kinds = [INVITATIONS, AUTOMATIC_REPLIES].map(|name| (name, name));
-        let exempt = self
-            .exempt
-            .into_texts()
-            .into_iter()
-            .map(|text| parse_keyword("exempt", &text, kinds));
+        let exempt = self.exempt.into_texts().into_iter().map(|text| parse_keyword("exempt", &text, kinds));
         let exempt = exempt.collect::<Result<Vec<_>, _>>()?;
         let algorithms = self.algorithms.unwrap_or_default();
         let (link_lifetime_ms, answers) = self.pickup.unwrap_or_default().into_wire()?;
@@ -344,18 +318,13 @@ impl YamlProtection {
         };
         let sign = YamlSign {
             smime: YamlSmime::readable(document),
-            openpgp: document
-                .openpgp
-                .as_ref()
-                .map(|_| YamlOpenpgp { key: String::new() }),
+            openpgp: document.openpgp.as_ref().map(|_| YamlOpenpgp { key: String::new() }),
             when: document.signs_on_request.then(|| Word("asked".to_owned())),
         };
         let has_sign = sign.smime.is_some() || sign.openpgp.is_some() || sign.when.is_some();
         let is_only_section = document.relies_on_others && !has_sign && !document.decrypt;
-        let exempt = [
-            (document.exempts_invitations, INVITATIONS),
-            (document.exempts_automatic_replies, AUTOMATIC_REPLIES),
-        ];
+        let exempt =
+            [(document.exempts_invitations, INVITATIONS), (document.exempts_automatic_replies, AUTOMATIC_REPLIES)];
         let algorithms = YamlAlgorithms {
             aes_gcm: words(&document.aes_gcm),
             rsa_oaep: words(&document.rsa_oaep),
@@ -368,14 +337,9 @@ impl YamlProtection {
             encrypt: (is_only_section || encrypt != YamlEncrypt::default()).then_some(encrypt),
             decrypt: document.decrypt,
             decrypt_copies_to: words(&document.decrypt_copies_to),
-            exempt: exempt
-                .iter()
-                .filter(|(is, _)| *is)
-                .map(|(_, name)| (*name).to_owned())
-                .collect(),
+            exempt: exempt.iter().filter(|(is, _)| *is).map(|(_, name)| (*name).to_owned()).collect(),
             algorithms: Some(algorithms).filter(|all| *all != YamlAlgorithms::default()),
-            pickup: Some(YamlPickup::readable(document))
-                .filter(|all| *all != YamlPickup::default()),
+            pickup: Some(YamlPickup::readable(document)).filter(|all| *all != YamlPickup::default()),
         }
     }
 }

@@ -44,19 +44,13 @@ fn entry(r: &v1::Route) -> Result<(), FieldError> {
         (false, _) if has_host_fields => err("route.socket", "takes no host, port, TLS or login"),
         (false, path) => socket(path).or_else(|why| err("route.socket", why)),
     }?;
-    for (field, name) in [
-        ("route.clientCertificate", r.client_certificate()),
-        ("route.seal", &r.seal),
-    ] {
+    for (field, name) in [("route.clientCertificate", r.client_certificate()), ("route.seal", &r.seal)] {
         if !name.is_empty() {
             name_is_domain(field, name)?;
         }
     }
     let checked = r.limits.as_ref().map_or(Ok(()), check_limits);
-    checked.map_err(|e| FieldError {
-        field: format!("route.{}", e.field),
-        ..e
-    })
+    checked.map_err(|e| FieldError { field: format!("route.{}", e.field), ..e })
 }
 
 /// Checks the path of a Unix socket that a policy names.
@@ -80,11 +74,7 @@ fn host(r: &v1::Route) -> Result<(), FieldError> {
             format!(
                 "{:?} is neither a host name nor an address{}",
                 r.host,
-                if r.host.contains(':') {
-                    ": write host and port apart"
-                } else {
-                    ""
-                }
+                if r.host.contains(':') { ": write host and port apart" } else { "" }
             ),
         );
     }
@@ -103,19 +93,13 @@ fn host(r: &v1::Route) -> Result<(), FieldError> {
 /// Validates a route with `smtpsRelay`, which uses a partner's dedicated implicit-TLS port.
 fn relays(r: &v1::Route) -> Result<(), FieldError> {
     if r.port == 0 {
-        return err(
-            "route.port",
-            "is missing: no port is registered for smtpsRelay, so ask the partner for it",
-        );
+        return err("route.port", "is missing: no port is registered for smtpsRelay, so ask the partner for it");
     }
     if !r.implicit_tls {
         return err("route.implicitTls", "has to be true with smtpsRelay");
     }
     if r.login.is_some() {
-        return err(
-            "route.login",
-            "does not go with smtpsRelay: the certificate says who we are",
-        );
+        return err("route.login", "does not go with smtpsRelay: the certificate says who we are");
     }
     Ok(())
 }
@@ -139,9 +123,7 @@ fn login(l: &v1::RouteLogin) -> Result<(), FieldError> {
     one_line("route.login.username", &l.username, MAX_LOGIN_BYTES)?;
     one_line("route.login.password", &l.password, MAX_LOGIN_BYTES)?;
     match &l.oauth {
-        Some(_) if !l.password.is_empty() => {
-            err("route.login.password", "give either password or oauth")
-        }
+        Some(_) if !l.password.is_empty() => err("route.login.password", "give either password or oauth"),
         Some(client) => oauth(client),
         None => Ok(()),
     }

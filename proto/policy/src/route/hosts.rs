@@ -47,9 +47,7 @@ pub fn is_host_key(name: &str) -> bool {
     let has_port = |(_, port): (&str, &str)| port.parse::<u16>().is_ok();
     name.len() <= MAX_KEY_BYTES
         && name.bytes().all(|b| b.is_ascii_graphic())
-        && (name.starts_with("unix:/")
-            || name == MX_KEY
-            || name.rsplit_once(':').is_some_and(has_port))
+        && (name.starts_with("unix:/") || name == MX_KEY || name.rsplit_once(':').is_some_and(has_port))
 }
 
 /// Returns the host of an entry if it is an IP address, bare or as an address literal.

@@ -66,11 +66,7 @@ impl Login {
     }
 
     pub(super) fn readable(login: &v1::RouteLogin) -> Self {
-        Self {
-            username: login.username.clone(),
-            password: None,
-            oauth: login.oauth.as_ref().map(Oauth::readable),
-        }
+        Self { username: login.username.clone(), password: None, oauth: login.oauth.as_ref().map(Oauth::readable) }
     }
 }
 

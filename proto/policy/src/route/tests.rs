@@ -18,12 +18,7 @@ fn a_host_may_stand_alone_or_with_its_port() {
         let read = short(text).and_then(|f| Some((f.host?, f.port?, f.implicit_tls?)));
         assert_eq!(read, Some((host.to_owned(), port, implicit_tls)), "{text}");
     }
-    for text in [
-        "smtp.example:",
-        "smtp.example:smtp",
-        "smtp.example:0",
-        "a:99999",
-    ] {
+    for text in ["smtp.example:", "smtp.example:smtp", "smtp.example:0", "a:99999"] {
         assert!(short(text).is_none(), "{text}");
     }
 }
@@ -38,20 +33,14 @@ fn a_port_for_relays_is_written_out_and_its_host_proves_its_name() {
     let document = good[0].wire().clone();
     let written = crate::to_yaml(std::slice::from_ref(&document));
     assert!(written.contains("smtpsRelay: true"), "{written}");
-    let set = v1::PolicySet {
-        revision: 1,
-        documents: vec![document],
-    };
+    let set = v1::PolicySet { revision: 1, documents: vec![document] };
     let policy = crate::PolicySnapshot::from_wire(&set).expect("a policy");
     let way = policy.destination("a.example");
     assert!(way.route.is_some_and(|r| r.implicit_tls && r.smtps_relay));
     assert_eq!(way.tls.level(), v1::tls_requirement::Level::Secure);
     for (route, field) in [
         ("{ host: b.example, smtpsRelay: true }", "route.port: "),
-        (
-            "{ host: b.example, port: 2465, smtpsRelay: true, login: { username: a, password: b } }",
-            "route.login: ",
-        ),
+        ("{ host: b.example, port: 2465, smtpsRelay: true, login: { username: a, password: b } }", "route.login: "),
     ] {
         let error = read(route).err().unwrap_or_default();
         assert!(error.contains(field), "{error}");
@@ -191,26 +180,14 @@ fn a_wrong_route_is_refused_with_its_field() {
         ("{ socket: /a, host: b.example }", "route.socket: "),
         ("{ socket: /a, login: { username: u } }", "route.socket: "),
         ("{ host: a.example, port: 25, lmtp: true }", "route.port: "),
-        (
-            "{ host: a.example, port: 24, lmtp: true, smtpsRelay: true }",
-            "route.lmtp: ",
-        ),
+        ("{ host: a.example, port: 24, lmtp: true, smtpsRelay: true }", "route.lmtp: "),
         (&url("http://id.example/"), "oauth.tokenUrl: "),
         (&url("https://a:b@id.example/"), "oauth.tokenUrl: "),
         (&url("https://id.example:99999/"), "oauth.tokenUrl: "),
         (&oauth("clientSecret: ''"), "oauth.clientSecret: is empty"),
-        (
-            &oauth("refreshToken: \"a\\n\""),
-            "oauth.refreshToken: has a",
-        ),
-        (
-            &oauth("refreshToken: a, grant: clientCredentials"),
-            "oauth.refreshToken: ",
-        ),
-        (
-            &oauth("").replace("username: u", "username: u, password: p"),
-            "route.login.password: ",
-        ),
+        (&oauth("refreshToken: \"a\\n\""), "oauth.refreshToken: has a"),
+        (&oauth("refreshToken: a, grant: clientCredentials"), "oauth.refreshToken: "),
+        (&oauth("").replace("username: u", "username: u, password: p"), "route.login.password: "),
     ] {
         let error = everywhere(route).unwrap_err();
         assert!(error.contains(expected), "{route}: {error}");
@@ -219,10 +196,8 @@ fn a_wrong_route_is_refused_with_its_field() {
 
 #[test]
 fn explain_shows_each_entry_with_its_own_tls_level() {
-    let route = format!(
-        "[{{ socket: /run/lmtp }}, {{ host: imap.example, lmtp: true }}, {}, mx]",
-        oauth("clientSecret: s")
-    );
+    let route =
+        format!("[{{ socket: /run/lmtp }}, {{ host: imap.example, lmtp: true }}, {}, mx]", oauth("clientSecret: s"));
     let policy = snapshot(everywhere(&route).unwrap());
     for (to, source) in [("ann", "Domain/a.example: route"), ("moved", "Flow/f: r")] {
         let question = Question {
@@ -263,11 +238,6 @@ fn an_lmtp_route_gets_a_warning_until_a_destination_has_utf8_header() {
         assert_eq!(read(to_yaml(&documents)), documents);
         let warns = crate::hints(&documents).concat().contains("utf8Header");
         assert_eq!(warns, expected.is_none());
-        assert_eq!(
-            snapshot(documents)
-                .destinations()
-                .sends_utf8_header("a.example"),
-            expected
-        );
+        assert_eq!(snapshot(documents).destinations().sends_utf8_header("a.example"), expected);
     }
 }

@@ -46,10 +46,7 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
 /// Fills in omitted secrets of routes from the `stored` document of the same name, if user name and
 /// host are unchanged. Does the same for the other secrets that a reader may lack. Returns whether
 /// it filled any.
-pub fn keep_passwords(
-    documents: &mut [v1::Document],
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub fn keep_passwords(documents: &mut [v1::Document], stored: &[v1::Document]) -> Result<bool, FieldError> {
     let mut kept = false;
     for document in documents {
         kept |= flow::keep_passwords(document, stored)?;
@@ -77,11 +74,7 @@ pub fn keep_passwords(
 
 /// Fills in the omitted secrets of one entry of a route in the document `key`. They come only from
 /// a stored entry that sends them to the same servers, wherever that stands in the list.
-fn keep_secrets(
-    key: &str,
-    entry: &mut v1::Route,
-    stored: Option<&v1::Route>,
-) -> Result<bool, FieldError> {
+fn keep_secrets(key: &str, entry: &mut v1::Route, stored: Option<&v1::Route>) -> Result<bool, FieldError> {
     let Some(login) = &mut entry.login else {
         return Ok(false);
     };
@@ -100,10 +93,7 @@ fn keep_secrets(
         None => Ok(*login != given),
         Some(field) => Err(FieldError {
             field: format!("{key}: route.login.{field}"),
-            reason: format!(
-                "is missing, and none is stored there for {:?} at {}",
-                login.username, entry.host
-            ),
+            reason: format!("is missing, and none is stored there for {:?} at {}", login.username, entry.host),
         }),
     }
 }
@@ -111,10 +101,7 @@ fn keep_secrets(
 /// Returns what identifies a login at its host: the user name, and the OAuth client if it has one.
 fn account(login: &v1::RouteLogin) -> (&str, Option<(&String, &String)>) {
     let client = login.oauth.as_ref();
-    (
-        &login.username,
-        client.map(|c| (&c.token_url, &c.client_id)),
-    )
+    (&login.username, client.map(|c| (&c.token_url, &c.client_id)))
 }
 
 fn fill(login: &mut v1::RouteLogin, old: &v1::RouteLogin) {
@@ -163,8 +150,7 @@ pub(crate) fn route_secrets(document: &v1::Document) -> [(&'static str, Vec<&str
         ("route.login.oauth.clientSecret", client_secrets),
         ("route.login.oauth.refreshToken", refresh_tokens),
     ];
-    all.iter_mut()
-        .for_each(|(_, values)| values.sort_unstable());
+    all.iter_mut().for_each(|(_, values)| values.sort_unstable());
     all
 }
 
@@ -178,33 +164,19 @@ mod tests {
         Some(v1::Route {
             host: host.into(),
             port: 587,
-            login: Some(v1::RouteLogin {
-                username: username.into(),
-                password: password.into(),
-                oauth: None,
-            }),
+            login: Some(v1::RouteLogin { username: username.into(), password: password.into(), oauth: None }),
             ..Default::default()
         })
     }
 
     fn destination(name: &str, route: Option<v1::Route>) -> v1::Document {
         v1::Document {
-            kind: Some(Kind::Destination(v1::DestinationDocument {
-                name: name.into(),
-                route,
-                ..Default::default()
-            })),
+            kind: Some(Kind::Destination(v1::DestinationDocument { name: name.into(), route, ..Default::default() })),
         }
     }
 
     fn domain(name: &str, route: Option<v1::Route>) -> v1::Document {
-        v1::Document {
-            kind: Some(Kind::Domain(v1::DomainDocument {
-                name: name.into(),
-                route,
-                ..Default::default()
-            })),
-        }
+        v1::Document { kind: Some(Kind::Domain(v1::DomainDocument { name: name.into(), route, ..Default::default() })) }
     }
 
     #[test]
@@ -216,17 +188,11 @@ mod tests {
         ];
         let mut shown = stored.clone();
         hide_passwords(&mut shown);
-        let printed = shown
-            .iter()
-            .filter_map(route)
-            .filter_map(|r| r.login.as_ref());
+        let printed = shown.iter().filter_map(route).filter_map(|r| r.login.as_ref());
         assert!(printed.clone().count() == 2 && printed.clone().all(|l| l.password.is_empty()));
         assert!(keep_passwords(&mut shown, &stored).unwrap());
         assert_eq!(shown, stored);
-        assert!(
-            !keep_passwords(&mut shown, &[]).unwrap(),
-            "nothing is missing"
-        );
+        assert!(!keep_passwords(&mut shown, &[]).unwrap(), "nothing is missing");
     }
 
     #[test]

@@ -17,8 +17,7 @@ pub const HIDDEN: &str = "(hidden)";
 
 /// Compares two sets of documents. Documents that are only in `old` are reported as removed.
 pub fn compare(old: &[v1::Document], new: &[v1::Document]) -> v1::PolicyApplyReply {
-    let mut known: BTreeMap<String, &v1::Document> =
-        old.iter().map(|d| (document_key(d), d)).collect();
+    let mut known: BTreeMap<String, &v1::Document> = old.iter().map(|d| (document_key(d), d)).collect();
     let mut reply = v1::PolicyApplyReply::default();
     let mut pairs = Vec::new();
     for d in new {
@@ -105,9 +104,7 @@ fn fields(document: &v1::Document) -> BTreeMap<String, Value> {
 fn flatten(path: String, value: Value, out: &mut BTreeMap<String, Value>) {
     match value {
         // The key is this object's only field, and the YAML form omits it.
-        Value::Object(_) if path == "sign.openpgp" => {
-            drop(out.insert(format!("{path}.key"), HIDDEN.into()))
-        }
+        Value::Object(_) if path == "sign.openpgp" => drop(out.insert(format!("{path}.key"), HIDDEN.into())),
         // The id is all that the YAML form has of an API key.
         Value::Array(keys) if path == "apiKeys" => {
             let ids = keys.iter().filter_map(|key| key.get("id")).cloned();
@@ -151,16 +148,10 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
             continue;
         }
         let (old, new) = (a.map(text), b.map(text));
-        let long = |t: &Option<String>| {
-            t.as_ref()
-                .is_some_and(|t| t.chars().count() > MAX_VALUE_CHARS)
-        };
+        let long = |t: &Option<String>| t.as_ref().is_some_and(|t| t.chars().count() > MAX_VALUE_CHARS);
         out.push(match (a, b) {
             (Some(Value::Array(a)), Some(Value::Array(b))) if long(&old) || long(&new) => {
-                v1::PolicyFieldChange {
-                    items: true,
-                    ..change(name, only_in(a, b), only_in(b, a))
-                }
+                v1::PolicyFieldChange { items: true, ..change(name, only_in(a, b), only_in(b, a)) }
             }
             (Some(Value::String(a)), Some(Value::String(b))) if long(&old) || long(&new) => {
                 let (a, b) = different_part(a, b);
@@ -293,10 +284,7 @@ mod tests {
         let name = "kind: Destination\nname: partner.example\n";
         let of = |old: &str, new: &str| words(&format!("{name}{old}"), &format!("{name}{new}"));
         let output = of("tls: {level: encrypt}", "tls: {level: secure}");
-        assert_eq!(
-            output,
-            ["Destination/partner.example: tls.level: encrypt → secure"]
-        );
+        assert_eq!(output, ["Destination/partner.example: tls.level: encrypt → secure"]);
         let output = of("", "route: a.example:587\nlimits: {messagesPerMinute: 9}");
         let expected = [
             "limits.connections: (not set) → 20",
@@ -305,25 +293,14 @@ mod tests {
             "route.host: (not set) → a.example",
             "route.port: (not set) → 587",
         ];
-        assert_eq!(
-            output,
-            expected.map(|e| format!("Destination/partner.example: {e}"))
-        );
+        assert_eq!(output, expected.map(|e| format!("Destination/partner.example: {e}")));
         let output = of("retry: {delays: [1m, 2m]}", "retry: {delays: [2m, 1m]}");
-        assert_eq!(
-            output,
-            ["Destination/partner.example: retry.delays: [1m, 2m] → [2m, 1m]"]
-        );
+        assert_eq!(output, ["Destination/partner.example: retry.delays: [1m, 2m] → [2m, 1m]"]);
     }
 
     #[test]
     fn a_long_list_shows_only_the_differing_items() {
-        let domain = |names: &[String]| {
-            format!(
-                "kind: Domain\nname: a.example\nrecipients: [{}]\n",
-                names.join(", ")
-            )
-        };
+        let domain = |names: &[String]| format!("kind: Domain\nname: a.example\nrecipients: [{}]\n", names.join(", "));
         let all: Vec<String> = (0..200).map(|n| format!("user{n}")).collect();
         let output = words(&domain(&all[..199]), &domain(&all[1..]));
         let expected = "Domain/a.example: recipients: without user0, with user199";
@@ -345,26 +322,15 @@ mod tests {
         };
         for (old, new, expected) in [
             (with("one"), with("two"), "Submitter/app: password: changed"),
-            (
-                submitter.to_owned(),
-                with("two"),
-                "Submitter/app: password: (not set) → (hidden)",
-            ),
-            (
-                route("one"),
-                route("two"),
-                "Domain/a.example: route.login.password: changed",
-            ),
+            (submitter.to_owned(), with("two"), "Submitter/app: password: (not set) → (hidden)"),
+            (route("one"), route("two"), "Domain/a.example: route.login.password: changed"),
         ] {
             assert_eq!(words(&old, &new), [expected]);
         }
         let mut erased = wire(&route("one"));
         crate::hide_passwords(&mut erased);
         let changes = compare(&erased, &wire(&route("two"))).changes;
-        assert_eq!(
-            describe_change(&changes[0]),
-            "Domain/a.example: route.login.password: changed"
-        );
+        assert_eq!(describe_change(&changes[0]), "Domain/a.example: route.login.password: changed");
         let mut shown = wire(&with("one"));
         hide_verifiers(&mut shown);
         let shown = crate::to_yaml(&shown);

@@ -24,10 +24,7 @@ pub fn pieces(
             piece.push(document);
         }
         more = rest.peek().is_some();
-        Some(v1::PolicySet {
-            revision: if more { 0 } else { revision },
-            documents: piece,
-        })
+        Some(v1::PolicySet { revision: if more { 0 } else { revision }, documents: piece })
     })
 }
 
@@ -42,10 +39,7 @@ impl PolicyAssembler {
         if piece.revision == 0 && !self.0.is_empty() {
             return None;
         }
-        Some(v1::PolicySet {
-            revision: piece.revision,
-            documents: std::mem::take(&mut self.0),
-        })
+        Some(v1::PolicySet { revision: piece.revision, documents: std::mem::take(&mut self.0) })
     }
 }
 
@@ -65,10 +59,7 @@ mod tests {
                 ..Default::default()
             })),
         });
-        v1::PolicySet {
-            revision,
-            documents: documents.collect(),
-        }
+        v1::PolicySet { revision, documents: documents.collect() }
     }
 
     #[test]

@@ -15,9 +15,7 @@ pub fn hints(documents: &[v1::Document]) -> Vec<String> {
     };
     let hint = |d| {
         let key = document_key(d);
-        about(d, &policy)
-            .into_iter()
-            .map(move |h| format!("{key}: {h}"))
+        about(d, &policy).into_iter().map(move |h| format!("{key}: {h}"))
     };
     documents.iter().flat_map(hint).collect()
 }
@@ -37,8 +35,7 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
                 let lost = |m: &&String| {
                     let mailbox = Mailbox::parse(m);
                     mailbox.is_ok_and(|m| {
-                        m.domain().is_some_and(|d| policy.domains().serves(d))
-                            && policy.domains().accepts(&m).is_err()
+                        m.domain().is_some_and(|d| policy.domains().serves(d)) && policy.domains().accepts(&m).is_err()
                     })
                 };
                 for mailbox in alias.mailboxes.iter().filter(lost) {
@@ -52,16 +49,10 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
         }
         Some(Kind::Submitter(s)) if s.senders.iter().any(|s| s == "*") => {
             if !s.networks.is_empty() {
-                out.push(
-                    "senders: everybody in these networks can send as anybody: name the addresses"
-                        .to_owned(),
-                );
+                out.push("senders: everybody in these networks can send as anybody: name the addresses".to_owned());
             }
             if senders::is_strict(s) {
-                out.push(
-                    "from: strict allows every author, because senders has \"*\": name the addresses"
-                        .to_owned(),
-                );
+                out.push("from: strict allows every author, because senders has \"*\": name the addresses".to_owned());
             }
             None
         }
@@ -101,8 +92,7 @@ fn about(document: &v1::Document, policy: &PolicySnapshot) -> Vec<String> {
         && policy.destination(name).tls.level() == Level::Encrypt
     {
         out.push(
-            "route.login: with tls.level encrypt any server that answers gets the password: write secure"
-                .to_owned(),
+            "route.login: with tls.level encrypt any server that answers gets the password: write secure".to_owned(),
         );
     }
     out

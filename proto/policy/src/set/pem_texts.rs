@@ -27,9 +27,7 @@ fn collect(value: &Value, location: &str, separator: &str, out: &mut Vec<(String
                 None => out.push((location.to_owned(), text.clone())),
             }
         }
-        Value::Array(all) => all
-            .iter()
-            .for_each(|v| collect(v, location, separator, out)),
+        Value::Array(all) => all.iter().for_each(|v| collect(v, location, separator, out)),
         Value::Object(fields) => {
             for (name, value) in fields {
                 collect(value, &format!("{location}{separator}{name}"), ".", out);
@@ -49,28 +47,16 @@ mod tests {
         let document = v1::Document {
             kind: Some(Kind::Protection(v1::ProtectionDocument {
                 name: "law.example".into(),
-                smime: Some(v1::SmimeKey {
-                    certificate_pem: block("CERTIFICATE"),
-                    key_pem: block("PRIVATE KEY"),
-                }),
+                smime: Some(v1::SmimeKey { certificate_pem: block("CERTIFICATE"), key_pem: block("PRIVATE KEY") }),
                 recipients_pem: block("CERTIFICATE"),
                 ..Default::default()
             })),
         };
         let found = pem_texts(&[document]);
-        let mut locations: Vec<&str> = found
-            .iter()
-            .map(|(location, _)| location.as_str())
-            .collect();
+        let mut locations: Vec<&str> = found.iter().map(|(location, _)| location.as_str()).collect();
         locations.sort_unstable();
         let law = "Protection/law.example:";
-        assert_eq!(
-            locations,
-            [
-                format!("{law} encrypt.certificates"),
-                format!("{law} sign.smime.certificate")
-            ]
-        );
+        assert_eq!(locations, [format!("{law} encrypt.certificates"), format!("{law} sign.smime.certificate")]);
         assert!(found.iter().all(|(_, text)| !text.contains("PRIVATE")));
     }
 }

@@ -42,12 +42,7 @@ pub fn check_size<'a>(
     documents: &[v1::Document],
     remove: &[String],
 ) -> Result<(), FieldError> {
-    let refused = |reason: String| {
-        Err(FieldError {
-            field: "documents".to_owned(),
-            reason,
-        })
-    };
+    let refused = |reason: String| Err(FieldError { field: "documents".to_owned(), reason });
     if documents.is_empty() {
         return Ok(());
     }
@@ -98,11 +93,7 @@ mod tests {
     fn a_policy_has_64_mib_whatever_way_it_grows() {
         let all: Vec<_> = (0..9).map(|n| domain(&format!("{n}.example"), 7)).collect();
         let keys: Vec<String> = all.iter().map(document_key).collect();
-        let live = || {
-            keys.iter()
-                .map(String::as_str)
-                .zip(all.iter().map(Message::encoded_len))
-        };
+        let live = || keys.iter().map(String::as_str).zip(all.iter().map(Message::encoded_len));
         let small = [domain("new.example", 0)];
         check_size(live(), &small, &[]).unwrap();
         let large = [domain("new.example", 1)];

@@ -23,7 +23,8 @@ pub(super) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
                 .iter()
                 .filter_map(|entry| match (&**entry, purpose) {
                     ("*", Purpose::Restricts) if field.ends_with("from") => Some(
-                        "\"*\" does not match the empty sender of a bounce: to match all mail, leave the field out".to_owned(),
+                        "\"*\" does not match the empty sender of a bounce: to match all mail, leave the field out"
+                            .to_owned(),
                     ),
                     _ => wildcard(entry, purpose),
                 })
@@ -31,11 +32,7 @@ pub(super) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
         );
     };
     let mut check_rule = |rule: &v1::AccessRule, restricts: bool| {
-        let purpose = if restricts {
-            Purpose::Restricts
-        } else {
-            Purpose::Grants
-        };
+        let purpose = if restricts { Purpose::Restricts } else { Purpose::Grants };
         for (field, entries, purpose) in [
             ("from", &rule.from, purpose),
             ("to", &rule.to, purpose),
@@ -46,30 +43,15 @@ pub(super) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
     };
     let mut routes = Vec::from_iter(logins::route(document));
     match &document.kind {
-        Some(Kind::Access(x)) => x
-            .rules
-            .iter()
-            .for_each(|rule| check_rule(rule, access::refuses(rule))),
+        Some(Kind::Access(x)) => x.rules.iter().for_each(|rule| check_rule(rule, access::refuses(rule))),
         Some(Kind::Flow(x)) => {
-            let rules = || {
-                x.rules
-                    .iter()
-                    .filter_map(|rule| Some((rule, rule.when.as_ref()?)))
-            };
+            let rules = || x.rules.iter().filter_map(|rule| Some((rule, rule.when.as_ref()?)));
             rules().for_each(|(rule, when)| check_rule(when, flow::restricts(rule)));
             for (rule, when) in rules() {
-                check(
-                    &format!("rules: {}: copyTo", when.name),
-                    &rule.copy_to,
-                    Purpose::Names,
-                );
+                check(&format!("rules: {}: copyTo", when.name), &rule.copy_to, Purpose::Names);
                 if !rule.rewrite_from.starts_with('@') {
                     let field = format!("rules: {}: rewriteFrom", when.name);
-                    check(
-                        &field,
-                        std::slice::from_ref(&rule.rewrite_from),
-                        Purpose::Names,
-                    );
+                    check(&field, std::slice::from_ref(&rule.rewrite_from), Purpose::Names);
                 }
                 routes.extend(&rule.route);
             }
@@ -102,20 +84,15 @@ pub(super) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
             check("recipients", &x.recipients, Purpose::Names);
             for alias in &x.aliases {
                 if alias.local_part != crate::domain::served::CATCH_ALL {
-                    check(
-                        "aliases",
-                        std::slice::from_ref(&alias.local_part),
-                        Purpose::Names,
-                    );
+                    check("aliases", std::slice::from_ref(&alias.local_part), Purpose::Names);
                 }
-                check(
-                    &format!("aliases: {}", alias.local_part),
-                    &alias.mailboxes,
-                    Purpose::Names,
-                );
+                check(&format!("aliases: {}", alias.local_part), &alias.mailboxes, Purpose::Names);
             }
             if matches!(&x.recipients[..], [only] if only.eq_ignore_ascii_case("ask")) {
-                out.push("recipients: a list with ask is the mailbox of that name and nobody else: write recipients: ask".to_owned());
+                out.push(
+                    "recipients: a list with ask is the mailbox of that name and nobody else: write recipients: ask"
+                        .to_owned(),
+                );
             }
         }
         Some(Kind::Destination(x)) => out.extend(x.tls.iter().flat_map(unchecked_identity)),
@@ -136,12 +113,12 @@ fn wildcard(entry: &str, purpose: Purpose) -> Option<String> {
     let domain = entry.rfind('@').map_or("", |at| &entry[at..]);
     Some(match (purpose, widened(entry) != entry) {
         (Purpose::Restricts, true) => return None,
-        (Purpose::Grants, true) => format!(
-            "{entry:?} matches only a mailbox that is named *: write {domain:?} for the whole domain"
-        ),
-        (Purpose::Names, _) => format!(
-            "{entry:?} stands only for this very name, because * is no wildcard here: write each name"
-        ),
+        (Purpose::Grants, true) => {
+            format!("{entry:?} matches only a mailbox that is named *: write {domain:?} for the whole domain")
+        }
+        (Purpose::Names, _) => {
+            format!("{entry:?} stands only for this very name, because * is no wildcard here: write each name")
+        }
         (_, false) => format!(
             "{entry:?} matches only a mailbox of this very name, because * is no wildcard here: write each address, or {domain:?} for the whole domain"
         ),
@@ -152,21 +129,9 @@ fn wildcard(entry: &str, purpose: Purpose) -> Option<String> {
 fn shared_networks(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) -> Vec<String> {
     let hint = |text: &String| {
         let network: Network = text.parse().ok()?;
-        let owner = policy
-            .submitters()
-            .at(network.base())
-            .filter(|owner| *owner != submitter.name)?;
-        let is_shared = policy
-            .submitters()
-            .documents
-            .get(owner)?
-            .networks
-            .contains(text);
-        is_shared.then(|| {
-            format!(
-                "networks: the clients in {text} count as Submitter/{owner}, which lists it too"
-            )
-        })
+        let owner = policy.submitters().at(network.base()).filter(|owner| *owner != submitter.name)?;
+        let is_shared = policy.submitters().documents.get(owner)?.networks.contains(text);
+        is_shared.then(|| format!("networks: the clients in {text} count as Submitter/{owner}, which lists it too"))
     };
     submitter.networks.iter().filter_map(hint).collect()
 }
@@ -175,17 +140,9 @@ fn shared_networks(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) -
 fn unchecked_identity(tls: &v1::TlsRequirement) -> Vec<String> {
     let reads_names = matches!(tls.level(), Level::Secure | Level::Peer);
     let fields = [
-        (
-            "pins",
-            tls.pins.is_empty() || tls.level() == Level::Fingerprint,
-            "fingerprint",
-        ),
+        ("pins", tls.pins.is_empty() || tls.level() == Level::Fingerprint, "fingerprint"),
         ("names", tls.names.is_empty() || reads_names, "secure"),
-        (
-            "rootsPem",
-            tls.roots_pem.is_empty() || reads_names,
-            "secure",
-        ),
+        ("rootsPem", tls.roots_pem.is_empty() || reads_names, "secure"),
     ];
     let ignored = fields.into_iter().filter(|(_, is_fine, _)| !is_fine);
     ignored
@@ -198,10 +155,7 @@ fn unchecked_identity(tls: &v1::TlsRequirement) -> Vec<String> {
 /// Returns a warning if a route's entry differs from the short form that it resembles.
 fn long_form(entry: &v1::Route) -> Option<String> {
     if entry.host.eq_ignore_ascii_case("mx") {
-        return Some(
-            "route.host: this is a host that is named mx: for the MX records, write route: mx"
-                .to_owned(),
-        );
+        return Some("route.host: this is a host that is named mx: for the MX records, write route: mx".to_owned());
     }
     (entry.port == 465 && !entry.implicit_tls).then(|| {
         format!("route.port: unlike {}:465, this form waits for a greeting in clear: add implicitTls: true", entry.host)

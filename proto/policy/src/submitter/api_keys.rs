@@ -51,25 +51,18 @@ pub(crate) struct YamlApiKey {
 impl fmt::Debug for YamlApiKey {
     /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("YamlApiKey")
-            .field("id", &self.id)
-            .finish_non_exhaustive()
+        f.debug_struct("YamlApiKey").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
 /// Makes a key from random bytes. Its id has 20 characters and its secret has 40, as those of AWS
 /// do. Both consist of letters and digits, so that they need no quoting in a shell or a URL.
 pub fn new_api_key(id: &[u8; 10], secret: &[u8; 20]) -> v1::ApiKey {
-    v1::ApiKey {
-        id: format!("SEAL{}", BASE32_NOPAD.encode(id)),
-        secret: HEXLOWER.encode(secret),
-    }
+    v1::ApiKey { id: format!("SEAL{}", BASE32_NOPAD.encode(id)), secret: HEXLOWER.encode(secret) }
 }
 
 /// Reads the field. An empty list is kept: it stands for a submitter that has no key at present.
-pub(crate) fn stored(
-    given: Option<Vec<YamlApiKey>>,
-) -> Result<Option<v1::ApiKeys>, ConversionError> {
+pub(crate) fn stored(given: Option<Vec<YamlApiKey>>) -> Result<Option<v1::ApiKeys>, ConversionError> {
     let Some(given) = given else {
         return Ok(None);
     };
@@ -81,20 +74,14 @@ pub(crate) fn stored(
             let why = "is empty: leave it out to keep the stored one";
             return wrong("apiKeys.secret", why);
         }
-        keys.push(v1::ApiKey {
-            id: id.0.trim().to_owned(),
-            secret: secret.unwrap_or_default().to_owned(),
-        });
+        keys.push(v1::ApiKey { id: id.0.trim().to_owned(), secret: secret.unwrap_or_default().to_owned() });
     }
     Ok(Some(v1::ApiKeys { keys }))
 }
 
 /// Writes the field, without the secrets.
 pub(crate) fn readable(submitter: &v1::SubmitterDocument) -> Option<Vec<YamlApiKey>> {
-    let key = |key: &v1::ApiKey| YamlApiKey {
-        id: Word(key.id.clone()),
-        secret: None,
-    };
+    let key = |key: &v1::ApiKey| YamlApiKey { id: Word(key.id.clone()), secret: None };
     Some(submitter.api_keys.as_ref()?.keys.iter().map(key).collect())
 }
 
@@ -152,10 +139,8 @@ pub fn lists_api_keys(document: &v1::Document) -> bool {
 /// applying a file does not remove the keys that `sealane api-key create` has made.
 pub fn keep_api_keys(documents: &mut [v1::Document], stored: &[v1::Document]) {
     let with_keys = stored.iter().filter(|d| lists_api_keys(d));
-    let stored: BTreeMap<&str, &v1::SubmitterDocument> = with_keys
-        .filter_map(submitter)
-        .map(|old| (old.name.as_str(), old))
-        .collect();
+    let stored: BTreeMap<&str, &v1::SubmitterDocument> =
+        with_keys.filter_map(submitter).map(|old| (old.name.as_str(), old)).collect();
     for document in documents {
         if let Some(Kind::Submitter(new)) = &mut document.kind
             && new.api_keys.is_none()
@@ -170,16 +155,8 @@ pub fn keep_api_keys(documents: &mut [v1::Document], stored: &[v1::Document]) {
 /// name. Returns whether any was omitted.
 ///
 /// A key whose secret a restore has left out stays without one, so that it blocks no other change.
-pub(crate) fn keep_secrets(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
-    let Some(Kind::Submitter(v1::SubmitterDocument {
-        name,
-        api_keys: Some(new),
-        ..
-    })) = &mut document.kind
-    else {
+pub(crate) fn keep_secrets(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
+    let Some(Kind::Submitter(v1::SubmitterDocument { name, api_keys: Some(new), .. })) = &mut document.kind else {
         return Ok(false);
     };
     let mut stored = stored.iter().filter_map(submitter);

@@ -27,9 +27,7 @@ pub(crate) fn check(text: &str) -> Result<(), String> {
     if let Some(digits) = hash(text) {
         return match digits.len() {
             DIGITS => Ok(()),
-            n => Err(format!(
-                "{text:?} has {n} hex digits: write the SHA-256 of the public key, which has {DIGITS}"
-            )),
+            n => Err(format!("{text:?} has {n} hex digits: write the SHA-256 of the public key, which has {DIGITS}")),
         };
     }
     let good = if text.contains("://") {
@@ -140,12 +138,7 @@ mod tests {
     fn a_certificate_is_a_hash_or_a_name() {
         let hash = "ab:".repeat(31) + "cd";
         assert_eq!(stored(&hash.to_uppercase()), "ab".repeat(31) + "cd");
-        for good in [
-            hash.as_str(),
-            "scanner.example.org",
-            "app@example.org",
-            "spiffe://cluster/app",
-        ] {
+        for good in [hash.as_str(), "scanner.example.org", "app@example.org", "spiffe://cluster/app"] {
             assert_eq!(check(good), Ok(()), "{good}");
         }
         for (bad, expected) in [
@@ -169,10 +162,7 @@ mod tests {
                 ..Default::default()
             });
         }
-        let shown = |name: &str| PresentedCertificate {
-            key: String::new(),
-            names: vec![name.into()],
-        };
+        let shown = |name: &str| PresentedCertificate { key: String::new(), names: vec![name.into()] };
         assert_eq!(known.shown(&shown("y.example"), ""), Some("c"));
         assert_eq!(known.shown(&shown("y.example"), "a"), None);
         assert_eq!(known.shown(&shown("x.example"), ""), None);

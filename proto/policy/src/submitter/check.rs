@@ -33,16 +33,8 @@ pub(crate) fn check(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
         && x.tenant.is_none()
         && otherwise.iter().all(|known| known.is_empty());
     let has_previous = !x.previous_password_verifier.is_empty();
-    verifiers(
-        &x.password_verifier,
-        &x.scram_verifier,
-        needs_password || has_previous,
-    )?;
-    verifiers(
-        &x.previous_password_verifier,
-        &x.previous_scram_verifier,
-        false,
-    )?;
+    verifiers(&x.password_verifier, &x.scram_verifier, needs_password || has_previous)?;
+    verifiers(&x.previous_password_verifier, &x.previous_scram_verifier, false)?;
     if let Some(e) = &x.egress {
         egress::check(e)?;
     }
@@ -66,15 +58,10 @@ pub(crate) fn check(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
                 Some(name) => DomainName::parse(name.strip_prefix('.').unwrap_or(name)).is_ok(),
                 // Require an unquoted mailbox. A comma here is probably several addresses in one
                 // string, which would match nobody.
-                None => {
-                    ReversePath::parse(s).is_ok_and(|p| p.mailbox().is_some_and(Mailbox::is_plain))
-                }
+                None => ReversePath::parse(s).is_ok_and(|p| p.mailbox().is_some_and(Mailbox::is_plain)),
             };
         if !ok {
-            return err(
-                "senders",
-                format!("{s:?} is neither user@domain, @domain, @.domain nor \"*\""),
-            );
+            return err("senders", format!("{s:?} is neither user@domain, @domain, @.domain nor \"*\""));
         }
     }
     Ok(())
@@ -87,14 +74,9 @@ fn verifiers(plain: &str, scram: &str, is_needed: bool) -> Result<(), FieldError
     }
     if !scram.is_empty() {
         if plain.is_empty() {
-            return err(
-                "passwordVerifier",
-                "has a part for SCRAM only: write the argon2id one before it",
-            );
+            return err("passwordVerifier", "has a part for SCRAM only: write the argon2id one before it");
         }
-        scram
-            .parse::<ScramVerifier>()
-            .or_else(|e| err("passwordVerifier", e))?;
+        scram.parse::<ScramVerifier>().or_else(|e| err("passwordVerifier", e))?;
     }
     Ok(())
 }
@@ -103,18 +85,13 @@ fn verifier(text: &str) -> Result<(), FieldError> {
     if !text.starts_with("$argon2id$") {
         return err("passwordVerifier", "needs an argon2id PHC string");
     }
-    let verifier =
-        argon2::password_hash::PasswordHash::new(text).or_else(|e| err("passwordVerifier", e))?;
+    let verifier = argon2::password_hash::PasswordHash::new(text).or_else(|e| err("passwordVerifier", e))?;
     if verifier.salt.is_none() || verifier.hash.is_none() {
         return err("passwordVerifier", "needs a salt and a hash");
     }
     // Limit the argon2 cost, because any client's login attempt makes the relay pay it.
     for (parameter, max) in [("m", 262_144), ("t", 16), ("p", 16)] {
-        if verifier
-            .params
-            .get_decimal(parameter)
-            .is_some_and(|value| value > max)
-        {
+        if verifier.params.get_decimal(parameter).is_some_and(|value| value > max) {
             return err("passwordVerifier", format!("{parameter} is above {max}"));
         }
     }

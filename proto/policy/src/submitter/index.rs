@@ -38,11 +38,7 @@ pub struct Submitters {
 
 /// Whether SCRAM can verify every password of a submitter, for which it announces a single salt.
 fn supports_scram(s: &v1::SubmitterDocument) -> bool {
-    let parameters = |text: &str| {
-        text.parse()
-            .ok()
-            .map(|v: ScramVerifier| (v.salt, v.iterations))
-    };
+    let parameters = |text: &str| text.parse().ok().map(|v: ScramVerifier| (v.salt, v.iterations));
     !s.scram_verifier.is_empty()
         && (s.previous_password_verifier.is_empty()
             || parameters(&s.previous_scram_verifier) == parameters(&s.scram_verifier))
@@ -70,9 +66,7 @@ impl Submitters {
                 out.trusted_networks.add(network, name);
             }
         }
-        let mut passwords = documents
-            .values()
-            .filter(|s| !s.password_verifier.is_empty());
+        let mut passwords = documents.values().filter(|s| !s.password_verifier.is_empty());
         out.scram = passwords.clone().next().is_some()
             && passwords.all(supports_scram)
             && documents.values().all(|s| s.directory.is_empty());
@@ -101,17 +95,12 @@ impl Submitters {
     pub fn verifiers(&self, name: &str) -> impl Iterator<Item = &str> {
         let submitter = self.documents.get(name).into_iter();
         let all = submitter.flat_map(|s| [&s.password_verifier, &s.previous_password_verifier]);
-        all.map(String::as_str)
-            .filter(|verifier| !verifier.is_empty())
+        all.map(String::as_str).filter(|verifier| !verifier.is_empty())
     }
 
     /// Returns the SCRAM-SHA-256 verifier of a submitter's previous password, if it has one.
     pub fn previous_scram_verifier(&self, name: &str) -> Option<ScramVerifier> {
-        self.documents
-            .get(name)?
-            .previous_scram_verifier
-            .parse()
-            .ok()
+        self.documents.get(name)?.previous_scram_verifier.parse().ok()
     }
 
     /// Returns a submitter's SCRAM-SHA-256 verifier. Any other name gets a fake one that matches no
@@ -192,8 +181,6 @@ impl Submitters {
     pub fn may_send_from(&self, name: &str, domain: &str) -> bool {
         let submitter = self.documents.get(name);
         // Without `senders`, each author was checked against the directory on arrival.
-        submitter.is_some_and(|s| {
-            s.senders.is_empty() || s.senders.iter().any(|sender| covers_domain(sender, domain))
-        })
+        submitter.is_some_and(|s| s.senders.is_empty() || s.senders.iter().any(|sender| covers_domain(sender, domain)))
     }
 }

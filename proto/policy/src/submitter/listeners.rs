@@ -65,9 +65,8 @@ pub(crate) fn check(submitter: &SubmitterDocument) -> Result<(), FieldError> {
     if submitter.listener().count() != submitter.listener.len() {
         return err("listener", "is unknown");
     }
-    let is_recognisable = !submitter.networks.is_empty()
-        || !submitter.certificates.is_empty()
-        || submitter.tenant.is_some();
+    let is_recognisable =
+        !submitter.networks.is_empty() || !submitter.certificates.is_empty() || submitter.tenant.is_some();
     if has(submitter, Listener::Mx) && !is_recognisable {
         let why = "mx needs networks or certificates, because port 25 offers no login";
         return err("listener", why);
@@ -112,7 +111,6 @@ impl PolicySnapshot {
     pub fn mx_submitters_need_certificates(&self) -> bool {
         let listeners = self.submitters().listeners();
         listeners.credentials.has_certificates()
-            || (!listeners.on_mx.is_empty()
-                && self.reads_certificates(ListenerRole::Submission, crate::Listener::Mx))
+            || (!listeners.on_mx.is_empty() && self.reads_certificates(ListenerRole::Submission, crate::Listener::Mx))
     }
 }

@@ -78,18 +78,8 @@ mod tests {
 
     #[test]
     fn a_network_wide_enough_for_an_open_relay_is_refused() {
-        for wide in [
-            "0.0.0.0/0",
-            "::/0",
-            "::ffff:0.0.0.0/96",
-            "0.0.0.0/1",
-            "128.0.0.0/1",
-            "2000::/3",
-        ] {
-            assert!(
-                check(wide).is_err_and(|e| e.contains("open relay")),
-                "{wide}"
-            );
+        for wide in ["0.0.0.0/0", "::/0", "::ffff:0.0.0.0/96", "0.0.0.0/1", "128.0.0.0/1", "2000::/3"] {
+            assert!(check(wide).is_err_and(|e| e.contains("open relay")), "{wide}");
         }
     }
 }

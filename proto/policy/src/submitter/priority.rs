@@ -11,10 +11,7 @@ pub(crate) fn stored(given: Option<Word>) -> Result<bool, ConversionError> {
         None => Ok(false),
         Some(Word(word)) if word.eq_ignore_ascii_case("normal") => Ok(false),
         Some(Word(word)) if word.eq_ignore_ascii_case("bulk") => Ok(true),
-        Some(Word(word)) => wrong(
-            "priority",
-            format!("{word:?} is unknown: write bulk or normal"),
-        ),
+        Some(Word(word)) => wrong("priority", format!("{word:?} is unknown: write bulk or normal")),
     }
 }
 

@@ -38,10 +38,7 @@ impl YamlQuota {
 
     pub(crate) fn readable(stored: &v1::SubmitterQuota) -> Self {
         let quota = Quota::new(stored);
-        Self {
-            messages: quota.messages.map(NonZeroU64::get),
-            size: quota.bytes.map(|bytes| Word(size_text(bytes))),
-        }
+        Self { messages: quota.messages.map(NonZeroU64::get), size: quota.bytes.map(|bytes| Word(size_text(bytes))) }
     }
 }
 
@@ -54,16 +51,8 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
 
 /// Formats a size in the largest unit that divides it, such as "2GiB".
 fn size_text(bytes: NonZeroU64) -> String {
-    let units = [
-        ("GiB", 1 << 30),
-        ("MiB", 1 << 20),
-        ("KiB", 1 << 10),
-        ("GB", 1_000_000_000),
-        ("MB", 1_000_000),
-    ];
-    let fitting = units
-        .into_iter()
-        .filter(|(_, size)| bytes.get().is_multiple_of(*size));
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("GB", 1_000_000_000), ("MB", 1_000_000)];
+    let fitting = units.into_iter().filter(|(_, size)| bytes.get().is_multiple_of(*size));
     let (unit, size) = fitting.max_by_key(|(_, size)| *size).unwrap_or(("B", 1));
     format!("{}{unit}", bytes.get() / size)
 }
@@ -79,10 +68,7 @@ pub struct Quota {
 
 impl Quota {
     pub(crate) fn new(stored: &v1::SubmitterQuota) -> Self {
-        Self {
-            messages: NonZeroU64::new(stored.messages),
-            bytes: NonZeroU64::new(stored.bytes),
-        }
+        Self { messages: NonZeroU64::new(stored.messages), bytes: NonZeroU64::new(stored.bytes) }
     }
 
     /// Whether further mail must be deferred while this much is waiting. The size of the next
@@ -114,9 +100,7 @@ mod tests {
     use sealane_types::{Mailbox, ReversePath};
 
     fn documents(quota: &str) -> Result<Vec<v1::Document>, PolicyError> {
-        let yaml = format!(
-            "kind: Submitter\nname: app\nnetworks: [10.0.0.0/24]\nsenders: '*'\nquota: {quota}\n"
-        );
+        let yaml = format!("kind: Submitter\nname: app\nnetworks: [10.0.0.0/24]\nsenders: '*'\nquota: {quota}\n");
         Ok(parse_with_passwords(yaml.as_str(), "test")?.0)
     }
 
@@ -131,10 +115,7 @@ mod tests {
             ("{ size: 1025 }", "1025B"),
             ("{ messages: 50, size: 2048 MiB }", "50 messages or 2GiB"),
         ] {
-            assert_eq!(
-                policy(quota).submitters().quota("app").unwrap().to_string(),
-                text
-            );
+            assert_eq!(policy(quota).submitters().quota("app").unwrap().to_string(), text);
             let stored = documents(quota).unwrap();
             let again = parse_with_passwords(to_yaml(&stored).as_str(), "test").unwrap();
             assert_eq!(again.0, stored);
@@ -156,10 +137,7 @@ mod tests {
 
     #[test]
     fn either_limit_is_enough_to_reach_a_quota() {
-        let quota = policy("{ messages: 3, size: 1KiB }")
-            .submitters()
-            .quota("app")
-            .unwrap();
+        let quota = policy("{ messages: 3, size: 1KiB }").submitters().quota("app").unwrap();
         assert!(!quota.is_reached(2, 1023));
         assert!(quota.is_reached(3, 0) && quota.is_reached(1, 1024));
         let quota = policy("{ messages: 3 }").submitters().quota("app").unwrap();

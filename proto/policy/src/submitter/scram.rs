@@ -71,13 +71,7 @@ impl ScramVerifier {
         let mut salted = [0; 32];
         let iterations = NonZeroU32::new(ITERATIONS).unwrap_or(NonZeroU32::MIN);
         let password = prepared(password);
-        pbkdf2::derive(
-            pbkdf2::PBKDF2_HMAC_SHA256,
-            iterations,
-            salt,
-            password.as_bytes(),
-            &mut salted,
-        );
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, password.as_bytes(), &mut salted);
         let client_key = hmac_sha256(&salted, b"Client Key");
         let mut stored_key = [0; 32];
         stored_key.copy_from_slice(digest::digest(&digest::SHA256, &client_key).as_ref());
@@ -125,20 +119,13 @@ impl FromStr for ScramVerifier {
         let (stored, server) = kept.split_once(':').ok_or_else(form)?;
         let iterations = iterations.parse().map_err(|_| form())?;
         if !(4096..=MAX_ITERATIONS).contains(&iterations) {
-            return Err(format!(
-                "{NAME}: {iterations} iterations: 4096 to {MAX_ITERATIONS} are taken"
-            ));
+            return Err(format!("{NAME}: {iterations} iterations: 4096 to {MAX_ITERATIONS} are taken"));
         }
         let salt = bytes(salt)?;
         if !SALT.contains(&salt.len()) {
             return Err(format!("{NAME}: the salt needs 8 to 64 bytes"));
         }
-        Ok(Self {
-            iterations,
-            salt,
-            stored_key: key(stored)?,
-            server_key: key(server)?,
-        })
+        Ok(Self { iterations, salt, stored_key: key(stored)?, server_key: key(server)? })
     }
 }
 
@@ -162,10 +149,7 @@ mod tests {
             good[..good.len() - 4].to_owned(),
         ] {
             let why = bad.parse::<ScramVerifier>().unwrap_err();
-            assert!(
-                why.contains("SCRAM-SHA-256") && !why.contains("hunter2"),
-                "{why}"
-            );
+            assert!(why.contains("SCRAM-SHA-256") && !why.contains("hunter2"), "{why}");
         }
     }
 

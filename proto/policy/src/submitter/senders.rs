@@ -9,8 +9,7 @@ use crate::{
 use sealane_records::v1::{SubmitterDocument, submitter_document::AuthorCheck};
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 
-const NAMES: [(&str, AuthorCheck); 2] =
-    [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
+const NAMES: [(&str, AuthorCheck); 2] = [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
 
 /// The fields `senders`, `from`, `forwards`, `deduplicate` and `defaultDomain` of a Submitter
 /// document, ready for look-ups.
@@ -56,9 +55,7 @@ pub(crate) fn covers_domain(sender: &str, domain: &str) -> bool {
         return sender == "*";
     };
     let named = named.trim_end_matches('.');
-    let mut parents = domain
-        .match_indices('.')
-        .filter_map(|(n, _)| domain.get(n..));
+    let mut parents = domain.match_indices('.').filter_map(|(n, _)| domain.get(n..));
     named.eq_ignore_ascii_case(domain) || parents.any(|parent| named.eq_ignore_ascii_case(parent))
 }
 
@@ -67,15 +64,10 @@ pub(crate) fn hints(document: &SubmitterDocument, policy: &PolicySnapshot) -> Ve
     let (name, domain) = (&document.name, &document.default_domain);
     let mut out = Vec::new();
     if document.forwards && policy.srs_domain_of(name).is_none() {
-        out.push(
-            "forwards: the mail may fail SPF at other sites: set srs: true for a Domain in senders"
-                .to_owned(),
-        );
+        out.push("forwards: the mail may fail SPF at other sites: set srs: true for a Domain in senders".to_owned());
     }
     if !domain.is_empty() && !policy.submitters().may_send_from(name, domain) {
-        out.push(format!(
-            "defaultDomain: senders has no address of {domain}, so MAIL FROM:<root> is refused"
-        ));
+        out.push(format!("defaultDomain: senders has no address of {domain}, so MAIL FROM:<root> is refused"));
     }
     out
 }
@@ -97,9 +89,7 @@ fn default_author_check(directory: &str) -> AuthorCheck {
 
 /// Reads the field `from` of a submitter with this `directory`, which may be empty.
 pub(crate) fn stored(word: Option<Word>, directory: &str) -> Result<AuthorCheck, ConversionError> {
-    word.map_or(Ok(default_author_check(directory)), |word| {
-        parse_keyword("from", &word.0, NAMES)
-    })
+    word.map_or(Ok(default_author_check(directory)), |word| parse_keyword("from", &word.0, NAMES))
 }
 
 /// Writes the field `from`, unless it has its default.
@@ -115,11 +105,7 @@ pub(crate) fn readable(document: &SubmitterDocument) -> Option<Word> {
 /// right to.
 pub(crate) fn author_refusal(field: &str, author: &Mailbox) -> Reply {
     // Do not quote a non-ASCII address, because the session may lack SMTPUTF8.
-    let author = if author.is_international() {
-        "this address".to_owned()
-    } else {
-        author.to_string()
-    };
+    let author = if author.is_international() { "this address".to_owned() } else { author.to_string() };
     let text = format!("Not allowed to send as {author} in the {field} field");
     Reply::new(550, (5, 7, 1), text)
 }
@@ -154,8 +140,7 @@ impl PolicySnapshot {
     /// Whether the submitter may use this reverse-path only because it has `forwards: true`. Such
     /// mail was written elsewhere, so none of our domains vouches for it.
     pub fn is_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
-        path.mailbox()
-            .is_some_and(|sender| self.forwards_for(submitter, sender))
+        path.mailbox().is_some_and(|sender| self.forwards_for(submitter, sender))
     }
 
     /// Like [`Self::is_forwarded`], but also true for the null reverse-path of a submitter with
@@ -163,29 +148,19 @@ impl PolicySnapshot {
     pub fn may_be_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
         match path.mailbox() {
             Some(sender) => self.forwards_for(submitter, sender),
-            None => self
-                .submitters()
-                .senders(submitter)
-                .is_some_and(|s| s.forwards),
+            None => self.submitters().senders(submitter).is_some_and(|s| s.forwards),
         }
     }
 
     fn forwards_for(&self, submitter: &str, mailbox: &Mailbox) -> bool {
-        self.submitters()
-            .senders(submitter)
-            .is_some_and(|s| s.forwards)
+        self.submitters().senders(submitter).is_some_and(|s| s.forwards)
             && self.is_outsider(mailbox)
             && !self.is_sender_of(submitter, mailbox)
     }
 
     /// Decides whether the submitter may name `author` in the header field `field`, which is From
     /// or Sender.
-    pub fn admit_author(
-        &self,
-        submitter: &str,
-        field: &str,
-        author: &Mailbox,
-    ) -> Result<(), Reply> {
+    pub fn admit_author(&self, submitter: &str, field: &str, author: &Mailbox) -> Result<(), Reply> {
         if !self.submitters().checks_authors(submitter)
             || self.is_sender_of(submitter, author)
             || self.forwards_for(submitter, author)

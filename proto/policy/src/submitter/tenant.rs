@@ -54,9 +54,7 @@ impl TenantFields {
             let origin = provider.written_there.iter().map(|(name, _)| name);
             origin.chain(provider.passed_on).copied()
         });
-        [ID_FIELD, TENANT_SECRET_FIELD]
-            .into_iter()
-            .chain(of_providers)
+        [ID_FIELD, TENANT_SECRET_FIELD].into_iter().chain(of_providers)
     }
 
     /// Records a field with one of the [`Self::names`].
@@ -68,22 +66,15 @@ impl TenantFields {
     pub(crate) fn of(message: &ReceivedMessage) -> Self {
         let mut fields = Self::default();
         for name in Self::names() {
-            message
-                .values(&name.to_ascii_lowercase())
-                .for_each(|value| fields.add(name, value));
+            message.values(&name.to_ascii_lowercase()).for_each(|value| fields.add(name, value));
         }
         fields
     }
 
     /// Adds the fields that a provider stamps on mail which was written in the tenant, unless they are present.
     pub(crate) fn assume_written_there(&mut self) {
-        for (name, value) in provider::ALL
-            .iter()
-            .flat_map(|provider| provider.written_there)
-        {
-            self.0
-                .entry(name)
-                .or_insert_with(|| Some((*value).to_owned()));
+        for (name, value) in provider::ALL.iter().flat_map(|provider| provider.written_there) {
+            self.0.entry(name).or_insert_with(|| Some((*value).to_owned()));
         }
     }
 
@@ -108,25 +99,15 @@ struct Tenant {
 
 impl Tenant {
     fn is_provider(&self, client: ProviderClient<'_>) -> bool {
-        let is_shown = |name: &String| {
-            client
-                .names
-                .iter()
-                .any(|shown| shown.eq_ignore_ascii_case(name))
-        };
-        let is_inside = |address| {
-            self.networks
-                .iter()
-                .any(|network| network.contains(address))
-        };
+        let is_shown = |name: &String| client.names.iter().any(|shown| shown.eq_ignore_ascii_case(name));
+        let is_inside = |address| self.networks.iter().any(|network| network.contains(address));
         self.certificates.iter().any(is_shown) || client.address.is_some_and(is_inside)
     }
 
     /// Validation has ensured that there is a proof, and that one with `networks` includes a secret.
     fn is_proved(&self, id: Option<&str>, secret_hash: Option<&String>) -> bool {
         let has_secret = secret_hash.is_some_and(|hash| self.secret_hashes.contains(hash));
-        (self.id.is_empty() || id == Some(&self.id))
-            && (self.secret_hashes.is_empty() || has_secret)
+        (self.id.is_empty() || id == Some(&self.id)) && (self.secret_hashes.is_empty() || has_secret)
     }
 }
 
@@ -136,11 +117,7 @@ pub struct Tenants(BTreeMap<String, Tenant>);
 
 impl Tenants {
     pub(super) fn add(&mut self, submitter: &v1::SubmitterDocument) {
-        let Some((stored, provider)) = submitter
-            .tenant
-            .as_ref()
-            .and_then(|t| Some((t, Provider::of(t)?)))
-        else {
+        let Some((stored, provider)) = submitter.tenant.as_ref().and_then(|t| Some((t, Provider::of(t)?))) else {
             return;
         };
         let tenant = Tenant {
@@ -151,11 +128,7 @@ impl Tenants {
                 [] => vec![provider.certificate.to_owned()],
                 given => given.to_vec(),
             },
-            networks: stored
-                .networks
-                .iter()
-                .flat_map(|text| text.parse())
-                .collect(),
+            networks: stored.networks.iter().flat_map(|text| text.parse()).collect(),
         };
         self.0.insert(submitter.name.clone(), tenant);
     }
@@ -177,47 +150,28 @@ impl Tenants {
 
     /// Returns the Submitter whose message this is.
     pub fn identify(&self, client: ProviderClient<'_>, fields: &TenantFields) -> Option<&str> {
-        let (id, secret_hash) = (
-            fields.value(ID_FIELD),
-            fields.value(TENANT_SECRET_FIELD).map(hash),
-        );
+        let (id, secret_hash) = (fields.value(ID_FIELD), fields.value(TENANT_SECRET_FIELD).map(hash));
         let found = self.0.iter().find(|(_, tenant)| {
-            (tenant.is_proved(id, secret_hash.as_ref()) || mutant!(AcceptsAnotherTenant))
-                && tenant.is_provider(client)
+            (tenant.is_proved(id, secret_hash.as_ref()) || mutant!(AcceptsAnotherTenant)) && tenant.is_provider(client)
         });
         found.map(|(name, _)| name.as_str())
     }
 
     /// Whether a message of the tenant `submitter` may have been written elsewhere.
-    pub fn is_forwarded(
-        &self,
-        submitter: &str,
-        sender: &ReversePath,
-        fields: &TenantFields,
-    ) -> bool {
-        self.0
-            .get(submitter)
-            .is_some_and(|Tenant { provider, .. }| {
-                provider
-                    .written_there
-                    .iter()
-                    .any(|(name, value)| fields.value(name) != Some(*value))
-                    || provider
-                        .passed_on
-                        .iter()
-                        .any(|name| fields.0.contains_key(name))
-                    || sender.mailbox().is_some_and(is_rewritten)
-            })
+    pub fn is_forwarded(&self, submitter: &str, sender: &ReversePath, fields: &TenantFields) -> bool {
+        self.0.get(submitter).is_some_and(|Tenant { provider, .. }| {
+            provider.written_there.iter().any(|(name, value)| fields.value(name) != Some(*value))
+                || provider.passed_on.iter().any(|name| fields.0.contains_key(name))
+                || sender.mailbox().is_some_and(is_rewritten)
+        })
     }
 }
 
 /// Whether a sender has one of the forms in which forwarders rewrite it: SRS, Microsoft's variant of it, or Gmail's.
 fn is_rewritten(sender: &Mailbox) -> bool {
     let address = sender.to_string().to_ascii_lowercase();
-    let is_srs = matches!(
-        address.trim_start_matches('"').as_bytes(),
-        [b's', b'r', b's', b'0' | b'1', b'=' | b'+' | b'-', ..]
-    );
+    let is_srs =
+        matches!(address.trim_start_matches('"').as_bytes(), [b's', b'r', b's', b'0' | b'1', b'=' | b'+' | b'-', ..]);
     is_srs || address.contains("+srs=") || address.contains("+caf_=")
 }
 
@@ -234,19 +188,10 @@ impl UntrustedFields {
     /// Whether a field with this name, which must be in lower case, is removed.
     pub fn has(self, name: &str) -> bool {
         let is = |other: &str| other.eq_ignore_ascii_case(name);
-        let is_stamp = || {
-            is(ID_FIELD)
-                || provider::MICROSOFT
-                    .written_there
-                    .iter()
-                    .any(|(stamp, _)| is(stamp))
-        };
+        let is_stamp = || is(ID_FIELD) || provider::MICROSOFT.written_there.iter().any(|(stamp, _)| is(stamp));
         (self.secret && is(TENANT_SECRET_FIELD))
             || (self.stamps && is_stamp())
-            || (self.organisation
-                && ORGANISATION_FIELDS
-                    .iter()
-                    .any(|start| name.starts_with(start)))
+            || (self.organisation && ORGANISATION_FIELDS.iter().any(|start| name.starts_with(start)))
     }
 }
 
@@ -258,9 +203,7 @@ impl PolicySnapshot {
 
     /// Whether a provider gets a provisional 250 for this recipient, to whom only a submitter may write.
     pub fn is_provisional(&self, recipient: &Mailbox) -> bool {
-        recipient
-            .domain()
-            .is_some_and(|domain| !self.domains().serves(domain))
+        recipient.domain().is_some_and(|domain| !self.domains().serves(domain))
             || self.behind_unverified_reply_address(recipient).is_some()
     }
 

@@ -116,10 +116,7 @@ pub(crate) struct YamlSubmitter {
 }
 
 impl YamlSubmitter {
-    pub(crate) fn into_wire(
-        self,
-        verifier: &mut Verifier<'_>,
-    ) -> Result<v1::SubmitterDocument, ConversionError> {
+    pub(crate) fn into_wire(self, verifier: &mut Verifier<'_>) -> Result<v1::SubmitterDocument, ConversionError> {
         let Self {
             kind: _,
             name,
@@ -149,21 +146,14 @@ impl YamlSubmitter {
             [networks, shown, tokens].map(|known| known.map(Words::into_texts).unwrap_or_default());
         let known = [&networks, &shown, &token_subjects];
         let directory = directory.map(|name| name.0).unwrap_or_default();
-        let is_known = known.iter().any(|known| !known.is_empty())
-            || !directory.is_empty()
-            || tenant.is_some();
+        let is_known = known.iter().any(|known| !known.is_empty()) || !directory.is_empty() || tenant.is_some();
         let password_verifier = match (password, password_verifier) {
             (None, _) if previous.is_some() => return wrong("previousPassword", "needs password"),
             _ if previous.as_deref() == Some("") => return wrong("previousPassword", "is empty"),
             (Some(p), None) if p.is_empty() => return wrong("password", "is empty"),
             (Some(password), None) => {
                 let submitter = name.clone();
-                verifier(password::Password {
-                    submitter,
-                    password,
-                    previous,
-                })
-                .or_else(|e| wrong("password", e))?
+                verifier(password::Password { submitter, password, previous }).or_else(|e| wrong("password", e))?
             }
             (None, Some(v)) => v,
             (None, None) if is_known || api_keys.is_some() => String::new(),
@@ -209,8 +199,7 @@ impl YamlSubmitter {
             name: x.name.clone(),
             password: None,
             previous_password: None,
-            password_verifier: (!x.password_verifier.is_empty())
-                .then(|| password::stored_verifier(x)),
+            password_verifier: (!x.password_verifier.is_empty()).then(|| password::stored_verifier(x)),
             networks: (!x.networks.is_empty()).then(|| Words::of(&x.networks)),
             certificates: (!x.certificates.is_empty()).then(|| Words::of(&x.certificates)),
             tokens: (!x.token_subjects.is_empty()).then(|| Words::of(&x.token_subjects)),

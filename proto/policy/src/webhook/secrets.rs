@@ -30,10 +30,7 @@ pub(super) fn check(x: &v1::WebhookDocument) -> Result<(), FieldError> {
     }
     let credentials = x.credentials();
     if credentials.len() > MAX_CREDENTIALS_BYTES || credentials.contains(char::is_control) {
-        return err(
-            "url",
-            "the user name and password are too long, or have a control character",
-        );
+        return err("url", "the user name and password are too long, or have a control character");
     }
     Ok(())
 }
@@ -49,10 +46,7 @@ pub(crate) fn secrets(document: &v1::Document) -> [(&'static str, Option<&str>);
 
 /// Fills in omitted secrets from the `stored` document of the same name, and returns whether it
 /// did. The password is sent to the endpoint, so it is not kept for another server.
-pub(crate) fn keep_secrets(
-    document: &mut v1::Document,
-    stored: &[v1::Document],
-) -> Result<bool, FieldError> {
+pub(crate) fn keep_secrets(document: &mut v1::Document, stored: &[v1::Document]) -> Result<bool, FieldError> {
     let Some(Kind::Webhook(new)) = &mut document.kind else {
         return Ok(false);
     };

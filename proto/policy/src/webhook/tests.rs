@@ -1,8 +1,5 @@
 use super::*;
-use crate::{
-    Question, compare, describe_change, hide_private_keys, keep_passwords, parse_with_passwords,
-    to_yaml,
-};
+use crate::{Question, compare, describe_change, hide_private_keys, keep_passwords, parse_with_passwords, to_yaml};
 use sealane_records::v1::document::Kind;
 use sealane_types::{Mailbox, ReversePath};
 
@@ -39,13 +36,7 @@ fn a_url_is_stored_in_canonical_form_and_apart_from_its_password() {
             8443,
             "/Hook?k=V",
         ),
-        (
-            "https://token@bücher.example:444?k",
-            "https://xn--bcher-kva.example:444?k",
-            Some("token:"),
-            444,
-            "/?k",
-        ),
+        ("https://token@bücher.example:444?k", "https://xn--bcher-kva.example:444?k", Some("token:"), 444, "/?k"),
         ("http://[::1]/x", "http://[::1]/x", None, 80, "/x"),
     ] {
         let documents = signed(written);
@@ -135,13 +126,7 @@ fn a_diff_shows_only_that_a_secret_changed() {
     let new = with("https://ann:two@a.example", &secret).unwrap();
     let changes = compare(&old, &new).changes;
     let lines: Vec<String> = changes.iter().map(describe_change).collect();
-    assert_eq!(
-        lines,
-        [
-            "Webhook/app: secret: changed",
-            "Webhook/app: url (password): changed"
-        ]
-    );
+    assert_eq!(lines, ["Webhook/app: secret: changed", "Webhook/app: url (password): changed"]);
 }
 
 #[test]
@@ -158,18 +143,12 @@ fn an_event_has_to_pass_both_filters() {
     ] {
         let event = v1::Event {
             kind: kind.into(),
-            mail: Some(v1::EventMail {
-                submitter: submitter.to_owned(),
-                ..Default::default()
-            }),
+            mail: Some(v1::EventMail { submitter: submitter.to_owned(), ..Default::default() }),
             ..Default::default()
         };
         let wants = |documents: &[v1::Document]| webhook_wants(webhook(documents), &event);
         assert_eq!((wants(&filtered), wants(&unfiltered)), expected);
-        let copy = v1::Event {
-            copies: true,
-            ..event
-        };
+        let copy = v1::Event { copies: true, ..event };
         assert!(!webhook_wants(webhook(&unfiltered), &copy));
     }
 }
@@ -184,9 +163,7 @@ fn explain_names_the_webhooks_of_a_submitter_and_a_misspelt_one_gets_a_warning()
     .unwrap();
     let warning = ["Webhook/other: submitters: there is no Submitter \"shob\""];
     assert_eq!(crate::unknown_submitters(&documents, &[]), warning);
-    let alone =
-        parse("kind: Webhook\nname: other\nurl: https://a.example\nsubmitters: [shop, shob]\n")
-            .unwrap();
+    let alone = parse("kind: Webhook\nname: other\nurl: https://a.example\nsubmitters: [shop, shob]\n").unwrap();
     assert_eq!(crate::unknown_submitters(&alone, &documents), warning);
     let policy = PolicySnapshot::new(1, documents).unwrap();
     assert!(policy.reads_reports() && !PolicySnapshot::default().reads_reports());

@@ -42,9 +42,7 @@ impl FromStr for WebhookUrl {
             Some("https") => (true, 443),
             Some("http") if is_loopback => (false, 80),
             Some("http") => {
-                return Err(
-                    "events contain addresses, so write https://. http:// is only for 127.0.0.1 and [::1]",
-                );
+                return Err("events contain addresses, so write https://. http:// is only for 127.0.0.1 and [::1]");
             }
             _ => return Err(MALFORMED),
         };

@@ -13,8 +13,7 @@ use schemars::JsonSchema;
 use sealane_records::v1::{self, WebhookFormat};
 use serde::{Deserialize, Serialize};
 
-const FORMATS: [(&str, WebhookFormat); 2] =
-    [("ses", WebhookFormat::Ses), ("sns", WebhookFormat::Sns)];
+const FORMATS: [(&str, WebhookFormat); 2] = [("ses", WebhookFormat::Ses), ("sns", WebhookFormat::Sns)];
 
 /// An endpoint to which the cluster posts what happened to mail. See docs/webhooks.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -52,9 +51,7 @@ impl YamlWebhook {
     pub(crate) fn into_wire(self) -> Result<v1::WebhookDocument, ConversionError> {
         let (url, credentials) = url::split(&self.url).or_else(|e| wrong("url", e))?;
         // openssl breaks long Base64 into lines, and a value from a file ends with a line break.
-        let secret = self
-            .secret
-            .map(|text| text.replace(char::is_whitespace, ""));
+        let secret = self.secret.map(|text| text.replace(char::is_whitespace, ""));
         if secret.as_deref() == Some("") {
             let why = "is empty: leave the line out to keep the stored one";
             return wrong("secret", why);
@@ -104,9 +101,7 @@ impl YamlWebhook {
 /// Returns the entries of a filter. An empty list is refused, because it would be stored as "all".
 fn filter(field: &str, given: Option<Words>) -> Result<Vec<String>, ConversionError> {
     match given {
-        Some(words) if words.is_empty() => {
-            wrong(field, "an empty list matches nothing: leave it out for all")
-        }
+        Some(words) if words.is_empty() => wrong(field, "an empty list matches nothing: leave it out for all"),
         other => Ok(other.map(Words::into_texts).unwrap_or_default()),
     }
 }

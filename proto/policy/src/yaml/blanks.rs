@@ -18,17 +18,11 @@ pub fn text_hints(text: impl AsRef<[u8]>) -> Vec<String> {
     let text = sealane_yaml::text(text.as_ref()).unwrap_or_default();
     let mut out = Vec::new();
     for document in sealane_yaml::documents(&text) {
-        let mut found: Vec<String> = document
-            .unquoted_values()
-            .map(|fault| fault.to_string())
-            .collect();
+        let mut found: Vec<String> = document.unquoted_values().map(|fault| fault.to_string()).collect();
         let fields: Value = document.parse().unwrap_or_default();
         let recipients = fields["recipients"].as_array();
         if recipients.is_some_and(|all| all.len() > 1 && all.contains(&Value::from("*"))) {
-            found.push(
-                "recipients: with \"*\", the list means any: write recipients: any, or remove it"
-                    .to_owned(),
-            );
+            found.push("recipients: with \"*\", the list means any: write recipients: any, or remove it".to_owned());
         }
         let mut blanks = Vec::new();
         collect(&fields, "", "", &mut blanks);
@@ -37,9 +31,7 @@ pub fn text_hints(text: impl AsRef<[u8]>) -> Vec<String> {
         }
         let Ok(head) = head(&document) else { continue };
         for (path, label, blank) in blanks {
-            found.extend(
-                meaning(head.kind, &path, blank).map(|meaning| format!("{label}: {meaning}")),
-            );
+            found.extend(meaning(head.kind, &path, blank).map(|meaning| format!("{label}: {meaning}")));
         }
         let key = stored_key(&format!("{}/{}", head.kind_name, head.name));
         out.extend(found.into_iter().map(|hint| format!("{key}: {hint}")));
@@ -95,14 +87,9 @@ fn meaning(kind: KindName, path: &str, blank: Blank) -> Option<&'static str> {
         (KindName::Submitter, "senders") => {
             "an empty list allows each user all own addresses: leave it out if that is meant"
         }
-        (
-            _,
-            "rules.lists.answers"
-            | "replies.stage"
-            | "replies.code"
-            | "replies.status"
-            | "replies.words",
-        ) => "has no entries, so it matches any value: leave it out if that is meant",
+        (_, "rules.lists.answers" | "replies.stage" | "replies.code" | "replies.status" | "replies.words") => {
+            "has no entries, so it matches any value: leave it out if that is meant"
+        }
         (_, "tls.rootsPem" | "tls.pins") => {
             "has no value, so it does not restrict the server's certificate: write one, or leave it out"
         }

@@ -36,8 +36,9 @@ pub fn stored_key(key: &str) -> String {
             let name = stored_domain(name).unwrap_or_else(|_| name.to_owned());
             format!("{kind}/{name}")
         }
-        Some(("UserKey", name)) => crate::user_key_name(name)
-            .map_or_else(|| key.to_owned(), |name| format!("UserKey/{name}")),
+        Some(("UserKey", name)) => {
+            crate::user_key_name(name).map_or_else(|| key.to_owned(), |name| format!("UserKey/{name}"))
+        }
         _ => key.to_owned(),
     }
 }
@@ -53,8 +54,7 @@ pub fn parse_key(key: &str) -> Result<String, String> {
         });
     };
     if !names.contains(&kind) {
-        let suggestion = closest_name(kind, names.iter().copied())
-            .map_or_else(any, |k| format!("write {k}/{name}"));
+        let suggestion = closest_name(kind, names.iter().copied()).map_or_else(any, |k| format!("write {k}/{name}"));
         return Err(format!("kind {kind:?} is unknown: {suggestion}"));
     }
     if name.is_empty() {
@@ -104,9 +104,7 @@ pub(crate) fn stored_local_part(text: &str) -> Result<String, String> {
     }
     Err(match text.split_once('@') {
         Some((local, _)) => format!("{text:?}: write {local:?}, without the domain"),
-        None => format!(
-            "{text:?} is no local part: write one each, as in [ann, bob], and one with a space in quotes"
-        ),
+        None => format!("{text:?} is no local part: write one each, as in [ann, bob], and one with a space in quotes"),
     })
 }
 
@@ -146,10 +144,7 @@ mod tests {
         assert_eq!(of("ann@bücher.example"), "ann@xn--bcher-kva.example");
         assert_eq!(of("@bücher.example"), "@xn--bcher-kva.example");
         assert_eq!(of("*"), "*");
-        assert_eq!(
-            stored_key("Domain/bücher.example"),
-            "Domain/xn--bcher-kva.example"
-        );
+        assert_eq!(stored_key("Domain/bücher.example"), "Domain/xn--bcher-kva.example");
         assert_eq!(stored_key("Submitter/bücher"), "Submitter/bücher");
     }
 
@@ -159,10 +154,7 @@ mod tests {
         assert_eq!(key.as_deref(), Ok("Domain/xn--bcher-kva.example"));
         for (key, expected) in [
             ("domain/a.example", "write Domain/a.example"),
-            (
-                "Server/a.example",
-                "write one of Domain, Submitter, Destination",
-            ),
+            ("Server/a.example", "write one of Domain, Submitter, Destination"),
             ("a.example", "write Kind/name"),
             ("Domain/", "names no Domain"),
         ] {
@@ -173,11 +165,9 @@ mod tests {
 
     #[test]
     fn stored_domains_are_shown_in_words() {
-        let yaml = "name: .xn--bcher-kva.example\nsenders:\n- ann@a.xn--p1ai\n- '@xn--bcher-kva.example'\n- b@c.example\n";
-        assert_eq!(
-            unicode_domain_comments(yaml),
-            "# a.xn--p1ai is a.рф\n# xn--bcher-kva.example is bücher.example\n"
-        );
+        let yaml =
+            "name: .xn--bcher-kva.example\nsenders:\n- ann@a.xn--p1ai\n- '@xn--bcher-kva.example'\n- b@c.example\n";
+        assert_eq!(unicode_domain_comments(yaml), "# a.xn--p1ai is a.рф\n# xn--bcher-kva.example is bücher.example\n");
         assert_eq!(unicode_domain_comments("name: xn--.example\n"), "");
     }
 
@@ -194,15 +184,7 @@ mod tests {
             assert_eq!(stored_local_part(text).as_deref(), Ok(stored));
             assert_eq!(written_local_part(stored), text);
         }
-        for several in [
-            "ann bob",
-            "ann - bob",
-            "ann, bob",
-            "ann;bob",
-            "ann\u{a0}",
-            "“ann”",
-            "\"ann",
-        ] {
+        for several in ["ann bob", "ann - bob", "ann, bob", "ann;bob", "ann\u{a0}", "“ann”", "\"ann"] {
             let e = stored_local_part(several).unwrap_err();
             assert!(e.contains("[ann, bob]"), "{e}");
         }

@@ -22,25 +22,14 @@ fn documents_survive_yaml() {
              retry: {{ delays: [1m, 90s], lifetime: 5d }}\nlimits: {{ connections: 2, messagesPerMinute: 90, connectionsPerMinute: 7 }}\n",
         "ab".repeat(32)
     );
-    let once: Vec<_> = parse_yaml(&text, "a", &mut salt)
-        .unwrap()
-        .iter()
-        .map(|d| d.wire().clone())
-        .collect();
+    let once: Vec<_> = parse_yaml(&text, "a", &mut salt).unwrap().iter().map(|d| d.wire().clone()).collect();
     assert_eq!(once.len(), 3);
     let Some(Kind::Destination(d)) = &once[2].kind else {
         panic!("{:?}", once[2]);
     };
     let limits = d.limits.unwrap();
-    assert_eq!(
-        (limits.messages_per_minute, limits.connections_per_minute),
-        (Some(90), Some(7))
-    );
-    let twice: Vec<_> = parse_yaml(to_yaml(&once), "b", &mut salt)
-        .unwrap()
-        .iter()
-        .map(|d| d.wire().clone())
-        .collect();
+    assert_eq!((limits.messages_per_minute, limits.connections_per_minute), (Some(90), Some(7)));
+    let twice: Vec<_> = parse_yaml(to_yaml(&once), "b", &mut salt).unwrap().iter().map(|d| d.wire().clone()).collect();
     assert_eq!(once, twice);
 }
 
@@ -56,11 +45,7 @@ fn aliases_networks_and_logins_survive_yaml_but_no_password_does() {
         panic!("{:?}", once[0]);
     };
     assert_eq!(d.recipient_delimiter, "+");
-    let aliases: Vec<_> = d
-        .aliases
-        .iter()
-        .map(|a| (a.local_part.as_str(), a.mailboxes.len()))
-        .collect();
+    let aliases: Vec<_> = d.aliases.iter().map(|a| (a.local_part.as_str(), a.mailboxes.len())).collect();
     assert_eq!(aliases, [("1001", 1), ("null", 1), ("sales", 2)]);
     let Some(Kind::Submitter(s)) = &once[1].kind else {
         panic!("{:?}", once[1]);
@@ -83,10 +68,7 @@ fn aliases_networks_and_logins_survive_yaml_but_no_password_does() {
     }
     assert_eq!(passwords, ["in-secret", "1234"]);
     for p in passwords {
-        assert!(
-            !written.contains(&p) && !json.contains(&p),
-            "{written}{json}"
-        );
+        assert!(!written.contains(&p) && !json.contains(&p), "{written}{json}");
     }
     assert_eq!(wire(&written), once);
 }
@@ -111,21 +93,9 @@ fn new_fields_say_what_to_write() {
             "p:3: Domain \"a.example\": aliases: \"sales\": \"ann\" is no mailbox: write user@domain",
         ),
         (domain, "aliases: { sales: postmaster }", "is no mailbox"),
-        (
-            domain,
-            "aliases: { sales: [] }",
-            "\"sales\" stands for nobody",
-        ),
-        (
-            domain,
-            "aliases: { s@a.example: b@a.example }",
-            "write \"s\", without the domain",
-        ),
-        (
-            domain,
-            "aliases: { sales: b@a.example, Sales: c@a.example }",
-            "stands there twice",
-        ),
+        (domain, "aliases: { sales: [] }", "\"sales\" stands for nobody"),
+        (domain, "aliases: { s@a.example: b@a.example }", "write \"s\", without the domain"),
+        (domain, "aliases: { sales: b@a.example, Sales: c@a.example }", "stands there twice"),
         (
             submitter,
             "networks: [10.0.8.0/24, 0.0.0.0/0]",
@@ -137,25 +107,14 @@ fn new_fields_say_what_to_write() {
             "route: { host: b.example, login: { username: '', password: x } }",
             "route.login.username: is missing",
         ),
-        (
-            domain,
-            "route: { host: b.example, login: { username: a, password: '' } }",
-            "route.login.password: is empty",
-        ),
+        (domain, "route: { host: b.example, login: { username: a, password: '' } }", "route.login.password: is empty"),
     ] {
-        let e = parse_yaml(format!("{document}{field}\n"), "p", &mut salt)
-            .unwrap_err()
-            .to_string();
+        let e = parse_yaml(format!("{document}{field}\n"), "p", &mut salt).unwrap_err().to_string();
         assert!(e.contains(expected), "{e} does not contain {expected}");
     }
     let secret = "route: { host: b.example, login: { username: a, password: \"pass\\r\\nword\" } }";
-    let e = parse_yaml(format!("{domain}{secret}\n"), "p", &mut salt)
-        .unwrap_err()
-        .to_string();
-    assert!(
-        e.contains("route.login.password: has a control character"),
-        "{e}"
-    );
+    let e = parse_yaml(format!("{domain}{secret}\n"), "p", &mut salt).unwrap_err().to_string();
+    assert!(e.contains("route.login.password: has a control character"), "{e}");
     assert!(!e.contains("pass\\"), "{e}");
 }
 
@@ -185,10 +144,7 @@ fn a_domain_accepts_certified_mail_or_leaves_that_to_its_users() {
     assert!(matches!(&once[0].kind, Some(Kind::Domain(d)) if d.accepts_certified));
     assert_eq!(wire(&to_yaml(&once)), once);
     let why = refused(&text.replace("accept", "refuse"));
-    assert!(
-        why.contains("certified: \"refuse\" is unknown: write accept"),
-        "{why}"
-    );
+    assert!(why.contains("certified: \"refuse\" is unknown: write accept"), "{why}");
 }
 
 #[test]
@@ -204,9 +160,7 @@ fn recipients_are_what_was_written() {
     for quoted in ["'ann b'", "\"ann b\"", "'\"ann b\"'"] {
         let d = domain(&format!("recipients: [{quoted}, null]"));
         assert_eq!(d.recipients, ["ann b", "null"], "{quoted}");
-        let stored = v1::Document {
-            kind: Some(Kind::Domain(d)),
-        };
+        let stored = v1::Document { kind: Some(Kind::Domain(d)) };
         let written = to_yaml(std::slice::from_ref(&stored));
         assert_eq!(wire(&written), [stored], "{written}");
     }
@@ -219,17 +173,10 @@ fn recipients_any_and_ask_are_unambiguous() {
         assert_eq!(d.recipients, [""; 0], "{all}");
     }
     assert_eq!(domain("recipients: [any, postmaster]").recipients.len(), 2);
-    for (written, asks) in [
-        ("ask", true),
-        ("Ask", true),
-        ("any", false),
-        ("[ask]", false),
-    ] {
+    for (written, asks) in [("ask", true), ("Ask", true), ("any", false), ("[ask]", false)] {
         let d = domain(&format!("recipients: {written}"));
         assert_eq!(d.asks_next_hop, asks, "{written}");
-        let stored = v1::Document {
-            kind: Some(Kind::Domain(d)),
-        };
+        let stored = v1::Document { kind: Some(Kind::Domain(d)) };
         let shown = to_yaml(std::slice::from_ref(&stored));
         assert_eq!(wire(&shown), [stored], "{shown}");
     }
@@ -245,9 +192,7 @@ fn recipients_any_and_ask_are_unambiguous() {
         ("[[bob]]", "needs plain text"),
         ("{ bob: ann }", "a list, such as [one, another]"),
     ] {
-        let e = refused(&format!(
-            "kind: Domain\nname: a.example\nrecipients: {text}\n"
-        ));
+        let e = refused(&format!("kind: Domain\nname: a.example\nrecipients: {text}\n"));
         assert!(e.contains("Domain \"a.example\": recipients: "), "{e}");
         assert!(e.contains(expected), "{e} does not contain {expected}");
     }
@@ -262,20 +207,11 @@ fn a_route_may_be_a_host() {
     assert_eq!(route("10.0.0.1").host, "10.0.0.1");
     let with = |route: &str| format!("kind: Domain\nname: a.example\nroute: {route}\n");
     for (text, expected) in [
-        (
-            "b.example:smtp",
-            "p:3: Domain \"a.example\": route: \"b.example:smtp\": write host, host:port",
-        ),
-        (
-            "[[b.example]]",
-            "route: invalid type: sequence, expected host, host:port",
-        ),
+        ("b.example:smtp", "p:3: Domain \"a.example\": route: \"b.example:smtp\": write host, host:port"),
+        ("[[b.example]]", "route: invalid type: sequence, expected host, host:port"),
         ("{ host: 'b.example:25' }", "write host and port apart"),
         ("{ port: 25 }", "host: is missing"),
-        (
-            "{ host: b.example, implicit_tls: true }",
-            "write implicitTls",
-        ),
+        ("{ host: b.example, implicit_tls: true }", "write implicitTls"),
     ] {
         let e = refused(&with(text));
         assert!(e.contains(expected), "{e} does not contain {expected}");
@@ -304,14 +240,8 @@ fn a_file_is_read_however_it_was_saved() {
         assert_eq!(read, expected, "{}", String::from_utf8_lossy(&saved));
     }
     for (text, expected) in [
-        (
-            text.replace("  - bob", "\u{a0}\u{a0}- bob"),
-            "p:5: begins with a no-break space",
-        ),
-        (
-            text.replace("  - bob", "\t- bob"),
-            "p:5: Domain \"a.example\": recipients: is indented with a tab",
-        ),
+        (text.replace("  - bob", "\u{a0}\u{a0}- bob"), "p:5: begins with a no-break space"),
+        (text.replace("  - bob", "\t- bob"), "p:5: Domain \"a.example\": recipients: is indented with a tab"),
     ] {
         let e = refused(&text);
         assert!(e.contains(expected), "{e}");
@@ -328,23 +258,13 @@ fn domains_are_written_in_any_script_and_shown_in_both() {
     );
     let stored = wire(&text);
     let all = format!("{stored:?}");
-    assert_eq!(
-        all.matches("xn--zrich-post-9db.example").count(),
-        2,
-        "{all}"
-    );
+    assert_eq!(all.matches("xn--zrich-post-9db.example").count(), 2, "{all}");
     assert_eq!(all.matches("xn--bcher-kva.example").count(), 5, "{all}");
     assert_eq!(all.matches("bücher").count(), 1, "the user's name: {all}");
     let shown = to_yaml(&stored);
     assert!(shown.starts_with("# "), "{shown}");
-    assert!(
-        shown.contains("# xn--zrich-post-9db.example is zürich-post.example\n"),
-        "{shown}"
-    );
-    assert!(
-        shown.contains("name: xn--zrich-post-9db.example\n"),
-        "{shown}"
-    );
+    assert!(shown.contains("# xn--zrich-post-9db.example is zürich-post.example\n"), "{shown}");
+    assert!(shown.contains("name: xn--zrich-post-9db.example\n"), "{shown}");
     assert_eq!(wire(&shown), stored);
     let e = refused("kind: Domain\nname: a\u{2028}ü.example\n");
     assert!(e.contains("name: "), "{e}");
@@ -352,16 +272,9 @@ fn domains_are_written_in_any_script_and_shown_in_both() {
 
 #[test]
 fn an_error_about_a_document_finds_its_line() {
-    let text =
-        "kind: Domain\nname: a.example\n---\nkind: Destination\nname: '*'\ntls:\n  level: peer\n";
-    let e = FieldError {
-        field: "tls.level".to_owned(),
-        reason: "no".to_owned(),
-    };
-    assert_eq!(
-        PolicyError::about(text, "p", 1, &e).to_string(),
-        "p:7: Destination \"*\": tls.level: no"
-    );
+    let text = "kind: Domain\nname: a.example\n---\nkind: Destination\nname: '*'\ntls:\n  level: peer\n";
+    let e = FieldError { field: "tls.level".to_owned(), reason: "no".to_owned() };
+    assert_eq!(PolicyError::about(text, "p", 1, &e).to_string(), "p:7: Destination \"*\": tls.level: no");
 }
 
 #[test]
@@ -388,54 +301,27 @@ fn errors_name_file_line_and_field() {
             "kind: Server\nname: a\n",
             "p:1: Server \"a\": kind: \"Server\" is unknown: write one of Domain, Submitter, Destination, DkimKey, Content, Protection",
         ),
-        (
-            "kind: domain\nname: a.example\n",
-            "p:1: domain \"a.example\": kind: \"domain\" is unknown: write Domain",
-        ),
-        (
-            "name: a.example\nKind: Domain\n",
-            "p:2: document 1: kind: is missing: write kind instead of Kind",
-        ),
-        (
-            "name: a.example\n",
-            "p:1: document 1: kind: is missing: write one of Domain",
-        ),
+        ("kind: domain\nname: a.example\n", "p:1: domain \"a.example\": kind: \"domain\" is unknown: write Domain"),
+        ("name: a.example\nKind: Domain\n", "p:2: document 1: kind: is missing: write kind instead of Kind"),
+        ("name: a.example\n", "p:1: document 1: kind: is missing: write one of Domain"),
         (
             "kind: Domain\nname: a.example\n---\n# no name\nkind: Submitter\nsenders: ['*']\n",
             "p:5: document 2: name: is missing",
         ),
-        (
-            "kind: Domain\nroute: b.example\nname:\n",
-            "p:3: document 1: name: has no value: every document has one",
-        ),
+        ("kind: Domain\nroute: b.example\nname:\n", "p:3: document 1: name: has no value: every document has one"),
         (
             "kind: Domain\nname: a.example\nrecipient: [bob]\n",
             "p:3: Domain \"a.example\": recipient: unknown field `recipient`: write recipients",
         ),
-        (
-            "kind: Destination\nname: '*.big.example'\n",
-            "name: \"*.big.example\": write \".big.example\"",
-        ),
-        (
-            "kind: Destination\nname: '*'\ntls: { level: Secure }\n",
-            "tls.level: \"Secure\" is unknown: write secure",
-        ),
-        (
-            "kind: Submitter\nname: a\npassword: ''\nsenders: ['*']\n",
-            "p:3: Submitter \"a\": password: is empty",
-        ),
-        (
-            "kind: Submitter\nname: a\nsenders: ['*']\n",
-            "Submitter \"a\": password:",
-        ),
+        ("kind: Destination\nname: '*.big.example'\n", "name: \"*.big.example\": write \".big.example\""),
+        ("kind: Destination\nname: '*'\ntls: { level: Secure }\n", "tls.level: \"Secure\" is unknown: write secure"),
+        ("kind: Submitter\nname: a\npassword: ''\nsenders: ['*']\n", "p:3: Submitter \"a\": password: is empty"),
+        ("kind: Submitter\nname: a\nsenders: ['*']\n", "Submitter \"a\": password:"),
         (
             "kind: Submitter\nname: a\npassword: p\nsenders: ['a..b@c.example', 'a,b@c.example']\n",
             "p:4: Submitter \"a\": senders: \"a,b@c.example\" is neither",
         ),
-        (
-            "kind: Destination\nname: '*'\nretry: { delays: [soon] }\n",
-            "p:3: Destination \"*\": retry.delays: \"soon\"",
-        ),
+        ("kind: Destination\nname: '*'\nretry: { delays: [soon] }\n", "p:3: Destination \"*\": retry.delays: \"soon\""),
         (
             "kind: Destination\nname: '*'\nlimits:\n  connections: 3\n  messagesPerMinute: 0\n",
             "p:5: Destination \"*\": limits.messagesPerMinute: 0 would stop all mail",
@@ -444,10 +330,7 @@ fn errors_name_file_line_and_field() {
             "kind: Destination\nname: '*'\nlimits: { connectionsPerMinute: 9999999 }\n",
             "limits.connectionsPerMinute: is above 1000000",
         ),
-        (
-            "kind: Domain\nname: a.example\n---\nkind: Domain\nname: a.example\n",
-            "twice",
-        ),
+        ("kind: Domain\nname: a.example\n---\nkind: Domain\nname: a.example\n", "twice"),
         ("", "p:1: no document"),
         ("# nothing\n---\n", "p:1: no document"),
     ] {
@@ -463,31 +346,19 @@ fn notices_of_delay_and_egress_are_read_back_as_they_are_written() {
                 egress: {address: 192.0.2.5, hostname: out.bücher.example}\n";
     let once = wire(text);
     assert_eq!(wire(&to_yaml(&once)), once);
-    let set = v1::PolicySet {
-        revision: 1,
-        documents: once,
-    };
+    let set = v1::PolicySet { revision: 1, documents: once };
     let policy = crate::PolicySnapshot::from_wire(&set).unwrap();
     let notice = policy.destinations().delay_notice("A.example");
     assert_eq!((notice.after_ms, notice.tls_after_ms), (0, 1_800_000));
-    assert_eq!(
-        policy.destinations().delay_notice("b.example"),
-        crate::DelayNotice::default()
-    );
+    assert_eq!(policy.destinations().delay_notice("b.example"), crate::DelayNotice::default());
     let egress = policy.egress("", "A.example").unwrap();
     assert_eq!(egress.hostname, "out.xn--bcher-kva.example");
     for (field, expected) in [
-        (
-            "retry: {delayNotice: 5m}",
-            "retry.delayNotice: is below 10m",
-        ),
+        ("retry: {delayNotice: 5m}", "retry.delayNotice: is below 10m"),
         ("egress: {address: out.example}", "is no IP address"),
         ("egress: {hostname: a b}", "egress.hostname: \"a b\""),
         ("egress: {proxy: proxy.example}", "as in 10.0.0.5:1080"),
-        (
-            "egress: {proxy: '10.0.0.5:1080', address: 192.0.2.5}",
-            "leave out egress.address",
-        ),
+        ("egress: {proxy: '10.0.0.5:1080', address: 192.0.2.5}", "leave out egress.address"),
         ("egress: {}", "says nothing"),
     ] {
         let e = refused(&format!("kind: Destination\nname: a.example\n{field}\n"));

@@ -89,9 +89,7 @@ impl<'de> Deserialize<'de> for Words {
                 Ok(Words::One(Word(text.to_owned())))
             }
             fn visit_unit<E: Error>(self) -> Result<Words, E> {
-                Err(E::custom(
-                    "has no entries: write a list, such as [one, another], or leave the field out",
-                ))
+                Err(E::custom("has no entries: write a list, such as [one, another], or leave the field out"))
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Words, A::Error> {

@@ -15,10 +15,7 @@ fn partial(is_certified: bool, latest_end_ms: u64) -> Letter {
         state: State::OfferQueued.into(),
         is_certified,
         is_partial: true,
-        period: Some(v1::LetterPeriod {
-            length_ms: 0,
-            latest_end_ms,
-        }),
+        period: Some(v1::LetterPeriod { length_ms: 0, latest_end_ms }),
         ..Letter::default()
     }
 }
@@ -55,9 +52,7 @@ impl v1::CertifiedRecord {
             (Offer::Released, _) => Kind::Accepted.into(),
             (Offer::Refused, _) => Kind::Refused.into(),
             (Offer::Expired, Some(bounce)) => bounce.to_step(),
-            (Offer::Expired, None)
-                if self.changed_at_ms < self.answer_by_ms && letter.state() != State::Unknown =>
-            {
+            (Offer::Expired, None) if self.changed_at_ms < self.answer_by_ms && letter.state() != State::Unknown => {
                 Kind::Withdrawn.into()
             }
             (Offer::Expired, None) => Kind::Ended.into(),
@@ -74,11 +69,7 @@ impl v1::PickupRecord {
         let deadline_ms = self.registration.as_ref().map_or(0, |r| r.deadline_ms);
         let mut letter = partial(false, deadline_ms);
         if let Some(accepted) = accepted {
-            letter = Letter {
-                period: letter.period,
-                ended_at_ms: 0,
-                ..accepted
-            };
+            letter = Letter { period: letter.period, ended_at_ms: 0, ..accepted };
         }
         if self.opened_at_ms > 0 {
             letter.advance(Kind::Opened.into(), self.opened_at_ms);
@@ -106,22 +97,10 @@ impl v1::Reply {
             (is_pickup && text.contains(" opened it at "), State::Opened),
             (is_pickup && self.enhanced == "4.7.0", State::OfferQueued),
             (is_pickup && self.enhanced == "5.4.7", State::Expired),
-            (
-                text.starts_with("certified: the offer bounced for "),
-                State::Undeliverable,
-            ),
-            (
-                text.starts_with("certified: waits until "),
-                State::OfferQueued,
-            ),
-            (
-                text.ends_with(" refuses this certified message"),
-                State::Refused,
-            ),
-            (
-                text.ends_with(" did not accept this certified message in time"),
-                State::Expired,
-            ),
+            (text.starts_with("certified: the offer bounced for "), State::Undeliverable),
+            (text.starts_with("certified: waits until "), State::OfferQueued),
+            (text.ends_with(" refuses this certified message"), State::Refused),
+            (text.ends_with(" did not accept this certified message in time"), State::Expired),
         ];
         let (_, state) = tests.into_iter().find(|(is_met, _)| *is_met)?;
         let mut letter = partial(!is_pickup, u64::MAX);

@@ -13,9 +13,7 @@
 //! accepted letter gets a second period if it is then kept for its recipient to read.
 use crate::{
     PICKUP_CODE_VALIDITY_MS,
-    v1::{
-        Letter, LetterMailKind as Mail, LetterState as State, LetterStep, LetterStepKind as Kind,
-    },
+    v1::{Letter, LetterMailKind as Mail, LetterState as State, LetterStep, LetterStepKind as Kind},
 };
 
 const MAX_STEPS: usize = 32;
@@ -67,8 +65,7 @@ impl Letter {
 
     fn admits(&self, step: &LetterStep) -> bool {
         let (state, is_open) = (self.state(), self.is_open());
-        let is_answerable =
-            is_open && self.is_certified && state != State::Accepted && !self.acceptance_waits;
+        let is_answerable = is_open && self.is_certified && state != State::Accepted && !self.acceptance_waits;
         match (step.kind(), step.mail()) {
             (Kind::MailQueued, Mail::Offer | Mail::Notice) if state == State::Unspecified => true,
             _ if state == State::Unspecified => false,
@@ -79,15 +76,9 @@ impl Letter {
             }
             (Kind::Held, _) => is_open && !self.is_held,
             (Kind::Released, _) => is_open && self.is_held,
-            (Kind::Opened, _) => {
-                is_open
-                    && self.opened_at_ms == 0
-                    && (!self.is_certified || state == State::Accepted)
-            }
+            (Kind::Opened, _) => is_open && self.opened_at_ms == 0 && (!self.is_certified || state == State::Accepted),
             (Kind::AcceptanceWaits | Kind::Accepted | Kind::Refused, _) => is_answerable,
-            (Kind::Kept, _) => {
-                state == State::Accepted && !is_open && !self.is_kept && !self.is_withdrawn
-            }
+            (Kind::Kept, _) => state == State::Accepted && !is_open && !self.is_kept && !self.is_withdrawn,
             (Kind::Withdrawn | Kind::Ended, _) => is_open,
             (Kind::Restored, _) => {
                 let last = self.last_step(Kind::Restored);
@@ -186,20 +177,14 @@ impl Letter {
         let is_offer = self.is_certified && self.state() != State::Accepted;
         let announcement = if is_offer { Mail::Offer } else { Mail::Notice };
         // The recipient of a kept letter already has its link.
-        mail == announcement
-            && !self.is_kept
-            && self.is_open()
-            && self.opened_at_ms == 0
-            && !self.acceptance_waits
+        mail == announcement && !self.is_kept && self.is_open() && self.opened_at_ms == 0 && !self.acceptance_waits
     }
 
     /// Whether silence is the recipient's own: the period has run out with nothing in their way, and
     /// its latest end has cut off no more than half of it.
     fn has_had_the_time(&self) -> bool {
         let length_ms = self.period.unwrap_or_default().length_ms;
-        self.obstacle().is_none()
-            && self.changed_at_ms >= self.ends_at_ms()
-            && self.elapsed_ms >= length_ms.div_ceil(2)
+        self.obstacle().is_none() && self.changed_at_ms >= self.ends_at_ms() && self.elapsed_ms >= length_ms.div_ceil(2)
     }
 
     fn end(&mut self, state: State) {
@@ -222,10 +207,8 @@ impl Letter {
         }
         if self.steps.len() >= MAX_STEPS {
             let recurs = |step: &LetterStep| {
-                matches!(
-                    step.kind(),
-                    Kind::MailDeferred | Kind::Held | Kind::Released
-                ) || matches!(step.mail(), Mail::Code | Mail::Receipt)
+                matches!(step.kind(), Kind::MailDeferred | Kind::Held | Kind::Released)
+                    || matches!(step.mail(), Mail::Code | Mail::Receipt)
             };
             let oldest = self.steps.iter().position(recurs);
             self.steps.remove(oldest.unwrap_or(1));

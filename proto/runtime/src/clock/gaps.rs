@@ -74,11 +74,7 @@ mod tests {
     fn gaps(periods: &[(u64, u64)]) -> Gaps {
         let mut gaps = Gaps::default();
         for &(from_ms, to_ms) in periods {
-            let jump = ClockJump {
-                noticed_ms: from_ms,
-                from_ms,
-                to_ms,
-            };
+            let jump = ClockJump { noticed_ms: from_ms, from_ms, to_ms };
             gaps.merge(&[jump], u64::MAX);
         }
         gaps
@@ -87,12 +83,7 @@ mod tests {
     #[test]
     fn skipped_time_adds_to_no_age() {
         let gaps = gaps(&[(100, 1000), (1020, 2000)]);
-        for (start, age, end) in [
-            (50, 10, 60),
-            (95, 10, 1005),
-            (95, 30, 2005),
-            (2001, 9, 2010),
-        ] {
+        for (start, age, end) in [(50, 10, 60), (95, 10, 1005), (95, 30, 2005), (2001, 9, 2010)] {
             assert_eq!(gaps.after(start, age), end);
             assert_eq!(gaps.before(end, age), start);
         }
@@ -111,11 +102,7 @@ mod tests {
     #[test]
     fn a_gap_postpones_neither_a_requested_bounce_nor_deliverby() {
         let gaps = gaps(&[(100, 1000)]);
-        let mut message = v1::MessageRecord {
-            enqueued_at_ms: 90,
-            expires_at_ms: 150,
-            ..Default::default()
-        };
+        let mut message = v1::MessageRecord { enqueued_at_ms: 90, expires_at_ms: 150, ..Default::default() };
         assert_eq!(gaps.expiry(&message), 1050);
         let envelope = message.envelope.get_or_insert_default();
         envelope.deliver_by.get_or_insert_default().at_ms = 400;

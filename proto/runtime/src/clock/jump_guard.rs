@@ -43,10 +43,7 @@ impl JumpGuard {
             guard.trust(reading);
         } else {
             guard.continue_from(saved.now_ms, reading);
-            guard.doubt = saved.unconfirmed.map(|jump| Doubt {
-                noticed_ms: jump.noticed_ms,
-                first: reading,
-            });
+            guard.doubt = saved.unconfirmed.map(|jump| Doubt { noticed_ms: jump.noticed_ms, first: reading });
         }
         guard
     }
@@ -58,10 +55,7 @@ impl JumpGuard {
             self.trust(reading);
             return reading.wall_ms;
         }
-        let doubt = self.doubt.get_or_insert(Doubt {
-            noticed_ms: expected,
-            first: reading,
-        });
+        let doubt = self.doubt.get_or_insert(Doubt { noticed_ms: expected, first: reading });
         if !agree(doubt.first.wall_at(reading.steady_ms), reading.wall_ms) {
             doubt.first = reading;
         }
@@ -85,11 +79,7 @@ impl JumpGuard {
     /// Returns for how many milliseconds the clock has shown its present, unconfirmed time.
     pub(super) fn unconfirmed_for_ms(&mut self, reading: Now) -> Option<u64> {
         self.observe(reading);
-        Some(
-            reading
-                .steady_ms
-                .saturating_sub(self.doubt?.first.steady_ms),
-        )
+        Some(reading.steady_ms.saturating_sub(self.doubt?.first.steady_ms))
     }
 
     /// Accepts the unconfirmed time, unless the clock has left `confirmed_ms` in the meantime.

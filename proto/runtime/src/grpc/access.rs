@@ -5,11 +5,8 @@ use sealane_types::AccessScope;
 use tonic::{Code, Status, metadata::MetadataValue};
 
 /// Services that every peer of the cluster may call.
-const OPEN_SERVICES: [&str; 3] = [
-    "/grpc.health.v1.Health/",
-    "/grpc.reflection.v1.ServerReflection/",
-    "/grpc.reflection.v1alpha.ServerReflection/",
-];
+const OPEN_SERVICES: [&str; 3] =
+    ["/grpc.health.v1.Health/", "/grpc.reflection.v1.ServerReflection/", "/grpc.reflection.v1alpha.ServerReflection/"];
 
 /// Who may call each method. What it does not allow is denied.
 #[derive(Debug, Clone, Copy)]
@@ -31,10 +28,7 @@ pub enum Denial {
 
 impl AccessTable {
     /// The rules that the definitions of Sealane's methods declare.
-    pub const DECLARED: Self = Self {
-        roles: ROLES,
-        limits: LIMITS,
-    };
+    pub const DECLARED: Self = Self { roles: ROLES, limits: LIMITS };
 
     /// Decides whether a caller with this role and scope may call the method at `path`.
     pub fn check(&self, path: &str, role: Role, scope: &AccessScope) -> Result<(), Denial> {
@@ -65,10 +59,7 @@ const UNKNOWN_METHOD_KEY: &str = "sealane-unknown-method";
 /// names the role and the method, and gives no way out. The method is unknown if the role may call it.
 pub fn is_unknown_method(refusal: &Status) -> bool {
     let by_text = || {
-        let (role, path) = refusal
-            .message()
-            .strip_prefix("role ")?
-            .split_once(" may not call ")?;
+        let (role, path) = refusal.message().strip_prefix("role ")?.split_once(" may not call ")?;
         let (_, roles) = ROLES.iter().find(|(method, _)| *method == path)?;
         Some(roles.iter().any(|allowed| allowed.as_str() == role))
     };
@@ -82,9 +73,7 @@ impl Denial {
         let is_unknown = matches!(self, Self::Role([]));
         let mut status = Status::permission_denied(self.explain(role, path));
         if is_unknown {
-            status
-                .metadata_mut()
-                .insert(UNKNOWN_METHOD_KEY, MetadataValue::from_static("true"));
+            status.metadata_mut().insert(UNKNOWN_METHOD_KEY, MetadataValue::from_static("true"));
         }
         status
     }
@@ -92,9 +81,7 @@ impl Denial {
     /// Explains to a caller with `role` why it may not call the method at `path`, and who may.
     pub fn explain(self, role: Role, path: &str) -> String {
         let way_out = match self {
-            Self::Role(_) if role == Role::Console => {
-                ": a console acts only in the name of a person".to_owned()
-            }
+            Self::Role(_) if role == Role::Console => ": a console acts only in the name of a person".to_owned(),
             Self::Role([]) => String::new(),
             Self::Role(roles) => {
                 let names: Vec<&str> = roles.iter().copied().map(Role::as_str).collect();
@@ -115,15 +102,8 @@ mod tests {
     use Role::{Admin, Helpdesk, Viewer};
 
     const TABLE: AccessTable = AccessTable {
-        roles: &[
-            ("/filtered", &[Admin, Viewer]),
-            ("/denied", &[Admin]),
-            ("/undecided", &[Admin]),
-        ],
-        limits: &[
-            ("/filtered", Limited::Filtered),
-            ("/denied", Limited::Denied),
-        ],
+        roles: &[("/filtered", &[Admin, Viewer]), ("/denied", &[Admin]), ("/undecided", &[Admin])],
+        limits: &[("/filtered", Limited::Filtered), ("/denied", Limited::Denied)],
     };
 
     #[test]
@@ -150,9 +130,7 @@ mod tests {
         assert!(is_unknown_method(&old("admin")));
         assert!(!is_unknown_method(&old("viewer")));
         assert!(!is_unknown_method(&Denial::Limits.status(Admin, PATH)));
-        assert!(!is_unknown_method(
-            &Denial::Role(&[Admin]).status(Viewer, PATH)
-        ));
+        assert!(!is_unknown_method(&Denial::Role(&[Admin]).status(Viewer, PATH)));
     }
 
     #[test]

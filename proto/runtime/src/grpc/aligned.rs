@@ -53,11 +53,7 @@ pub(super) struct MessageAligned<B> {
 
 impl<B> MessageAligned<B> {
     pub(super) fn new(body: B) -> Self {
-        Self {
-            body,
-            rest: Bytes::new(),
-            position: Position::default(),
-        }
+        Self { body, rest: Bytes::new(), position: Position::default() }
     }
 }
 
@@ -65,15 +61,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MessageAligned<B> {
     type Data = Bytes;
     type Error = B::Error;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let Self {
-            body,
-            rest,
-            position,
-        } = self.get_mut();
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let Self { body, rest, position } = self.get_mut();
         while rest.is_empty() {
             match ready!(Pin::new(&mut *body).poll_frame(cx)) {
                 Some(Ok(frame)) => match frame.into_data() {

@@ -20,10 +20,7 @@ pub fn batched_for<T>(frames: mpsc::Receiver<T>, linger: Duration) -> impl Strea
     batched_while(frames, move || tokio::time::sleep(linger))
 }
 
-fn batched_while<T, F: Future>(
-    frames: mpsc::Receiver<T>,
-    wait: impl Fn() -> F + Copy,
-) -> impl Stream<Item = T> {
+fn batched_while<T, F: Future>(frames: mpsc::Receiver<T>, wait: impl Fn() -> F + Copy) -> impl Stream<Item = T> {
     stream::unfold(frames, move |mut frames| async move {
         let paused = frames.is_empty();
         let frame = frames.recv().await?;

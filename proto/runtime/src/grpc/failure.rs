@@ -8,24 +8,20 @@ const PORT: &str = "give the address that `listen` of a control-plane node has";
 
 /// Returns an error of the same kind with an explanatory message.
 pub(super) fn explained(error: &io::Error) -> io::Error {
-    let inner = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<Error>());
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     io::Error::new(error.kind(), words(error, inner))
 }
 
 fn words(error: &io::Error, inner: Option<&Error>) -> String {
     match inner {
-        Some(Error::InvalidMessage(
-            InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
-        )) => format!("the port does not speak TLS: {PORT}"),
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion)) => {
+            format!("the port does not speak TLS: {PORT}")
+        }
         Some(Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
             format!("the port speaks TLS, but not gRPC: {PORT}")
         }
         Some(Error::InvalidCertificate(why)) => certificate(why),
-        None if error.kind() == io::ErrorKind::UnexpectedEof
-            || error.kind() == io::ErrorKind::ConnectionReset =>
-        {
+        None if error.kind() == io::ErrorKind::UnexpectedEof || error.kind() == io::ErrorKind::ConnectionReset => {
             format!("it hung up during the TLS handshake: {PORT}")
         }
         _ => error.to_string(),
@@ -75,13 +71,8 @@ mod tests {
     #[test]
     fn a_failed_handshake_says_what_to_do() {
         let no_tls = explanation(Error::InvalidMessage(InvalidMessage::InvalidContentType));
-        assert!(
-            no_tls.contains("does not speak TLS: give the address that `listen`"),
-            "{no_tls}"
-        );
-        let smtp = explanation(Error::AlertReceived(
-            AlertDescription::NoApplicationProtocol,
-        ));
+        assert!(no_tls.contains("does not speak TLS: give the address that `listen`"), "{no_tls}");
+        let smtp = explanation(Error::AlertReceived(AlertDescription::NoApplicationProtocol));
         assert!(smtp.contains("not gRPC"), "{smtp}");
         let foreign = explanation(CertificateError::UnknownIssuer.into());
         assert!(foreign.contains("not by the CA that we have"), "{foreign}");
@@ -90,10 +81,7 @@ mod tests {
             presented: vec!["DnsName(\"mx.example\")".into()],
         };
         let name = explanation(name.into());
-        assert!(
-            name.contains("mx.example") && name.contains("wanted: control.sealane.internal"),
-            "{name}"
-        );
+        assert!(name.contains("mx.example") && name.contains("wanted: control.sealane.internal"), "{name}");
         let closed = explained(&io::Error::from(io::ErrorKind::UnexpectedEof));
         assert_eq!(closed.kind(), io::ErrorKind::UnexpectedEof);
         assert!(closed.to_string().contains("hung up"), "{closed}");

@@ -27,13 +27,7 @@ use tonic::{
 pub const CALLER_KEY: &str = "sealane-caller-bin";
 
 /// The roles whose calls may be forwarded. Relays and nodes connect to every node themselves.
-pub const FORWARDED_ROLES: [Role; 5] = [
-    Role::Admin,
-    Role::Viewer,
-    Role::Helpdesk,
-    Role::Console,
-    Role::Operator,
-];
+pub const FORWARDED_ROLES: [Role; 5] = [Role::Admin, Role::Viewer, Role::Helpdesk, Role::Console, Role::Operator];
 
 impl Peer {
     /// Names this peer as the caller in the `headers` of a call that is about to be forwarded.
@@ -50,11 +44,7 @@ impl Peer {
     }
 
     /// Returns the caller that this peer names in `headers`, or `None` if it calls for itself.
-    pub(super) fn named_caller(
-        &self,
-        headers: &HeaderMap,
-        revocations: &Revocations,
-    ) -> Result<Option<Self>, Status> {
+    pub(super) fn named_caller(&self, headers: &HeaderMap, revocations: &Revocations) -> Result<Option<Self>, Status> {
         // A revoked peer is refused under its own name.
         if self.is_revoked || !headers.contains_key(CALLER_KEY) {
             return Ok(None);
@@ -108,10 +98,7 @@ impl Peer {
     }
 }
 
-fn parse(
-    cluster: &str,
-    headers: &HeaderMap,
-) -> Result<(WorkloadId, AccessScope, CertificateFacts), String> {
+fn parse(cluster: &str, headers: &HeaderMap) -> Result<(WorkloadId, AccessScope, CertificateFacts), String> {
     let metadata = MetadataMap::from_headers(headers.clone());
     let mut values = metadata.get_all_bin(CALLER_KEY).iter();
     let (Some(value), None) = (values.next(), values.next()) else {
@@ -136,11 +123,7 @@ mod tests {
     fn peer(identity: &str) -> Peer {
         let (workload, scope) = WorkloadId::from_uri(&format!("spiffe://c/{identity}")).unwrap();
         Peer {
-            certificate: CertificateFacts {
-                identity: workload.role_and_name(),
-                key: "key".into(),
-                not_before_ms: 5,
-            },
+            certificate: CertificateFacts { identity: workload.role_and_name(), key: "key".into(), not_before_ms: 5 },
             workload,
             scope,
             person: None,
@@ -158,11 +141,7 @@ mod tests {
     fn named(by: &Peer, headers: &HeaderMap) -> Result<Option<Peer>, Code> {
         let list = RevocationList {
             revision: 1,
-            revocations: vec![Revocation {
-                identity: "admin/thief".into(),
-                at_ms: 9,
-                ..Default::default()
-            }],
+            revocations: vec![Revocation { identity: "admin/thief".into(), at_ms: 9, ..Default::default() }],
         };
         let revocations = Revocations::default();
         revocations.replace(list);
@@ -175,18 +154,13 @@ mod tests {
         for (by, caller) in Role::ALL.iter().flat_map(|by| Role::ALL.map(|c| (*by, c))) {
             let identity = format!("{}/zoë", caller.as_str());
             let found = named(&peer(&format!("{}/x", by.as_str())), &naming(&identity));
-            if by == Role::Control && !matches!(caller, Role::Relay | Role::Control | Role::Backup)
-            {
+            if by == Role::Control && !matches!(caller, Role::Relay | Role::Control | Role::Backup) {
                 let (found, expected) = (found.unwrap().unwrap(), peer(&identity));
                 assert_eq!(found.workload, expected.workload);
                 assert_eq!(found.certificate, expected.certificate);
                 assert!(!found.is_revoked);
             } else {
-                assert_eq!(
-                    found.err(),
-                    Some(Code::PermissionDenied),
-                    "{by:?} {caller:?}"
-                );
+                assert_eq!(found.err(), Some(Code::PermissionDenied), "{by:?} {caller:?}");
             }
         }
     }
@@ -251,10 +225,7 @@ mod tests {
         let console = named(&peer("control/n1"), &forwarded).unwrap().unwrap();
         let second = console.named_person(&forwarded).unwrap().unwrap();
         for caller in [first, second] {
-            assert_eq!(
-                caller.workload.to_string(),
-                "spiffe://c/helpdesk/zoë@a.example via console/web"
-            );
+            assert_eq!(caller.workload.to_string(), "spiffe://c/helpdesk/zoë@a.example via console/web");
             assert_eq!(caller.scope().to_string(), "domain a.example");
             assert_eq!(caller.certificate.identity, "console/web");
         }
@@ -264,12 +235,7 @@ mod tests {
     fn a_malformed_caller_never_leaves_the_call_to_the_node() {
         let ann = naming("admin/ann")[CALLER_KEY].clone();
         let text = http::HeaderValue::from_static;
-        for values in [
-            vec![text("")],
-            vec![text("not base64!")],
-            vec![text("/////w")],
-            vec![ann.clone(), ann],
-        ] {
+        for values in [vec![text("")], vec![text("not base64!")], vec![text("/////w")], vec![ann.clone(), ann]] {
             let mut headers = HeaderMap::new();
             for value in &values {
                 headers.append(CALLER_KEY, value.clone());

@@ -68,20 +68,11 @@ impl PeerConnection {
     pub(super) fn new(stream: TlsStream, identity: &Identity) -> anyhow::Result<Self> {
         let chain = stream.get_ref().1.peer_certificates();
         let (workload, scope, certificate) = peer_certificate(chain.context("no certificate")?)?;
-        ensure!(
-            workload.cluster == identity.workload().cluster,
-            "{workload} belongs to another cluster"
-        );
+        ensure!(workload.cluster == identity.workload().cluster, "{workload} belongs to another cluster");
         let verdict = identity.revocations().judge(&certificate);
         Ok(Self {
             stream,
-            peer: Arc::new(Peer {
-                workload,
-                certificate,
-                scope,
-                person: None,
-                is_revoked: verdict.is_revoked,
-            }),
+            peer: Arc::new(Peer { workload, certificate, scope, person: None, is_revoked: verdict.is_revoked }),
             outdated: verdict.outdated.fuse(),
             _identity: identity.clone(),
         })
@@ -91,11 +82,7 @@ impl PeerConnection {
     /// longer does. Writes ask too, because a peer that stops reading can keep us from reading.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TlsStream>> {
         if self.outdated.is_terminated() || self.outdated.poll_unpin(cx).is_ready() {
-            let change = if self.peer.is_revoked {
-                "reinstated"
-            } else {
-                "revoked"
-            };
+            let change = if self.peer.is_revoked { "reinstated" } else { "revoked" };
             let why = format!("{} was {change}", self.peer.workload);
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
         }
@@ -111,21 +98,13 @@ impl Connected for PeerConnection {
 }
 
 impl AsyncRead for PeerConnection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.stream(cx)?.poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for PeerConnection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.stream(cx)?.poll_write(cx, buf)
     }
     fn poll_write_vectored(

@@ -20,10 +20,7 @@ use tower::ServiceExt;
 
 const CONTROL: &str = "spiffe://c/control/node-1";
 const RELAY: &str = "spiffe://c/relay/mail-relay";
-const TABLE: AccessTable = AccessTable {
-    roles: &[("/q/Deliver", &[Role::Relay, Role::Control])],
-    limits: &[],
-};
+const TABLE: AccessTable = AccessTable { roles: &[("/q/Deliver", &[Role::Relay, Role::Control])], limits: &[] };
 
 fn request(peer: &str, instances: &[&[u8]]) -> http::Request<()> {
     let mut request = http::Request::builder().uri("/q/Deliver").body(()).unwrap();
@@ -53,11 +50,7 @@ fn only_a_relay_says_which_instance_it_is() {
     let denied = Err(tonic::Code::PermissionDenied);
     assert_eq!(known(CONTROL, &[b"a-1"]), denied);
     assert_eq!(known(CONTROL, &[]), Ok("node-1".into()));
-    assert_eq!(
-        known("spiffe://c/viewer/me", &[]),
-        denied,
-        "the table first"
-    );
+    assert_eq!(known("spiffe://c/viewer/me", &[]), denied, "the table first");
     let malformed = Err(tonic::Code::InvalidArgument);
     let long = [b'x'; 129];
     let values: [&[u8]; 5] = [b"", b"a/b", b"a b", b"\xff", &long];
@@ -73,9 +66,7 @@ async fn serve_health(identity: Identity) -> String {
 }
 
 async fn serve_routes(routes: Routes, identity: Identity) -> String {
-    let listener = Listener::bind("127.0.0.1:0".parse().unwrap())
-        .await
-        .unwrap();
+    let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = match &listener {
         Listener::Tcp(l) => l.local_addr().unwrap().to_string(),
         Listener::Other(_) => unreachable!("this world is the system's"),
@@ -179,18 +170,8 @@ async fn an_authority_is_replaced_while_connections_live() {
         (&calling, &client, testing::issue(&old, RELAY, 2080), &both),
         (&calling, &client, testing::issue(&new, RELAY, 2080), &both),
         (&served, &server, testing::issue(&new, CONTROL, 2080), &both),
-        (
-            &served,
-            &server,
-            testing::issue(&new, CONTROL, 2080),
-            &new.pem,
-        ),
-        (
-            &calling,
-            &client,
-            testing::issue(&new, RELAY, 2080),
-            &new.pem,
-        ),
+        (&served, &server, testing::issue(&new, CONTROL, 2080), &new.pem),
+        (&calling, &client, testing::issue(&new, RELAY, 2080), &new.pem),
     ];
     for (n, (files, identity, issued, bundle)) in steps.iter().enumerate() {
         files.write(issued, bundle);
@@ -253,10 +234,7 @@ async fn every_connection_proves_its_certificates_anew() {
             stream
         };
         let (ours, theirs) = tokio::join!(connecting, accepting);
-        let kinds = (
-            ours.get_ref().1.handshake_kind(),
-            theirs.get_ref().1.handshake_kind(),
-        );
+        let kinds = (ours.get_ref().1.handshake_kind(), theirs.get_ref().1.handshake_kind());
         let full = Some(rustls::HandshakeKind::Full);
         assert_eq!(kinds, (full, full));
     }
@@ -273,10 +251,7 @@ fn cancelled_calls_do_not_close_the_connection() {
     let (orders, mut ordered) = mpsc::channel::<Duration>(1);
     let (address_tx, address) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let alone = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
+        let alone = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         alone.block_on(async {
             address_tx.send(serve_health(server).await).unwrap();
             while let Some(time) = ordered.recv().await {
@@ -297,14 +272,10 @@ fn cancelled_calls_do_not_close_the_connection() {
         let mut given_up = tokio::task::JoinSet::new();
         for _ in 0..200 {
             let channel = channel.clone();
-            given_up
-                .spawn(async move { timeout(Duration::from_millis(500), call(&channel)).await });
+            given_up.spawn(async move { timeout(Duration::from_millis(500), call(&channel)).await });
         }
         let outcomes = given_up.join_all().await;
-        assert!(
-            outcomes.iter().all(Result::is_err),
-            "the server was not busy"
-        );
+        assert!(outcomes.iter().all(Result::is_err), "the server was not busy");
         call(&channel).await.unwrap();
         let more = timeout(Duration::from_millis(500), watched.message()).await;
         assert!(more.is_err(), "the connection ended: {more:?}");
@@ -427,10 +398,7 @@ async fn late_responses_do_not_close_the_connection() {
         let before = *bytes_seen.borrow_and_update();
         calls.shutdown().await;
         let given_up = bytes_seen.wait_for(|all| *all >= before + CALLS as usize * RESET);
-        timeout(Duration::from_secs(4), given_up)
-            .await
-            .unwrap()
-            .unwrap();
+        timeout(Duration::from_secs(4), given_up).await.unwrap().unwrap();
         open.send_replace(true);
         // This call's response arrives after all the late ones, so they have been processed.
         call(&channel).await.unwrap();

@@ -52,10 +52,8 @@ impl Connection {
         if peer == Peer::Plain {
             return Self::start(socket, server, peer).await;
         }
-        let name = ServerName::try_from(server.host.to_owned()).map_err(|e| Error::Connect {
-            address: None,
-            cause: io::Error::other(e),
-        })?;
+        let name = ServerName::try_from(server.host.to_owned())
+            .map_err(|e| Error::Connect { address: None, cause: io::Error::other(e) })?;
         let stream = tls.connect(name, socket).await.map_err(Error::Tls)?;
         Self::start(stream, server, peer).await
     }
@@ -85,8 +83,7 @@ impl Connection {
             Peer::Configured => matches!(server.route, Route::Configured),
             Peer::Plain => false,
             Peer::Published(address) => {
-                matches!(server.route, Route::Published { .. })
-                    && server.route.permitted().any(|ip| ip == address)
+                matches!(server.route, Route::Published { .. }) && server.route.permitted().any(|ip| ip == address)
             }
         };
         is_permitted && self.host == server.host && self.port == server.port
@@ -110,16 +107,9 @@ impl Connection {
 }
 
 async fn connect_by_name(Server { host, port, .. }: Server<'_>) -> Result<Socket, Error> {
-    let authority = if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    };
+    let authority = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let socket = Socket::connect(&authority).await;
-    socket.map_err(|cause| Error::Connect {
-        address: None,
-        cause,
-    })
+    socket.map_err(|cause| Error::Connect { address: None, cause })
 }
 
 async fn connect_published(server: Server<'_>) -> Result<(Socket, Peer), Error> {
@@ -131,10 +121,7 @@ async fn connect_published(server: Server<'_>) -> Result<(Socket, Peer), Error> 
             Ok(Err(cause)) => cause,
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "no connection within 5 s"),
         };
-        error = Error::Connect {
-            address: Some(ip),
-            cause,
-        };
+        error = Error::Connect { address: Some(ip), cause };
     }
     Err(error)
 }

@@ -42,9 +42,7 @@ impl Pool {
         if state.idle.len() == MAX_IDLE {
             state.idle.pop_front();
         }
-        state
-            .idle
-            .push_back((Instant::now() + IDLE_TIMEOUT, connection));
+        state.idle.push_back((Instant::now() + IDLE_TIMEOUT, connection));
         if !std::mem::replace(&mut state.is_swept, true) {
             tokio::spawn(sweep(Arc::downgrade(self)));
         }

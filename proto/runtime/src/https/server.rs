@@ -96,9 +96,7 @@ impl ServerCertificate {
         metrics: CertificateMetrics,
     ) -> anyhow::Result<Arc<Live<Self>>> {
         let paths = vec![files.certificate.clone(), files.key.clone()];
-        Live::load(label, paths, metrics, move |files, _| {
-            Self::new(label, files)
-        })
+        Live::load(label, paths, metrics, move |files, _| Self::new(label, files))
     }
 
     fn new(label: &'static str, files: &[PemFile]) -> anyhow::Result<Self> {
@@ -180,10 +178,7 @@ async fn connection(
     let Some(tls) = tls else {
         return Ok(Box::pin(serve_http(socket, router, stop)).await?);
     };
-    let handshake = timeout(
-        HANDSHAKE_TIMEOUT,
-        Box::pin(TlsAcceptor::from(tls).accept(socket)),
-    );
+    let handshake = timeout(HANDSHAKE_TIMEOUT, Box::pin(TlsAcceptor::from(tls).accept(socket)));
     let stream = handshake.await.context("TLS handshake")??;
     Ok(Box::pin(serve_http(stream, router, stop)).await?)
 }
@@ -192,14 +187,9 @@ async fn serve_http<S>(stream: S, router: Router, stop: CancellationToken) -> hy
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let service =
-        service_fn(move |request: http::Request<Incoming>| router.clone().oneshot(request));
-    let http = Http1 {
-        max_header_bytes: MAX_HEADER_BYTES,
-        half_close: false,
-    };
-    http.serve(stream, service, timeout(RETIREMENT_AGE, stop.cancelled()))
-        .await
+    let service = service_fn(move |request: http::Request<Incoming>| router.clone().oneshot(request));
+    let http = Http1 { max_header_bytes: MAX_HEADER_BYTES, half_close: false };
+    http.serve(stream, service, timeout(RETIREMENT_AGE, stop.cancelled())).await
 }
 
 #[cfg(test)]
@@ -228,10 +218,7 @@ mod tests {
     async fn a_slow_header_a_long_header_and_idleness_end_a_connection() {
         assert!(!exchange(b"GET / HTTP/1.1\r\nHo").await.contains("404"));
         assert!(exchange(REQUEST).await.starts_with("HTTP/1.1 404"));
-        let long = format!(
-            "GET / HTTP/1.1\r\nA: {}\r\n\r\n",
-            "a".repeat(MAX_HEADER_BYTES)
-        );
+        let long = format!("GET / HTTP/1.1\r\nA: {}\r\n\r\n", "a".repeat(MAX_HEADER_BYTES));
         assert!(exchange(long.as_bytes()).await.starts_with("HTTP/1.1 431"));
     }
 

@@ -14,10 +14,7 @@ use tokio_rustls::TlsAcceptor;
 const HELLO: &str = "HTTP/1.1 201 Created\r\ncontent-length: 5\r\n\r\nhello";
 const HOST: &str = "a.web.example";
 const HERE: &[IpAddr] = &[IpAddr::V4(Ipv4Addr::LOCALHOST)];
-const ALLOWED: Route<'_> = Route::Published {
-    addresses: HERE,
-    allow_private: true,
-};
+const ALLOWED: Route<'_> = Route::Published { addresses: HERE, allow_private: true };
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Connections {
@@ -67,23 +64,12 @@ impl Fixture {
             }
         });
         let client = Client::with_roots(roots);
-        Self {
-            client,
-            port,
-            connections,
-        }
+        Self { client, port, connections }
     }
 
-    async fn get(
-        &self,
-        host: &str,
-        route: Route<'_>,
-        max_body: usize,
-    ) -> Result<Response<Body>, Error> {
+    async fn get(&self, host: &str, route: Route<'_>, max_body: usize) -> Result<Response<Body>, Error> {
         let (port, request) = (self.port, Request::new(Full::default()));
-        self.client
-            .send(Server { host, port, route }, request, max_body)
-            .await
+        self.client.send(Server { host, port, route }, request, max_body).await
     }
 
     fn opened(&self) -> usize {
@@ -104,14 +90,8 @@ async fn a_connection_is_reused_and_replaced_when_the_server_hangs_up() {
 #[tokio::test]
 async fn a_pooled_connection_does_not_get_around_the_guard() {
     let web = Fixture::start(&[HELLO, HELLO]).await;
-    let guarded = Route::Published {
-        addresses: HERE,
-        allow_private: false,
-    };
-    let moved = Route::Published {
-        addresses: &[],
-        allow_private: true,
-    };
+    let guarded = Route::Published { addresses: HERE, allow_private: false };
+    let moved = Route::Published { addresses: &[], allow_private: true };
     for (host, route) in [(HOST, ALLOWED), ("127.0.0.1", Route::Configured)] {
         web.get(host, route, 5).await.unwrap();
         for route in [guarded, moved] {
@@ -128,19 +108,14 @@ async fn a_pooled_connection_does_not_get_around_the_guard() {
 async fn idle_connections_are_limited_in_number_and_time() {
     let mut web = Fixture::start(&[HELLO]).await;
     for n in 0..=MAX_IDLE {
-        web.get(&format!("h{n}.web.example"), ALLOWED, 5)
-            .await
-            .unwrap();
+        web.get(&format!("h{n}.web.example"), ALLOWED, 5).await.unwrap();
         assert!(web.client.pool.len() <= MAX_IDLE);
     }
     tokio::time::pause();
     tokio::time::advance(IDLE_TIMEOUT).await;
     tokio::time::resume();
     let all_closed = web.connections.wait_for(|c| c.closed == MAX_IDLE + 1);
-    tokio::time::timeout(15 * IDLE_TIMEOUT, all_closed)
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(15 * IDLE_TIMEOUT, all_closed).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -16,11 +16,7 @@ fn an_instance_is_told_from_its_certificate_unless_it_is_called_like_it() {
         assert!(known(bad).is_err(), "{bad:?}");
     }
     // A certificate's URI cannot name an instance.
-    assert!(
-        "spiffe://c/relay/mail-relay/a"
-            .parse::<WorkloadId>()
-            .is_err()
-    );
+    assert!("spiffe://c/relay/mail-relay/a".parse::<WorkloadId>().is_err());
 }
 
 #[test]
@@ -36,10 +32,7 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
 
     let (server, client) = (identity.server_config(), identity.client_config());
     let clone = identity.clone();
-    files.write(
-        &testing::issue(&new, RELAY, 2085),
-        &format!("{}{}", old.pem, new.pem),
-    );
+    files.write(&testing::issue(&new, RELAY, 2085), &format!("{}{}", old.pem, new.pem));
     assert_eq!(identity.reload(), ReloadOutcome::Renewed);
     assert!(ends("identity") > year(2084));
     assert!(!Arc::ptr_eq(&server, &clone.server_config()), "clones too");
@@ -62,37 +55,13 @@ fn an_unusable_renewal_is_refused_and_the_old_certificate_stays() {
         ..good.clone()
     };
     let bad: [(&str, Issued, &str); 9] = [
-        (
-            "the key of another certificate",
-            of(&good.certificate, &key),
-            &ca.pem,
-        ),
-        (
-            "another workload",
-            testing::issue(&ca, "spiffe://c/relay/other", 2080),
-            &ca.pem,
-        ),
-        (
-            "another role",
-            testing::issue(&ca, "spiffe://c/control/mail-relay", 2080),
-            &ca.pem,
-        ),
-        (
-            "a certificate that is over",
-            testing::issue(&ca, RELAY, 2001),
-            &ca.pem,
-        ),
-        (
-            "an authority that is not in the bundle",
-            testing::issue(&other, RELAY, 2080),
-            &ca.pem,
-        ),
+        ("the key of another certificate", of(&good.certificate, &key), &ca.pem),
+        ("another workload", testing::issue(&ca, "spiffe://c/relay/other", 2080), &ca.pem),
+        ("another role", testing::issue(&ca, "spiffe://c/control/mail-relay", 2080), &ca.pem),
+        ("a certificate that is over", testing::issue(&ca, RELAY, 2001), &ca.pem),
+        ("an authority that is not in the bundle", testing::issue(&other, RELAY, 2080), &ca.pem),
         ("the bundle without our authority", good.clone(), &other.pem),
-        (
-            "half a certificate",
-            of(&good.certificate[..half], &good.key),
-            &ca.pem,
-        ),
+        ("half a certificate", of(&good.certificate[..half], &good.key), &ca.pem),
         ("no key", of(&good.certificate, ""), &ca.pem),
         ("no authority", good.clone(), ""),
     ];

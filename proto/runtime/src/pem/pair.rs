@@ -10,14 +10,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum PairError {
     /// The key is too short, or of a type that TLS cannot sign with.
-    #[error(
-        "the key cannot be used ({0}): RSA from 2048 bits, ECDSA with P-256, P-384 or P-521, and Ed25519 can"
-    )]
+    #[error("the key cannot be used ({0}): RSA from 2048 bits, ECDSA with P-256, P-384 or P-521, and Ed25519 can")]
     Key(rustls::Error),
     /// The key matches the certificate at this position (from 1), which is not the first.
-    #[error(
-        "the key is that of certificate number {0}: the host's own certificate has to be the first one"
-    )]
+    #[error("the key is that of certificate number {0}: the host's own certificate has to be the first one")]
     Order(usize),
     /// The key matches none of the certificates.
     #[error("the key is that of another certificate: was only one of the two renewed?")]
@@ -25,17 +21,14 @@ pub enum PairError {
 }
 
 /// Combines a chain with a private key, which must belong to the first certificate.
-pub fn pair(
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<CertifiedKey, PairError> {
+pub fn pair(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> Result<CertifiedKey, PairError> {
     let provider = identity::provider();
     let key = provider.key_provider.load_private_key(key);
     let key = key.map_err(PairError::Key)?;
     let position = match key.public_key() {
-        Some(public) => chain.iter().position(|c| {
-            X509Certificate::from_der(c).is_ok_and(|(_, c)| c.public_key().raw == public.as_ref())
-        }),
+        Some(public) => chain
+            .iter()
+            .position(|c| X509Certificate::from_der(c).is_ok_and(|(_, c)| c.public_key().raw == public.as_ref())),
         None => Some(0),
     };
     match position {

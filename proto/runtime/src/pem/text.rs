@@ -44,9 +44,7 @@ pub enum PemError {
         what: &'static str,
     },
     /// The private key is protected by a password, which is not supported.
-    #[error(
-        "the private key is encrypted: `openssl pkey -in FILE -out NEW` writes it without a password"
-    )]
+    #[error("the private key is encrypted: `openssl pkey -in FILE -out NEW` writes it without a password")]
     Encrypted,
     /// The input has no block of the expected kind.
     #[error("no {what} in it: {found}")]
@@ -114,14 +112,8 @@ impl BlockKind {
     /// Whether `label` is one that OpenSSL writes or wrote for this kind (PEM_read_bio_X509(3)).
     fn has_label(self, label: &[u8]) -> bool {
         match self {
-            Self::Certificate => matches!(
-                label,
-                b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE"
-            ),
-            Self::Key => matches!(
-                label,
-                b"PRIVATE KEY" | b"RSA PRIVATE KEY" | b"EC PRIVATE KEY"
-            ),
+            Self::Certificate => matches!(label, b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE"),
+            Self::Key => matches!(label, b"PRIVATE KEY" | b"RSA PRIVATE KEY" | b"EC PRIVATE KEY"),
         }
     }
 }
@@ -157,21 +149,12 @@ fn markers(text: &[u8]) -> impl Iterator<Item = Marker<'_>> {
         };
         let mut parts = rest.split(|b| matches!(b, b'-' | b'\r' | b'\n'));
         let label = parts.next().unwrap_or_default();
-        Some(Marker {
-            begins,
-            label: label.trim_ascii(),
-            at,
-            behind: text.len() - rest.len() + label.len(),
-        })
+        Some(Marker { begins, label: label.trim_ascii(), at, behind: text.len() - rest.len() + label.len() })
     })
 }
 
 /// Decodes the blocks of this kind and converts them with `read`, up to the first error.
-fn blocks<T>(
-    text: &[u8],
-    kind: BlockKind,
-    read: impl Fn(Vec<u8>) -> Option<T>,
-) -> (Vec<T>, Option<PemError>) {
+fn blocks<T>(text: &[u8], kind: BlockKind, read: impl Fn(Vec<u8>) -> Option<T>) -> (Vec<T>, Option<PemError>) {
     let mut found = Vec::new();
     let mut markers = markers(text).peekable();
     while let Some(begin) = markers.next() {
@@ -195,12 +178,7 @@ fn blocks<T>(
 }
 
 /// Decodes the DER value between two markers. Returns `None` if it is incomplete.
-fn decoded(
-    text: &[u8],
-    from: usize,
-    to: usize,
-    what: &'static str,
-) -> Result<Option<Vec<u8>>, PemError> {
+fn decoded(text: &[u8], from: usize, to: usize, what: &'static str) -> Result<Option<Vec<u8>>, PemError> {
     let is_dash = |b: &&u8| **b == b'-';
     let between = text.get(from..to).unwrap_or_default();
     let from = from + between.iter().take_while(is_dash).count();
@@ -211,24 +189,16 @@ fn decoded(
         return Err(PemError::Encrypted);
     }
     // Label every block as a private key, because rustls decodes those in constant time.
-    let (begin, end) = (
-        "-----BEGIN PRIVATE KEY-----\n",
-        "\n-----END PRIVATE KEY-----",
-    );
+    let (begin, end) = ("-----BEGIN PRIVATE KEY-----\n", "\n-----END PRIVATE KEY-----");
     let one = [begin.as_bytes(), body, end.as_bytes()].concat();
     if let Ok((_, mut der)) = <(SectionKind, Vec<u8>)>::from_pem_slice(&one) {
         let first = first_value(&der);
         der.truncate(first.unwrap_or_default());
         return Ok(first.map(|_| der));
     }
-    let is_base64 = |b: &u8| {
-        b.is_ascii_alphanumeric() || b.is_ascii_whitespace() || matches!(b, b'+' | b'/' | b'=')
-    };
+    let is_base64 = |b: &u8| b.is_ascii_alphanumeric() || b.is_ascii_whitespace() || matches!(b, b'+' | b'/' | b'=');
     match body.iter().position(|b| !is_base64(b)) {
-        Some(n) => Err(PemError::Foreign {
-            line: line_of(text, from + n),
-            what,
-        }),
+        Some(n) => Err(PemError::Foreign { line: line_of(text, from + n), what }),
         None => Ok(None),
     }
 }
@@ -282,8 +252,7 @@ fn missing(kind: BlockKind, bytes: &[u8], text: &[u8]) -> PemError {
         match (kind, first) {
             (BlockKind::Key, Some(b"ENCRYPTED PRIVATE KEY")) => return PemError::Encrypted,
             (_, Some(b"PKCS7")) => {
-                "it is PKCS #7, and `openssl pkcs7 -print_certs -in FILE -out NEW` writes PEM"
-                    .to_owned()
+                "it is PKCS #7, and `openssl pkcs7 -print_certs -in FILE -out NEW` writes PEM".to_owned()
             }
             (_, Some(label)) => {
                 let label = sanitize(label, MAX_LABEL_BYTES);

@@ -50,8 +50,7 @@ pub fn set_parent(span: &Span, parent: &TraceContext) {
     if parent.traceparent.is_empty() {
         return;
     }
-    let context = TraceContextPropagator::new()
-        .extract_with_context(&Context::new(), &Carrier(parent.clone()));
+    let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &Carrier(parent.clone()));
     let _ = span.set_parent(context);
 }
 
@@ -74,10 +73,7 @@ fn parse_traceparent(value: &str) -> Option<SpanContext> {
     if !is_well_formed {
         return None;
     }
-    let carrier = Carrier(TraceContext {
-        traceparent: value.to_owned(),
-        tracestate: String::new(),
-    });
+    let carrier = Carrier(TraceContext { traceparent: value.to_owned(), tracestate: String::new() });
     let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &carrier);
     Some(context.span().span_context().clone()).filter(SpanContext::is_valid)
 }
@@ -85,11 +81,7 @@ fn parse_traceparent(value: &str) -> Option<SpanContext> {
 /// Opens `span` only if the caller runs inside a trace. Work that serves both messages and
 /// housekeeping uses this, so that housekeeping starts no traces.
 pub fn child(span: impl FnOnce() -> Span) -> Span {
-    if Context::map_current(TraceContextExt::has_active_span) {
-        span()
-    } else {
-        Span::none()
-    }
+    if Context::map_current(TraceContextExt::has_active_span) { span() } else { Span::none() }
 }
 
 /// Makes this thread's log lines carry the trace id of `span`, but none of its fields, until the
@@ -103,9 +95,7 @@ pub fn attach(span: &Span) -> Option<ContextGuard> {
 pub(super) fn active_span() -> Option<SpanContext> {
     Context::map_current(|context| {
         let span = context.span();
-        Some(span.span_context())
-            .filter(|ids| ids.is_valid())
-            .cloned()
+        Some(span.span_context()).filter(|ids| ids.is_valid()).cloned()
     })
 }
 

@@ -17,11 +17,7 @@ pub(super) fn apply(span: &mut SpanData) {
     }
     // Only the two ends of a mail transaction have a kind.
     if matches!(span.span_kind, SpanKind::Server | SpanKind::Client) {
-        let protocol = if span.name.starts_with("http.") {
-            "http"
-        } else {
-            "smtp"
-        };
+        let protocol = if span.name.starts_with("http.") { "http" } else { "smtp" };
         added.push(KeyValue::new("network.protocol.name", protocol));
     }
     if added.iter().any(|a| a.key.as_str() == "error.type") {
@@ -58,10 +54,7 @@ fn derive(key: &str, value: &str, added: &mut Vec<KeyValue>) {
         }
         ("tls.version", version) => {
             added.push(KeyValue::new("tls.protocol.name", "tls"));
-            added.push(text(
-                "tls.protocol.version",
-                version.trim_start_matches("TLSv"),
-            ));
+            added.push(text("tls.protocol.version", version.trim_start_matches("TLSv")));
         }
         ("tls.group", group) => added.push(text("tls.curve", group)),
         // Like a 4xx status of an HTTP server, a message that we refuse is no error of ours.
@@ -95,22 +88,14 @@ mod tests {
     fn our_fields_give_the_conventional_attributes() {
         for (key, value, expected) in [
             ("message_id", "01AB", "message.id=01AB"),
-            (
-                "peer",
-                "[2001:db8::1]:4000",
-                "client.address=2001:db8::1 client.port=4000",
-            ),
+            ("peer", "[2001:db8::1]:4000", "client.address=2001:db8::1 client.port=4000"),
             (
                 "remote",
                 "mx.example [2001:db8::2]:25",
                 "server.address=mx.example server.port=25 network.peer.address=2001:db8::2",
             ),
             ("remote", "mx.example", ""),
-            (
-                "tls.version",
-                "TLSv1.3",
-                "tls.protocol.name=tls tls.protocol.version=1.3",
-            ),
+            ("tls.version", "TLSv1.3", "tls.protocol.name=tls tls.protocol.version=1.3"),
             ("tls.group", "X25519", "tls.curve=X25519"),
             ("tls.group", "", ""),
             ("outcome", "deferred", "error.type=deferred"),
@@ -119,10 +104,7 @@ mod tests {
         ] {
             let mut added = Vec::new();
             derive(key, value, &mut added);
-            let added: Vec<String> = added
-                .iter()
-                .map(|a| format!("{}={}", a.key, a.value))
-                .collect();
+            let added: Vec<String> = added.iter().map(|a| format!("{}={}", a.key, a.value)).collect();
             assert_eq!(added.join(" "), expected);
         }
     }

@@ -74,11 +74,7 @@ pub(super) struct Pipelines {
 impl Pipelines {
     pub(super) fn new(settings: &Settings) -> (Self, Inputs) {
         let stop = CancellationToken::new();
-        let mut inputs = Inputs {
-            spans: None,
-            logs: None,
-            publisher: Publisher::default(),
-        };
+        let mut inputs = Inputs { spans: None, logs: None, publisher: Publisher::default() };
         let mut tasks: Vec<BoxFuture<'static, ()>> = Vec::new();
         for target in &settings.targets {
             let counters = inputs.publisher.metrics.of(target.signal);
@@ -137,11 +133,7 @@ impl Exporter {
     }
 }
 
-async fn send_batches<T>(
-    mut batches: queue::Batches<T>,
-    mut sender: Sender,
-    batch: fn(Vec<T>) -> Batch,
-) {
+async fn send_batches<T>(mut batches: queue::Batches<T>, mut sender: Sender, batch: fn(Vec<T>) -> Batch) {
     sender.check_files();
     while let Some(items) = batches.next().await {
         sender.send(batch(items)).await;
@@ -158,9 +150,7 @@ async fn send_metrics(
     sender.check_files();
     let mut bridge = Bridge::new(resource);
     loop {
-        let is_last = tokio::time::timeout(interval, stop.cancelled())
-            .await
-            .is_ok();
+        let is_last = tokio::time::timeout(interval, stop.cancelled()).await.is_ok();
         if let Some(registry) = publisher.registry.get() {
             let (points, metrics) = bridge.collect(registry);
             sender.send(Batch::Metrics { points, metrics }).await;

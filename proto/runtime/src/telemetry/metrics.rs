@@ -15,8 +15,8 @@ use opentelemetry_sdk::{
     Resource,
     error::OTelSdkResult,
     metrics::{
-        Aggregation, Instrument, InstrumentKind, ManualReader, Pipeline, SdkMeterProvider, Stream,
-        Temporality, data::ResourceMetrics, reader::MetricReader,
+        Aggregation, Instrument, InstrumentKind, ManualReader, Pipeline, SdkMeterProvider, Stream, Temporality,
+        data::ResourceMetrics, reader::MetricReader,
     },
 };
 use prometheus_client::{
@@ -59,12 +59,7 @@ impl Bridge {
             .with_reader(reader.clone())
             .with_view(move |i: &Instrument| stream(latest.borrow().get(i.name())?))
             .build();
-        Self {
-            provider,
-            reader,
-            snapshot,
-            observed: HashSet::new(),
-        }
+        Self { provider, reader, snapshot, observed: HashSet::new() }
     }
 
     /// Returns the number of data points, and the cumulative metrics.
@@ -144,9 +139,11 @@ fn snapshot(registry: &Mutex<Registry>) -> Snapshot {
 fn stream(family: &MetricFamily) -> Option<Stream> {
     let first = family.metric.first()?;
     let has_labels = !first.label.is_empty();
-    let mut stream = Stream::builder()
-        .with_description(family.help.clone())
-        .with_cardinality_limit(if has_labels { MAX_SERIES } else { 1 });
+    let mut stream = Stream::builder().with_description(family.help.clone()).with_cardinality_limit(if has_labels {
+        MAX_SERIES
+    } else {
+        1
+    });
     if let Some(histogram) = &first.histogram {
         stream = stream.with_aggregation(Aggregation::ExplicitBucketHistogram {
             boundaries: histogram::bounds(histogram).collect(),

@@ -40,8 +40,7 @@ fn pair(entry: &str) -> Option<(String, String)> {
 pub(super) fn headers(text: &str) -> Result<HeaderMap, InvalidPairs> {
     let mut headers = HeaderMap::new();
     for ((name, value), number) in parse(text)?.into_iter().zip(1..) {
-        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value))
-        else {
+        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
             return Err(InvalidPairs::Entry(number));
         };
         value.set_sensitive(true);
@@ -72,13 +71,7 @@ mod tests {
 
     #[test]
     fn an_invalid_entry_is_named_by_its_number() {
-        for bad in [
-            "secret",
-            "=secret",
-            "Key: Basic secret==",
-            "k=a%0D%0Ab",
-            "k=%FF",
-        ] {
+        for bad in ["secret", "=secret", "Key: Basic secret==", "k=a%0D%0Ab", "k=%FF"] {
             let text = format!("a=b\n{bad}\n");
             assert_eq!(headers(&text), Err(InvalidPairs::Entry(2)), "{bad}");
         }

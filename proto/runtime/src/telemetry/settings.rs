@@ -111,11 +111,7 @@ fn wanted(signal: Signal, config: &TelemetryConfig, variables: &mut Variables<'_
         let own_endpoint = variables.text(&variables::of_signal(signal, "ENDPOINT"));
         signal == Signal::Traces || (own_endpoint.is_some() && config.otlp_endpoint.is_none())
     };
-    if is_wanted {
-        Wanted::WithEndpoint
-    } else {
-        Wanted::No
-    }
+    if is_wanted { Wanted::WithEndpoint } else { Wanted::No }
 }
 
 fn target(signal: Signal, config: &TelemetryConfig, vars: &mut Variables<'_>) -> Option<Target> {
@@ -123,10 +119,7 @@ fn target(signal: Signal, config: &TelemetryConfig, vars: &mut Variables<'_>) ->
     if wanted == Wanted::No {
         return None;
     }
-    let protocols = [
-        ("grpc", Protocol::Grpc),
-        ("http/protobuf", Protocol::HttpProtobuf),
-    ];
+    let protocols = [("grpc", Protocol::Grpc), ("http/protobuf", Protocol::HttpProtobuf)];
     let protocol = config
         .otlp_protocol
         .or_else(|| vars.choice(&vars.exporter(signal, "PROTOCOL"), &protocols))
@@ -159,9 +152,8 @@ fn target(signal: Signal, config: &TelemetryConfig, vars: &mut Variables<'_>) ->
         }
     };
     let compressions = [("gzip", Some(Compression::Gzip)), ("none", None)];
-    let compression = config
-        .otlp_compression
-        .or_else(|| vars.choice(&vars.exporter(signal, "COMPRESSION"), &compressions)?);
+    let compression =
+        config.otlp_compression.or_else(|| vars.choice(&vars.exporter(signal, "COMPRESSION"), &compressions)?);
     let timeout = vars.number(&vars.exporter(signal, "TIMEOUT"));
     Some(Target {
         signal,
@@ -215,9 +207,7 @@ fn endpoint(
     } else {
         if config.otlp_signals.is_some() {
             let signal = signal.as_str();
-            variables.warn(format!(
-                "{signal} are not exported: set telemetry.otlpEndpoint"
-            ));
+            variables.warn(format!("{signal} are not exported: set telemetry.otlpEndpoint"));
         }
         return None;
     };

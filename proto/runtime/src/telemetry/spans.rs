@@ -14,16 +14,11 @@ pub(super) fn layer<S>(queue: Queue<SpanData>, sampler: Sampler) -> impl Layer<S
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    let provider = SdkTracerProvider::builder()
-        .with_span_processor(Processor(queue))
-        .with_sampler(sampler)
-        .build();
+    let provider = SdkTracerProvider::builder().with_span_processor(Processor(queue)).with_sampler(sampler).build();
     let ours = FilterFn::new(|m| {
         m.is_span()
             && *m.level() <= Level::INFO
-            && ["sealane", "control_plane", "relay_node"]
-                .iter()
-                .any(|t| m.target().starts_with(t))
+            && ["sealane", "control_plane", "relay_node"].iter().any(|t| m.target().starts_with(t))
     });
     tracing_opentelemetry::layer()
         .with_tracer(provider.tracer(SCOPE))

@@ -130,11 +130,7 @@ mod tests {
             .without_time()
             .with_level(false)
             .with_target(false);
-        let log = if json {
-            log.json().boxed()
-        } else {
-            log.with_ansi(false).fmt_fields(Fields).boxed()
-        };
+        let log = if json { log.json().boxed() } else { log.with_ansi(false).fmt_fields(Fields).boxed() };
         let subscriber = tracing_subscriber::registry().with(log);
         tracing::subscriber::with_default(subscriber, events);
         let bytes = lines.0.lock().unwrap().clone();
@@ -149,8 +145,7 @@ mod tests {
             let _span = tracing::info_span!("queue.record", message.id = %id).entered();
             tracing::info!(message_id = %id, "delivered");
         });
-        let expected =
-            "received message_id=01AB\nqueue.record{message_id=01AB}: delivered message_id=01AB\n";
+        let expected = "received message_id=01AB\nqueue.record{message_id=01AB}: delivered message_id=01AB\n";
         assert_eq!(log, expected);
     }
 
@@ -187,8 +182,7 @@ mod tests {
             (r#""a\""#, r#""\"a\\\"""#),
         ] {
             let line = logged(false, reply);
-            let expected =
-                format!("delivery attempt n=5 text={quoted} reply={quoted} outcome=failed\n");
+            let expected = format!("delivery attempt n=5 text={quoted} reply={quoted} outcome=failed\n");
             assert_eq!(line, expected);
             let line = logged(true, reply);
             assert_eq!(line.matches('\n').count(), 1, "{line}");

@@ -33,12 +33,7 @@ where
     N: for<'a> FormatFields<'a> + 'static,
     F: FormatEvent<S, N>,
 {
-    fn format_event(
-        &self,
-        cx: &FmtContext<'_, S, N>,
-        mut out: Writer<'_>,
-        event: &Event<'_>,
-    ) -> fmt::Result {
+    fn format_event(&self, cx: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let Some(span) = context::active_span() else {
             return self.inner.format_event(cx, out, event);
         };
@@ -49,10 +44,7 @@ where
             LogFormat::Text => writeln!(out, "{line} trace_id={trace} span_id={span}"),
             LogFormat::Json => {
                 let members = line.strip_suffix('}').ok_or(fmt::Error)?;
-                writeln!(
-                    out,
-                    r#"{members},"trace_id":"{trace}","span_id":"{span}"}}"#
-                )
+                writeln!(out, r#"{members},"trace_id":"{trace}","span_id":"{span}"}}"#)
             }
         }
     }

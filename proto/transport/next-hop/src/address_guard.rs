@@ -53,19 +53,11 @@ mod tests {
     fn private_addresses_are_refused_unless_routed_or_allowed() {
         for text in PRIVATE {
             let address = text.parse().expect(text);
-            let strict = AddressGuard {
-                allow_private: false,
-            };
+            let strict = AddressGuard { allow_private: false };
             assert!(!strict.permits(address, HopSource::Exchange), "{text}");
             assert!(!strict.permits(address, HopSource::Literal), "{text}");
             assert!(strict.permits(address, HopSource::Route), "{text}");
-            assert!(
-                AddressGuard {
-                    allow_private: true
-                }
-                .permits(address, HopSource::Exchange),
-                "{text}"
-            );
+            assert!(AddressGuard { allow_private: true }.permits(address, HopSource::Exchange), "{text}");
         }
     }
 
@@ -82,10 +74,7 @@ mod tests {
             "64:ff9b::808:808",
         ] {
             assert!(
-                AddressGuard {
-                    allow_private: false
-                }
-                .permits(text.parse().expect(text), HopSource::Exchange),
+                AddressGuard { allow_private: false }.permits(text.parse().expect(text), HopSource::Exchange),
                 "{text}"
             );
         }

@@ -16,34 +16,19 @@ const MAX_REDIRECTS: usize = 2;
 impl Resolver {
     /// Returns the file at `url`, or why there is none. Only the `private_hosts` may have a private address. The
     /// caller sets the deadline.
-    pub async fn download_crl(
-        &self,
-        web: &WebClient,
-        url: &str,
-        private_hosts: &[String],
-    ) -> Result<Bytes, String> {
+    pub async fn download_crl(&self, web: &WebClient, url: &str, private_hosts: &[String]) -> Result<Bytes, String> {
         let mut url = url.to_owned();
         for _ in 0..=MAX_REDIRECTS {
-            let (head, body) = self
-                .request_crl(web, &url, private_hosts)
-                .await?
-                .into_parts();
-            let location = head
-                .headers
-                .get(LOCATION)
-                .and_then(|value| value.to_str().ok());
+            let (head, body) = self.request_crl(web, &url, private_hosts).await?.into_parts();
+            let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok());
             match location.filter(|_| head.status.is_redirection()) {
                 Some(next) => next.clone_into(&mut url),
                 None if head.status != StatusCode::OK => {
                     return Err(format!("the server returned status {}", head.status));
                 }
                 None => {
-                    return body.map_err(|_| {
-                        format!(
-                            "the file is incomplete, or larger than {} MiB",
-                            MAX_CRL_BYTES >> 20
-                        )
-                    });
+                    return body
+                        .map_err(|_| format!("the file is incomplete, or larger than {} MiB", MAX_CRL_BYTES >> 20));
                 }
             }
         }
@@ -64,41 +49,29 @@ impl Resolver {
             _ => return Err(invalid()),
         };
         let authority = uri.authority().ok_or_else(invalid)?;
-        let host = authority
-            .host()
-            .trim_matches(['[', ']'])
-            .to_ascii_lowercase();
+        let host = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
         let is_configured = private_hosts.contains(&host);
         let addresses = &match host.parse::<IpAddr>() {
             Ok(address) => vec![address],
             Err(_) if is_configured => Vec::new(),
-            Err(_) => (self.host_addresses(&host).await)
-                .map_err(|_| format!("DNS gives no address for {host}"))?,
+            Err(_) => (self.host_addresses(&host).await).map_err(|_| format!("DNS gives no address for {host}"))?,
         };
         let allow_private = web.guard.allow_private;
         let route = match (is_configured, is_tls) {
             (true, true) => Route::Configured,
             (true, false) => Route::ConfiguredPlain,
-            (false, true) => Route::Published {
-                addresses,
-                allow_private,
-            },
-            (false, false) => Route::PublishedPlain {
-                addresses,
-                allow_private,
-            },
+            (false, true) => Route::Published { addresses, allow_private },
+            (false, false) => Route::PublishedPlain { addresses, allow_private },
         };
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(HOST, authority.as_str());
+        let request =
+            Request::get(uri.path_and_query().map_or("/", |path| path.as_str())).header(HOST, authority.as_str());
         let request = request.body(Full::default()).map_err(|_| invalid())?;
-        let server = Server {
-            host: &host,
-            port,
-            route,
-        };
+        let server = Server { host: &host, port, route };
         web.https.send(server, request, MAX_CRL_BYTES).await.map_err(|error| match error {
-            sealane_runtime::https::Error::NoAddress => format!("{host} has a private address: add it to encrypt.learn.privateHosts if you trust it"),
+            sealane_runtime::https::Error::NoAddress => {
+                format!("{host} has a private address: add it to encrypt.learn.privateHosts if you trust it")
+            }
             other => other.to_string(),
         })
     }

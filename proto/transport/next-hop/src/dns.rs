@@ -58,12 +58,9 @@ pub(crate) fn recover(error: NetError) -> Result<Lookup, Missing> {
     match error {
         // hickory's validator returns an error if it does not check an answer's NSEC proof. The
         // records are still usable, as insecure ones.
-        NetError::Dns(DnsError::Nsec {
-            query,
-            response,
-            proof: Proof::Insecure,
-            ..
-        }) if !response.answers.is_empty() && response.response_code == ResponseCode::NoError => {
+        NetError::Dns(DnsError::Nsec { query, response, proof: Proof::Insecure, .. })
+            if !response.answers.is_empty() && response.response_code == ResponseCode::NoError =>
+        {
             let mut response = response.into_message();
             name_servers::set_security_status(&mut response, false);
             Ok(Lookup::new_with_max_ttl(*query, response.answers))
@@ -77,11 +74,7 @@ fn classify(error: &NetError) -> Missing {
         NetError::Dns(DnsError::DnssecBogus) => Missing::Bogus,
         // An unchecked proof, such as NSEC3 with too many iterations (RFC 9276 section 3.2), makes
         // the denial insecure.
-        NetError::Dns(DnsError::Nsec {
-            response,
-            proof: Proof::Insecure,
-            ..
-        }) => absent(response.response_code, false),
+        NetError::Dns(DnsError::Nsec { response, proof: Proof::Insecure, .. }) => absent(response.response_code, false),
         NetError::Dns(DnsError::Nsec { .. }) => Missing::Bogus,
         NetError::Dns(DnsError::NoRecordsFound(none)) => {
             let proof = none.authorities.as_deref().unwrap_or_default();
@@ -90,9 +83,7 @@ fn classify(error: &NetError) -> Missing {
         NetError::Dns(DnsError::ResponseCode(code)) => unexpected_code(*code),
         NetError::Timeout => Missing::Temporary("no answer in time".to_owned()),
         // SERVFAIL and REFUSED arrive as I/O errors too, see `name_servers::connection`.
-        NetError::NoConnections | NetError::Io(_) => {
-            Missing::Temporary("no name server could answer".to_owned())
-        }
+        NetError::NoConnections | NetError::Io(_) => Missing::Temporary("no name server could answer".to_owned()),
         _ => Missing::Temporary(error.to_string()),
     }
 }
@@ -113,10 +104,7 @@ fn unexpected_code(code: ResponseCode) -> Missing {
 
 /// Whether there are records and all are secure. RRSIGs are skipped, as they have no status.
 fn is_secure<'a>(records: impl Iterator<Item = &'a Record>) -> bool {
-    let mut proven = records
-        .filter(|r| r.record_type() != RecordType::RRSIG)
-        .map(|r| r.proof.is_secure())
-        .peekable();
+    let mut proven = records.filter(|r| r.record_type() != RecordType::RRSIG).map(|r| r.proof.is_secure()).peekable();
     proven.peek().is_some() && proven.all(|proven| proven)
 }
 
@@ -142,11 +130,7 @@ pub(crate) fn name_to_string(name: &Name) -> String {
 
 /// Parses a name. A label may hold any byte, as the macros of SPF need (RFC 2181 section 11).
 fn parse(text: &str) -> Result<Name, Missing> {
-    let parsed = if text.is_ascii() {
-        Name::from_ascii(text)
-    } else {
-        Name::from_utf8(text)
-    };
+    let parsed = if text.is_ascii() { Name::from_ascii(text) } else { Name::from_utf8(text) };
     let parsed = parsed.or_else(|_| {
         let labels = text.strip_suffix('.').unwrap_or(text).split('.');
         Name::from_labels(labels.map(str::as_bytes))
@@ -179,11 +163,7 @@ pub(crate) async fn lookup<T>(
     // For a relative name, use the name as the search list completed it.
     let queried = queried.unwrap_or_else(|| found.query().name().clone());
     let (found, names) = records_of_name(found.answers(), queried, kind, pick);
-    if found.value.is_empty() {
-        Err(Missing::NoData { secure: false })
-    } else {
-        Ok((found, names))
-    }
+    if found.value.is_empty() { Err(Missing::NoData { secure: false }) } else { Ok((found, names)) }
 }
 
 fn records_of_name<T>(
@@ -197,31 +177,18 @@ fn records_of_name<T>(
         _ => aliases(answers, queried),
     };
     let (end, before) = names.split_last().expect("the name that was asked for");
-    let own = answers
-        .iter()
-        .filter(|r| r.record_type() == kind && r.name == *end);
-    let cnames = answers
-        .iter()
-        .filter(|r| r.record_type() == RecordType::CNAME && before.contains(&r.name));
-    let found = Answer {
-        secure: is_secure(own.clone().chain(cnames)),
-        value: own.filter_map(|r| pick(&r.data)).collect(),
-    };
+    let own = answers.iter().filter(|r| r.record_type() == kind && r.name == *end);
+    let cnames = answers.iter().filter(|r| r.record_type() == RecordType::CNAME && before.contains(&r.name));
+    let found =
+        Answer { secure: is_secure(own.clone().chain(cnames)), value: own.filter_map(|r| pick(&r.data)).collect() };
     (found, names)
 }
 
 /// The MX records of `name` (absolute).
-pub(crate) async fn exchanges(
-    dns: &Dns,
-    name: &str,
-    validate: Validate,
-) -> Result<Answer<Vec<Exchange>>, Missing> {
+pub(crate) async fn exchanges(dns: &Dns, name: &str, validate: Validate) -> Result<Answer<Vec<Exchange>>, Missing> {
     let name = format!("{name}.");
     let (found, _) = lookup(dns, &name, RecordType::MX, validate, |data| match data {
-        RData::MX(mx) => Some(Exchange {
-            preference: mx.preference,
-            host: name_to_string(&mx.exchange),
-        }),
+        RData::MX(mx) => Some(Exchange { preference: mx.preference, host: name_to_string(&mx.exchange) }),
         _ => None,
     })
     .await?;
@@ -231,47 +198,31 @@ pub(crate) async fn exchanges(
 /// Looks up the SRV records for the relay ports of `name` (absolute).
 pub(crate) async fn srv_records(dns: &Dns, name: &str) -> Result<Answer<Vec<SrvRecord>>, Missing> {
     let name = format!("{SERVICE}.{name}.");
-    let (found, _) = lookup(
-        dns,
-        &name,
-        RecordType::SRV,
-        Validate::Yes,
-        |data| match data {
-            RData::SRV(srv) => Some(SrvRecord {
-                priority: srv.priority,
-                weight: srv.weight,
-                port: srv.port,
-                host: name_to_string(&srv.target),
-            }),
-            _ => None,
-        },
-    )
+    let (found, _) = lookup(dns, &name, RecordType::SRV, Validate::Yes, |data| match data {
+        RData::SRV(srv) => Some(SrvRecord {
+            priority: srv.priority,
+            weight: srv.weight,
+            port: srv.port,
+            host: name_to_string(&srv.target),
+        }),
+        _ => None,
+    })
     .await?;
     Ok(found)
 }
 
 /// The TLSA records of the service at `port` of `host` (RFC 6698 section 3).
-pub(crate) async fn tlsa(
-    dns: &Dns,
-    host: &str,
-    port: u16,
-) -> Result<Answer<Vec<TlsaRecord>>, Missing> {
+pub(crate) async fn tlsa(dns: &Dns, host: &str, port: u16) -> Result<Answer<Vec<TlsaRecord>>, Missing> {
     let name = format!("_{port}._tcp.{host}.");
-    let (found, _) = lookup(
-        dns,
-        &name,
-        RecordType::TLSA,
-        Validate::Yes,
-        |data| match data {
-            RData::TLSA(tlsa) => Some(TlsaRecord {
-                usage: tlsa.cert_usage.into(),
-                selector: tlsa.selector.into(),
-                matching: tlsa.matching.into(),
-                data: tlsa.cert_data.clone(),
-            }),
-            _ => None,
-        },
-    )
+    let (found, _) = lookup(dns, &name, RecordType::TLSA, Validate::Yes, |data| match data {
+        RData::TLSA(tlsa) => Some(TlsaRecord {
+            usage: tlsa.cert_usage.into(),
+            selector: tlsa.selector.into(),
+            matching: tlsa.matching.into(),
+            data: tlsa.cert_data.clone(),
+        }),
+        _ => None,
+    })
     .await?;
     Ok(found)
 }
@@ -286,38 +237,23 @@ pub(crate) async fn is_secure_alias(dns: &Dns, name: &str) -> Result<bool, Missi
 /// The TXT records of `name` (absolute), each with its strings joined.
 pub(crate) async fn texts(dns: &Dns, name: &str) -> Result<Vec<Vec<u8>>, Missing> {
     let name = format!("{name}.");
-    let (found, _) = lookup(
-        dns,
-        &name,
-        RecordType::TXT,
-        Validate::No,
-        |data| match data {
-            RData::TXT(text) => Some(text.txt_data.concat()),
-            _ => None,
-        },
-    )
+    let (found, _) = lookup(dns, &name, RecordType::TXT, Validate::No, |data| match data {
+        RData::TXT(text) => Some(text.txt_data.concat()),
+        _ => None,
+    })
     .await?;
     Ok(found.value)
 }
 
 /// Looks up the IPv6 and IPv4 addresses of `name`, interleaved. Without a final dot, the system's
 /// search list applies. One family is enough. With none, a failure of either lookup is returned.
-pub(crate) async fn addresses(
-    dns: &Dns,
-    name: &str,
-    validate: Validate,
-) -> Result<Answer<Addresses>, Missing> {
-    let (v4, v6) = tokio::join!(
-        family(dns, name, RecordType::A, validate),
-        family(dns, name, RecordType::AAAA, validate)
-    );
+pub(crate) async fn addresses(dns: &Dns, name: &str, validate: Validate) -> Result<Answer<Addresses>, Missing> {
+    let (v4, v6) =
+        tokio::join!(family(dns, name, RecordType::A, validate), family(dns, name, RecordType::AAAA, validate));
     match (v4, v6) {
         (Ok(v4), Ok(v6)) => Ok(Answer {
             secure: v4.secure && v6.secure,
-            value: Addresses {
-                all: interleave(v4.value.all, v6.value.all),
-                names: v4.value.names,
-            },
+            value: Addresses { all: interleave(v4.value.all, v6.value.all), names: v4.value.names },
         }),
         (Ok(one), Err(_)) | (Err(_), Ok(one)) => Ok(one),
         (Err(a), Err(b)) => Err(worse(a, b)),
@@ -335,27 +271,11 @@ fn worse(a: Missing, b: Missing) -> Missing {
     if rank(&b) > rank(&a) { b } else { a }
 }
 
-async fn family(
-    dns: &Dns,
-    name: &str,
-    kind: RecordType,
-    validate: Validate,
-) -> Result<Answer<Addresses>, Missing> {
+async fn family(dns: &Dns, name: &str, kind: RecordType, validate: Validate) -> Result<Answer<Addresses>, Missing> {
     let (found, names) = lookup(dns, name, kind, validate, RData::ip_addr).await?;
-    let mut names: Vec<String> = names
-        .last()
-        .into_iter()
-        .chain(names.first())
-        .map(name_to_string)
-        .collect();
+    let mut names: Vec<String> = names.last().into_iter().chain(names.first()).map(name_to_string).collect();
     names.dedup();
-    Ok(Answer {
-        secure: found.secure,
-        value: Addresses {
-            all: found.value,
-            names,
-        },
-    })
+    Ok(Answer { secure: found.secure, value: Addresses { all: found.value, names } })
 }
 
 fn interleave(v4: Vec<IpAddr>, v6: Vec<IpAddr>) -> Vec<IpAddr> {
@@ -403,17 +323,12 @@ mod tests {
             record("A.example.", alias("b.example."), Proof::Insecure),
         ];
         let of = |queried: &str| {
-            let (found, names) =
-                records_of_name(&answers, name(queried), RecordType::A, RData::ip_addr);
+            let (found, names) = records_of_name(&answers, name(queried), RecordType::A, RData::ip_addr);
             (found.value, found.secure, names.len())
         };
         let real = vec![IpAddr::from([192, 0, 2, 1])];
         assert_eq!(of("b.example."), (real.clone(), true, 2));
-        assert_eq!(
-            of("a.example."),
-            (real, false, 3),
-            "one of the aliases is not proven"
-        );
+        assert_eq!(of("a.example."), (real, false, 3), "one of the aliases is not proven");
         assert_eq!(of("c.example."), (vec![], false, 1));
         let circle = [
             record("a.example.", alias("b.example."), Proof::Secure),

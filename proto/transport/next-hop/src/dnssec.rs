@@ -73,13 +73,7 @@ impl LocalValidation {
         if !probe.is_on() {
             task.spawn(probe.clone().run(pool, validator.clone()));
         }
-        Ok(Self {
-            validator,
-            probe,
-            anchors: options.anchors.clone(),
-            insecure_zones,
-            _task: task,
-        })
+        Ok(Self { validator, probe, anchors: options.anchors.clone(), insecure_zones, _task: task })
     }
 }
 
@@ -88,9 +82,7 @@ impl Dns {
     /// runtime, which end when the result is dropped.
     pub(crate) fn open(options: &ResolverOptions) -> Result<Self, NetError> {
         let (trust, own) = match options.dnssec {
-            Dnssec::Auto | Dnssec::Require => {
-                (Trust::Nothing, Some(LocalValidation::start(options)?))
-            }
+            Dnssec::Auto | Dnssec::Require => (Trust::Nothing, Some(LocalValidation::start(options)?)),
             Dnssec::Server => (Trust::Server, None),
             Dnssec::Ignore => (Trust::Nothing, None),
         };
@@ -102,20 +94,16 @@ impl Dns {
         })
     }
 
-    pub(crate) async fn lookup(
-        &self,
-        name: Name,
-        kind: RecordType,
-        validate: Validate,
-    ) -> Result<Lookup, Missing> {
+    pub(crate) async fn lookup(&self, name: Name, kind: RecordType, validate: Validate) -> Result<Lookup, Missing> {
         let query = Query::query(name.clone(), kind);
         if let Some(found) = self.hosts.lookup_static_host(&query) {
             return Ok(found);
         }
         let plain = async |name| self.plain.lookup(name, kind).await.or_else(dns::recover);
-        let own = self.own.as_ref().filter(|own| {
-            validate == Validate::Yes && !own.anchors.exempt(&own.insecure_zones, &name)
-        });
+        let own = self
+            .own
+            .as_ref()
+            .filter(|own| validate == Validate::Yes && !own.anchors.exempt(&own.insecure_zones, &name));
         let Some(own) = own else {
             return plain(name).await;
         };
@@ -139,13 +127,8 @@ impl Dns {
 
     /// Returns whether `/etc/hosts` has an address for an absolute name.
     pub(crate) fn is_in_hosts_file(&self, name: &Name) -> bool {
-        let has = |kind| {
-            self.hosts
-                .lookup_static_host(&Query::query(name.clone(), kind))
-        };
-        has(RecordType::A)
-            .or_else(|| has(RecordType::AAAA))
-            .is_some()
+        let has = |kind| self.hosts.lookup_static_host(&Query::query(name.clone(), kind));
+        has(RecordType::A).or_else(|| has(RecordType::AAAA)).is_some()
     }
 
     /// Returns why no answer can be secure, or `None` if answers are validated.

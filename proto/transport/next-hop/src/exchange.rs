@@ -35,10 +35,7 @@ pub(super) fn order(
     records.retain(|r| !r.host.is_empty());
     records.shuffle(rng);
     records.sort_by_key(|r| r.preference);
-    if let Some(own) = records
-        .iter()
-        .find(|r| own_names.iter().any(|own| r.host == own.as_ref()))
-        .map(|r| r.preference)
+    if let Some(own) = records.iter().find(|r| own_names.iter().any(|own| r.host == own.as_ref())).map(|r| r.preference)
     {
         records.retain(|r| r.preference < own);
         if records.is_empty() {
@@ -56,10 +53,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn mx(preference: u16, host: &str) -> Exchange {
-        Exchange {
-            preference,
-            host: host.to_owned(),
-        }
+        Exchange { preference, host: host.to_owned() }
     }
 
     #[test]
@@ -67,9 +61,7 @@ mod tests {
         let mut firsts = BTreeSet::new();
         for seed in 0..64 {
             let records = vec![mx(20, "c"), mx(10, "a"), mx(10, "b")];
-            let Exchanges::Hosts(hosts) =
-                order(records, &["us"], 10, &mut StdRng::seed_from_u64(seed))
-            else {
+            let Exchanges::Hosts(hosts) = order(records, &["us"], 10, &mut StdRng::seed_from_u64(seed)) else {
                 panic!("hosts")
             };
             assert_eq!(hosts.last().map(String::as_str), Some("c"));
@@ -81,28 +73,14 @@ mod tests {
     #[test]
     fn null_mx_counts_only_alone() {
         let mut rng = StdRng::seed_from_u64(1);
-        assert_eq!(
-            order(vec![mx(0, "")], &["us"], 10, &mut rng),
-            Exchanges::Null
-        );
-        assert_eq!(
-            order(vec![mx(0, ""), mx(5, "a")], &["us"], 10, &mut rng),
-            Exchanges::Hosts(vec!["a".into()])
-        );
+        assert_eq!(order(vec![mx(0, "")], &["us"], 10, &mut rng), Exchanges::Null);
+        assert_eq!(order(vec![mx(0, ""), mx(5, "a")], &["us"], 10, &mut rng), Exchanges::Hosts(vec!["a".into()]));
     }
 
     #[test]
     fn the_first_of_our_own_names_ends_the_list() {
         let mut rng = StdRng::seed_from_u64(1);
-        assert_eq!(
-            order(
-                vec![mx(10, "us"), mx(10, "a"), mx(20, "b")],
-                &["us"],
-                10,
-                &mut rng
-            ),
-            Exchanges::Own
-        );
+        assert_eq!(order(vec![mx(10, "us"), mx(10, "a"), mx(20, "b")], &["us"], 10, &mut rng), Exchanges::Own);
         assert_eq!(
             order(
                 vec![mx(20, "all of us"), mx(10, "a"), mx(20, "b"), mx(30, "us")],
@@ -117,8 +95,7 @@ mod tests {
     #[test]
     fn the_number_of_exchanges_is_limited() {
         let records = (0..1000).map(|i| mx(i, "x")).collect();
-        let Exchanges::Hosts(hosts) = order(records, &["us"], 10, &mut StdRng::seed_from_u64(1))
-        else {
+        let Exchanges::Hosts(hosts) = order(records, &["us"], 10, &mut StdRng::seed_from_u64(1)) else {
             panic!("hosts")
         };
         assert_eq!(hosts.len(), 10);

@@ -83,10 +83,7 @@ impl Hop {
     /// Creates the hop for an LMTP server's Unix socket.
     pub(crate) fn unix_socket(path: &str) -> Self {
         let address = Endpoint::Unix(path.into());
-        Self {
-            lmtp: true,
-            ..Self::at("localhost".to_owned(), address, HopSource::Route)
-        }
+        Self { lmtp: true, ..Self::at("localhost".to_owned(), address, HopSource::Route) }
     }
 
     fn at(host: String, address: Endpoint, source: HopSource) -> Self {
@@ -124,10 +121,7 @@ impl Hop {
 
     /// Classifies the peer as an LMTP server, a submission server, a smart host or an MX host.
     pub fn kind(&self) -> PeerKind {
-        match (
-            self.source,
-            self.address.tcp().map(|address| address.port()),
-        ) {
+        match (self.source, self.address.tcp().map(|address| address.port())) {
             _ if self.lmtp => PeerKind::Lmtp,
             (HopSource::Route, Some(465 | 587)) => PeerKind::Submission,
             (HopSource::Route, _) => PeerKind::Smarthost,
@@ -188,11 +182,7 @@ impl StaticRoute {
     /// The address, if the host is one: `192.0.2.1`, `[192.0.2.1]`, `[IPv6:2001:db8::1]`,
     /// `2001:db8::1`.
     pub fn address(&self) -> Option<IpAddr> {
-        let host = self
-            .host
-            .strip_prefix('[')
-            .and_then(|h| h.strip_suffix(']'))
-            .unwrap_or(&self.host);
+        let host = self.host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(&self.host);
         let host = match host.get(..5) {
             Some(prefix) if prefix.eq_ignore_ascii_case("ipv6:") => &host[5..],
             _ => host,
@@ -224,30 +214,16 @@ mod tests {
                 lmtp: false,
                 login: None,
             };
-            assert_eq!(
-                route.address(),
-                ip.map(|ip| ip.parse().expect("address")),
-                "{host}"
-            );
+            assert_eq!(route.address(), ip.map(|ip| ip.parse().expect("address")), "{host}");
         }
     }
 
     #[test]
     fn the_default_port_follows_the_kind_of_tls() {
         let route = |port, implicit_tls| {
-            StaticRoute {
-                host: String::new(),
-                port,
-                implicit_tls,
-                smtps_relay: false,
-                lmtp: false,
-                login: None,
-            }
-            .effective_port()
+            StaticRoute { host: String::new(), port, implicit_tls, smtps_relay: false, lmtp: false, login: None }
+                .effective_port()
         };
-        assert_eq!(
-            (route(0, false), route(0, true), route(2600, true)),
-            (25, 465, 2600)
-        );
+        assert_eq!((route(0, false), route(0, true), route(2600, true)), (25, 465, 2600));
     }
 }

@@ -8,9 +8,7 @@ pub(super) use connection::set_security_status;
 use connection::Connector;
 use hickory_resolver::{
     NameServerPool, PoolContext, Resolver, TlsConfig,
-    config::{
-        ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts, ServerOrderingStrategy,
-    },
+    config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts, ServerOrderingStrategy},
     net::{
         DnsError, NetError,
         xfer::{DnsHandle, FirstAnswer},
@@ -44,19 +42,12 @@ pub(super) enum Trust {
 }
 
 /// Opens these servers, or those of the system. Each has `timeout` to answer a query.
-pub(super) fn open(
-    servers: &[SocketAddr],
-    timeout: Duration,
-    trust: Trust,
-) -> Result<NameServers, NetError> {
+pub(super) fn open(servers: &[SocketAddr], timeout: Duration, trust: Trust) -> Result<NameServers, NetError> {
     let (config, options) = configuration(servers, timeout)?;
     let trusts_ad_bit = matches!(trust, Trust::Server);
     let remote = config.name_servers().iter().find(|s| !s.ip.is_loopback());
     if let Some(remote) = remote.filter(|_| trusts_ad_bit) {
-        let why = format!(
-            "resolver.dnssec: \"server\" needs name servers on this machine, and {} is none",
-            remote.ip
-        );
+        let why = format!("resolver.dnssec: \"server\" needs name servers on this machine, and {} is none", remote.ip);
         return Err(NetError::from(why));
     }
     let connector = Connector::new(&config, timeout, trusts_ad_bit);
@@ -68,10 +59,7 @@ pub(super) fn open(
     builder.build()
 }
 
-fn configuration(
-    servers: &[SocketAddr],
-    timeout: Duration,
-) -> Result<(ResolverConfig, ResolverOpts), NetError> {
+fn configuration(servers: &[SocketAddr], timeout: Duration) -> Result<(ResolverConfig, ResolverOpts), NetError> {
     let (config, mut options) = if servers.is_empty() {
         read_system_conf()?
     } else {
@@ -100,17 +88,11 @@ impl Pool {
         let context = Arc::new(PoolContext::new(options, TlsConfig::new()?));
         let servers = config.name_servers().to_vec();
         let connector = Connector::new(&config, timeout, false);
-        Ok(Self(NameServerPool::from_config(
-            servers, context, connector,
-        )))
+        Ok(Self(NameServerPool::from_config(servers, context, connector)))
     }
 
     /// Sends a query with the DO bit. The response has the code NOERROR or NXDOMAIN.
-    pub(super) async fn query(
-        &self,
-        query: Query,
-        checking_disabled: bool,
-    ) -> Result<Message, NetError> {
+    pub(super) async fn query(&self, query: Query, checking_disabled: bool) -> Result<Message, NetError> {
         let mut options = DnsRequestOptions::default();
         options.use_edns = true;
         options.edns_set_dnssec_ok = true;

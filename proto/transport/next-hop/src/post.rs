@@ -79,10 +79,7 @@ impl WebClient {
         media_type: &'static str,
         body: Bytes,
     ) -> Result<(), PostError> {
-        let result = timeout(
-            POST_TIMEOUT,
-            self.post_without_timeout(to, addresses, media_type, body),
-        );
+        let result = timeout(POST_TIMEOUT, self.post_without_timeout(to, addresses, media_type, body));
         result.await.map_err(|_| PostError::TimedOut)?
     }
 
@@ -93,8 +90,7 @@ impl WebClient {
         media_type: &'static str,
         body: Bytes,
     ) -> Result<(), PostError> {
-        let connection_error =
-            |e: &dyn std::fmt::Display| FetchError::Connection(format!("{}: {e}", to.host));
+        let connection_error = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{}: {e}", to.host));
         let request = Request::post(&to.path)
             .header(HOST, to.authority())
             .header(CONTENT_TYPE, media_type)
@@ -121,13 +117,7 @@ mod tests {
         assert_eq!(address.authority(), "reports.example:8443");
         assert_eq!(address.path, "/v1/tls?x=1");
         assert_eq!(parse("https://a.example").unwrap().path, "/");
-        for wrong in [
-            "http://a.example/",
-            "a.example",
-            "https:///x",
-            "mailto:a@b.example",
-            "",
-        ] {
+        for wrong in ["http://a.example/", "a.example", "https:///x", "mailto:a@b.example", ""] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }
@@ -136,21 +126,11 @@ mod tests {
     async fn a_post_needs_a_valid_certificate_and_a_2xx_status() {
         for (names, status, expected) in [
             ("reports.example", "201 Created", None),
-            (
-                "reports.example",
-                "302 Found",
-                Some("the web server returned status 302 Found"),
-            ),
-            (
-                "other.example",
-                "200 OK",
-                Some("reports.example: invalid peer certificate"),
-            ),
+            ("reports.example", "302 Found", Some("the web server returned status 302 Found")),
+            ("other.example", "200 OK", Some("reports.example: invalid peer certificate")),
         ] {
             let server = web_server(names, status).await;
-            let guard = AddressGuard {
-                allow_private: true,
-            };
+            let guard = AddressGuard { allow_private: true };
             let client = WebClient::new(server.roots.clone(), guard, HTTPS);
             let to = format!("https://reports.example:{}/tls", server.address.port());
             let ip = [server.address.ip()];

@@ -40,11 +40,7 @@ impl Resolved {
             (_, Some(sts)) if sts.mode != Mode::None => return self.reported_sts(),
             _ => (PolicyKind::None, Vec::new(), Vec::new()),
         };
-        ReportedPolicy {
-            kind,
-            policy,
-            mx_host,
-        }
+        ReportedPolicy { kind, policy, mx_host }
     }
 
     /// Returns the MTA-STS policy to report, even if DANE applies. It is empty if none was fetched.
@@ -74,24 +70,14 @@ mod tests {
 
     #[test]
     fn dane_is_reported_before_mta_sts_and_that_before_nothing() {
-        let record = TlsaRecord {
-            usage: 3,
-            selector: 1,
-            matching: 1,
-            data: vec![0xab; 2],
-        };
+        let record = TlsaRecord { usage: 3, selector: 1, matching: 1, data: vec![0xab; 2] };
         let evidence = HostEvidence {
             security: HostSecurity::Secure(Tlsa::Usable),
             base: "a.example".into(),
             records: vec![record],
         };
-        let sts = |mode| StsPolicy {
-            id: "1".into(),
-            mode,
-            mx: vec!["*.example".into()],
-            max_age: 86_400,
-            fetched_at: 0,
-        };
+        let sts =
+            |mode| StsPolicy { id: "1".into(), mode, mx: vec!["*.example".into()], max_age: 86_400, fetched_at: 0 };
         let mut resolved = Resolved {
             hops: Vec::new(),
             better_mx_failure: None,
@@ -102,16 +88,10 @@ mod tests {
             sts_problems: Default::default(),
         };
         let a = resolved.reported("a.example");
-        assert_eq!(
-            (a.kind, a.policy),
-            (PolicyKind::Tlsa, vec!["3 1 1 abab".to_owned()])
-        );
+        assert_eq!((a.kind, a.policy), (PolicyKind::Tlsa, vec!["3 1 1 abab".to_owned()]));
         let b = resolved.reported("b.example");
         let lines = "version: STSv1, mode: enforce, mx: *.example, max_age: 86400";
-        assert_eq!(
-            (b.kind, b.policy.join(", ").as_str()),
-            (PolicyKind::Sts, lines)
-        );
+        assert_eq!((b.kind, b.policy.join(", ").as_str()), (PolicyKind::Sts, lines));
         assert_eq!(b.mx_host, ["*.example"]);
         resolved.sts = Some(Arc::new(sts(Mode::None)));
         assert_eq!(resolved.reported("b.example").kind, PolicyKind::None);

@@ -8,8 +8,8 @@ mod relays;
 pub use clients::SenderDomain;
 
 use super::{
-    AddressGuard, Dnssec, Hop, HopSource, HostEvidence, MAX_ADDRESSES, MAX_EXCHANGES, ResolveError,
-    StaticRoute, TrustAnchors,
+    AddressGuard, Dnssec, Hop, HopSource, HostEvidence, MAX_ADDRESSES, MAX_EXCHANGES, ResolveError, StaticRoute,
+    TrustAnchors,
     dns::{self, Answer, Missing},
     dnssec::{Dns, PRIVATE_ZONES, Validate},
     exchange::{self, Exchange, Exchanges},
@@ -60,9 +60,7 @@ impl Default for ResolverOptions {
             nameservers: Vec::new(),
             dnssec: Dnssec::Ignore,
             anchors: Arc::default(),
-            insecure_zones: PRIVATE_ZONES
-                .map(|zone| DomainName::parse(zone).expect("a valid name"))
-                .into(),
+            insecure_zones: PRIVATE_ZONES.map(|zone| DomainName::parse(zone).expect("a valid name")).into(),
             sts: None,
             allow_private: false,
             own_names: Vec::new(),
@@ -149,9 +147,7 @@ pub struct Resolver {
 
 impl std::fmt::Debug for Resolver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Resolver")
-            .field("options", &self.options)
-            .finish_non_exhaustive()
+        f.debug_struct("Resolver").field("options", &self.options).finish_non_exhaustive()
     }
 }
 
@@ -159,14 +155,8 @@ impl Resolver {
     /// Fails when the system's configuration is asked for and cannot be read. With `dnssec: auto`
     /// or `require` it must be called inside a runtime, on which it starts its tasks.
     pub fn new(options: ResolverOptions) -> Result<Self, NetError> {
-        let guard = AddressGuard {
-            allow_private: options.allow_private,
-        };
-        Ok(Self {
-            dns: Dns::open(&options)?,
-            guard,
-            options,
-        })
+        let guard = AddressGuard { allow_private: options.allow_private };
+        Ok(Self { dns: Dns::open(&options)?, guard, options })
     }
 
     /// Ignores `/etc/hosts`, for a caller that wants to see what other machines see.
@@ -203,11 +193,7 @@ impl Resolver {
     ///
     /// # Cancel safety
     /// Cancel safe: only the pending queries are lost.
-    pub async fn resolve(
-        &self,
-        domain: &DomainName,
-        route: Option<&StaticRoute>,
-    ) -> Result<Resolved, ResolveError> {
+    pub async fn resolve(&self, domain: &DomainName, route: Option<&StaticRoute>) -> Result<Resolved, ResolveError> {
         let until = Instant::now() + self.options.deadline;
         match (route, domain.literal()) {
             (Some(route), _) => self.route(route, until).await,
@@ -225,11 +211,7 @@ impl Resolver {
                 };
                 let (resolved, sts) = tokio::join!(self.exchanges(domain, until), Box::pin(sts));
                 let (sts, sts_problems) = sts;
-                Ok(Resolved {
-                    sts,
-                    sts_problems,
-                    ..resolved?
-                })
+                Ok(Resolved { sts, sts_problems, ..resolved? })
             }
         }
     }
@@ -254,15 +236,13 @@ impl Resolver {
         // An unresolvable route is a configuration error or an outage, and never the recipient's
         // fault. So defer the mail instead of bouncing it.
         let found = dns::addresses(&self.dns, &route.host, Validate::No);
-        let found = with_deadline(until, found)
-            .await
-            .map_err(|missing| match missing {
-                Missing::Temporary(text) => ResolveError::Temporary(text),
-                Missing::Bogus => ResolveError::Bogus,
-                Missing::NoDomain | Missing::NoData { .. } => {
-                    ResolveError::Temporary("the host of the route has no address".into())
-                }
-            })?;
+        let found = with_deadline(until, found).await.map_err(|missing| match missing {
+            Missing::Temporary(text) => ResolveError::Temporary(text),
+            Missing::Bogus => ResolveError::Bogus,
+            Missing::NoDomain | Missing::NoData { .. } => {
+                ResolveError::Temporary("the host of the route has no address".into())
+            }
+        })?;
         let (addresses, evidence) = self.route_evidence(found.value, port, until).await;
         let addresses = addresses.into_iter().take(MAX_ADDRESSES);
         let hops: Vec<Hop> = addresses.map(|ip| hop(&route.host, ip)).collect();
@@ -275,35 +255,24 @@ impl Resolver {
 
     fn literal(&self, ip: IpAddr) -> Result<Vec<Hop>, ResolveError> {
         if !self.guard.permits(ip, HopSource::Literal) {
-            return Err(ResolveError::NoRoute(
-                "the address is not routable from here",
-            ));
+            return Err(ResolveError::NoRoute("the address is not routable from here"));
         }
         let address = SocketAddr::new(ip, self.options.exchange_port);
         Ok(vec![Hop::new(ip.to_string(), address, HopSource::Literal)])
     }
 
     async fn exchanges(&self, domain: &str, until: Instant) -> Result<Resolved, ResolveError> {
-        let found =
-            match with_deadline(until, dns::exchanges(&self.dns, domain, Validate::Yes)).await {
-                Ok(found) => found,
-                // Without MX records, the domain itself is the implicit MX (RFC 5321 section 5.1).
-                Err(Missing::NoData { secure }) => Answer {
-                    value: vec![Exchange {
-                        preference: 0,
-                        host: domain.to_owned(),
-                    }],
-                    secure,
-                },
-                Err(Missing::NoDomain) => return Err(ResolveError::NoDomain),
-                Err(Missing::Bogus) => return Err(ResolveError::Bogus),
-                Err(Missing::Temporary(text)) => return Err(ResolveError::Temporary(text)),
-            };
-        let mx = if found.secure {
-            MxSecurity::Secure
-        } else {
-            MxSecurity::Insecure
+        let found = match with_deadline(until, dns::exchanges(&self.dns, domain, Validate::Yes)).await {
+            Ok(found) => found,
+            // Without MX records, the domain itself is the implicit MX (RFC 5321 section 5.1).
+            Err(Missing::NoData { secure }) => {
+                Answer { value: vec![Exchange { preference: 0, host: domain.to_owned() }], secure }
+            }
+            Err(Missing::NoDomain) => return Err(ResolveError::NoDomain),
+            Err(Missing::Bogus) => return Err(ResolveError::Bogus),
+            Err(Missing::Temporary(text)) => return Err(ResolveError::Temporary(text)),
         };
+        let mx = if found.secure { MxSecurity::Secure } else { MxSecurity::Insecure };
         let own = &self.options.own_names;
         let hosts = match exchange::order(found.value, own, MAX_EXCHANGES, &mut rand::rng()) {
             Exchanges::Null => return Err(ResolveError::NullMx),
@@ -340,11 +309,7 @@ impl Resolver {
                     }
                 }
                 Err(missing @ (Missing::Temporary(_) | Missing::Bogus)) => {
-                    let failure = if hops.is_empty() {
-                        &mut better_mx_failure
-                    } else {
-                        &mut worse_mx_failure
-                    };
+                    let failure = if hops.is_empty() { &mut better_mx_failure } else { &mut worse_mx_failure };
                     *failure = Some(match missing {
                         Missing::Temporary(text) => ResolveError::Temporary(text),
                         _ => ResolveError::Bogus,
@@ -358,33 +323,21 @@ impl Resolver {
             }
         }
         if !relays.is_empty() {
-            return Ok(relays::put_first(
-                relays,
-                hops,
-                evidence,
-                worse_mx_failure.or(better_mx_failure),
-            ));
+            return Ok(relays::put_first(relays, hops, evidence, worse_mx_failure.or(better_mx_failure)));
         }
         match (hops.is_empty(), better_mx_failure, refused) {
-            (false, better_mx_failure, _) => Ok(Resolved {
-                better_mx_failure,
-                worse_mx_failure,
-                hosts: evidence,
-                ..Resolved::new(hops, mx)
-            }),
+            (false, better_mx_failure, _) => {
+                Ok(Resolved { better_mx_failure, worse_mx_failure, hosts: evidence, ..Resolved::new(hops, mx) })
+            }
             (true, Some(error), _) => Err(error),
-            (true, None, true) => Err(ResolveError::NoRoute(
-                "no mail exchange has an address that is routable from here",
-            )),
+            (true, None, true) => {
+                Err(ResolveError::NoRoute("no mail exchange has an address that is routable from here"))
+            }
             (true, None, false) => Err(ResolveError::NoRoute("no mail exchange has an address")),
         }
     }
 
-    async fn addresses(
-        &self,
-        host: &str,
-        until: Instant,
-    ) -> Result<(Vec<IpAddr>, HostEvidence), Missing> {
+    async fn addresses(&self, host: &str, until: Instant) -> Result<(Vec<IpAddr>, HostEvidence), Missing> {
         let name = format!("{host}.");
         let found = with_deadline(until, dns::addresses(&self.dns, &name, Validate::Yes)).await?;
         let port = self.options.exchange_port;
@@ -394,10 +347,7 @@ impl Resolver {
 }
 
 /// Runs a lookup, and turns reaching `until` into a temporary failure.
-async fn with_deadline<T>(
-    until: Instant,
-    lookup: impl Future<Output = Result<T, Missing>>,
-) -> Result<T, Missing> {
+async fn with_deadline<T>(until: Instant, lookup: impl Future<Output = Result<T, Missing>>) -> Result<T, Missing> {
     match timeout_at(until, lookup).await {
         Ok(answer) => answer,
         Err(_) => Err(Missing::Temporary("no answer in time".into())),

@@ -49,23 +49,13 @@ mod tests {
     use rand::{SeedableRng, rngs::StdRng};
 
     fn record(priority: u16, weight: u16, host: &str) -> SrvRecord {
-        SrvRecord {
-            priority,
-            weight,
-            port: 2465,
-            host: host.to_owned(),
-        }
+        SrvRecord { priority, weight, port: 2465, host: host.to_owned() }
     }
 
     #[test]
     fn records_are_ordered_by_priority_then_randomly_by_weight() {
         let mut rng = StdRng::seed_from_u64(1);
-        let all = [
-            record(2, 9, "last"),
-            record(1, 30, "heavy"),
-            record(1, 10, "light"),
-            record(1, 0, "spare"),
-        ];
+        let all = [record(2, 9, "last"), record(1, 30, "heavy"), record(1, 10, "light"), record(1, 0, "spare")];
         let (mut heavy, mut spare) = (0, 0);
         for _ in 0..1_000 {
             let ordered = order(all.to_vec(), &["us"], 9, &mut rng);

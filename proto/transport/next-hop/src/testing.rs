@@ -56,8 +56,7 @@ async fn serve(
         while let Ok((n, from)) = socket.recv_from(&mut buffer).await {
             let request = Message::from_vec(&buffer[..n]).unwrap();
             let query: Query = request.queries[0].clone();
-            let mut response =
-                Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
+            let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
             response.metadata.recursion_available = true;
             response.add_query(query.clone());
             let name = query.name().to_ascii().to_ascii_lowercase();
@@ -73,10 +72,7 @@ async fn serve(
                 Some(Err(code)) => response.metadata.response_code = code,
                 None => response = exchange(upstream.unwrap(), &request).await,
             }
-            socket
-                .send_to(&response.to_vec().unwrap(), from)
-                .await
-                .unwrap();
+            socket.send_to(&response.to_vec().unwrap(), from).await.unwrap();
         }
     });
     address
@@ -87,10 +83,7 @@ async fn exchange(server: SocketAddr, request: &Message) -> Message {
     let request = request.to_vec().unwrap();
     let length = u16::try_from(request.len()).unwrap().to_be_bytes();
     let mut stream = TcpStream::connect(server).await.unwrap();
-    stream
-        .write_all(&[&length, &request[..]].concat())
-        .await
-        .unwrap();
+    stream.write_all(&[&length, &request[..]].concat()).await.unwrap();
     let mut response = vec![0; stream.read_u16().await.unwrap().into()];
     stream.read_exact(&mut response).await.unwrap();
     Message::from_vec(&response).unwrap()
@@ -110,22 +103,14 @@ pub fn ip(text: &str) -> RData {
 }
 
 /// A domain with these exchanges, named `m<preference>.<domain>`.
-pub async fn exchange_server(
-    domain: &'static str,
-    exchanges: Vec<(u16, &'static str)>,
-) -> SocketAddr {
+pub async fn exchange_server(domain: &'static str, exchanges: Vec<(u16, &'static str)>) -> SocketAddr {
     dns_server(move |name, kind| {
         let host = |preference: u16| format!("m{preference}.{domain}");
         Ok(match kind {
-            RecordType::MX if name == domain => exchanges
-                .iter()
-                .map(|(p, _)| mx(*p, &format!("{}.", host(*p))))
-                .collect(),
-            RecordType::A => exchanges
-                .iter()
-                .filter(|(p, _)| host(*p) == name)
-                .map(|(_, a)| ip(a))
-                .collect(),
+            RecordType::MX if name == domain => {
+                exchanges.iter().map(|(p, _)| mx(*p, &format!("{}.", host(*p)))).collect()
+            }
+            RecordType::A => exchanges.iter().filter(|(p, _)| host(*p) == name).map(|(_, a)| ip(a)).collect(),
             _ => vec![],
         })
     })

@@ -45,11 +45,7 @@ impl std::fmt::Display for TlsaRecord {
 /// same usage and selector, so that breaking the weaker hash is not enough (RFC 7671 section 9).
 pub(crate) fn usable(mut records: Vec<TlsaRecord>) -> Vec<TlsaRecord> {
     records.retain(TlsaRecord::is_usable);
-    let strong: Vec<(u8, u8)> = records
-        .iter()
-        .filter(|r| r.matching == 2)
-        .map(|r| (r.usage, r.selector))
-        .collect();
+    let strong: Vec<(u8, u8)> = records.iter().filter(|r| r.matching == 2).map(|r| (r.usage, r.selector)).collect();
     records.retain(|r| r.matching != 1 || !strong.contains(&(r.usage, r.selector)));
     records.sort();
     records.dedup();
@@ -70,11 +66,7 @@ pub struct HostEvidence {
 
 impl HostEvidence {
     /// The evidence for a host whose addresses DNSSEC does not validate.
-    pub const INSECURE: Self = Self {
-        security: HostSecurity::Insecure,
-        base: String::new(),
-        records: Vec::new(),
-    };
+    pub const INSECURE: Self = Self { security: HostSecurity::Insecure, base: String::new(), records: Vec::new() };
 }
 
 #[cfg(test)]
@@ -83,12 +75,7 @@ mod tests {
 
     fn record(usage: u8, selector: u8, matching: u8, length: usize) -> TlsaRecord {
         let data = vec![7; length];
-        TlsaRecord {
-            usage,
-            selector,
-            matching,
-            data,
-        }
+        TlsaRecord { usage, selector, matching, data }
     }
 
     #[test]

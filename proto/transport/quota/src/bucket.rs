@@ -23,10 +23,7 @@ impl Bucket {
     /// Refills the bucket at the given rate, and returns the number of tokens in it.
     pub fn available(&mut self, per_minute: u32, now_ms: u64) -> u32 {
         let passed = now_ms.saturating_sub(self.at_ms);
-        self.units = self
-            .units
-            .saturating_add(passed.saturating_mul(u64::from(per_minute)))
-            .min(capacity(per_minute));
+        self.units = self.units.saturating_add(passed.saturating_mul(u64::from(per_minute))).min(capacity(per_minute));
         self.at_ms = self.at_ms.max(now_ms);
         u32::try_from(self.units / COST).unwrap_or(u32::MAX)
     }

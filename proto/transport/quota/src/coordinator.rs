@@ -119,11 +119,7 @@ impl Coordinator {
 
     /// Creates the first coordinator of a cluster, which has no earlier grants to wait out.
     pub fn first(now_ms: u64, timing: Timing) -> Self {
-        Self {
-            begins_ms: now_ms,
-            takeover_ends_ms: now_ms,
-            ..Self::new(now_ms, timing)
-        }
+        Self { begins_ms: now_ms, takeover_ends_ms: now_ms, ..Self::new(now_ms, timing) }
     }
 
     /// Handles a holder's request, and returns one grant per destination in the same order. Returns
@@ -137,11 +133,7 @@ impl Coordinator {
         now_ms: u64,
         limits: impl Fn(&str) -> Limit,
     ) -> Option<Vec<Grant>> {
-        if self
-            .holders
-            .get(holder)
-            .is_some_and(|(n, _)| *n >= sequence)
-        {
+        if self.holders.get(holder).is_some_and(|(n, _)| *n >= sequence) {
             return None;
         }
         self.holders.insert(holder.to_owned(), (sequence, now_ms));
@@ -158,31 +150,19 @@ impl Coordinator {
         self.tables.len()
     }
 
-    fn grant_to(
-        &mut self,
-        holder: &str,
-        ask: QuotaRequest<'_>,
-        limit: Limit,
-        now_ms: u64,
-    ) -> Grant {
+    fn grant_to(&mut self, holder: &str, ask: QuotaRequest<'_>, limit: Limit, now_ms: u64) -> Grant {
         let begins = self.begins_ms;
-        let table = self
-            .tables
-            .entry(ask.destination.to_owned())
-            .or_insert_with(|| Table {
-                records: BTreeMap::new(),
-                connections: Bucket::empty_at(begins),
-                messages: Bucket::empty_at(begins),
-                leases: Bucket::empty_at(begins),
-            });
+        let table = self.tables.entry(ask.destination.to_owned()).or_insert_with(|| Table {
+            records: BTreeMap::new(),
+            connections: Bucket::empty_at(begins),
+            messages: Bucket::empty_at(begins),
+            leases: Bucket::empty_at(begins),
+        });
         table.forget_silent(now_ms, self.timing.hold_ms);
         let turns = &mut self.turns;
         let mut record = table.records.get(holder).copied().unwrap_or_else(|| {
             *turns += 1;
-            Record {
-                turn: *turns,
-                ..Record::default()
-            }
+            Record { turn: *turns, ..Record::default() }
         });
         let had = record.reported.holds > 0;
         record.reported = ask.need;
@@ -224,8 +204,7 @@ impl Coordinator {
         }
         self.swept_ms = now_ms;
         let hold = self.timing.hold_ms;
-        self.holders
-            .retain(|_, (_, seen)| now_ms < seen.saturating_add(hold));
+        self.holders.retain(|_, (_, seen)| now_ms < seen.saturating_add(hold));
         self.tables.retain(|name, table| {
             table.forget_silent(now_ms, hold);
             !table.records.is_empty() || !table.is_idle(limits(name), now_ms)
@@ -251,32 +230,18 @@ struct Rate {
     wanted: fn(&Need) -> u32,
 }
 
-const CONNECTIONS: Rate = Rate {
-    bucket: |t| &mut t.connections,
-    waits: |r| &mut r.connections,
-    wanted: |n| n.tokens.connections,
-};
-const MESSAGES: Rate = Rate {
-    bucket: |t| &mut t.messages,
-    waits: |r| &mut r.messages,
-    wanted: |n| n.tokens.messages,
-};
-const LEASES: Rate = Rate {
-    bucket: |t| &mut t.leases,
-    waits: |r| &mut r.leases,
-    wanted: |n| n.tokens.leases,
-};
+const CONNECTIONS: Rate =
+    Rate { bucket: |t| &mut t.connections, waits: |r| &mut r.connections, wanted: |n| n.tokens.connections };
+const MESSAGES: Rate = Rate { bucket: |t| &mut t.messages, waits: |r| &mut r.messages, wanted: |n| n.tokens.messages };
+const LEASES: Rate = Rate { bucket: |t| &mut t.leases, waits: |r| &mut r.leases, wanted: |n| n.tokens.leases };
 
 impl Table {
     fn forget_silent(&mut self, now_ms: u64, hold_ms: u64) {
-        self.records
-            .retain(|_, r| now_ms < r.seen_ms.saturating_add(hold_ms));
+        self.records.retain(|_, r| now_ms < r.seen_ms.saturating_add(hold_ms));
     }
 
     fn is_idle(&mut self, limit: Limit, now_ms: u64) -> bool {
-        let is_full = |bucket: &mut Bucket, rate: Option<u32>| {
-            rate.is_none_or(|rate| bucket.is_full(rate, now_ms))
-        };
+        let is_full = |bucket: &mut Bucket, rate: Option<u32>| rate.is_none_or(|rate| bucket.is_full(rate, now_ms));
         is_full(&mut self.connections, limit.connections_per_minute)
             && is_full(&mut self.messages, limit.messages_per_minute)
             && is_full(&mut self.leases, limit.messages_per_minute)
@@ -290,10 +255,7 @@ impl Table {
         if should <= holds {
             return should;
         }
-        let counted = self
-            .records
-            .values()
-            .fold(0u32, |n, r| n.saturating_add(r.counted()));
+        let counted = self.records.values().fold(0u32, |n, r| n.saturating_add(r.counted()));
         let free = limit.saturating_sub(counted);
         let granted = holds + (should - holds).min(free);
         if holds == 0
@@ -306,22 +268,12 @@ impl Table {
     }
 
     fn should_have(&mut self, holder: &str, limit: u32, now_ms: u64, turns: &mut u64) -> u32 {
-        let needers = self
-            .records
-            .values()
-            .filter(|r| r.reported.needs > 0)
-            .count();
+        let needers = self.records.values().filter(|r| r.reported.needs > 0).count();
         if needers > limit as usize {
             return self.in_turn(holder, limit, now_ms, turns);
         }
-        let parts: Vec<Demand> = self
-            .records
-            .values()
-            .map(|r| Demand {
-                needs: r.reported.needs,
-                open: r.reported.open,
-            })
-            .collect();
+        let parts: Vec<Demand> =
+            self.records.values().map(|r| Demand { needs: r.reported.needs, open: r.reported.open }).collect();
         let targets = split(limit, &parts);
         let mut mine = (0, 0);
         let mut pressing = false;
@@ -343,10 +295,8 @@ impl Table {
 
     /// Rotates the slots, one per holder, when there are fewer slots than holders that need one.
     fn in_turn(&mut self, holder: &str, limit: u32, now_ms: u64, turns: &mut u64) -> u32 {
-        let somebody_waits = self
-            .records
-            .iter()
-            .any(|(name, r)| name != holder && r.reported.needs > 0 && r.counted() == 0);
+        let somebody_waits =
+            self.records.iter().any(|(name, r)| name != holder && r.reported.needs > 0 && r.counted() == 0);
         if let Some(r) = self.records.get_mut(holder)
             && r.reported.holds > 0
             && somebody_waits
@@ -359,23 +309,12 @@ impl Table {
         let Some(mine) = self.records.get(holder).filter(|r| r.reported.needs > 0) else {
             return 0;
         };
-        let before = self
-            .records
-            .values()
-            .filter(|r| r.reported.needs > 0 && r.turn < mine.turn)
-            .count();
+        let before = self.records.values().filter(|r| r.reported.needs > 0 && r.turn < mine.turn).count();
         u32::from(before < limit as usize)
     }
 
     /// Grants rate tokens to a holder, after reserving a share for those that have waited longer.
-    fn tokens(
-        &mut self,
-        holder: &str,
-        rate: Rate,
-        per_minute: Option<u32>,
-        now_ms: u64,
-        turns: &mut u64,
-    ) -> u32 {
+    fn tokens(&mut self, holder: &str, rate: Rate, per_minute: Option<u32>, now_ms: u64, turns: &mut u64) -> u32 {
         let Some(record) = self.records.get_mut(holder) else {
             return 0;
         };
@@ -407,10 +346,7 @@ impl Table {
             (rate.bucket)(self).take(given);
             if let Some(record) = self.records.get_mut(holder) {
                 *turns += 1;
-                *(rate.waits)(record) = TokenWait {
-                    wants: wants - given,
-                    turn: *turns,
-                };
+                *(rate.waits)(record) = TokenWait { wants: wants - given, turn: *turns };
             }
         }
         given

@@ -24,11 +24,7 @@ pub struct Quota {
 impl Quota {
     /// Connections that may be open now.
     pub fn allowed(&self, now_ms: u64) -> u32 {
-        if now_ms < self.until_ms {
-            self.slots
-        } else {
-            0
-        }
+        if now_ms < self.until_ms { self.slots } else { 0 }
     }
 
     /// Starts an attempt if a slot is free, and returns whether it did. Pair it with [`Self::end`].
@@ -161,13 +157,7 @@ mod tests {
     use super::*;
 
     fn grant(slots: u32, connections: u32) -> Grant {
-        Grant {
-            slots,
-            tokens: TokenCounts {
-                connections,
-                ..TokenCounts::default()
-            },
-        }
+        Grant { slots, tokens: TokenCounts { connections, ..TokenCounts::default() } }
     }
 
     #[test]
@@ -182,11 +172,7 @@ mod tests {
         s.end();
         assert!(!s.begin(110), "its time is over");
         assert_eq!(s.excess(110), 1);
-        assert_eq!(
-            s.need(0, TokenCounts::default(), 110).holds,
-            1,
-            "what is open is held"
-        );
+        assert_eq!(s.need(0, TokenCounts::default(), 110).holds, 1, "what is open is held");
         s.close();
         assert!(s.holds_less_than_reserved(110));
     }

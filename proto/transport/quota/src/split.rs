@@ -72,10 +72,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn by_need(limit: u32, needs: &[u32]) -> Vec<u32> {
-        let parts: Vec<Demand> = needs
-            .iter()
-            .map(|n| Demand { needs: *n, open: 0 })
-            .collect();
+        let parts: Vec<Demand> = needs.iter().map(|n| Demand { needs: *n, open: 0 }).collect();
         split(limit, &parts)
     }
 

@@ -1,9 +1,6 @@
 //! A simulation of holders and coordinators on a faulty network. The limits must always hold, and
 //! every holder must be served once the faults stop.
-use crate::{
-    Coordinator, Grant, Limit, Need, Quota, QuotaRequest, RENEW_MS, Timing, TokenCounts, TokenKind,
-    VALID_MS,
-};
+use crate::{Coordinator, Grant, Limit, Need, Quota, QuotaRequest, RENEW_MS, Timing, TokenCounts, TokenKind, VALID_MS};
 use proptest::prelude::*;
 
 const STEP: u64 = 10;
@@ -70,19 +67,8 @@ impl Holder {
 
 #[derive(Clone)]
 enum Packet {
-    Request {
-        holder: usize,
-        name: String,
-        sequence: u64,
-        need: Need,
-        coordinator: usize,
-    },
-    Reply {
-        holder: usize,
-        name: String,
-        sequence: u64,
-        grant: Grant,
-    },
+    Request { holder: usize, name: String, sequence: u64, need: Need, coordinator: usize },
+    Reply { holder: usize, name: String, sequence: u64, grant: Grant },
 }
 
 struct World {
@@ -101,19 +87,14 @@ struct World {
 impl World {
     fn new(seed: u64, limit: Limit, holders: u64) -> Self {
         let mut rng = Rng(seed | 1);
-        let holders = (0..holders)
-            .map(|n| Holder::new(n, 0, rng.roll(1_000_000)))
-            .collect();
+        let holders = (0..holders).map(|n| Holder::new(n, 0, rng.roll(1_000_000))).collect();
         Self {
             now: 5_000_000,
             rng,
             limit,
             holders,
             runs: 0,
-            coordinators: vec![(
-                Coordinator::new(5_000_000, Timing::with_overlap(OVERLAP)),
-                u64::MAX,
-            )],
+            coordinators: vec![(Coordinator::new(5_000_000, Timing::with_overlap(OVERLAP)), u64::MAX)],
             packets: Vec::new(),
             faults: true,
             opened: Vec::new(),
@@ -130,11 +111,7 @@ impl World {
             self.ask(n);
         }
         let now = self.now;
-        let due: Vec<Packet> = self
-            .packets
-            .extract_if(.., |(at, _)| *at <= now)
-            .map(|(_, p)| p)
-            .collect();
+        let due: Vec<Packet> = self.packets.extract_if(.., |(at, _)| *at <= now).map(|(_, p)| p).collect();
         for packet in due {
             self.arrive(packet);
         }
@@ -147,10 +124,7 @@ impl World {
             if let Some((_, end)) = self.coordinators.last_mut() {
                 *end = until;
             }
-            self.coordinators.push((
-                Coordinator::new(self.now, Timing::with_overlap(OVERLAP)),
-                u64::MAX,
-            ));
+            self.coordinators.push((Coordinator::new(self.now, Timing::with_overlap(OVERLAP)), u64::MAX));
         }
         if self.rng.one_in(500) {
             let n = self.rng.roll(self.holders.len() as u64);
@@ -205,9 +179,7 @@ impl World {
         let now = self.now;
         let h = &mut self.holders[n];
         let own = now + h.ahead;
-        if h.asked
-            .is_some_and(|(at, _, _)| own >= at + REPLY_TIMEOUT_MS)
-        {
+        if h.asked.is_some_and(|(at, _, _)| own >= at + REPLY_TIMEOUT_MS) {
             h.asked = None;
             h.next_ask = own + 200;
         }
@@ -215,22 +187,9 @@ impl World {
         if h.asked.is_some() || own < h.next_ask && !(urgent && self.rng.one_in(3)) {
             return;
         }
-        let waiting = h
-            .backlog
-            .min(h.concurrency.saturating_sub(h.busy.len() as u32));
-        let tokens = if self.limit.connections_per_minute.is_some() {
-            waiting
-        } else {
-            0
-        };
-        let need = h.quota.need(
-            waiting,
-            TokenCounts {
-                connections: tokens,
-                ..TokenCounts::default()
-            },
-            own,
-        );
+        let waiting = h.backlog.min(h.concurrency.saturating_sub(h.busy.len() as u32));
+        let tokens = if self.limit.connections_per_minute.is_some() { waiting } else { 0 };
+        let need = h.quota.need(waiting, TokenCounts { connections: tokens, ..TokenCounts::default() }, own);
         h.sequence += 1;
         h.next_ask = own + RENEW_MS;
         h.asked = Some((own, h.sequence, need));
@@ -239,13 +198,7 @@ impl World {
         if self.faults && coordinator > 0 && self.rng.one_in(3) {
             coordinator -= 1;
         }
-        let packet = Packet::Request {
-            holder: n,
-            name: h.name.clone(),
-            sequence: h.sequence,
-            need,
-            coordinator,
-        };
+        let packet = Packet::Request { holder: n, name: h.name.clone(), sequence: h.sequence, need, coordinator };
         self.send(packet);
     }
 
@@ -265,38 +218,19 @@ impl World {
     fn arrive(&mut self, packet: Packet) {
         let (now, limit) = (self.now, self.limit);
         match packet {
-            Packet::Request {
-                holder,
-                name,
-                sequence,
-                need,
-                coordinator,
-            } => {
+            Packet::Request { holder, name, sequence, need, coordinator } => {
                 let Some((coordinator, end)) = self.coordinators.get_mut(coordinator) else {
                     return;
                 };
                 if now > *end {
                     return;
                 }
-                let asks = [QuotaRequest {
-                    destination: "d.example",
-                    need,
-                }];
+                let asks = [QuotaRequest { destination: "d.example", need }];
                 if let Some(grants) = coordinator.answer(&name, sequence, asks, now, |_| limit) {
-                    self.send(Packet::Reply {
-                        holder,
-                        name,
-                        sequence,
-                        grant: grants[0],
-                    });
+                    self.send(Packet::Reply { holder, name, sequence, grant: grants[0] });
                 }
             }
-            Packet::Reply {
-                holder,
-                name,
-                sequence,
-                grant,
-            } => {
+            Packet::Reply { holder, name, sequence, grant } => {
                 let h = &mut self.holders[holder];
                 if let Some((at, asked, need)) = h.asked.filter(|_| h.name == name)
                     && asked == sequence
@@ -324,11 +258,7 @@ impl World {
 }
 
 fn slots(connections: u32) -> Limit {
-    Limit {
-        connections,
-        connections_per_minute: None,
-        messages_per_minute: None,
-    }
+    Limit { connections, connections_per_minute: None, messages_per_minute: None }
 }
 
 proptest! {
@@ -406,18 +336,11 @@ proptest! {
 #[test]
 fn only_the_first_coordinator_of_a_cluster_grants_at_once() {
     let timing = Timing::with_overlap(OVERLAP);
-    for (mut coordinator, grants_at_once) in [
-        (Coordinator::first(7, timing), true),
-        (Coordinator::new(7, timing), false),
-    ] {
-        let need = Need {
-            needs: 5,
-            ..Need::default()
-        };
-        let ask = QuotaRequest {
-            destination: "d",
-            need,
-        };
+    for (mut coordinator, grants_at_once) in
+        [(Coordinator::first(7, timing), true), (Coordinator::new(7, timing), false)]
+    {
+        let need = Need { needs: 5, ..Need::default() };
+        let ask = QuotaRequest { destination: "d", need };
         let grants = coordinator.answer("a", 1, [ask], 8, |_| slots(20)).unwrap();
         assert_eq!(grants[0].slots > 0, grants_at_once);
     }
@@ -427,26 +350,14 @@ fn only_the_first_coordinator_of_a_cluster_grants_at_once() {
 fn shares_follow_the_backlog() {
     let mut d = Coordinator::new(0, Timing::with_overlap(OVERLAP));
     let mut ask = |name: &str, n: u64, now: u64, holds: u32, needs: u32| {
-        let need = Need {
-            holds,
-            needs,
-            open: holds,
-            ..Need::default()
-        };
-        let ask = QuotaRequest {
-            destination: "d",
-            need,
-        };
+        let need = Need { holds, needs, open: holds, ..Need::default() };
+        let ask = QuotaRequest { destination: "d", need };
         d.answer(name, n, [ask], now, |_| slots(20)).unwrap()[0].slots
     };
     assert_eq!(ask("a", 1, 10_000, 0, 90), 20);
     assert_eq!(ask("b", 1, 10_100, 0, 30), 0, "all are taken");
     assert_eq!(ask("a", 2, 11_000, 20, 90), 15);
-    assert_eq!(
-        ask("b", 2, 11_100, 0, 30),
-        0,
-        "not before they are given back"
-    );
+    assert_eq!(ask("b", 2, 11_100, 0, 30), 0, "not before they are given back");
     assert_eq!(ask("a", 3, 12_000, 15, 90), 15);
     assert_eq!(ask("b", 3, 12_100, 0, 30), 5);
     // The demand of the busiest holder drops, and its slots move to the other.
@@ -459,18 +370,9 @@ fn shares_follow_the_backlog() {
 fn a_new_coordinator_confirms_and_gives_nothing_for_a_while() {
     let mut d = Coordinator::new(0, Timing::with_overlap(OVERLAP));
     let mut ask = |name: &str, n: u64, now: u64, holds: u32, needs: u32| {
-        let need = Need {
-            holds,
-            needs,
-            open: holds,
-            ..Need::default()
-        };
-        let ask = QuotaRequest {
-            destination: "d",
-            need,
-        };
-        d.answer(name, n, [ask], now, |_| slots(20))
-            .map(|g| g[0].slots)
+        let need = Need { holds, needs, open: holds, ..Need::default() };
+        let ask = QuotaRequest { destination: "d", need };
+        d.answer(name, n, [ask], now, |_| slots(20)).map(|g| g[0].slots)
     };
     assert_eq!(ask("a", 7, 10, 4, 9), Some(4));
     assert_eq!(ask("b", 3, 20, 0, 9), Some(0));
@@ -482,32 +384,14 @@ fn a_new_coordinator_confirms_and_gives_nothing_for_a_while() {
 #[test]
 fn nothing_is_remembered_of_holders_that_are_gone() {
     let mut d = Coordinator::new(0, Timing::with_overlap(OVERLAP));
-    let limit = Limit {
-        messages_per_minute: Some(60),
-        ..slots(2)
-    };
+    let limit = Limit { messages_per_minute: Some(60), ..slots(2) };
     for n in 0..100 {
-        let need = Need {
-            needs: 1,
-            ..Need::default()
-        };
+        let need = Need { needs: 1, ..Need::default() };
         let name = format!("d{n}");
-        d.answer(
-            "a",
-            n + 1,
-            [QuotaRequest {
-                destination: &name,
-                need,
-            }],
-            10_000 + n,
-            |_| limit,
-        );
+        d.answer("a", n + 1, [QuotaRequest { destination: &name, need }], 10_000 + n, |_| limit);
     }
     assert_eq!(d.destinations(), 100);
     d.answer("b", 1, [], 20_000, |_| limit);
     assert_eq!(d.destinations(), 0);
-    assert!(
-        d.answer("a", 1, [], 30_000, |_| limit).is_some(),
-        "its numbers too"
-    );
+    assert!(d.answer("a", 1, [], 30_000, |_| limit).is_some(), "its numbers too");
 }

@@ -1,7 +1,7 @@
 //! The decision table.
 use crate::{
-    Checks, HopFacts, HopRequirement, HostSecurity, MxSecurity, OnFailure, PinnedRoute,
-    PolicyLevel, Row, StsPolicy, Tlsa,
+    Checks, HopFacts, HopRequirement, HostSecurity, MxSecurity, OnFailure, PinnedRoute, PolicyLevel, Row, StsPolicy,
+    Tlsa,
 };
 use sealane_mutants::mutant;
 
@@ -56,21 +56,14 @@ fn published(facts: HopFacts, tlsa: Option<Tlsa>) -> HopRequirement {
     let secure_mx = facts.mx == MxSecurity::Secure;
     let sts = facts.sts == StsPolicy::Match && !dane_overrides_sts(facts);
     let dane = tlsa == Some(Tlsa::Usable);
-    let mut checks = Checks {
-        dane,
-        webpki: sts,
-        ..Checks::default()
-    };
+    let mut checks = Checks { dane, webpki: sts, ..Checks::default() };
     let level = match (dane && secure_mx, sts) {
         (true, _) => Some(VerifiedLevel::Dane),
         (false, true) => Some(VerifiedLevel::Sts),
         (false, false) => None,
     };
-    let policy = if facts.require_tls && facts.policy == PolicyLevel::Encrypt {
-        PolicyLevel::Verified
-    } else {
-        facts.policy
-    };
+    let policy =
+        if facts.require_tls && facts.policy == PolicyLevel::Encrypt { PolicyLevel::Verified } else { facts.policy };
     let level = match (policy, level) {
         (PolicyLevel::DaneOnly, l) if l != Some(VerifiedLevel::Dane) => {
             return stop(Row::D17, checks, OnFailure::DeferTls);
@@ -86,9 +79,7 @@ fn published(facts: HopFacts, tlsa: Option<Tlsa>) -> HopRequirement {
         (_, level) => level,
     };
     let row = match level {
-        Some(VerifiedLevel::Dane) if matches!(facts.sts, StsPolicy::Match | StsPolicy::NoMatch) => {
-            Row::D5
-        }
+        Some(VerifiedLevel::Dane) if matches!(facts.sts, StsPolicy::Match | StsPolicy::NoMatch) => Row::D5,
         Some(VerifiedLevel::Dane) => Row::D4,
         Some(VerifiedLevel::Sts) if secure_mx => Row::D9,
         Some(VerifiedLevel::Sts) => Row::D13,
@@ -100,12 +91,7 @@ fn published(facts: HopFacts, tlsa: Option<Tlsa>) -> HopRequirement {
         None if secure_mx => Row::D10,
         None => Row::D15,
     };
-    HopRequirement {
-        row,
-        require_tls: facts.require_tls,
-        checks,
-        on_failure: OnFailure::NextHost,
-    }
+    HopRequirement { row, require_tls: facts.require_tls, checks, on_failure: OnFailure::NextHost }
 }
 
 /// The strongest verified level that passing the checks will reach.
@@ -118,26 +104,12 @@ enum VerifiedLevel {
 
 fn route_checks(route: PinnedRoute) -> Checks {
     match route {
-        PinnedRoute::Secure => Checks {
-            secure: true,
-            ..Checks::default()
-        },
-        PinnedRoute::Fingerprint => Checks {
-            fingerprint: true,
-            ..Checks::default()
-        },
-        PinnedRoute::Peer => Checks {
-            peer: true,
-            ..Checks::default()
-        },
+        PinnedRoute::Secure => Checks { secure: true, ..Checks::default() },
+        PinnedRoute::Fingerprint => Checks { fingerprint: true, ..Checks::default() },
+        PinnedRoute::Peer => Checks { peer: true, ..Checks::default() },
     }
 }
 
 fn stop(row: Row, checks: Checks, on_failure: OnFailure) -> HopRequirement {
-    HopRequirement {
-        row,
-        require_tls: false,
-        checks,
-        on_failure,
-    }
+    HopRequirement { row, require_tls: false, checks, on_failure }
 }

@@ -40,10 +40,7 @@ impl FromStr for DecidedBy {
         let under_require_tls = code.strip_prefix("D16:");
         let code = under_require_tls.unwrap_or(code);
         let (row, ..) = ROWS.iter().find(|row| row.1 == code).ok_or(UnknownRow)?;
-        Ok(Self {
-            row: *row,
-            require_tls: under_require_tls.is_some(),
-        })
+        Ok(Self { row: *row, require_tls: under_require_tls.is_some() })
     }
 }
 
@@ -57,19 +54,12 @@ impl DecidedBy {
     pub fn name(self) -> String {
         let named = ROWS.iter().find(|row| row.0 == self.row);
         let (.., name) = named.expect("the table has every row");
-        if self.require_tls && self.row != Row::D16 {
-            format!("{name}+requiretls")
-        } else {
-            (*name).to_owned()
-        }
+        if self.require_tls && self.row != Row::D16 { format!("{name}+requiretls") } else { (*name).to_owned() }
     }
 
     /// Whether the rule accepts any certificate.
     pub fn accepts_any_certificate(self) -> bool {
-        matches!(
-            self.row,
-            Row::D6 | Row::D10 | Row::D14 | Row::D15 | Row::D18
-        )
+        matches!(self.row, Row::D6 | Row::D10 | Row::D14 | Row::D15 | Row::D18)
     }
 }
 

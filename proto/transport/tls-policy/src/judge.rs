@@ -70,19 +70,12 @@ pub fn judge(requirement: HopRequirement, session: SessionFacts) -> Judgement {
     }
     match session.tls {
         TlsSession::NotOffered => refuse(requirement, DETAIL_NO_TLS),
-        TlsSession::NotTried | TlsSession::HandshakeFailed => {
-            refuse(requirement, DETAIL_CRYPTOGRAPHIC_FAILURE)
-        }
+        TlsSession::NotTried | TlsSession::HandshakeFailed => refuse(requirement, DETAIL_CRYPTOGRAPHIC_FAILURE),
         TlsSession::Established(passed) if !covers(passed, requirement.checks) => {
             refuse(requirement, DETAIL_CRYPTOGRAPHIC_FAILURE)
         }
         TlsSession::Established(_) if requirement.require_tls && !session.offers_require_tls => {
-            Judgement::Refuse {
-                status: (5, 7, 30),
-                at_limit: (5, 7, 30),
-                tls_caused: true,
-                next_host: true,
-            }
+            Judgement::Refuse { status: (5, 7, 30), at_limit: (5, 7, 30), tls_caused: true, next_host: true }
         }
         TlsSession::Established(_) => Judgement::Deliver(level(requirement)),
     }
@@ -104,17 +97,8 @@ fn refuse(requirement: HopRequirement, detail: u16) -> Judgement {
         OnFailure::DeferTls => ((4, 7, 5), (5, 7, 5), true, requirement.connects()),
         OnFailure::DeferNoTls | OnFailure::NextHost => ((4, 7, detail), (5, 7, detail), true, true),
     };
-    let at_limit = if requirement.require_tls {
-        (5, 7, 30)
-    } else {
-        at_limit
-    };
-    Judgement::Refuse {
-        status,
-        at_limit,
-        tls_caused,
-        next_host,
-    }
+    let at_limit = if requirement.require_tls { (5, 7, 30) } else { at_limit };
+    Judgement::Refuse { status, at_limit, tls_caused, next_host }
 }
 
 fn covers(passed: Checks, wanted: Checks) -> bool {

@@ -19,10 +19,7 @@ impl HopRequirement {
     /// Whether to connect at all. If not, the row has already ruled out the host or the
     /// destination.
     pub fn connects(&self) -> bool {
-        !matches!(
-            self.row,
-            Row::D1 | Row::D2 | Row::D3 | Row::D8 | Row::D16 | Row::D17 | Row::D22
-        )
+        !matches!(self.row, Row::D1 | Row::D2 | Row::D3 | Row::D8 | Row::D16 | Row::D17 | Row::D22)
     }
     /// Returns the row's name, such as `D15`, or `D16:D9` if REQUIRETLS also applies.
     pub fn row_name(&self) -> String {
@@ -30,10 +27,7 @@ impl HopRequirement {
     }
     /// Returns the part of the decision that is recorded with a delivery result.
     pub fn decided_by(&self) -> DecidedBy {
-        DecidedBy {
-            row: self.row,
-            require_tls: self.require_tls,
-        }
+        DecidedBy { row: self.row, require_tls: self.require_tls }
     }
 }
 
@@ -46,10 +40,7 @@ pub struct DecidedBy {
 
 impl From<Row> for DecidedBy {
     fn from(row: Row) -> Self {
-        Self {
-            row,
-            require_tls: false,
-        }
+        Self { row, require_tls: false }
     }
 }
 
@@ -120,16 +111,10 @@ impl Row {
             Self::D1 => "DNS does not answer, or its signatures are wrong",
             Self::D2 => "the domain does not exist",
             Self::D3 => "the domain accepts no mail (null MX)",
-            Self::D8 => {
-                "the host's TLSA records cannot be looked up now, or their signatures are wrong"
-            }
-            Self::D16 => {
-                "the sender asks for verified TLS (REQUIRETLS), and the host publishes no way to verify it"
-            }
+            Self::D8 => "the host's TLSA records cannot be looked up now, or their signatures are wrong",
+            Self::D16 => "the sender asks for verified TLS (REQUIRETLS), and the host publishes no way to verify it",
             Self::D22 => "the domain's MTA-STS policy does not name the host",
-            _ => {
-                "the host publishes nothing by which the TLS level that the policy requires can be reached"
-            }
+            _ => "the host publishes nothing by which the TLS level that the policy requires can be reached",
         }
     }
 }

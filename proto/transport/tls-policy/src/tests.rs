@@ -2,8 +2,8 @@
 //! tests the properties of the decision table.
 #![allow(clippy::unwrap_used, reason = "tests")]
 use crate::{
-    Checks, HopFacts, HopRequirement, HostSecurity, Judgement, Level, MxSecurity, OnFailure,
-    PinnedRoute, PolicyLevel, Row, SessionFacts, StsPolicy, TlsSession, Tlsa, decide, judge,
+    Checks, HopFacts, HopRequirement, HostSecurity, Judgement, Level, MxSecurity, OnFailure, PinnedRoute, PolicyLevel,
+    Row, SessionFacts, StsPolicy, TlsSession, Tlsa, decide, judge,
 };
 use std::collections::BTreeSet;
 
@@ -62,16 +62,7 @@ fn all() -> Vec<(ReferenceInput, HopFacts)> {
                         for requiretls in [false, true] {
                             for tls_no in [false, true] {
                                 out.push((
-                                    ReferenceInput {
-                                        route,
-                                        mx,
-                                        a,
-                                        tlsa,
-                                        sts,
-                                        policy,
-                                        requiretls,
-                                        tls_no,
-                                    },
+                                    ReferenceInput { route, mx, a, tlsa, sts, policy, requiretls, tls_no },
                                     HopFacts {
                                         route: route_fact,
                                         mx: mx_fact,
@@ -94,20 +85,8 @@ fn all() -> Vec<(ReferenceInput, HopFacts)> {
 
 /// Converts a decision to the reference implementation's form: row, checks and failure action.
 fn in_reference_form(r: HopRequirement) -> (String, BTreeSet<&'static str>, &'static str) {
-    let Checks {
-        dane,
-        webpki,
-        secure,
-        fingerprint,
-        peer,
-    } = r.checks;
-    let checks = [
-        ("dane", dane),
-        ("webpki", webpki),
-        ("secure", secure),
-        ("fingerprint", fingerprint),
-        ("peer", peer),
-    ];
+    let Checks { dane, webpki, secure, fingerprint, peer } = r.checks;
+    let checks = [("dane", dane), ("webpki", webpki), ("secure", secure), ("fingerprint", fingerprint), ("peer", peer)];
     let failure = match r.on_failure {
         OnFailure::DeferDns => "defer 4.4.3",
         OnFailure::NextHostDns => "next host; defer 4.4.3",
@@ -120,15 +99,7 @@ fn in_reference_form(r: HopRequirement) -> (String, BTreeSet<&'static str>, &'st
         OnFailure::BounceRequireTls => "bounce 5.7.30",
         OnFailure::NextHost => "next host; defer 4.7.4 (no STARTTLS) / 4.7.5 > 5.7.x",
     };
-    (
-        r.row_name(),
-        checks
-            .into_iter()
-            .filter(|(_, on)| *on)
-            .map(|(name, _)| name)
-            .collect(),
-        failure,
-    )
+    (r.row_name(), checks.into_iter().filter(|(_, on)| *on).map(|(name, _)| name).collect(), failure)
 }
 
 #[test]
@@ -136,16 +107,7 @@ fn every_input_agrees_with_the_reference() {
     let all = all();
     assert_eq!(all.len(), 6720);
     for (w, facts) in all {
-        let expected = reference::decide(
-            w.route,
-            w.mx,
-            w.a,
-            w.tlsa,
-            w.sts,
-            w.policy,
-            w.requiretls,
-            w.tls_no,
-        );
+        let expected = reference::decide(w.route, w.mx, w.a, w.tlsa, w.sts, w.policy, w.requiretls, w.tls_no);
         assert_eq!(in_reference_form(decide(facts)), expected, "{w:?}");
     }
 }
@@ -159,24 +121,14 @@ fn every_input_agrees_with_the_golden_table() {
         .filter(|(k, _)| k.len() == 1)
         .map(|(k, v)| (k.chars().next().unwrap(), v))
         .collect();
-    let letters: Vec<char> = golden
-        .split_once("\n\n")
-        .unwrap()
-        .1
-        .chars()
-        .filter(|c| c.is_ascii_alphabetic())
-        .collect();
+    let letters: Vec<char> = golden.split_once("\n\n").unwrap().1.chars().filter(|c| c.is_ascii_alphabetic()).collect();
     let all = all();
     assert_eq!(letters.len(), all.len());
     for ((w, facts), letter) in all.into_iter().zip(letters) {
         let expected = legend.iter().find(|(k, _)| *k == letter).unwrap().1;
         let (row, checks, failure) = in_reference_form(decide(facts));
         let checks: Vec<_> = checks.into_iter().collect();
-        assert_eq!(
-            format!("{row} | {} | {failure}", checks.join(" ")),
-            expected,
-            "{w:?}"
-        );
+        assert_eq!(format!("{row} | {} | {failure}", checks.join(" ")), expected, "{w:?}");
     }
 }
 
@@ -213,14 +165,7 @@ fn requiretls_implies_a_certificate_check_and_beats_the_header() {
             assert!(!r.checks.is_empty() && r.require_tls, "{w:?}");
         }
         if facts.require_tls {
-            assert_eq!(
-                r,
-                decide(HopFacts {
-                    tls_required_no: false,
-                    ..facts
-                }),
-                "{w:?}"
-            );
+            assert_eq!(r, decide(HopFacts { tls_required_no: false, ..facts }), "{w:?}");
         }
     }
 }
@@ -237,29 +182,13 @@ fn the_header_never_lowers_a_route_with_its_own_check() {
 fn sessions() -> Vec<SessionFacts> {
     let mut out = Vec::new();
     for offers_require_tls in [false, true] {
-        for tls in [
-            TlsSession::NotTried,
-            TlsSession::NotOffered,
-            TlsSession::HandshakeFailed,
-        ] {
-            out.push(SessionFacts {
-                tls,
-                offers_require_tls,
-            });
+        for tls in [TlsSession::NotTried, TlsSession::NotOffered, TlsSession::HandshakeFailed] {
+            out.push(SessionFacts { tls, offers_require_tls });
         }
         for bits in 0u8..32 {
             let on = |n: u8| bits & (1 << n) != 0;
-            let passed = Checks {
-                dane: on(0),
-                webpki: on(1),
-                secure: on(2),
-                fingerprint: on(3),
-                peer: on(4),
-            };
-            out.push(SessionFacts {
-                tls: TlsSession::Established(passed),
-                offers_require_tls,
-            });
+            let passed = Checks { dane: on(0), webpki: on(1), secure: on(2), fingerprint: on(3), peer: on(4) };
+            out.push(SessionFacts { tls: TlsSession::Established(passed), offers_require_tls });
         }
     }
     out
@@ -273,9 +202,7 @@ fn nothing_is_delivered_without_tls_or_with_a_failed_check() {
             let Judgement::Deliver(level) = judge(r, s) else {
                 continue;
             };
-            let TlsSession::Established(passed) = s.tls else {
-                panic!("{w:?} {s:?}")
-            };
+            let TlsSession::Established(passed) = s.tls else { panic!("{w:?} {s:?}") };
             assert!(r.connects(), "{w:?}");
             assert!(passed.dane || !r.checks.dane, "{w:?}");
             assert!(passed.webpki || !r.checks.webpki, "{w:?}");
@@ -301,10 +228,7 @@ fn missing_tls_is_4_7_4_and_failing_tls_4_7_5_until_the_lifetime_ends() {
     };
     let r = decide(facts);
     assert_eq!(r.row, Row::D15);
-    let session = |tls| SessionFacts {
-        tls,
-        offers_require_tls: false,
-    };
+    let session = |tls| SessionFacts { tls, offers_require_tls: false };
     let refused = |detail| Judgement::Refuse {
         status: (4, 7, detail),
         at_limit: (5, 7, detail),
@@ -313,23 +237,12 @@ fn missing_tls_is_4_7_4_and_failing_tls_4_7_5_until_the_lifetime_ends() {
     };
     assert_eq!(judge(r, session(TlsSession::NotOffered)), refused(4));
     assert_eq!(judge(r, session(TlsSession::HandshakeFailed)), refused(5));
-    assert_eq!(
-        judge(r, session(TlsSession::Established(Checks::default()))),
-        Judgement::Deliver(Level::Encrypted)
-    );
-    let unreachable = decide(HopFacts {
-        policy: PolicyLevel::Verified,
-        ..facts
-    });
+    assert_eq!(judge(r, session(TlsSession::Established(Checks::default()))), Judgement::Deliver(Level::Encrypted));
+    let unreachable = decide(HopFacts { policy: PolicyLevel::Verified, ..facts });
     assert_eq!(unreachable.row, Row::D17);
     assert_eq!(
         judge(unreachable, session(TlsSession::NotTried)),
-        Judgement::Refuse {
-            status: (4, 7, 5),
-            at_limit: (5, 7, 5),
-            tls_caused: true,
-            next_host: false
-        }
+        Judgement::Refuse { status: (4, 7, 5), at_limit: (5, 7, 5), tls_caused: true, next_host: false }
     );
 }
 
@@ -344,21 +257,11 @@ fn dns_failures_are_not_tls_caused() {
         require_tls: false,
         tls_required_no: false,
     };
-    let session = SessionFacts {
-        tls: TlsSession::NotTried,
-        offers_require_tls: false,
-    };
-    for (mx, status) in [
-        (MxSecurity::NullMx, (5, 1, 10)),
-        (MxSecurity::NxDomain, (5, 1, 2)),
-        (MxSecurity::Failed, (4, 4, 3)),
-    ] {
-        let Judgement::Refuse {
-            status: got,
-            tls_caused,
-            ..
-        } = judge(decide(HopFacts { mx, ..facts }), session)
-        else {
+    let session = SessionFacts { tls: TlsSession::NotTried, offers_require_tls: false };
+    for (mx, status) in
+        [(MxSecurity::NullMx, (5, 1, 10)), (MxSecurity::NxDomain, (5, 1, 2)), (MxSecurity::Failed, (4, 4, 3))]
+    {
+        let Judgement::Refuse { status: got, tls_caused, .. } = judge(decide(HopFacts { mx, ..facts }), session) else {
             panic!("{mx:?}")
         };
         assert_eq!((got, tls_caused), (status, false));

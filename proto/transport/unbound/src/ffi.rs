@@ -52,15 +52,7 @@ struct Api {
     ctx_add_ta: SetString,
     ctx_zone_remove: SetString,
     ctx_print_local_zones: unsafe extern "C" fn(Ctx) -> c_int,
-    resolve_async: unsafe extern "C" fn(
-        Ctx,
-        *const c_char,
-        c_int,
-        c_int,
-        *mut c_void,
-        Callback,
-        *mut c_int,
-    ) -> c_int,
+    resolve_async: unsafe extern "C" fn(Ctx, *const c_char, c_int, c_int, *mut c_void, Callback, *mut c_int) -> c_int,
     resolve_free: unsafe extern "C" fn(*mut RawResult),
     fd: unsafe extern "C" fn(Ctx) -> c_int,
     process: unsafe extern "C" fn(Ctx) -> c_int,
@@ -108,10 +100,7 @@ impl Api {
         }
         // SAFETY: `ub_strerror` returns a static string for every code.
         let reason = unsafe { CStr::from_ptr((self.strerror)(code)) };
-        Err(Error::Failed {
-            operation: operation.to_owned(),
-            reason: reason.to_string_lossy().into_owned(),
-        })
+        Err(Error::Failed { operation: operation.to_owned(), reason: reason.to_string_lossy().into_owned() })
     }
 }
 
@@ -154,9 +143,7 @@ impl RawContext {
         // SAFETY: The context is live. Each string lives until its call returns, and the library
         // copies what it keeps. A null stream is the documented way to switch the log off.
         unsafe {
-            let set = |function: SetString, value: &str| {
-                api.check(value, function(ctx, c_string(value)?.as_ptr()))
-            };
+            let set = |function: SetString, value: &str| api.check(value, function(ctx, c_string(value)?.as_ptr()));
             api.check("disable the log", (api.ctx_debugout)(ctx, ptr::null_mut()))?;
             // By default the library would fork a process for asynchronous queries.
             api.check("use a thread", (api.ctx_async)(ctx, 1))?;
@@ -181,12 +168,7 @@ impl RawContext {
 
     /// Starts a query. `on_result` is called from [`Self::process_results`], and is leaked if the
     /// context is dropped before that.
-    pub(crate) fn submit(
-        &self,
-        name: &CStr,
-        record_type: u16,
-        on_result: OnResult,
-    ) -> Result<(), Error> {
+    pub(crate) fn submit(&self, name: &CStr, record_type: u16, on_result: OnResult) -> Result<(), Error> {
         let api = self.api;
         let query = Box::into_raw(Box::new(PendingQuery { api, on_result }));
         // SAFETY: The context is live and copies the name. `complete` expects exactly this pointer.

@@ -86,10 +86,7 @@ pub struct Context {
 impl Context {
     /// Loads the library and applies the settings. The thread starts with the first query.
     pub fn new(config: &Config) -> Result<Self, Error> {
-        Ok(Self {
-            raw: ffi::RawContext::new(config)?,
-            pending: Arc::new(Semaphore::new(MAX_PENDING_QUERIES)),
-        })
+        Ok(Self { raw: ffi::RawContext::new(config)?, pending: Arc::new(Semaphore::new(MAX_PENDING_QUERIES)) })
     }
 
     /// Looks up and validates the records of class IN at `name`, which is in presentation format.
@@ -124,10 +121,7 @@ impl Context {
 }
 
 fn c_string(text: &str) -> Result<CString, Error> {
-    CString::new(text).map_err(|e| Error::Failed {
-        operation: format!("{text:?}"),
-        reason: e.to_string(),
-    })
+    CString::new(text).map_err(|e| Error::Failed { operation: format!("{text:?}"), reason: e.to_string() })
 }
 
 #[cfg(test)]

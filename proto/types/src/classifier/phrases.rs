@@ -130,17 +130,8 @@ pub(super) const MAILBOX_DISABLED: Phrases = &[
 ];
 
 /// The words that mean rate limiting if the status is 4.7.z.
-pub(super) const RATE: Phrases = &[
-    "too many",
-    "rate",
-    "ratelimited",
-    "throttled",
-    "throttling",
-    "slow",
-    "busy",
-    "volume",
-    "frequent",
-];
+pub(super) const RATE: Phrases =
+    &["too many", "rate", "ratelimited", "throttled", "throttling", "slow", "busy", "volume", "frequent"];
 
 /// The words that mean rate limiting with any status.
 pub(super) const RATE_LIMIT: Phrases = &[
@@ -154,19 +145,9 @@ pub(super) const RATE_LIMIT: Phrases = &[
     "frequency limit*",
 ];
 
-pub(super) const CONNECTIONS: Phrases = &[
-    "concurrent connection*",
-    "too many connections",
-    "too many concurrent",
-];
+pub(super) const CONNECTIONS: Phrases = &["concurrent connection*", "too many connections", "too many concurrent"];
 
-pub(super) const GREYLISTING: Phrases = &[
-    "greylist*",
-    "graylist*",
-    "grey-list*",
-    "gray-list*",
-    "postgrey",
-];
+pub(super) const GREYLISTING: Phrases = &["greylist*", "graylist*", "grey-list*", "gray-list*", "postgrey"];
 
 pub(super) const AUTHENTICATION: Phrases = &[
     "spf",
@@ -178,26 +159,11 @@ pub(super) const AUTHENTICATION: Phrases = &[
     "authentication checks",
 ];
 
-pub(super) const REVERSE_DNS: Phrases = &[
-    "ptr",
-    "rdns",
-    "reverse dns",
-    "reverse hostname",
-    "reverse lookup",
-    "cannot find your hostname",
-];
+pub(super) const REVERSE_DNS: Phrases =
+    &["ptr", "rdns", "reverse dns", "reverse hostname", "reverse lookup", "cannot find your hostname"];
 
-pub(super) const BLOCKED: Phrases = &[
-    "blocked",
-    "banned",
-    "blacklist*",
-    "black list*",
-    "blocklist*",
-    "block list*",
-    "dnsbl*",
-    "rbl",
-    "*spamhaus*",
-];
+pub(super) const BLOCKED: Phrases =
+    &["blocked", "banned", "blacklist*", "black list*", "blocklist*", "block list*", "dnsbl*", "rbl", "*spamhaus*"];
 
 pub(super) const SPAM: Phrases = &[
     "spam",
@@ -212,8 +178,7 @@ pub(super) const SPAM: Phrases = &[
 ];
 
 /// Signs that a reply is about our IP address.
-pub(super) const ABOUT_SOURCE_ADDRESS: Phrases =
-    &["ip", "ips", "netblock", "client", "your network"];
+pub(super) const ABOUT_SOURCE_ADDRESS: Phrases = &["ip", "ips", "netblock", "client", "your network"];
 
 /// Signs that a reply is about the sender, or about a domain in the message.
 pub(super) const ABOUT_SENDER: Phrases = &[

@@ -12,9 +12,8 @@ impl Prose {
         let text = text.to_ascii_lowercase();
         let text = without_enclosed(&text, ['<', '>'], |_, inside| inside.contains('@'));
         // Postfix quotes the local part: `unknown user: "john.block"`.
-        let text = without_enclosed(&text, ['"', '"'], |before, inside| {
-            !inside.contains(' ') || before.ends_with("user: ")
-        });
+        let text =
+            without_enclosed(&text, ['"', '"'], |before, inside| !inside.contains(' ') || before.ends_with("user: "));
         let mut prose = String::with_capacity(text.len());
         let is_prose = |word: &&str| !word.contains('@') && !word.contains("://");
         for word in text.split_whitespace().filter(is_prose) {
@@ -63,11 +62,7 @@ pub fn is_phrase(phrase: &str) -> bool {
 
 /// Replaces each enclosed part of `text` with a space, if `is_name` holds for the text before it and
 /// its inside.
-fn without_enclosed(
-    mut text: &str,
-    [open, close]: [char; 2],
-    is_name: impl Fn(&str, &str) -> bool,
-) -> String {
+fn without_enclosed(mut text: &str, [open, close]: [char; 2], is_name: impl Fn(&str, &str) -> bool) -> String {
     let mut kept = String::with_capacity(text.len());
     while let Some((before, rest)) = text.split_once(open)
         && let Some((inside, after)) = rest.split_once(close)

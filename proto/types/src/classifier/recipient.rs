@@ -33,11 +33,7 @@ pub fn without_recipient(text: &str, recipient: &str) -> String {
 /// Whether two different addresses are the same once their bytes outside ASCII are question marks.
 pub fn look_alike_in_replies(one: &str, other: &str) -> bool {
     let shown = |b: u8| {
-        if b.is_ascii() {
-            b.to_ascii_lowercase()
-        } else {
-            b'?'
-        }
+        if b.is_ascii() { b.to_ascii_lowercase() } else { b'?' }
     };
     !one.eq_ignore_ascii_case(other) && one.bytes().map(shown).eq(other.bytes().map(shown))
 }

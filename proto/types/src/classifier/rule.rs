@@ -38,16 +38,14 @@ impl<S: AsRef<str>> Rule<'_, S> {
 /// Whether this is `none`, or the code of a failure in which `x` stands for any digit, as in `5xx`.
 pub fn is_code_pattern(pattern: &str) -> bool {
     let is_digit = |b: &u8| b.is_ascii_digit() || *b == b'x';
-    pattern == NONE
-        || matches!(pattern.as_bytes(), [b'4' | b'5' | b'x', b, c] if is_digit(b) && is_digit(c))
+    pattern == NONE || matches!(pattern.as_bytes(), [b'4' | b'5' | b'x', b, c] if is_digit(b) && is_digit(c))
 }
 
 /// Whether this is `none`, or the enhanced status of a failure in which `x` stands for any number, as
 /// in `4.7.x`.
 pub fn is_status_pattern(pattern: &str) -> bool {
-    let is_number = |part: &str| {
-        part == "x" || (1..=3).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit())
-    };
+    let is_number =
+        |part: &str| part == "x" || (1..=3).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit());
     let parts: Vec<&str> = pattern.splitn(4, '.').collect();
     pattern == NONE || matches!(parts[..], ["4" | "5" | "x", b, c] if is_number(b) && is_number(c))
 }

@@ -13,9 +13,7 @@ use super::{
 /// The stages at which a reply can be about the recipient.
 const AFTER_MAIL: &[Stage] = &[Rcpt, Data, EndOfData, Unknown];
 /// The statuses that do not contradict a text about an unknown mailbox.
-const VAGUE: &[&str] = &[
-    "none", "x.0.0", "x.1.0", "x.1.1", "x.1.3", "x.1.6", "x.2.1", "x.3.0", "x.5.0",
-];
+const VAGUE: &[&str] = &["none", "x.0.0", "x.1.0", "x.1.1", "x.1.3", "x.1.6", "x.2.1", "x.3.0", "x.5.0"];
 
 /// The verdict if no row matches.
 pub(super) const OTHERWISE: Verdict = row(Other, Recipient).rule.verdict;
@@ -165,11 +163,7 @@ const fn row(cause: Cause, scope: Scope) -> Row {
             statuses: &[],
             words: &[],
             unless: &[],
-            verdict: Verdict {
-                cause,
-                scope,
-                bounce: Bounce::Transient,
-            },
+            verdict: Verdict { cause, scope, bounce: Bounce::Transient },
         },
     }
 }

@@ -19,22 +19,14 @@ fn reply(stage: Stage, line: &str) -> Facts<'_> {
 }
 
 fn from<'a>(host: &'a str, stage: Stage, line: &'a str) -> Verdict {
-    Facts {
-        host,
-        ..reply(stage, line)
-    }
-    .verdict()
+    Facts { host, ..reply(stage, line) }.verdict()
 }
 
 /// Checks rows of a stage, a reply, the name of its cause and its scope.
 fn assert_verdicts(host: &str, rows: &[(Stage, &str, &str, Scope)]) {
     for &(stage, line, cause, scope) in rows {
         let found = from(host, stage, line);
-        assert_eq!(
-            (found.cause.name(), found.scope),
-            (cause, scope),
-            "{stage:?} {line}"
-        );
+        assert_eq!((found.cause.name(), found.scope), (cause, scope), "{stage:?} {line}");
     }
 }
 
@@ -42,14 +34,8 @@ fn assert_verdicts(host: &str, rows: &[(Stage, &str, &str, Scope)]) {
 fn every_built_in_row_is_well_formed() {
     for row in table::ROWS {
         let rule = &row.rule;
-        assert!(
-            rule.codes.iter().all(|code| is_code_pattern(code)),
-            "{row:?}"
-        );
-        assert!(
-            rule.statuses.iter().all(|status| is_status_pattern(status)),
-            "{row:?}"
-        );
+        assert!(rule.codes.iter().all(|code| is_code_pattern(code)), "{row:?}");
+        assert!(rule.statuses.iter().all(|status| is_status_pattern(status)), "{row:?}");
         for phrase in [rule.words, rule.unless, row.also].concat() {
             assert!(is_phrase(phrase), "{phrase}");
         }
@@ -72,11 +58,7 @@ fn a_status_and_a_text_that_agree_suppress() {
         "0 5.1.1 unknown user: \"spam trap\"",
     ] {
         for stage in [Rcpt, EndOfData, Unknown] {
-            assert_eq!(
-                reply(stage, line).verdict().bounce,
-                Suppress,
-                "{stage:?} {line}"
-            );
+            assert_eq!(reply(stage, line).verdict().bounce, Suppress, "{stage:?} {line}");
         }
     }
 }
@@ -107,23 +89,10 @@ fn policy_tls_a_full_mailbox_and_doubtful_replies_are_transient() {
 
 #[test]
 fn a_reply_for_several_recipients_that_names_none_of_them_condemns_none() {
-    let shared = |line| {
-        Facts {
-            is_shared: true,
-            ..reply(EndOfData, line)
-        }
-        .verdict()
-    };
-    let expected = Verdict {
-        cause: Cause::UnknownRecipient,
-        scope: Scope::Message,
-        bounce: Transient,
-    };
+    let shared = |line| Facts { is_shared: true, ..reply(EndOfData, line) }.verdict();
+    let expected = Verdict { cause: Cause::UnknownRecipient, scope: Scope::Message, bounce: Transient };
     assert_eq!(shared("550 5.1.1 User unknown"), expected);
-    assert_eq!(
-        shared("550 5.1.1 <a@b.example>: User unknown").bounce,
-        Suppress
-    );
+    assert_eq!(shared("550 5.1.1 <a@b.example>: User unknown").bounce, Suppress);
 }
 
 #[test]
@@ -142,41 +111,21 @@ fn the_replies_of_outlook_and_yahoo_for_an_unknown_user_suppress() {
     assert_eq!(from("smart.example", EndOfData, yahoo).bounce, Suppress);
     // Without the provider's exact words, only its host is believed.
     for (host, stage, line) in [
-        (
-            "A.olc.protection.outlook.com.",
-            Rcpt,
-            "550 5.5.0 mailbox unavailable",
-        ),
+        ("A.olc.protection.outlook.com.", Rcpt, "550 5.5.0 mailbox unavailable"),
         ("mta5.am0.yahoodns.net", EndOfData, "552 mailbox not found"),
         (GMAIL, Rcpt, "550 5.1.1 https://h.example/1 - gsmtp"),
     ] {
         assert_eq!(from(host, stage, line).bounce, Suppress, "{line}");
-        assert_ne!(
-            from("mx.notgoogle.com", stage, line).bounce,
-            Suppress,
-            "{line}"
-        );
+        assert_ne!(from("mx.notgoogle.com", stage, line).bounce, Suppress, "{line}");
     }
 }
 
 #[test]
 fn a_bare_user_unknown_is_permanent_at_rcpt_and_suppresses_nobody() {
-    for line in [
-        "550 User unknown",
-        "553 5.3.0 No such user here",
-        "550 5.1.1 gone",
-    ] {
-        for (stage, bounce) in [
-            (Rcpt, Permanent),
-            (EndOfData, Transient),
-            (Unknown, Transient),
-        ] {
+    for line in ["550 User unknown", "553 5.3.0 No such user here", "550 5.1.1 gone"] {
+        for (stage, bounce) in [(Rcpt, Permanent), (EndOfData, Transient), (Unknown, Transient)] {
             let found = reply(stage, line).verdict();
-            assert_eq!(
-                (found.cause, found.bounce),
-                (Cause::UnknownRecipient, bounce),
-                "{line}"
-            );
+            assert_eq!((found.cause, found.bounce), (Cause::UnknownRecipient, bounce), "{line}");
         }
     }
 }
@@ -184,91 +133,19 @@ fn a_bare_user_unknown_is_permanent_at_rcpt_and_suppresses_nobody() {
 #[test]
 fn a_local_error_has_the_scope_of_its_origin() {
     for (origin, stage, line, cause, scope) in [
-        (
-            Origin::Unreachable,
-            Unknown,
-            "0 4.4.1 refused",
-            Cause::Unreachable,
-            Scope::Host,
-        ),
-        (
-            Origin::Unreachable,
-            Unknown,
-            "0 4.4.3 timeout",
-            Cause::Dns,
-            Scope::Host,
-        ),
-        (
-            Origin::Broken,
-            Connect,
-            "0 4.4.2 closed",
-            Cause::ConnectionLost,
-            Scope::Host,
-        ),
-        (
-            Origin::Broken,
-            Unknown,
-            "0 4.4.2 closed",
-            Cause::ConnectionLost,
-            Scope::Host,
-        ),
-        (
-            Origin::Broken,
-            Mail,
-            "0 4.4.2 closed",
-            Cause::ConnectionLost,
-            Scope::Message,
-        ),
-        (
-            Origin::Broken,
-            EndOfData,
-            "0 4.4.2 closed",
-            Cause::ConnectionLost,
-            Scope::Message,
-        ),
-        (
-            Origin::Tls,
-            Connect,
-            "0 4.7.5 self-signed",
-            Cause::Tls,
-            Scope::Domain,
-        ),
-        (
-            Origin::Relay,
-            Unknown,
-            "0 4.7.0 too many",
-            Cause::Local,
-            Scope::Message,
-        ),
-        (
-            Origin::Relay,
-            Unknown,
-            "0 5.1.1 User unknown",
-            Cause::Local,
-            Scope::Message,
-        ),
-        (
-            Origin::Relay,
-            Connect,
-            "0 5.3.4 larger",
-            Cause::TooLarge,
-            Scope::Message,
-        ),
+        (Origin::Unreachable, Unknown, "0 4.4.1 refused", Cause::Unreachable, Scope::Host),
+        (Origin::Unreachable, Unknown, "0 4.4.3 timeout", Cause::Dns, Scope::Host),
+        (Origin::Broken, Connect, "0 4.4.2 closed", Cause::ConnectionLost, Scope::Host),
+        (Origin::Broken, Unknown, "0 4.4.2 closed", Cause::ConnectionLost, Scope::Host),
+        (Origin::Broken, Mail, "0 4.4.2 closed", Cause::ConnectionLost, Scope::Message),
+        (Origin::Broken, EndOfData, "0 4.4.2 closed", Cause::ConnectionLost, Scope::Message),
+        (Origin::Tls, Connect, "0 4.7.5 self-signed", Cause::Tls, Scope::Domain),
+        (Origin::Relay, Unknown, "0 4.7.0 too many", Cause::Local, Scope::Message),
+        (Origin::Relay, Unknown, "0 5.1.1 User unknown", Cause::Local, Scope::Message),
+        (Origin::Relay, Connect, "0 5.3.4 larger", Cause::TooLarge, Scope::Message),
     ] {
-        let found = Facts {
-            origin,
-            ..reply(stage, line)
-        }
-        .verdict();
-        assert_eq!(
-            found,
-            Verdict {
-                cause,
-                scope,
-                bounce: Transient
-            },
-            "{origin:?} {stage:?}"
-        );
+        let found = Facts { origin, ..reply(stage, line) }.verdict();
+        assert_eq!(found, Verdict { cause, scope, bounce: Transient }, "{origin:?} {stage:?}");
     }
 }
 
@@ -356,11 +233,7 @@ fn a_name_that_the_host_repeats_widens_no_scope() {
         "450 4.7.1 [high-volume.example]: later",
         "450 4.7.1 later, see https://h.example/rate",
     ] {
-        assert_eq!(
-            reply(Rcpt, line).verdict().scope,
-            Scope::Recipient,
-            "{line}"
-        );
+        assert_eq!(reply(Rcpt, line).verdict().scope, Scope::Recipient, "{line}");
     }
 }
 
@@ -372,11 +245,7 @@ fn a_given_rule_comes_first_but_cannot_condemn_an_address_that_the_reply_is_not_
         statuses: &["none"],
         words: &["user unk*"],
         unless: &["filter"],
-        verdict: Verdict {
-            cause: Cause::UnknownRecipient,
-            scope: Scope::Recipient,
-            bounce: Suppress,
-        },
+        verdict: Verdict { cause: Cause::UnknownRecipient, scope: Scope::Recipient, bounce: Suppress },
     }];
     for (stage, line, expected) in [
         (Rcpt, "550 User unknown", Suppress),
@@ -386,23 +255,14 @@ fn a_given_rule_comes_first_but_cannot_condemn_an_address_that_the_reply_is_not_
         (Rcpt, "450 User unknown", Transient),
         (Mail, "550 User unknown", Transient),
     ] {
-        assert_eq!(
-            reply(stage, line).verdict_with(&rules).bounce,
-            expected,
-            "{line}"
-        );
+        assert_eq!(reply(stage, line).verdict_with(&rules).bounce, expected, "{line}");
     }
 }
 
 #[test]
 fn a_login_that_a_host_refuses_is_not_a_local_error() {
     for (host, cause) in [("smtp.example", Cause::Login), ("", Cause::Local)] {
-        let facts = Facts {
-            origin: Origin::Relay,
-            host,
-            status: Some(EnhancedStatus(4, 7, 0)),
-            ..Facts::default()
-        };
+        let facts = Facts { origin: Origin::Relay, host, status: Some(EnhancedStatus(4, 7, 0)), ..Facts::default() };
         let verdict = facts.verdict();
         assert_eq!((verdict.cause, verdict.scope), (cause, Scope::Message));
     }

@@ -95,26 +95,15 @@ impl Supervisor {
             incarnation: self.table.incarnation(),
             ..v1::DeliverHello::default()
         });
-        frames
-            .send(v1::DeliverRequest {
-                frame: Some(hello),
-                ..v1::DeliverRequest::default()
-            })
-            .await?;
+        frames.send(v1::DeliverRequest { frame: Some(hello), ..v1::DeliverRequest::default() }).await?;
         let opened = client.clone();
         let opening = async {
-            let mut events = client
-                .deliver(batched_for(queued, LINGER))
-                .await?
-                .into_inner();
+            let mut events = client.deliver(batched_for(queued, LINGER)).await?.into_inner();
             let first = events.message().await?;
             anyhow::Ok((events, first))
         };
         let (mut events, first) = timeout(HELLO_TIMEOUT, opening).await??;
-        let Some(v1::DeliverEvent {
-            frame: Some(Frame::Hello(hello)),
-        }) = first
-        else {
+        let Some(v1::DeliverEvent { frame: Some(Frame::Hello(hello)) }) = first else {
             anyhow::bail!("no hello");
         };
         self.members.learn(address, &hello)?;
@@ -132,11 +121,7 @@ impl Supervisor {
         }) else {
             return Ok(false);
         };
-        let _left = Joined {
-            table: &self.table,
-            node,
-            generation,
-        };
+        let _left = Joined { table: &self.table, node, generation };
         self.table.grant(node, generation);
         backoff.reset();
         tracing::info!(%address, %node, "delivery stream open");
@@ -148,11 +133,7 @@ impl Supervisor {
                         let arrived = Instant::now();
                         let since = self.table.leased(&lease, node, generation, arrived);
                         if let Some(received) = since
-                            && self
-                                .leases
-                                .send(LeasedWork { lease, received })
-                                .await
-                                .is_err()
+                            && self.leases.send(LeasedWork { lease, received }).await.is_err()
                         {
                             return Ok(true);
                         }

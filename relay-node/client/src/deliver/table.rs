@@ -130,12 +130,7 @@ impl HeldLease {
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        now > self.until
-            + if self.is_unacknowledged() {
-                UNACKNOWLEDGED_GRACE
-            } else {
-                GRACE
-            }
+        now > self.until + if self.is_unacknowledged() { UNACKNOWLEDGED_GRACE } else { GRACE }
     }
 }
 
@@ -214,10 +209,7 @@ impl LeaseTable {
 
     pub(super) fn leave(&self, node: NodeId, generation: u64) {
         let mut t = self.lock();
-        if t.links
-            .get(&node)
-            .is_some_and(|l| l.generation == generation)
-        {
+        if t.links.get(&node).is_some_and(|l| l.generation == generation) {
             t.links.remove(&node);
         }
     }
@@ -257,9 +249,7 @@ impl LeaseTable {
             return None;
         };
         let mut t = self.lock();
-        let since = t
-            .when(lease.since_ms)
-            .map_or(received, |at| at.min(received));
+        let since = t.when(lease.since_ms).map_or(received, |at| at.min(received));
         let held = HeldLease {
             from,
             generation,
@@ -282,12 +272,7 @@ impl LeaseTable {
 
     /// Like `leased`, for a lease that came with an enqueue reply. It counts against the credits of
     /// the current stream to `node`.
-    pub(super) fn granted(
-        &self,
-        lease: &v1::Lease,
-        node: NodeId,
-        since: Instant,
-    ) -> Option<Instant> {
+    pub(super) fn granted(&self, lease: &v1::Lease, node: NodeId, since: Instant) -> Option<Instant> {
         let generation = self.lock().links.get(&node).map_or(0, |l| l.generation);
         self.leased(lease, node, generation, since)
     }
@@ -351,16 +336,8 @@ impl LeaseTable {
         self.send_returns(vec![lease], None, Some(provider));
     }
 
-    fn send_returns(
-        &self,
-        leases: Vec<v1::LeaseRef>,
-        mut spent: Option<v1::SpentAddress>,
-        provider: Option<String>,
-    ) {
-        let mut found = provider.map(|provider| v1::DomainProvider {
-            destination: String::new(),
-            provider,
-        });
+    fn send_returns(&self, leases: Vec<v1::LeaseRef>, mut spent: Option<v1::SpentAddress>, provider: Option<String>) {
+        let mut found = provider.map(|provider| v1::DomainProvider { destination: String::new(), provider });
         let mut t = self.lock();
         let mut by_node: BTreeMap<NodeId, Vec<v1::LeaseRef>> = BTreeMap::new();
         for lease in leases {
@@ -376,11 +353,8 @@ impl LeaseTable {
             }
             if let Some(held) = t.held.get_mut(&key).filter(|h| h.is_unacknowledged()) {
                 held.open.clear();
-                held.pending_return = Some(Box::new(v1::Return {
-                    leases: vec![lease],
-                    spent: spent.clone(),
-                    provider: found.clone(),
-                }));
+                held.pending_return =
+                    Some(Box::new(v1::Return { leases: vec![lease], spent: spent.clone(), provider: found.clone() }));
                 continue;
             }
             if let Some(node) = t.link_for(key, &self.submit).map(|l| l.node) {
@@ -389,11 +363,7 @@ impl LeaseTable {
             t.end(key);
         }
         for (node, leases) in by_node {
-            let returned = v1::Return {
-                leases,
-                spent: spent.clone(),
-                provider: found.clone(),
-            };
+            let returned = v1::Return { leases, spent: spent.clone(), provider: found.clone() };
             t.send(node, Frame::GiveBack(returned));
         }
         drop(t);
@@ -408,18 +378,8 @@ impl LeaseTable {
         let (answer, rx) = oneshot::channel();
         let asked = Instant::now();
         t.renewals.insert((id, epoch), Renewing { asked, answer });
-        let lease = v1::LeaseRef {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            epoch,
-            until_ms: 0,
-        };
-        t.send(
-            node,
-            Frame::Renew(v1::Renew {
-                leases: vec![lease],
-                stall: None,
-            }),
-        );
+        let lease = v1::LeaseRef { id: Bytes::copy_from_slice(id.as_bytes()), epoch, until_ms: 0 };
+        t.send(node, Frame::Renew(v1::Renew { leases: vec![lease], stall: None }));
         Some(rx)
     }
 
@@ -429,18 +389,8 @@ impl LeaseTable {
         let Some(node) = t.link_for((id, epoch), &self.submit).map(|link| link.node) else {
             return;
         };
-        let lease = v1::LeaseRef {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            epoch,
-            until_ms: 0,
-        };
-        let renew = v1::Renew {
-            leases: Vec::new(),
-            stall: Some(v1::Stall {
-                lease: Some(lease),
-                ..stall
-            }),
-        };
+        let lease = v1::LeaseRef { id: Bytes::copy_from_slice(id.as_bytes()), epoch, until_ms: 0 };
+        let renew = v1::Renew { leases: Vec::new(), stall: Some(v1::Stall { lease: Some(lease), ..stall }) };
         t.send(node, Frame::Renew(renew));
     }
 
@@ -463,9 +413,7 @@ impl LeaseTable {
             t.mark_long_running((id, ack.epoch));
         }
         if let Some(r) = t.renewals.remove(&(id, ack.epoch)) {
-            let left = since.map_or(length, |at| {
-                (at + length).duration_since(r.asked).min(length)
-            });
+            let left = since.map_or(length, |at| (at + length).duration_since(r.asked).min(length));
             let left = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
             // 0 means a lost lease, so a lease that was renewed gets at least 1 ms.
             let left = if ack.lease_ms == 0 { 0 } else { left.max(1) };
@@ -474,9 +422,7 @@ impl LeaseTable {
     }
 
     pub(super) fn client(&self, id: MessageId, epoch: u64) -> Option<QueueClient<NodeChannel>> {
-        self.lock()
-            .link_for((id, epoch), &self.submit)
-            .map(|l| l.client.clone())
+        self.lock().link_for((id, epoch), &self.submit).map(|l| l.client.clone())
     }
 
     /// Scans the table periodically and on leader changes. Resends reports that timed out or whose
@@ -512,9 +458,7 @@ impl LeaseTable {
             .filter(|(k, h)| match &h.sent {
                 None => !h.queued.is_empty(),
                 Some(s) => {
-                    let best = t
-                        .link_for(**k, &self.submit)
-                        .map(|l| (l.node, l.generation));
+                    let best = t.link_for(**k, &self.submit).map(|l| (l.node, l.generation));
                     now.duration_since(s.at) > ACK_TIMEOUT || best.is_some_and(|b| b != s.over)
                 }
             })
@@ -528,10 +472,7 @@ impl LeaseTable {
             t.send_hello(node);
             t.reset_credits_if_due(node);
             t.send_credit(node);
-            if t.links
-                .get(&node)
-                .is_some_and(|l| l.last_sent.elapsed() > HEARTBEAT_INTERVAL)
-            {
+            if t.links.get(&node).is_some_and(|l| l.last_sent.elapsed() > HEARTBEAT_INTERVAL) {
                 t.send(node, Frame::Renew(v1::Renew::default()));
             }
         }

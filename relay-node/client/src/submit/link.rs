@@ -38,12 +38,7 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) fn new(relay: String, members: Members, submitter: Arc<Submitter>) -> Self {
-        Self {
-            relay,
-            members,
-            submitter,
-            generations: Arc::default(),
-        }
+        Self { relay, members, submitter, generations: Arc::default() }
     }
 
     pub(super) async fn run(self) {
@@ -92,8 +87,8 @@ impl Runner {
             let stream = Box::pin(self.run_stream(&mut backoff));
             let ended = self.members.while_admitted(&self.address, stream).await;
             if !matches!(ended, Ok(End::Redundant)) && !self.members.is_foreign(&self.address) {
-                let cause = (ended.as_ref().err())
-                    .map_or_else(|| "it closed the stream".to_owned(), |e| format!("{e:#}"));
+                let cause =
+                    (ended.as_ref().err()).map_or_else(|| "it closed the stream".to_owned(), |e| format!("{e:#}"));
                 self.members.lose(&self.address, cause);
             }
             let pause = match ended {
@@ -128,12 +123,8 @@ impl Runner {
         let line = self.members.dial_unchecked(&self.address)?;
         let (frames, queued) = mpsc::channel(FRAME_CAPACITY);
         let mut client = QueueClient::new(carrying(line, batched(queued)));
-        let hello = submit_request::Frame::Hello(v1::SubmitHello {
-            relay: self.relay.clone(),
-        });
-        frames
-            .send(v1::SubmitRequest { frame: Some(hello) })
-            .await?;
+        let hello = submit_request::Frame::Hello(v1::SubmitHello { relay: self.relay.clone() });
+        frames.send(v1::SubmitRequest { frame: Some(hello) }).await?;
         let asked = self.submitter.clock.steady_ms();
         let opening = async {
             let mut replies = client.submit(stream::empty()).await?.into_inner();
@@ -141,10 +132,7 @@ impl Runner {
             anyhow::Ok((replies, first))
         };
         let (mut replies, first) = timeout(HELLO_TIMEOUT, opening).await??;
-        let Some(v1::SubmitReply {
-            frame: Some(Frame::Hello(hello)),
-        }) = first
-        else {
+        let Some(v1::SubmitReply { frame: Some(Frame::Hello(hello)) }) = first else {
             anyhow::bail!("no hello");
         };
         self.members.learn(&self.address, &hello)?;
@@ -160,10 +148,7 @@ impl Runner {
         if !self.submitter.leaders.join(&link) {
             return Ok(End::Redundant);
         }
-        let _left = Joined {
-            submitter: &self.submitter,
-            link: &link,
-        };
+        let _left = Joined { submitter: &self.submitter, link: &link };
         backoff.reset();
         tracing::info!(address = %self.address, node = %link.node, "submit stream open");
         loop {
@@ -174,9 +159,7 @@ impl Runner {
                         self.record_hello(&hello, self.submitter.clock.steady_ms());
                     }
                     Frame::Leading(leading) => self.submitter.leaders.advertise(&link, &leading),
-                    Frame::Outcome(outcome) => {
-                        self.submitter.answers.deliver(link.generation, outcome)
-                    }
+                    Frame::Outcome(outcome) => self.submitter.answers.deliver(link.generation, outcome),
                 },
                 Ok(Some(_)) => {}
                 Ok(None) => {

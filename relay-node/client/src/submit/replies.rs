@@ -74,11 +74,7 @@ impl ReplyRouter {
         let mut table = self.lock();
         table.waiting.begin(id.shard());
         table.waiters.insert((id, seq), tx);
-        Registration {
-            table: self,
-            key: (id, seq),
-            answers,
-        }
+        Registration { table: self, key: (id, seq), answers }
     }
 
     /// Calls `look` with the current counts, under the table's lock.
@@ -93,12 +89,7 @@ impl ReplyRouter {
         };
         let table = self.lock();
         if let Some(tx) = table.waiters.get(&(id, outcome.seq))
-            && tx
-                .try_send(RoutedReply {
-                    generation,
-                    outcome,
-                })
-                .is_err()
+            && tx.try_send(RoutedReply { generation, outcome }).is_err()
         {
             tracing::warn!(message_id = %id, "more answers than questions");
         }

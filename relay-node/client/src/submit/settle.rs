@@ -284,11 +284,7 @@ impl<'a> Settlement<'a> {
                         return Some(Err(SubmitError::StorageFull(link.node)));
                     }
                     if self.unsettled == 0 && self.ahead == 0 {
-                        let why = if detail.is_empty() {
-                            kind.as_str_name().to_owned()
-                        } else {
-                            detail
-                        };
+                        let why = if detail.is_empty() { kind.as_str_name().to_owned() } else { detail };
                         return Some(Err(SubmitError::NotProposed(why)));
                     }
                     reason = detail;
@@ -310,19 +306,10 @@ impl<'a> Settlement<'a> {
 
     /// Takes the final chunks out of `frame` and uploads them separately, for an older leader that
     /// does not accept chunks in an Enqueue.
-    async fn send_ahead(
-        &mut self,
-        frame: &mut v1::Enqueue,
-        until: Instant,
-    ) -> Result<(), UploadError> {
+    async fn send_ahead(&mut self, frame: &mut v1::Enqueue, until: Instant) -> Result<(), UploadError> {
         let last = mem::take(&mut frame.last_chunks);
         for (data, seq) in last.into_iter().zip(self.ahead..) {
-            let chunk = v1::Chunk {
-                id: frame.id.clone(),
-                seq,
-                data,
-                trace: frame.trace.clone(),
-            };
+            let chunk = v1::Chunk { id: frame.id.clone(), seq, data, trace: frame.trace.clone() };
             // Chunk 0 and the Enqueue share sequence number 0, and so share a registration.
             let mut own = (seq > 0).then(|| self.submitter.answers.register(self.id, seq));
             let registration = own.as_mut().unwrap_or(&mut self.registration);
@@ -339,26 +326,18 @@ impl<'a> Settlement<'a> {
                 self.wait_for_view(deadline).await;
                 continue;
             };
-            let frame = Frame::Abort(v1::Abort {
-                id: Bytes::copy_from_slice(self.id.as_bytes()),
-            });
+            let frame = Frame::Abort(v1::Abort { id: Bytes::copy_from_slice(self.id.as_bytes()) });
             if !send(&link, frame, deadline).await {
                 self.pause(deadline).await;
                 continue;
             }
             // Expect one reply to the Abort, and one to each unanswered Enqueue on this stream.
-            let mut owed = 1 + self
-                .owed
-                .iter()
-                .find(|(g, _)| *g == link.generation)
-                .map_or(0, |(_, n)| *n);
+            let mut owed = 1 + self.owed.iter().find(|(g, _)| *g == link.generation).map_or(0, |(_, n)| *n);
             let mut durable = true;
             while owed > 0 {
                 match self.answer(&link, deadline, true).await {
                     Wake::Reply(Kind::Aborted, _) => {
-                        return Err(SubmitError::Transient(
-                            "no outcome in time; withdrawn".into(),
-                        ));
+                        return Err(SubmitError::Transient("no outcome in time; withdrawn".into()));
                     }
                     Wake::Reply(Kind::Repeated | Kind::KeyConflict, outcome) => {
                         return Err(key_in_use(&outcome));
@@ -376,10 +355,7 @@ impl<'a> Settlement<'a> {
             }
             if durable {
                 // Ignore any lease from the enqueue, because we have since asked to abort it.
-                return Ok(Durable {
-                    id: self.id,
-                    grant: None,
-                });
+                return Ok(Durable { id: self.id, grant: None });
             }
             self.pause(deadline).await;
         }

@@ -49,14 +49,7 @@ pub struct Upload {
 
 impl Upload {
     pub(super) fn new(submitter: Arc<Submitter>, id: MessageId, trace: TraceContext) -> Self {
-        Self {
-            submitter,
-            id,
-            trace,
-            next: 0,
-            finished: false,
-            pieces: JoinSet::new(),
-        }
+        Self { submitter, id, trace, next: 0, finished: false, pieces: JoinSet::new() }
     }
 
     /// Returns the id of the message that the chunks belong to.
@@ -77,21 +70,13 @@ impl Upload {
         deadline: Instant,
     ) -> Result<(), UploadError> {
         if data.is_empty() || data.len() > CHUNK_SIZE {
-            return Err(UploadError::Rejected(
-                "chunk.data: needs 1 byte to 1 MiB".into(),
-            ));
+            return Err(UploadError::Rejected("chunk.data: needs 1 byte to 1 MiB".into()));
         }
         let seq = self.next;
-        self.next = seq
-            .checked_add(1)
-            .ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
+        self.next = seq.checked_add(1).ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
         let (submitter, id) = (self.submitter.clone(), self.id);
-        let chunk = v1::Chunk {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            seq,
-            data,
-            trace: Some(self.trace.clone().into()),
-        };
+        let chunk =
+            v1::Chunk { id: Bytes::copy_from_slice(id.as_bytes()), seq, data, trace: Some(self.trace.clone().into()) };
         self.pieces.spawn(async move {
             let mut registration = submitter.answers.register(id, seq);
             let stored = store(&submitter, &mut registration, id, chunk, deadline).await;
@@ -117,10 +102,7 @@ impl Upload {
     pub async fn finish(&mut self, last: Bytes) -> Result<Content, UploadError> {
         self.settle(0).await?;
         self.finished = true;
-        Ok(Content::Pieces {
-            ahead: self.next,
-            last: Vec::from_iter(Some(last).filter(|last| !last.is_empty())),
-        })
+        Ok(Content::Pieces { ahead: self.next, last: Vec::from_iter(Some(last).filter(|last| !last.is_empty())) })
     }
 
     async fn settle(&mut self, room: usize) -> Result<(), UploadError> {
@@ -143,9 +125,7 @@ impl Drop for Upload {
             return;
         }
         if let Some(leader) = self.submitter.leaders.view().leaders.get(&self.id.shard()) {
-            let frame = Frame::Abort(v1::Abort {
-                id: Bytes::copy_from_slice(self.id.as_bytes()),
-            });
+            let frame = Frame::Abort(v1::Abort { id: Bytes::copy_from_slice(self.id.as_bytes()) });
             let request = v1::SubmitRequest { frame: Some(frame) };
             let _ = leader.link.frames.try_send(request);
         }
@@ -166,11 +146,7 @@ pub(super) async fn store(
     let mut clean = true;
     let mut reason = "no leader".to_owned();
     while Instant::now() < deadline {
-        let link: Option<Link> = views
-            .borrow_and_update()
-            .leaders
-            .get(&id.shard())
-            .map(|l| l.link.clone());
+        let link: Option<Link> = views.borrow_and_update().leaders.get(&id.shard()).map(|l| l.link.clone());
         let Some(link) = link else {
             if chunk.seq == 0 && clean {
                 return Err(UploadError::NotProposed(reason));
@@ -211,22 +187,14 @@ pub(super) async fn store(
             Kind::Aborted => return Err(UploadError::Transient("aborted".into())),
             Kind::StorageFull => return Err(UploadError::StorageFull(link.node)),
             kind @ (Kind::NotLeader | Kind::Unavailable) => {
-                let why = if answer.detail.is_empty() {
-                    kind.as_str_name().to_owned()
-                } else {
-                    answer.detail
-                };
+                let why = if answer.detail.is_empty() { kind.as_str_name().to_owned() } else { answer.detail };
                 if chunk.seq == 0 && clean {
                     return Err(UploadError::NotProposed(why));
                 }
                 reason = why;
             }
             // The replies about keys do not apply to a chunk.
-            Kind::Unknown
-            | Kind::Unspecified
-            | Kind::Repeated
-            | Kind::KeyConflict
-            | Kind::KeyUnused => {
+            Kind::Unknown | Kind::Unspecified | Kind::Repeated | Kind::KeyConflict | Kind::KeyUnused => {
                 clean = false;
                 reason = answer.detail;
             }

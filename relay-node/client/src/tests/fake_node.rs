@@ -103,21 +103,13 @@ impl FakeNode {
             .add_service(QueueServer::new(Service(shared.clone())))
             .add_service(PolicyServer::new(Service(shared.clone())));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-        Self {
-            address,
-            shared,
-            received: tokio::sync::Mutex::new(rx),
-        }
+        Self { address, shared, received: tokio::sync::Mutex::new(rx) }
     }
 
     pub(super) fn lead(&self, claims: &[(u32, u64)]) {
         let claims = claims
             .iter()
-            .map(|(shard, term)| v1::LeaderClaim {
-                shard: *shard,
-                term: *term,
-                ..Default::default()
-            })
+            .map(|(shard, term)| v1::LeaderClaim { shard: *shard, term: *term, ..Default::default() })
             .collect();
         self.shared.leading.send_replace(v1::Leading { claims });
     }
@@ -135,10 +127,7 @@ impl FakeNode {
 
     /// Publishes a policy set with this revision and no documents.
     pub(super) fn has_policy(&self, revision: u64) {
-        self.has_set(v1::PolicySet {
-            revision,
-            ..Default::default()
-        });
+        self.has_set(v1::PolicySet { revision, ..Default::default() });
     }
 
     /// Publishes a policy set.
@@ -155,19 +144,11 @@ impl FakeNode {
 
     pub(super) async fn receive(&self) -> Received {
         let received = async { self.received.lock().await.recv().await };
-        tokio::time::timeout(Duration::from_secs(15), received)
-            .await
-            .expect("silence")
-            .unwrap()
+        tokio::time::timeout(Duration::from_secs(15), received).await.expect("silence").unwrap()
     }
 
     pub(super) fn answer(&self, id: MessageId, kind: Kind, seq: u32) {
-        self.send_outcome(v1::SubmitOutcome {
-            id: raw(id),
-            kind: kind.into(),
-            seq,
-            ..Default::default()
-        });
+        self.send_outcome(v1::SubmitOutcome { id: raw(id), kind: kind.into(), seq, ..Default::default() });
     }
 
     /// Answers that the message `first` has the idempotency key.
@@ -181,29 +162,13 @@ impl FakeNode {
     }
 
     fn send_outcome(&self, outcome: v1::SubmitOutcome) {
-        let reply = v1::SubmitReply {
-            frame: Some(submit_reply::Frame::Outcome(outcome)),
-        };
-        self.shared
-            .submit
-            .lock()
-            .unwrap()
-            .as_ref()
-            .unwrap()
-            .try_send(Ok(reply))
-            .unwrap();
+        let reply = v1::SubmitReply { frame: Some(submit_reply::Frame::Outcome(outcome)) };
+        self.shared.submit.lock().unwrap().as_ref().unwrap().try_send(Ok(reply)).unwrap();
     }
 
     fn event(&self, frame: deliver_event::Frame) {
         let event = v1::DeliverEvent { frame: Some(frame) };
-        self.shared
-            .deliver
-            .lock()
-            .unwrap()
-            .as_ref()
-            .unwrap()
-            .try_send(Ok(event))
-            .unwrap();
+        self.shared.deliver.lock().unwrap().as_ref().unwrap().try_send(Ok(event)).unwrap();
     }
 
     /// Returns the latest `sent_ms` clock reading in the client's frames.
@@ -216,21 +181,9 @@ impl FakeNode {
     }
 
     pub(super) fn lease_since(&self, id: MessageId, epoch: u64, recipients: &[u32], since_ms: u64) {
-        let recipients = recipients
-            .iter()
-            .map(|n| v1::LeasedRecipient {
-                recipient: *n,
-                ..Default::default()
-            })
-            .collect();
-        let lease = v1::Lease {
-            id: raw(id),
-            epoch,
-            lease_ms: 60_000,
-            recipients,
-            since_ms,
-            ..Default::default()
-        };
+        let recipients =
+            recipients.iter().map(|n| v1::LeasedRecipient { recipient: *n, ..Default::default() }).collect();
+        let lease = v1::Lease { id: raw(id), epoch, lease_ms: 60_000, recipients, since_ms, ..Default::default() };
         self.event(deliver_event::Frame::Lease(lease));
     }
 
@@ -239,11 +192,7 @@ impl FakeNode {
     }
 
     pub(super) fn acknowledge(&self, id: MessageId, epoch: u64) {
-        self.event(deliver_event::Frame::Ack(v1::ReportAck {
-            id: raw(id),
-            epoch,
-            accepted: true,
-        }));
+        self.event(deliver_event::Frame::Ack(v1::ReportAck { id: raw(id), epoch, accepted: true }));
     }
 
     pub(super) fn renewed(&self, id: MessageId, epoch: u64, lease_ms: u64) {
@@ -251,12 +200,7 @@ impl FakeNode {
     }
 
     pub(super) fn renewed_since(&self, id: MessageId, epoch: u64, lease_ms: u64, since_ms: u64) {
-        self.event(deliver_event::Frame::Renewed(v1::RenewAck {
-            id: raw(id),
-            epoch,
-            lease_ms,
-            since_ms,
-        }));
+        self.event(deliver_event::Frame::Renewed(v1::RenewAck { id: raw(id), epoch, lease_ms, since_ms }));
     }
 }
 
@@ -281,10 +225,7 @@ impl Shared {
 impl Policy for Service {
     type WatchStream = Out<v1::PolicySet>;
 
-    async fn watch(
-        &self,
-        request: Request<v1::PolicyWatchRequest>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<v1::PolicyWatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         assert!(request.into_inner().pieces);
         let sets = WatchStream::new(self.0.policy.subscribe());
         let pieces = |set: v1::PolicySet| {
@@ -295,53 +236,32 @@ impl Policy for Service {
         Ok(Response::new(Box::pin(sets)))
     }
 
-    async fn get(
-        &self,
-        _: Request<v1::PolicyGetRequest>,
-    ) -> Result<Response<v1::PolicySet>, Status> {
+    async fn get(&self, _: Request<v1::PolicyGetRequest>) -> Result<Response<v1::PolicySet>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn apply(
-        &self,
-        _: Request<v1::PolicyApplyRequest>,
-    ) -> Result<Response<v1::PolicyApplyReply>, Status> {
+    async fn apply(&self, _: Request<v1::PolicyApplyRequest>) -> Result<Response<v1::PolicyApplyReply>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn confirm(
-        &self,
-        r: Request<v1::PolicyConfirmation>,
-    ) -> Result<Response<v1::PolicyConfirmed>, Status> {
+    async fn confirm(&self, r: Request<v1::PolicyConfirmation>) -> Result<Response<v1::PolicyConfirmed>, Status> {
         self.0.confirmed.send_replace(r.into_inner().revision);
         Ok(Response::new(v1::PolicyConfirmed {}))
     }
 
-    async fn get_owners(
-        &self,
-        _: Request<v1::PolicyOwnersRequest>,
-    ) -> Result<Response<v1::PolicyOwners>, Status> {
+    async fn get_owners(&self, _: Request<v1::PolicyOwnersRequest>) -> Result<Response<v1::PolicyOwners>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn set_owners(
-        &self,
-        _: Request<v1::PolicyOwners>,
-    ) -> Result<Response<v1::PolicySetOwnersReply>, Status> {
+    async fn set_owners(&self, _: Request<v1::PolicyOwners>) -> Result<Response<v1::PolicySetOwnersReply>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn history(
-        &self,
-        _: Request<v1::PolicyHistoryRequest>,
-    ) -> Result<Response<v1::PolicyHistoryReply>, Status> {
+    async fn history(&self, _: Request<v1::PolicyHistoryRequest>) -> Result<Response<v1::PolicyHistoryReply>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn get_revision(
-        &self,
-        _: Request<v1::PolicyRevisionRequest>,
-    ) -> Result<Response<v1::PolicySet>, Status> {
+    async fn get_revision(&self, _: Request<v1::PolicyRevisionRequest>) -> Result<Response<v1::PolicySet>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 
@@ -359,10 +279,7 @@ impl Policy for Service {
         Err(Status::unimplemented("nobody asks"))
     }
 
-    async fn rollback(
-        &self,
-        _: Request<v1::PolicyRollbackRequest>,
-    ) -> Result<Response<v1::PolicyApplyReply>, Status> {
+    async fn rollback(&self, _: Request<v1::PolicyRollbackRequest>) -> Result<Response<v1::PolicyApplyReply>, Status> {
         Err(Status::unimplemented("nobody asks"))
     }
 }
@@ -373,19 +290,14 @@ impl Queue for Service {
     type DeliverStream = Out<v1::DeliverEvent>;
     type FetchBodyStream = Out<v1::BodyPiece>;
 
-    async fn submit(
-        &self,
-        r: Request<Streaming<v1::SubmitRequest>>,
-    ) -> Result<Response<Self::SubmitStream>, Status> {
+    async fn submit(&self, r: Request<Streaming<v1::SubmitRequest>>) -> Result<Response<Self::SubmitStream>, Status> {
         use submit_request::Frame;
         let shared = self.0.clone();
         let mut frames = r.into_inner();
         let (tx, rx) = mpsc::channel(64);
         *shared.submit.lock().unwrap() = Some(tx.clone());
         let reply = |frame| Ok(v1::SubmitReply { frame: Some(frame) });
-        tx.send(reply(submit_reply::Frame::Hello(shared.hello())))
-            .await
-            .unwrap();
+        tx.send(reply(submit_reply::Frame::Hello(shared.hello()))).await.unwrap();
         let mut broken = shared.broken.subscribe();
         let mut leading = shared.leading.subscribe();
         leading.mark_changed();
@@ -430,11 +342,7 @@ impl Queue for Service {
         let mut frames = r.into_inner();
         let (tx, rx) = mpsc::channel(64);
         *shared.deliver.lock().unwrap() = Some(tx.clone());
-        tx.send(Ok(v1::DeliverEvent {
-            frame: Some(deliver_event::Frame::Hello(shared.hello())),
-        }))
-        .await
-        .unwrap();
+        tx.send(Ok(v1::DeliverEvent { frame: Some(deliver_event::Frame::Hello(shared.hello())) })).await.unwrap();
         let mut broken = shared.broken.subscribe();
         tokio::spawn(async move {
             loop {
@@ -445,22 +353,16 @@ impl Queue for Service {
                     }
                     frame = frames.message() => frame,
                 };
-                let Ok(Some(v1::DeliverRequest {
-                    frame: Some(frame),
-                    sent_ms,
-                })) = frame
-                else {
+                let Ok(Some(v1::DeliverRequest { frame: Some(frame), sent_ms })) = frame else {
                     return;
                 };
                 shared.last_sent_ms.fetch_max(sent_ms, Ordering::Relaxed);
                 let received = match frame {
                     Frame::Hello(_) => continue,
                     Frame::Credit(c) => Received::Credit(c.leases),
-                    Frame::Report(r) => Received::Report(
-                        id(&r.id),
-                        r.epoch,
-                        r.recipients.iter().map(|x| x.recipient).collect(),
-                    ),
+                    Frame::Report(r) => {
+                        Received::Report(id(&r.id), r.epoch, r.recipients.iter().map(|x| x.recipient).collect())
+                    }
                     Frame::Renew(r) => Received::Renew(id(&r.leases[0].id), r.leases[0].epoch),
                     Frame::GiveBack(_) => Received::GiveBack,
                 };
@@ -470,17 +372,11 @@ impl Queue for Service {
         Ok(Response::new(Box::pin(ReceiverStream::new(rx))))
     }
 
-    async fn fetch_body(
-        &self,
-        _: Request<v1::FetchBodyRequest>,
-    ) -> Result<Response<Self::FetchBodyStream>, Status> {
+    async fn fetch_body(&self, _: Request<v1::FetchBodyRequest>) -> Result<Response<Self::FetchBodyStream>, Status> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn deal_shares(
-        &self,
-        _: Request<v1::ShareRequest>,
-    ) -> Result<Response<v1::ShareReply>, Status> {
+    async fn deal_shares(&self, _: Request<v1::ShareRequest>) -> Result<Response<v1::ShareReply>, Status> {
         Ok(Response::new(self.0.shares.lock().unwrap().clone()))
     }
 }

@@ -3,11 +3,7 @@ use super::*;
 use crate::KeyStatus;
 
 fn key(best_effort: bool) -> v1::IdempotencyKey {
-    v1::IdempotencyKey {
-        digest: vec![1; 16].into(),
-        best_effort,
-        ..Default::default()
-    }
+    v1::IdempotencyKey { digest: vec![1; 16].into(), best_effort, ..Default::default() }
 }
 
 #[tokio::test]
@@ -45,10 +41,7 @@ async fn an_older_leader_gets_only_messages_whose_key_it_may_ignore() {
     let soon = deadline(Duration::from_millis(50));
     let submit = client.submit_with_key(submission(fresh(shard(1))), Some(&required), soon);
     let outcome = submit.await;
-    assert!(
-        matches!(outcome, Err(SubmitError::Transient(_))),
-        "{outcome:?}"
-    );
+    assert!(matches!(outcome, Err(SubmitError::Transient(_))), "{outcome:?}");
     let status = client.recall(shard(1), &required, deadline(TIMEOUT)).await;
     assert_eq!(status, Some(KeyStatus::Unused));
 
@@ -69,9 +62,7 @@ async fn a_look_up_follows_the_leader_and_gives_no_answer_without_one() {
     let client = client(&[&old, &new]).await;
     let (first, key) = (fresh(shard(1)), key(false));
     let serve = async {
-        let Received::Recall(id) = old.receive().await else {
-            panic!("not a look-up")
-        };
+        let Received::Recall(id) = old.receive().await else { panic!("not a look-up") };
         new.lead(&[(1, 2)]);
         assert_eq!(new.receive().await, Received::Recall(id));
         new.answer(id, Kind::Unknown, 0);

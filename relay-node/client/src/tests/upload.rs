@@ -12,10 +12,7 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
     let mut upload = client.begin_upload(id, TraceContext::default());
     let push = async {
         for _ in 0..3 {
-            upload
-                .push(Bytes::from_static(b"piece"), (), deadline(TIMEOUT))
-                .await
-                .unwrap();
+            upload.push(Bytes::from_static(b"piece"), (), deadline(TIMEOUT)).await.unwrap();
         }
         upload.finish(Bytes::new()).await.unwrap()
     };
@@ -37,13 +34,8 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
     let (content, ()) = tokio::join!(push, serve);
     assert!(matches!(content, Content::Pieces { ahead: 3, .. }));
     let mut other = client.begin_upload(fresh(shard(7)), TraceContext::default());
-    let refused = other
-        .push(Bytes::from_static(b"piece"), (), deadline(TIMEOUT))
-        .await;
-    assert!(
-        matches!(refused, Err(UploadError::NotProposed(_))),
-        "{refused:?}"
-    );
+    let refused = other.push(Bytes::from_static(b"piece"), (), deadline(TIMEOUT)).await;
+    assert!(matches!(refused, Err(UploadError::NotProposed(_))), "{refused:?}");
 }
 
 #[tokio::test]
@@ -56,10 +48,7 @@ async fn the_last_pieces_travel_with_the_envelope_unless_the_leader_is_older() {
         let submit = async {
             let body = vec![0; pieces as usize * CHUNK_SIZE].into();
             let content = client.upload(id, body, deadline(TIMEOUT)).await.unwrap();
-            let submission = Submission {
-                content,
-                ..submission(id)
-            };
+            let submission = Submission { content, ..submission(id) };
             client.submit(submission, deadline(TIMEOUT)).await
         };
         let store = async |node: &FakeNode, numbers| {

@@ -22,10 +22,7 @@ async fn dovecot_judges_the_password_and_names_the_user() {
         assert_eq!(fixture.log_in(name, password).await, expected, "{name:?}");
     }
     assert_eq!(fixture.behind("ann").await, "Unavailable");
-    assert_eq!(
-        ["request", "policy", "connection"].map(|cause| fixture.failures(cause)),
-        [1, 1, 0]
-    );
+    assert_eq!(["request", "policy", "connection"].map(|cause| fixture.failures(cause)), [1, 1, 0]);
 }
 
 #[tokio::test]

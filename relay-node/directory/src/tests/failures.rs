@@ -22,10 +22,7 @@ async fn a_wrong_setting_is_a_failure_with_its_cause_and_never_an_answer() {
         (yaml.replace("base: ", "base: dc=branch,"), "request"),
         (without("bind"), "request"),
         (without("tls"), "tls"),
-        (
-            document("corp", &[&slapd.ldaps], &other_ca, OPENLDAP),
-            "tls",
-        ),
+        (document("corp", &[&slapd.ldaps], &other_ca, OPENLDAP), "tls"),
         (document("corp", &[&slapd.ldap], &other_ca, OPENLDAP), "tls"),
         (yaml.replace("127.0.0.1", "localhost"), "tls"),
         (yaml.replace("ldaps:", "ldap:"), "connection"),
@@ -45,9 +42,7 @@ async fn a_certificate_without_names_is_trusted_if_it_is_listed_or_its_key_is_pi
     let issued = authority.issue(&[]);
     let own = issued.certificate.clone();
     let manual = "printf %s \"$0\" | openssl x509 -noout -pubkey | openssl pkey -pubin -outform DER | sha256sum";
-    let pin = std::process::Command::new("sh")
-        .args(["-c", manual, &own])
-        .output();
+    let pin = std::process::Command::new("sh").args(["-c", manual, &own]).output();
     let pin = String::from_utf8(pin.unwrap().stdout).unwrap()[..64].to_owned();
     let slapd = Slapd::presenting(issued, &authority, "");
     let ca = format!("rootsPem: {:?}", slapd.ca);
@@ -78,10 +73,7 @@ async fn an_entry_that_cannot_be_resolved_fails_alone() {
 #[tokio::test]
 async fn a_failed_server_is_replaced_by_the_next_and_tried_again_after_the_backoff() {
     let (mut first, mut second) = (Slapd::start(""), Slapd::start(""));
-    let (cas, more) = (
-        first.ca.clone() + &second.ca,
-        format!("{OPENLDAP}\ncache: 0s"),
-    );
+    let (cas, more) = (first.ca.clone() + &second.ca, format!("{OPENLDAP}\ncache: 0s"));
     let urls = [first.ldaps.as_str(), &second.ldap];
     let fixture = Fixture::new(&document("corp", &urls, &cas, &more));
     assert_eq!(fixture.behind("ann").await, "ann");
@@ -108,12 +100,7 @@ async fn a_silent_directory_holds_a_bounded_number_of_sessions_and_delays_no_oth
     let slapd = Slapd::start("");
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("ldaps://{}", silent.local_addr().unwrap());
-    let slow = document(
-        "corp",
-        &[&url],
-        &slapd.ca,
-        &format!("{OPENLDAP}\ntimeout: 20s"),
-    );
+    let slow = document("corp", &[&url], &slapd.ca, &format!("{OPENLDAP}\ntimeout: 20s"));
     let fast = document("fast", &[&slapd.ldaps], &slapd.ca, OPENLDAP);
     let fixture = Arc::new(Fixture::new(&format!("{slow}---\n{fast}")));
     let mut waiting = JoinSet::new();
@@ -136,16 +123,8 @@ async fn a_silent_directory_holds_a_bounded_number_of_sessions_and_delays_no_oth
 #[tokio::test]
 async fn a_server_is_reported_from_its_failure_until_it_or_an_earlier_one_answers() {
     let (mut first, mut second) = (Slapd::start(""), Slapd::start(""));
-    let (cas, more) = (
-        first.ca.clone() + &second.ca,
-        format!("{OPENLDAP}\ncache: 0s"),
-    );
-    let fixture = Fixture::new(&document(
-        "corp",
-        &[&first.ldaps, &second.ldaps],
-        &cas,
-        &more,
-    ));
+    let (cas, more) = (first.ca.clone() + &second.ca, format!("{OPENLDAP}\ncache: 0s"));
+    let fixture = Fixture::new(&document("corp", &[&first.ldaps, &second.ldaps], &cas, &more));
     let failing_servers = async || {
         fixture.behind("ann").await;
         let failures = fixture.directories.failures(&fixture.policy);

@@ -85,11 +85,8 @@ fn group(name: &str, members: impl Iterator<Item = String>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_are_bounded_in_size_and_depth() {
-    let user = |n| {
-        format!(
-            "dn: cn=u{n},dc=clinic,dc=example\nobjectClass: user\ncn: u{n}\nmail: u{n}@clinic.example\n\n"
-        )
-    };
+    let user =
+        |n| format!("dn: cn=u{n},dc=clinic,dc=example\nobjectClass: user\ncn: u{n}\nmail: u{n}@clinic.example\n\n");
     let users = |count| (0..count).map(|n| format!("u{n}"));
     let mut ldif: String = (0..2000).map(user).collect();
     ldif += &group("large", users(2000));
@@ -130,47 +127,21 @@ fn ldif_entry(class: &str, name: &str, more: &str) -> String {
 
 #[tokio::test]
 async fn a_check_rewrites_nothing_and_takes_the_filters_of_postfix() {
-    let mut ldif = ldif_entry(
-        "contact",
-        "any",
-        "mail: @b.example\nproxyAddresses: smtp:Zoë@clinic.example",
-    );
+    let mut ldif = ldif_entry("contact", "any", "mail: @b.example\nproxyAddresses: smtp:Zoë@clinic.example");
     ldif.extend((0..101).map(|n| ldif_entry("user", &format!("u{n}"), "mail: all@clinic.example")));
     let slapd = Slapd::start(&ldif);
     for (filter, known, unknown) in [
         ("", "ann,ann.smith,staff,empty", "nobody,x@b.example"),
-        (
-            "(|(mail=%s)(mailLocalAddress=%s))",
-            "ann,ann.smith,staff,all,x@b.example",
-            "nobody,*,x)(uid=ann)(mail=,%s",
-        ),
-        (
-            "(|(&(mail=%s)(ou=doctors))(mailLocalAddress=%s))",
-            "bob,ann.smith",
-            "ann",
-        ),
-        (
-            "(&(uid=%u)(mail=*@%d)(!(cn=100%%)))",
-            "ann",
-            "ann@c.example,a*,ann ,ａnn",
-        ),
-        (
-            "proxyAddresses=smtp:%s",
-            "cm,zoë,carol@xn--zrich-kva.example",
-            "ｃｍ",
-        ),
+        ("(|(mail=%s)(mailLocalAddress=%s))", "ann,ann.smith,staff,all,x@b.example", "nobody,*,x)(uid=ann)(mail=,%s"),
+        ("(|(&(mail=%s)(ou=doctors))(mailLocalAddress=%s))", "bob,ann.smith", "ann"),
+        ("(&(uid=%u)(mail=*@%d)(!(cn=100%%)))", "ann", "ann@c.example,a*,ann ,ａnn"),
+        ("proxyAddresses=smtp:%s", "cm,zoë,carol@xn--zrich-kva.example", "ｃｍ"),
     ] {
-        let more = format!(
-            "{OPENLDAP}\ntimeout: 20s\ndeliverTo: recipient\nfilters: {{ recipients: '{filter}' }}"
-        );
+        let more = format!("{OPENLDAP}\ntimeout: 20s\ndeliverTo: recipient\nfilters: {{ recipients: '{filter}' }}");
         let fixture = Fixture::new(&slapd.document(&more));
         for (addresses, expected) in [(known, "Exists"), (unknown, "Unknown")] {
             for address in addresses.split(',') {
-                assert_eq!(
-                    fixture.behind(address).await,
-                    expected,
-                    "{filter}: {address}"
-                );
+                assert_eq!(fixture.behind(address).await, expected, "{filter}: {address}");
             }
         }
     }
@@ -183,8 +154,7 @@ async fn primary_smtp_prefers_the_marked_proxy_address_to_a_private_one() {
     let team = group("team", ["eva".to_owned()].into_iter());
     let slapd = Slapd::start(&(ldif_entry("user", "eva", eva) + &team));
     for (more, expected) in [("", "eva@home.example"), ("deliverTo: primarySmtp", "eva")] {
-        let fixture =
-            Fixture::new(&slapd.document(&format!("{ACTIVE_DIRECTORY}\ntimeout: 20s\n{more}")));
+        let fixture = Fixture::new(&slapd.document(&format!("{ACTIVE_DIRECTORY}\ntimeout: 20s\n{more}")));
         for address in ["eva", "e", "team"] {
             assert_eq!(fixture.behind(address).await, expected, "{address}");
         }
@@ -221,11 +191,7 @@ async fn with_primary_smtp_a_colleagues_address_in_mail_stays_the_colleagues() {
 async fn a_group_includes_the_users_of_its_domain_whose_primary_group_it_is() {
     let sid = |domain: u32, relative: u32| {
         let mut bytes = vec![1, 5, 0, 0, 0, 0, 0, 5];
-        bytes.extend(
-            [21, u32::MAX, 7, domain, relative]
-                .into_iter()
-                .flat_map(u32::to_le_bytes),
-        );
+        bytes.extend([21, u32::MAX, 7, domain, relative].into_iter().flat_map(u32::to_le_bytes));
         format!("objectSid:: {}", data_encoding::BASE64.encode(&bytes))
     };
     let user = |name: &str, domain: u32, primary: u32, control: u32| {
@@ -242,10 +208,7 @@ async fn a_group_includes_the_users_of_its_domain_whose_primary_group_it_is() {
     ldif += &user("guest", 1, 514, 512);
     ldif += &user("disabled", 1, 513, 514);
     ldif += &ldif_entry("group", "Domain Users", &sid(1, 513));
-    ldif += &group(
-        "all",
-        ["Domain Users", "u000"].into_iter().map(str::to_owned),
-    );
+    ldif += &group("all", ["Domain Users", "u000"].into_iter().map(str::to_owned));
     let slapd = Slapd::start(&ldif);
     let fixture = Fixture::new(&slapd.document(&format!("{ACTIVE_DIRECTORY}\ntimeout: 20s")));
     assert_eq!(fixture.behind("all").await, members.join(" "));

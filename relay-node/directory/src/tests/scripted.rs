@@ -27,9 +27,7 @@ fn message(id: &[u8], operation: &[u8]) -> Vec<u8> {
 }
 
 fn entry(dn: &str, attributes: &[(&str, &str)]) -> Vec<u8> {
-    let attribute = |(name, value): &(&str, &str)| {
-        element(0x30, &[&string(name), &element(0x31, &[&string(value)])])
-    };
+    let attribute = |(name, value): &(&str, &str)| element(0x30, &[&string(name), &element(0x31, &[&string(value)])]);
     let attributes: Vec<u8> = attributes.iter().flat_map(attribute).collect();
     element(0x64, &[&string(dn), &element(0x30, &[&attributes])])
 }

@@ -4,10 +4,7 @@ use sealane_test_kit::socketmap::Socketmap;
 use std::{fs::File, process::Command, time::SystemTime};
 
 const REPLIES: &[(&str, &str)] = &[
-    (
-        "alias team@clinic.example",
-        "OK ann@clinic.example,<x@b.example> \"y, z\"@b.example",
-    ),
+    ("alias team@clinic.example", "OK ann@clinic.example,<x@b.example> \"y, z\"@b.example"),
     ("mailbox team@clinic.example", "OK team/"),
     ("alias moved@clinic.example", "OK @b.example"),
     ("alias \"a\t,\n1:b\"@clinic.example", "OK text@b.example"),
@@ -36,10 +33,7 @@ fn postfix_understands_the_test_server() {
     ] {
         let table = format!("socketmap:unix:{}:alias", server.socket());
         let mut postmap = Command::new("/usr/sbin/postmap");
-        postmap
-            .arg("-c")
-            .arg(config.path())
-            .args(["-q", key, &table]);
+        postmap.arg("-c").arg(config.path()).args(["-q", key, &table]);
         let output = postmap.output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.stdout, value.as_bytes(), "{key}: {log}");
@@ -96,13 +90,8 @@ async fn a_reply_is_one_netstring_within_the_limit() {
 #[tokio::test]
 async fn a_server_may_hang_up_after_each_reply() {
     let replies = [("shared ann@clinic.example", "OK 1")];
-    let servers = [
-        Socketmap::start(&replies),
-        Socketmap::hanging_up_after(1, &replies),
-    ];
-    let [steady, closing] = servers
-        .each_ref()
-        .map(|server| Fixture::new(&server.document()));
+    let servers = [Socketmap::start(&replies), Socketmap::hanging_up_after(1, &replies)];
+    let [steady, closing] = servers.each_ref().map(|server| Fixture::new(&server.document()));
     for name in ["ann", "bob"] {
         assert_eq!(closing.behind(name).await, steady.behind(name).await);
     }

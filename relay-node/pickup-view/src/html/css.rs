@@ -11,27 +11,14 @@ type Parsed<T> = Result<T, ParseError<()>>;
 
 /// Cleans the value of a `style` attribute.
 pub(super) fn style_attribute(source: &str, omissions: &mut Omissions) -> String {
-    let mut writer = Writer {
-        out: String::new(),
-        max_bytes: usize::MAX,
-        omissions,
-    };
+    let mut writer = Writer { out: String::new(), max_bytes: usize::MAX, omissions };
     writer.declarations(&mut Parser::new(source));
     writer.out
 }
 
 /// Cleans a style sheet, and confines it to the descendants of the selector `scope`.
-pub(super) fn style_sheet(
-    source: &str,
-    scope: &str,
-    bytes_left: &mut usize,
-    omissions: &mut Omissions,
-) -> String {
-    let mut writer = Writer {
-        out: String::new(),
-        max_bytes: *bytes_left,
-        omissions,
-    };
+pub(super) fn style_sheet(source: &str, scope: &str, bytes_left: &mut usize, omissions: &mut Omissions) -> String {
+    let mut writer = Writer { out: String::new(), max_bytes: *bytes_left, omissions };
     writer.rules(&mut Parser::new(source), scope);
     *bytes_left = bytes_left.saturating_sub(writer.out.len());
     writer.out
@@ -70,9 +57,7 @@ impl Writer<'_> {
             match input.next().cloned() {
                 Err(_) => return,
                 Ok(Token::CDO | Token::CDC) => {}
-                Ok(Token::AtKeyword(name)) => {
-                    self.attempt(|w| w.at_rule(&name.to_ascii_lowercase(), input, scope))
-                }
+                Ok(Token::AtKeyword(name)) => self.attempt(|w| w.at_rule(&name.to_ascii_lowercase(), input, scope)),
                 Ok(_) => {
                     input.reset(&start);
                     self.attempt(|w| w.style_rule(input, scope));
@@ -92,16 +77,9 @@ impl Writer<'_> {
         let block = input.expect_curly_bracket_block();
         // The letter is always shown on white, where colours for a dark ground could not be read.
         let condition = self.out[start..].to_ascii_lowercase();
-        let is_for_dark = condition.contains("dark")
-            && ![",", "not ", " or "]
-                .iter()
-                .any(|word| condition.contains(word));
-        if is_for_dark
-            || matches!(
-                name,
-                "charset" | "font-face" | "keyframes" | "list" | "namespace" | "page"
-            )
-        {
+        let is_for_dark =
+            condition.contains("dark") && ![",", "not ", " or "].iter().any(|word| condition.contains(word));
+        if is_for_dark || matches!(name, "charset" | "font-face" | "keyframes" | "list" | "namespace" | "page") {
             self.out.truncate(start);
             return Ok(());
         }
@@ -130,11 +108,7 @@ impl Writer<'_> {
         self.block(input, Self::declarations)
     }
 
-    fn block(
-        &mut self,
-        input: &mut Parser<'_>,
-        write: impl FnOnce(&mut Self, &mut Parser<'_>),
-    ) -> Parsed<()> {
+    fn block(&mut self, input: &mut Parser<'_>, write: impl FnOnce(&mut Self, &mut Parser<'_>)) -> Parsed<()> {
         input.parse_nested_block(|inner| {
             self.out.push('{');
             write(self, inner);
@@ -152,11 +126,7 @@ impl Writer<'_> {
     fn declaration(&mut self, input: &mut Parser<'_>) -> Parsed<()> {
         let name = input.expect_ident_cloned().unwrap_or_default();
         let lower = name.to_ascii_lowercase();
-        let family = lower
-            .trim_start_matches("-webkit-")
-            .split('-')
-            .next()
-            .unwrap_or_default();
+        let family = lower.trim_start_matches("-webkit-").split('-').next().unwrap_or_default();
         let is_kept = PROPERTIES.contains(&family) || name.starts_with("--");
         if is_kept && input.try_parse(Parser::expect_colon).is_ok() {
             self.token(&Token::Ident(name))?;
@@ -181,9 +151,7 @@ impl Writer<'_> {
                 Token::UnquotedUrl(_) => self.omit_image(),
                 Token::Function(name) => match name.to_ascii_lowercase().as_str() {
                     "url" => self.omit_image(),
-                    name if FUNCTIONS.contains(&name) => {
-                        self.nested(&token, input, context, ')')?
-                    }
+                    name if FUNCTIONS.contains(&name) => self.nested(&token, input, context, ')')?,
                     _ => return refused(),
                 },
                 Token::ParenthesisBlock => self.nested(&token, input, context, ')')?,
@@ -210,13 +178,7 @@ impl Writer<'_> {
         self.omissions.insert(Omission::Image);
     }
 
-    fn nested(
-        &mut self,
-        opening: &Token<'_>,
-        input: &mut Parser<'_>,
-        context: Context,
-        closing: char,
-    ) -> Parsed<()> {
+    fn nested(&mut self, opening: &Token<'_>, input: &mut Parser<'_>, context: Context, closing: char) -> Parsed<()> {
         self.token(opening)?;
         input.parse_nested_block(|inner| self.tokens(inner, context))?;
         self.out.push(closing);
@@ -227,10 +189,7 @@ impl Writer<'_> {
         let text = token.to_css_string();
         match token {
             Token::QuotedString(_) => self.out.push_str(&text.replace('<', "\\3c ")),
-            Token::AtKeyword(_)
-            | Token::CurlyBracketBlock
-            | Token::Delim('\\')
-            | Token::Semicolon => return refused(),
+            Token::AtKeyword(_) | Token::CurlyBracketBlock | Token::Delim('\\') | Token::Semicolon => return refused(),
             _ if token.is_parse_error() || text.contains('<') => return refused(),
             _ => self.out.push_str(&text),
         }

@@ -82,12 +82,9 @@ impl Inventory {
             }
             "img" | "image" => {
                 self.has_content = true;
-                self.image_sources
-                    .insert(get("src").unwrap_or_default().to_owned());
+                self.image_sources.insert(get("src").unwrap_or_default().to_owned());
             }
-            "a" if get("href").is_some_and(|url| !url.is_empty() && !is_link(url)) => {
-                self.omit(Omission::Link)
-            }
+            "a" if get("href").is_some_and(|url| !url.is_empty() && !is_link(url)) => self.omit(Omission::Link),
             // Their text stays.
             "button" | "form" | "textarea" => self.omit(Omission::Object),
             "plaintext" | "xmp" => self.omit(Omission::Style),
@@ -95,9 +92,7 @@ impl Inventory {
             name if ELEMENTS.contains(&name) || INVISIBLE.contains(&name) => {}
             name if OBJECTS.contains(&name) => self.omit(Omission::Object),
             name => {
-                let is_styled = ["class", "hidden", "id", "style"]
-                    .into_iter()
-                    .any(|a| get(a).is_some());
+                let is_styled = ["class", "hidden", "id", "style"].into_iter().any(|a| get(a).is_some());
                 if is_styled && !is_office_element(name) {
                     self.omit(Omission::Style);
                 }
@@ -114,25 +109,20 @@ fn attribute<'a>(attributes: &'a [Attribute], name: &str) -> Option<&'a str> {
 
 fn add_missing(attributes: &mut BTreeMap<String, String>, tag: &Tag) {
     for Attribute { name, value } in &tag.attrs {
-        attributes
-            .entry(name.local.to_string())
-            .or_insert_with(|| value.to_string());
+        attributes.entry(name.local.to_string()).or_insert_with(|| value.to_string());
     }
 }
 
 /// Whether the first font that an element's attributes name is a symbol font.
 pub(super) fn sets_symbol_font(attributes: &[Attribute]) -> bool {
     attribute(attributes, "style").is_some_and(declares_symbol_font)
-        || attribute(attributes, "face")
-            .is_some_and(|face| is_symbol_font(&face.to_ascii_lowercase()))
+        || attribute(attributes, "face").is_some_and(|face| is_symbol_font(&face.to_ascii_lowercase()))
 }
 
 pub(super) fn declares_symbol_font(css: &str) -> bool {
     let css = css.to_ascii_lowercase();
     let declarations = css.split([';', '{']);
-    declarations
-        .filter_map(|d| d.trim().strip_prefix("font-family"))
-        .any(is_symbol_font)
+    declarations.filter_map(|d| d.trim().strip_prefix("font-family")).any(is_symbol_font)
 }
 
 fn is_symbol_font(families: &str) -> bool {

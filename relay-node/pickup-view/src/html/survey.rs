@@ -12,9 +12,7 @@ use html5ever::{
     local_name, ns,
     tendril::StrTendril,
     tokenizer::{StartTag, Tag, Token, TokenSink, TokenSinkResult, Tokenizer},
-    tree_builder::{
-        ElementFlags, NodeOrText, QuirksMode, Tracer, TreeBuilder, TreeSink, create_element,
-    },
+    tree_builder::{ElementFlags, NodeOrText, QuirksMode, Tracer, TreeBuilder, TreeSink, create_element},
 };
 use std::{
     borrow::Cow,
@@ -51,19 +49,12 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) const FULL: Self = Self {
-        steps: 30_000_000,
-        tree_bytes: 24 << 20,
-        css_bytes: 1 << 20,
-    };
+    pub(crate) const FULL: Self = Self { steps: 30_000_000, tree_bytes: 24 << 20, css_bytes: 1 << 20 };
 }
 
 /// Returns the beginning of `source` that is within the limits, and what it contains.
 pub(super) fn run<'a>(source: &'a str, budget: &mut Budget) -> (&'a str, Inventory) {
-    let meter = Meter {
-        budget: *budget,
-        ..Meter::default()
-    };
+    let meter = Meter { budget: *budget, ..Meter::default() };
     let context = create_element(&meter, div(), Vec::new());
     let builder = TreeBuilder::new_for_fragment(meter, context, None, Default::default());
     let tokenizer = Tokenizer::new(Guard(builder), Default::default());
@@ -87,13 +78,9 @@ pub(super) fn run<'a>(source: &'a str, budget: &mut Budget) -> (&'a str, Invento
         inventory.omit(Omission::Limit);
     } else {
         affordable = source.len();
-        inventory
-            .omissions
-            .extend((unfinished_words > 1).then_some(Omission::Damaged));
+        inventory.omissions.extend((unfinished_words > 1).then_some(Omission::Damaged));
     }
-    budget.steps = budget
-        .steps
-        .saturating_sub(meter.steps.get() + unfinished_words.pow(2) / 4);
+    budget.steps = budget.steps.saturating_sub(meter.steps.get() + unfinished_words.pow(2) / 4);
     budget.tree_bytes = budget.tree_bytes.saturating_sub(meter.tree_bytes.get());
     (&source[..affordable], inventory)
 }
@@ -146,8 +133,7 @@ impl TokenSink for Guard {
     }
 
     fn adjusted_current_node_present_but_not_in_html_namespace(&self) -> bool {
-        self.0
-            .adjusted_current_node_present_but_not_in_html_namespace()
+        self.0.adjusted_current_node_present_but_not_in_html_namespace()
     }
 }
 
@@ -194,24 +180,17 @@ impl Meter {
             self.has_costly_tag.set(true);
         }
         if tag.kind == StartTag {
-            self.start_tag
-                .replace(Some((tag.name.clone(), tag.attrs.len())));
+            self.start_tag.replace(Some((tag.name.clone(), tag.attrs.len())));
         }
     }
 
     /// Counts a piece of text in the tree and in the output. The serialiser searches the rest of a text
     /// again after each byte that may need an escape, and `escapes` is their number so far.
     fn count_text(&self, text: &str, escapes: &Cell<usize>) {
-        let new = text
-            .bytes()
-            .filter(|b| matches!(b, b'&' | b'<' | b'>' | b'"' | b'\'' | 0xc2))
-            .count();
+        let new = text.bytes().filter(|b| matches!(b, b'&' | b'<' | b'>' | b'"' | b'\'' | 0xc2)).count();
         add(escapes, new);
         add(&self.tree_bytes, 2 * (text.len() + 5 * new));
-        add(
-            &self.steps,
-            escapes.get() * text.len() / SEARCHED_BYTES_PER_STEP,
-        );
+        add(&self.steps, escapes.get() * text.len() / SEARCHED_BYTES_PER_STEP);
     }
 
     fn other_node(&self) -> Rc<Node> {
@@ -230,10 +209,7 @@ impl Tracer for Meter {
         if let Some((name, attributes)) = &*self.start_tag.borrow()
             && *name == node.name.local
         {
-            add(
-                &self.steps,
-                ATTRIBUTE_STEPS * (attributes + node.attributes),
-            );
+            add(&self.steps, ATTRIBUTE_STEPS * (attributes + node.attributes));
         }
     }
 }
@@ -243,22 +219,13 @@ impl TreeSink for Meter {
     type Output = ();
     type ElemName<'a> = ExpandedName<'a>;
 
-    fn create_element(
-        &self,
-        name: QualName,
-        attributes: Vec<Attribute>,
-        flags: ElementFlags,
-    ) -> Rc<Node> {
+    fn create_element(&self, name: QualName, attributes: Vec<Attribute>, flags: ElementFlags) -> Rc<Node> {
         for Attribute { name, value } in &attributes {
             add(&self.tree_bytes, ATTRIBUTE_BYTES + 2 * name.local.len());
             self.count_text(value, &Cell::new(0));
         }
         // A link gets `rel` and `target`.
-        let added = if &*name.local == "a" {
-            3 * ATTRIBUTE_BYTES
-        } else {
-            0
-        };
+        let added = if &*name.local == "a" { 3 * ATTRIBUTE_BYTES } else { 0 };
         add(&self.tree_bytes, NODE_BYTES + added);
         Rc::new(Node {
             name,
@@ -277,11 +244,7 @@ impl TreeSink for Meter {
                 node.has_symbol_font.update(|own| own || has_symbol_font);
             }
             NodeOrText::AppendText(text) => {
-                let node = if parent.ends_in_text.replace(true) {
-                    0
-                } else {
-                    NODE_BYTES
-                };
+                let node = if parent.ends_in_text.replace(true) { 0 } else { NODE_BYTES };
                 add(&self.tree_bytes, node);
                 // Any piece of text may be joined to an earlier one.
                 self.count_text(&text, &self.text_escapes);
@@ -296,12 +259,7 @@ impl TreeSink for Meter {
         self.append(sibling, child);
     }
 
-    fn append_based_on_parent_node(
-        &self,
-        table: &Rc<Node>,
-        _: &Rc<Node>,
-        child: NodeOrText<Rc<Node>>,
-    ) {
+    fn append_based_on_parent_node(&self, table: &Rc<Node>, _: &Rc<Node>, child: NodeOrText<Rc<Node>>) {
         self.append(table, child);
     }
 

@@ -14,9 +14,7 @@ pub(super) const ELEMENTS: &[&str] = &[
 ];
 
 /// The elements whose content no mail program shows.
-pub(super) const INVISIBLE: &[&str] = &[
-    "datalist", "noembed", "noframes", "style", "template", "title",
-];
+pub(super) const INVISIBLE: &[&str] = &["datalist", "noembed", "noframes", "style", "template", "title"];
 
 /// The elements that are removed with their content, which would mislead as plain text.
 #[rustfmt::skip]
@@ -35,9 +33,7 @@ pub(super) const ATTRIBUTES: &[&str] = &[
 ];
 
 /// The schemes of the links that a reader can follow.
-pub(super) const LINK_SCHEMES: &[&str] = &[
-    "ftp", "http", "https", "mailto", "sip", "sms", "tel", "webcal",
-];
+pub(super) const LINK_SCHEMES: &[&str] = &["ftp", "http", "https", "mailto", "sip", "sms", "tel", "webcal"];
 
 /// The CSS properties that are kept, by the first word of their name.
 #[rustfmt::skip]
@@ -74,6 +70,5 @@ pub(super) const SYMBOL_FONTS: &[&str] = &["symbol", "webdings", "wingdings"];
 /// in a browser.
 pub(super) fn is_office_element(name: &str) -> bool {
     let is_word = |word: &str| word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    name.split_once(':')
-        .is_some_and(|(prefix, local)| prefix.len() <= 4 && is_word(prefix) && is_word(local))
+    name.split_once(':').is_some_and(|(prefix, local)| prefix.len() <= 4 && is_word(prefix) && is_word(local))
 }

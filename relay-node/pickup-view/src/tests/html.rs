@@ -15,54 +15,23 @@ fn markup_that_carries_meaning_is_kept() {
         assert_eq!(omissions, [], "{source}");
     }
     let (document, _) = shown(html("<body bgcolor=000000 dir=rtl style='COLOR:white'>a"));
-    assert!(
-        document.contains("mail-body{background:#000000;}"),
-        "{document}"
-    );
+    assert!(document.contains("mail-body{background:#000000;}"), "{document}");
     assert!(document.contains(r#"<mail-body dir="rtl" style="COLOR:white;">"#));
 }
 
 #[test]
 fn a_style_sheet_is_confined_to_its_part_and_loads_nothing() {
     for (sheet, expected, omission) in [
-        (
-            "<!-- @list l0:level1{a:b} p.A,.body{mso-x:y;;color:red} -->",
-            "$ p.A,$ .body{color:red;}",
-            None,
-        ),
-        (
-            "BODY>p,:root{--a:1",
-            "$ mail-body>p,$ :is(mail-html){--a:1;}",
-            None,
-        ),
-        (
-            "@media print{p{display:none!important}}",
-            "@media  print{$ p{display:none!important;}}",
-            None,
-        ),
-        (
-            "@media (prefers-color-scheme:dark){p{color:white}}",
-            "",
-            None,
-        ),
+        ("<!-- @list l0:level1{a:b} p.A,.body{mso-x:y;;color:red} -->", "$ p.A,$ .body{color:red;}", None),
+        ("BODY>p,:root{--a:1", "$ mail-body>p,$ :is(mail-html){--a:1;}", None),
+        ("@media print{p{display:none!important}}", "@media  print{$ p{display:none!important;}}", None),
+        ("@media (prefers-color-scheme:dark){p{color:white}}", "", None),
         ("@font-face{src:url(x)}p{behavior:url(x)}", "$ p{}", None),
-        (
-            r"p{content:'\3c/style>'}",
-            r#"$ p{content:"\3c /style>";}"#,
-            None,
-        ),
-        (
-            r"p{background:red \75rl(x)}",
-            "$ p{background:red  none ;}",
-            Some(Image),
-        ),
+        (r"p{content:'\3c/style>'}", r#"$ p{content:"\3c /style>";}"#, None),
+        (r"p{background:red \75rl(x)}", "$ p{background:red  none ;}", Some(Image)),
         ("p{--a:URL('x')}", "$ p{--a: none ;}", Some(Image)),
         ("p{content:url/**/(x)}", "$ p{content:url (x);}", None),
-        (
-            "p{content:image-set('x' 1x);top:0}",
-            "$ p{top:0;}",
-            Some(Style),
-        ),
+        ("p{content:image-set('x' 1x);top:0}", "$ p{top:0;}", Some(Style)),
         ("@import 'x';p{top:0}", "$ p{top:0;}", Some(Style)),
         ("p,/**/~ *{top:0}p,{top:0}}p{top:0}", "", Some(Style)),
         (r"p{top:\3c/style>}", "$ p{}", Some(Style)),
@@ -95,23 +64,12 @@ fn what_is_removed_is_named_unless_no_reader_would_see_it() {
         ("<!-- all gone", Some(Damaged)),
         ("<style>.a{font-family:'Symbol'}</style>", Some(Characters)),
         ("<title>gone", Some(Damaged)),
-        (
-            "<body onload=gone><base href=gone><meta http-equiv=refresh content=gone>",
-            None,
-        ),
-        (
-            "<a href=javascript:gone><a href=/gone><a href=data:,gone ping=gone>",
-            Some(Link),
-        ),
+        ("<body onload=gone><base href=gone><meta http-equiv=refresh content=gone>", None),
+        ("<a href=javascript:gone><a href=/gone><a href=data:,gone ping=gone>", Some(Link)),
         ("<p title='<script>'>", None),
     ] {
         let (document, omissions) = shown(html(&format!("kept{source}")));
-        assert!(
-            document.contains("kept")
-                && !document.contains("gone")
-                && !document.contains("<script"),
-            "{document}"
-        );
+        assert!(document.contains("kept") && !document.contains("gone") && !document.contains("<script"), "{document}");
         assert_eq!(omissions, Vec::from_iter(omission), "{source}");
     }
 }

@@ -6,15 +6,7 @@ const PDF: &str = "Content-Type: application/pdf\r\nContent-Transfer-Encoding: b
 
 #[test]
 fn fields_are_decoded_and_attachments_are_files() {
-    let body = multipart(
-        "mixed",
-        &[
-            "\r\nOne\r\n",
-            PDF,
-            &part("text/html; name=a.html", "<p>"),
-            "\r\nTwo",
-        ],
-    );
+    let body = multipart("mixed", &["\r\nOne\r\n", PDF, &part("text/html; name=a.html", "<p>"), "\r\nTwo"]);
     let message = format!("Subject: =?utf-8?q?B=C3=BCro?=\r\nFrom: Ann <ann@a.example>\r\n{body}");
     let expected = MessageView {
         subject: "Büro".into(),
@@ -38,35 +30,16 @@ fn neither_alternative_hides_the_other() {
         assert_eq!(view.alternative, "Use HTML.");
     }
     let blank = html("<title>Mail</title><p>&nbsp;</p>");
-    assert_eq!(
-        shown(multipart("alternative", &["\r\nDose", &blank])).0,
-        "Dose"
-    );
+    assert_eq!(shown(multipart("alternative", &["\r\nDose", &blank])).0, "Dose");
 }
 
 #[test]
 fn parts_and_forwarded_messages_keep_their_order_and_their_own_images() {
     let letter = |image| multipart("related", &[&html("<img src='cid:a%40b'>"), &gif(image)]);
-    let forwarded = part(
-        "message/rfc822",
-        &format!("Subject: <Old>\r\n{}", letter("two")),
-    );
-    let (document, omissions) = shown(multipart(
-        "mixed",
-        &[&letter("one"), &forwarded, &gif("six"), "\r\nEnd"],
-    ));
-    let expected = [
-        "R0lGODlhb25l",
-        "Subject: &lt;Old>",
-        "R0lGODlhdHdv",
-        "R0lGODlhc2l4",
-        "End",
-    ];
-    assert!(
-        expected
-            .map(|text| document.find(text).unwrap())
-            .is_sorted()
-    );
+    let forwarded = part("message/rfc822", &format!("Subject: <Old>\r\n{}", letter("two")));
+    let (document, omissions) = shown(multipart("mixed", &[&letter("one"), &forwarded, &gif("six"), "\r\nEnd"]));
+    let expected = ["R0lGODlhb25l", "Subject: &lt;Old>", "R0lGODlhdHdv", "R0lGODlhc2l4", "End"];
+    assert!(expected.map(|text| document.find(text).unwrap()).is_sorted());
     assert_eq!((document.matches("<img").count(), omissions), (3, vec![]));
 }
 
@@ -92,19 +65,9 @@ fn text_is_decoded_and_a_guess_is_admitted() {
         ("charset=utf-8", b"5 \xb5g", "5 µg", Some(Characters)),
         ("charset=latin1", b"5 \xc2\xb5g", "5 µg", Some(Characters)),
         ("charset=x-new", b"5 \xb5g", "5 µg", Some(Characters)),
-        (
-            "format=flowed",
-            b"> a \r\n> b \r\n c \r\n-- \r\nd",
-            "> a b \nc \n-- \nd",
-            None,
-        ),
+        ("format=flowed", b"> a \r\n> b \r\n c \r\n-- \r\nd", "> a b \nc \n-- \nd", None),
         ("format=Flowed; DelSp=yes", b"1 \r\n0 mg", "10 mg", None),
-        (
-            &encoded("quoted-printable"),
-            b"a = 10 =C2=\r\n=B5g=",
-            "a = 10 µg",
-            None,
-        ),
+        (&encoded("quoted-printable"), b"a = 10 =C2=\r\n=B5g=", "a = 10 µg", None),
         (&encoded("BASE64 (sic)"), b"YQ==\r\nYg==", "ab", None),
         (&encoded("base64"), b"YW!Jj", "abc", Some(Damaged)),
         (&encoded("base64"), b"YWJjZ", "abc", Some(Damaged)),
@@ -112,17 +75,9 @@ fn text_is_decoded_and_a_guess_is_admitted() {
     ] {
         let header = part(&format!("text/plain; {parameters}"), "");
         let expected = (text.to_owned(), Vec::from_iter(omission));
-        assert_eq!(
-            shown([header.as_bytes(), body].concat()),
-            expected,
-            "{parameters}"
-        );
+        assert_eq!(shown([header.as_bytes(), body].concat()), expected, "{parameters}");
     }
-    assert!(
-        shown(b"Content-Type: text/html\r\n\r\n<meta charset='koi8-r'>\xc4\xc1")
-            .0
-            .contains("да")
-    );
+    assert!(shown(b"Content-Type: text/html\r\n\r\n<meta charset='koi8-r'>\xc4\xc1").0.contains("да"));
 }
 
 #[test]
@@ -131,42 +86,13 @@ fn a_part_that_cannot_be_shown_as_it_is_causes_a_warning() {
         ("application/ms-tnef; name=winmail.dat", "x", "", Format),
         ("text/rtf", "x", "", Format),
         ("message/partial; number=1", "x", "", Format),
-        (
-            "application/pkcs7-mime; smime-type=signed-data",
-            "x",
-            "",
-            Format,
-        ),
-        (
-            "application/pkcs7-mime; smime-type=enveloped-data",
-            "x",
-            "",
-            Encrypted,
-        ),
-        (
-            "multipart/mixed; boundary=b",
-            "--b\r\n\r\nno end",
-            "no end",
-            Damaged,
-        ),
-        (
-            "multipart/mixed; boundary=b",
-            "--b\r\nno header\r\n--b--",
-            "no header",
-            Damaged,
-        ),
+        ("application/pkcs7-mime; smime-type=signed-data", "x", "", Format),
+        ("application/pkcs7-mime; smime-type=enveloped-data", "x", "", Encrypted),
+        ("multipart/mixed; boundary=b", "--b\r\n\r\nno end", "no end", Damaged),
+        ("multipart/mixed; boundary=b", "--b\r\nno header\r\n--b--", "no header", Damaged),
         ("multipart/mixed", "no parts", "no parts", Damaged),
-        (
-            "text/plain\r\nContent-Type: text/html",
-            "<b>",
-            "<b>",
-            Damaged,
-        ),
+        ("text/plain\r\nContent-Type: text/html", "<b>", "<b>", Damaged),
     ] {
-        assert_eq!(
-            shown(part(content_type, body)),
-            (text.into(), vec![omission]),
-            "{content_type}"
-        );
+        assert_eq!(shown(part(content_type, body)), (text.into(), vec![omission]), "{content_type}");
     }
 }

@@ -31,11 +31,7 @@ pub(super) fn write(out: &mut Vec<u8>, file: Attachment) -> Result<(), Error> {
         Some(given) => checked_media_type(given)?,
         None => guessed_media_type(name),
     };
-    let disposition = if file.is_inline {
-        "inline"
-    } else {
-        "attachment"
-    };
+    let disposition = if file.is_inline { "inline" } else { "attachment" };
     let start = b"Content-Disposition: ";
     out.extend_from_slice(start);
     let disposition = ContentType::new(disposition).attribute("filename", name);

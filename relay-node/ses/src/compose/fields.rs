@@ -29,15 +29,11 @@ pub(super) fn custom(out: &mut Vec<u8>, header: &Label) -> Result<(), Error> {
     let name = header.name.as_str();
     let is_printable = name.bytes().all(|b| b.is_ascii_graphic() && b != b':');
     if !is_printable || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
-        let problem =
-            format!("must be 1 to {MAX_NAME_BYTES} visible ASCII characters, without ':'");
+        let problem = format!("must be 1 to {MAX_NAME_BYTES} visible ASCII characters, without ':'");
         return Err(Error::invalid("The name of a header", &problem));
     }
     let parameter = format!("The header {name}");
-    if RESERVED
-        .iter()
-        .any(|other| other.eq_ignore_ascii_case(name))
-    {
+    if RESERVED.iter().any(|other| other.eq_ignore_ascii_case(name)) {
         return Err(Error::invalid(&parameter, "cannot be set in Headers"));
     }
     let value = one_line(&parameter, &header.value, MAX_VALUE_BYTES)?;
@@ -49,12 +45,7 @@ pub(super) fn custom(out: &mut Vec<u8>, header: &Label) -> Result<(), Error> {
 
 /// Writes the field `name` with the value of `parameter`. ASCII that fits into a line is only
 /// folded, because clients of SES write their own encoded-words. Other text is encoded (RFC 2047).
-pub(super) fn unstructured(
-    out: &mut Vec<u8>,
-    parameter: &str,
-    name: &str,
-    value: &str,
-) -> Result<(), Error> {
+pub(super) fn unstructured(out: &mut Vec<u8>, parameter: &str, name: &str, value: &str) -> Result<(), Error> {
     let value = one_line(parameter, value, MAX_VALUE_BYTES)?;
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(b": ");
@@ -74,11 +65,7 @@ pub(super) fn needs_no_encoding(name: &str, value: &str) -> bool {
 }
 
 /// Returns `value` without surrounding white space, if it is one line of at most `max_bytes`.
-pub(super) fn one_line<'a>(
-    parameter: &str,
-    value: &'a str,
-    max_bytes: usize,
-) -> Result<&'a str, Error> {
+pub(super) fn one_line<'a>(parameter: &str, value: &'a str, max_bytes: usize) -> Result<&'a str, Error> {
     let value = value.trim();
     if value.len() > max_bytes {
         let problem = format!("is longer than {max_bytes} bytes");

@@ -9,14 +9,7 @@ use jiff::fmt::rfc2822;
 use mail_builder::headers::{Header, raw::Raw};
 
 /// The fields that a message may have only once (RFC 5322 section 3.6).
-const UNIQUE: [&str; 6] = [
-    "Date",
-    "Message-ID",
-    "Sender",
-    "Reply-To",
-    "In-Reply-To",
-    "References",
-];
+const UNIQUE: [&str; 6] = ["Date", "Message-ID", "Sender", "Reply-To", "In-Reply-To", "References"];
 
 /// The syntax of a structured field.
 #[derive(Debug, Clone, Copy)]
@@ -65,18 +58,10 @@ impl Syntax {
     }
 
     /// Writes the field `name`, whose `value` is one line. An error names `parameter`.
-    pub(super) fn write(
-        self,
-        out: &mut Vec<u8>,
-        parameter: &str,
-        name: &str,
-        value: &str,
-    ) -> Result<(), Error> {
+    pub(super) fn write(self, out: &mut Vec<u8>, parameter: &str, name: &str, value: &str) -> Result<(), Error> {
         let refuse = |problem: &str| Err(Error::invalid(parameter, problem));
-        let lacks_quotes = matches!(self, Self::Addresses)
-            && split_addresses(value)
-                .into_iter()
-                .any(address::lacks_quotes);
+        let lacks_quotes =
+            matches!(self, Self::Addresses) && split_addresses(value).into_iter().any(address::lacks_quotes);
         match self {
             Self::Date if rfc2822::parse(value).is_err() => {
                 refuse("must be a date such as Sun, 1 Mar 2026 14:30:00 +0100, or be left out")
@@ -92,13 +77,8 @@ impl Syntax {
             Self::Addresses => {
                 let addresses = split_addresses(value).into_iter().map(Address::parse);
                 let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
-                if addresses
-                    .iter()
-                    .any(|address| address.mailbox.is_international())
-                {
-                    return refuse(
-                        "must have ASCII before each '@': use ReplyToAddresses or Raw content",
-                    );
+                if addresses.iter().any(|address| address.mailbox.is_international()) {
+                    return refuse("must have ASCII before each '@': use ReplyToAddresses or Raw content");
                 }
                 address::write_field(out, name, &addresses);
                 Ok(())
@@ -130,10 +110,7 @@ pub(super) fn check_unique(headers: &[Label]) -> Result<(), Error> {
     for name in UNIQUE {
         let mut found = headers.iter().filter(|h| h.name.eq_ignore_ascii_case(name));
         if found.nth(1).is_some() {
-            return Err(Error::invalid(
-                &format!("The header {name}"),
-                "may be given only once",
-            ));
+            return Err(Error::invalid(&format!("The header {name}"), "may be given only once"));
         }
     }
     Ok(())

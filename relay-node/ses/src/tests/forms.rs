@@ -42,18 +42,9 @@ fn a_bad_form_is_refused_with_the_name_of_its_parameter() {
     let raw = |more: &str| format!("{SEND_RAW_EMAIL}&{more}");
     for (form, expected) in [
         (String::new(), "Action is required"),
-        (
-            "Action=SendTemplatedEmail".to_owned(),
-            "SendTemplatedEmail is not supported",
-        ),
-        (
-            "Action=SendRawEmail&RawMessage.Data=*".to_owned(),
-            "RawMessage.Data is not Base64",
-        ),
-        (
-            raw("Destinations.member.3=c%40d.example"),
-            "Destinations.member.3 is not",
-        ),
+        ("Action=SendTemplatedEmail".to_owned(), "SendTemplatedEmail is not supported"),
+        ("Action=SendRawEmail&RawMessage.Data=*".to_owned(), "RawMessage.Data is not Base64"),
+        (raw("Destinations.member.3=c%40d.example"), "Destinations.member.3 is not"),
         (raw("Action=GetSendQuota"), "Action is given twice"),
         (raw("Source=%FC"), "Source is not UTF-8"),
     ] {

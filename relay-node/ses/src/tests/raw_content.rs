@@ -3,10 +3,7 @@ use super::*;
 use crate::{Label, Limits};
 use data_encoding::BASE64;
 
-const LIMITS: Limits = Limits {
-    max_size: 200,
-    max_recipients: 2,
-};
+const LIMITS: Limits = Limits { max_size: 200, max_recipients: 2 };
 const HEADER: &str = "From: ann@a.example\r\nTo: bob@b.example\r\n";
 
 fn raw(message: &str) -> Value {
@@ -46,11 +43,7 @@ fn bcc_names_recipients_and_is_never_delivered() {
     let expected = ["bob@b.example", "c@c.example", "eve@c.example"];
     assert_eq!(recipients(&mail), expected);
     assert!(content(&mail).starts_with(HEADER));
-    let request = with(
-        raw(&message),
-        "Destination.ToAddresses",
-        json!(["d@d.example"]),
-    );
+    let request = with(raw(&message), "Destination.ToAddresses", json!(["d@d.example"]));
     let mail = send(&request).unwrap();
     assert_eq!(recipients(&mail), ["d@d.example"]);
     assert!(!content(&mail).contains("eve@"));
@@ -71,10 +64,7 @@ fn parameters_supply_from_and_replace_reply_to() {
 
 #[test]
 fn labels_come_from_parameters_and_from_the_header() {
-    let label = |name: &str, value: &str| Label {
-        name: name.into(),
-        value: value.into(),
-    };
+    let label = |name: &str, value: &str| Label { name: name.into(), value: value.into() };
     let kept = "x-tag: one\r\nX-Metadata: {\"a\":\r\n 1}\r\n";
     let removed = "X-SES-CONFIGURATION-SET: set\r\nX-SES-MESSAGE-TAGS: a=1, b=2\r\n\
                    X-SES-MESSAGE-TAGS: d=4\r\n";
@@ -82,10 +72,7 @@ fn labels_come_from_parameters_and_from_the_header() {
     let mail = send(&request).unwrap();
     assert_eq!(content(&mail), format!("{HEADER}{kept}\r\n"));
     assert_eq!(mail.labels.configuration_set, "set");
-    assert_eq!(
-        mail.labels.tags,
-        [label("a", "1"), label("b", "2"), label("d", "4")]
-    );
+    assert_eq!(mail.labels.tags, [label("a", "1"), label("b", "2"), label("d", "4")]);
     let fields = [label("X-Tag", "one"), label("X-Metadata", "{\"a\": 1}")];
     assert_eq!(mail.labels.fields, fields);
 
@@ -104,11 +91,9 @@ fn labels_come_from_parameters_and_from_the_header() {
 #[test]
 fn further_tag_fields_are_ignored_if_they_are_invalid_or_too_many() {
     let field = "X-SES-MESSAGE-TAGS: a=1\r\n";
-    for (further, expected) in [
-        (field.repeat(99), 100),
-        (field.repeat(100), 1),
-        ("X-SES-MESSAGE-TAGS: =2\r\n".to_owned(), 1),
-    ] {
+    for (further, expected) in
+        [(field.repeat(99), 100), (field.repeat(100), 1), ("X-SES-MESSAGE-TAGS: =2\r\n".to_owned(), 1)]
+    {
         let mail = send(&raw(&format!("{HEADER}{field}{further}\r\n"))).unwrap();
         assert_eq!(mail.labels.tags.len(), expected);
     }
@@ -132,8 +117,7 @@ fn the_limits_of_smtp_submission_apply() {
 
 #[test]
 fn the_probe_of_nodemailer_gets_message_rejected() {
-    let probe =
-        raw("From: <invalid@invalid>\r\nTo: <invalid@invalid>\r\n Subject: Invalid\r\n\r\nInvalid");
+    let probe = raw("From: <invalid@invalid>\r\nTo: <invalid@invalid>\r\n Subject: Invalid\r\n\r\nInvalid");
     let probe = with(probe, "FromEmailAddress", json!("invalid@invalid"));
     let probe = with(probe, "Destination.ToAddresses", json!(["invalid@invalid"]));
     let reply = send(&probe).unwrap().check(LIMITS).unwrap_err();
@@ -144,9 +128,7 @@ fn the_probe_of_nodemailer_gets_message_rejected() {
 #[test]
 fn a_field_with_an_arn_is_not_delivered() {
     let message = format!("{HEADER}\r\ntext\r\n");
-    let request = raw(&format!(
-        "X-SES-SOURCE-ARN: arn:aws:ses:r:1:identity/a\r\n{message}"
-    ));
+    let request = raw(&format!("X-SES-SOURCE-ARN: arn:aws:ses:r:1:identity/a\r\n{message}"));
     assert_eq!(content(&send(&request).unwrap()), message);
 }
 

@@ -23,10 +23,7 @@ fn only_a_refusal_that_a_retry_can_overcome_gets_a_status_that_the_sdks_retry() 
 fn the_text_of_an_error_stays_text() {
     let error = Err(Error::new(ErrorKind::Rejected, "<a> & \"b\"\r\n"));
     let json = Response::new(Version::V2, "id", &error);
-    assert_eq!(
-        (json.status, json.error_type),
-        (400, Some("MessageRejected"))
-    );
+    assert_eq!((json.status, json.error_type), (400, Some("MessageRejected")));
     assert_eq!(json.body, r#"{"message":"<a> & \"b\"  "}"#);
     assert_eq!(
         Response::new(Version::V1, "id", &error).body,
@@ -38,11 +35,7 @@ fn the_text_of_an_error_stays_text() {
 
 #[test]
 fn a_submitter_without_a_quota_has_no_daily_limit_and_a_positive_rate() {
-    let answer = Ok(Answer::Account(Account {
-        max_waiting: None,
-        waiting: 0,
-        suppresses: false,
-    }));
+    let answer = Ok(Answer::Account(Account { max_waiting: None, waiting: 0, suppresses: false }));
     let body = Response::new(Version::V2, "id", &answer).body;
     let body: Value = serde_json::from_str(&body).unwrap();
     let quota = json!({ "Max24HourSend": -1, "MaxSendRate": 10_000, "SentLast24Hours": 0 });

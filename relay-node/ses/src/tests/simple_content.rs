@@ -13,10 +13,7 @@ fn compose(request: &Value) -> Box<Mail> {
     let mail = send(request).unwrap();
     let is_clean = |line: &str| line.len() <= 998 && !line.contains(['\r', '\n', '\0']);
     let text = content(&mail);
-    assert!(
-        text.is_ascii() && text.split("\r\n").all(is_clean),
-        "{text}"
-    );
+    assert!(text.is_ascii() && text.split("\r\n").all(is_clean), "{text}");
     mail
 }
 
@@ -26,11 +23,7 @@ fn file(name: &str, bytes: &[u8]) -> Value {
 
 #[test]
 fn plain_text_becomes_a_plain_message_without_bcc() {
-    let request = with(
-        simple(),
-        "Destination.BccAddresses",
-        json!(["eve@c.example"]),
-    );
+    let request = with(simple(), "Destination.BccAddresses", json!(["eve@c.example"]));
     let link = json!([{ "Name": "List-Unsubscribe", "Value": "<https://a.example/u?x=1>" }]);
     let mail = compose(&with(request, HEADERS, link));
     assert_eq!(recipients(&mail), ["bob@b.example", "eve@c.example"]);
@@ -49,16 +42,8 @@ fn display_names_reach_the_reader_and_not_the_envelope() {
         ("\"Lee, Bob\" <bob@b.example>", "Lee, Bob", "bob@b.example"),
         ("Lee, Bob <bob@b.example.>", "Lee, Bob", "bob@b.example"),
         ("Bob :-( <bob@b.example>", "Bob :-(", "bob@b.example"),
-        (
-            "=?utf-8?q?J=C3=B6rg?= <j@b.example>",
-            "J\u{f6}rg",
-            "j@b.example",
-        ),
-        (
-            "\"J\u{f6}rg\" <j@b\u{fc}cher.example>",
-            "J\u{f6}rg",
-            "j@xn--bcher-kva.example",
-        ),
+        ("=?utf-8?q?J=C3=B6rg?= <j@b.example>", "J\u{f6}rg", "j@b.example"),
+        ("\"J\u{f6}rg\" <j@b\u{fc}cher.example>", "J\u{f6}rg", "j@xn--bcher-kva.example"),
     ] {
         let mail = compose(&with(simple(), "Destination.ToAddresses", json!([given])));
         assert_eq!(recipients(&mail), [address]);
@@ -111,16 +96,10 @@ fn an_international_local_part_needs_smtputf8() {
 #[test]
 fn any_subject_and_any_text_arrive_as_they_were_given() {
     for (subject, text) in [
-        (
-            "Gr\u{fc}\u{df}e".to_owned(),
-            "sch\u{f6}ne Gr\u{fc}\u{df}e an alle, die dies lesen".to_owned(),
-        ),
+        ("Gr\u{fc}\u{df}e".to_owned(), "sch\u{f6}ne Gr\u{fc}\u{df}e an alle, die dies lesen".to_owned()),
         ("\u{65e5}".repeat(300), "\u{672c}".repeat(2000)),
         ("x".repeat(2000), "y".repeat(2000)),
-        (
-            "word ".repeat(400) + "end",
-            "a\r\n--=_alternative--\r\nand more text".to_owned(),
-        ),
+        ("word ".repeat(400) + "end", "a\r\n--=_alternative--\r\nand more text".to_owned()),
         ("Controls".to_owned(), "a\u{1}b\0c".to_owned()),
     ] {
         let request = with(with(simple(), SUBJECT, json!(subject)), TEXT, json!(text));
@@ -142,26 +121,12 @@ fn attachments_keep_their_names_and_bytes_and_images_stay_with_the_html() {
     let request = with(simple(), "Content.Simple.Body.Html.Data", json!("<img>"));
     let mail = compose(&with(request, ATTACHMENTS, files));
     let message = MessageParser::default().parse(&mail.content).unwrap();
-    let types = message
-        .parts
-        .iter()
-        .map(|part| part.content_type().unwrap());
+    let types = message.parts.iter().map(|part| part.content_type().unwrap());
     let subtypes: Vec<&str> = types.map(|t| t.subtype().unwrap()).collect();
-    let expected = [
-        "mixed",
-        "related",
-        "alternative",
-        "plain",
-        "html",
-        "png",
-        "pdf",
-    ];
+    let expected = ["mixed", "related", "alternative", "plain", "html", "png", "pdf"];
     assert_eq!(subtypes, expected);
     assert_eq!(message.parts[5].content_id(), Some("logo"));
-    assert_eq!(
-        message.parts[6].attachment_name(),
-        Some("M\u{e4}rz \"1\".pdf")
-    );
+    assert_eq!(message.parts[6].attachment_name(), Some("M\u{e4}rz \"1\".pdf"));
     assert_eq!(message.parts[6].contents(), bytes.as_slice());
 }
 
@@ -182,8 +147,7 @@ fn an_attached_message_cannot_add_a_part() {
 fn no_text_can_add_a_header_field() {
     for line_end in ["\r\n", "\n", "\r", "\0"] {
         let evil = |start: &str| json!(format!("{start}{line_end}Bcc: eve@c.example"));
-        let in_file =
-            |member: &str, start: &str| json!([with(file("a", b""), member, evil(start))]);
+        let in_file = |member: &str, start: &str| json!([with(file("a", b""), member, evil(start))]);
         let name = format!("Ann{line_end}X: y <ann@a.example>");
         for (path, value) in [
             (SUBJECT, evil("Hello")),
@@ -207,22 +171,10 @@ fn no_text_can_add_a_header_field() {
 #[test]
 fn an_incomplete_or_ambiguous_request_is_refused() {
     for (path, value, expected) in [
-        (
-            "FromEmailAddress",
-            Value::Null,
-            "FromEmailAddress or Source is required",
-        ),
+        ("FromEmailAddress", Value::Null, "FromEmailAddress or Source is required"),
         ("Destination", json!({}), "recipient is required"),
-        (
-            "Destination.ToAddresses",
-            json!(["a@a.example, b@b.example"]),
-            "expected local@domain",
-        ),
-        (
-            HEADERS,
-            json!([{ "Name": "bcc", "Value": "a" }]),
-            "cannot be set in Headers",
-        ),
+        ("Destination.ToAddresses", json!(["a@a.example, b@b.example"]), "expected local@domain"),
+        (HEADERS, json!([{ "Name": "bcc", "Value": "a" }]), "cannot be set in Headers"),
         ("Content.Raw.Data", json!(""), "either Raw or Simple"),
     ] {
         let error = send(&with(simple(), path, value)).unwrap_err();
@@ -240,18 +192,11 @@ fn only_the_phrases_of_a_structured_field_are_encoded() {
     let mail = compose(&with_header("reply-to", list));
     let message = MessageParser::default().parse(&mail.content).unwrap();
     let found = message.reply_to().unwrap().iter();
-    let found: Vec<_> = found
-        .map(|to| (to.name().unwrap(), to.address().unwrap()))
-        .collect();
-    assert_eq!(
-        found,
-        [("J\u{f6}, A", "r@a.example"), ("b@, c", "s@a.example")]
-    );
-    for (name, target) in [
-        ("Sender", "<r@a.example>"),
-        ("Disposition-Notification-To", "<r@a.example>"),
-        ("List-Id", "<news.a.example>"),
-    ] {
+    let found: Vec<_> = found.map(|to| (to.name().unwrap(), to.address().unwrap())).collect();
+    assert_eq!(found, [("J\u{f6}, A", "r@a.example"), ("b@, c", "s@a.example")]);
+    for (name, target) in
+        [("Sender", "<r@a.example>"), ("Disposition-Notification-To", "<r@a.example>"), ("List-Id", "<news.a.example>")]
+    {
         let mail = compose(&with_header(name, &format!("J\u{f6} {target}")));
         assert!(content(&mail).contains(&format!(" {target}\r\n")), "{name}");
     }
@@ -262,11 +207,7 @@ fn a_structured_field_that_cannot_be_sent_is_refused_with_the_way_out() {
     let long = format!("<https://a.example/{}>", "a".repeat(1200));
     for (name, value, expected) in [
         ("List-Unsubscribe", long.as_str(), "shorten"),
-        (
-            "List-Unsubscribe",
-            "<https://a.example/\u{fc}>",
-            "percent-encode",
-        ),
+        ("List-Unsubscribe", "<https://a.example/\u{fc}>", "percent-encode"),
         ("List-Id", "<\u{fc}.example>", "ASCII between"),
         ("Reply-To", "j\u{f6}@a.example", "ReplyToAddresses"),
         ("Date", "junk", "a date such as"),
@@ -280,10 +221,7 @@ fn a_structured_field_that_cannot_be_sent_is_refused_with_the_way_out() {
 
 #[test]
 fn a_date_and_a_message_id_may_be_given_once() {
-    for (name, value) in [
-        ("Date", "Sun, 1 Mar 2026 14:30:00 +0100"),
-        ("Message-ID", "<1@a.example>"),
-    ] {
+    for (name, value) in [("Date", "Sun, 1 Mar 2026 14:30:00 +0100"), ("Message-ID", "<1@a.example>")] {
         let mail = compose(&with_header(name, value));
         assert!(content(&mail).contains(&format!("{name}: {value}\r\n")));
         let twice = json!([{ "Name": name, "Value": value }, { "Name": name.to_lowercase(), "Value": value }]);

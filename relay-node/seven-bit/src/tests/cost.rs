@@ -31,10 +31,7 @@ fn work_is_linear_and_memory_is_bounded() {
     const MULTIPART: &str = "Content-Type: multipart/mixed; boundary=b\r\n\r\n";
     for (start, repeated) in [
         ("", "Content-Type: message/rfc822\r\n\r\n"),
-        (
-            "",
-            "Content-Type: multipart/digest; boundary=b\r\n\r\n--b\r\n",
-        ),
+        ("", "Content-Type: multipart/digest; boundary=b\r\n\r\n--b\r\n"),
         (MULTIPART, "--b\r\nü\r\n"),
         (MULTIPART, "--b--x\r\n"),
         ("", "a: ü\r\n"),
@@ -43,10 +40,7 @@ fn work_is_linear_and_memory_is_bounded() {
         ("To: ", "(ü"),
         ("To: ", "\"ü\","),
         ("Content-Type: a/b", ";a=ü"),
-        (
-            "Content-Transfer-Encoding: quoted-printable\r\n\r\nü",
-            " \t",
-        ),
+        ("Content-Transfer-Encoding: quoted-printable\r\n\r\nü", " \t"),
         ("Content-Transfer-Encoding: quoted-printable\r\n\r\nü", "="),
         ("Content-Transfer-Encoding: base64\r\n\r\nQQ==", "ü\r\n"),
         ("\r\nü", " \r"),

@@ -67,10 +67,7 @@ fn unquoted(text: &str) -> Vec<u8> {
     let mut parts = text.split('=');
     let mut out = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        match part
-            .get(..2)
-            .and_then(|hex| u8::from_str_radix(hex, 16).ok())
-        {
+        match part.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
             Some(byte) => {
                 out.push(byte);
                 out.extend_from_slice(&part.as_bytes()[2..]);
@@ -134,10 +131,7 @@ proptest! {
 
 #[test]
 fn multiparts_without_parts_are_texts() {
-    for header in [
-        "Content-Type: multipart/mixed",
-        "Content-Type: multipart/mixed; boundary=b",
-    ] {
+    for header in ["Content-Type: multipart/mixed", "Content-Type: multipart/mixed; boundary=b"] {
         let out = convert(format!("{header}\r\n\r\n--c\r\n\r\nfür dich\r\n").as_bytes()).unwrap();
         let out = String::from_utf8(out).unwrap();
         assert_eq!(
@@ -153,9 +147,7 @@ fn deeply_nested_multiparts_are_converted() {
     for depth in [50, 150] {
         let mut message = String::new();
         for n in 0..depth {
-            message.push_str(&format!(
-                "Content-Type: multipart/mixed; boundary=b{n}\r\n\r\n--b{n}\r\n"
-            ));
+            message.push_str(&format!("Content-Type: multipart/mixed; boundary=b{n}\r\n\r\n--b{n}\r\n"));
         }
         message.push_str("\r\nfür dich\r\n");
         let out = convert(message.as_bytes()).unwrap();
@@ -191,8 +183,5 @@ fn a_boundary_keeps_its_delimiters() {
 fn a_line_that_is_no_field_begins_the_body() {
     let out = convert("Received: x\r\nDear Jörg\r\nSubject: x\r\n".as_bytes()).unwrap();
     let out = String::from_utf8(out).unwrap();
-    assert!(
-        out.ends_with("quoted-printable\r\n\r\nDear J=C3=B6rg\r\nSubject: x\r\n"),
-        "{out}"
-    );
+    assert!(out.ends_with("quoted-printable\r\n\r\nDear J=C3=B6rg\r\nSubject: x\r\n"), "{out}");
 }

@@ -7,11 +7,7 @@ use proptest::prelude::*;
 
 #[derive(Debug, Clone)]
 enum Node {
-    Leaf {
-        kind: &'static str,
-        transfer: &'static str,
-        lines: Vec<Vec<&'static str>>,
-    },
+    Leaf { kind: &'static str, transfer: &'static str, lines: Vec<Vec<&'static str>> },
     Parts(&'static str, Vec<Node>),
     Message(Box<Node>),
 }
@@ -34,16 +30,8 @@ fn leaf() -> impl Strategy<Value = Node> {
     ];
     let transfers = vec!["", "7bit", "8bit", "binary", "quoted-printable", "base64"];
     let lines = prop::collection::vec(prop::collection::vec(word(), 0..8), 0..6);
-    let leaf = (
-        prop::sample::select(kinds),
-        prop::sample::select(transfers),
-        lines,
-    );
-    leaf.prop_map(|(kind, transfer, lines)| Node::Leaf {
-        kind,
-        transfer,
-        lines,
-    })
+    let leaf = (prop::sample::select(kinds), prop::sample::select(transfers), lines);
+    leaf.prop_map(|(kind, transfer, lines)| Node::Leaf { kind, transfer, lines })
 }
 
 fn node() -> impl Strategy<Value = Node> {
@@ -64,11 +52,7 @@ fn node() -> impl Strategy<Value = Node> {
 /// belong to a following delimiter.
 fn write(node: &Node, count: &mut u32, out: &mut String) {
     match node {
-        Node::Leaf {
-            kind,
-            transfer,
-            lines,
-        } => {
+        Node::Leaf { kind, transfer, lines } => {
             out.push_str(kind);
             if !transfer.is_empty() {
                 out.push_str(&format!("Content-Transfer-Encoding: {transfer}\r\n"));
@@ -81,11 +65,7 @@ fn write(node: &Node, count: &mut u32, out: &mut String) {
                 // Leave 8-bit bytes unescaped, and protect significant white space.
                 "quoted-printable" => {
                     let body = body.replace('=', "=3D");
-                    out.push_str(
-                        &body
-                            .replace(" \r\n", "=20\r\n")
-                            .replace("\t\r\n", "=09\r\n"),
-                    );
+                    out.push_str(&body.replace(" \r\n", "=20\r\n").replace("\t\r\n", "=09\r\n"));
                 }
                 _ => out.push_str(&body),
             }
@@ -93,9 +73,7 @@ fn write(node: &Node, count: &mut u32, out: &mut String) {
         Node::Parts(kind, parts) => {
             *count += 1;
             let limit = format!("limit{count}");
-            out.push_str(&format!(
-                "Content-Type: multipart/{kind};\r\n\tboundary=\"{limit}\"\r\n\r\n"
-            ));
+            out.push_str(&format!("Content-Type: multipart/{kind};\r\n\tboundary=\"{limit}\"\r\n\r\n"));
             for part in parts {
                 out.push_str(&format!("--{limit}\r\n"));
                 write(part, count, out);
@@ -103,9 +81,7 @@ fn write(node: &Node, count: &mut u32, out: &mut String) {
             out.push_str(&format!("--{limit}--\r\n"));
         }
         Node::Message(inner) => {
-            out.push_str(
-                "Content-Type: message/rfc822\r\n\r\nSubject: für dich\r\nMIME-Version: 1.0\r\n",
-            );
+            out.push_str("Content-Type: message/rfc822\r\n\r\nSubject: für dich\r\nMIME-Version: 1.0\r\n");
             write(inner, count, out);
         }
     }

@@ -53,11 +53,7 @@ impl Budget {
         self.reserve_within(bytes, self.timeout).await
     }
 
-    pub(super) async fn reserve_within(
-        &self,
-        bytes: usize,
-        timeout: Duration,
-    ) -> Result<Reservation, Refused> {
+    pub(super) async fn reserve_within(&self, bytes: usize, timeout: Duration) -> Result<Reservation, Refused> {
         let reservation = self.memory.reserve(bytes, timeout).await;
         reservation.ok_or_else(Refused::no_space)
     }
@@ -78,11 +74,7 @@ impl Budget {
     }
 
     /// Takes `bytes` of the staging quota, or defers the message after `timeout`.
-    pub(super) async fn reserve_staging(
-        &self,
-        bytes: usize,
-        timeout: Duration,
-    ) -> Result<Reservation, Refused> {
+    pub(super) async fn reserve_staging(&self, bytes: usize, timeout: Duration) -> Result<Reservation, Refused> {
         if let Some(reservation) = self.staging.try_reserve(bytes) {
             return Ok(reservation);
         }
@@ -98,9 +90,7 @@ impl Budget {
     }
 
     fn last_shortage(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.last_shortage
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.last_shortage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -125,12 +115,7 @@ pub(super) struct Piece {
 impl Buffer {
     /// Creates a buffer without memory.
     pub(super) fn empty() -> Self {
-        Self {
-            bytes: BytesMut::new(),
-            reservation: None,
-            capacity: 0,
-            grown_at: Instant::now(),
-        }
+        Self { bytes: BytesMut::new(), reservation: None, capacity: 0, grown_at: Instant::now() }
     }
 
     /// Creates a buffer of [`INITIAL_CAPACITY`], for which `reservation` was reserved.
@@ -170,21 +155,14 @@ impl Buffer {
     }
 
     pub(super) fn into_piece(self) -> Piece {
-        Piece {
-            bytes: self.bytes.freeze(),
-            reservation: self.reservation,
-        }
+        Piece { bytes: self.bytes.freeze(), reservation: self.reservation }
     }
 
     /// Takes the bytes, while their memory stays reserved. A small message is copied out of its
     /// larger buffer, because delivery keeps the result and reserves memory only for its length.
     pub(super) fn take_compact(&mut self) -> Bytes {
         let bytes = mem::take(&mut self.bytes);
-        if bytes.capacity() / 2 > bytes.len() {
-            Bytes::copy_from_slice(&bytes)
-        } else {
-            bytes.freeze()
-        }
+        if bytes.capacity() / 2 > bytes.len() { Bytes::copy_from_slice(&bytes) } else { bytes.freeze() }
     }
 }
 

@@ -13,11 +13,7 @@ pub(crate) struct ReplacementMemory<'a> {
 
 impl<'a> ReplacementMemory<'a> {
     pub(crate) fn new(budget: &'a Budget, max_message_bytes: usize) -> Self {
-        Self {
-            budget,
-            max_bytes: max_message_bytes.min(budget.max_staged()),
-            reservation: None,
-        }
+        Self { budget, max_bytes: max_message_bytes.min(budget.max_staged()), reservation: None }
     }
 
     /// Grows the reservation to `bytes`. It does not wait, because messages that hold their old bodies
@@ -29,9 +25,7 @@ impl<'a> ReplacementMemory<'a> {
         }
         let reserved = self.reservation.as_ref().map_or(0, Reservation::size);
         if bytes > reserved {
-            self.budget
-                .try_reserve(bytes - reserved)?
-                .add_to(&mut self.reservation);
+            self.budget.try_reserve(bytes - reserved)?.add_to(&mut self.reservation);
         }
         Ok(())
     }

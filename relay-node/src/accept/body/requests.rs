@@ -37,11 +37,7 @@ impl RequestQuotas {
 
     /// Returns the quota for a request of `length` bytes.
     fn for_length(&self, length: usize) -> &BodyBudget {
-        if length > MAX_SMALL_BYTES {
-            &self.large
-        } else {
-            &self.small
-        }
+        if length > MAX_SMALL_BYTES { &self.large } else { &self.small }
     }
 }
 

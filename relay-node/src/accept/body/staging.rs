@@ -80,12 +80,7 @@ impl Staging {
     }
 
     /// Offers the next bytes. `has_header`: the header ends in them or before them.
-    pub(super) async fn push(
-        &mut self,
-        bytes: &[u8],
-        has_header: bool,
-        budget: &Budget,
-    ) -> Result<Pushed, Refused> {
+    pub(super) async fn push(&mut self, bytes: &[u8], has_header: bool, budget: &Budget) -> Result<Pushed, Refused> {
         self.window_bytes = self.window_bytes.saturating_add(bytes.len());
         if self.must_yield(budget)? {
             return Ok(Pushed::NoRoom);
@@ -99,8 +94,7 @@ impl Staging {
             if length <= QUOTA_FREE_BYTES {
                 self.grow_without_quota(length, budget).await?;
             } else {
-                self.grow_body(length, limit, budget, budget.timeout)
-                    .await?;
+                self.grow_body(length, limit, budget, budget.timeout).await?;
             }
         } else if !self.has_header {
             if length > MAX_HEADER {
@@ -119,11 +113,7 @@ impl Staging {
         }
         self.buffer.bytes.extend_from_slice(bytes);
         self.has_header = has_header;
-        Ok(if has_header && self.needs == Needs::Header {
-            Pushed::Complete
-        } else {
-            Pushed::Staged
-        })
+        Ok(if has_header && self.needs == Needs::Header { Pushed::Complete } else { Pushed::Staged })
     }
 
     /// Returns the time until [`Self::must_yield`] should be called, or `None` if the message holds
@@ -156,13 +146,7 @@ impl Staging {
     /// Ends staging. `overflow` is what follows the staged bytes and has arrived already.
     pub(super) fn end(self, overflow: Bytes) -> Staged {
         let Piece { bytes, reservation } = self.buffer.into_piece();
-        Staged {
-            prepended: Vec::new(),
-            bytes,
-            overflow,
-            reservation,
-            _quota: self.quota,
-        }
+        Staged { prepended: Vec::new(), bytes, overflow, reservation, _quota: self.quota }
     }
 
     async fn grow_without_quota(&mut self, length: usize, budget: &Budget) -> Result<(), Refused> {
@@ -198,15 +182,8 @@ impl Staging {
     /// Returns the capacity to grow to, or `None` if `length` bytes fit already.
     fn next_capacity(&self, length: usize, limit: usize) -> Option<usize> {
         let capacity = self.buffer.capacity();
-        let step = if capacity < MAX_DOUBLING {
-            capacity
-        } else {
-            capacity / 4
-        };
-        let next = (capacity + step)
-            .max(INITIAL_CAPACITY)
-            .min(limit)
-            .max(length);
+        let step = if capacity < MAX_DOUBLING { capacity } else { capacity / 4 };
+        let next = (capacity + step).max(INITIAL_CAPACITY).min(limit).max(length);
         // The budget counts in KiB.
         (length > capacity).then(|| next.next_multiple_of(1024))
     }

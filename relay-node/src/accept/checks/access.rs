@@ -34,10 +34,8 @@ impl Check for AccessRules {
                     draining.run_until_cancelled(sleep(delay)).await;
                 }
                 Decision::Refuse(reply) => {
-                    recipient.refusing_rule = Some(RefusingRule {
-                        name: ruling.rule,
-                        client_names: self.findings.client_names(),
-                    });
+                    recipient.refusing_rule =
+                        Some(RefusingRule { name: ruling.rule, client_names: self.findings.client_names() });
                     let why = Refusal::Access;
                     return Err(Refused { reply, why });
                 }
@@ -84,10 +82,7 @@ impl AccessRules {
 
 /// Like [`facts`], with the addresses behind the recipient.
 pub(super) fn recipient_facts<'a>(cx: Context<'a>, to: &'a Recipient) -> Facts<'a> {
-    Facts {
-        behind: to.behind(&cx.envelope.policy),
-        ..facts(cx, &to.named)
-    }
+    Facts { behind: to.behind(&cx.envelope.policy), ..facts(cx, &to.named) }
 }
 
 /// Returns what rules can read of the client, the sender and the recipient `to`.
@@ -114,11 +109,7 @@ pub(super) fn facts<'a>(cx: Context<'a>, to: &'a Mailbox) -> Facts<'a> {
 pub(super) struct PostponedRules;
 
 impl Check for PostponedRules {
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let Some(sender) = &message.results.sender else {
             return Ok(Verdict::Accept);
         };

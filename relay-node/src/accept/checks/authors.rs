@@ -12,10 +12,7 @@ use sealane_runtime::blocking;
 use sealane_types::{Mailbox, MessageId};
 
 /// The limits for parsing the header. The size limit is the same as for DKIM signing.
-const LIMITS: Limits = Limits {
-    max_bytes: 256 << 10,
-    ..Limits::DEFAULT
-};
+const LIMITS: Limits = Limits { max_bytes: 256 << 10, ..Limits::DEFAULT };
 
 #[derive(Debug, Default)]
 pub(super) struct Authors {
@@ -29,11 +26,7 @@ impl Check for Authors {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let policy = &cx.envelope.policy;
         self.is_strict = submitter(cx).is_some_and(|name| policy.submitters().checks_authors(name));
-        if self.is_strict {
-            Needs::Header
-        } else {
-            Needs::Envelope
-        }
+        if self.is_strict { Needs::Header } else { Needs::Envelope }
     }
 
     async fn stream(&mut self, _: Context<'_>, chunk: &Chunk<'_>) -> Result<(), Refused> {
@@ -59,10 +52,7 @@ impl Check for Authors {
 
 fn submitter(cx: Context<'_>) -> Option<&str> {
     let client = &cx.envelope.client;
-    client
-        .submitter
-        .as_deref()
-        .filter(|_| client.is_submission())
+    client.submitter.as_deref().filter(|_| client.is_submission())
 }
 
 /// Checks that `submitter` may use all addresses in From and Sender, and that they belong to its
@@ -91,21 +81,12 @@ fn check(
         if fields.next().is_some() {
             return Err(refused(&format!("The message has several {name} fields")));
         }
-        let unreadable = || {
-            refused(&format!(
-                "The {name} field is not a valid list of addresses"
-            ))
-        };
+        let unreadable = || refused(&format!("The {name} field is not a valid list of addresses"));
         for author in mailboxes(field).ok_or_else(unreadable)? {
             let author = Mailbox::parse(&author.to_string()).map_err(|_| unreadable())?;
-            let own = user.map_or(Ok(()), |user| {
-                user.admit_author(policy, submitter, name, &author)
-            });
+            let own = user.map_or(Ok(()), |user| user.admit_author(policy, submitter, name, &author));
             let admitted = policy.admit_author(submitter, name, &author).and(own);
-            admitted.map_err(|reply| Refused {
-                reply,
-                why: Refusal::Sender,
-            })?;
+            admitted.map_err(|reply| Refused { reply, why: Refusal::Sender })?;
         }
     }
     Ok(())
@@ -126,9 +107,7 @@ pub(crate) fn has_bare_line_end(header: &[u8]) -> bool {
 
 fn too_large() -> Refused {
     let (kib, fields) = (LIMITS.max_bytes >> 10, LIMITS.max_fields);
-    refused(&format!(
-        "The From field cannot be checked in a header of more than {kib} KiB or {fields} fields"
-    ))
+    refused(&format!("The From field cannot be checked in a header of more than {kib} KiB or {fields} fields"))
 }
 
 fn refused(text: &str) -> Refused {

@@ -12,8 +12,6 @@ impl Check for Budget {
         if self.0.try_add(policy, role, to.behind(policy).len()) {
             return Ok(());
         }
-        Err(Refused::send_separately(
-            "Too many recipients to apply the rules to, send to this one separately",
-        ))
+        Err(Refused::send_separately("Too many recipients to apply the rules to, send to this one separately"))
     }
 }

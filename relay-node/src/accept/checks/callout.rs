@@ -42,10 +42,7 @@ impl Check for Callout {
         if cx.envelope.client.is_submission() || !policy.domains().asks_next_hop(named) {
             return Ok(());
         }
-        let (identity, document) = (
-            policy.domains().identity(named),
-            policy.domains().key_of(named),
-        );
+        let (identity, document) = (policy.domains().identity(named), policy.domains().key_of(named));
         cx.acceptor.callouts.check(named, identity, document).await
     }
 }
@@ -82,29 +79,13 @@ impl RecipientVerifier {
 
     /// Checks that `mailbox` exists, from the cache or by a callout. `identity` is the cache key,
     /// which is the same for all spellings of the address. `document` is the key of its Domain.
-    async fn check(
-        &self,
-        mailbox: &Mailbox,
-        identity: String,
-        document: String,
-    ) -> Result<(), Refused> {
+    async fn check(&self, mailbox: &Mailbox, identity: String, document: String) -> Result<(), Refused> {
         let known = self.refused.get(&identity);
         let known = known.or_else(|| self.existing.get(&identity));
         let age = known.as_ref().map(|k| k.at.elapsed());
         let result = match (&known, age) {
-            (
-                Some(CachedResult {
-                    rejection: None, ..
-                }),
-                Some(age),
-            ) if age < POSITIVE_TTL => return Ok(()),
-            (
-                Some(CachedResult {
-                    rejection: Some(no),
-                    ..
-                }),
-                Some(age),
-            ) if age < NEGATIVE_TTL => {
+            (Some(CachedResult { rejection: None, .. }), Some(age)) if age < POSITIVE_TTL => return Ok(()),
+            (Some(CachedResult { rejection: Some(no), .. }), Some(age)) if age < NEGATIVE_TTL => {
                 return Err(refused(no));
             }
             _ => self.ask(mailbox, document).await,
@@ -122,10 +103,7 @@ impl RecipientVerifier {
             // Not cached, because an ASCII spelling of the address may have the same identity.
             CalloutResult::NeedsSmtpUtf8 => {
                 let text = "The mailbox server does not accept non-ASCII addresses";
-                Err(Refused {
-                    reply: Reply::new(553, (5, 6, 7), text),
-                    why: Refusal::Recipient,
-                })
+                Err(Refused { reply: Reply::new(553, (5, 6, 7), text), why: Refusal::Recipient })
             }
             CalloutResult::Unknown(_) | CalloutResult::TimedOut => {
                 let why = match result {
@@ -139,10 +117,7 @@ impl RecipientVerifier {
                     return Ok(());
                 }
                 let text = "This recipient cannot be checked now, try again later";
-                Err(Refused {
-                    reply: Reply::new(451, (4, 4, 1), text),
-                    why: Refusal::Recipient,
-                })
+                Err(Refused { reply: Reply::new(451, (4, 4, 1), text), why: Refusal::Recipient })
             }
         }
     }
@@ -174,9 +149,7 @@ impl RecipientVerifier {
     }
 
     fn timed_out(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        self.timed_out
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.timed_out.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -187,14 +160,8 @@ fn refused(rejection: &Reply) -> Refused {
         Some(EnhancedStatus(5, subject, detail)) => (5, subject, detail),
         _ => (5, 1, 1),
     };
-    let words = sanitize(
-        rejection.text.replace('\n', " ").as_bytes(),
-        MAX_QUOTED_BYTES,
-    );
-    Refused {
-        reply: Reply::new(550, status, format!("The mailbox server says: {words}")),
-        why: Refusal::Recipient,
-    }
+    let words = sanitize(rejection.text.replace('\n', " ").as_bytes(), MAX_QUOTED_BYTES);
+    Refused { reply: Reply::new(550, status, format!("The mailbox server says: {words}")), why: Refusal::Recipient }
 }
 
 #[cfg(test)]
@@ -205,11 +172,7 @@ mod tests {
 
     /// Returns a verifier with a fake next hop, a sender that sets its answer, and a count of its
     /// callouts.
-    fn next_hop() -> (
-        RecipientVerifier,
-        watch::Sender<CalloutResult>,
-        watch::Receiver<u32>,
-    ) {
+    fn next_hop() -> (RecipientVerifier, watch::Sender<CalloutResult>, watch::Receiver<u32>) {
         let (call_outs, mut questions) = CalloutClient::new();
         let (set_result, result) = watch::channel(CalloutResult::Accepted);
         let (count, counted) = watch::channel(0);
@@ -242,9 +205,7 @@ mod tests {
         let (recipients, set_result, asked) = next_hop();
         let check = async |local: &str| {
             let mailbox = Mailbox::parse(&format!("{local}@served.example")).unwrap();
-            let checked = recipients
-                .check(&mailbox, local.to_owned(), String::new())
-                .await;
+            let checked = recipients.check(&mailbox, local.to_owned(), String::new()).await;
             checked.map_err(|refused| refused.reply.to_string())
         };
         assert_eq!(check("bob").await, Ok(()));

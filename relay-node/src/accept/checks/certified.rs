@@ -23,10 +23,8 @@ impl Certified {
         let (start, rest) = bytes.split_at(bytes.len().min(name.len()));
         self.tail.extend_from_slice(start);
         self.returns_offer = find(&self.tail, name).is_some() || find(bytes, name).is_some();
-        self.tail
-            .extend_from_slice(&rest[rest.len().saturating_sub(name.len())..]);
-        self.tail
-            .drain(..self.tail.len().saturating_sub(name.len()));
+        self.tail.extend_from_slice(&rest[rest.len().saturating_sub(name.len())..]);
+        self.tail.drain(..self.tail.len().saturating_sub(name.len()));
     }
 }
 
@@ -38,16 +36,9 @@ impl Check for Certified {
         Ok(())
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let (asked, size) = (message.summary.certified_request(), message.size());
-        (cx.envelope
-            .policy
-            .request_certified(&mut message.envelope, &asked, size))
-        .map_err(refused)?;
+        (cx.envelope.policy.request_certified(&mut message.envelope, &asked, size)).map_err(refused)?;
         if self.returns_offer && message.envelope.certified() == CertifiedMail::Unspecified {
             message.envelope.set_certified(CertifiedMail::Answer);
         }
@@ -60,11 +51,7 @@ impl Check for Certified {
 pub(super) struct CertifiedSize;
 
 impl Check for CertifiedSize {
-    async fn finish(
-        &mut self,
-        _: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, _: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         if message.envelope.certified() == CertifiedMail::Request {
             check_certified_size(message.size()).map_err(refused)?;
         }
@@ -78,17 +65,11 @@ impl Check for CertifiedSize {
 pub(super) struct SignedReply;
 
 impl Check for SignedReply {
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         // The header does not show an inline signature, but a Content document finds it.
-        let is_signed = message.summary.fields.is_signed()
-            || message.entry.content.iter().any(|c| c.signed == "pass");
+        let is_signed = message.summary.fields.is_signed() || message.entry.content.iter().any(|c| c.signed == "pass");
         let is_served = |r: &v1::Recipient| {
-            DomainName::parse(&r.domain())
-                .is_ok_and(|domain| cx.envelope.policy.domains().serves(&domain))
+            DomainName::parse(&r.domain()).is_ok_and(|domain| cx.envelope.policy.domains().serves(&domain))
         };
         if is_signed
             && message.envelope.certified() == CertifiedMail::Unspecified
@@ -112,8 +93,7 @@ mod tests {
 
     #[test]
     fn the_token_of_an_offer_is_found_in_chunks_of_any_size() {
-        let dsn =
-            format!("Subject: Undelivered Mail Returned to Sender\r\n\r\n{TOKEN_FIELD}: x\r\n");
+        let dsn = format!("Subject: Undelivered Mail Returned to Sender\r\n\r\n{TOKEN_FIELD}: x\r\n");
         for size in 1..=dsn.len() {
             let finds = |text: &str| {
                 let mut check = Certified::default();
@@ -122,10 +102,7 @@ mod tests {
                     check.returns_offer
                 })
             };
-            assert!(
-                finds(&dsn) && !finds(&dsn.replace("Token", "Other")),
-                "{size}"
-            );
+            assert!(finds(&dsn) && !finds(&dsn.replace("Token", "Other")), "{size}");
         }
     }
 }

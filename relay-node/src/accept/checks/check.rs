@@ -45,11 +45,7 @@ pub(super) trait Check: Default {
     }
 
     /// Checks the complete message.
-    async fn finish(
-        &mut self,
-        _cx: Context<'_>,
-        _message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, _cx: Context<'_>, _message: &mut Message<'_>) -> Result<Verdict, Refused> {
         Ok(Verdict::Accept)
     }
 }
@@ -82,11 +78,7 @@ pub(super) enum Verdict {
 impl Verdict {
     /// Holds the message if there is any reason to.
     pub(super) fn hold_for(reasons: &[String]) -> Self {
-        if reasons.is_empty() {
-            Self::Accept
-        } else {
-            Self::Hold(reasons.join("; "))
-        }
+        if reasons.is_empty() { Self::Accept } else { Self::Hold(reasons.join("; ")) }
     }
 }
 

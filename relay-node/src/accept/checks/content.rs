@@ -25,9 +25,7 @@ use protection::{Promises, Protected, Protection};
 use sealane_policy::{ContentRule, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
-use sealane_wire::v1::{
-    ContentCheck, CoveredRecipients, content_check::Basis, content_document::Otherwise,
-};
+use sealane_wire::v1::{ContentCheck, CoveredRecipients, content_check::Basis, content_document::Otherwise};
 use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 use verdict::Violation;
 
@@ -43,22 +41,14 @@ fn has_rules(cx: Context<'_>) -> bool {
 
 impl Check for ContentRules {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
-        if has_rules(cx) {
-            Needs::WholeBody
-        } else {
-            Needs::Envelope
-        }
+        if has_rules(cx) { Needs::WholeBody } else { Needs::Envelope }
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let outbound = message.results.protection.take();
         let outbound = outbound.filter(|_| message.staged.is_some());
-        let mut protection = outbound
-            .map(|outbound| Protection::new(&cx.acceptor.protector, *outbound, &message.envelope));
+        let mut protection =
+            outbound.map(|outbound| Protection::new(&cx.acceptor.protector, *outbound, &message.envelope));
         if !has_rules(cx) && protection.is_none() {
             return Ok(Verdict::Accept);
         }
@@ -68,16 +58,9 @@ impl Check for ContentRules {
             Some(protection) => Box::pin(protection.look_up(policy, has_rules(cx))).await,
             None => DiscoveredKeys::default(),
         };
-        let inner_rules = || {
-            cx.envelope
-                .draft
-                .inner_signature_rules(policy, &message.envelope)
-        };
+        let inner_rules = || cx.envelope.draft.inner_signature_rules(policy, &message.envelope);
         let job = Job {
-            postponed: blocking::if_large(
-                message.envelope.recipients.len() * RECIPIENT_BYTES,
-                inner_rules,
-            ),
+            postponed: blocking::if_large(message.envelope.recipients.len() * RECIPIENT_BYTES, inner_rules),
             policy: policy.clone(),
             cache: cache.clone(),
             demands: cx.envelope.draft.content_rules().clone(),
@@ -96,11 +79,7 @@ impl Check for ContentRules {
             evaluation.promises.add_to(plan);
         }
         if !evaluation.postponed.is_empty() {
-            message
-                .envelope
-                .plan
-                .get_or_insert_default()
-                .inner_signatures = evaluation.postponed;
+            message.envelope.plan.get_or_insert_default().inner_signatures = evaluation.postponed;
         }
         message.entry.content = evaluation.checks;
         message.results.content = evaluation.results;
@@ -140,14 +119,8 @@ impl Job {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs();
         let has_rules = !self.demands.is_empty();
-        let Protected {
-            signed,
-            encrypted,
-            promises,
-        } = match &self.protection {
-            Some(protection) => {
-                protection.apply(&self.policy, &self.keys, &self.content, has_rules, now)?
-            }
+        let Protected { signed, encrypted, promises } = match &self.protection {
+            Some(protection) => protection.apply(&self.policy, &self.keys, &self.content, has_rules, now)?,
             None => Protected::default(),
         };
         if !self.postponed.is_empty() && !inner::is_postponed(&self.content) {
@@ -190,11 +163,7 @@ impl Job {
             }
             for (index, mut check) in verdict::checks(rule, &findings).into_iter().enumerate() {
                 let is_relays_encryption = encrypted.is_some() && index == found;
-                check.set_basis(if is_relays_encryption {
-                    Basis::Planned
-                } else {
-                    basis
-                });
+                check.set_basis(if is_relays_encryption { Basis::Planned } else { basis });
                 checks.push(check);
             }
             for result in verdict::results(rule, &findings) {
@@ -204,13 +173,6 @@ impl Job {
             }
         }
         checks.truncate(MAX_CHECKS);
-        Ok(Evaluation {
-            rejection,
-            results,
-            holds,
-            checks,
-            promises,
-            postponed: self.postponed,
-        })
+        Ok(Evaluation { rejection, results, holds, checks, promises, postponed: self.postponed })
     }
 }

@@ -55,9 +55,7 @@ impl Acceptor {
         lease: &Lease,
         reason: &str,
     ) -> Vec<String> {
-        inner_signatures(self, policy, lease, Err(reason))
-            .await
-            .holds
+        inner_signatures(self, policy, lease, Err(reason)).await.holds
     }
 
     /// Inspects the `decrypted` form of the leased message, which the queue has `encrypted`. The error
@@ -72,20 +70,14 @@ impl Acceptor {
         let arrival = lease.arrival.clone().unwrap_or_default();
         let client = Arc::new(client(lease, &arrival));
         let hooks = self.inspector.filters(&client);
-        if hooks.is_empty() && !policy.has_flow_rules() && lease.inner_signature_rules().is_empty()
-        {
-            return Ok(Inspection {
-                message: decrypted,
-                ..Default::default()
-            });
+        if hooks.is_empty() && !policy.has_flow_rules() && lease.inner_signature_rules().is_empty() {
+            return Ok(Inspection { message: decrypted, ..Default::default() });
         }
         // The signature is checked before any edit.
         let mut content = Bytes::from(decrypted);
         let inner = inner_signatures(self, policy, lease, Ok(&content)).await;
         let (mut flow, mut holds) = (FlowRules::default(), inner.holds);
-        let envelope = self
-            .envelope(policy, client, lease, &mut flow, &mut holds)
-            .await;
+        let envelope = self.envelope(policy, client, lease, &mut flow, &mut holds).await;
         let envelope = envelope.map_err(|refused| refused.reply)?;
         let cx = Context::new(self, &envelope);
         let checks = arrival.checks.iter();
@@ -94,8 +86,7 @@ impl Acceptor {
         let own = content.split_to(own_bytes(&content));
         let mut findings = Vec::new();
         let mut round = Round::new(cx, lease.key.id, facts, Some(content));
-        let (late, early): (Vec<_>, Vec<_>) =
-            hooks.into_iter().partition(|(_, config)| config.after_flow);
+        let (late, early): (Vec<_>, Vec<_>) = hooks.into_iter().partition(|(_, config)| config.after_flow);
         holds.extend(ask_each(early, &mut round, &mut findings).await?);
 
         let content = round.mail.content.get_or_insert_default();
@@ -112,11 +103,7 @@ impl Acceptor {
         holds.extend(ask_each(late, &mut round, &mut findings).await?);
         let content = round.mail.content.unwrap_or_default();
 
-        let clauses: Vec<_> = findings
-            .iter()
-            .map(ToString::to_string)
-            .chain(inner.results)
-            .collect();
+        let clauses: Vec<_> = findings.iter().map(ToString::to_string).chain(inner.results).collect();
         let verdicts = results::field(cx, &clauses).unwrap_or_default();
         let message = [&own[..], verdicts.as_bytes(), &content].concat();
         Ok(Inspection {
@@ -145,8 +132,7 @@ impl Acceptor {
         for to in &lease.envelope.recipients {
             let mut recipient = Recipient::new(to.mailbox.clone());
             recipient.mailboxes.push(to.mailbox.clone());
-            flow.rcpt(Context::new(self, &envelope), &mut recipient)
-                .await?;
+            flow.rcpt(Context::new(self, &envelope), &mut recipient).await?;
             envelope.add(recipient, &asked)?;
         }
         let mut budget = Budget::default();
@@ -154,10 +140,7 @@ impl Acceptor {
             let (cx, mut recipient) = (Context::new(self, &envelope), Recipient::new(named));
             if policy.has_flow_rules() {
                 // Rules also cover the groups behind an address. One that the directory refuses has none.
-                recipient.mailboxes = policy
-                    .domains()
-                    .mailboxes(&recipient.named)
-                    .unwrap_or_default();
+                recipient.mailboxes = policy.domains().mailboxes(&recipient.named).unwrap_or_default();
                 match DirectoryCheck.rcpt(cx, &mut recipient).await {
                     Err(refused) if refused.reply.code < 500 => return Err(refused),
                     _ => recipient.mailboxes.clear(),
@@ -165,10 +148,7 @@ impl Acceptor {
             }
             flow.rcpt(cx, &mut recipient).await?;
             let charged = budget.rcpt(cx, &mut recipient).await;
-            if charged
-                .and_then(|()| envelope.add(recipient, &asked))
-                .is_err()
-            {
+            if charged.and_then(|()| envelope.add(recipient, &asked)).is_err() {
                 holds.push("too many addresses to apply the rules to".to_owned());
                 break;
             }
@@ -201,21 +181,11 @@ async fn ask_each(
 /// Returns the distinct addresses that may have led to the leased recipients. A client chooses its ORCPT,
 /// so they may only add to the rules for the recipients themselves.
 fn other_addresses(lease: &Lease) -> Vec<Mailbox> {
-    let mut known: HashSet<_> = lease
-        .envelope
-        .recipients
-        .iter()
-        .map(|to| to.mailbox.to_string())
-        .collect();
-    let originals = lease
-        .mail()
-        .recipients
-        .into_iter()
-        .filter_map(|to| to.original);
+    let mut known: HashSet<_> = lease.envelope.recipients.iter().map(|to| to.mailbox.to_string()).collect();
+    let originals = lease.mail().recipients.into_iter().filter_map(|to| to.original);
     let aliases = lease.plan.iter().flat_map(|plan| &plan.named);
     let all = originals.chain(aliases.flat_map(|text| Mailbox::parse(text)));
-    all.filter(|address| known.insert(address.to_string()))
-        .collect()
+    all.filter(|address| known.insert(address.to_string())).collect()
 }
 
 /// Describes the client from the entry record, which does not have its certificate.

@@ -19,23 +19,16 @@ impl Check for DirectoryCheck {
             return Ok(());
         };
         let admitted = user.admit_sender(&envelope.policy, submitter, &envelope.reverse_path);
-        admitted.map_err(|reply| Refused {
-            reply,
-            why: Refusal::Sender,
-        })
+        admitted.map_err(|reply| Refused { reply, why: Refusal::Sender })
     }
 
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let policy = &cx.envelope.policy;
-        if (recipient.mailboxes.iter())
-            .all(|mailbox| policy.domains().directory_of(mailbox).is_none())
-        {
+        if (recipient.mailboxes.iter()).all(|mailbox| policy.domains().directory_of(mailbox).is_none()) {
             return Ok(());
         }
-        let taken = AcceptedRecipient {
-            named: recipient.named.clone(),
-            mailboxes: mem::take(&mut recipient.mailboxes),
-        };
+        let taken =
+            AcceptedRecipient { named: recipient.named.clone(), mailboxes: mem::take(&mut recipient.mailboxes) };
         let (directories, role) = (&cx.acceptor.directories, cx.envelope.client.role());
         let expanded = Box::pin(directories.expand(policy, role, &taken)).await;
         (recipient.mailboxes, recipient.paths) = expanded.map_err(refused)?;
@@ -48,11 +41,6 @@ fn refused(cause: NotExpanded) -> Refused {
     match cause {
         NotExpanded::Refused(reply) => Refused { reply, why },
         // The status is "directory server failure" (RFC 3463 section 3.5).
-        NotExpanded::Unavailable => Refused::new(
-            why,
-            451,
-            (4, 4, 3),
-            "The directory does not answer, try again later",
-        ),
+        NotExpanded::Unavailable => Refused::new(why, 451, (4, 4, 3), "The directory does not answer, try again later"),
     }
 }

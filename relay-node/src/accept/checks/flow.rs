@@ -24,8 +24,7 @@ use crate::{
 use bytes::Bytes;
 use edits::HeaderEdits;
 use sealane_policy::{
-    Action, Candidate, Findings, FlowRefusal, FlowRefusalCause, FlowRule, Match, ReceivedMessage,
-    Rewrite, Undecided,
+    Action, Candidate, Findings, FlowRefusal, FlowRefusalCause, FlowRule, Match, ReceivedMessage, Rewrite, Undecided,
 };
 use sealane_runtime::blocking;
 use sealane_types::MessageId;
@@ -73,11 +72,7 @@ impl Check for FlowRules {
         }
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         match &mut self.run {
             Some(run) => Box::pin(run.finish(cx, message)).await,
             None => Ok(Verdict::Accept),
@@ -164,11 +159,7 @@ impl Run {
     }
 
     /// Returns the rules that match, among those that are `wanted`.
-    fn matches(
-        &self,
-        wanted: fn(&FlowRule) -> bool,
-        results: &[(&str, &str)],
-    ) -> Result<Vec<Match>, Refused> {
+    fn matches(&self, wanted: fn(&FlowRule) -> bool, results: &[(&str, &str)]) -> Result<Vec<Match>, Refused> {
         let work = self.candidates.len() * self.recipient_count;
         let work = work.saturating_mul(MATCH_BYTES + self.field_bytes);
         let candidates = self.candidates.iter().filter(|c| wanted(c.rule()));
@@ -197,12 +188,7 @@ impl Run {
     }
 
     /// Returns `staged` with the edits of `matches`, or `None` if they make none.
-    async fn edit(
-        &mut self,
-        cx: Context<'_>,
-        matches: &[Match],
-        staged: &Bytes,
-    ) -> Result<Option<Bytes>, Refused> {
+    async fn edit(&mut self, cx: Context<'_>, matches: &[Match], staged: &Bytes) -> Result<Option<Bytes>, Refused> {
         let mut edits = HeaderEdits::new(matches.iter().flat_map(|m| m.rule.actions()));
         if edits.is_empty() {
             return Ok(None);
@@ -210,14 +196,9 @@ impl Run {
         let signature = content::demanded_signature(cx, staged).await?;
         if let Some(target) = edits.author() {
             let old = blocking::if_large(staged.len(), || author::of(staged));
-            let rewrite = cx
-                .envelope
-                .draft
-                .rewrite(&cx.envelope.policy, target, old.as_ref());
+            let rewrite = cx.envelope.draft.rewrite(&cx.envelope.policy, target, old.as_ref());
             let leaves_protection = |new| content::would_lose_protection(cx, staged, new);
-            match signature != DemandedSignature::None
-                || rewrite.address().is_some_and(leaves_protection)
-            {
+            match signature != DemandedSignature::None || rewrite.address().is_some_and(leaves_protection) {
                 true => self.withheld.push(Action::RewriteFrom(target).name()),
                 false => self.rewrite = rewrite,
             }
@@ -231,11 +212,7 @@ impl Run {
         Ok(edited.map(Bytes::from))
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let results = message.results.sender.as_ref().map(|facts| facts.named());
         let matches = self.matches(|_| true, results.as_ref().map_or(&[], |all| all))?;
         if matches.is_empty() {
@@ -249,22 +226,11 @@ impl Run {
         }
         forget_removed_requests(cx, &matches, &mut message.envelope);
         let (envelope, size) = (cx.envelope, message.size());
-        let original_sender = self
-            .rewrite
-            .address()
-            .map(|_| message.envelope.reverse_path.clone());
-        let applied = (envelope.draft).apply_flow(
-            &envelope.policy,
-            &matches,
-            &self.rewrite,
-            size,
-            &mut message.envelope,
-        );
+        let original_sender = self.rewrite.address().map(|_| message.envelope.reverse_path.clone());
+        let applied =
+            (envelope.draft).apply_flow(&envelope.policy, &matches, &self.rewrite, size, &mut message.envelope);
         let mut plan = applied.map_err(|refusal| {
-            refusal
-                .rule
-                .key()
-                .clone_into(&mut message.results.refusing_rule);
+            refusal.rule.key().clone_into(&mut message.results.refusing_rule);
             refused(refusal)
         })?;
         let rules = matches.iter().take(MAX_RECORDED_RULES);

@@ -36,12 +36,7 @@ pub(super) struct Hooks {
 
 impl Check for Hooks {
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        if !cx
-            .acceptor
-            .inspector
-            .services(&cx.envelope.client)
-            .is_empty()
-        {
+        if !cx.acceptor.inspector.services(&cx.envelope.client).is_empty() {
             self.services.ask_all(cx, recipient).boxed().await?;
         }
         self.filters.rcpt(cx, recipient).await
@@ -49,11 +44,7 @@ impl Check for Hooks {
 
     fn data(&mut self, cx: Context<'_>, id: MessageId) -> Needs {
         let needs = self.filters.data(cx, id);
-        if self.services.has_fields() {
-            needs.max(Needs::Header)
-        } else {
-            needs
-        }
+        if self.services.has_fields() { needs.max(Needs::Header) } else { needs }
     }
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
@@ -67,11 +58,7 @@ impl Check for Hooks {
         Ok(Verdict::Edit(Edit::Replace(content)))
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let mut holds = Vec::from_iter(self.services.hold.take());
         if let Verdict::Hold(reason) = self.filters.finish(cx, message).await? {
             holds.push(reason);
@@ -81,17 +68,9 @@ impl Check for Hooks {
 }
 
 /// Counts the refusal of a recipient, and names its `hook` for the log and the search.
-fn refuse_recipient(
-    cx: Context<'_>,
-    hook: &str,
-    recipient: &mut Recipient,
-    reply: Reply,
-) -> Refused {
+fn refuse_recipient(cx: Context<'_>, hook: &str, recipient: &mut Recipient, reply: Reply) -> Refused {
     cx.acceptor.metrics.checked(&format!("x-{hook}"), "refused");
-    recipient.refusing_rule = Some(RefusingRule {
-        name: format!("hook {hook}"),
-        ..RefusingRule::default()
-    });
+    recipient.refusing_rule = Some(RefusingRule { name: format!("hook {hook}"), ..RefusingRule::default() });
     let why = Refusal::Hook;
     Refused { reply, why }
 }
@@ -104,17 +83,11 @@ async fn client_name(cx: Context<'_>) -> String {
     }
     let ip = envelope.client.ip().map(|ip| ip.to_canonical());
     let name = Box::pin(acceptor.inspector.client_name(ip)).await;
-    envelope
-        .client_name
-        .get_or_init(|| name.unwrap_or_default())
-        .clone()
+    envelope.client_name.get_or_init(|| name.unwrap_or_default()).clone()
 }
 
 async fn describe_with_name(cx: Context<'_>) -> Mail {
-    Mail {
-        client_name: client_name(cx).await,
-        ..describe(cx)
-    }
+    Mail { client_name: client_name(cx).await, ..describe(cx) }
 }
 
 /// Returns what hooks are told about the client and the sender, except for the client's host name.

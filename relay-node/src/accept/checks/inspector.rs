@@ -31,9 +31,7 @@ pub(crate) struct Inspector {
 
 impl Inspector {
     pub(crate) fn new(config: &RelayNodeConfig, resolver: Arc<Resolver>) -> anyhow::Result<Self> {
-        let ChecksConfig {
-            senders, timeout, ..
-        } = config.checks;
+        let ChecksConfig { senders, timeout, .. } = config.checks;
         Ok(Self {
             checker: senders.then(|| Checker::new(resolver.clone(), timeout.0)),
             dmarc_counter: DmarcCounter::default(),
@@ -47,9 +45,7 @@ impl Inspector {
 
     /// Returns the verifier of SPF, DKIM, DMARC and ARC, if it applies to mail from `client`.
     pub(super) fn checker(&self, client: &Client) -> Option<&Checker> {
-        self.checker
-            .as_ref()
-            .filter(|_| !client.is_submission() && client.pickup.is_none())
+        self.checker.as_ref().filter(|_| !client.is_submission() && client.pickup.is_none())
     }
 
     /// Returns the hooks that judge the content of mail from `client`.
@@ -64,16 +60,8 @@ impl Inspector {
 
     /// Returns the hooks whose latest call has failed.
     pub(crate) fn failures(&self) -> Vec<sealane_wire::v1::HookFailure> {
-        let filters = self
-            .hooks
-            .filters
-            .iter()
-            .map(|(hook, _)| (hook.settings(), &hook.last_failure));
-        let services = self
-            .hooks
-            .services
-            .iter()
-            .map(|(hook, _)| (hook.settings(), &hook.last_failure));
+        let filters = self.hooks.filters.iter().map(|(hook, _)| (hook.settings(), &hook.last_failure));
+        let services = self.hooks.services.iter().map(|(hook, _)| (hook.settings(), &hook.last_failure));
         let failures = filters.chain(services).filter_map(|(settings, failure)| {
             Some(sealane_wire::v1::HookFailure {
                 cause: failure.cause()?,
@@ -86,20 +74,14 @@ impl Inspector {
 
     /// Whether any hook can edit mail from `client`.
     pub(super) fn has_editing_hook(&self, client: &Client) -> bool {
-        self.filters(client)
-            .iter()
-            .any(|(_, config)| config.edits())
-            || self
-                .services(client)
-                .iter()
-                .any(|(_, config)| config.edits())
+        self.filters(client).iter().any(|(_, config)| config.edits())
+            || self.services(client).iter().any(|(_, config)| config.edits())
     }
 
     /// Warns once if a hook could sign a forgery from `client`. `sealane doctor` does too, but only on
     /// a machine that has the relay's configuration.
     pub(super) fn warn_of_forgeries(&self, hook: &HookConfig, client: &Client) {
-        if client.is_trusted() && hook.may_sign_forgeries() && self.forgery_warning.set(()).is_ok()
-        {
+        if client.is_trusted() && hook.may_sign_forgeries() && self.forgery_warning.set(()).is_ok() {
             tracing::warn!(
                 hook = hook.name,
                 submitter = client.submitter.as_deref(),
@@ -137,6 +119,5 @@ fn applying<'a, T>(hooks: &'a [Configured<T>], client: &Client) -> Vec<&'a Confi
         }
     };
     let all = hooks.iter();
-    all.filter(|(_, config)| config.is_on(listener) && filters_client(config))
-        .collect()
+    all.filter(|(_, config)| config.is_on(listener) && filters_client(config)).collect()
 }

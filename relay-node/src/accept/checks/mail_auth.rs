@@ -34,8 +34,7 @@ impl Check for MailAuth {
         let envelope = cx.envelope;
         if !envelope.client.is_submission()
             && let Some(first) = envelope.first_recipient()
-            && envelope.policy.domains().dmarc(first)
-                != envelope.policy.domains().dmarc(&recipient.named)
+            && envelope.policy.domains().dmarc(first) != envelope.policy.domains().dmarc(&recipient.named)
         {
             return Err(Refused::send_separately(
                 "This domain has other rules for DMARC than the one before, send to it separately",
@@ -59,11 +58,7 @@ impl Check for MailAuth {
             return Ok(());
         };
         // Only parsing a large header is expensive. The body is just hashed, one read at a time.
-        let parsed = if evidence.is_in_header() {
-            evidence.kept()
-        } else {
-            0
-        };
+        let parsed = if evidence.is_in_header() { evidence.kept() } else { 0 };
         blocking::if_large(parsed, || evidence.push(chunk.received))
             .map_err(|e| Refused::new(Refusal::Size, 552, (5, 3, 4), &e.to_string()))?;
         let covered = FREE_BYTES + self.reserved;
@@ -76,11 +71,7 @@ impl Check for MailAuth {
         Ok(())
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let Context { acceptor, envelope } = cx;
         let client = &envelope.client;
         let checker = acceptor.inspector.checker(client);
@@ -92,21 +83,14 @@ impl Check for MailAuth {
             helo: client.helo.clone(),
             reverse_path: envelope.sender_address(),
         };
-        let rule = envelope
-            .first_recipient()
-            .map(|to| envelope.policy.domains().dmarc(to));
+        let rule = envelope.first_recipient().map(|to| envelope.policy.domains().dmarc(to));
         let rule = rule.unwrap_or_default();
         // If the header never ended, it has not been searched for signatures yet, so assume that it
         // has some.
-        let is_costly = evidence.has_costly_signatures()
-            || evidence.is_in_header()
-            || evidence.kept() > blocking::MAX_INLINE_BYTES;
+        let is_costly =
+            evidence.has_costly_signatures() || evidence.is_in_header() || evidence.kept() > blocking::MAX_INLINE_BYTES;
         let checking = Box::pin(checker.check(evidence, &session, &rule.sealers));
-        let report = if is_costly {
-            blocking::poll_in_place(checking).await
-        } else {
-            checking.await
-        };
+        let report = if is_costly { blocking::poll_in_place(checking).await } else { checking.await };
         let refusal = report.refusal().filter(|_| !rule.observes);
         if is_reported(envelope) {
             let feedback = checker.feedback(evidence, &session, &report, refusal.is_some());
@@ -121,17 +105,9 @@ impl Check for MailAuth {
             let why = Refusal::Authentication;
             return Err(Refused { reply, why });
         }
-        let is_for_reports = |to| {
-            envelope
-                .policy
-                .domains()
-                .takes_reports(to, ReportKind::Dmarc)
-        };
-        if report.facts.dmarc == "temperror"
-            && envelope.only_recipient().is_some_and(is_for_reports)
-        {
-            let text =
-                "A report counts only if it passes DMARC, and DNS does not answer: try again later";
+        let is_for_reports = |to| envelope.policy.domains().takes_reports(to, ReportKind::Dmarc);
+        if report.facts.dmarc == "temperror" && envelope.only_recipient().is_some_and(is_for_reports) {
+            let text = "A report counts only if it passes DMARC, and DNS does not answer: try again later";
             return Err(Refused::new(Refusal::Authentication, 451, (4, 7, 26), text));
         }
         message.results.sender = Some(report.facts);

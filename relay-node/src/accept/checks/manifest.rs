@@ -19,11 +19,7 @@ impl Check for RecordManifest {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         self.is_wanted = cx.envelope.draft.manifest_keeper().is_some();
         // A record is no reason to refuse or defer a message that is large or slow.
-        if self.is_wanted {
-            Needs::BodyIfItFits
-        } else {
-            Needs::Envelope
-        }
+        if self.is_wanted { Needs::BodyIfItFits } else { Needs::Envelope }
     }
 
     async fn header(&mut self, _: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
@@ -33,11 +29,7 @@ impl Check for RecordManifest {
         Ok(Verdict::Accept)
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         message.entry.manifest = self.of_header.take();
         if self.is_wanted
             && let Some(staged) = &message.staged
@@ -55,11 +47,7 @@ impl Check for RecordManifest {
 async fn read(content: Bytes, parse: fn(&[u8]) -> Manifest) -> Result<Box<v1::Manifest>, Refused> {
     let manifest = blocking::run(move || parse(&content)).await;
     let manifest = manifest.map_err(|_| Refused::unchecked())?;
-    let attachment = |a: Attachment| v1::ManifestAttachment {
-        name: a.name,
-        size: a.size,
-        sha256: a.sha256.into(),
-    };
+    let attachment = |a: Attachment| v1::ManifestAttachment { name: a.name, size: a.size, sha256: a.sha256.into() };
     Ok(Box::new(v1::Manifest {
         subject: manifest.subject,
         attachments: manifest.attachments.into_iter().map(attachment).collect(),

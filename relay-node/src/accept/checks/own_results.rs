@@ -23,11 +23,7 @@ impl Check for OwnResults {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         // If there are Content rules, stage the header so that each field is examined whole, which
         // the streaming header filter cannot do.
-        if cx.envelope.policy.contents().iter().len() > 0 {
-            Needs::Header
-        } else {
-            Needs::Envelope
-        }
+        if cx.envelope.policy.contents().iter().len() > 0 { Needs::Header } else { Needs::Envelope }
     }
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
@@ -35,11 +31,7 @@ impl Check for OwnResults {
             return Ok(Verdict::Accept);
         }
         let kept = remove(cx, staged).await?;
-        Ok(if kept.len() == staged.len() {
-            Verdict::Accept
-        } else {
-            Verdict::Edit(Edit::Replace(kept))
-        })
+        Ok(if kept.len() == staged.len() { Verdict::Accept } else { Verdict::Edit(Edit::Replace(kept)) })
     }
 }
 
@@ -86,11 +78,9 @@ mod tests {
         let kept = "Authentication-Results: other.example; x=pass\r\nTo: a\r\n b\r\n";
         let body = "\r\nAuthentication-Results: relay.example; text\r\n";
         for field in removed {
-            for message in [
-                format!("{field}{kept}{body}"),
-                format!("{kept}{field}{body}"),
-                format!("{kept}{field}{field}{body}"),
-            ] {
+            for message in
+                [format!("{field}{kept}{body}"), format!("{kept}{field}{body}"), format!("{kept}{field}{field}{body}")]
+            {
                 let left = without_own_results(Bytes::from(message), "relay.example");
                 assert_eq!(left, format!("{kept}{body}"), "{field}");
             }

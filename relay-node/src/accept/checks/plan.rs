@@ -31,11 +31,7 @@ impl Check for GivenAuthors {
         Ok(Verdict::Accept)
     }
 
-    async fn finish(
-        &mut self,
-        _: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, _: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         message.results.given_authors = std::mem::take(&mut self.0);
         Ok(Verdict::Accept)
     }
@@ -70,8 +66,7 @@ impl Check for Planning {
         let envelope = cx.envelope;
         let work = envelope.draft.recipients().len() * RECIPIENT_BYTES;
         // A copy or a new sender can add to the plan too.
-        let may_be_rewritten =
-            envelope.draft.may_be_protected(&envelope.policy) && envelope.policy.has_flow_rules();
+        let may_be_rewritten = envelope.draft.may_be_protected(&envelope.policy) && envelope.policy.has_flow_rules();
         if blocking::if_large(work, || envelope.draft.is_protected(&envelope.policy, &[])) {
             Needs::WholeBody
         } else if depends_on_authors(cx) || may_be_rewritten {
@@ -87,26 +82,17 @@ impl Check for Planning {
         Ok(Verdict::Accept)
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         self.authors.append(&mut message.results.given_authors);
         let (policy, envelope) = (&cx.envelope.policy, &mut message.envelope);
         let (draft, authors) = (&cx.envelope.draft, &self.authors);
         let checked = draft.check_requests(policy, authors, envelope);
-        checked.map_err(|reply| Refused {
-            reply,
-            why: Refusal::Content,
-        })?;
+        checked.map_err(|reply| Refused { reply, why: Refusal::Content })?;
         let work = |envelope: &v1::Envelope| match draft.may_be_protected(policy) {
             true => envelope.recipients.len() * RECIPIENT_BYTES,
             false => 0,
         };
-        blocking::if_large(work(envelope), || {
-            draft.store_paths(policy, authors, envelope)
-        });
+        blocking::if_large(work(envelope), || draft.store_paths(policy, authors, envelope));
         resolve_copies(cx, envelope).await;
         message.results.protection = blocking::if_large(work(envelope), || {
             draft.store_protection(policy, authors, envelope, |mail, plan| {
@@ -136,9 +122,7 @@ async fn resolve_copies(cx: Context<'_>, envelope: &mut v1::Envelope) {
         if let Ok(Ok(members)) = asking.await {
             let work = (envelope.recipients.len() + members.mailboxes.len()) * RECIPIENT_BYTES;
             // If the group is too large, delivery finds that again, and holds the copy.
-            let _ = blocking::if_large(work, || {
-                policy.resolve(envelope, submitter, number, members)
-            });
+            let _ = blocking::if_large(work, || policy.resolve(envelope, submitter, number, members));
         }
     }
 }
@@ -173,19 +157,10 @@ mod tests {
     fn every_domain_that_a_reader_may_take_for_the_authors_is_found() {
         for (header, expected) in [
             ("From: Ann <ann@Law.Example>", "law.example"),
-            (
-                "from: \"ann@law.example via\"\r\n <list@b.example>",
-                "b.example",
-            ),
+            ("from: \"ann@law.example via\"\r\n <list@b.example>", "b.example"),
             ("From: Lee, Ann <ann@law.example>", "law.example"),
-            (
-                "From: a@b.example, ann@law.example",
-                "b.example law.example",
-            ),
-            (
-                "From: a@b.example\r\nFrom : ann@law.example.",
-                "b.example law.example",
-            ),
+            ("From: a@b.example, ann@law.example", "b.example law.example"),
+            ("From: a@b.example\r\nFrom : ann@law.example.", "b.example law.example"),
             ("From: <ann@law.example", "law.example"),
             ("From: ann@b\u{fc}cher.example", "xn--bcher-kva.example"),
             ("From: root\r\nTo: bob@b.example", ""),
@@ -199,10 +174,7 @@ mod tests {
 
     #[test]
     fn from_fields_are_bounded_in_size_and_in_number() {
-        let long = format!(
-            "From: {}\r\n\r\n",
-            "a@b.example, ".repeat(MAX_FROM_BYTES / 12)
-        );
+        let long = format!("From: {}\r\n\r\n", "a@b.example, ".repeat(MAX_FROM_BYTES / 12));
         let many = format!("{}\r\n", "From:\r\n".repeat(MAX_FROM_BYTES + 1));
         assert_eq!(author_domains(long.as_bytes()), None);
         assert_eq!(author_domains(many.as_bytes()), None);

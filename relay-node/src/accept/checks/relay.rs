@@ -17,15 +17,11 @@ impl Check for Relay {
         let (policy, client) = (&cx.envelope.policy, &cx.envelope.client);
         // The policy may have removed the client's network from its submitter since the client
         // connected.
-        let is_current = |name: &&str| {
-            !client.by_network
-                || client.ip().and_then(|ip| policy.submitters().at(ip)) == Some(*name)
-        };
+        let is_current =
+            |name: &&str| !client.by_network || client.ip().and_then(|ip| policy.submitters().at(ip)) == Some(*name);
         let submitter = client.submitter.as_deref().filter(is_current);
         if let Some(name) = submitter {
-            let admitted = policy
-                .submitters()
-                .admit(ListenerRole::of(client.listener), name);
+            let admitted = policy.submitters().admit(ListenerRole::of(client.listener), name);
             admitted.map_err(refused_sender)?;
         }
         sender(policy, client.role(), submitter, &cx.envelope.reverse_path)
@@ -64,16 +60,9 @@ fn refused_sender(reply: Reply) -> Refused {
 
 /// Checks whether the policy admits the recipient of a RCPT command, and returns the mailboxes to
 /// deliver to.
-fn recipient(
-    policy: &PolicySnapshot,
-    role: ListenerRole,
-    mailbox: &Mailbox,
-) -> Result<AcceptedRecipient, Refused> {
+fn recipient(policy: &PolicySnapshot, role: ListenerRole, mailbox: &Mailbox) -> Result<AcceptedRecipient, Refused> {
     let admitted = policy.admit_recipient(role, mailbox, world::now_ms());
-    admitted.map_err(|reply| Refused {
-        reply,
-        why: Refusal::Recipient,
-    })
+    admitted.map_err(|reply| Refused { reply, why: Refusal::Recipient })
 }
 
 /// Returns the name of the policy document that admitted the message, for its entry record.
@@ -94,15 +83,9 @@ mod tests {
     use sealane_wire::v1::{self, document::Kind};
 
     fn policy() -> PolicySnapshot {
-        let alias = |local: &str, mailboxes: Vec<String>| v1::Alias {
-            local_part: local.into(),
-            mailboxes,
-        };
+        let alias = |local: &str, mailboxes: Vec<String>| v1::Alias { local_part: local.into(), mailboxes };
         let many = (0..1001).map(|n| format!("u{n}@own.example")).collect();
-        let aliases = vec![
-            alias("postmaster", vec!["ann@own.example".into()]),
-            alias("many", many),
-        ];
+        let aliases = vec![alias("postmaster", vec!["ann@own.example".into()]), alias("many", many)];
         let documents = vec![
             v1::Document {
                 kind: Some(Kind::Domain(v1::DomainDocument {
@@ -127,11 +110,7 @@ mod tests {
                 })),
             },
         ];
-        PolicySnapshot::from_wire(&v1::PolicySet {
-            revision: 1,
-            documents,
-        })
-        .unwrap()
+        PolicySnapshot::from_wire(&v1::PolicySet { revision: 1, documents }).unwrap()
     }
 
     #[test]
@@ -149,14 +128,8 @@ mod tests {
             ("many@any.example", Some((550, "5.2.4"))),
         ] {
             let got = recipient(&p, ListenerRole::Mx, &Mailbox::parse(to).unwrap());
-            let got = got
-                .err()
-                .map(|r| (r.reply.code, r.reply.enhanced.unwrap().to_string()));
-            assert_eq!(
-                got,
-                code.map(|(c, e): (u16, &str)| (c, e.to_owned())),
-                "{to}"
-            );
+            let got = got.err().map(|r| (r.reply.code, r.reply.enhanced.unwrap().to_string()));
+            assert_eq!(got, code.map(|(c, e): (u16, &str)| (c, e.to_owned())), "{to}");
         }
     }
 
@@ -165,10 +138,7 @@ mod tests {
         for listener in [ListenerRole::Mx, ListenerRole::Submission] {
             for to in ["postmaster", "PostMaster@any.example"] {
                 let taken = recipient(&policy(), listener, &Mailbox::parse(to).unwrap()).unwrap();
-                assert_eq!(
-                    taken.mailboxes,
-                    [Mailbox::parse("ann@own.example").unwrap()]
-                );
+                assert_eq!(taken.mailboxes, [Mailbox::parse("ann@own.example").unwrap()]);
                 assert!(taken.named.to_string().ends_with("aster@any.example"));
             }
         }
@@ -178,42 +148,11 @@ mod tests {
     fn submitters_send_only_as_themselves_but_to_anyone() {
         let p = policy();
         let path = |s| ReversePath::parse(s).unwrap();
-        assert!(
-            sender(
-                &p,
-                ListenerRole::Submission,
-                Some("alice"),
-                &path("alice@own.example")
-            )
-            .is_ok()
-        );
+        assert!(sender(&p, ListenerRole::Submission, Some("alice"), &path("alice@own.example")).is_ok());
         assert!(sender(&p, ListenerRole::Submission, Some("alice"), &path("")).is_ok());
-        assert!(
-            sender(
-                &p,
-                ListenerRole::Submission,
-                Some("alice"),
-                &path("bob@own.example")
-            )
-            .is_err()
-        );
-        assert!(
-            sender(
-                &p,
-                ListenerRole::Submission,
-                None,
-                &path("alice@own.example")
-            )
-            .is_err()
-        );
+        assert!(sender(&p, ListenerRole::Submission, Some("alice"), &path("bob@own.example")).is_err());
+        assert!(sender(&p, ListenerRole::Submission, None, &path("alice@own.example")).is_err());
         assert!(sender(&p, ListenerRole::Mx, None, &path("anyone@served.example")).is_ok());
-        assert!(
-            recipient(
-                &p,
-                ListenerRole::Submission,
-                &Mailbox::parse("x@elsewhere.example").unwrap()
-            )
-            .is_ok()
-        );
+        assert!(recipient(&p, ListenerRole::Submission, &Mailbox::parse("x@elsewhere.example").unwrap()).is_ok());
     }
 }

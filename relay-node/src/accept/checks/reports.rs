@@ -49,8 +49,7 @@ pub(super) struct Reports {
 impl Check for Reports {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let policy = &cx.envelope.policy;
-        let may_return_notice =
-            policy.protections().has_pickup() && cx.envelope.reverse_path.mailbox().is_none();
+        let may_return_notice = policy.protections().has_pickup() && cx.envelope.reverse_path.mailbox().is_none();
         if !policy.reads_reports() && !may_return_notice {
             return Needs::Envelope;
         }
@@ -144,11 +143,7 @@ mod tests {
         let id = MessageId::new(ShardId::new(2).expect("in range"), 5, [9; 9]);
         let claims_of = |header: String| {
             claims(
-                &Report {
-                    feedback_type: "abuse".into(),
-                    returned_header: header.into_bytes(),
-                    ..Report::default()
-                },
+                &Report { feedback_type: "abuse".into(), returned_header: header.into_bytes(), ..Report::default() },
                 field::NAME,
             )
         };

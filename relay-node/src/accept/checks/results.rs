@@ -16,11 +16,7 @@ const MAX_TEXT: usize = 200;
 pub(super) struct ResultsField;
 
 impl Check for ResultsField {
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let results = &message.results;
         message.entry.checks = results.findings.iter().map(to_record).collect();
         if message.staged.is_none() {

@@ -20,11 +20,7 @@ pub(super) struct SrsAuthors {
 
 impl Check for SrsAuthors {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
-        if cx.envelope.draft.has_srs() {
-            Needs::Header
-        } else {
-            Needs::Envelope
-        }
+        if cx.envelope.draft.has_srs() { Needs::Header } else { Needs::Envelope }
     }
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
@@ -33,11 +29,7 @@ impl Check for SrsAuthors {
         Ok(Verdict::Accept)
     }
 
-    async fn finish(
-        &mut self,
-        _: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, _: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         if !self.may_rewrite {
             message.envelope.srs.clear();
         }
@@ -51,17 +43,13 @@ fn has_foreign_authors(envelope: &Envelope, message: &[u8]) -> bool {
     let Ok(header) = Header::parse_within(message, Limits::DEFAULT) else {
         return false;
     };
-    if header.fields().any(|field| field.is_malformed())
-        || has_bare_line_end(message.split_at(header.body_offset()).0)
+    if header.fields().any(|field| field.is_malformed()) || has_bare_line_end(message.split_at(header.body_offset()).0)
     {
         return false;
     }
     let is_foreign = |author: &address::Mailbox| {
-        Mailbox::parse(&author.to_string())
-            .is_ok_and(|author| envelope.draft.allows_srs_for(&envelope.policy, &author))
+        Mailbox::parse(&author.to_string()).is_ok_and(|author| envelope.draft.allows_srs_for(&envelope.policy, &author))
     };
     let mut fields = header.all("From");
-    fields.all(|field| {
-        address::parse(&field.text()).is_ok_and(|list| list.mailboxes.iter().all(is_foreign))
-    })
+    fields.all(|field| address::parse(&field.text()).is_ok_and(|list| list.mailboxes.iter().all(is_foreign)))
 }

@@ -121,19 +121,11 @@ fn merge(events: &[v1::Event]) -> Option<v1::Event> {
 impl Check for SuppressionList {
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
         let submitter = cx.envelope.client.submitter.as_deref();
-        let Some(name) = submitter.filter(|name| cx.envelope.policy.submitters().suppresses(name))
-        else {
+        let Some(name) = submitter.filter(|name| cx.envelope.policy.submitters().suppresses(name)) else {
             return Ok(());
         };
         // Boxed, so that the future of every other recipient stays small.
-        Box::pin(check(
-            cx,
-            &cx.acceptor.suppressions,
-            name,
-            to,
-            &mut self.skipped,
-        ))
-        .await
+        Box::pin(check(cx, &cx.acceptor.suppressions, name, to, &mut self.skipped)).await
     }
 }
 
@@ -158,10 +150,7 @@ async fn check(
         Ok(None) | Err(SuppressionError::Invalid(_)) => return Ok(()),
         Err(error) => return Err(unavailable(&error)),
     };
-    let wait = cx
-        .acceptor
-        .refusal_pacer
-        .take_turn(submitter, Instant::now());
+    let wait = cx.acceptor.refusal_pacer.take_turn(submitter, Instant::now());
     let wait = wait.ok_or_else(|| {
         let text = "Too many suppressed recipients, try again later";
         Refused::new(Refusal::Suppressed, 451, (4, 7, 1), text)
@@ -199,9 +188,7 @@ async fn check(
         reason: entry.reason().name().to_owned(),
         ..Default::default()
     };
-    if cx.envelope.client.listener == Listener::Https
-        && cx.envelope.policy.submitters().skips_suppressed(submitter)
-    {
+    if cx.envelope.client.listener == Listener::Https && cx.envelope.policy.submitters().skips_suppressed(submitter) {
         *skipped = Some(Box::new(event));
     } else {
         let recorded = cluster.record_suppressed(&event).await;
@@ -264,10 +251,7 @@ mod tests {
             let text = refusal(&entry).to_string();
             text.replace("Recipient was put on the suppression list on ", "")
         };
-        assert_eq!(
-            reply(Reason::Bounce, &[1; 16]),
-            "550 5.1.1 2023-11-14 after a bounce: 550 5.1.1 User??unknown"
-        );
+        assert_eq!(reply(Reason::Bounce, &[1; 16]), "550 5.1.1 2023-11-14 after a bounce: 550 5.1.1 User??unknown");
         for (reason, expected) in [
             (Reason::Bounce, "550 5.1.1 2023-11-14 after a bounce"),
             (Reason::Complaint, "550 5.7.1 2023-11-14 after a complaint"),

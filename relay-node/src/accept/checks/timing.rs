@@ -29,10 +29,7 @@ pub(crate) fn offer(now_ms: u64) -> Event {
 }
 
 fn refused(text: String) -> Refused {
-    Refused {
-        reply: Reply::new(501, (5, 5, 4), text),
-        why: Refusal::Sender,
-    }
+    Refused { reply: Reply::new(501, (5, 5, 4), text), why: Refusal::Sender }
 }
 
 impl Check for Timing {
@@ -41,11 +38,7 @@ impl Check for Timing {
         Ok(())
     }
 
-    async fn finish(
-        &mut self,
-        _: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, _: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         message.envelope.deliver_by = self.deliver_by;
         message.envelope.release_at_ms = self.release_at_ms;
         Ok(Verdict::Accept)
@@ -76,10 +69,7 @@ impl Timing {
             let text = "The time for the delivery (BY) is over before the message is released";
             return Err(refused(text.to_owned()));
         }
-        Ok(Self {
-            deliver_by,
-            release_at_ms,
-        })
+        Ok(Self { deliver_by, release_at_ms })
     }
 }
 
@@ -93,36 +83,20 @@ mod tests {
     #[test]
     fn rfc4865_4_2_a_hold_has_a_limit_and_ends_before_the_time_for_the_delivery() {
         let longest = u64::from(MAX_HOLD_SECONDS) * 1000;
-        let by = |seconds| DeliverBy {
-            seconds,
-            notify: false,
-            trace: true,
-        };
+        let by = |seconds| DeliverBy { seconds, notify: false, trace: true };
         for (hold, by, expected) in [
             (None, None, Some((0, None))),
             (Some(Hold::For(60)), None, Some((NOW + 60_000, None))),
-            (
-                Some(Hold::For(MAX_HOLD_SECONDS)),
-                None,
-                Some((NOW + longest, None)),
-            ),
+            (Some(Hold::For(MAX_HOLD_SECONDS)), None, Some((NOW + longest, None))),
             (Some(Hold::For(MAX_HOLD_SECONDS + 1)), None, None),
             (Some(Hold::Until(NOW + 1)), None, Some((NOW + 1, None))),
             (Some(Hold::Until(NOW + longest + 1)), None, None),
             (Some(Hold::Until(NOW - 1)), None, Some((0, None))),
             (None, Some(by(60)), Some((0, Some(NOW + 60_000)))),
-            (
-                Some(Hold::For(59)),
-                Some(by(60)),
-                Some((NOW + 59_000, Some(NOW + 60_000))),
-            ),
+            (Some(Hold::For(59)), Some(by(60)), Some((NOW + 59_000, Some(NOW + 60_000)))),
             (Some(Hold::For(60)), Some(by(60)), None),
         ] {
-            let asked = MailParameters {
-                hold,
-                by,
-                ..Default::default()
-            };
+            let asked = MailParameters { hold, by, ..Default::default() };
             let timing = Timing::new(&asked, NOW).ok();
             let found = timing.map(|t| (t.release_at_ms, t.deliver_by.map(|by| by.at_ms)));
             assert_eq!(found, expected, "{hold:?} {by:?}");

@@ -16,9 +16,7 @@ pub(super) struct RemoveUntrusted(UntrustedFields);
 impl Check for RemoveUntrusted {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let envelope = cx.envelope;
-        self.0 = envelope
-            .policy
-            .untrusted_fields(envelope.client.submitter.as_deref(), &envelope.draft);
+        self.0 = envelope.policy.untrusted_fields(envelope.client.submitter.as_deref(), &envelope.draft);
         match self.0 == UntrustedFields::default() {
             true => Needs::Envelope,
             false => Needs::Header,
@@ -30,14 +28,11 @@ impl Check for RemoveUntrusted {
         if untrusted == UntrustedFields::default() {
             return Ok(Verdict::Accept);
         }
-        let edits = Edits::default()
-            .remove_if(move |field| lenient_names(field).any(|name| untrusted.has(&name)));
-        Ok(
-            match blocking::if_large(staged.len(), || edits.apply(staged)) {
-                Cow::Owned(edited) => Verdict::Edit(Edit::Replace(edited.into())),
-                Cow::Borrowed(_) => Verdict::Accept,
-            },
-        )
+        let edits = Edits::default().remove_if(move |field| lenient_names(field).any(|name| untrusted.has(&name)));
+        Ok(match blocking::if_large(staged.len(), || edits.apply(staged)) {
+            Cow::Owned(edited) => Verdict::Edit(Edit::Replace(edited.into())),
+            Cow::Borrowed(_) => Verdict::Accept,
+        })
     }
 }
 
@@ -48,13 +43,8 @@ fn lenient_names<'a>(field: &Field<'a>) -> impl Iterator<Item = String> + use<'a
     let name = |line: &[u8]| {
         let before_colon = line.iter().take_while(|byte| **byte != b':');
         let visible = before_colon.filter(|byte| byte.is_ascii_graphic());
-        visible
-            .map(|byte| char::from(byte.to_ascii_lowercase()))
-            .collect()
+        visible.map(|byte| char::from(byte.to_ascii_lowercase())).collect()
     };
-    let after_bare_cr = raw
-        .split(|byte| *byte == b'\r')
-        .skip(1)
-        .filter(|line| !line.starts_with(b"\n"));
+    let after_bare_cr = raw.split(|byte| *byte == b'\r').skip(1).filter(|line| !line.starts_with(b"\n"));
     std::iter::once(raw).chain(after_bare_cr).map(name)
 }

@@ -23,32 +23,21 @@ pub(in crate::accept) fn text(value: &[u8], with_name: bool) -> String {
 
 /// Whether an address is valid and one word, which `message forget` recognises in a text.
 pub(super) fn is_plain(address: &str) -> bool {
-    !address.contains(|c: char| c.is_whitespace() || "<>()[],;:".contains(c))
-        && Mailbox::parse(address).is_ok()
+    !address.contains(|c: char| c.is_whitespace() || "<>()[],;:".contains(c)) && Mailbox::parse(address).is_ok()
 }
 
 /// Returns the text before `address`, or else the comment behind it, as in `root@host (Cron Daemon)`.
 fn name(value: &[u8], address: &str) -> String {
     let decoded = decode_field_text(value);
     let (before, behind) = decoded.rsplit_once(address).unwrap_or_default();
-    let comment = || {
-        Some(
-            behind
-                .trim_start_matches(['>', ' '])
-                .strip_prefix('(')?
-                .split_once(')')?
-                .0,
-        )
-    };
+    let comment = || Some(behind.trim_start_matches(['>', ' ']).strip_prefix('(')?.split_once(')')?.0);
     let name = match before.trim_end_matches(['<', ' ', '\t']) {
         "" => comment().unwrap_or_default(),
         name => name,
     };
     // Brackets in a name could pass for the address.
     let name = subject_text(&name.replace(['"', '\\'], "").replace(['<', '>'], " "));
-    name[..name.floor_char_boundary(MAX_NAME_BYTES)]
-        .trim_end()
-        .to_owned()
+    name[..name.floor_char_boundary(MAX_NAME_BYTES)].trim_end().to_owned()
 }
 
 #[cfg(test)]

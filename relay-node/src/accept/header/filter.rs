@@ -93,10 +93,7 @@ impl HeaderFilter {
 
     /// Creates the filter for a submission, which also removes Bcc and Resent-Bcc.
     pub(crate) fn of_submission() -> Self {
-        Self {
-            blind_copies: true,
-            ..Self::of_relayed()
-        }
+        Self { blind_copies: true, ..Self::of_relayed() }
     }
 
     /// Also removes the Authentication-Results fields of `own_name`, if there is one.
@@ -159,8 +156,7 @@ impl HeaderFilter {
                     if action == LineAction::Capture && self.blind_copies {
                         let room = MAX_REQUEST_BYTES.saturating_sub(self.certified_request.len());
                         let line = rest.get(..end.unwrap_or(rest.len()));
-                        self.certified_request
-                            .extend(line.unwrap_or_default().iter().take(room));
+                        self.certified_request.extend(line.unwrap_or_default().iter().take(room));
                     }
                     if let (LineAction::CaptureSes, Some(fields)) = (action, &mut self.ses_fields) {
                         let room = MAX_SES_BYTES.saturating_sub(fields.len());
@@ -204,10 +200,7 @@ impl HeaderFilter {
         match Line::classify(start.get(..2).unwrap_or(start)) {
             Some(Line::Empty { .. }) => return Some(Position::Body),
             Some(Line::Continuation)
-                if matches!(
-                    before,
-                    LineAction::Remove | LineAction::Capture | LineAction::CaptureSes
-                ) =>
+                if matches!(before, LineAction::Remove | LineAction::Capture | LineAction::CaptureSes) =>
             {
                 return Some(Position::Line(before));
             }
@@ -219,11 +212,7 @@ impl HeaderFilter {
         }
         let blind: &[&str] = if self.blind_copies { &BCC_FIELDS } else { &[] };
         let removed = blind.iter().map(|name| (*name, LineAction::Remove));
-        let for_ses: &[&str] = if self.ses_fields.is_some() {
-            &PARAMETER_FIELDS
-        } else {
-            &[]
-        };
+        let for_ses: &[&str] = if self.ses_fields.is_some() { &PARAMETER_FIELDS } else { &[] };
         let removed = removed.chain(for_ses.iter().map(|name| (*name, LineAction::CaptureSes)));
         for (name, action) in removed.chain([(REQUEST_FIELD, LineAction::Capture)]) {
             match Line::begins_field(start, name) {
@@ -284,11 +273,7 @@ mod tests {
         let whole = filter().pass(bytes.clone());
         for cut in 0..=bytes.len() {
             let mut f = filter();
-            let pieces = [
-                f.pass(bytes.slice(..cut)),
-                f.pass(Bytes::new()),
-                f.pass(bytes.slice(cut..)),
-            ];
+            let pieces = [f.pass(bytes.slice(..cut)), f.pass(Bytes::new()), f.pass(bytes.slice(cut..))];
             assert_eq!(pieces.concat(), whole, "{text:?} cut at {cut}");
         }
         let mut f = filter();
@@ -321,23 +306,11 @@ mod tests {
 
     #[test]
     fn a_repaired_header_has_a_from_field_and_ends_before_the_text() {
-        let repairing = || HeaderFilter {
-            missing_author: Some("From: s\r\n".into()),
-            ..HeaderFilter::of_submission()
-        };
+        let repairing = || HeaderFilter { missing_author: Some("From: s\r\n".into()), ..HeaderFilter::of_submission() };
         for (text, expected) in [
-            (
-                "from : a\r\n b\r\n\r\nno field\r\n",
-                "from : a\r\n b\r\n\r\nno field\r\n",
-            ),
-            (
-                "To: a\r\nBcc: b\r\n\r\nFrom: c\r\n",
-                "To: a\r\nFrom: s\r\n\r\nFrom: c\r\n",
-            ),
-            (
-                "From: a\r\nDisk full: sda\r\nTo: b\r\n",
-                "From: a\r\n\r\nDisk full: sda\r\nTo: b\r\n",
-            ),
+            ("from : a\r\n b\r\n\r\nno field\r\n", "from : a\r\n b\r\n\r\nno field\r\n"),
+            ("To: a\r\nBcc: b\r\n\r\nFrom: c\r\n", "To: a\r\nFrom: s\r\n\r\nFrom: c\r\n"),
+            ("From: a\r\nDisk full: sda\r\nTo: b\r\n", "From: a\r\n\r\nDisk full: sda\r\nTo: b\r\n"),
             ("From root Mon\r\nHello\r\n", "From: s\r\n\r\nHello\r\n"),
         ] {
             assert_eq!(left(repairing, text), expected);
@@ -347,10 +320,7 @@ mod tests {
     #[test]
     fn leading_mbox_separators_are_removed() {
         for (text, expected) in [
-            (
-                "From root Mon Nov 23 12:00:00 2026\r\nTo: a\r\n",
-                "To: a\r\n",
-            ),
+            ("From root Mon Nov 23 12:00:00 2026\r\nTo: a\r\n", "To: a\r\n"),
             (">From root\r\n>>From x\r\nFrom y\r\nTo: a\r\n", "To: a\r\n"),
             ("From x\r\n\r\nFrom y\r\n", "\r\nFrom y\r\n"),
             ("From: a\r\nFrom b\r\n", "From: a\r\nFrom b\r\n"),
@@ -376,10 +346,7 @@ mod tests {
         assert_eq!(submitted, format!("To: a\r\n{rest}"));
         let relayed = left(HeaderFilter::of_relayed, text);
         assert_eq!(relayed, format!("To: a\r\nBcc: b\r\n{rest}"));
-        for (filter, expected) in [
-            (HeaderFilter::of_submission(), "request"),
-            (HeaderFilter::of_relayed(), ""),
-        ] {
+        for (filter, expected) in [(HeaderFilter::of_submission(), "request"), (HeaderFilter::of_relayed(), "")] {
             let mut filter = filter;
             for byte in text.bytes() {
                 filter.pass(Bytes::copy_from_slice(&[byte]));
@@ -393,10 +360,7 @@ mod tests {
         for (text, expected) in [
             ("To: a\r\n\rx\r\nBcc: b\r\n", "To: a\r\n\rx\r\n"),
             ("To: a\n\nBcc: b\n", "To: a\n\nBcc: b\n"),
-            (
-                "To: a\r\nno field\r\n \r\nBcc: b\r\n",
-                "To: a\r\nno field\r\n \r\n",
-            ),
+            ("To: a\r\nno field\r\n \r\nBcc: b\r\n", "To: a\r\nno field\r\n \r\n"),
         ] {
             assert_eq!(left(HeaderFilter::of_submission, text), expected);
         }

@@ -25,10 +25,7 @@ impl Summary {
 
     /// Returns the labels that the transport has `given`, or else those in the header. A message does
     /// not fail because these cannot be read.
-    pub(in crate::accept) fn labels(
-        &self,
-        given: Option<Box<MessageLabels>>,
-    ) -> Option<Box<MessageLabels>> {
+    pub(in crate::accept) fn labels(&self, given: Option<Box<MessageLabels>>) -> Option<Box<MessageLabels>> {
         let read = || {
             let header = Header::parse(self.filter.ses_fields.as_deref().unwrap_or_default());
             let labels = Labels::new(Vec::new(), None, &header).unwrap_or_default();
@@ -43,11 +40,7 @@ impl Summary {
 pub(crate) fn of_request(policy: &PolicySnapshot, mail: &Mail) -> Option<MessageLabels> {
     let lists = policy.has_webhooks().then(|| {
         let header = Header::parse(&mail.content);
-        ["From", "To"].map(|name| {
-            header
-                .first(name)
-                .map_or_else(Vec::new, |field| addresses(field.value()))
-        })
+        ["From", "To"].map(|name| header.first(name).map_or_else(Vec::new, |field| addresses(field.value())))
     });
     to_record(mail.labels.clone(), lists)
 }
@@ -60,10 +53,7 @@ fn to_record(labels: Labels, lists: Option<[Vec<String>; 2]>) -> Option<MessageL
     }
     let tag = |Label { name, value }: Label| MessageLabel { name, value };
     // Python's mail library writes a long X-Metadata as encoded-words, and its reader expects JSON.
-    let field = |Label { name, value }: Label| MessageLabel {
-        name,
-        value: decode_field_text(value.as_bytes()),
-    };
+    let field = |Label { name, value }: Label| MessageLabel { name, value: decode_field_text(value.as_bytes()) };
     Some(MessageLabels {
         tags: labels.tags.into_iter().map(tag).collect(),
         configuration_set: labels.configuration_set,
@@ -82,9 +72,7 @@ fn addresses(value: &[u8]) -> Vec<String> {
         mailboxes.pop();
     }
     let all = mailboxes.iter().map(ToString::to_string);
-    all.filter(|text| is_plain(text))
-        .take(MAX_ADDRESSES)
-        .collect()
+    all.filter(|text| is_plain(text)).take(MAX_ADDRESSES).collect()
 }
 
 #[cfg(test)]
@@ -125,10 +113,7 @@ mod tests {
     fn the_fields_for_ses_become_labels_and_are_not_delivered() {
         let (left, labels) = scan(WEBHOOK, submitter(), FOR_SES);
         assert_eq!(left, REST);
-        let tags = labels
-            .tags
-            .iter()
-            .map(|t| format!("{}={}", t.name, t.value));
+        let tags = labels.tags.iter().map(|t| format!("{}={}", t.name, t.value));
         assert_eq!(tags.collect::<Vec<_>>(), ["a=1", "b=2"]);
         assert_eq!(labels.configuration_set, "set");
         assert_eq!(labels.from, ["a@a.example"]);
@@ -140,10 +125,7 @@ mod tests {
         let whole = format!("{FOR_SES}{REST}");
         let (left, labels) = scan(WEBHOOK, mx_client(), FOR_SES);
         assert_eq!((&left, labels.tags.len()), (&whole, 0));
-        assert_eq!(
-            scan(SMARTHOST, submitter(), FOR_SES),
-            (whole, Box::default())
-        );
+        assert_eq!(scan(SMARTHOST, submitter(), FOR_SES), (whole, Box::default()));
     }
 
     #[test]

@@ -30,46 +30,26 @@ pub(crate) struct LoopMarks(Vec<(String, BTreeSet<String>)>);
 
 impl LoopMarks {
     /// Returns the field for the delivery of the message `id` to `recipients`, with its line end.
-    pub(crate) fn field<'a>(
-        key: &SigningKey,
-        id: MessageId,
-        recipients: impl Iterator<Item = &'a Mailbox>,
-    ) -> String {
+    pub(crate) fn field<'a>(key: &SigningKey, id: MessageId, recipients: impl Iterator<Item = &'a Mailbox>) -> String {
         let id = id.to_string();
-        let mut hashes: Vec<_> = recipients
-            .map(|mailbox| hash(key, &id, &mailbox.to_string()))
-            .collect();
+        let mut hashes: Vec<_> = recipients.map(|mailbox| hash(key, &id, &mailbox.to_string())).collect();
         let padding = hashes.len()..hashes.len().next_multiple_of(PADDED_HASHES);
         hashes.extend(padding.map(|number| hash(key, &id, &number.to_string())));
         hashes.sort();
-        let lines: Vec<_> = hashes
-            .chunks(HASHES_PER_LINE)
-            .map(|line| line.join(" "))
-            .collect();
+        let lines: Vec<_> = hashes.chunks(HASHES_PER_LINE).map(|line| line.join(" ")).collect();
         format!("{NAME}: {id}\r\n\t{}\r\n", lines.join("\r\n\t"))
     }
 
     pub(crate) fn read(header: Header<'_>) -> Self {
         let mark = |text: String| {
             let mut words = text.split_ascii_whitespace().map(str::to_owned);
-            Some((
-                words.next().filter(|id| id.len() <= MAX_ID_BYTES)?,
-                words.collect(),
-            ))
+            Some((words.next().filter(|id| id.len() <= MAX_ID_BYTES)?, words.collect()))
         };
-        Self(
-            header
-                .all(NAME)
-                .take(MAX_FIELDS)
-                .filter_map(|field| mark(field.text()))
-                .collect(),
-        )
+        Self(header.all(NAME).take(MAX_FIELDS).filter_map(|field| mark(field.text())).collect())
     }
 
     /// Whether we have delivered the message to `recipient` before.
     pub(crate) fn has(&self, key: &SigningKey, recipient: &Mailbox) -> bool {
-        self.0
-            .iter()
-            .any(|(id, hashes)| hashes.contains(&hash(key, id, &recipient.to_string())))
+        self.0.iter().any(|(id, hashes)| hashes.contains(&hash(key, id, &recipient.to_string())))
     }
 }

@@ -51,19 +51,10 @@ impl Prefix {
             priority: envelope.parameters.priority,
             at: Timestamp::now(),
         };
-        let mut header = if client.is_submission() {
-            received.header_of_submission()
-        } else {
-            received.header()
-        };
-        let trace_field = acceptor
-            .trace_key()
-            .map(|key| TraceField::reserve(key, envelope, &acceptor.relay, id, &mut header));
-        Self {
-            header,
-            trace_field,
-            added_message_id: None,
-        }
+        let mut header = if client.is_submission() { received.header_of_submission() } else { received.header() };
+        let trace_field =
+            acceptor.trace_key().map(|key| TraceField::reserve(key, envelope, &acceptor.relay, id, &mut header));
+        Self { header, trace_field, added_message_id: None }
     }
 
     /// Returns the provisional fields, with which the first piece has to begin.
@@ -74,10 +65,7 @@ impl Prefix {
     /// Returns the Date and Message-ID fields that a complete message with these `fields` will get.
     pub(crate) fn supplied_fields(&self, fields: &HeaderScan) -> String {
         let header = &self.header;
-        let all = [
-            (Field::Date, &header.date),
-            (Field::MessageId, &header.message_id),
-        ];
+        let all = [(Field::Date, &header.date), (Field::MessageId, &header.message_id)];
         let supplied = all.into_iter().filter(|(field, _)| needs(fields, *field));
         supplied.map(|(_, at)| &header.text[at.clone()]).collect()
     }

@@ -70,12 +70,7 @@ impl Received<'_> {
             let _ = write!(text, "\r\n\tpriority {priority}");
         }
         let _ = write!(text, ";\r\n\t{}\r\n", self.date());
-        Header {
-            text,
-            id_at,
-            date: 0..0,
-            message_id: 0..0,
-        }
+        Header { text, id_at, date: 0..0, message_id: 0..0 }
     }
 
     /// Returns the Received field followed by provisional Date and Message-ID fields.
@@ -105,9 +100,7 @@ fn name(helo: &str) -> Cow<'_, str> {
         return Cow::Borrowed(helo);
     }
     let safe = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    helo.chars()
-        .map(|c| if safe(c) { c } else { '?' })
-        .collect()
+    helo.chars().map(|c| if safe(c) { c } else { '?' }).collect()
 }
 
 #[cfg(test)]
@@ -119,11 +112,7 @@ mod tests {
     #[test]
     fn the_received_field_records_client_protocol_and_tls() {
         let id = MessageId::new(ShardId::new(3).unwrap(), 1_700_000_000_000, [7; 9]);
-        let tls = TlsFacts {
-            cipher: "TLS_AES_256_GCM_SHA384".into(),
-            group: "X25519".into(),
-            ..TlsFacts::default()
-        };
+        let tls = TlsFacts { cipher: "TLS_AES_256_GCM_SHA384".into(), group: "X25519".into(), ..TlsFacts::default() };
         let received = Received {
             client: Some(("client.example", "192.0.2.1:4000".parse().unwrap())),
             hostname: "relay.example",
@@ -143,29 +132,15 @@ mod tests {
                  priority -2;\r\n\tTue, 14 Nov 2023 22:13:20 +0000\r\n"
             )
         );
-        assert_eq!(
-            &header.text[header.id_at..header.id_at + 26],
-            id.to_string()
-        );
+        assert_eq!(&header.text[header.id_at..header.id_at + 26], id.to_string());
         let header = received.header_of_submission();
-        assert_eq!(
-            &header.text[header.date],
-            "Date: Tue, 14 Nov 2023 22:13:20 +0000\r\n"
-        );
-        assert_eq!(
-            &header.text[header.message_id],
-            format!("Message-ID: <{id}@relay.example>\r\n")
-        );
+        assert_eq!(&header.text[header.date], "Date: Tue, 14 Nov 2023 22:13:20 +0000\r\n");
+        assert_eq!(&header.text[header.message_id], format!("Message-ID: <{id}@relay.example>\r\n"));
         let other = Received {
             client: Some(("M\u{dc}LLER (PC);\r\n1", "[2001:db8::1]:1".parse().unwrap())),
             recipient: None,
             ..received
         };
-        assert!(
-            other
-                .header()
-                .text
-                .starts_with("Received: from M?LLER??PC????1 ([IPv6:2001:db8::1])\r\n")
-        );
+        assert!(other.header().text.starts_with("Received: from M?LLER??PC????1 ([IPv6:2001:db8::1])\r\n"));
     }
 }

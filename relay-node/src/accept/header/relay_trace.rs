@@ -49,36 +49,20 @@ impl TraceField {
         let room = seal.room(&id.to_string());
         // The field goes directly after Received, which is before the Date that we add to a
         // submission.
-        let at = if header.date.is_empty() {
-            header.text.len()
-        } else {
-            header.date.start
-        };
+        let at = if header.date.is_empty() { header.text.len() } else { header.date.start };
         header.text.insert_str(at, &" ".repeat(room));
         for span in [&mut header.date, &mut header.message_id] {
             if span.start < span.end {
                 *span = span.start + room..span.end + room;
             }
         }
-        Self {
-            seal,
-            span: at..at + room,
-            hasher: Hasher::default(),
-            covered: None,
-            kept: None,
-        }
+        Self { seal, span: at..at + room, hasher: Hasher::default(), covered: None, kept: None }
     }
 
     /// Hashes the next bytes of the message: `buffer`, then `rest`. The first call writes the field
     /// into `buffer`, removes the reserved space that it did not need, and returns the number of
     /// bytes removed. `whole` is true if the message ends with `rest`.
-    pub(crate) fn settle(
-        &mut self,
-        buffer: &mut BytesMut,
-        rest: &[u8],
-        id: MessageId,
-        whole: bool,
-    ) -> usize {
+    pub(crate) fn settle(&mut self, buffer: &mut BytesMut, rest: &[u8], id: MessageId, whole: bool) -> usize {
         let is_written = self.covered.is_some();
         let start = if is_written { 0 } else { self.span.end };
         self.hasher.push(buffer.get(start..).unwrap_or_default());
@@ -147,16 +131,8 @@ mod tests {
     }
 
     fn reserved(date: Range<usize>, text: &str) -> (TraceField, BytesMut) {
-        let mut header = Header {
-            text: text.to_owned(),
-            id_at: 0,
-            date,
-            message_id: 0..0,
-        };
-        let entry = v1::EntryRecord {
-            submitter: "ann".into(),
-            ..Default::default()
-        };
+        let mut header = Header { text: text.to_owned(), id_at: 0, date, message_id: 0..0 };
+        let entry = v1::EntryRecord { submitter: "ann".into(), ..Default::default() };
         let seal = Seal::new(key(), entry, v1::Envelope::default());
         let field = TraceField::within(seal, id(1), &mut header);
         assert!(header.date.is_empty() || header.text[header.date] == *DATE);
@@ -178,10 +154,7 @@ mod tests {
         assert_eq!(buffer.len(), before - spare);
         let message = String::from_utf8(buffer.to_vec()).unwrap();
         assert!(message.starts_with(&format!("{RECEIVED}Relay-Trace: v=1;")));
-        assert!(
-            message.ends_with(&format!("==\r\n{DATE}{CONTENT}")),
-            "{message}"
-        );
+        assert!(message.ends_with(&format!("==\r\n{DATE}{CONTENT}")), "{message}");
         assert_eq!(status(&buffer), Status::Verified);
     }
 

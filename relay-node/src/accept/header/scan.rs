@@ -91,11 +91,7 @@ struct TransportOptions {
 
 impl HeaderScan {
     pub(crate) fn new() -> Self {
-        Self {
-            scanner: Scanner::default(),
-            found: Found::default(),
-            is_eight_bit: false,
-        }
+        Self { scanner: Scanner::default(), found: Found::default(), is_eight_bit: false }
     }
 
     /// Keeps the subject too. This must be called before the first bytes are fed.
@@ -213,9 +209,7 @@ impl Found {
         *count = count.saturating_add(1);
         self.current = match field {
             Field::Received | Field::RelayTrace | Field::Date | Field::DkimSignature => None,
-            Field::MessageId | Field::Traceparent | Field::Subject | Field::From if *count > 1 => {
-                None
-            }
+            Field::MessageId | Field::Traceparent | Field::Subject | Field::From if *count > 1 => None,
             Field::Subject if self.subject.is_none() => None,
             Field::To if *count > 1 || self.to.is_none() => None,
             _ => Some(field),
@@ -228,12 +222,8 @@ impl Found {
         let (mut options, value) = (self.options, self.value.trim_ascii());
         let is_undecided = options.certified == CertifiedMail::Unspecified;
         match self.current {
-            Some(Field::TlsRequired) => {
-                options.is_tls_optional |= value.eq_ignore_ascii_case(b"No")
-            }
-            Some(Field::Priority) => {
-                options.priority = options.priority.or_else(|| priority(value))
-            }
+            Some(Field::TlsRequired) => options.is_tls_optional |= value.eq_ignore_ascii_case(b"No"),
+            Some(Field::Priority) => options.priority = options.priority.or_else(|| priority(value)),
             Some(Field::ContentType) => options.is_signed |= is_signed_type(value),
             Some(Field::CertifiedOffer) if is_undecided => options.certified = CertifiedMail::Offer,
             Some(Field::InReplyTo) if is_undecided && names_offer(value) => {
@@ -252,11 +242,7 @@ fn names_offer(value: &[u8]) -> bool {
 }
 
 fn is_signed_type(value: &[u8]) -> bool {
-    let types = [
-        "multipart/signed",
-        "application/pkcs7-mime",
-        "application/x-pkcs7-mime",
-    ];
+    let types = ["multipart/signed", "application/pkcs7-mime", "application/x-pkcs7-mime"];
     types
         .into_iter()
         .map(str::as_bytes)

@@ -24,19 +24,10 @@ fn found(bytes: &[u8], length: usize) -> (Vec<u8>, String) {
         lines.feed(piece);
         left.extend_from_slice(&filter.pass(Bytes::copy_from_slice(piece)));
     }
-    let fields = [
-        Field::Received,
-        Field::Date,
-        Field::MessageId,
-        Field::DkimSignature,
-    ];
+    let fields = [Field::Received, Field::Date, Field::MessageId, Field::DkimSignature];
     let counts = fields.map(|field| scan.count(field));
     let marks = (scan.is_eight_bit(), scan.is_tls_optional(), lines.found());
-    let summary = format!(
-        "{counts:?} {} {} {marks:?}",
-        scan.message_id(),
-        scan.is_over()
-    );
+    let summary = format!("{counts:?} {} {} {marks:?}", scan.message_id(), scan.is_over());
     (left, summary)
 }
 
@@ -49,11 +40,7 @@ fn corrupted_headers_scan_alike_however_they_are_split() {
         let whole = found(&bytes, bytes.len());
         for length in [1, 7, 1000] {
             let text = String::from_utf8_lossy(&bytes);
-            assert_eq!(
-                found(&bytes, length),
-                whole,
-                "seed {seed}, by {length}: {text:?}"
-            );
+            assert_eq!(found(&bytes, length), whole, "seed {seed}, by {length}: {text:?}");
         }
     }
 }

@@ -32,12 +32,7 @@ impl Pending {
 
     /// Adds a refusal if the limits allow it. Only then is its `record` made. `anonymous` is the
     /// address of a client that has a quota.
-    pub(super) fn add(
-        &mut self,
-        anonymous: Option<IpAddr>,
-        now: Instant,
-        record: impl FnOnce() -> RefusalRecord,
-    ) {
+    pub(super) fn add(&mut self, anonymous: Option<IpAddr>, now: Instant, record: impl FnOnce() -> RefusalRecord) {
         let has_room = self.records.len() < RefusalRecord::MAX_BATCH && self.bytes < MAX_BYTES;
         if has_room && anonymous.is_none_or(|client| self.spend_quota(host(client), now)) {
             let record = record();
@@ -106,10 +101,7 @@ mod tests {
 
     #[test]
     fn a_batch_of_large_records_is_full_early() {
-        let large = || RefusalRecord {
-            reason: "x".repeat(4000),
-            ..Default::default()
-        };
+        let large = || RefusalRecord { reason: "x".repeat(4000), ..Default::default() };
         let mut pending = Pending::default();
         for _ in 0..100 {
             pending.add(None, Instant::now(), large);

@@ -33,23 +33,8 @@ pub(crate) struct RefusedMail<'a> {
 
 impl<'a> RefusedMail<'a> {
     /// Describes the refusal of a sender.
-    pub(crate) fn new(
-        client: &'a Client,
-        sender: &'a str,
-        reply: &'a Reply,
-        reason: &'a str,
-    ) -> Self {
-        Self {
-            client,
-            sender,
-            recipients: &[],
-            reply,
-            reason,
-            rule: "",
-            message_id: "",
-            subject: "",
-            author: "",
-        }
+    pub(crate) fn new(client: &'a Client, sender: &'a str, reply: &'a Reply, reason: &'a str) -> Self {
+        Self { client, sender, recipients: &[], reply, reason, rule: "", message_id: "", subject: "", author: "" }
     }
 
     pub(super) fn to_record(&self) -> v1::RefusalRecord {
@@ -58,10 +43,7 @@ impl<'a> RefusedMail<'a> {
         let recipients = self.recipients.iter().map_while(|mailbox| {
             let mailbox = cut(mailbox, Mailbox::MAX_BYTES);
             bytes += mailbox.len() + RECIPIENT_OVERHEAD;
-            (bytes <= MAX_RECIPIENT_BYTES).then(|| v1::Recipient {
-                mailbox,
-                ..Default::default()
-            })
+            (bytes <= MAX_RECIPIENT_BYTES).then(|| v1::Recipient { mailbox, ..Default::default() })
         });
         let envelope = v1::Envelope {
             reverse_path: cut(self.sender, Mailbox::MAX_BYTES),
@@ -112,11 +94,8 @@ mod tests {
     #[test]
     fn the_largest_record_leaves_room_for_a_user_and_for_what_the_control_plane_adds() {
         let long = "x".repeat(5000);
-        let client = Client {
-            helo: long.clone(),
-            submitter: Some(long.clone()),
-            ..Arc::into_inner(mx_client()).unwrap()
-        };
+        let client =
+            Client { helo: long.clone(), submitter: Some(long.clone()), ..Arc::into_inner(mx_client()).unwrap() };
         let reply = Reply::new(550, (5, 7, 1), long.as_str());
         let recipients = vec!["a@b.example".to_owned(); 10_000];
         let mail = RefusedMail {

@@ -34,12 +34,7 @@ impl Handover {
     /// Handles a message that has become durable: caches its body for a while and, if this relay
     /// was granted the lease, starts its delivery. The reply has to wait for the result, if there is one.
     #[must_use]
-    pub(crate) fn accepted(
-        &self,
-        submission: &Submission,
-        durable: &Durable,
-        body: &mut Collected,
-    ) -> Option<Reading> {
+    pub(crate) fn accepted(&self, submission: &Submission, durable: &Durable, body: &mut Collected) -> Option<Reading> {
         let reading = self.reports.offer(submission, body.pieces());
         // CRL requests are too small to be uploaded in pieces.
         if let Content::Inline(body) = &submission.content {

@@ -14,10 +14,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// Returns a new id on a shard that has a leader. If none has one, it uses shard 1, and the id is
 /// replaced at submission if another shard gets a leader.
 pub(super) fn choose_id(submit: &SubmitClient) -> MessageId {
-    let shard = submit
-        .choose_shard()
-        .or_else(|| ShardId::new(1))
-        .expect("1 is a shard number");
+    let shard = submit.choose_shard().or_else(|| ShardId::new(1)).expect("1 is a shard number");
     submit.new_id(shard)
 }
 
@@ -47,11 +44,7 @@ impl ShardSearch {
 
     /// Backs off after the shard of `id` had no leader, and returns an id on a shard that has one.
     /// A message with a home shard gets a new id there. Returns `None` if time has run out.
-    pub(super) async fn after_no_leader(
-        &mut self,
-        submit: &SubmitClient,
-        id: MessageId,
-    ) -> Option<MessageId> {
+    pub(super) async fn after_no_leader(&mut self, submit: &SubmitClient, id: MessageId) -> Option<MessageId> {
         sleep(self.pause).await;
         self.pause = (self.pause * 2).min(MAX_PAUSE);
         if Instant::now() >= self.until {
@@ -67,12 +60,7 @@ impl ShardSearch {
 
     /// Returns an id on another shard after `node` reported a full disk. Returns `None` if all
     /// leaders are full, if the message has a home shard, or if time has run out.
-    pub(super) fn after_no_space(
-        &mut self,
-        submit: &SubmitClient,
-        id: MessageId,
-        node: NodeId,
-    ) -> Option<MessageId> {
+    pub(super) fn after_no_space(&mut self, submit: &SubmitClient, id: MessageId, node: NodeId) -> Option<MessageId> {
         self.full.insert(node);
         if self.home.is_some() || Instant::now() >= self.until {
             return None;

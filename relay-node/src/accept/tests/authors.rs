@@ -7,10 +7,7 @@ fn strict_submitter() -> Kind {
     Kind::Submitter(v1::SubmitterDocument {
         name: "strict".into(),
         networks: vec!["10.0.0.1/32".into()],
-        senders: vec![
-            "alice@served.example".into(),
-            "@xn--bcher-kva.example".into(),
-        ],
+        senders: vec!["alice@served.example".into(), "@xn--bcher-kva.example".into()],
         author_check: AuthorCheck::Strict.into(),
         ..Default::default()
     })
@@ -18,10 +15,7 @@ fn strict_submitter() -> Kind {
 
 /// Submits `content` in chunks, and returns the reply if it is refused.
 async fn refusal(fixture: &Fixture, name: &str, content: &str, chunk: usize) -> Option<String> {
-    let client = Arc::new(Client {
-        submitter: Some(name.into()),
-        ..Arc::into_inner(submitter()).unwrap()
-    });
+    let client = Arc::new(Client { submitter: Some(name.into()), ..Arc::into_inner(submitter()).unwrap() });
     let mut transaction = fixture.data(client, "bob@elsewhere.example").await;
     for chunk in content.as_bytes().chunks(chunk) {
         write(&mut transaction, chunk.to_vec()).await;
@@ -45,52 +39,25 @@ const ALLOWED: &[&str] = &[
 
 /// Headers that must be rejected, each with a substring of the expected reply.
 const REFUSED: &[(&str, &str)] = &[
-    (
-        "From: ceo@served.example",
-        "as ceo@served.example in the From",
-    ),
+    ("From: ceo@served.example", "as ceo@served.example in the From"),
     ("From: alice@served.example, ceo@served.example", "as ceo@"),
-    (
-        "From: staff: alice@served.example, ceo@served.example;",
-        "as ceo@",
-    ),
-    (
-        "From: \"alice@served.example\" <ceo@served.example>",
-        "as ceo@",
-    ),
+    ("From: staff: alice@served.example, ceo@served.example;", "as ceo@"),
+    ("From: \"alice@served.example\" <ceo@served.example>", "as ceo@"),
     ("From: cëo@served.example", "as this address"),
-    (
-        "From: ceo@served.example <alice@served.example>",
-        "not a valid",
-    ),
+    ("From: ceo@served.example <alice@served.example>", "not a valid"),
     ("From: <alice@served.example", "not a valid"),
     ("From: The CEO:;", "not a valid"),
     ("From:", "not a valid"),
-    (
-        "From: alice@served.example\r\nFROM : alice@served.example",
-        "several From",
-    ),
-    (
-        "From: alice@served.example\r\nSender: ceo@served.example",
-        "in the Sender",
-    ),
-    (
-        "From: alice@served.example\r\nX: y\rFrom: ceo@served.example",
-        "bare CR",
-    ),
-    (
-        "From: alice@served.example\r\n\nFrom: ceo@served.example",
-        "bare CR",
-    ),
+    ("From: alice@served.example\r\nFROM : alice@served.example", "several From"),
+    ("From: alice@served.example\r\nSender: ceo@served.example", "in the Sender"),
+    ("From: alice@served.example\r\nX: y\rFrom: ceo@served.example", "bare CR"),
+    ("From: alice@served.example\r\n\nFrom: ceo@served.example", "bare CR"),
 ];
 
 #[tokio::test]
 async fn a_strict_submitter_names_only_its_own_addresses_as_authors() {
     // With the first policy only the header is staged, and with the second the whole message.
-    for documents in [
-        vec![strict_submitter()],
-        vec![strict_submitter(), tagging_rule()],
-    ] {
+    for documents in [vec![strict_submitter()], vec![strict_submitter(), tagging_rule()]] {
         let fixture = Fixture::start(documents).await;
         for chunk in [1, 1000] {
             for header in ALLOWED {
@@ -130,10 +97,7 @@ async fn a_from_field_cannot_hide_behind_a_long_header() {
         assert!(reply.unwrap().starts_with(expected));
     }
     let content = format!("{}{OWN}\r\n{}", long.repeat(255), lines(3 << 20));
-    assert_eq!(
-        refusal(&fixture, "strict", &content, usize::MAX).await,
-        None
-    );
+    assert_eq!(refusal(&fixture, "strict", &content, usize::MAX).await, None);
 }
 
 #[tokio::test]

@@ -29,10 +29,7 @@ async fn certified_mail_above_10_mib_is_552_behind_a_protection_document() {
     };
     let fixture = Fixture::start(vec![Kind::Protection(protection)]).await;
     assert_eq!(request(&fixture, lines(1 << 10)).await, 250);
-    assert_eq!(
-        request(&fixture, lines(usize::try_from(MAX_SIZE).unwrap())).await,
-        552
-    );
+    assert_eq!(request(&fixture, lines(usize::try_from(MAX_SIZE).unwrap())).await, 552);
     assert_eq!(fixture.kept.lock().unwrap().len(), 1);
 }
 

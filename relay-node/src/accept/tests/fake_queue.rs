@@ -1,8 +1,7 @@
 //! A fake control plane, which records submissions in memory and answers them with a fixed verdict.
 use sealane_types::MessageId;
 use sealane_wire::v1::{
-    self, queue_server::Queue, submit_outcome::Kind, submit_reply::Frame as Reply,
-    submit_request::Frame,
+    self, queue_server::Queue, submit_outcome::Kind, submit_reply::Frame as Reply, submit_request::Frame,
 };
 use std::{
     ops::RangeInclusive,
@@ -33,22 +32,14 @@ pub(crate) struct FakeQueue {
 }
 
 /// Returns the answer if a stored message has `key`, and sets `first_id` to that message's id.
-fn look_up(
-    kept: &StoredMessage,
-    key: Option<&v1::IdempotencyKey>,
-    first_id: &mut bytes::Bytes,
-) -> Option<Kind> {
+fn look_up(kept: &StoredMessage, key: Option<&v1::IdempotencyKey>, first_id: &mut bytes::Bytes) -> Option<Kind> {
     let (key, kept) = (key?, kept.lock().unwrap());
     let (id, stored) = kept.iter().find_map(|(e, _)| {
         let stored = e.idempotency_key.as_deref()?;
         (stored.digest == key.digest).then_some((&e.id, stored))
     })?;
     first_id.clone_from(id);
-    Some(if stored.fingerprint == key.fingerprint {
-        Kind::Repeated
-    } else {
-        Kind::KeyConflict
-    })
+    Some(if stored.fingerprint == key.fingerprint { Kind::Repeated } else { Kind::KeyConflict })
 }
 
 type Out<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -59,10 +50,7 @@ impl Queue for FakeQueue {
     type DeliverStream = Out<v1::DeliverEvent>;
     type FetchBodyStream = Out<v1::BodyPiece>;
 
-    async fn submit(
-        &self,
-        r: Request<Streaming<v1::SubmitRequest>>,
-    ) -> Result<Response<Self::SubmitStream>, Status> {
+    async fn submit(&self, r: Request<Streaming<v1::SubmitRequest>>) -> Result<Response<Self::SubmitStream>, Status> {
         let mut frames = r.into_inner();
         let (kept, verdict, aborts) = (self.kept.clone(), self.verdict, self.aborts.clone());
         // A submission for a shard that another node leads must not be acknowledged here.
@@ -127,19 +115,14 @@ impl Queue for FakeQueue {
                         let shard = MessageId::from_slice(&id).unwrap().shard();
                         assert!(ours.contains(&shard.get()));
                         let mut body = e.body.to_vec();
-                        let mut own: Vec<_> =
-                            pieces.iter().filter(|(i, ..)| *i == id).cloned().collect();
+                        let mut own: Vec<_> = pieces.iter().filter(|(i, ..)| *i == id).cloned().collect();
                         own.sort_by_key(|(_, seq, _)| *seq);
                         assert_eq!(own.len() + e.last_chunks.len(), e.chunks as usize);
-                        own.iter()
-                            .for_each(|(_, _, data)| body.extend_from_slice(data));
+                        own.iter().for_each(|(_, _, data)| body.extend_from_slice(data));
                         body.extend(e.last_chunks.concat());
                         let check = sealane_wire::BodyCheck::of(&body);
                         assert_eq!(e.crc32c, check.crc32c);
-                        assert!(
-                            e.sha256 == check.sha256
-                                || (e.sha256.is_empty() && shard.get().is_multiple_of(2))
-                        );
+                        assert!(e.sha256 == check.sha256 || (e.sha256.is_empty() && shard.get().is_multiple_of(2)));
                         assert_eq!(body.len() as u64, e.size);
                         let found = look_up(&kept, e.idempotency_key.as_deref(), &mut first_id);
                         let verdict = found.unwrap_or(verdict);
@@ -149,13 +132,7 @@ impl Queue for FakeQueue {
                         (id, 0, verdict)
                     }
                 };
-                let outcome = v1::SubmitOutcome {
-                    id,
-                    kind: kind.into(),
-                    seq,
-                    first_id,
-                    ..Default::default()
-                };
+                let outcome = v1::SubmitOutcome { id, kind: kind.into(), seq, first_id, ..Default::default() };
                 if tx.send(reply(Reply::Outcome(outcome))).await.is_err() {
                     return;
                 }
@@ -169,17 +146,11 @@ impl Queue for FakeQueue {
     ) -> Result<Response<Self::DeliverStream>, Status> {
         Err(Status::unimplemented("not here"))
     }
-    async fn fetch_body(
-        &self,
-        _: Request<v1::FetchBodyRequest>,
-    ) -> Result<Response<Self::FetchBodyStream>, Status> {
+    async fn fetch_body(&self, _: Request<v1::FetchBodyRequest>) -> Result<Response<Self::FetchBodyStream>, Status> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn deal_shares(
-        &self,
-        _: Request<v1::ShareRequest>,
-    ) -> Result<Response<v1::ShareReply>, Status> {
+    async fn deal_shares(&self, _: Request<v1::ShareRequest>) -> Result<Response<v1::ShareReply>, Status> {
         Err(Status::unimplemented("not here"))
     }
 }

@@ -41,16 +41,9 @@ pub(super) async fn queued(fixture: &Fixture, transaction: Transaction) -> Queue
     assert_eq!(Covered::from_record(trace), Some(Covered::new(below, true)));
     let id = sealane_types::MessageId::from_slice(&enqueue.id).unwrap();
     let text = record::text(&key(), &id.to_string(), &entry, &envelope);
-    assert_eq!(
-        trace.hashes[..32],
-        sealane_evidence::sha256(text.as_bytes())
-    );
+    assert_eq!(trace.hashes[..32], sealane_evidence::sha256(text.as_bytes()));
     let content = String::from_utf8(stored).unwrap();
-    Queued {
-        envelope,
-        entry,
-        content,
-    }
+    Queued { envelope, entry, content }
 }
 
 async fn send(fixture: &Fixture, client: Arc<Client>, to: &[&str], content: &str) -> Queued {
@@ -94,11 +87,7 @@ async fn every_matching_rule_acts_in_one_commit_and_is_recorded() {
 
     let outbound = send(&fixture, submitter(), &to, &content).await;
     let expected = format!("X-Org: clinic\r\nFrom: A <it@clinic.example>\r\nSubject: {subject}");
-    assert!(
-        outbound.content.ends_with(&expected),
-        "{}",
-        outbound.content
-    );
+    assert!(outbound.content.ends_with(&expected), "{}", outbound.content);
     assert_eq!(outbound.content.matches("Received: ").count(), 1);
     assert_eq!(outbound.envelope.reverse_path, "it@clinic.example");
     let original = outbound.entry.original_sender();
@@ -113,28 +102,18 @@ async fn a_client_is_hidden_from_the_recipient_on_the_listeners_that_a_rule_name
         "name: privacy, via: submission, hideClient: true, removeHeaders: Received",
     ]);
     let fixture = start(vec![rules, tagging_rule()]).await;
-    let implicit_tls = Arc::new(Client {
-        listener: Listener::Submissions,
-        ..Arc::into_inner(submitter()).unwrap()
-    });
-    let content =
-        "Received: by client.example (192.0.2.1)\r\nFrom: a@served.example\r\n\r\ntext\r\n";
-    for (client, rules, mentions) in [
-        (mx_client(), "f/checks", 2),
-        (submitter(), "f/privacy", 0),
-        (implicit_tls, "", 2),
-    ] {
-        let Queued { entry, content, .. } =
-            send(&fixture, client, &["bob@served.example"], content).await;
+    let implicit_tls = Arc::new(Client { listener: Listener::Submissions, ..Arc::into_inner(submitter()).unwrap() });
+    let content = "Received: by client.example (192.0.2.1)\r\nFrom: a@served.example\r\n\r\ntext\r\n";
+    for (client, rules, mentions) in
+        [(mx_client(), "f/checks", 2), (submitter(), "f/privacy", 0), (implicit_tls, "", 2)]
+    {
+        let Queued { entry, content, .. } = send(&fixture, client, &["bob@served.example"], content).await;
         assert_eq!(entry.flow_rules().concat(), rules);
         for name in ["192.0.2.1", "client.example"] {
             assert_eq!(content.matches(name).count(), mentions, "{content}");
         }
         assert!(content.contains("Authentication-Results:"), "{content}");
-        assert_eq!(
-            [entry.peer, entry.helo],
-            ["192.0.2.1:4000", "client.example"]
-        );
+        assert_eq!([entry.peer, entry.helo], ["192.0.2.1:4000", "client.example"]);
         let keys = Keys::from(key().public().clone());
         assert_eq!(verify(content.as_bytes(), &keys).status(), Status::Verified);
     }
@@ -147,30 +126,14 @@ async fn a_rule_asks_for_certified_delivery_under_the_same_limits_as_the_field()
     let to = ["bob@elsewhere.example"];
     for (header, expected) in [
         ("Subject: [certified] Notice", v1::CertifiedMail::Request),
-        (
-            "Subject: Re: [certified] Notice",
-            v1::CertifiedMail::Unspecified,
-        ),
-        (
-            "Subject: [certified]\r\nIn-Reply-To: <certified.x@y>",
-            v1::CertifiedMail::Answer,
-        ),
+        ("Subject: Re: [certified] Notice", v1::CertifiedMail::Unspecified),
+        ("Subject: [certified]\r\nIn-Reply-To: <certified.x@y>", v1::CertifiedMail::Answer),
     ] {
-        let sent = send(
-            &fixture,
-            submitter(),
-            &to,
-            &format!("{header}\r\n\r\ntext\r\n"),
-        )
-        .await;
+        let sent = send(&fixture, submitter(), &to, &format!("{header}\r\n\r\ntext\r\n")).await;
         assert_eq!(sent.envelope.certified(), expected, "{header}");
     }
     let mut large = fixture.data(submitter(), to[0]).await;
-    write(
-        &mut large,
-        format!("Subject: [certified]\r\n\r\n{}", lines(10 << 20)),
-    )
-    .await;
+    write(&mut large, format!("Subject: [certified]\r\n\r\n{}", lines(10 << 20))).await;
     assert_eq!(finish(large).await, 552);
 }
 
@@ -186,9 +149,8 @@ async fn signed_mail_is_marked_as_a_possible_answer_only_after_the_rules_and_sta
         (served, "a", "text/plain", Unspecified),
         ("bob@elsewhere.example", "a", signed, Unspecified),
     ] {
-        let content = format!(
-            "From: alice@served.example\r\nSubject: {subject}\r\nContent-Type: {kind}\r\n\r\n--b--\r\n"
-        );
+        let content =
+            format!("From: alice@served.example\r\nSubject: {subject}\r\nContent-Type: {kind}\r\n\r\n--b--\r\n");
         let sent = send(&fixture, submitter(), &[to], &content).await;
         assert_eq!(sent.envelope.certified(), expected, "{to} {content}");
         assert!(sent.content.ends_with(&content), "{}", sent.content);
@@ -203,24 +165,14 @@ async fn a_large_message_streams_behind_its_edited_header_and_is_judged_by_its_s
     ]);
     let fixture = start(vec![rules]).await;
     let mut transaction = fixture.data(mx_client(), "bob@served.example").await;
-    write(
-        &mut transaction,
-        format!("Subject: a\r\n\r\n{}", lines(10 << 20)),
-    )
-    .await;
+    write(&mut transaction, format!("Subject: a\r\n\r\n{}", lines(10 << 20))).await;
     let in_use = fixture.acceptor.metrics.body_bytes().get();
     assert!(in_use < 6 << 20, "{in_use} bytes");
     let large = queued(&fixture, transaction).await;
     assert!(large.content.contains("\r\nSubject: [X] a\r\n\r\nxxx"));
     assert_eq!(large.entry.flow_rules(), ["f/tag", "f/big"]);
 
-    let small = send(
-        &fixture,
-        mx_client(),
-        &["bob@served.example"],
-        "Subject: a\r\n",
-    )
-    .await;
+    let small = send(&fixture, mx_client(), &["bob@served.example"], "Subject: a\r\n").await;
     assert_eq!(small.entry.flow_rules(), ["f/tag"]);
     assert_eq!(small.envelope.flow, None);
 }
@@ -261,19 +213,13 @@ async fn only_a_valid_and_demanded_signature_keeps_its_author() {
     let signed = format!("From: ed25519@law.example\nSubject: a\n\n{SIGNED}").replace('\n', "\r\n");
 
     let kept = send(&fixture, mx_client(), &["court@served.example"], &signed).await;
-    assert!(
-        kept.content
-            .ends_with(&signed.replace("Subject: ", "Subject: [X] "))
-    );
+    assert!(kept.content.ends_with(&signed.replace("Subject: ", "Subject: [X] ")));
     assert_eq!(kept.entry.content[0].signed, "pass");
     assert_eq!(kept.entry.withheld_actions(), ["rewriteFrom"]);
     assert_eq!(kept.envelope.reverse_path, "alice@served.example");
 
     let damaged = signed.replace("Dear", "dear");
-    for (to, content) in [
-        ("court@served.example", &damaged),
-        ("bob@served.example", &signed),
-    ] {
+    for (to, content) in [("court@served.example", &damaged), ("bob@served.example", &signed)] {
         let rewritten = send(&fixture, mx_client(), &[to], content).await;
         assert!(rewritten.content.contains("From: it@clinic.example\r\n"));
     }
@@ -317,21 +263,11 @@ async fn a_demanded_signature_over_the_header_keeps_its_subject() {
 #[tokio::test]
 async fn a_request_in_a_header_field_goes_with_the_field() {
     let content = "TLS-Required: No\r\nMT-Priority: 4\r\n\r\ntext\r\n";
-    for (removed, expected) in [
-        ("X-A", (true, 4)),
-        ("tls-required", (false, 4)),
-        ("MT-Priority", (true, 0)),
-    ] {
+    for (removed, expected) in [("X-A", (true, 4)), ("tls-required", (false, 4)), ("MT-Priority", (true, 0))] {
         let rule = format!("name: r, listener: submission, removeHeaders: {removed}");
         let fixture = start(vec![flow(&[&rule])]).await;
-        let envelope = send(&fixture, submitter(), &["bob@b.example"], content)
-            .await
-            .envelope;
-        assert_eq!(
-            (envelope.tls_optional, envelope.priority),
-            expected,
-            "{removed}"
-        );
+        let envelope = send(&fixture, submitter(), &["bob@b.example"], content).await.envelope;
+        assert_eq!((envelope.tls_optional, envelope.priority), expected, "{removed}");
         assert_eq!(envelope.plan, None, "plain mail stores no plan");
     }
 }
@@ -341,9 +277,7 @@ async fn a_loop_ends_although_every_round_removes_the_received_fields() {
     let fixture = start(vec![flow(&["name: r, removeHeaders: Received"])]).await;
     let mut content = "Subject: x\r\n\r\ntext\r\n".to_owned();
     for _ in 0..=100 {
-        content = send(&fixture, mx_client(), &["bob@served.example"], &content)
-            .await
-            .content;
+        content = send(&fixture, mx_client(), &["bob@served.example"], &content).await.content;
     }
     let mut transaction = fixture.mail(mx_client()).await;
     assert_eq!(rcpt(&mut transaction, "bob@served.example").await, Ok(()));
@@ -354,13 +288,9 @@ async fn a_loop_ends_although_every_round_removes_the_received_fields() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_alias_that_is_named_again_and_again_exhausts_only_its_own_budget() {
-    let rule =
-        |n| format!("name: r{n}, if: \"to == 'x{n}@b.example' && header('X') == 'x'\", hold: x");
+    let rule = |n| format!("name: r{n}, if: \"to == 'x{n}@b.example' && header('X') == 'x'\", hold: x");
     let rules: Vec<_> = (0..10).map(rule).collect();
-    let all = v1::Alias {
-        local_part: "all".into(),
-        mailboxes: (0..1000).map(|n| format!("m{n}@b.example")).collect(),
-    };
+    let all = v1::Alias { local_part: "all".into(), mailboxes: (0..1000).map(|n| format!("m{n}@b.example")).collect() };
     let domain = Kind::Domain(v1::DomainDocument {
         name: "list.example".into(),
         recipient_delimiter: "+".into(),
@@ -381,11 +311,5 @@ async fn a_large_alias_that_is_named_again_and_again_exhausts_only_its_own_budge
     let repeated: String = (0..100).map(|n| format!("X: {n}\r\n")).collect();
     write(&mut transaction, format!("{repeated}\r\n")).await;
     assert_eq!(finish(transaction).await, 552);
-    send(
-        &fixture,
-        mx_client(),
-        &["all+30@list.example"],
-        "X: x\r\n\r\n",
-    )
-    .await;
+    send(&fixture, mx_client(), &["all+30@list.example"], "X: x\r\n\r\n").await;
 }

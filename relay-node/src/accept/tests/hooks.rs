@@ -24,9 +24,7 @@ async fn server(answer: Vec<u8>) -> std::net::SocketAddr {
 }
 
 /// Like [`server`], and reports all that each connection has received once the relay has closed it.
-async fn recording_server(
-    answer: Vec<u8>,
-) -> (std::net::SocketAddr, mpsc::UnboundedReceiver<String>) {
+async fn recording_server(answer: Vec<u8>) -> (std::net::SocketAddr, mpsc::UnboundedReceiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (sender, requests) = mpsc::unbounded_channel();
@@ -56,18 +54,11 @@ fn gateway() -> Kind {
 
 /// A client in a trusted network, on port 25.
 fn trusted_client() -> Arc<Client> {
-    Arc::new(Client {
-        submitter: Some("gateway".into()),
-        by_network: true,
-        ..Arc::into_inner(mx_client()).unwrap()
-    })
+    Arc::new(Client { submitter: Some("gateway".into()), by_network: true, ..Arc::into_inner(mx_client()).unwrap() })
 }
 
 fn on(listener: Listener, client: Arc<Client>) -> Arc<Client> {
-    Arc::new(Client {
-        listener,
-        ..Arc::into_inner(client).unwrap()
-    })
+    Arc::new(Client { listener, ..Arc::into_inner(client).unwrap() })
 }
 
 async fn http_hook(protocol: &str, answer: Value) -> Value {
@@ -86,14 +77,7 @@ async fn milter(packets: &[&[u8]]) -> Value {
 async fn milter_omitting(flags: u32, packets: &[&[u8]]) -> Value {
     let negotiation: &[u8] = &[&b"O\0\0\0\x06\0\0\x01\xff"[..], &flags.to_be_bytes()].concat();
     let framed = |packet: &&[u8]| [&(packet.len() as u32).to_be_bytes()[..], packet].concat();
-    let address = server(
-        [negotiation]
-            .iter()
-            .chain(packets)
-            .flat_map(framed)
-            .collect(),
-    )
-    .await;
+    let address = server([negotiation].iter().chain(packets).flat_map(framed).collect()).await;
     json!({ "name": "f", "protocol": "milter", "url": format!("inet:{address}") })
 }
 
@@ -110,10 +94,8 @@ async fn fixture(hook: Value, documents: Vec<Kind>) -> Fixture {
 async fn fixture_of(hooks: Vec<Value>, documents: Vec<Kind>) -> Fixture {
     let mut config = config();
     config.checks = serde_json::from_value(json!({ "senders": false, "hooks": hooks })).unwrap();
-    let options = ResolverOptions {
-        nameservers: vec![dns_server(|_, _| Ok(Vec::new())).await],
-        ..ResolverOptions::default()
-    };
+    let options =
+        ResolverOptions { nameservers: vec![dns_server(|_, _| Ok(Vec::new())).await], ..ResolverOptions::default() };
     let inspector = Inspector::new(&config, Arc::new(Resolver::new(options).unwrap()));
     let change = |services: &mut Services| {
         super::flow::with_trace_key(services);
@@ -122,11 +104,7 @@ async fn fixture_of(hooks: Vec<Value>, documents: Vec<Kind>) -> Fixture {
     let mut fixture = Fixture::with(documents, change).await;
     let acceptor = Arc::get_mut(&mut fixture.acceptor).unwrap();
     let in_use = acceptor.metrics.body_bytes().clone();
-    acceptor.budget = Arc::new(crate::accept::body::Budget::new(
-        4 << 20,
-        Duration::ZERO,
-        in_use,
-    ));
+    acceptor.budget = Arc::new(crate::accept::body::Budget::new(4 << 20, Duration::ZERO, in_use));
     fixture
 }
 
@@ -158,11 +136,7 @@ async fn a_json_hook_holds_mail_and_edits_it_only_if_allowed() {
     assert_eq!(edited.entry.hold, "hook f: look first");
 
     let unedited = through(with(hook, "edit", Value::Null), MESSAGE).await;
-    assert!(
-        unedited
-            .content
-            .ends_with(&format!("\"look first\"\r\n{MESSAGE}"))
-    );
+    assert!(unedited.content.ends_with(&format!("\"look first\"\r\n{MESSAGE}")));
     assert_eq!(unedited.entry.hold, "hook f: look first");
 }
 
@@ -176,8 +150,7 @@ async fn a_hook_cannot_write_the_fields_of_the_relay_or_an_invalid_name() {
     let withheld = "withheld: Authentication-Results, Content-Type, RECEIVED, Relay-Trace, \
         X??Bcc, X: a, from";
     assert_eq!(queued.entry.checks[0].reason, withheld);
-    let ours =
-        format!("Authentication-Results: relay.example;\r\n\tx-f=pass reason=\"{withheld}\"");
+    let ours = format!("Authentication-Results: relay.example;\r\n\tx-f=pass reason=\"{withheld}\"");
     assert!(queued.content.ends_with(&format!("{ours}\r\n{MESSAGE}")));
 }
 

@@ -19,10 +19,7 @@ async fn fixture() -> Fixture {
 
 /// The submitter that has `deduplicate`.
 fn shop() -> Arc<Client> {
-    Arc::new(Client {
-        submitter: Some("shop".into()),
-        ..Arc::into_inner(submitter()).unwrap()
-    })
+    Arc::new(Client { submitter: Some("shop".into()), ..Arc::into_inner(submitter()).unwrap() })
 }
 
 fn key(request: u8) -> IdempotencyKey {
@@ -43,11 +40,7 @@ async fn send(fixture: &Fixture, client: Arc<Client>, to: &str, content: &str) -
     result(Box::pin(transaction.finish()).await).unwrap()
 }
 
-async fn request(
-    fixture: &Fixture,
-    key: IdempotencyKey,
-    content: &str,
-) -> Result<MessageId, Reply> {
+async fn request(fixture: &Fixture, key: IdempotencyKey, content: &str) -> Result<MessageId, Reply> {
     let mut transaction = fixture.mail(submitter()).await;
     transaction.set_idempotency_key(key);
     assert_eq!(rcpt(&mut transaction, BOB).await, Ok(()));
@@ -77,9 +70,7 @@ async fn a_retry_that_would_now_be_refused_gets_the_first_answer() {
     let fixture = fixture().await;
     let (acceptor, quota) = (&fixture.acceptor, Reply::new(452, (4, 2, 2), "Over quota"));
     let refused_content = " begins with white space\r\n\r\n";
-    let refusal = request(&fixture, key(1), refused_content)
-        .await
-        .unwrap_err();
+    let refusal = request(&fixture, key(1), refused_content).await.unwrap_err();
     assert!(refusal.code >= 500, "{refusal}");
     let unused = acceptor.recall(&key(1), quota.clone()).await;
     assert_eq!(result(unused), Err(quota.clone()));

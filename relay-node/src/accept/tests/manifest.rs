@@ -3,11 +3,8 @@ use super::*;
 
 /// Accepts a message with an attached text of about `bytes`, and returns its manifest.
 async fn manifest(to: &str, bytes: usize) -> Option<Box<v1::Manifest>> {
-    let domain = Kind::Domain(v1::DomainDocument {
-        name: "law.example".into(),
-        proof_manifest: true,
-        ..Default::default()
-    });
+    let domain =
+        Kind::Domain(v1::DomainDocument { name: "law.example".into(), proof_manifest: true, ..Default::default() });
     let fixture = Fixture::start(vec![domain]).await;
     let mut transaction = fixture.data(mx_client(), to).await;
     let header = "Subject: Notice\r\nContent-Type: text/plain; name=notice.txt\r\n\r\n";

@@ -37,10 +37,7 @@ async fn forged_results_are_removed_from_streamed_and_from_staged_mail() {
                 let stored = fixture.kept.lock().unwrap().pop().unwrap().1;
                 let stored = String::from_utf8(stored).unwrap();
                 let front = stored.strip_suffix(&format!("{KEPT}{BODY}"));
-                assert!(
-                    front.is_some_and(|front| !front.contains("dkim=")),
-                    "{stored}"
-                );
+                assert!(front.is_some_and(|front| !front.contains("dkim=")), "{stored}");
             }
         }
     }

@@ -6,10 +6,7 @@ const CONTENT: &str = "From: alice@served.example\r\n\r\nHello\r\n";
 
 /// Returns a client for which the `faulty` check panics at `step`.
 fn panicking_at(step: &str) -> Arc<Client> {
-    Arc::new(Client {
-        helo: format!("{step}.panic.example"),
-        ..Arc::into_inner(mx_client()).unwrap()
-    })
+    Arc::new(Client { helo: format!("{step}.panic.example"), ..Arc::into_inner(mx_client()).unwrap() })
 }
 
 async fn send(fixture: &Fixture, client: Arc<Client>) -> u16 {

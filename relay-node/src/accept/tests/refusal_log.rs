@@ -13,17 +13,13 @@ async fn a_refused_recipient_and_a_refused_message_are_recorded_with_the_rule() 
     rule.set_otherwise(Otherwise::Reject);
     let fixture = Fixture::start(vec![Kind::Content(rule)]).await;
     let mut transaction = fixture.mail(mx_client()).await;
-    let code = rcpt(&mut transaction, "jürgen@far.example")
-        .await
-        .unwrap_err();
+    let code = rcpt(&mut transaction, "jürgen@far.example").await.unwrap_err();
     assert_eq!(rcpt(&mut transaction, "bob@served.example").await, Ok(()));
     transaction.data("ESMTPS").await.unwrap();
     write(&mut transaction, MESSAGE).await;
     assert_eq!(finish(transaction).await, 550);
 
-    let Acceptor {
-        refusals, queue, ..
-    } = &*fixture.acceptor;
+    let Acceptor { refusals, queue, .. } = &*fixture.acceptor;
     let batch = refusals.take(&queue.client).unwrap();
     let lines = batch.refusals.iter().map(|refusal| {
         let to = &refusal.envelope.as_ref().unwrap().recipients[0].mailbox;
@@ -33,16 +29,10 @@ async fn a_refused_recipient_and_a_refused_message_are_recorded_with_the_rule() 
     });
     assert_eq!(
         lines.collect::<Vec<_>>(),
-        [
-            "jürgen@far.example|||",
-            "bob@served.example|Content/signed|1@client.example|"
-        ],
+        ["jürgen@far.example|||", "bob@served.example|Content/signed|1@client.example|"],
         "no node has asked for subjects"
     );
-    assert_eq!(
-        batch.refusals[0].reply.as_ref().unwrap().code,
-        u32::from(code)
-    );
+    assert_eq!(batch.refusals[0].reply.as_ref().unwrap().code, u32::from(code));
     assert!(refusals.take(&queue.client).is_none());
 }
 

@@ -24,10 +24,7 @@ async fn accepted(client: Arc<Client>, parts: &[&str]) -> Status {
     assert!(stored.ends_with(parts.concat().as_bytes()));
     let record = enqueue.entry.unwrap().relay_trace.unwrap();
     let below = &stored[StoredField::find(&stored).unwrap().range().end..];
-    assert_eq!(
-        Covered::from_record(&record),
-        Some(Covered::new(below, true))
-    );
+    assert_eq!(Covered::from_record(&record), Some(Covered::new(below, true)));
     verify(&stored, &Keys::from(key().public().clone())).status()
 }
 
@@ -45,12 +42,7 @@ async fn the_record_covers_a_message_that_left_in_pieces() {
     let begun = format!("{HEADER}{}", lines(40 << 10));
     let long_header = format!("{}X-Cut: a", "X-Padding: of a slow client\r\n".repeat(2000));
     let rest = format!("\r\nContent-Disposition: inline\r\n{HEADER}text\r\n");
-    for parts in [
-        &[large.as_str()][..],
-        &[&begun, &begun, "the end\r\n"],
-        &[&begun, ""],
-        &[&long_header, &rest],
-    ] {
+    for parts in [&[large.as_str()][..], &[&begun, &begun, "the end\r\n"], &[&begun, ""], &[&long_header, &rest]] {
         assert_eq!(accepted(submitter(), parts).await, Status::Partial);
     }
 }

@@ -28,10 +28,7 @@ use sealane_wire::v1;
 use std::sync::Arc;
 
 /// A header beyond these limits proves no tenant. The size is the same as for DKIM signing.
-const LIMITS: Limits = Limits {
-    max_bytes: 256 << 10,
-    ..Limits::DEFAULT
-};
+const LIMITS: Limits = Limits { max_bytes: 256 << 10, ..Limits::DEFAULT };
 /// The maximum length of the reason in a bounce, in bytes.
 const MAX_REASON_BYTES: usize = 300;
 /// The status with which a check asks the client to send a recipient in another transaction.
@@ -55,11 +52,7 @@ impl Undecided {
     /// Returns `None` unless the client is the provider of a tenant.
     pub(super) fn begin(envelope: &Envelope) -> Option<Box<Self>> {
         let client = envelope.client.as_provider()?;
-        envelope
-            .policy
-            .tenants()
-            .is_provider(client)
-            .then(Box::default)
+        envelope.policy.tenants().is_provider(client).then(Box::default)
     }
 
     /// Adds a recipient that has passed the checks for an unauthenticated client.
@@ -92,15 +85,9 @@ impl Undecided {
         let Ok(header) = Header::parse_within(&self.received, LIMITS) else {
             return (None, LoopMarks::default());
         };
-        let (mut fields, names) = (
-            TenantFields::default(),
-            Vec::from_iter(TenantFields::names()),
-        );
+        let (mut fields, names) = (TenantFields::default(), Vec::from_iter(TenantFields::names()));
         for field in header.fields() {
-            if let Some(name) = names
-                .iter()
-                .find(|name| field.value_if_resembles(name).is_some())
-            {
+            if let Some(name) = names.iter().find(|name| field.value_if_resembles(name).is_some()) {
                 fields.add(name, &field.text());
             }
         }
@@ -121,10 +108,7 @@ pub(super) struct LateRecipients {
 impl LateRecipients {
     fn new(recipients: &[(Mailbox, RcptParameters)]) -> Box<Self> {
         Box::new(Self {
-            named: recipients
-                .iter()
-                .map(|(mailbox, _)| mailbox.as_given().to_owned())
-                .collect(),
+            named: recipients.iter().map(|(mailbox, _)| mailbox.as_given().to_owned()).collect(),
             refused: Vec::new(),
         })
     }
@@ -133,21 +117,13 @@ impl LateRecipients {
     /// bounce at their first lease.
     pub(super) fn add_refused(&self, envelope: &mut v1::Envelope) -> Result<(), Refused> {
         for (recipient, Refused { reply, .. }) in &self.refused {
-            let number = u32::try_from(envelope.recipients.len())
-                .ok()
-                .filter(|_| envelope.recipients.len() < MAX_RECIPIENTS);
-            envelope
-                .plan
-                .get_or_insert_default()
-                .refused
-                .push(v1::LateRefusal {
-                    recipient: number.ok_or_else(too_many_recipients)?,
-                    enhanced: reply
-                        .enhanced
-                        .unwrap_or(EnhancedStatus(5, 7, 1))
-                        .to_string(),
-                    text: sanitize(reply.text.replace('\n', " ").as_bytes(), MAX_REASON_BYTES),
-                });
+            let number =
+                u32::try_from(envelope.recipients.len()).ok().filter(|_| envelope.recipients.len() < MAX_RECIPIENTS);
+            envelope.plan.get_or_insert_default().refused.push(v1::LateRefusal {
+                recipient: number.ok_or_else(too_many_recipients)?,
+                enhanced: reply.enhanced.unwrap_or(EnhancedStatus(5, 7, 1)).to_string(),
+                text: sanitize(reply.text.replace('\n', " ").as_bytes(), MAX_REASON_BYTES),
+            });
             envelope.recipients.push(recipient.clone());
         }
         Ok(())
@@ -155,12 +131,7 @@ impl LateRecipients {
 }
 
 fn too_many_recipients() -> Refused {
-    Refused::new(
-        Refusal::Recipient,
-        550,
-        (5, 5, 3),
-        "Too many recipients, send to fewer at once",
-    )
+    Refused::new(Refusal::Recipient, 550, (5, 5, 3), "Too many recipients, send to fewer at once")
 }
 
 fn looping() -> Refused {
@@ -171,20 +142,12 @@ fn looping() -> Refused {
 
 impl Transaction {
     /// Keeps the next bytes, and decides once the header is complete or too long.
-    pub(super) async fn write_undecided(
-        &mut self,
-        bytes: &[u8],
-        received: Option<&[u8]>,
-    ) -> Result<(), Refused> {
+    pub(super) async fn write_undecided(&mut self, bytes: &[u8], received: Option<&[u8]>) -> Result<(), Refused> {
         let Some(undecided) = &mut self.undecided else {
             return Ok(());
         };
         let received = received.unwrap_or(bytes);
-        let reservation = self
-            .acceptor
-            .budget
-            .reserve(bytes.len() + received.len())
-            .await?;
+        let reservation = self.acceptor.budget.reserve(bytes.len() + received.len()).await?;
         reservation.add_to(&mut undecided.reservation);
         undecided.content.extend_from_slice(bytes);
         undecided.received.extend_from_slice(received);
@@ -202,19 +165,12 @@ impl Transaction {
             return Ok(());
         };
         self.late = Some(LateRecipients::new(&undecided.recipients));
-        let (fields, marks) =
-            blocking::if_large(undecided.received.len(), || undecided.read_header());
-        let (policy, client, key) = (
-            self.envelope.policy.clone(),
-            self.envelope.client.clone(),
-            self.acceptor.trace_key(),
-        );
-        let is_looping =
-            |mailbox: &Mailbox| key.as_ref().is_some_and(|key| marks.has(key, mailbox));
+        let (fields, marks) = blocking::if_large(undecided.received.len(), || undecided.read_header());
+        let (policy, client, key) =
+            (self.envelope.policy.clone(), self.envelope.client.clone(), self.acceptor.trace_key());
+        let is_looping = |mailbox: &Mailbox| key.as_ref().is_some_and(|key| marks.has(key, mailbox));
         let proof = client.as_provider().zip(fields.as_ref());
-        match proof
-            .and_then(|(client, fields)| Some((policy.tenants().identify(client, fields)?, fields)))
-        {
+        match proof.and_then(|(client, fields)| Some((policy.tenants().identify(client, fields)?, fields))) {
             Some((name, fields)) => {
                 self.become_submitter(name, fields).await?;
                 self.check_again(&undecided.recipients, is_looping).await?;
@@ -223,53 +179,30 @@ impl Transaction {
                 let text = "Relaying denied: the header does not prove a tenant of this relay";
                 return Err(Refused::new(Refusal::Recipient, 550, (5, 7, 1), text));
             }
-            None if undecided
-                .recipients
-                .iter()
-                .any(|(mailbox, _)| is_looping(mailbox)) =>
-            {
+            None if undecided.recipients.iter().any(|(mailbox, _)| is_looping(mailbox)) => {
                 return Err(looping());
             }
             None => {}
         }
         // A message that waited for memory while it holds some could deadlock with others.
         undecided.reservation = None;
-        self.try_data(undecided.protocol.as_deref().unwrap_or_default())
-            .await?;
-        let Undecided {
-            content, received, ..
-        } = *undecided;
+        self.try_data(undecided.protocol.as_deref().unwrap_or_default()).await?;
+        let Undecided { content, received, .. } = *undecided;
         let received = Some(&received[..]).filter(|received| **received != content[..]);
         self.write_body(content.freeze(), received).await
     }
 
     /// Begins the transaction again, as that of the tenant `name`.
     async fn become_submitter(&mut self, name: &str, fields: &TenantFields) -> Result<(), Refused> {
-        let Envelope {
-            policy,
-            client,
-            reverse_path,
-            parameters,
-            ..
-        } = &self.envelope;
-        let client = Arc::new(Client {
-            submitter: Some(name.to_owned()),
-            ..Client::clone(client)
-        });
-        let mut envelope = Envelope::new(
-            policy.clone(),
-            client,
-            reverse_path.clone(),
-            parameters.clone(),
-        );
+        let Envelope { policy, client, reverse_path, parameters, .. } = &self.envelope;
+        let client = Arc::new(Client { submitter: Some(name.to_owned()), ..Client::clone(client) });
+        let mut envelope = Envelope::new(policy.clone(), client, reverse_path.clone(), parameters.clone());
         if policy.tenants().is_forwarded(name, reverse_path, fields) {
             envelope.draft.note_forwarded();
         }
         self.span = accounting::span(&envelope.client);
         (self.envelope, self.checks) = (envelope, Checks::default());
-        self.checks
-            .mail(Context::new(&self.acceptor, &self.envelope))
-            .await
+        self.checks.mail(Context::new(&self.acceptor, &self.envelope)).await
     }
 
     /// Gives the `recipients` a submitter's checks. One reply is left for all of them, so a deferral defers the message,
@@ -291,10 +224,7 @@ impl Transaction {
             let rule = rule.map(|rule| rule.name).unwrap_or_default();
             let refused = match refused.reply {
                 // The provider would send the same recipients together again.
-                Reply {
-                    enhanced: Some(SEND_SEPARATELY),
-                    ..
-                } => too_many_recipients(),
+                Reply { enhanced: Some(SEND_SEPARATELY), .. } => too_many_recipients(),
                 Reply { code: ..500, .. } => {
                     self.refusing_rule = rule;
                     return Err(refused);

@@ -22,9 +22,8 @@ struct Relay {
 
 impl Relay {
     fn new() -> Self {
-        let yaml = format!(
-            "kind: Submitter\nname: web\nsenders: ['*']\napiKeys: [{{ id: SEALEXAMPLE, secret: {SECRET} }}]"
-        );
+        let yaml =
+            format!("kind: Submitter\nname: web\nsenders: ['*']\napiKeys: [{{ id: SEALEXAMPLE, secret: {SECRET} }}]");
         let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
         Self {
             authenticator: fakes::authenticator(),
@@ -34,35 +33,27 @@ impl Relay {
     }
 
     async fn head(&self, from: IpAddr, authorization: &str) -> Result<ApiLogin, ApiAuthError> {
-        let mut request = http::Request::get(PATH)
-            .header("host", "127.0.0.1:2443")
-            .header("x-amz-date", "20260301T235930Z");
+        let mut request =
+            http::Request::get(PATH).header("host", "127.0.0.1:2443").header("x-amz-date", "20260301T235930Z");
         if !authorization.is_empty() {
             request = request.header(AUTHORIZATION, authorization);
         }
         let (head, ()) = request.body(()).unwrap().into_parts();
-        let checked = self
-            .authenticator
-            .check_api_head(&self.policy, from, &head, self.now);
+        let checked = self.authenticator.check_api_head(&self.policy, from, &head, self.now);
         checked.await
     }
 
     async fn check(&self, authorization: &str, body: &str) -> Result<String, ApiAuthError> {
         let login = self.head(HOME, authorization).await?;
         let hash: [u8; 32] = Sha256::digest(body).into();
-        self.authenticator
-            .check_api_body(Some(&self.policy), login, &hash)
+        self.authenticator.check_api_body(Some(&self.policy), login, &hash)
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_signature_or_the_secret_identifies_the_submitter_without_the_cluster() {
     let (relay, began) = (Relay::new(), Instant::now());
-    for authorization in [
-        SIGNED.to_owned(),
-        format!("Bearer {SECRET}"),
-        format!("bearer  {SECRET}"),
-    ] {
+    for authorization in [SIGNED.to_owned(), format!("Bearer {SECRET}"), format!("bearer  {SECRET}")] {
         assert_eq!(relay.check(&authorization, "").await.unwrap(), "web");
     }
     assert_eq!(began.elapsed(), Duration::ZERO);

@@ -67,12 +67,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 /// Runs `renewals` until the report cannot wait any longer: the relay stops, or a renewal has
 /// failed. Renewals come every third of the lease's `length`, so more than half of it is left while
 /// they succeed.
-async fn report_is_urgent(
-    clock: &LeaseClock,
-    length: Duration,
-    renewals: impl Future,
-    stopping: &CancellationToken,
-) {
+async fn report_is_urgent(clock: &LeaseClock, length: Duration, renewals: impl Future, stopping: &CancellationToken) {
     let half_over = async {
         while clock.holds(length / 2) {
             sleep(clock.remaining().saturating_sub(length / 2)).await;

@@ -83,9 +83,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let grouping = self.group(envelope, assumed, &policy, &destination).await?;
         let mut signatures = None;
         if may_be_signed(lease, &policy) {
-            let signing = self
-                .signing
-                .sign_in_queue(&self.signing_queue, lease, &policy);
+            let signing = self.signing.sign_in_queue(&self.signing_queue, lease, &policy);
             signatures = Box::pin(signing).await;
         }
         let beginning = self.begin(envelope, Some(lease), &policy, &destination, grouping);
@@ -106,34 +104,21 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             ledger,
             form: Form::new(&prepared, &destination),
         };
-        let mut outcomes = self
-            .try_hops(envelope, Some(&mut message), cx, first)
-            .await?;
+        let mut outcomes = self.try_hops(envelope, Some(&mut message), cx, first).await?;
         // These are the transactions that have broken off.
-        let has_begun =
-            |o: &&mut RecipientOutcome| !matches!(o.stage, Stage::Unknown | Stage::Connect);
-        for outcome in outcomes
-            .iter_mut()
-            .filter(has_begun)
-            .filter(|o| o.handling.is_none())
-        {
+        let has_begun = |o: &&mut RecipientOutcome| !matches!(o.stage, Stage::Unknown | Stage::Connect);
+        for outcome in outcomes.iter_mut().filter(has_begun).filter(|o| o.handling.is_none()) {
             message.form.note(&prepared, outcome);
         }
         Ok(outcomes)
     }
 
     /// Gives the next hop an envelope, and no content.
-    pub(crate) async fn attempt_callout(
-        &self,
-        envelope: &Envelope,
-    ) -> Result<Vec<RecipientOutcome>, Ended> {
+    pub(crate) async fn attempt_callout(&self, envelope: &Envelope) -> Result<Vec<RecipientOutcome>, Ended> {
         let policy = self.current_policy().await?;
         let destination = policy.destination(envelope.destination.as_str());
         let grouping = self.group(envelope, None, &policy, &destination).await?;
-        match self
-            .begin(envelope, None, &policy, &destination, grouping)
-            .await
-        {
+        match self.begin(envelope, None, &policy, &destination, grouping).await {
             Ok((cx, first)) => self.try_hops(envelope, None, cx, first).await,
             Err(not_begun) => not_begun.outcomes(envelope),
         }
@@ -172,9 +157,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let egress = if destination.entries().all(|entry| entry.socket().is_some()) {
             None
         } else if lease.is_some() {
-            let egress = self
-                .egress(envelope, policy, destination, grouping.provider)
-                .await;
+            let egress = self.egress(envelope, policy, destination, grouping.provider).await;
             egress.map_err(|spent| NotBegun::Ended(Ended::Elsewhere(spent)))?
         } else {
             callout_egress(envelope, policy)
@@ -187,10 +170,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             until: until + resolving.elapsed(),
             uses_failover_timeout: false,
             mailboxes: policy.domains().serves(&envelope.destination),
-            sends_utf8_header: policy
-                .destinations()
-                .sends_utf8_header(envelope.destination.as_str())
-                == Some(true),
+            sends_utf8_header: policy.destinations().sends_utf8_header(envelope.destination.as_str()) == Some(true),
             requirements: Requirements::default(),
             egress,
         };

@@ -29,11 +29,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Counts a DNSSEC validation failure for the domain, or a failure to fetch its MTA-STS policy.
-    pub(super) fn count_look_up(
-        &self,
-        envelope: &Envelope,
-        found: &Result<Resolved, ResolveError>,
-    ) {
+    pub(super) fn count_look_up(&self, envelope: &Envelope, found: &Result<Resolved, ResolveError>) {
         let (reported, result) = match found {
             _ if envelope.own => return,
             Err(ResolveError::Bogus) => (ReportedPolicy::default(), "dnssec-invalid"),
@@ -58,12 +54,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Counts the addresses that are skipped because of the domain's DANE or MTA-STS policy, using
     /// the result types of RFC 8460 section 4.3. The RFC has no type for a host that cannot satisfy
     /// `verified` or REQUIRETLS.
-    pub(super) fn count_unused(
-        &self,
-        envelope: &Envelope,
-        cx: &AttemptContext<'_>,
-        resolved: &Resolved,
-    ) {
+    pub(super) fn count_unused(&self, envelope: &Envelope, cx: &AttemptContext<'_>, resolved: &Resolved) {
         if envelope.own {
             return;
         }

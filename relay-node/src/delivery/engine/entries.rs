@@ -90,10 +90,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Some(_) => Requirements::default(),
             None => Requirements::new(entry, envelope, &resolved, name)?,
         };
-        Ok(ResolvedEntry {
-            resolved,
-            requirements,
-        })
+        Ok(ResolvedEntry { resolved, requirements })
     }
 
     /// Adds the next entry of the route to an attempt, without the hosts that the TLS decision
@@ -146,9 +143,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         // If an MX host could not be resolved, it might have accepted the message. Its DNS failure
         // then replaces a permanent failure of the hosts below.
-        let other = better_mx_failure
-            .clone()
-            .or_else(|| worse_mx_failure.clone());
+        let other = better_mx_failure.clone().or_else(|| worse_mx_failure.clone());
         progress.begin_entry(resolved.hops, better_mx_failure, worse_mx_failure);
         for (hop, failure) in refused {
             let failure = match &other {
@@ -167,9 +162,7 @@ fn is_protected(requirements: &Requirements, hop: &Hop) -> bool {
     hop.source == HopSource::Exchange
         && requirements.of(hop).is_some_and(|requirement| {
             let decision = requirement.decision;
-            decision.checks.dane
-                || decision.checks.webpki
-                || matches!(decision.row, Row::D1 | Row::D8 | Row::D22)
+            decision.checks.dane || decision.checks.webpki || matches!(decision.row, Row::D1 | Row::D8 | Row::D22)
         })
 }
 

@@ -61,9 +61,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 sts = sts.max(self.begin_entry(&mut cx, &mut progress, entry));
                 cx.until = Instant::now() + cx.resource_timeout;
             }
-            if let Some(Message {
-                lease, clock, form, ..
-            }) = message.as_deref_mut()
+            if let Some(Message { lease, clock, form, .. }) = message.as_deref_mut()
                 && let Err(ending) = self.settle(form, lease, &mut progress, clock).await
             {
                 return match ending {
@@ -71,9 +69,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     Ending::LeaseOver => progress.outcomes().ok_or(Ended::LeaseLost),
                     // No transaction was interrupted, so report what earlier hosts said, or return
                     // the lease.
-                    Ending::NoMemory | Ending::Sent | Ending::Lost(_) => {
-                        progress.end().ok_or(Ended::NotStarted)
-                    }
+                    Ending::NoMemory | Ending::Sent | Ending::Lost(_) => progress.end().ok_or(Ended::NotStarted),
                 };
             }
             if step > 0 || message.as_ref().is_some_and(|m| m.form.was_read()) {
@@ -87,12 +83,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             if !progress.hops().is_empty() && message.as_deref().is_some_and(is_late) {
                 return progress.outcomes().ok_or(Ended::LeaseLost);
             }
-            let (n, idle, refusal) =
-                match self.admit(envelope, &mut cx, progress.hops(), pooled).await {
-                    Ok(Some((n, idle))) => (n, Some(idle), None),
-                    Ok(None) => (0, None, None),
-                    Err(end) => (0, None, Some(end)),
-                };
+            let (n, idle, refusal) = match self.admit(envelope, &mut cx, progress.hops(), pooled).await {
+                Ok(Some((n, idle))) => (n, Some(idle), None),
+                Ok(None) => (0, None, None),
+                Err(end) => (0, None, Some(end)),
+            };
             let Some(hop) = progress.hops().get(n).cloned() else {
                 break;
             };
@@ -100,10 +95,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Span::current().record("decision", row.map(display));
             let mut ended = match refusal {
                 Some(end) => Err(*end),
-                None => {
-                    self.hop(progress.envelope(), message.as_deref(), &cx, &hop, idle)
-                        .await
-                }
+                None => self.hop(progress.envelope(), message.as_deref(), &cx, &hop, idle).await,
             };
             cx.turns.leave_host();
             if let Some(row) = row {
@@ -137,8 +129,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     // A callout has one recipient.
                     return Ok(settled);
                 };
-                self.report_outcomes(message.lease, settled, message.ledger)
-                    .await;
+                self.report_outcomes(message.lease, settled, message.ledger).await;
             }
         }
         if sts == StsState::Doubted {
@@ -222,11 +213,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let work = pin!(connection.transact(request, reused));
             run_with_permit(running, self.options.slow_message(), work).await
         };
-        if let (Ok(outcomes) | Err(Broken::HungUp(outcomes)), Some(message)) = (&mut ended, message)
-        {
-            outcomes
-                .iter_mut()
-                .for_each(|outcome| message.form.note(message.prepared, outcome));
+        if let (Ok(outcomes) | Err(Broken::HungUp(outcomes)), Some(message)) = (&mut ended, message) {
+            outcomes.iter_mut().for_each(|outcome| message.form.note(message.prepared, outcome));
         }
         match ended {
             Ok(outcomes) => {
@@ -296,10 +284,7 @@ fn obstacle<C>(request: &Request<'_, C>, connection: &Connection) -> Option<HopE
 }
 
 pub(super) fn pool_key(hop: &Hop, requirement: Option<&Requirement>) -> PoolKey {
-    PoolKey {
-        hop: hop.clone(),
-        requirement: requirement.map(|r| r.key),
-    }
+    PoolKey { hop: hop.clone(), requirement: requirement.map(|r| r.key) }
 }
 
 /// Records in each of a hop's outcomes, or in its failure, which row of the TLS decision table

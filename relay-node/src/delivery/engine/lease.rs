@@ -40,14 +40,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             match outcomes {
                 Ok((recipients, None)) => self.report_outcomes(&lease, recipients, &ledger).await,
                 Ok((recipients, Some(acceptance))) => {
-                    let accepting = self.accept_and_report(
-                        &lease,
-                        &clock,
-                        &ledger,
-                        renewals,
-                        recipients,
-                        &acceptance,
-                    );
+                    let accepting = self.accept_and_report(&lease, &clock, &ledger, renewals, recipients, &acceptance);
                     Box::pin(accepting).await;
                 }
                 Err(Ended::NotStarted) => {
@@ -91,30 +84,19 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let (key, recipients) = (lease.key, ledger.outcomes_after_panic(lease));
         if !recipients.is_empty() {
             account::settle(lease, &recipients, &self.metrics);
-            self.control
-                .report(DeliveryResult { key, recipients })
-                .await;
+            self.control.report(DeliveryResult { key, recipients }).await;
         }
     }
 
     /// Counts and logs outcomes, if there are any, and reports them to the control plane.
-    pub(crate) async fn report_outcomes(
-        &self,
-        lease: &Lease,
-        mut recipients: Vec<RecipientOutcome>,
-        ledger: &Ledger,
-    ) {
+    pub(crate) async fn report_outcomes(&self, lease: &Lease, mut recipients: Vec<RecipientOutcome>, ledger: &Ledger) {
         if recipients.is_empty() {
             return;
         }
         if lease.certified == v1::CertifiedMail::Request {
             let policy = self.policy.borrow().clone();
             if let Some(policy) = policy {
-                Box::pin(
-                    self.certifier
-                        .keep_undelivered(lease, &mut recipients, &policy),
-                )
-                .await;
+                Box::pin(self.certifier.keep_undelivered(lease, &mut recipients, &policy)).await;
             }
         }
         let report = self.account(lease, recipients);
@@ -123,11 +105,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Counts and logs outcomes, and returns them as a delivery result.
-    pub(super) fn account(
-        &self,
-        lease: &Lease,
-        mut recipients: Vec<RecipientOutcome>,
-    ) -> DeliveryResult {
+    pub(super) fn account(&self, lease: &Lease, mut recipients: Vec<RecipientOutcome>) -> DeliveryResult {
         if let Some(policy) = &*self.policy.borrow() {
             login::explain(&mut recipients, policy, lease);
         }

@@ -3,9 +3,7 @@ use super::{DeliveryEngine, entries::resolve_failure, hops::HopEnd, waits::Attem
 use crate::{
     delivery::{
         ConnectionKind,
-        send::{
-            connect::Requirement, connection::Connection, dead_hosts::Health, egress, pool::PoolKey,
-        },
+        send::{connect::Requirement, connection::Connection, dead_hosts::Health, egress, pool::PoolKey},
     },
     queue::lease::{ControlPlane, Envelope, HopFailure},
     resolve::{Hop, HopSource, ResolveError},
@@ -37,10 +35,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let stall = v1::Stall {
             destination: envelope.destination.to_string(),
             reply: Some(v1::Reply {
-                text: format!(
-                    "host not responding after {seconds} s{}",
-                    egress::suffix(hop)
-                ),
+                text: format!("host not responding after {seconds} s{}", egress::suffix(hop)),
                 remote: hop.remote(),
                 ..v1::Reply::default()
             }),
@@ -92,10 +87,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 return Err(HopEnd::Login(refusal));
             }
             let login = self.login(hop).await?;
-            let failure = match self
-                .dial(envelope, cx, hop, requirement, login.clone())
-                .await
-            {
+            let failure = match self.dial(envelope, cx, hop, requirement, login.clone()).await {
                 Err(HopEnd::Login(failure)) => failure,
                 other => return other,
             };
@@ -156,10 +148,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<Connection, HopEnd> {
         let slot = self.slot(cx.turns.current(), cx.until).await;
         let slot = slot.ok_or(HopEnd::NoSlot)?;
-        let opening = self
-            .run(cx, TokenKind::Connection)
-            .await
-            .ok_or(HopEnd::NoSlot)?;
+        let opening = self.run(cx, TokenKind::Connection).await.ok_or(HopEnd::NoSlot)?;
         // The future is boxed, so that handshake state does not enlarge attempts that reuse a
         // connection.
         let mut work = Box::pin(self.connector.open(hop, requirement, login, slot));
@@ -191,11 +180,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
         };
         let dialled = Instant::now();
-        let opened = if cx.uses_failover_timeout {
-            timeout(self.failover_timeout, work).await
-        } else {
-            Ok(work.await)
-        };
+        let opened = if cx.uses_failover_timeout { timeout(self.failover_timeout, work).await } else { Ok(work.await) };
         let Ok(opened) = opened else {
             return Err(HopEnd::Late(self.mark_late(hop)));
         };
@@ -228,9 +213,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                     return Err(HopEnd::Next(failure));
                 }
                 let (waited, now) = (dialled.elapsed(), Instant::now());
-                Err(HopEnd::Next(
-                    self.dead_hosts.mark_dead(hop, failure, waited, now),
-                ))
+                Err(HopEnd::Next(self.dead_hosts.mark_dead(hop, failure, waited, now)))
             }
         }
     }

@@ -96,12 +96,7 @@ impl<'a> Progress<'a> {
     }
 
     /// Begins the next entry, with its hops and the DNS failures of its other MX hosts.
-    pub(super) fn begin_entry(
-        &mut self,
-        hops: Vec<Hop>,
-        unknown: Option<HopFailure>,
-        hidden: Option<HopFailure>,
-    ) {
+    pub(super) fn begin_entry(&mut self, hops: Vec<Hop>, unknown: Option<HopFailure>, hidden: Option<HopFailure>) {
         self.entries.next();
         self.earlier = self.take_failure();
         if let Some(best) = hops.first().filter(|hop| hop.source == HopSource::Exchange) {
@@ -123,15 +118,9 @@ impl<'a> Progress<'a> {
 
     /// Replaces permanent failures by the temporary failure of an entry's login, if there was one.
     /// That entry may accept the message once its login works again.
-    pub(super) fn defer_if_login_failed(
-        &self,
-        mut outcomes: Vec<RecipientOutcome>,
-    ) -> Vec<RecipientOutcome> {
+    pub(super) fn defer_if_login_failed(&self, mut outcomes: Vec<RecipientOutcome>) -> Vec<RecipientOutcome> {
         if let Some(failure) = &self.login_failure {
-            for outcome in outcomes
-                .iter_mut()
-                .filter(|o| o.kind == OutcomeKind::Failed)
-            {
+            for outcome in outcomes.iter_mut().filter(|o| o.kind == OutcomeKind::Failed) {
                 *outcome = failure.for_recipient(outcome.number);
             }
         }
@@ -217,11 +206,7 @@ impl<'a> Progress<'a> {
     ///   `smtp_rcpt_fail`.
     ///
     /// A recipient whose outcome is unknown is never retried within an attempt.
-    pub(super) fn record_outcomes(
-        &mut self,
-        hop: &Hop,
-        outcomes: Vec<RecipientOutcome>,
-    ) -> Vec<RecipientOutcome> {
+    pub(super) fn record_outcomes(&mut self, hop: &Hop, outcomes: Vec<RecipientOutcome>) -> Vec<RecipientOutcome> {
         let before = take(&mut self.latest);
         self.latest = if self.deferring.is_empty() {
             outcomes
@@ -260,11 +245,7 @@ impl<'a> Progress<'a> {
     /// Records that the host disconnected before the content was complete, after rejecting some
     /// recipients permanently. Returns those rejections, to be reported now. The remaining
     /// recipients are retried without them, at the same host first.
-    pub(super) fn hung_up(
-        &mut self,
-        hop: &Hop,
-        outcomes: Vec<RecipientOutcome>,
-    ) -> Vec<RecipientOutcome> {
+    pub(super) fn hung_up(&mut self, hop: &Hop, outcomes: Vec<RecipientOutcome>) -> Vec<RecipientOutcome> {
         if !self.deferring.is_empty() {
             // Ignore the rejections, because another host has only deferred these recipients (see
             // `merge_outcomes`).
@@ -458,11 +439,7 @@ fn is_over_recipient_limit(outcome: &RecipientOutcome) -> bool {
 /// A rejection by a different host does not override a deferral: that host may know less, and the
 /// next attempt starts with the first host again. A rejection by another address of the `same_host`
 /// stands, unless it is for policy reasons (X.7.z), which may concern our IP address.
-fn merge_outcomes(
-    before: Vec<RecipientOutcome>,
-    now: Vec<RecipientOutcome>,
-    same_host: bool,
-) -> Vec<RecipientOutcome> {
+fn merge_outcomes(before: Vec<RecipientOutcome>, now: Vec<RecipientOutcome>, same_host: bool) -> Vec<RecipientOutcome> {
     let both = before.into_iter().zip(now);
     both.map(|(before, now)| match now.kind {
         OutcomeKind::Failed if same_host && now.reply.enhanced.is_none_or(|e| e.1 != 7) => now,

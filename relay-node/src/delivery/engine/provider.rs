@@ -36,9 +36,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 return Err(Ended::OtherProvider(found.to_owned()));
             }
         }
-        Ok(Grouping {
-            provider,
-            first: Some(first.map(Box::new)),
-        })
+        Ok(Grouping { provider, first: Some(first.map(Box::new)) })
     }
 }

@@ -89,14 +89,10 @@ impl<'a> Turns<'a> {
         provider: Option<&'a str>,
     ) -> Self {
         let domain = envelope.destination.as_str();
-        let of_flow =
-            || flow::route(envelope).and_then(|_| policy.flow_quota_name(domain, destination));
+        let of_flow = || flow::route(envelope).and_then(|_| policy.flow_quota_name(domain, destination));
         let (name, limits) = match provider {
             Some(provider) => (provider.into(), policy.limits(provider)),
-            None => (
-                of_flow().map_or(domain.into(), Cow::Owned),
-                destination.limits,
-            ),
+            None => (of_flow().map_or(domain.into(), Cow::Owned), destination.limits),
         };
         let (mut hosts, mut domain_binds_hosts) = (Vec::new(), false);
         if policy.hosts().are_limited() {
@@ -129,11 +125,7 @@ impl<'a> Turns<'a> {
 
     /// Returns the source under which the attempt waits for a turn at the domain, provider or host `name`.
     pub(super) fn source_at(&self, name: &str) -> SourceKey {
-        if name == self.name {
-            self.sources.0
-        } else {
-            self.sources.1
-        }
+        if name == self.name { self.sources.0 } else { self.sources.1 }
     }
 
     /// Counts the attempt's connection as stalled, and completes when other mail needs one of its turns.
@@ -174,8 +166,7 @@ impl<'a> Turns<'a> {
     /// Notes that a connection or a message is about to begin. Returns whether that needs a rate
     /// token of [`Self::current`].
     pub(super) fn begin(&self, kind: TokenKind) -> bool {
-        let was_prepaid =
-            kind == TokenKind::Message && self.is_message_prepaid.swap(false, Ordering::Relaxed);
+        let was_prepaid = kind == TokenKind::Message && self.is_message_prepaid.swap(false, Ordering::Relaxed);
         is_limited(self.limits(), kind) && (self.host.is_some() || !was_prepaid)
     }
 
@@ -249,9 +240,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let per_connection = &mut limits.messages_per_connection;
             *per_connection = turns.limits.messages_per_connection.min(*per_connection);
             domain_slot = Some(self.slot(domain, until).await?);
-            if is_limited(&turns.limits, TokenKind::Message)
-                && !turns.is_message_prepaid.load(Ordering::Relaxed)
-            {
+            if is_limited(&turns.limits, TokenKind::Message) && !turns.is_message_prepaid.load(Ordering::Relaxed) {
                 self.prepay(domain, TokenKind::Message, until).await?;
                 turns.is_message_prepaid.store(true, Ordering::Relaxed);
             }
@@ -263,11 +252,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let turn = self.wait_until(until, turn).await?;
             let idle = self.take_idle(envelope, cx, &turn, warm);
             let Some(domain) = unpaid.take().filter(|_| idle.is_none()) else {
-                let turn = HostTurn {
-                    turn,
-                    limits,
-                    _domain_slot: domain_slot,
-                };
+                let turn = HostTurn { turn, limits, _domain_slot: domain_slot };
                 return Some((turn, idle));
             };
             drop(turn);
@@ -280,13 +265,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         self.spend(domain, kind, until, || ready(Some(()))).await
     }
 
-    fn take_idle(
-        &self,
-        envelope: &Envelope,
-        cx: &AttemptContext<'_>,
-        turn: &Turn,
-        hops: &[Hop],
-    ) -> Option<Idle> {
+    fn take_idle(&self, envelope: &Envelope, cx: &AttemptContext<'_>, turn: &Turn, hops: &[Hop]) -> Option<Idle> {
         let key = |hop: &Hop| pool_key(hop, cx.requirements.of(hop));
         (self.pool).take_any(hops, key, turn.destination(), &envelope.destination)
     }

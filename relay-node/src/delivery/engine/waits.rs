@@ -25,9 +25,7 @@ const MAX_RESOURCE_WAIT: Duration = Duration::from_secs(20);
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn resource_timeout(lease: Option<&Lease>) -> Duration {
-    lease.map_or(MAX_RESOURCE_WAIT, |lease| {
-        (lease.length / 2).min(MAX_RESOURCE_WAIT)
-    })
+    lease.map_or(MAX_RESOURCE_WAIT, |lease| (lease.length / 2).min(MAX_RESOURCE_WAIT))
 }
 
 /// Runs `work` to completion. It holds `permit` for at most the time `slow`, so that slow work does
@@ -71,10 +69,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// delivery results are unrecorded: the relay may be cut off from the control plane, and then
     /// everything that it delivers would be delivered again.
     pub(super) async fn turn(&self, turns: &Turns<'_>, name: &str, limits: &Limits) -> Turn {
-        let enter = || {
-            self.slots
-                .enter(name, limits, turns.priority, turns.source_at(name))
-        };
+        let enter = || self.slots.enter(name, limits, turns.priority, turns.source_at(name));
         let Some(lease) = turns.lease else {
             return enter().await;
         };
@@ -116,11 +111,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Waits for a permit to open a connection or send a message, and spends a rate token if the
     /// destination limits that rate. The permit is not held while waiting for a token, and the
     /// token is spent only with a permit, so it is used at once.
-    pub(super) async fn run(
-        &self,
-        cx: &AttemptContext<'_>,
-        kind: TokenKind,
-    ) -> Option<SemaphorePermit<'_>> {
+    pub(super) async fn run(&self, cx: &AttemptContext<'_>, kind: TokenKind) -> Option<SemaphorePermit<'_>> {
         let permits = match kind {
             TokenKind::Connection => &self.opening,
             TokenKind::Message => &self.running,
@@ -159,11 +150,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Waits for `event`. Returns `None` if the deadline passes first, or the relay stops, or it is cut
     /// off from the quota coordinator.
-    pub(super) async fn wait_until<T>(
-        &self,
-        deadline: Instant,
-        event: impl Future<Output = T>,
-    ) -> Option<T> {
+    pub(super) async fn wait_until<T>(&self, deadline: Instant, event: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.stopping.cancelled() => None,

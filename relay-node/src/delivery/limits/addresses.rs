@@ -17,10 +17,7 @@ fn local_addresses(policy: &PolicySnapshot) -> Vec<String> {
 }
 
 /// Reports the local source addresses whenever they change, until the policy channel closes.
-pub(crate) async fn announce(
-    mut policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
-    client: DeliverClient,
-) {
+pub(crate) async fn announce(mut policy: watch::Receiver<Option<Arc<PolicySnapshot>>>, client: DeliverClient) {
     let mut announced = None;
     loop {
         let known = policy.borrow_and_update().clone();

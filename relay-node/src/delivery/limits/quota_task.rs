@@ -28,18 +28,11 @@ struct Schedule {
 
 impl Schedule {
     fn new(now: Instant) -> Self {
-        Self {
-            renewal: now,
-            next: now,
-        }
+        Self { renewal: now, next: now }
     }
 
     fn scope(&self, now: Instant) -> Scope {
-        if now < self.renewal {
-            Scope::Urgent
-        } else {
-            Scope::All
-        }
+        if now < self.renewal { Scope::Urgent } else { Scope::All }
     }
 
     /// Schedules the next request after a successful one. `wanting` is true if demand is still
@@ -48,11 +41,7 @@ impl Schedule {
         if scope == Scope::All {
             self.renewal = now + RENEWAL_INTERVAL;
         }
-        let pause = if wanting {
-            RETRY_INTERVAL
-        } else {
-            RENEWAL_INTERVAL
-        };
+        let pause = if wanting { RETRY_INTERVAL } else { RENEWAL_INTERVAL };
         self.next = self.renewal.min(now + pause);
     }
 
@@ -81,11 +70,7 @@ pub(crate) async fn run(
             () = slots.asked() => false,
             () = sleep_until(schedule.next) => false,
         };
-        let scope = if stopped {
-            Scope::All
-        } else {
-            schedule.scope(Instant::now())
-        };
+        let scope = if stopped { Scope::All } else { schedule.scope(Instant::now()) };
         let request = slots.request(scope);
         // After a failure even an empty request is sent, to learn when the coordinator is back.
         if request.is_empty() && !client.is_failing() {

@@ -75,11 +75,7 @@ impl Wanted {
     }
 
     fn counts(&self) -> TokenCounts {
-        TokenCounts {
-            connections: self.connections.count(),
-            messages: self.messages.count(),
-            leases: 0,
-        }
+        TokenCounts { connections: self.connections.count(), messages: self.messages.count(), leases: 0 }
     }
 }
 
@@ -180,12 +176,7 @@ impl SlotTable {
         entry.limit = limits.connections;
         entry.queue.remove_cancelled();
         if entry.queue.is_empty() && entry.quota.begin(now) {
-            return Ok(Turn {
-                inner: Some(Arc::clone(&self.0)),
-                destination: name,
-                priority,
-                source,
-            });
+            return Ok(Turn { inner: Some(Arc::clone(&self.0)), destination: name, priority, source });
         }
         let (tx, rx) = oneshot::channel();
         let first = entry.queue.is_empty();
@@ -228,9 +219,7 @@ impl SlotTable {
         let named = entries.filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
         let needs = named.map(|(name, entry)| {
             entry.queue.remove_cancelled();
-            let need = entry
-                .quota
-                .need(entry.waiting(), entry.wanted.counts(), now);
+            let need = entry.quota.need(entry.waiting(), entry.wanted.counts(), now);
             (Arc::clone(name), need)
         });
         QuotaRequest(needs.collect())
@@ -276,9 +265,7 @@ impl SlotTable {
     pub(crate) fn excess(&self) -> Vec<(Arc<str>, u32)> {
         let now = self.0.now_ms();
         let table = self.0.lock();
-        let all = table
-            .iter()
-            .map(|(name, entry)| (Arc::clone(name), entry.quota.excess(now)));
+        let all = table.iter().map(|(name, entry)| (Arc::clone(name), entry.quota.excess(now)));
         all.filter(|(_, excess)| *excess > 0).collect()
     }
 
@@ -307,20 +294,9 @@ impl Inner {
 
     /// Gives turns to waiting attempts, as far as the quota allows. Turns whose attempt was
     /// cancelled go to `undone`, which the caller must drop after releasing the lock.
-    fn serve(
-        self: &Arc<Self>,
-        name: &Arc<str>,
-        entry: &mut Entry,
-        now: u64,
-        undone: &mut Vec<Turn>,
-    ) {
+    fn serve(self: &Arc<Self>, name: &Arc<str>, entry: &mut Entry, now: u64, undone: &mut Vec<Turn>) {
         while let Some((priority, source, waiter)) = entry.queue.pop_if(|| entry.quota.begin(now)) {
-            let turn = Turn {
-                inner: Some(Arc::clone(self)),
-                destination: Arc::clone(name),
-                priority,
-                source,
-            };
+            let turn = Turn { inner: Some(Arc::clone(self)), destination: Arc::clone(name), priority, source };
             if let Err(turn) = waiter.send(turn) {
                 undone.push(turn);
             }

@@ -89,13 +89,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ///
     /// The domain's own count matters on a day on which its receiver changes, or on which relays
     /// run that count only by domain: what it has already got must not be granted again.
-    async fn may_warm(
-        &self,
-        egress: &v1::Egress,
-        warm_up: &v1::WarmUp,
-        domain: &str,
-        receiver: Option<&str>,
-    ) -> bool {
+    async fn may_warm(&self, egress: &v1::Egress, warm_up: &v1::WarmUp, domain: &str, receiver: Option<&str>) -> bool {
         let day = u32::try_from(world::now_ms() / DAY_MS).unwrap_or(u32::MAX);
         let most = match day_limit(warm_up, day) {
             None => return true,
@@ -110,12 +104,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             return false;
         }
         for name in names {
-            let asked = v1::CountWarmUpRequest {
-                address: address.to_owned(),
-                destination: name.to_owned(),
-                day,
-                most,
-            };
+            let asked = v1::CountWarmUpRequest { address: address.to_owned(), destination: name.to_owned(), day, most };
             match self.control.count_warm_up(asked).await {
                 Some(true) => {}
                 Some(false) => {

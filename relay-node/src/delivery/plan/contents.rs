@@ -62,22 +62,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             return Ok(Vec::new());
         };
         let (protector, now) = (&self.protector, world::now_ms() / 1000);
-        let discovered = protector
-            .look_up(policy, slice::from_mut(&mut outbound), Lookup::Delivery)
-            .await;
+        let discovered = protector.look_up(policy, slice::from_mut(&mut outbound), Lookup::Delivery).await;
         if !blocking::in_place(|| protector.may_split(policy, &outbound, &discovered, now)) {
             return Ok(Vec::new());
         }
         let _reservation = protector.reserve(size).ok_or(Ending::NoMemory)?;
         let message = self.whole(part, clock, true).await?.unwrap_or_default();
-        Ok(blocking::in_place(|| {
-            protector.parts(
-                policy,
-                &outbound,
-                &MessageFacts::of(&message),
-                &discovered,
-                now,
-            )
-        }))
+        Ok(blocking::in_place(|| protector.parts(policy, &outbound, &MessageFacts::of(&message), &discovered, now)))
     }
 }

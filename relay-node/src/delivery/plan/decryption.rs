@@ -56,19 +56,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (index, recipient) in part.envelope.recipients.iter().enumerate() {
-            let keys = entitlements
-                .of(index)
-                .map(|(_, own)| (own.has_domain_keys, own.addresses.is_empty()));
-            let rules = part
-                .plan
-                .iter()
-                .flat_map(|plan| plan.inner_signature_rules(recipient.number));
+            let keys = entitlements.of(index).map(|(_, own)| (own.has_domain_keys, own.addresses.is_empty()));
+            let rules = part.plan.iter().flat_map(|plan| plan.inner_signature_rules(recipient.number));
             let group = groups.entry((Vec::from_iter(keys), Vec::from_iter(rules)));
             group.or_default().push(recipient.clone());
         }
-        Ok(groups
-            .into_values()
-            .map(|group| part.with_recipients(group))
-            .collect())
+        Ok(groups.into_values().map(|group| part.with_recipients(group)).collect())
     }
 }

@@ -1,10 +1,7 @@
 //! Completes the plan of a message: asks directories about the recipients that the cluster has added.
 use crate::{
     delivery::{engine::DeliveryEngine, report::ledger::Ledger},
-    queue::lease::{
-        ControlPlane, Deferral, DeliveryResult, HopFailure, Lease, LeasedRecipient,
-        RecipientOutcome,
-    },
+    queue::lease::{ControlPlane, Deferral, DeliveryResult, HopFailure, Lease, LeasedRecipient, RecipientOutcome},
 };
 use sealane_directory::NotExpanded;
 use sealane_policy::PolicySnapshot;
@@ -13,12 +10,7 @@ use sealane_types::EnhancedStatus;
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that were
     /// refused after their 250. Returns the lease for the others.
-    pub(super) async fn ask_directories(
-        &self,
-        lease: &Lease,
-        policy: &PolicySnapshot,
-        ledger: &Ledger,
-    ) -> Lease {
+    pub(super) async fn ask_directories(&self, lease: &Lease, policy: &PolicySnapshot, ledger: &Ledger) -> Lease {
         let (mut others, mut replaced, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         for recipient in &lease.envelope.recipients {
             match self.look_up(lease, recipient, policy).await {
@@ -32,9 +24,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         if !replaced.is_empty() {
             ledger.note_reported(&replaced);
             let (key, recipients) = (lease.key, replaced);
-            self.control
-                .report(DeliveryResult { key, recipients })
-                .await;
+            self.control.report(DeliveryResult { key, recipients }).await;
         }
         lease.with_recipients(others)
     }
@@ -49,8 +39,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let (number, named) = (recipient.number, &recipient.mailbox);
         let outcome = |status, text: &str| HopFailure::own(status, text).for_recipient(number);
         if let Some(refusal) = lease.plan.as_ref()?.refusal(number) {
-            let EnhancedStatus(_, subject, detail) =
-                refusal.enhanced.parse().unwrap_or(EnhancedStatus(5, 7, 1));
+            let EnhancedStatus(_, subject, detail) = refusal.enhanced.parse().unwrap_or(EnhancedStatus(5, 7, 1));
             return Some(outcome((5, subject, detail), &refusal.text));
         }
         lease.plan.as_ref().filter(|p| p.is_unresolved(number))?;
@@ -67,9 +56,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             Err(NotExpanded::Refused(reply)) => Some(outcome((5, 2, 4), &reply.text)),
             // The status of a routing failure would pause all mail for the domain.
-            Err(NotExpanded::Unavailable) => {
-                Some(outcome((4, 3, 0), "the directory does not answer"))
-            }
+            Err(NotExpanded::Unavailable) => Some(outcome((4, 3, 0), "the directory does not answer")),
         }
     }
 }

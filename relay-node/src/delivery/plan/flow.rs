@@ -49,10 +49,7 @@ pub(crate) fn route(part: &Envelope) -> Option<&FlowRoute> {
 }
 
 /// Returns the delivery settings for a part of a lease.
-pub(crate) fn destination(
-    policy: &PolicySnapshot,
-    part: &Envelope,
-) -> Result<Destination, RouteGone> {
+pub(crate) fn destination(policy: &PolicySnapshot, part: &Envelope) -> Result<Destination, RouteGone> {
     let domain = part.destination.as_str();
     match route(part) {
         None => Ok(policy.destination(domain)),

@@ -22,11 +22,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         ledger: &Ledger,
     ) -> Result<Option<Vec<Lease>>, Ended> {
-        if lease
-            .plan
-            .as_ref()
-            .is_none_or(|p| p.unresolved.is_empty() && p.refused.is_empty())
-        {
+        if lease.plan.as_ref().is_none_or(|p| p.unresolved.is_empty() && p.refused.is_empty()) {
             let parts = self.split(lease, clock).await?;
             return Ok(Some(parts).filter(|parts| !parts.is_empty()));
         }

@@ -49,11 +49,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(Ending::LeaseOver) => return Err(Ended::LeaseLost),
             Err(_) => return Err(Ended::NotStarted),
         }
-        outcomes.extend(
-            self.pickups
-                .keep(lease, &kept, flow::is_copy(&lease.envelope), policy)
-                .await,
-        );
+        outcomes.extend(self.pickups.keep(lease, &kept, flow::is_copy(&lease.envelope), policy).await);
         Ok((outcomes, others))
     }
 
@@ -67,19 +63,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<BTreeSet<usize>, Ending> {
         let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let outbound = OutboundMessage::new(policy, &lease.mail());
-        let Some(mut outbound) =
-            outbound.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES)
-        else {
+        let Some(mut outbound) = outbound.filter(|l| l.allows_pickup(policy) && size <= MAX_MESSAGE_BYTES) else {
             return Ok(BTreeSet::new());
         };
         let messages = slice::from_mut(&mut outbound);
-        let discovered = self
-            .protector
-            .look_up(policy, messages, Lookup::Delivery)
-            .await;
+        let discovered = self.protector.look_up(policy, messages, Lookup::Delivery).await;
         let now = world::now_ms() / 1000;
-        let keyless =
-            blocking::in_place(|| self.protector.pickups(policy, &outbound, &discovered, now));
+        let keyless = blocking::in_place(|| self.protector.pickups(policy, &outbound, &discovered, now));
         if keyless.is_empty() {
             return Ok(keyless);
         }

@@ -28,10 +28,7 @@ pub(crate) fn parts(lease: &Lease, policy: &PolicySnapshot, now_ms: u64) -> Vec<
 /// Returns the SRS address for the lease's sender. Without one the message keeps its sender, which
 /// may fail SPF but loses no bounce.
 fn sender(lease: &Lease, domain: &str, policy: &PolicySnapshot, now_ms: u64) -> Option<String> {
-    match policy
-        .domains()
-        .srs_sender(domain, lease.envelope.reverse_path.mailbox()?, now_ms)
-    {
+    match policy.domains().srs_sender(domain, lease.envelope.reverse_path.mailbox()?, now_ms) {
         Ok(address) => Some(address.to_string()),
         Err(why) => {
             tracing::info!(message_id = %lease.key.id, domain, %why, "message forwarded without SRS");

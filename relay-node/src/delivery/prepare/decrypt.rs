@@ -28,12 +28,9 @@ pub(super) enum Opened {
 /// Whether the content has to be read for these stages. A message that is too large to decrypt is
 /// delivered as it is, since an outside sender knows nothing of our decryption.
 pub(crate) fn applies(lease: &Lease, policy: &PolicySnapshot) -> bool {
-    let may_decrypt = || {
-        policy.decrypting().next().is_some()
-            && policy.may_decrypt(&lease.mail(), flow::is_copy(&lease.envelope))
-    };
-    !lease.inner_signature_rules().is_empty()
-        || (lease.content.size <= MAX_MESSAGE_BYTES as u64 && may_decrypt())
+    let may_decrypt =
+        || policy.decrypting().next().is_some() && policy.may_decrypt(&lease.mail(), flow::is_copy(&lease.envelope));
+    !lease.inner_signature_rules().is_empty() || (lease.content.size <= MAX_MESSAGE_BYTES as u64 && may_decrypt())
 }
 
 impl<C: ControlPlane> DeliveryEngine<C> {
@@ -46,12 +43,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<Option<Entitlements>, Ending> {
         let found = blocking::in_place(|| {
             let listed = self.protector.listed_keys(policy, &ciphertext(message)?);
-            Some(Entitlements::new(
-                policy,
-                &lease.mail(),
-                flow::is_copy(&lease.envelope),
-                &listed,
-            ))
+            Some(Entitlements::new(policy, &lease.mail(), flow::is_copy(&lease.envelope), &listed))
         });
         let Some(mut entitlements) = found else {
             return Ok(None);
@@ -59,8 +51,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         for named in entitlements.open_addresses() {
             let mailboxes = policy.domains().mailboxes(&named).unwrap_or_default();
             let address = AcceptedRecipient { named, mailboxes };
-            let expanding =
-                (self.acceptor.directories).expand(policy, ListenerRole::Submission, &address);
+            let expanding = (self.acceptor.directories).expand(policy, ListenerRole::Submission, &address);
             match Box::pin(expanding).await {
                 Ok((mailboxes, _)) => entitlements.expanded(policy, &address.named, &mailboxes),
                 Err(NotExpanded::Refused(_)) => {}
@@ -85,17 +76,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             if lease.inner_signature_rules().is_empty() {
                 return Ok(Opened::Unchanged(message, None));
             }
-            return self
-                .keep_encrypted(lease, policy, message, NO_KEYS.to_owned())
-                .await;
+            return self.keep_encrypted(lease, policy, message, NO_KEYS.to_owned()).await;
         };
         let rules = policy.clone();
         let decrypting = self.compute(lease, move |protector, _| {
-            let decrypted = protector.decrypt(
-                &rules,
-                &entitlements,
-                &ciphertext(&message).unwrap_or_default(),
-            );
+            let decrypted = protector.decrypt(&rules, &entitlements, &ciphertext(&message).unwrap_or_default());
             (message, decrypted)
         });
         let (message, decrypted) = decrypting.await?;
@@ -107,8 +92,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             Err(reason) => {
                 tracing::info!(message_id = %id, %destination, %reason, "mail stays encrypted");
-                self.keep_encrypted(lease, policy, message, reason.to_string())
-                    .await
+                self.keep_encrypted(lease, policy, message, reason.to_string()).await
             }
         }
     }
@@ -120,15 +104,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         message: Vec<u8>,
         failure: String,
     ) -> Result<Opened, Unprepared> {
-        let holds = self
-            .acceptor
-            .inspect_undecrypted(policy, lease, &failure)
-            .await;
-        let record = v1::Decryption {
-            overruled: overruled(lease, &holds)?,
-            failure,
-            ..Default::default()
-        };
+        let holds = self.acceptor.inspect_undecrypted(policy, lease, &failure).await;
+        let record = v1::Decryption { overruled: overruled(lease, &holds)?, failure, ..Default::default() };
         Ok(Opened::Unchanged(message, Some(record)))
     }
 
@@ -141,17 +118,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         kind: ContentFormat,
         decrypted: Vec<u8>,
     ) -> Result<Opened, Unprepared> {
-        let mut record = v1::Decryption {
-            format: kind.as_str().to_owned(),
-            ..Default::default()
-        };
+        let mut record = v1::Decryption { format: kind.as_str().to_owned(), ..Default::default() };
         // Neither hooks nor rules apply to the mail that we write.
         if lease.envelope.own {
             return Ok(Opened::Decrypted(decrypted, record));
         }
-        let inspecting = self
-            .acceptor
-            .inspect_decrypted(policy, lease, encrypted, decrypted);
+        let inspecting = self.acceptor.inspect_decrypted(policy, lease, encrypted, decrypted);
         let inspection = Box::pin(inspecting).await.map_err(|reply| {
             tracing::warn!(message_id = %lease.key.id, %reply, "decrypted content is deferred");
             Unprepared::Inspected(Deferral::RetryInSecret)
@@ -167,9 +139,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 fn overruled(lease: &Lease, holds: &[String]) -> Result<String, Unprepared> {
     let is_released = lease.envelope.recipients.iter().all(|r| r.is_released);
     if !holds.is_empty() && !is_released && !mutant!(SkipsQuarantine) {
-        return Err(Unprepared::Inspected(Deferral::Quarantine(
-            holds.join("; "),
-        )));
+        return Err(Unprepared::Inspected(Deferral::Quarantine(holds.join("; "))));
     }
     Ok(sanitize(holds.join("; ").as_bytes(), MAX_REASON_BYTES))
 }

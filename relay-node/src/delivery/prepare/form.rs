@@ -61,10 +61,7 @@ impl Form {
             found: None,
             signatures: (prepared.signatures.clone()).map(|fields| (false, Ok(fields))),
             trace: None,
-            sealing_domain: destination
-                .seal()
-                .filter(|_| seal::is_incoming(lease))
-                .map(str::to_owned),
+            sealing_domain: destination.seal().filter(|_| seal::is_incoming(lease)).map(str::to_owned),
             seal: None,
             loop_mark: destination.leads_to_tenant().then(String::new),
         }
@@ -87,9 +84,7 @@ impl Form {
         };
         match (seal, self.loop_mark.as_deref().unwrap_or_default()) {
             ("", "") => signatures.clone(),
-            (seal, mark) => [seal.as_bytes(), signatures, mark.as_bytes()]
-                .concat()
-                .into(),
+            (seal, mark) => [seal.as_bytes(), signatures, mark.as_bytes()].concat().into(),
         }
     }
 
@@ -108,22 +103,14 @@ impl Form {
         let mut handling = prepared.handling(number);
         let envelope = &prepared.lease().envelope;
         match self.signatures.as_ref().map(|(_, signed)| signed) {
-            Some(Ok(signatures)) if !signatures.keys.is_empty() => {
-                handling.dkim_keys.clone_from(&signatures.keys)
-            }
+            Some(Ok(signatures)) if !signatures.keys.is_empty() => handling.dkim_keys.clone_from(&signatures.keys),
             Some(Err(UnsignedCause::SenderNotAllowed))
-                if prepared
-                    .lease()
-                    .plan
-                    .as_ref()
-                    .is_some_and(|plan| plan.forwarded) =>
+                if prepared.lease().plan.as_ref().is_some_and(|plan| plan.forwarded) =>
             {
                 handling.set_no_dkim(Omission::Forwarded)
             }
             Some(Err(cause)) => handling.set_no_dkim(omission(*cause)),
-            _ if envelope.own || prepared.lease().may_be_protected() => {
-                handling.set_no_dkim(Omission::NoDkimKey)
-            }
+            _ if envelope.own || prepared.lease().may_be_protected() => handling.set_no_dkim(Omission::NoDkimKey),
             _ => handling.set_no_dkim(Omission::NotSubmitted),
         }
         match &self.seal {
@@ -175,8 +162,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             return Ok(());
         }
         if form.wanted {
-            self.convert(form, lease, last_resort, progress, clock)
-                .await?;
+            self.convert(form, lease, last_resort, progress, clock).await?;
         }
         if progress.hops().is_empty() {
             return Ok(());
@@ -222,12 +208,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Prepares a trace field that covers the content in its present form.
-    async fn update_trace(
-        &self,
-        form: &mut Form,
-        lease: &Lease,
-        clock: &LeaseClock,
-    ) -> Result<(), Ending> {
+    async fn update_trace(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
         let converted = form.plan().is_some();
         if form.trace.as_ref().is_some_and(|(of, _)| *of == converted) {
             return Ok(());
@@ -258,21 +239,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Makes the DKIM signatures for the content in its present form. Signatures cover the bytes
     /// that are sent, so they are made again after re-encoding.
-    pub(crate) async fn sign(
-        &self,
-        form: &mut Form,
-        lease: &Lease,
-        clock: &LeaseClock,
-    ) -> Result<(), Ending> {
+    pub(crate) async fn sign(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
         if form.sealing_domain.is_some() || form.loop_mark.is_some() {
             Box::pin(self.add_route_fields(form, lease, clock)).await?;
         }
         let converted = form.plan().is_some();
-        if form
-            .signatures
-            .as_ref()
-            .is_some_and(|(of, _)| *of == converted)
-        {
+        if form.signatures.as_ref().is_some_and(|(of, _)| *of == converted) {
             return Ok(());
         }
         let policy = self.policy.borrow().clone();
@@ -286,34 +258,17 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Makes the loop mark and the seal that the route asks for.
-    async fn add_route_fields(
-        &self,
-        form: &mut Form,
-        lease: &Lease,
-        clock: &LeaseClock,
-    ) -> Result<(), Ending> {
-        let (key, policy) = (
-            self.protector.trace_key().borrow().clone(),
-            self.policy.borrow().clone(),
-        );
-        if let (Some(mark), Some(key)) =
-            (form.loop_mark.as_mut().filter(|mark| mark.is_empty()), key)
-        {
-            *mark = LoopMarks::field(
-                &key,
-                lease.key.id,
-                lease.envelope.recipients.iter().map(|r| &r.mailbox),
-            );
+    async fn add_route_fields(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
+        let (key, policy) = (self.protector.trace_key().borrow().clone(), self.policy.borrow().clone());
+        if let (Some(mark), Some(key)) = (form.loop_mark.as_mut().filter(|mark| mark.is_empty()), key) {
+            *mark = LoopMarks::field(&key, lease.key.id, lease.envelope.recipients.iter().map(|r| &r.mailbox));
         }
         let converted = form.plan().is_some();
         if let (Some(domain), Some(policy)) = (&form.sealing_domain, policy)
             && form.seal.as_ref().is_none_or(|(of, _)| *of != converted)
         {
             let content = self.content(form.plan(), clock);
-            let seal = self
-                .signing
-                .seal(lease, &content, &policy, (domain, self.acceptor.hostname()))
-                .await?;
+            let seal = self.signing.seal(lease, &content, &policy, (domain, self.acceptor.hostname())).await?;
             form.seal = Some((converted, seal));
         }
         Ok(())
@@ -321,13 +276,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Returns a `Content` for reading the message locally, without a trace update or added fields.
     fn content<'a>(&'a self, plan: Option<&'a Plan>, clock: &'a LeaseClock) -> Content<'a, C> {
-        Content {
-            control: &self.control,
-            clock,
-            options: &self.options,
-            plan,
-            trace: None,
-            fields: &NONE,
-        }
+        Content { control: &self.control, clock, options: &self.options, plan, trace: None, fields: &NONE }
     }
 }

@@ -10,8 +10,7 @@ use crate::{
     },
     memory::budget::Reservation,
     protection::{
-        DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, ProtectionFailure, Protector,
-        RewrittenContent,
+        DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, ProtectionFailure, Protector, RewrittenContent,
     },
     queue::lease::{ContentFacts, ControlPlane, HopFailure, Lease, LeaseClock},
 };
@@ -51,10 +50,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         message: Vec<u8>,
     ) -> Result<Protected, Ending> {
         let messages = std::slice::from_mut(&mut outbound);
-        let discovered = self
-            .protector
-            .look_up(policy, messages, Lookup::Delivery)
-            .await;
+        let discovered = self.protector.look_up(policy, messages, Lookup::Delivery).await;
         let policy = policy.clone();
         let protected = self.compute(lease, move |protector, lease| {
             protect(protector, &policy, lease, &outbound, &discovered, message)
@@ -95,9 +91,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             eight_bit: !bytes.is_ascii(),
             // Signing and encryption produce text, even from binary content, so check again.
             binary: lease.content.binary && !is_text(&bytes),
-            long_lines: bytes
-                .split(|b| *b == b'\n')
-                .any(|l| l.len() > MAX_LINE_BYTES + 1),
+            long_lines: bytes.split(|b| *b == b'\n').any(|l| l.len() > MAX_LINE_BYTES + 1),
             relay_trace: None,
             check: Default::default(),
             made: Some(Arc::new(RewrittenContent {
@@ -106,20 +100,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             })),
             ..lease.content
         };
-        Ok(Lease {
-            content,
-            ..lease.clone()
-        })
+        Ok(Lease { content, ..lease.clone() })
     }
 
     /// Reads the whole content from the queue. Unless `any` is set, it stops and returns `None` as
     /// soon as the message is seen not to be encrypted.
-    pub(crate) async fn whole(
-        &self,
-        lease: &Lease,
-        clock: &LeaseClock,
-        any: bool,
-    ) -> Result<Option<Vec<u8>>, Ending> {
+    pub(crate) async fn whole(&self, lease: &Lease, clock: &LeaseClock, any: bool) -> Result<Option<Vec<u8>>, Ending> {
         let content = Content {
             control: &self.control,
             clock,
@@ -128,19 +114,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             trace: None,
             fields: &Bytes::new(),
         };
-        let size = usize::try_from(lease.content.size)
-            .unwrap_or(0)
-            .min(MAX_MESSAGE_BYTES);
+        let size = usize::try_from(lease.content.size).unwrap_or(0).min(MAX_MESSAGE_BYTES);
         let mut message = Vec::with_capacity(size);
         let mut is_wanted = any;
         let whole = read(lease, &content, |piece| {
             message.extend_from_slice(piece);
             is_wanted = is_wanted || may_be_encrypted(&message);
-            if is_wanted {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            if is_wanted { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         let whole = Box::pin(whole).await?;
         Ok(whole.then_some(message))
@@ -170,12 +150,7 @@ fn protect(
             tracing::info!(message_id = %lease.key.id, recipient = %recipient.mailbox, kind = key.format, key_from = %key.source, "encrypted");
         }
     }
-    let is_required = |number| {
-        lease
-            .plan
-            .as_ref()
-            .is_some_and(|plan| plan.requires_encryption(number))
-    };
+    let is_required = |number| lease.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));
     let mut owed = outbound.recipients.iter().filter(|r| is_required(r.number));
     let is_spared = owed.all(|r| r.stays_in_clear == Some(v1::Omission::OwnMailbox));
     Ok(Protected {
@@ -195,9 +170,7 @@ pub(super) fn unavailable() -> Ending {
 }
 
 pub(super) fn too_long() -> Ending {
-    let text = format!(
-        "the message is longer than the {} MiB that can be signed and encrypted",
-        MAX_MESSAGE_BYTES >> 20
-    );
+    let text =
+        format!("the message is longer than the {} MiB that can be signed and encrypted", MAX_MESSAGE_BYTES >> 20);
     Ending::Refused(HopFailure::own((5, 3, 4), text))
 }

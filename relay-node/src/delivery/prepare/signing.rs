@@ -55,17 +55,10 @@ struct SignerCache {
 
 impl Signing {
     /// Returns the signers for the active keys of a DKIM key document, from the cache if possible.
-    pub(super) fn signers(
-        &self,
-        revision: u64,
-        document: &v1::DkimKeyDocument,
-    ) -> Arc<Vec<Signer>> {
+    pub(super) fn signers(&self, revision: u64, document: &v1::DkimKeyDocument) -> Arc<Vec<Signer>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.revision != revision {
-            *known = SignerCache {
-                revision,
-                ..SignerCache::default()
-            };
+            *known = SignerCache { revision, ..SignerCache::default() };
         }
         let of_document = known.by_document.entry(document.name.clone());
         let signers = of_document.or_insert_with(|| Arc::new(signers(document)));
@@ -117,12 +110,9 @@ impl Signing {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> Option<DkimSignatures> {
-        let may_change =
-            lease.content.binary || lease.content.long_lines || may_be_rewritten(lease, policy);
+        let may_change = lease.content.binary || lease.content.long_lines || may_be_rewritten(lease, policy);
         // Bulk mail must not delay other mail.
-        if may_change
-            || lease.content.size > MAX_QUEUED_BYTES
-            || policy.submitters().is_bulk(&lease.envelope.submitter)
+        if may_change || lease.content.size > MAX_QUEUED_BYTES || policy.submitters().is_bulk(&lease.envelope.submitter)
         {
             return None;
         }
@@ -159,23 +149,16 @@ impl Signing {
         })?;
         let domains: Option<Vec<_>> = authors.iter().map(|a| domain_of(a)).collect();
         let domains = domains.ok_or(UnsignedCause::InvalidFromDomain)?;
-        let mut documents = domains
-            .iter()
-            .filter_map(|d| policy.dkim_keys().of(d.as_str()));
+        let mut documents = domains.iter().filter_map(|d| policy.dkim_keys().of(d.as_str()));
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
         let (sender, plan) = (&lease.envelope.reverse_path, lease.plan.as_deref());
         let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan);
         let allowed = |d: &DomainName| {
-            (!is_forwarded
-                && policy
-                    .submitters()
-                    .may_send_from(&lease.envelope.submitter, d.as_str()))
+            (!is_forwarded && policy.submitters().may_send_from(&lease.envelope.submitter, d.as_str()))
                 || flow::is_author_domain(lease, d)
-                || plan.is_some_and(|plan| {
-                    plan.is_pickup_answer && plan.protecting_domain == d.as_str()
-                })
+                || plan.is_some_and(|plan| plan.is_pickup_answer && plan.protecting_domain == d.as_str())
         };
         if !lease.envelope.own && !domains.iter().all(allowed) {
             return Err(UnsignedCause::SenderNotAllowed);
@@ -254,10 +237,7 @@ fn signatures(
     if fields.is_empty() {
         return Err(UnsignedCause::UnusableKey);
     }
-    Ok(DkimSignatures {
-        fields: fields.into(),
-        keys,
-    })
+    Ok(DkimSignatures { fields: fields.into(), keys })
 }
 
 /// Returns whether the message could get a DKIM signature. This cheap test avoids reading the
@@ -272,11 +252,7 @@ fn signers(document: &v1::DkimKeyDocument) -> Vec<Signer> {
             .map_err(|e| e.to_string())
             .and_then(|der| Key::from_der(der.secret_der()).map_err(|e| e.to_string()));
         match read {
-            Ok(private) => Some(Signer {
-                domain: document.name.clone(),
-                selector: key.selector.clone(),
-                key: private,
-            }),
+            Ok(private) => Some(Signer { domain: document.name.clone(), selector: key.selector.clone(), key: private }),
             Err(why) => {
                 tracing::error!(
                     domain = document.name,

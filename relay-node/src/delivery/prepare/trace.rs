@@ -40,12 +40,7 @@ impl TraceUpdate {
     /// whole message either.
     pub(crate) fn of_record(key: Arc<SigningKey>, lease: &Lease) -> Option<Self> {
         let covered = Covered::from_record(lease.content.relay_trace.as_ref()?)?;
-        covered.is_whole().then_some(Self {
-            key,
-            id: lease.key.id,
-            covered,
-            form: SentForm::AsStored,
-        })
+        covered.is_whole().then_some(Self { key, id: lease.key.id, covered, form: SentForm::AsStored })
     }
 
     /// Prepares the update by hashing the content as `plan` re-encodes it. Returns `None` if the
@@ -89,9 +84,7 @@ impl TraceUpdate {
             key,
             id: lease.key.id,
             covered: hasher.finish(),
-            form: SentForm::ReEncoded {
-                leaf: record.map(|trace| merkle::leaf(&trace.hashes)),
-            },
+            form: SentForm::ReEncoded { leaf: record.map(|trace| merkle::leaf(&trace.hashes)) },
         }))
     }
 

@@ -43,12 +43,8 @@ pub(crate) fn record_session(remote: &str, tls: Option<&TlsFacts>) {
 pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &DeliveryMetrics) {
     for outcome in outcomes {
         metrics.recipient(outcome.kind, outcome.tls_caused);
-        let mailbox = lease
-            .envelope
-            .recipients
-            .iter()
-            .find(|r| r.number == outcome.number)
-            .map(|r| r.mailbox.to_string());
+        let mailbox =
+            lease.envelope.recipients.iter().find(|r| r.number == outcome.number).map(|r| r.mailbox.to_string());
         let tls = outcome.tls.as_ref();
         tracing::info!(
             message_id = %lease.key.id,
@@ -68,14 +64,7 @@ pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &Del
     let span = Span::current();
     if let Some(first) = outcomes.first() {
         let mixed = outcomes.iter().any(|o| o.kind != first.kind);
-        span.record(
-            "outcome",
-            if mixed {
-                "mixed"
-            } else {
-                outcome_label(first.kind)
-            },
-        );
+        span.record("outcome", if mixed { "mixed" } else { outcome_label(first.kind) });
         span.record("code", first.reply.code);
         if !first.remote.is_empty() {
             span.record("remote", first.remote.as_str());
@@ -85,12 +74,7 @@ pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &Del
 
 /// Counts and logs a transaction that lacked its DKIM signature, if it delivered the message. A
 /// message that is deferred ten times thus counts once.
-pub(crate) fn unsigned(
-    lease: &Lease,
-    cause: UnsignedCause,
-    outcomes: &[RecipientOutcome],
-    metrics: &DeliveryMetrics,
-) {
+pub(crate) fn unsigned(lease: &Lease, cause: UnsignedCause, outcomes: &[RecipientOutcome], metrics: &DeliveryMetrics) {
     if outcomes.iter().any(|o| o.kind == OutcomeKind::Delivered) {
         metrics.unsigned(cause).inc();
         tracing::warn!(

@@ -38,15 +38,9 @@ impl Ledger {
 
     /// Returns an outcome for each recipient that was not reported: its delivery, or a deferral.
     pub(crate) fn outcomes_after_panic(&self, lease: &Lease) -> Vec<RecipientOutcome> {
-        let Entries {
-            mut delivered,
-            reported,
-        } = std::mem::take(&mut *self.lock());
+        let Entries { mut delivered, reported } = std::mem::take(&mut *self.lock());
         let deferred = HopFailure::own((4, 3, 0), PANIC_REASON).for_all(&lease.envelope);
-        let open = deferred
-            .into_iter()
-            .filter(|o| !reported.contains(&o.number));
-        open.map(|o| delivered.remove(&o.number).unwrap_or(o))
-            .collect()
+        let open = deferred.into_iter().filter(|o| !reported.contains(&o.number));
+        open.map(|o| delivered.remove(&o.number).unwrap_or(o)).collect()
     }
 }

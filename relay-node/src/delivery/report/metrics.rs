@@ -117,24 +117,15 @@ impl DeliveryMetrics {
     /// Counts the outcome of an attempt for one recipient.
     pub fn recipient(&self, outcome: OutcomeKind, tls_caused: bool) {
         let tls_caused = if tls_caused { YesNo::Yes } else { YesNo::No };
-        self.recipients
-            .get_or_create(&OutcomeLabel {
-                outcome,
-                tls_caused,
-            })
-            .inc();
+        self.recipients.get_or_create(&OutcomeLabel { outcome, tls_caused }).inc();
     }
     /// Counts a connection that was opened, was reused or failed.
     pub fn connection(&self, kind: ConnectionKind) {
-        self.connections
-            .get_or_create(&ConnectionLabel { kind })
-            .inc();
+        self.connections.get_or_create(&ConnectionLabel { kind }).inc();
     }
     /// Returns the number of connections counted as `kind` so far.
     pub fn connections(&self, kind: ConnectionKind) -> u64 {
-        self.connections
-            .get_or_create(&ConnectionLabel { kind })
-            .get()
+        self.connections.get_or_create(&ConnectionLabel { kind }).get()
     }
     /// Counts a successful TLS handshake by protocol version.
     pub fn tls_session(&self, version: &str) {
@@ -164,15 +155,11 @@ impl DeliveryMetrics {
     /// Counts a request to the quota coordinator. `dealt` is whether it was answered.
     pub(crate) fn asked(&self, dealt: bool) {
         let dealt = if dealt { YesNo::Yes } else { YesNo::No };
-        self.quota_requests
-            .get_or_create(&GrantedLabel { dealt })
-            .inc();
+        self.quota_requests.get_or_create(&GrantedLabel { dealt }).inc();
     }
     /// The counter of deliveries that lacked their DKIM signature for this cause.
     pub(crate) fn unsigned(&self, cause: UnsignedCause) -> Counter {
-        self.unsigned
-            .get_or_create(&UnsignedLabel { cause })
-            .clone()
+        self.unsigned.get_or_create(&UnsignedLabel { cause }).clone()
     }
     /// Counts a lease that expired or was lost before the final dot.
     pub fn lease_lost(&self) {

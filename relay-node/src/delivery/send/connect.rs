@@ -15,9 +15,7 @@ use crate::{
 };
 use sealane_policy::Destination;
 use sealane_smtp::client::{Action, Awaited, ClientConfig, ClientSession, Failure, Login};
-use sealane_tls_policy::{
-    Checks, HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge,
-};
+use sealane_tls_policy::{Checks, HopRequirement, Judgement, Row, SessionFacts, TlsSession, decide, judge};
 use sealane_types::TlsFacts;
 use sha2::{Digest, Sha256};
 use std::{
@@ -68,10 +66,7 @@ impl Requirements {
         name: &str,
     ) -> Result<Self, Box<HopFailure>> {
         let tls = &entry.tls;
-        let client_certificate = entry
-            .route
-            .as_ref()
-            .and_then(|route| route.client_certificate.as_ref());
+        let client_certificate = entry.route.as_ref().and_then(|route| route.client_certificate.as_ref());
         let by_policy = facts::certificate_requirement(tls, name)
             .map_err(|e| HopFailure::own((4, 7, 5), e.to_string()).tls_caused())?;
         let mut all = BTreeMap::new();
@@ -83,13 +78,7 @@ impl Requirements {
             // A DSN (null sender) is exempt from REQUIRETLS, so that it is not lost (RFC 8689
             // section 5).
             let require_tls = envelope.parameters.require_tls && !envelope.reverse_path.is_null();
-            let facts = hop_facts(
-                tls,
-                resolved,
-                hop,
-                require_tls,
-                envelope.parameters.tls_optional,
-            );
+            let facts = hop_facts(tls, resolved, hop, require_tls, envelope.parameters.tls_optional);
             let decision = decide(facts);
             // An MTA-STS policy would not affect these hosts, so it does not matter if the domain's
             // policy is unknown.
@@ -101,22 +90,8 @@ impl Requirements {
             let published = facts::published(decision.checks, envelope, resolved, hop);
             let certificate = published.unwrap_or_else(|| by_policy.clone());
             let mut key = Sha256::new_with_prefix(certificate.key());
-            let Checks {
-                dane,
-                webpki,
-                secure,
-                fingerprint,
-                peer,
-            } = decision.checks;
-            let asked = [
-                dane,
-                webpki,
-                secure,
-                fingerprint,
-                peer,
-                decision.require_tls,
-                tls.keeps_post_quantum,
-            ];
+            let Checks { dane, webpki, secure, fingerprint, peer } = decision.checks;
+            let asked = [dane, webpki, secure, fingerprint, peer, decision.require_tls, tls.keeps_post_quantum];
             key.update(asked.map(u8::from));
             if let Some(name) = client_certificate {
                 key.update(format!("as {name}"));
@@ -150,11 +125,7 @@ impl Requirements {
         let requirement = self.of(hop).filter(|r| !r.decision.connects())?;
         let text = requirement.decision.row.refusal();
         let failure = tls_failure(requirement, TlsSession::NotTried, text);
-        Some(
-            failure
-                .by_row(requirement.decision.decided_by())
-                .at(&hop.remote()),
-        )
+        Some(failure.by_row(requirement.decision.decided_by()).at(&hop.remote()))
     }
 }
 
@@ -170,20 +141,8 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(
-        hostname: String,
-        tls: TlsConnector,
-        guard: AddressGuard,
-        options: DeliveryOptions,
-    ) -> Self {
-        Self {
-            hostname,
-            relays: tls.for_relays(),
-            silent_hosts: SilentHosts::default(),
-            tls,
-            guard,
-            options,
-        }
+    pub(crate) fn new(hostname: String, tls: TlsConnector, guard: AddressGuard, options: DeliveryOptions) -> Self {
+        Self { hostname, relays: tls.for_relays(), silent_hosts: SilentHosts::default(), tls, guard, options }
     }
 
     /// Opens a connection that is ready for MAIL: connects, negotiates and verifies TLS, sends EHLO
@@ -203,8 +162,7 @@ impl Connector {
             let (driver, tls, certificate_fault) = match (&hop.address, requirement) {
                 (Endpoint::Unix(path), _) => (self.unix_socket(path).await?, None, None),
                 (Endpoint::Tcp(address), Some(requirement)) => {
-                    let (driver, tls, fault) =
-                        self.secured(hop, *address, requirement, login).await?;
+                    let (driver, tls, fault) = self.secured(hop, *address, requirement, login).await?;
                     (driver, Some(tls), fault)
                 }
                 (Endpoint::Tcp(_), None) => {
@@ -249,9 +207,7 @@ impl Connector {
         requirement: &Requirement,
         login: Option<Arc<Login>>,
     ) -> Result<(Box<Driver<Stream>>, TlsFacts, Option<CertificateFault>), HopFailure> {
-        let mut tls = self
-            .tls_connector(hop, requirement)
-            .map_err(|failure| *failure)?;
+        let mut tls = self.tls_connector(hop, requirement).map_err(|failure| *failure)?;
         let may_shrink = !requirement.keeps_post_quantum;
         let is_small = may_shrink && self.silent_hosts.has(address.ip(), Instant::now());
         if is_small {
@@ -269,21 +225,12 @@ impl Connector {
         if !hop.implicit_tls {
             self.until_starttls(&mut clear, requirement).await?;
         }
-        let Driver {
-            stream,
-            mut session,
-            ..
-        } = clear;
+        let Driver { stream, mut session, .. } = clear;
         let has_received = Arc::<AtomicBool>::default();
-        let stream = WatchedStream {
-            stream,
-            has_received: has_received.clone(),
-        };
+        let stream = WatchedStream { stream, has_received: has_received.clone() };
         let mut established = self.handshake(&tls, stream, hop, requirement).await;
         match &mut established {
-            Ok((_, tls, _)) if is_small => {
-                tls.group += ", because the host dropped a post-quantum key share"
-            }
+            Ok((_, tls, _)) if is_small => tls.group += ", because the host dropped a post-quantum key share",
             Err(failure) if may_shrink && !is_small && !has_received.load(Ordering::Relaxed) => {
                 self.silent_hosts.add(address.ip(), Instant::now());
                 failure.reply.text += "; for an hour, this address gets no post-quantum key share";
@@ -292,44 +239,24 @@ impl Connector {
         }
         let (stream, tls, fault) = established?;
         session.tls_established();
-        Ok((
-            Box::new(Driver::new(Stream::Left(stream), session)),
-            tls,
-            fault,
-        ))
+        Ok((Box::new(Driver::new(Stream::Left(stream), session)), tls, fault))
     }
 
     /// Returns the connector for `hop`, with the client certificate that its route asks for.
-    fn tls_connector(
-        &self,
-        hop: &Hop,
-        requirement: &Requirement,
-    ) -> Result<Cow<'_, TlsConnector>, Box<HopFailure>> {
-        let tls = if hop.smtps_relay {
-            &self.relays
-        } else {
-            &self.tls
-        };
+    fn tls_connector(&self, hop: &Hop, requirement: &Requirement) -> Result<Cow<'_, TlsConnector>, Box<HopFailure>> {
+        let tls = if hop.smtps_relay { &self.relays } else { &self.tls };
         let Some(name) = &requirement.client_certificate else {
             return Ok(Cow::Borrowed(tls));
         };
         let missing = || {
-            HopFailure::own(
-                (4, 3, 5),
-                format!("the relay node has no certificate for {name}, which the route names"),
-            )
+            HopFailure::own((4, 3, 5), format!("the relay node has no certificate for {name}, which the route names"))
         };
-        tls.always_presenting(name)
-            .map(Cow::Owned)
-            .ok_or_else(|| Box::new(missing()))
+        tls.always_presenting(name).map(Cow::Owned).ok_or_else(|| Box::new(missing()))
     }
 
     async fn tcp(&self, hop: &Hop, address: SocketAddr) -> Result<TcpStream, HopFailure> {
         if !self.guard.permits(address.ip(), hop.source) {
-            return Err(HopFailure::own(
-                (5, 4, 4),
-                "the address is not routable from here",
-            ));
+            return Err(HopFailure::own((5, 4, 4), "the address is not routable from here"));
         }
         let dial = egress::dial(hop, address);
         let stream = match timeout(self.options.connect_timeout.0, dial).await {
@@ -352,11 +279,7 @@ impl Connector {
         Ok(stream)
     }
 
-    async fn until_starttls(
-        &self,
-        clear: &mut Driver<TcpStream>,
-        requirement: &Requirement,
-    ) -> Result<(), HopFailure> {
+    async fn until_starttls(&self, clear: &mut Driver<TcpStream>, requirement: &Requirement) -> Result<(), HopFailure> {
         let refusal = match self.step(clear).await {
             DriverEvent::Action(Action::StartTls) => return Ok(()),
             DriverEvent::Action(Action::Close(Some(failure))) => failure,
@@ -368,11 +291,7 @@ impl Connector {
             return Err(session_refused(refusal, clear));
         }
         let not_offered = refusal.reply.enhanced.is_none_or(|e| (e.1, e.2) == (7, 4));
-        let tls = if not_offered {
-            TlsSession::NotOffered
-        } else {
-            TlsSession::HandshakeFailed
-        };
+        let tls = if not_offered { TlsSession::NotOffered } else { TlsSession::HandshakeFailed };
         Err(tls_failure(requirement, tls, refusal.reply.text))
     }
 
@@ -413,14 +332,9 @@ impl Connector {
         match judge(requirement.decision, session) {
             Judgement::Deliver(_) => Ok((stream, tls, certificate_fault)),
             Judgement::Refuse { .. } => {
-                let why = evidence
-                    .rejection
-                    .map_or(evidence.verification, |why| why.text);
+                let why = evidence.rejection.map_or(evidence.verification, |why| why.text);
                 let text = format!("certificate not accepted: {why}");
-                Err(HopFailure {
-                    certificate_fault,
-                    ..tls_failure(requirement, session.tls, text).within(&tls)
-                })
+                Err(HopFailure { certificate_fault, ..tls_failure(requirement, session.tls, text).within(&tls) })
             }
         }
     }
@@ -428,12 +342,8 @@ impl Connector {
     async fn until_ready(&self, driver: &mut Driver<Stream>) -> Result<(), HopFailure> {
         match self.step(driver).await {
             DriverEvent::Action(Action::Ready) => Ok(()),
-            DriverEvent::Action(Action::Close(Some(failure))) => {
-                Err(session_refused(failure, driver))
-            }
-            DriverEvent::Action(_) | DriverEvent::Over => {
-                Err(HopFailure::own((4, 5, 0), "protocol error before MAIL"))
-            }
+            DriverEvent::Action(Action::Close(Some(failure))) => Err(session_refused(failure, driver)),
+            DriverEvent::Action(_) | DriverEvent::Over => Err(HopFailure::own((4, 5, 0), "protocol error before MAIL")),
         }
     }
 
@@ -455,31 +365,16 @@ fn session_refused<S>(why: Failure, driver: &Driver<S>) -> HopFailure {
     // A host that rejected us and then ignored QUIT has responded, so it must not be marked as
     // dead.
     let timed_out = driver.timed_out && why.reply.code == 0 && !why.login_caused;
-    HopFailure {
-        timed_out,
-        ..HopFailure::session_refused(why)
-    }
+    HopFailure { timed_out, ..HopFailure::session_refused(why) }
 }
 
 /// Returns the failure that the TLS decision table prescribes for a session that does not meet the
 /// requirement.
 fn tls_failure(requirement: &Requirement, tls: TlsSession, text: impl Into<String>) -> HopFailure {
-    match judge(
-        requirement.decision,
-        SessionFacts {
-            tls,
-            offers_require_tls: false,
-        },
-    ) {
-        Judgement::Refuse {
-            status, tls_caused, ..
-        } => {
+    match judge(requirement.decision, SessionFacts { tls, offers_require_tls: false }) {
+        Judgement::Refuse { status, tls_caused, .. } => {
             let failure = HopFailure::own(status, text);
-            if tls_caused {
-                failure.tls_caused()
-            } else {
-                failure
-            }
+            if tls_caused { failure.tls_caused() } else { failure }
         }
         // Unreachable in practice: a session without TLS or with failed checks is always refused.
         Judgement::Deliver(_) => HopFailure::own((4, 7, 5), text).tls_caused(),
@@ -498,9 +393,7 @@ fn describe_socket_error(error: &io::Error) -> &'static str {
 pub(crate) fn describe_connect_error(error: &std::io::Error) -> &'static str {
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => "connection refused",
-        std::io::ErrorKind::HostUnreachable | std::io::ErrorKind::NetworkUnreachable => {
-            "host unreachable"
-        }
+        std::io::ErrorKind::HostUnreachable | std::io::ErrorKind::NetworkUnreachable => "host unreachable",
         std::io::ErrorKind::TimedOut => "connection timed out",
         _ => "connection failed",
     }

@@ -60,10 +60,7 @@ impl Connection {
     }
     /// Adds the remote host and the TLS session to a failure that occurred on this connection.
     pub(crate) fn with_session(&self, failure: HopFailure) -> HopFailure {
-        HopFailure {
-            tls: self.tls.clone(),
-            ..failure.at(&self.remote)
-        }
+        HopFailure { tls: self.tls.clone(), ..failure.at(&self.remote) }
     }
     /// Returns the number of transactions begun on this connection.
     pub(crate) fn transactions(&self) -> u32 {
@@ -90,14 +87,10 @@ impl Connection {
     /// Returns whether the connection may be reused for `domain`. It stays with its first domain if
     /// the server limits the recipient domains per session (RFC 9422 section 4.3).
     pub(crate) fn may_carry(&self, domain: &DomainName) -> bool {
-        self.only_domain
-            .as_deref()
-            .is_none_or(|only| only == domain)
+        self.only_domain.as_deref().is_none_or(|only| only == domain)
     }
     /// Sends QUIT, waits for the reply and closes the connection. Errors are ignored.
     pub(crate) async fn quit(mut self, options: &DeliveryOptions) {
-        self.driver
-            .quit(options.idle.0.min(options.command_timeout.0))
-            .await;
+        self.driver.quit(options.idle.0.min(options.command_timeout.0)).await;
     }
 }

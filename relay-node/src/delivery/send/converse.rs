@@ -10,8 +10,7 @@ use super::{
 use crate::{
     delivery::{DeliveryOptions, plan::flow, prepare::trace::TraceUpdate},
     queue::lease::{
-        Body, BodyError, ControlPlane, Deferral, Envelope, HopFailure, Lease, LeaseClock,
-        OutcomeKind, RecipientOutcome,
+        Body, BodyError, ControlPlane, Deferral, Envelope, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome,
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -19,8 +18,7 @@ use futures_util::{StreamExt, stream};
 use sealane_runtime::telemetry;
 use sealane_seven_bit::Plan;
 use sealane_smtp::client::{
-    Action, Awaited, ClientSession, Needs, Recipient, RecipientOutcome as SessionOutcome,
-    Transaction,
+    Action, Awaited, ClientSession, Needs, Recipient, RecipientOutcome as SessionOutcome, Transaction,
 };
 use sealane_types::{CHUNK_SIZE, classifier::Stage};
 use std::time::Duration;
@@ -137,8 +135,9 @@ impl Connection {
                 }
                 DriverEvent::Action(Action::Done(results)) => break results,
                 DriverEvent::Action(Action::Ready) => {}
-                DriverEvent::Action(Action::Close(_) | Action::StartTls | Action::Send(_))
-                | DriverEvent::Over => return Err(self.protocol_error()),
+                DriverEvent::Action(Action::Close(_) | Action::StartTls | Action::Send(_)) | DriverEvent::Over => {
+                    return Err(self.protocol_error());
+                }
             }
         };
         self.settle_down(options).await;
@@ -178,12 +177,7 @@ impl Connection {
         while self.driver.session.is_ready() && self.driver.session.poll_action().is_some() {}
     }
 
-    async fn send<C: ControlPlane>(
-        &mut self,
-        lease: &Lease,
-        content: &Content<'_, C>,
-        chunk: Option<Bytes>,
-    ) -> Ending {
+    async fn send<C: ControlPlane>(&mut self, lease: &Lease, content: &Content<'_, C>, chunk: Option<Bytes>) -> Ending {
         let sent = match chunk {
             Some(command) => self.send_chunk(lease, content, command).await,
             None => self.send_body(lease, content).await,
@@ -193,11 +187,7 @@ impl Connection {
 
     /// Streams the content after DATA, with dot-stuffing, one piece at a time. The final dot is
     /// sent only when the content is complete and the lease is still valid.
-    async fn send_body<C: ControlPlane>(
-        &mut self,
-        lease: &Lease,
-        content: &Content<'_, C>,
-    ) -> Result<(), Ending> {
+    async fn send_body<C: ControlPlane>(&mut self, lease: &Lease, content: &Content<'_, C>) -> Result<(), Ending> {
         let within = content.options.block_timeout.0;
         let mut pieces = Pieces::open(lease, content).await?;
         let mut outgoing = Outgoing::new(content.fields, content.plan);
@@ -250,14 +240,9 @@ impl Connection {
         }
     }
 
-    fn outcomes<C>(
-        &self,
-        request: &Request<'_, C>,
-        results: Vec<SessionOutcome>,
-    ) -> Vec<RecipientOutcome> {
+    fn outcomes<C>(&self, request: &Request<'_, C>, results: Vec<SessionOutcome>) -> Vec<RecipientOutcome> {
         let offers = self.driver.session.capabilities();
-        let needs_relayed_dsn =
-            !request.mailboxes && requires_relayed_dsn(request.envelope, offers);
+        let needs_relayed_dsn = !request.mailboxes && requires_relayed_dsn(request.envelope, offers);
         request
             .envelope
             .recipients
@@ -271,9 +256,7 @@ impl Connection {
                 };
                 let (kind, reply, tls_caused) = match results {
                     SessionOutcome::Delivered(reply) => (OutcomeKind::Delivered, reply, false),
-                    SessionOutcome::Failed(f) if f.permanent => {
-                        (OutcomeKind::Failed, f.reply, f.tls_caused)
-                    }
+                    SessionOutcome::Failed(f) if f.permanent => (OutcomeKind::Failed, f.reply, f.tls_caused),
                     SessionOutcome::Failed(f) => (OutcomeKind::Deferred, f.reply, f.tls_caused),
                 };
                 let (remote, tls) = (self.remote.clone(), self.tls.clone());
@@ -288,8 +271,7 @@ impl Connection {
                     tls,
                     tls_caused,
                     login_caused,
-                    dsn_passed_on: !needs_relayed_dsn
-                        && (offers.dsn || !recipient.notify.on_success()),
+                    dsn_passed_on: !needs_relayed_dsn && (offers.dsn || !recipient.notify.on_success()),
                     tls_row: None,
                     protection: String::new(),
                     handling: None,
@@ -315,8 +297,7 @@ impl<C> Request<'_, C> {
         };
         if let Some((lease, content)) = &self.content {
             let (facts, plan) = (&lease.content, content.plan);
-            let added =
-                content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
+            let added = content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
             needs.size = plan.map_or(facts.size, Plan::size) + added;
             needs.eight_bit = facts.eight_bit && plan.is_none();
             needs.binary = facts.binary && plan.is_none();
@@ -325,22 +306,12 @@ impl<C> Request<'_, C> {
     }
 
     fn transaction(&self) -> Transaction {
-        let Envelope {
-            reverse_path,
-            new_sender,
-            recipients,
-            parameters,
-            ..
-        } = self.envelope;
+        let Envelope { reverse_path, new_sender, recipients, parameters, .. } = self.envelope;
         // Our own mail must not be bounced to the sender that stands in for `<>`.
         let is_silent = self.envelope.own && new_sender.is_some();
         let recipients = recipients.iter().map(|r| Recipient {
             address: r.mailbox.to_string(),
-            notify: if is_silent {
-                sealane_types::Notify::NEVER
-            } else {
-                r.notify
-            },
+            notify: if is_silent { sealane_types::Notify::NEVER } else { r.notify },
             orcpt: r.orcpt.clone(),
         });
         Transaction {
@@ -397,10 +368,7 @@ pub(crate) async fn fetch<C: ControlPlane>(lease: &Lease, control: &C) -> Result
 
 pub(crate) fn malformed(lease: &Lease) -> Ending {
     tracing::error!(message_id = %lease.key.id, "stored content has a bare CR or LF; it is not sent");
-    Ending::Refused(HopFailure::own(
-        (5, 6, 0),
-        "the content has a bare CR or LF",
-    ))
+    Ending::Refused(HopFailure::own((5, 6, 0), "the content has a bare CR or LF"))
 }
 
 fn is_permanent_failure(results: &SessionOutcome) -> bool {
@@ -412,10 +380,9 @@ fn is_permanent_failure(results: &SessionOutcome) -> bool {
 fn lost_before_content(results: &[SessionOutcome]) -> Option<HopFailure> {
     let lost = |code: u16| code < 400 || code == 421;
     results.iter().find_map(|s| match s {
-        SessionOutcome::Failed(f) if !f.permanent && lost(f.reply.code) => Some(HopFailure {
-            stage: f.stage,
-            ..HopFailure::refused(f.reply.clone())
-        }),
+        SessionOutcome::Failed(f) if !f.permanent && lost(f.reply.code) => {
+            Some(HopFailure { stage: f.stage, ..HopFailure::refused(f.reply.clone()) })
+        }
         _ => None,
     })
 }

@@ -72,11 +72,7 @@ struct Key {
 
 impl Key {
     fn of(hop: &Hop) -> Self {
-        Self {
-            address: hop.address.clone(),
-            implicit_tls: hop.implicit_tls,
-            egress: hop.egress.clone(),
-        }
+        Self { address: hop.address.clone(), implicit_tls: hop.implicit_tls, egress: hop.egress.clone() }
     }
 }
 
@@ -113,13 +109,7 @@ impl DeadHosts {
 
     /// Notes an address that timed out after `waited`. Returns the failure, which says so if the
     /// address is dead now.
-    pub(crate) fn mark_dead(
-        &self,
-        hop: &Hop,
-        failure: HopFailure,
-        waited: Duration,
-        now: Instant,
-    ) -> HopFailure {
+    pub(crate) fn mark_dead(&self, hop: &Hop, failure: HopFailure, waited: Duration, now: Instant) -> HopFailure {
         let responded = self.responded.get(&Key::of(hop));
         let cleared = *self.cleared.lock().unwrap_or_else(PoisonError::into_inner);
         let is_meanwhile = |at: Instant| now.saturating_duration_since(at) < waited;
@@ -162,13 +152,7 @@ impl DeadHosts {
         };
         if wanted {
             let failure = failure.clone();
-            table.insert(
-                key,
-                Entry {
-                    failure,
-                    dead_until,
-                },
-            );
+            table.insert(key, Entry { failure, dead_until });
         }
     }
 }

@@ -37,12 +37,7 @@ pub(crate) enum DriverEvent {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     pub(crate) fn new(stream: S, session: ClientSession) -> Self {
-        Self {
-            stream,
-            session,
-            awaited: Instant::now(),
-            timed_out: false,
-        }
+        Self { stream, session, awaited: Instant::now(), timed_out: false }
     }
 
     /// Whether the peer has sent something or closed, without waiting. It may consume a byte, so
@@ -57,10 +52,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     ///
     /// # Cancel safety
     /// Not cancel safe: a command may be only partly written, so drop the connection.
-    pub(crate) async fn step(
-        &mut self,
-        deadline: impl Fn(&ClientSession) -> Duration,
-    ) -> DriverEvent {
+    pub(crate) async fn step(&mut self, deadline: impl Fn(&ClientSession) -> Duration) -> DriverEvent {
         loop {
             while let Some(action) = self.session.poll_action() {
                 match action {
@@ -102,11 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     }
 
     /// Writes and flushes.
-    pub(crate) async fn write(
-        &mut self,
-        mut bytes: impl Buf,
-        limit: Duration,
-    ) -> Result<(), &'static str> {
+    pub(crate) async fn write(&mut self, mut bytes: impl Buf, limit: Duration) -> Result<(), &'static str> {
         let work = async {
             self.stream.write_all_buf(&mut bytes).await?;
             self.stream.flush().await
@@ -154,9 +142,7 @@ fn describe_error(error: &io::Error) -> &'static str {
         _ => {}
     }
     match error.kind() {
-        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            "connection reset by the peer"
-        }
+        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => "connection reset by the peer",
         io::ErrorKind::UnexpectedEof => "connection closed by the peer",
         io::ErrorKind::InvalidData => "malformed TLS record",
         _ => "connection failed",
@@ -214,10 +200,7 @@ mod tests {
     async fn a_timeout_covers_the_whole_reply_and_not_each_byte() {
         let late = Some("no reply within the deadline".to_owned());
         // Each byte arrives within the timeout, but the whole greeting would take over ten minutes.
-        assert_eq!(
-            greeted(Duration::from_secs(40)).await,
-            (late.clone(), LIMIT)
-        );
+        assert_eq!(greeted(Duration::from_secs(40)).await, (late.clone(), LIMIT));
         // A greeting that takes 48 s is accepted, and then the reply to EHLO gets its own minute.
         let slow = Duration::from_secs(3);
         assert_eq!(greeted(slow).await, (late, slow * 16 + LIMIT));

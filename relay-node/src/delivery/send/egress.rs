@@ -45,10 +45,7 @@ fn here(text: String) -> HopFailure {
 
 /// Returns the failure for a proxy that makes no connection, which all mail through it would meet.
 fn proxy_failed(text: String) -> HopFailure {
-    HopFailure {
-        stage: Stage::Connect,
-        ..here(text)
-    }
+    HopFailure { stage: Stage::Connect, ..here(text) }
 }
 
 /// Returns the end of a text about a host that stays silent, because its source may be at fault instead.
@@ -85,20 +82,12 @@ pub(crate) async fn dial(hop: &Hop, to: SocketAddr) -> Result<TcpStream, HopFail
         return Err(HopFailure::own((4, 4, 4), text));
     }
     let without = |_| here(format!("relay node without the address {address}"));
-    socket(address)
-        .map_err(without)?
-        .connect(to)
-        .await
-        .map_err(failed)
+    socket(address).map_err(without)?.connect(to).await.map_err(failed)
 }
 
 /// Performs a SOCKS5 CONNECT without authentication (RFC 1928). The proxy is given an IP address,
 /// so it resolves no name.
-async fn through(
-    mut stream: TcpStream,
-    proxy: SocketAddr,
-    to: SocketAddr,
-) -> Result<TcpStream, HopFailure> {
+async fn through(mut stream: TcpStream, proxy: SocketAddr, to: SocketAddr) -> Result<TcpStream, HopFailure> {
     let refused = |text: &str| proxy_failed(format!("the proxy {proxy} {text}"));
     let broken = |_| refused("hung up");
     stream.write_all(&[5, 1, 0]).await.map_err(broken)?;

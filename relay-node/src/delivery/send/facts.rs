@@ -34,11 +34,7 @@ pub(crate) fn published(
     let evidence = resolved.evidence(&hop.evidence_key());
     let others = [hop.host.as_str(), envelope.destination.as_str()];
     checks.dane.then(|| CertificateRequirement::Dane {
-        published: Arc::new(Published::new(
-            evidence.records.clone(),
-            &evidence.base,
-            &others,
-        )),
+        published: Arc::new(Published::new(evidence.records.clone(), &evidence.base, &others)),
         webpki: checks.webpki,
     })
 }

@@ -18,10 +18,7 @@ impl LineEnds {
         self.after_cr = *last == b'\r';
         // `fold` has no early exit, so the compiler can vectorize the comparison.
         let pairs = piece.iter().zip(piece.iter().skip(1));
-        begins
-            & pairs.fold(true, |ok, (before, byte)| {
-                ok & ((*byte == b'\n') == (*before == b'\r'))
-            })
+        begins & pairs.fold(true, |ok, (before, byte)| ok & ((*byte == b'\n') == (*before == b'\r')))
     }
     /// Returns whether the content may end here, that is, whether its last byte was not a CR.
     pub(crate) fn complete(&self) -> bool {

@@ -82,10 +82,9 @@ pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
     };
     let domain = lease.envelope.destination.as_str();
     let (document, destination) = match lease.envelope.route_of(first.number) {
-        Some(route) => (
-            Some(format!("Flow rule {}", route.rule)),
-            policy.flow_destination(domain, route).unwrap_or_default(),
-        ),
+        Some(route) => {
+            (Some(format!("Flow rule {}", route.rule)), policy.flow_destination(domain, route).unwrap_or_default())
+        }
         None => (policy.route_document(domain), policy.destination(domain)),
     };
     // If there is no such document, the route has been removed since the attempt began.
@@ -105,9 +104,7 @@ pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
             // credentials.
             format!("cannot log in at {host}: {}", reply.text)
         } else if has_login(host) {
-            format!(
-                "{host} does not take our login: correct route.login in {document}; it said: {reply}"
-            )
+            format!("{host} does not take our login: correct route.login in {document}; it said: {reply}")
         } else {
             format!("{host} wants a login: set route.login in {document}; it said: {reply}")
         };

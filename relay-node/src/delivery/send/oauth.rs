@@ -33,10 +33,7 @@ impl fmt::Debug for AccessTokens {
 impl AccessTokens {
     /// Creates an empty cache. Token endpoints must have a certificate from one of `roots`.
     pub(crate) fn new(roots: RootCertStore) -> Self {
-        Self {
-            clients: cache::lru(MAX_CLIENTS),
-            https: https::Client::with_roots(roots),
-        }
+        Self { clients: cache::lru(MAX_CLIENTS), https: https::Client::with_roots(roots) }
     }
 
     /// Returns an access token, from the cache or from the token endpoint. The error is a reason

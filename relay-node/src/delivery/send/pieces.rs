@@ -21,24 +21,14 @@ pub(crate) struct Pieces<'a, C> {
 }
 
 impl<'a, C: ControlPlane> Pieces<'a, C> {
-    pub(crate) async fn open(
-        lease: &'a Lease,
-        content: &'a Content<'a, C>,
-    ) -> Result<Self, Ending> {
+    pub(crate) async fn open(lease: &'a Lease, content: &'a Content<'a, C>) -> Result<Self, Ending> {
         let within = content.options.block_timeout.0;
         let body = match timeout(within, fetch(lease, content.control)).await {
             Ok(Ok(body)) => body,
             Ok(Err(error)) => return Err(missing(lease, &error)),
             Err(_) => return Err(unavailable(lease, "no answer within the deadline")),
         };
-        Ok(Self {
-            lease,
-            content,
-            body,
-            bytes: 0,
-            behind_trace: None,
-            ends: LineEnds::default(),
-        })
+        Ok(Self { lease, content, body, bytes: 0, behind_trace: None, ends: LineEnds::default() })
     }
 
     /// Returns the next piece, and whether it is the last one.

@@ -34,12 +34,7 @@ pub(crate) struct Pool {
 impl Pool {
     /// Creates a pool that keeps idle connections for `hold`.
     pub(crate) fn new(hold: Duration) -> Self {
-        Self {
-            hold,
-            idle: Mutex::default(),
-            retired: Mutex::default(),
-            over: Notify::new(),
-        }
+        Self { hold, idle: Mutex::default(), retired: Mutex::default(), over: Notify::new() }
     }
 
     /// Takes an idle connection to the first of `hops` that has one, and returns it with the index
@@ -62,9 +57,7 @@ impl Pool {
     fn take(&self, key: &PoolKey, destination: &str, domain: &DomainName) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = idle.get_mut(key)?;
-        let own = waiting
-            .iter()
-            .rposition(|(_, c)| c.is_at(destination) && c.may_carry(domain));
+        let own = waiting.iter().rposition(|(_, c)| c.is_at(destination) && c.may_carry(domain));
         let any = || waiting.iter().rposition(|(_, c)| c.may_carry(domain));
         let found = own.or_else(any).map(|n| waiting.remove(n));
         if waiting.is_empty() {
@@ -112,20 +105,12 @@ impl Pool {
 
     pub(crate) fn put(&self, key: PoolKey, connection: Connection) {
         let until = Instant::now() + self.hold;
-        self.idle
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key)
-            .or_default()
-            .push((until, connection));
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().push((until, connection));
     }
 
     /// Schedules a connection to be closed instead of reused.
     pub(crate) fn retire(&self, connection: Connection) {
-        self.retired
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(connection);
+        self.retired.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
         self.wake();
     }
 
@@ -133,15 +118,10 @@ impl Pool {
     /// quota. The caller closes them with QUIT.
     pub(crate) fn over(&self, slots: &SlotTable) -> Vec<Connection> {
         let now = Instant::now();
-        let mut out =
-            std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut out = std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         idle.retain(|_, waiting| {
-            out.extend(
-                waiting
-                    .extract_if(.., |(until, _)| *until <= now)
-                    .map(|(_, connection)| connection),
-            );
+            out.extend(waiting.extract_if(.., |(until, _)| *until <= now).map(|(_, connection)| connection));
             !waiting.is_empty()
         });
         drop(idle);
@@ -154,14 +134,9 @@ impl Pool {
 
     /// Removes all connections. The caller closes them with QUIT.
     pub(crate) fn drain(&self) -> Vec<Connection> {
-        let mut out =
-            std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut out = std::mem::take(&mut *self.retired.lock().unwrap_or_else(PoisonError::into_inner));
         let idle = std::mem::take(&mut *self.idle.lock().unwrap_or_else(PoisonError::into_inner));
-        out.extend(
-            idle.into_values()
-                .flatten()
-                .map(|(_, connection)| connection),
-        );
+        out.extend(idle.into_values().flatten().map(|(_, connection)| connection));
         out
     }
 }

@@ -54,11 +54,7 @@ pub(crate) struct WatchedStream {
 }
 
 impl AsyncRead for WatchedStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let result = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
@@ -69,11 +65,7 @@ impl AsyncRead for WatchedStream {
 }
 
 impl AsyncWrite for WatchedStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
@@ -104,11 +96,7 @@ mod tests {
 
     #[test]
     fn a_host_is_remembered_for_an_hour() {
-        let (hosts, now, address) = (
-            SilentHosts::default(),
-            Instant::now(),
-            IpAddr::from([192, 0, 2, 1]),
-        );
+        let (hosts, now, address) = (SilentHosts::default(), Instant::now(), IpAddr::from([192, 0, 2, 1]));
         hosts.add(address, now);
         assert!(hosts.has(address, now + PERIOD / 2) && !hosts.has(address, now + PERIOD));
         assert!(!hosts.has(IpAddr::from([192, 0, 2, 2]), now));

@@ -19,10 +19,7 @@ use tokio::net::TcpListener;
 
 /// Starts MX servers for `dest.example`, all on one port. Each is given as (MX preference, address,
 /// script).
-async fn exchanges(
-    all: Vec<(u16, &'static str, Script)>,
-    authority: &Authority,
-) -> (Vec<FakeServer>, Bench) {
+async fn exchanges(all: Vec<(u16, &'static str, Script)>, authority: &Authority) -> (Vec<FakeServer>, Bench) {
     let records: Vec<_> = all.iter().map(|(n, address, _)| (*n, *address)).collect();
     // The port that the first address gets may be in use on another, so retry until one is free on
     // all.
@@ -38,24 +35,17 @@ async fn exchanges(
         break listeners;
     };
     let servers = listeners.into_iter().zip(all);
-    let servers: Vec<_> = servers
-        .map(|(l, (.., script))| FakeServer::start_on(l, script))
-        .collect();
+    let servers: Vec<_> = servers.map(|(l, (.., script))| FakeServer::start_on(l, script)).collect();
     let dns = dns_server(move |name, kind| {
         let mut preferences: Vec<_> = records.iter().map(|(n, _)| *n).collect();
         preferences.dedup();
-        let own = records
-            .iter()
-            .filter(|(n, _)| name == format!("m{n}.dest.example"));
+        let own = records.iter().filter(|(n, _)| name == format!("m{n}.dest.example"));
         Ok(match kind {
             RecordType::MX => {
                 let exchange = |n| mx(n, &format!("m{n}.dest.example."));
                 preferences.into_iter().map(exchange).collect()
             }
-            _ => own
-                .map(|(_, a)| ip(a))
-                .filter(|r| r.record_type() == kind)
-                .collect(),
+            _ => own.map(|(_, a)| ip(a)).filter(|r| r.record_type() == kind).collect(),
         })
     })
     .await;
@@ -90,10 +80,7 @@ async fn a_host_that_defers_over_ipv6_gets_the_message_over_ipv4() {
     let offers: [&[&str]; 2] = [&["PIPELINING"], &[]];
     for (n, change) in changes.into_iter().enumerate() {
         for secure in offers {
-            let good = Script {
-                secure,
-                ..Script::good(StartTls::Good(certificate.clone()))
-            };
+            let good = Script { secure, ..Script::good(StartTls::Good(certificate.clone())) };
             let mut strict = good.clone();
             change(&mut strict);
             let all = vec![(10, "::1", strict), (10, "127.0.0.1", good)];
@@ -113,10 +100,7 @@ async fn only_the_deferred_recipients_go_to_the_next_address() {
     let good = Script::good(StartTls::Good(certificate.clone()));
     // Without a reply to the final dot the message may have been delivered.
     for (dot, first_outcome) in [(good.dot, Delivered), ("", Deferred)] {
-        let first = Script {
-            dot,
-            ..Script::choosy(StartTls::Good(certificate.clone()))
-        };
+        let first = Script { dot, ..Script::choosy(StartTls::Good(certificate.clone())) };
         let (_first, second, bench) = two(first, good.clone(), &authority).await;
         let message = lease(&[BOB, "later@dest.example", "gone@dest.example"]);
         let outcomes = bench.deliver(message).await;
@@ -129,10 +113,7 @@ async fn only_the_deferred_recipients_go_to_the_next_address() {
 async fn a_refusal_at_another_address_of_the_host_is_final_unless_it_is_one_of_policy() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
-    let first = Script {
-        rcpt: |_| "450 4.7.25 no PTR record",
-        ..good.clone()
-    };
+    let first = Script { rcpt: |_| "450 4.7.25 no PTR record", ..good.clone() };
     let second = Script {
         rcpt: |line| match line {
             l if l.contains("gone@") => "550 5.1.1 no such user",
@@ -143,19 +124,13 @@ async fn a_refusal_at_another_address_of_the_host_is_final_unless_it_is_one_of_p
     let all = vec![(10, "::1", first), (10, "127.0.0.1", second)];
     let (_servers, bench) = exchanges(all, &authority).await;
     let outcomes = bench.deliver(lease(&["gone@dest.example", BOB])).await;
-    assert_eq!(
-        kinds(outcomes),
-        [OutcomeKind::Failed, OutcomeKind::Deferred]
-    );
+    assert_eq!(kinds(outcomes), [OutcomeKind::Failed, OutcomeKind::Deferred]);
 }
 
 #[tokio::test]
 async fn two_addresses_each_of_three_hosts_are_tried_and_always_both_families() {
     let (authority, certificate) = valid();
-    let greylists = Script {
-        rcpt: |_| "450 4.2.0 greylisted",
-        ..Script::good(StartTls::Good(certificate))
-    };
+    let greylists = Script { rcpt: |_| "450 4.2.0 greylisted", ..Script::good(StartTls::Good(certificate)) };
     let all = [
         (10, "127.0.0.1"),
         (10, "127.0.0.2"),
@@ -189,9 +164,7 @@ async fn with_an_address_family_no_other_address_is_tried() {
         (Some(Ipv6), &["127.0.0.1"], Deferred, &[0]),
     ];
     for (family, addresses, kind, connections) in cases {
-        let all = (10..)
-            .zip(addresses)
-            .map(|(n, address)| (n, *address, good.clone()));
+        let all = (10..).zip(addresses).map(|(n, address)| (n, *address, good.clone()));
         let (servers, mut bench) = exchanges(all.collect(), &authority).await;
         bench.engine.options.address_family = family;
         let outcomes = bench.deliver(lease(&[BOB])).await;

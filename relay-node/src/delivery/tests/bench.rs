@@ -6,8 +6,7 @@ use crate::{
         send::pool::Pool,
     },
     queue::lease::{
-        Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseClock, LeaseKey,
-        RecipientOutcome, Renewal,
+        Body, BodyError, ControlPlane, DeliveryResult, Lease, LeaseClock, LeaseKey, RecipientOutcome, Renewal,
     },
     resolve::{Resolver, ResolverOptions},
     tests::fakes,
@@ -91,15 +90,7 @@ impl ControlPlane for BenchControl {
 
 /// Returns a factory for a body that yields these pieces without delay.
 pub(super) fn pieces(pieces: Vec<&'static [u8]>) -> Arc<dyn Fn() -> Body + Send + Sync> {
-    Arc::new(move || {
-        stream::iter(
-            pieces
-                .clone()
-                .into_iter()
-                .map(|p| Ok(Bytes::from_static(p))),
-        )
-        .boxed()
-    })
+    Arc::new(move || stream::iter(pieces.clone().into_iter().map(|p| Ok(Bytes::from_static(p)))).boxed())
 }
 
 /// Returns a factory for a body of `count` pieces of 1 MiB, generated on demand, and a counter of
@@ -107,9 +98,7 @@ pub(super) fn pieces(pieces: Vec<&'static [u8]>) -> Arc<dyn Fn() -> Body + Send 
 pub(super) fn mebibytes(count: u64) -> (Arc<dyn Fn() -> Body + Send + Sync>, Arc<AtomicU64>) {
     let made = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&made);
-    let piece = Bytes::from(
-        b"0123456789012345678901234567890123456789012345678901234567890_\r\n".repeat(1 << 14),
-    );
+    let piece = Bytes::from(b"0123456789012345678901234567890123456789012345678901234567890_\r\n".repeat(1 << 14));
     assert_eq!(piece.len(), 1 << 20);
     let body = move || {
         let (counter, piece) = (Arc::clone(&counter), piece.clone());
@@ -200,14 +189,8 @@ impl Setup {
             ..Default::default()
         };
         let mut documents = self.documents.clone();
-        documents.push(v1::Document {
-            kind: Some(v1::document::Kind::Destination(document)),
-        });
-        let policy = PolicySnapshot::from_wire(&v1::PolicySet {
-            revision: 1,
-            documents,
-        })
-        .unwrap();
+        documents.push(v1::Document { kind: Some(v1::document::Kind::Destination(document)) });
+        let policy = PolicySnapshot::from_wire(&v1::PolicySet { revision: 1, documents }).unwrap();
         watch::channel(Some(Arc::new(policy))).1
     }
 
@@ -249,22 +232,13 @@ impl Setup {
                 messages_per_minute: None,
             },
         ));
-        Bench {
-            engine,
-            metrics,
-            control,
-        }
+        Bench { engine, metrics, control }
     }
 }
 
 /// Acts as the quota coordinator: answers every quota request at once, as if this were the only
 /// relay. It grants `limit` for every destination, unless the policy limits hosts.
-async fn grant_quotas(
-    slots: SlotTable,
-    pool: Arc<Pool>,
-    policy: Arc<PolicySnapshot>,
-    limit: Limit,
-) {
+async fn grant_quotas(slots: SlotTable, pool: Arc<Pool>, policy: Arc<PolicySnapshot>, limit: Limit) {
     let limits = |name: &str| match policy.limits(name) {
         limits if policy.hosts().are_limited() => Limit {
             connections: limits.connections,
@@ -279,10 +253,7 @@ async fn grant_quotas(
         let _ = tokio::time::timeout(Duration::from_secs(1), slots.asked()).await;
         let request = slots.request(Scope::All);
         let needs = request.needs();
-        let asks = needs.iter().map(|n| QuotaRequest {
-            destination: &n.destination,
-            need: n.need(),
-        });
+        let asks = needs.iter().map(|n| QuotaRequest { destination: &n.destination, need: n.need() });
         let asked = Instant::now();
         let now = 1_000_000 + u64::try_from(zero.elapsed().as_millis()).unwrap();
         let shares = coordinator.answer("bench", sequence, asks, now, limits);
@@ -339,11 +310,7 @@ impl Bench {
         Box::pin(self.deliver_within(lease, clock)).await
     }
 
-    pub(super) async fn deliver_within(
-        &self,
-        lease: Lease,
-        clock: LeaseClock,
-    ) -> Vec<RecipientOutcome> {
+    pub(super) async fn deliver_within(&self, lease: Lease, clock: LeaseClock) -> Vec<RecipientOutcome> {
         Box::pin(self.engine.deliver(lease, clock)).await;
         let mut reports = self.control.reports.lock().unwrap();
         reports.drain(..).flat_map(|r| r.recipients).collect()

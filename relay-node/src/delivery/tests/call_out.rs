@@ -16,10 +16,7 @@ async fn a_callout_verifies_mailboxes_and_sends_no_mail() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::choosy(StartTls::Good(certificate))).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
-    assert_eq!(
-        bench.engine.call_out(mailbox("bob")).await,
-        CalloutResult::Accepted
-    );
+    assert_eq!(bench.engine.call_out(mailbox("bob")).await, CalloutResult::Accepted);
     match bench.engine.call_out(mailbox("gone")).await {
         CalloutResult::Rejected(reply) => assert_eq!(reply.to_string(), "550 5.1.1 no such user"),
         other => panic!("{other:?}"),

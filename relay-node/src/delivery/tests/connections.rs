@@ -18,16 +18,9 @@ use tokio::{sync::watch, time::sleep};
 async fn connections_are_reused_up_to_the_limit() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let bench = Setup {
-        messages_per_connection: 2,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench = Setup { messages_per_connection: 2, ..Setup::route_to(server.address, &authority.roots) }.build();
     for _ in 0..5 {
-        assert_eq!(
-            bench.deliver(lease(&[BOB])).await[0].kind,
-            OutcomeKind::Delivered
-        );
+        assert_eq!(bench.deliver(lease(&[BOB])).await[0].kind, OutcomeKind::Delivered);
     }
     assert_eq!(server.seen(|s| (s.connections, s.contents.len())), (3, 5));
     assert_eq!(bench.metrics.connections(ConnectionKind::Opened), 3);
@@ -37,17 +30,10 @@ async fn connections_are_reused_up_to_the_limit() {
 #[tokio::test]
 async fn a_connection_that_was_closed_while_idle_costs_no_attempt() {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        close_after: 1,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { close_after: 1, ..Script::good(StartTls::Good(certificate)) }).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
     for _ in 0..3 {
-        assert_eq!(
-            bench.deliver(lease(&[BOB])).await[0].kind,
-            OutcomeKind::Delivered
-        );
+        assert_eq!(bench.deliver(lease(&[BOB])).await[0].kind, OutcomeKind::Delivered);
     }
     assert_eq!(server.seen(|s| s.contents.len()), 3);
 }
@@ -88,10 +74,7 @@ async fn a_pooled_connection_that_the_host_ends_is_replaced_within_the_attempt()
 #[tokio::test]
 async fn a_reply_that_arrives_while_idle_is_not_taken_for_the_reply_to_mail() {
     let (authority, certificate) = valid();
-    for reply in [
-        "451 4.4.1 Connection timed out\r\n",
-        "554 idle too long\r\n",
-    ] {
+    for reply in ["451 4.4.1 Connection timed out\r\n", "554 idle too long\r\n"] {
         let now = watch::Sender::new(false);
         let server = FakeServer::start(Script {
             farewell: Some(Farewell::Idle(now.clone(), reply)),
@@ -124,17 +107,11 @@ async fn a_deferral_on_a_pooled_connection_that_stays_open_stands() {
 #[tokio::test]
 async fn a_421_ends_the_connection() {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        dot: "421 4.3.2 going down",
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server =
+        FakeServer::start(Script { dot: "421 4.3.2 going down", ..Script::good(StartTls::Good(certificate)) }).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
     for _ in 0..2 {
-        assert_eq!(
-            bench.deliver(lease(&[BOB])).await[0].kind,
-            OutcomeKind::Deferred
-        );
+        assert_eq!(bench.deliver(lease(&[BOB])).await[0].kind, OutcomeKind::Deferred);
     }
     assert_eq!(server.seen(|s| s.connections), 2);
 }
@@ -145,11 +122,7 @@ async fn a_421_ends_the_connection() {
 async fn a_connection_occupies_a_slot_of_the_destination_it_serves() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let bench = Setup {
-        slots: 1,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench = Setup { slots: 1, ..Setup::route_to(server.address, &authority.roots) }.build();
     let mut other = lease(&["eve@other.example"]);
     other.envelope.destination = DomainName::parse("other.example").unwrap();
     for lease in [lease(&[BOB]), other, lease(&[BOB])] {
@@ -166,12 +139,8 @@ async fn a_connection_occupies_a_slot_of_the_destination_it_serves() {
 async fn a_retired_connection_is_closed_to_free_its_slot() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let bench = Setup {
-        slots: 1,
-        messages_per_connection: 1,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench =
+        Setup { slots: 1, messages_per_connection: 1, ..Setup::route_to(server.address, &authority.roots) }.build();
     for _ in 0..3 {
         let outcomes = bench.deliver(lease(&[BOB])).await;
         assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);

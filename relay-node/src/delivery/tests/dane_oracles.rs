@@ -82,12 +82,7 @@ struct Case {
 fn cases() -> Vec<Case> {
     let mut all = Vec::new();
     let mut add = |name: &str, host, records: &[Record], verified| {
-        all.push(Case {
-            name: format!("{name}.example"),
-            host,
-            records: records.to_vec(),
-            verified,
-        });
+        all.push(Case { name: format!("{name}.example"), host, records: records.to_vec(), verified });
     };
     for selector in [0, 1] {
         for matching in [0, 1, 2] {
@@ -101,22 +96,9 @@ fn cases() -> Vec<Case> {
         }
     }
     // Usages 0 and 1 (PKIX-TA and PKIX-EE) are unusable for SMTP (RFC 7672 section 3.1.3).
-    add(
-        "pkix-ta",
-        Host::Good,
-        &[(0, 0, 1, Of::Ca)],
-        [false, false, true],
-    );
-    add(
-        "pkix-ee",
-        Host::Good,
-        &[(1, 1, 1, Of::Host)],
-        [false, false, true],
-    );
-    for (name, host, compared) in [
-        ("misnamed", Host::Misnamed, false),
-        ("expired", Host::Expired, true),
-    ] {
+    add("pkix-ta", Host::Good, &[(0, 0, 1, Of::Ca)], [false, false, true]);
+    add("pkix-ee", Host::Good, &[(1, 1, 1, Of::Host)], [false, false, true]);
+    for (name, host, compared) in [("misnamed", Host::Misnamed, false), ("expired", Host::Expired, true)] {
         let own = [(3, 1, 1, Of::Host)];
         add(&format!("{name}-ee"), host, &own, [true; 3]);
         let ca = [(2, 0, 1, Of::Ca)];
@@ -153,11 +135,7 @@ fn version_one(name: &str, key: &KeyPair, ca: &[u8], ca_key: &KeyPair) -> Certif
          openssl x509 -req -CA ca -CAform DER -CAkey ca-key -outform DER"
     );
     let mut command = std::process::Command::new("sh");
-    let output = command
-        .args(["-c", &script])
-        .current_dir(&folder)
-        .output()
-        .unwrap();
+    let output = command.args(["-c", &script]).current_dir(&folder).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     output.stdout.into()
 }
@@ -209,10 +187,7 @@ async fn host(case: &Case) -> (FakeServer, Vec<String>) {
         .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
-    let certificate = ServerCertificate {
-        config: Arc::new(config),
-        pin: [0; 32],
-    };
+    let certificate = ServerCertificate { config: Arc::new(config), pin: [0; 32] };
     let other = params("other.example", IsCa::NoCa);
     let other = other.self_signed(&KeyPair::generate().unwrap()).unwrap();
     let data = |record: &Record| {
@@ -263,10 +238,7 @@ fn unbound(folder: &Path, tree: &SignedTree) -> Unbound {
         ("unbound.conf", config.as_str()),
         ("anchor", &tree.anchor),
         ("resolv.conf", &resolver),
-        (
-            "main.cf",
-            "compatibility_level = 3.6\ninet_protocols = ipv4\n",
-        ),
+        ("main.cf", "compatibility_level = 3.6\ninet_protocols = ipv4\n"),
     ] {
         fs::write(folder.join(name), text).unwrap();
     }
@@ -306,9 +278,7 @@ async fn dane_verdicts_match_postfix_and_gnutls_except_as_documented() {
     for case in cases() {
         let (server, records) = host(&case).await;
         let (name, port) = (&case.name, server.address.port());
-        zone.push_str(&format!(
-            "{name}. 60 IN MX 1 mx.{name}.\nmx.{name}. 60 IN A 127.0.0.1\n"
-        ));
+        zone.push_str(&format!("{name}. 60 IN MX 1 mx.{name}.\nmx.{name}. 60 IN A 127.0.0.1\n"));
         for record in records {
             zone.push_str(&format!("_{port}._tcp.mx.{name}. 60 IN TLSA {record}\n"));
         }

@@ -24,9 +24,7 @@ async fn a_host_that_timed_out_is_not_dialled_again_until_a_retry() {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let full = socket.listen(0).unwrap();
-    let _queued = TcpStream::connect(full.local_addr().unwrap())
-        .await
-        .unwrap();
+    let _queued = TcpStream::connect(full.local_addr().unwrap()).await.unwrap();
     for (address, why) in [
         (silent.local_addr().unwrap(), "no reply within the deadline"),
         (no_handshake.address, "TLS handshake timed out"),
@@ -48,11 +46,7 @@ async fn a_host_that_timed_out_is_not_dialled_again_until_a_retry() {
             assert!(text.contains(why), "{text}");
             assert!(outcome.remote.starts_with("127.0.0.1 "), "{outcome:?}");
         }
-        assert_eq!(
-            bench.metrics.connections(ConnectionKind::Failed),
-            1,
-            "{why}"
-        );
+        assert_eq!(bench.metrics.connections(ConnectionKind::Failed), 1, "{why}");
         bench.engine.forget_failures();
         bench.deliver(lease(&[BOB])).await;
         let dialled = bench.metrics.connections(ConnectionKind::Failed);
@@ -78,10 +72,7 @@ async fn a_host_that_refused_the_connection_is_used_as_soon_as_it_is_back() {
 async fn a_silent_first_exchange_delays_one_message_only() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
-    let silent = Script {
-        greets_after: Duration::from_secs(3600),
-        ..good.clone()
-    };
+    let silent = Script { greets_after: Duration::from_secs(3600), ..good.clone() };
     let (first, second, mut bench) = two(silent, good, &authority).await;
     bench.engine.failover_timeout = 5 * SHORT;
     for _ in 0..3 {

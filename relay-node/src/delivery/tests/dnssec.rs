@@ -47,9 +47,7 @@ async fn mail_is_delivered_exactly_where_unbounds_verdicts_allow_it() {
         let result = bench.deliver(lease).await.remove(0);
         let verification = result.tls.as_ref().map(|tls| tls.verification.to_string());
         let outcome = match result.kind {
-            OutcomeKind::Delivered if verification.is_some_and(|v| v.starts_with("dane")) => {
-                Outcome::DeliveredWithDane
-            }
+            OutcomeKind::Delivered if verification.is_some_and(|v| v.starts_with("dane")) => Outcome::DeliveredWithDane,
             OutcomeKind::Delivered => Outcome::DeliveredWithoutDane,
             OutcomeKind::Failed => Outcome::Bounced,
             _ => Outcome::Deferred,
@@ -57,17 +55,12 @@ async fn mail_is_delivered_exactly_where_unbounds_verdicts_allow_it() {
         let (expected, _) = internet.expected(domain).await;
         *counts.entry(expected).or_insert(0) += 1;
         if outcome != expected {
-            differences.push(format!(
-                "{domain}: {outcome:?}, not {expected:?}: {result:?}"
-            ));
+            differences.push(format!("{domain}: {outcome:?}, not {expected:?}: {result:?}"));
         }
     }
     println!("{counts:?}");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert!(
-        counts.len() == 4 && counts.values().all(|n| *n >= 100),
-        "{counts:?}"
-    );
+    assert!(counts.len() == 4 && counts.values().all(|n| *n >= 100), "{counts:?}");
     let delivered = counts[&Outcome::DeliveredWithDane] + counts[&Outcome::DeliveredWithoutDane];
     assert_eq!(server.seen(|seen| seen.contents.len()), delivered);
 }

@@ -17,22 +17,15 @@ use tokio::{
 async fn deliver(egress: v1::Egress) -> (RecipientOutcome, FakeServer) {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let setup = Setup {
-        egress: Some(egress),
-        ..Setup::route_to(server.address, &authority.roots)
-    };
+    let setup = Setup { egress: Some(egress), ..Setup::route_to(server.address, &authority.roots) };
     let outcome = setup.build().deliver(lease(&[BOB])).await.remove(0);
     (outcome, server)
 }
 
 #[tokio::test]
 async fn a_destination_may_have_an_address_and_a_name_of_its_own() {
-    let (outcome, server) = deliver(v1::Egress {
-        address: "127.0.0.9".into(),
-        hostname: "out.example".into(),
-        ..Default::default()
-    })
-    .await;
+    let (outcome, server) =
+        deliver(v1::Egress { address: "127.0.0.9".into(), hostname: "out.example".into(), ..Default::default() }).await;
     assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
     server.seen(|s| {
         assert_eq!(s.peers[0].ip().to_string(), "127.0.0.9");
@@ -44,10 +37,7 @@ async fn a_destination_may_have_an_address_and_a_name_of_its_own() {
 async fn the_egress_of_a_submitter_overrides_that_of_the_destination() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let from = |address: &str| v1::Egress {
-        address: address.into(),
-        ..Default::default()
-    };
+    let from = |address: &str| v1::Egress { address: address.into(), ..Default::default() };
     let shop = v1::SubmitterDocument {
         name: "shop".into(),
         senders: vec!["*".into()],
@@ -57,9 +47,7 @@ async fn the_egress_of_a_submitter_overrides_that_of_the_destination() {
     };
     let setup = Setup {
         egress: Some(from("127.0.0.9")),
-        documents: vec![v1::Document {
-            kind: Some(v1::document::Kind::Submitter(shop)),
-        }],
+        documents: vec![v1::Document { kind: Some(v1::document::Kind::Submitter(shop)) }],
         ..Setup::route_to(server.address, &authority.roots)
     };
     let bench = setup.build();
@@ -88,15 +76,8 @@ async fn warm_up(otherwise: Option<v1::Egress>) -> (Vec<String>, usize) {
         per_day: vec![1, 1],
         otherwise: otherwise.map(Into::into),
     };
-    let egress = v1::Egress {
-        address: "127.0.0.9".into(),
-        warm_up: Some(warm_up.into()),
-        ..Default::default()
-    };
-    let setup = Setup {
-        egress: Some(egress),
-        ..Setup::route_to(server.address, &authority.roots)
-    };
+    let egress = v1::Egress { address: "127.0.0.9".into(), warm_up: Some(warm_up.into()), ..Default::default() };
+    let setup = Setup { egress: Some(egress), ..Setup::route_to(server.address, &authority.roots) };
     let bench = setup.build();
     for _ in 0..3 {
         bench.deliver(lease(&[BOB])).await;
@@ -109,20 +90,11 @@ async fn warm_up(otherwise: Option<v1::Egress>) -> (Vec<String>, usize) {
 
 #[tokio::test]
 async fn mail_beyond_a_warm_up_limit_uses_another_address_or_relay() {
-    let other = v1::Egress {
-        address: "127.0.0.8".into(),
-        ..Default::default()
-    };
+    let other = v1::Egress { address: "127.0.0.8".into(), ..Default::default() };
     let (peers, given_back) = warm_up(Some(other)).await;
-    assert_eq!(
-        (peers, given_back),
-        (vec!["127.0.0.9".into(), "127.0.0.8".into()], 0)
-    );
+    assert_eq!((peers, given_back), (vec!["127.0.0.9".into(), "127.0.0.8".into()], 0));
     // 192.0.2.77 is reserved for documentation, so no machine has it.
-    let away = v1::Egress {
-        address: "192.0.2.77".into(),
-        ..Default::default()
-    };
+    let away = v1::Egress { address: "192.0.2.77".into(), ..Default::default() };
     for otherwise in [None, Some(away)] {
         let (peers, given_back) = warm_up(otherwise).await;
         assert_eq!((peers, given_back), (vec!["127.0.0.9".into()], 2));
@@ -132,16 +104,9 @@ async fn mail_beyond_a_warm_up_limit_uses_another_address_or_relay() {
 #[tokio::test]
 async fn a_missing_source_address_defers_the_message_with_the_reason() {
     // 192.0.2.77 is reserved for documentation, so no machine has it.
-    let (outcome, server) = deliver(v1::Egress {
-        address: "192.0.2.77".into(),
-        ..Default::default()
-    })
-    .await;
+    let (outcome, server) = deliver(v1::Egress { address: "192.0.2.77".into(), ..Default::default() }).await;
     assert_eq!(outcome.kind, OutcomeKind::Deferred);
-    assert_eq!(
-        outcome.reply.text,
-        "relay node without the address 192.0.2.77"
-    );
+    assert_eq!(outcome.reply.text, "relay node without the address 192.0.2.77");
     assert_eq!(server.seen(|s| s.connections), 0);
 }
 
@@ -177,27 +142,16 @@ async fn proxy(reply_code: u8) -> (SocketAddr, tokio::task::JoinHandle<SocketAdd
 #[tokio::test]
 async fn a_proxy_may_have_the_address() {
     let (address, serving) = proxy(0).await;
-    let (outcome, server) = deliver(v1::Egress {
-        proxy: address.to_string(),
-        ..Default::default()
-    })
-    .await;
+    let (outcome, server) = deliver(v1::Egress { proxy: address.to_string(), ..Default::default() }).await;
     assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
     assert_eq!(serving.await.unwrap(), server.address);
 }
 
 #[tokio::test]
 async fn a_proxy_that_does_not_connect_says_why() {
-    for (reply_code, status, text) in [
-        (5, "4.4.1", "connection refused"),
-        (2, "4.3.5", "SOCKS5 reply 2"),
-    ] {
+    for (reply_code, status, text) in [(5, "4.4.1", "connection refused"), (2, "4.3.5", "SOCKS5 reply 2")] {
         let (address, _serving) = proxy(reply_code).await;
-        let (outcome, _) = deliver(v1::Egress {
-            proxy: address.to_string(),
-            ..Default::default()
-        })
-        .await;
+        let (outcome, _) = deliver(v1::Egress { proxy: address.to_string(), ..Default::default() }).await;
         assert_eq!(super::status(&outcome), status);
         assert!(outcome.reply.text.contains(text), "{outcome:?}");
         // Only such a failure pauses the other mail through the proxy.

@@ -24,10 +24,7 @@ fn own_certificate(provider: CryptoProvider) -> (ServerCertificate, String) {
         .with_no_client_auth()
         .with_single_cert(vec![own.der.clone()], own.key_der())
         .unwrap();
-    let shown = ServerCertificate {
-        config: Arc::new(config),
-        pin: own.pin,
-    };
+    let shown = ServerCertificate { config: Arc::new(config), pin: own.pin };
     (shown, own.certificate)
 }
 
@@ -46,10 +43,7 @@ async fn a_host_with_its_own_certificate_gets_mail_if_the_policy_has_it() {
     let server = FakeServer::start(Script::good(StartTls::Good(shown))).await;
     let roots = Authority::new().roots;
     for (roots_pem, delivered) in [(pem.as_str(), true), ("", false)] {
-        let setup = Setup {
-            tls: secure(roots_pem),
-            ..Setup::route_to(server.address, &roots)
-        };
+        let setup = Setup { tls: secure(roots_pem), ..Setup::route_to(server.address, &roots) };
         let o = setup.build().deliver(lease(&[BOB])).await.remove(0);
         assert_eq!(o.kind == OutcomeKind::Delivered, delivered, "{o:?}");
         if !delivered {
@@ -66,8 +60,7 @@ async fn the_reason_names_what_is_missing() {
     let mut old = aws_lc_rs::default_provider();
     // Keep only RSA suites, none of which fits the certificate's key. Like an old Windows with an
     // RSA certificate, the server then has no usable suite.
-    old.cipher_suites
-        .retain(|s| format!("{:?}", s.suite()).contains("_ECDHE_RSA_"));
+    old.cipher_suites.retain(|s| format!("{:?}", s.suite()).contains("_ECDHE_RSA_"));
     let (old, _) = own_certificate(old);
     for (starttls, implicit_tls, reason) in [
         (
@@ -75,11 +68,7 @@ async fn the_reason_names_what_is_missing() {
             false,
             "certificate not accepted: the certificate is for a.example, b.example; wanted: mx.dest.example",
         ),
-        (
-            StartTls::Good(old),
-            false,
-            "TLS handshake failed: no common cipher suite, most likely: ",
-        ),
+        (StartTls::Good(old), false, "TLS handshake failed: no common cipher suite, most likely: "),
         (
             StartTls::NotOffered,
             true,
@@ -92,10 +81,7 @@ async fn the_reason_names_what_is_missing() {
         ),
     ] {
         let server = FakeServer::start(Script::good(starttls)).await;
-        let mut setup = Setup {
-            tls: secure(&authority.pem),
-            ..Setup::route_to(server.address, &authority.roots)
-        };
+        let mut setup = Setup { tls: secure(&authority.pem), ..Setup::route_to(server.address, &authority.roots) };
         setup.route.as_mut().unwrap().implicit_tls = implicit_tls;
         let o = setup.build().deliver(lease(&[BOB])).await.remove(0);
         assert_eq!((o.kind, o.tls_caused), (OutcomeKind::Deferred, true));

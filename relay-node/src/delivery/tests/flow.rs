@@ -13,11 +13,7 @@ use std::sync::Arc;
 /// Starts a server with these EHLO keywords, and returns it with a setup that routes to it.
 async fn server(secure: &'static [&'static str]) -> (FakeServer, Setup) {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { secure, ..Script::good(StartTls::Good(certificate)) }).await;
     let setup = Setup::route_to(server.address, &authority.roots);
     (server, setup)
 }
@@ -33,17 +29,10 @@ const MAIL: &str = "MAIL FROM:<sender@origin.example>";
 #[tokio::test]
 async fn each_recipient_of_a_lease_takes_its_own_route() {
     let ((usual, setup), (tenant, to_tenant)) = (server(&["DSN"]).await, server(&["DSN"]).await);
-    let route = |rule: &str, recipient, route| v1::FlowRoute {
-        rule: rule.into(),
-        recipients: vec![recipient],
-        route,
-    };
+    let route = |rule: &str, recipient, route| v1::FlowRoute { rule: rule.into(), recipients: vec![recipient], route };
     let mut message = lease(&["ann@dest.example", BOB, "eve@dest.example"]);
     message.envelope.flow = Some(Arc::new(v1::FlowDelivery {
-        routes: vec![
-            route("f/moved", 0, to_tenant.route),
-            route("f/gone", 2, None),
-        ],
+        routes: vec![route("f/moved", 0, to_tenant.route), route("f/gone", 2, None)],
         ..Default::default()
     }));
     let mut outcomes = setup.build().deliver(message).await;
@@ -60,17 +49,11 @@ async fn each_recipient_of_a_lease_takes_its_own_route() {
 async fn a_copy_travels_apart_and_no_later_host_can_bounce_it() {
     let copy = "RCPT TO:<archive@dest.example>";
     let never = format!("{copy} NOTIFY=NEVER");
-    for (offers, mail, rcpt) in [
-        (&["DSN"], MAIL, never.as_str()),
-        (&["PIPELINING"], "MAIL FROM:<>", copy),
-    ] {
+    for (offers, mail, rcpt) in [(&["DSN"], MAIL, never.as_str()), (&["PIPELINING"], "MAIL FROM:<>", copy)] {
         let (server, setup) = server(offers).await;
         let mut message = lease(&[BOB, "archive@dest.example"]);
         message.envelope.recipients[1].notify = Notify::NEVER;
-        message.envelope.flow = Some(Arc::new(v1::FlowDelivery {
-            copies: vec![1],
-            ..Default::default()
-        }));
+        message.envelope.flow = Some(Arc::new(v1::FlowDelivery { copies: vec![1], ..Default::default() }));
         assert_eq!(setup.build().deliver(message).await.len(), 2);
         let expected = [MAIL, "RCPT TO:<bob@dest.example>", mail, rcpt];
         assert_eq!(envelopes(&server), expected);

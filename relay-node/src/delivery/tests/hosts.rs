@@ -51,11 +51,7 @@ pub(super) fn by_dns(dns: SocketAddr, port: u16, authority: &Authority) -> Setup
         own_names: vec![US.into(), SISTER.into()],
         ..ResolverOptions::default()
     };
-    Setup {
-        route: None,
-        resolver,
-        ..Setup::route_to(dns, &authority.roots)
-    }
+    Setup { route: None, resolver, ..Setup::route_to(dns, &authority.roots) }
 }
 
 /// Starts a name server with MX hosts for `dest.example`, and for `silent.example`, whose host is
@@ -72,11 +68,7 @@ async fn two_domains() -> SocketAddr {
 }
 
 /// Starts the MX hosts of `dest.example` with preferences 10 and 20, and returns them with a bench.
-pub(super) async fn two(
-    first: Script,
-    second: Script,
-    authority: &Authority,
-) -> (FakeServer, FakeServer, Bench) {
+pub(super) async fn two(first: Script, second: Script, authority: &Authority) -> (FakeServer, FakeServer, Bench) {
     let first = FakeServer::start(first).await;
     let port = first.address.port();
     let listener = TcpListener::bind((SECOND, port)).await.unwrap();
@@ -94,10 +86,7 @@ async fn a_dead_host_makes_way_for_the_next() {
     let bench = by_dns(dns, server.address.port(), &authority).build();
     let outcomes = bench.deliver(lease(&[BOB])).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered);
-    assert_eq!(
-        outcomes[0].remote,
-        format!("m20.dest.example [127.0.0.1]:{}", server.address.port())
-    );
+    assert_eq!(outcomes[0].remote, format!("m20.dest.example [127.0.0.1]:{}", server.address.port()));
     server.seen(|s| assert_eq!(s.names, [Some("m20.dest.example".to_owned())]));
 }
 
@@ -106,22 +95,10 @@ async fn a_host_that_defers_all_recipients_makes_way_for_the_next() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
     for first in [
-        Script {
-            mail: "452 4.3.1 full",
-            ..good.clone()
-        },
-        Script {
-            rcpt: |_| "450 4.2.0 greylisted",
-            ..good.clone()
-        },
-        Script {
-            data: "451 4.3.0 later",
-            ..good.clone()
-        },
-        Script {
-            dot: "452 4.3.1 full",
-            ..good.clone()
-        },
+        Script { mail: "452 4.3.1 full", ..good.clone() },
+        Script { rcpt: |_| "450 4.2.0 greylisted", ..good.clone() },
+        Script { data: "451 4.3.0 later", ..good.clone() },
+        Script { dot: "452 4.3.1 full", ..good.clone() },
     ] {
         let (first, second, bench) = two(first, good.clone(), &authority).await;
         let outcomes = bench.deliver(lease(&[BOB, AL])).await;
@@ -150,20 +127,8 @@ async fn delivered_rejected_and_unknown_recipients_are_not_tried_at_another_host
             },
             [OutcomeKind::Delivered, OutcomeKind::Failed],
         ),
-        (
-            Script {
-                mail: "550 5.7.1 never",
-                ..good.clone()
-            },
-            [OutcomeKind::Failed; 2],
-        ),
-        (
-            Script {
-                dot: "",
-                ..good.clone()
-            },
-            [OutcomeKind::Deferred; 2],
-        ),
+        (Script { mail: "550 5.7.1 never", ..good.clone() }, [OutcomeKind::Failed; 2]),
+        (Script { dot: "", ..good.clone() }, [OutcomeKind::Deferred; 2]),
     ] {
         let (_first, second, bench) = two(first, good.clone(), &authority).await;
         let outcomes = bench.deliver(lease(&[BOB, AL])).await;
@@ -177,14 +142,8 @@ async fn delivered_rejected_and_unknown_recipients_are_not_tried_at_another_host
 async fn a_rejection_by_the_next_host_does_not_override_a_deferral() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
-    let first = Script {
-        rcpt: |_| "450 4.2.0 greylisted",
-        ..good.clone()
-    };
-    let second = Script {
-        rcpt: |_| "554 5.7.1 no relaying",
-        ..good
-    };
+    let first = Script { rcpt: |_| "450 4.2.0 greylisted", ..good.clone() };
+    let second = Script { rcpt: |_| "554 5.7.1 no relaying", ..good };
     let (_first, second, bench) = two(first, second, &authority).await;
     let outcomes = bench.deliver(lease(&[BOB])).await;
     assert_eq!(outcomes.len(), 1);
@@ -218,19 +177,9 @@ async fn an_idle_connection_to_any_host_comes_before_a_new_one() {
 #[tokio::test]
 async fn recipients_over_the_limit_get_the_next_transaction_of_the_connection() {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        at_most: 2,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { at_most: 2, ..Script::good(StartTls::Good(certificate)) }).await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
-    let all = [
-        BOB,
-        AL,
-        "c@dest.example",
-        "d@dest.example",
-        "e@dest.example",
-    ];
+    let all = [BOB, AL, "c@dest.example", "d@dest.example", "e@dest.example"];
     let outcomes = bench.deliver(lease(&all)).await;
     let numbers: Vec<_> = outcomes.iter().map(|o| o.number).collect();
     assert_eq!(numbers, [0, 1, 2, 3, 4], "one outcome for each");
@@ -253,13 +202,7 @@ async fn rejections_before_a_disconnect_stand_and_the_others_are_delivered() {
     })
     .await;
     let bench = Setup::route_to(server.address, &authority.roots).build();
-    let all = [
-        "gone1@dest.example",
-        BOB,
-        "gone2@dest.example",
-        "gone3@dest.example",
-        AL,
-    ];
+    let all = ["gone1@dest.example", BOB, "gone2@dest.example", "gone3@dest.example", AL];
     let mut outcomes = bench.deliver(lease(&all)).await;
     outcomes.sort_by_key(|o| o.number);
     let kinds: Vec<_> = outcomes.iter().map(|o| o.kind).collect();
@@ -281,10 +224,7 @@ fn eight_bit(content: &'static str, bench: &mut Bench) -> Lease {
 async fn eight_bit_content_goes_to_an_exchange_that_takes_it_as_it_is() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
-    let seven_bit = Script {
-        secure: &["PIPELINING"],
-        ..good.clone()
-    };
+    let seven_bit = Script { secure: &["PIPELINING"], ..good.clone() };
     let (first, second, mut bench) = two(seven_bit, good, &authority).await;
     let content = "DKIM-Signature: x\r\n\r\nfür dich\r\n";
     let message = eight_bit(content, &mut bench);
@@ -302,10 +242,7 @@ async fn eight_bit_content_goes_to_an_exchange_that_takes_it_as_it_is() {
 #[tokio::test]
 async fn where_no_exchange_takes_eight_bits_the_first_one_gets_seven() {
     let (authority, certificate) = valid();
-    let seven_bit = Script {
-        secure: &["PIPELINING"],
-        ..Script::good(StartTls::Good(certificate))
-    };
+    let seven_bit = Script { secure: &["PIPELINING"], ..Script::good(StartTls::Good(certificate)) };
     let (first, second, mut bench) = two(seven_bit.clone(), seven_bit, &authority).await;
     let message = eight_bit("Subject: x\r\n\r\nfür dich\r\n", &mut bench);
     let outcomes = bench.deliver(message).await;
@@ -346,10 +283,7 @@ async fn a_host_that_is_slow_to_greet_makes_way_for_another_and_gets_its_time_if
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
     let failover_timeout = Duration::from_millis(200);
-    let slow = Script {
-        greets_after: 2 * failover_timeout,
-        ..good.clone()
-    };
+    let slow = Script { greets_after: 2 * failover_timeout, ..good.clone() };
     let (first, second, mut bench) = two(slow.clone(), good, &authority).await;
     bench.engine.failover_timeout = failover_timeout;
     let outcomes = bench.deliver(lease(&[BOB])).await;
@@ -372,10 +306,7 @@ async fn a_host_that_accepts_no_mail_is_skipped_and_mail_bounces_if_there_is_no_
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
     for greeting in ["521 no mail here", "554 no SMTP service here"] {
-        let closed = Script {
-            greeting,
-            ..good.clone()
-        };
+        let closed = Script { greeting, ..good.clone() };
         let (first, _second, bench) = two(closed, good.clone(), &authority).await;
         let outcomes = bench.deliver(lease(&[BOB])).await;
         assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
@@ -399,10 +330,7 @@ async fn a_greeting_that_may_be_about_our_address_is_not_final_at_once() {
         ("521 5.7.1 your address is blocked", OutcomeKind::Deferred),
         ("554 your address is blocked", OutcomeKind::Deferred),
     ] {
-        let script = Script {
-            greeting,
-            ..Script::good(StartTls::Good(certificate.clone()))
-        };
+        let script = Script { greeting, ..Script::good(StartTls::Good(certificate.clone())) };
         let server = FakeServer::start(script).await;
         let bench = Setup::route_to(server.address, &authority.roots).build();
         let outcomes = bench.deliver(lease(&[BOB])).await;
@@ -413,15 +341,10 @@ async fn a_greeting_that_may_be_about_our_address_is_not_final_at_once() {
 #[tokio::test]
 async fn mail_is_deferred_while_an_mx_after_one_that_accepts_no_mail_is_unresolved() {
     let (authority, certificate) = valid();
-    let closed = FakeServer::start(Script {
-        greeting: "521 no mail here",
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let closed =
+        FakeServer::start(Script { greeting: "521 no mail here", ..Script::good(StartTls::Good(certificate)) }).await;
     let dns = dns_server(|name, kind| match (name, kind) {
-        ("dest.example", RecordType::MX) => {
-            Ok(vec![mx(10, "dummy.example."), mx(20, "real.example.")])
-        }
+        ("dest.example", RecordType::MX) => Ok(vec![mx(10, "dummy.example."), mx(20, "real.example.")]),
         ("dummy.example", RecordType::A) => Ok(vec![ip("127.0.0.1")]),
         ("real.example", _) => Err(ResponseCode::ServFail),
         _ => Ok(vec![]),
@@ -435,10 +358,7 @@ async fn mail_is_deferred_while_an_mx_after_one_that_accepts_no_mail_is_unresolv
     assert_eq!(outcomes[0].reply.text, response);
 
     let mut setup = by_dns(dns, closed.address.port(), &authority);
-    setup.route = Some(v1::Route {
-        host: "nowhere.example".into(),
-        ..Default::default()
-    });
+    setup.route = Some(v1::Route { host: "nowhere.example".into(), ..Default::default() });
     let outcomes = setup.build().deliver(lease(&[BOB])).await;
     let response = "DNS lookup failed: the host of the route has no address";
     assert_eq!(outcomes[0].reply.text, response);
@@ -448,20 +368,13 @@ async fn mail_is_deferred_while_an_mx_after_one_that_accepts_no_mail_is_unresolv
 async fn mail_bounces_if_its_mx_is_our_own_relay_under_another_name() {
     let (authority, certificate) = valid();
     for name in ["Relay.Sealane.Example", SISTER] {
-        let us = Script {
-            name,
-            ..Script::good(StartTls::Good(certificate.clone()))
-        };
+        let us = Script { name, ..Script::good(StartTls::Good(certificate.clone())) };
         let (first, second, bench) = two(us.clone(), us, &authority).await;
         let outcomes = bench.deliver(lease(&[BOB])).await;
         assert_eq!(outcomes[0].kind, OutcomeKind::Failed);
         assert_eq!(status(&outcomes[0]), "5.4.6");
         first.seen(|s| assert!(!s.commands.iter().any(|c| c.starts_with("MAIL"))));
-        assert_eq!(
-            second.seen(|s| s.connections),
-            0,
-            "it would come back to us"
-        );
+        assert_eq!(second.seen(|s| s.connections), 0, "it would come back to us");
         // Over a static route, our own name in the greeting is no loop: the operator may be routing
         // to another cluster with that name.
         let routed = Setup::route_to(first.address, &authority.roots).build();
@@ -473,15 +386,9 @@ async fn mail_bounces_if_its_mx_is_our_own_relay_under_another_name() {
 #[tokio::test]
 async fn mail_is_deferred_while_an_mx_preferred_over_this_relay_is_unresolved() {
     let (authority, certificate) = valid();
-    let us = FakeServer::start(Script {
-        name: US,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let us = FakeServer::start(Script { name: US, ..Script::good(StartTls::Good(certificate)) }).await;
     let dns = dns_server(|name, kind| match (name, kind) {
-        ("dest.example", RecordType::MX) => {
-            Ok(vec![mx(10, "primary.example."), mx(20, "backup.example.")])
-        }
+        ("dest.example", RecordType::MX) => Ok(vec![mx(10, "primary.example."), mx(20, "backup.example.")]),
         ("backup.example", RecordType::A) => Ok(vec![ip("127.0.0.1")]),
         ("primary.example", _) => Err(ResponseCode::ServFail),
         _ => Ok(vec![]),
@@ -502,10 +409,7 @@ async fn a_rejection_during_the_content_is_read() {
         ..Script::good(StartTls::Good(certificate))
     })
     .await;
-    let mut setup = Setup {
-        body: mebibytes(50).0,
-        ..Setup::route_to(server.address, &authority.roots)
-    };
+    let mut setup = Setup { body: mebibytes(50).0, ..Setup::route_to(server.address, &authority.roots) };
     setup.options.block_timeout = ConfigSpan(Duration::from_millis(200));
     let mut message = lease(&[BOB]);
     message.content.size = 50 << 20;
@@ -548,10 +452,7 @@ async fn a_host_that_stalls_keeps_no_message_from_others() {
     let server = FakeServer::start(good.clone()).await;
     let port = server.address.port();
     let never = watch::Sender::new(0);
-    let stalls = Script {
-        dot_after: Some(never.subscribe()),
-        ..good
-    };
+    let stalls = Script { dot_after: Some(never.subscribe()), ..good };
     let listener = TcpListener::bind((SECOND, port)).await.unwrap();
     let stalled = FakeServer::start_on(listener, stalls);
     let mut setup = by_dns(two_domains().await, port, &authority);

@@ -22,10 +22,7 @@ async fn a_relay_that_stops_gives_back_what_it_did_not_begin() {
     let bench = Setup::route_to(server.address, &authority.roots).build();
     bench.engine.stop();
     assert!(bench.deliver(lease(&[BOB])).await.is_empty());
-    assert_eq!(
-        *bench.control.given_back.lock().unwrap(),
-        [lease(&[BOB]).key]
-    );
+    assert_eq!(*bench.control.given_back.lock().unwrap(), [lease(&[BOB]).key]);
     assert_eq!(server.seen(|s| s.connections), 0);
 }
 
@@ -33,11 +30,7 @@ async fn a_relay_that_stops_gives_back_what_it_did_not_begin() {
 async fn a_lease_that_gets_no_slot_in_time_is_returned() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let bench = Setup {
-        slots: 0,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench = Setup { slots: 0, ..Setup::route_to(server.address, &authority.roots) }.build();
     let mut short = lease(&[BOB]);
     short.length = Duration::from_millis(200);
     assert!(bench.deliver(short).await.is_empty());
@@ -81,11 +74,7 @@ async fn a_lost_lease_stops_before_the_dot_and_reports_nothing() {
         })
         .boxed()
     });
-    let bench = Setup {
-        body,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench = Setup { body, ..Setup::route_to(server.address, &authority.roots) }.build();
     assert!(bench.deliver_within(lease(&[BOB]), clock).await.is_empty());
     server.seen(|s| assert!(s.contents.iter().all(|c| !c.ends_with(b"\r\n.\r\n"))));
 }
@@ -97,15 +86,10 @@ async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after
     let (authority, certificate) = valid();
     for dot_sent in [false, true] {
         let renewals = watch::Sender::new(0u64);
-        let script = Script {
-            dot_after: Some(renewals.subscribe()),
-            ..Script::good(StartTls::Good(certificate.clone()))
-        };
+        let script =
+            Script { dot_after: Some(renewals.subscribe()), ..Script::good(StartTls::Good(certificate.clone())) };
         let server = FakeServer::start(script).await;
-        let mut setup = Setup {
-            renewal: Renewal::Lost,
-            ..Setup::route_to(server.address, &authority.roots)
-        };
+        let mut setup = Setup { renewal: Renewal::Lost, ..Setup::route_to(server.address, &authority.roots) };
         if !dot_sent {
             setup.body = Arc::new(|| stream::pending().boxed());
         }
@@ -116,10 +100,7 @@ async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after
         // The first renewal comes after a third of the lease. Make that long enough for the final
         // dot to be sent first, even on a slow machine.
         message.length = Duration::from_secs(if dot_sent { 9 } else { 1 });
-        let (key, clock) = (
-            message.key,
-            LeaseClock::new(Instant::now(), message.length * 60),
-        );
+        let (key, clock) = (message.key, LeaseClock::new(Instant::now(), message.length * 60));
         let outcomes = bench.deliver_within(message, clock).await;
         let given_back = bench.control.given_back.lock().unwrap().clone();
         if dot_sent {
@@ -139,11 +120,9 @@ async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after
 async fn a_lease_is_renewed_every_third_and_without_renewal_the_attempt_ends() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    for (renewal, delivered) in [
-        (Renewal::Renewed(Duration::from_secs(60)), true),
-        (Renewal::Lost, false),
-        (Renewal::Unknown, false),
-    ] {
+    for (renewal, delivered) in
+        [(Renewal::Renewed(Duration::from_secs(60)), true), (Renewal::Lost, false), (Renewal::Unknown, false)]
+    {
         let mut message = lease(&[BOB]);
         message.content.size = 6;
         message.length = Duration::from_millis(300);
@@ -164,23 +143,12 @@ async fn a_lease_is_renewed_every_third_and_without_renewal_the_attempt_ends() {
             })
             .boxed()
         });
-        let mut setup = Setup {
-            body,
-            renewal,
-            ..Setup::route_to(server.address, &authority.roots)
-        };
+        let mut setup = Setup { body, renewal, ..Setup::route_to(server.address, &authority.roots) };
         setup.options.lease_margin = ConfigSpan(Duration::from_millis(1));
         let mut bench = setup.build();
         bench.engine.control.renewals = renewals;
         let outcomes = bench.deliver_within(message, clock).await;
         assert_eq!(outcomes.len(), usize::from(delivered), "{renewal:?}");
     }
-    assert_eq!(
-        server.seen(|s| s
-            .contents
-            .iter()
-            .filter(|c| c.ends_with(b"\r\n.\r\n"))
-            .count()),
-        1
-    );
+    assert_eq!(server.seen(|s| s.contents.iter().filter(|c| c.ends_with(b"\r\n.\r\n")).count()), 1);
 }

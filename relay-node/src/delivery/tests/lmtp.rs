@@ -54,11 +54,7 @@ async fn dovecot_answers_for_each_recipient_by_socket_and_by_tls() {
             let outcomes = bench.deliver(message).await;
             let results: Vec<_> = outcomes.iter().map(|o| (o.kind, status(o))).collect();
             let expected = [(Failed, "5.2.2"), (Failed, "5.1.1"), (Delivered, "2.0.0")];
-            assert_eq!(
-                results,
-                expected.map(|(k, s)| (k, s.to_owned())),
-                "{outcomes:?}"
-            );
+            assert_eq!(results, expected.map(|(k, s)| (k, s.to_owned())), "{outcomes:?}");
             assert_eq!(outcomes[2].tls.is_some(), *has_tls);
         }
         for (local, is_known) in [("bob", true), ("gone", false)] {
@@ -72,10 +68,7 @@ async fn dovecot_answers_for_each_recipient_by_socket_and_by_tls() {
     }
     let stored = dovecot.mailbox("bob");
     assert_eq!(stored.len(), 2 * routes.len());
-    assert!(
-        stored.iter().all(|m| m.ends_with("Subject: x\n\nhello\n")),
-        "{stored:?}"
-    );
+    assert!(stored.iter().all(|m| m.ends_with("Subject: x\n\nhello\n")), "{stored:?}");
 }
 
 #[tokio::test]
@@ -99,10 +92,7 @@ async fn dovecot_gets_a_utf8_header_unchanged_if_the_destination_allows_it() {
     }
     let stored = dovecot.mailbox("bob");
     assert_eq!(stored.len(), 1);
-    assert!(
-        stored[0].ends_with(&CONTENT.replace('\r', "")),
-        "{stored:?}"
-    );
+    assert!(stored[0].ends_with(&CONTENT.replace('\r', "")), "{stored:?}");
 }
 
 #[tokio::test]
@@ -110,38 +100,23 @@ async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_requir
     let (dovecot, ports) = Dovecot::lmtp(&Authority::new());
     let distrustful = Authority::new();
     // The source address does not exist, and does not matter to a socket.
-    let route = format!(
-        "{}\negress: {{ address: 192.0.2.77 }}",
-        socket_route(&dovecot)
-    );
+    let route = format!("{}\negress: {{ address: 192.0.2.77 }}", socket_route(&dovecot));
     let (mut local, mut registry) = (bench(&distrustful, &route), Registry::default());
     local.engine.metrics = DeliveryMetrics::register(&mut registry);
     let report = v1::RecipientReport::from(local.deliver(lease(&[BOB])).await.remove(0));
-    assert_eq!(
-        (report.outcome(), &report.tls),
-        (v1::Outcome::Delivered, &None)
-    );
+    assert_eq!((report.outcome(), &report.tls), (v1::Outcome::Delivered, &None));
     let reply = report.reply.unwrap();
-    assert!(
-        reply.is_from_unix_socket() && reply.tls_row.is_empty(),
-        "{reply:?}"
-    );
+    assert!(reply.is_from_unix_socket() && reply.tls_row.is_empty(), "{reply:?}");
     let mut metrics = String::new();
     encode(&mut metrics, &registry).unwrap();
-    assert!(
-        metrics.contains("unix_socket_sessions_total 1\n"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("unix_socket_sessions_total 1\n"), "{metrics}");
     assert!(!metrics.contains("tls_sessions_total"), "{metrics}");
 
     let remote = bench(&distrustful, &over_tcp(ports.starttls, ""));
     let mut demanding = lease(&[BOB]);
     demanding.envelope.parameters.require_tls = true;
     let outcome = remote.deliver(demanding).await.remove(0);
-    assert!(
-        outcome.reply.text.starts_with("certificate not accepted"),
-        "{outcome:?}"
-    );
+    assert!(outcome.reply.text.starts_with("certificate not accepted"), "{outcome:?}");
     assert_eq!(dovecot.mailbox("bob").len(), 1);
 }
 
@@ -185,9 +160,6 @@ async fn after_a_break_between_the_replies_only_a_deferred_recipient_goes_to_the
 async fn a_missing_socket_defers_mail_and_is_named() {
     let bench = bench(&Authority::new(), "route: { socket: /no/such/lmtp }");
     let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
-    assert_eq!(
-        (outcome.kind, outcome.remote.as_str()),
-        (Deferred, "unix:/no/such/lmtp")
-    );
+    assert_eq!((outcome.kind, outcome.remote.as_str()), (Deferred, "unix:/no/such/lmtp"));
     assert_eq!(outcome.reply.text, "the relay node finds no such socket");
 }

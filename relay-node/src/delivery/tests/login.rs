@@ -11,11 +11,7 @@ use sealane_wire::v1;
 const PASSWORD: &str = "correct horse";
 
 fn login(username: &str, password: &str) -> Option<v1::RouteLogin> {
-    Some(v1::RouteLogin {
-        username: username.to_owned(),
-        password: password.to_owned(),
-        oauth: None,
-    })
+    Some(v1::RouteLogin { username: username.to_owned(), password: password.to_owned(), oauth: None })
 }
 
 /// Starts a smarthost with these EHLO keywords that requires the login `app`, and returns it with a
@@ -39,11 +35,7 @@ fn logins(server: &FakeServer) -> usize {
 
 #[tokio::test]
 async fn a_connection_authenticates_once_for_all_its_messages() {
-    let offers: [&[&str]; 3] = [
-        &["PIPELINING", "AUTH LOGIN PLAIN"],
-        &["AUTH LOGIN"],
-        &["AUTH=PLAIN LOGIN"],
-    ];
+    let offers: [&[&str]; 3] = [&["PIPELINING", "AUTH LOGIN PLAIN"], &["AUTH LOGIN"], &["AUTH=PLAIN LOGIN"]];
     for offer in offers {
         let (server, mut setup) = smarthost(offer).await;
         setup.route.as_mut().unwrap().login = login("app", PASSWORD);
@@ -60,9 +52,7 @@ async fn a_connection_authenticates_once_for_all_its_messages() {
 
 /// Asserts that the only recipient was deferred, and returns the reason.
 fn reason(outcomes: &[RecipientOutcome]) -> &str {
-    let [outcome] = outcomes else {
-        panic!("{outcomes:?}")
-    };
+    let [outcome] = outcomes else { panic!("{outcomes:?}") };
     assert_eq!(outcome.kind, OutcomeKind::Deferred, "{outcome:?}");
     assert_eq!((status(outcome).as_str(), outcome.reply.code), ("4.7.0", 0));
     &outcome.reply.text
@@ -83,10 +73,7 @@ async fn a_host_without_a_common_mechanism_is_not_blamed_on_the_route() {
     let (_server, mut setup) = smarthost(&["AUTH CRAM-MD5 XOAUTH2"]).await;
     setup.route.as_mut().unwrap().login = login("app", PASSWORD);
     let outcomes = setup.build().deliver(lease(&[BOB])).await;
-    assert_eq!(
-        reason(&outcomes),
-        "cannot log in at 127.0.0.1: it offers neither AUTH PLAIN nor AUTH LOGIN"
-    );
+    assert_eq!(reason(&outcomes), "cannot log in at 127.0.0.1: it offers neither AUTH PLAIN nor AUTH LOGIN");
 }
 
 #[tokio::test]
@@ -116,11 +103,8 @@ async fn a_rejected_login_is_reported_without_the_password_and_backs_off() {
 #[tokio::test]
 async fn a_connection_of_one_login_carries_no_mail_of_another() {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure: &["AUTH PLAIN"],
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server =
+        FakeServer::start(Script { secure: &["AUTH PLAIN"], ..Script::good(StartTls::Good(certificate)) }).await;
     let as_somebody = |somebody: Option<v1::RouteLogin>| {
         let mut setup = Setup::route_to(server.address, &authority.roots);
         setup.route.as_mut().unwrap().login = somebody;

@@ -42,13 +42,8 @@ async fn endpoint(certificate: ServerCertificate, respond: Respond, forms: Forms
             };
             let (mut stream, mut head) = (BufReader::new(stream), String::new());
             while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
-            assert!(
-                head.starts_with("POST /tenant/token HTTP/1.1\r\n"),
-                "{head}"
-            );
-            let length = head
-                .lines()
-                .find_map(|l| l.strip_prefix("content-length: "));
+            assert!(head.starts_with("POST /tenant/token HTTP/1.1\r\n"), "{head}");
+            let length = head.lines().find_map(|l| l.strip_prefix("content-length: "));
             let mut form = vec![0; length.unwrap().parse().unwrap()];
             stream.read_exact(&mut form).await.unwrap();
             let body = respond(forms.lock().unwrap().len());
@@ -93,16 +88,10 @@ impl Provider {
         let url = endpoint(of_endpoint.clone(), respond, forms.clone()).await;
         let oauth = format!("{{ tokenUrl: '{url}', clientId: id, {fields} }}");
         let port = smart_host.address.port();
-        let route = format!(
-            "route: {{ host: 127.0.0.1, port: {port}, login: {{ username: app, oauth: {oauth} }} }}"
-        );
+        let route = format!("route: {{ host: 127.0.0.1, port: {port}, login: {{ username: app, oauth: {oauth} }} }}");
         let mut setup = Setup::route_to(smart_host.address, roots).with_destination(&route);
         setup.messages_per_connection = 1;
-        Self {
-            smart_host,
-            forms,
-            bench: setup.build(),
-        }
+        Self { smart_host, forms, bench: setup.build() }
     }
 
     /// Delivers a message. The error is the reason for its deferral.
@@ -186,9 +175,6 @@ async fn an_endpoint_without_a_valid_certificate_gets_no_secret() {
     let provider = Provider::with_endpoint(XOAUTH2, SECRET, |_| token("good"), roots, certificates);
     let provider = provider.await;
     let why = provider.deliver().await.unwrap_err();
-    assert!(
-        why.contains("token endpoint failed: invalid peer certificate"),
-        "{why}"
-    );
+    assert!(why.contains("token endpoint failed: invalid peer certificate"), "{why}");
     assert!(provider.forms().is_empty());
 }

@@ -30,10 +30,7 @@ pub(crate) struct Leaving {
 }
 
 impl OfflineDelivery {
-    pub(crate) fn new(
-        acceptor: Arc<Acceptor>,
-        policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
-    ) -> Self {
+    pub(crate) fn new(acceptor: Arc<Acceptor>, policy: watch::Receiver<Option<Arc<PolicySnapshot>>>) -> Self {
         let body = Arc::<Mutex<Bytes>>::default();
         let queued = body.clone();
         let nowhere = "127.0.0.1:1".parse().unwrap();
@@ -48,11 +45,7 @@ impl OfflineDelivery {
     }
 
     /// Returns what would leave for a lease on `body`, and the outcomes of the other recipients.
-    pub(crate) async fn deliver(
-        &self,
-        lease: &Lease,
-        body: &Bytes,
-    ) -> (Vec<Leaving>, Vec<RecipientOutcome>) {
+    pub(crate) async fn deliver(&self, lease: &Lease, body: &Bytes) -> (Vec<Leaving>, Vec<RecipientOutcome>) {
         *self.body.lock().unwrap() = body.clone();
         let engine = &self.bench.engine;
         let policy = engine.policy.borrow().clone().unwrap();
@@ -74,15 +67,8 @@ impl OfflineDelivery {
             let content = String::from_utf8([&form.fields()[..], content].concat()).unwrap();
             let part = part.clone();
             let recipients = part.envelope.recipients.iter();
-            let handling = recipients
-                .map(|r| form.handling(&prepared, r.number))
-                .collect();
-            leaving.push(Leaving {
-                part,
-                content,
-                way,
-                handling,
-            });
+            let handling = recipients.map(|r| form.handling(&prepared, r.number)).collect();
+            leaving.push(Leaving { part, content, way, handling });
         }
         let mut reports = self.bench.control.reports.lock().unwrap();
         outcomes.extend(reports.drain(..).flat_map(|report| report.recipients));

@@ -62,10 +62,7 @@ fn server_certificate(version: &'static SupportedProtocolVersion) -> ServerCerti
         .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
-    ServerCertificate {
-        config: Arc::new(config),
-        pin: [0; 32],
-    }
+    ServerCertificate { config: Arc::new(config), pin: [0; 32] }
 }
 
 #[tokio::test]
@@ -85,10 +82,7 @@ async fn encrypt_takes_a_certificate_of_version_1_and_secure_does_not() {
             names: vec!["mx.example".into()],
             ..v1::TlsRequirement::default()
         };
-        let secure = Setup {
-            tls,
-            ..Setup::route_to(server.address, &roots)
-        };
+        let secure = Setup { tls, ..Setup::route_to(server.address, &roots) };
         let outcomes = secure.build().deliver(lease(&[BOB])).await;
         assert_eq!(status(&outcomes[0]), "4.7.5", "{outcomes:?}");
     }

@@ -34,12 +34,7 @@ fn kinds(outcomes: &[RecipientOutcome]) -> Vec<(u32, OutcomeKind)> {
 async fn a_panic_defers_the_message_and_frees_the_only_connection_slot() {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let bench = Setup {
-        body: panicking_at(0),
-        slots: 1,
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let bench = Setup { body: panicking_at(0), slots: 1, ..Setup::route_to(server.address, &authority.roots) }.build();
     let outcomes = bench.deliver(lease(&[BOB])).await;
     assert_eq!(kinds(&outcomes), [(0, OutcomeKind::Deferred)]);
     assert_eq!(status(&outcomes[0]), "4.3.0");
@@ -54,16 +49,8 @@ async fn a_panic_defers_the_message_and_frees_the_only_connection_slot() {
 #[tokio::test]
 async fn a_panic_in_the_second_transaction_leaves_the_first_delivered() {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        at_most: 1,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
-    let bench = Setup {
-        body: panicking_at(1),
-        ..Setup::route_to(server.address, &authority.roots)
-    }
-    .build();
+    let server = FakeServer::start(Script { at_most: 1, ..Script::good(StartTls::Good(certificate)) }).await;
+    let bench = Setup { body: panicking_at(1), ..Setup::route_to(server.address, &authority.roots) }.build();
     let outcomes = bench.deliver(lease(&[BOB, AL])).await;
     let expected = [(0, OutcomeKind::Delivered), (1, OutcomeKind::Deferred)];
     assert_eq!(kinds(&outcomes), expected);

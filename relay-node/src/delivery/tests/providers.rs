@@ -17,11 +17,7 @@ use sealane_types::DomainName;
 /// and for `mixed.example` also a foreign one.
 async fn provider(secure: &'static [&'static str]) -> (FakeServer, Bench) {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { secure, ..Script::good(StartTls::Good(certificate)) }).await;
     let dns = dns_server(|name, kind| {
         Ok(match (name, kind) {
             ("mixed.example", RecordType::MX) => {
@@ -52,12 +48,7 @@ fn to(domain: &str, assumed_provider: Option<&str>) -> Lease {
 async fn a_lease_that_assumes_another_provider_is_returned_without_a_connection() {
     let (server, bench) = provider(&[]).await;
     assert!(bench.deliver(to("a.example", Some(""))).await.is_empty());
-    assert!(
-        bench
-            .deliver(to("mixed.example", Some("big")))
-            .await
-            .is_empty()
-    );
+    assert!(bench.deliver(to("mixed.example", Some("big"))).await.is_empty());
     assert_eq!(*bench.control.providers.lock().unwrap(), ["big", ""]);
     assert_eq!(server.seen(|s| s.connections), 0);
 }

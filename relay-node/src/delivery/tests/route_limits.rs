@@ -83,10 +83,7 @@ async fn the_limits_of_a_domain_hold_at_a_limited_host() {
 
 #[tokio::test]
 async fn a_domain_that_waits_for_its_rate_leaves_the_host_to_others() {
-    for limits in [
-        "messagesPerMinute: 1",
-        "connectionsPerMinute: 1, messagesPerConnection: 1",
-    ] {
+    for limits in ["messagesPerMinute: 1", "connectionsPerMinute: 1, messagesPerConnection: 1"] {
         let (server, bench) = limited("connections: 1", limits).await;
         deliver_all(&bench, vec![to("dest.example")]).await;
         let other = async {
@@ -111,10 +108,7 @@ async fn a_message_token_of_the_domain_outlasts_a_failed_connection() {
     let refusing = tokio::net::TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let first = entry(refusing.local_addr().unwrap(), "connections: 1");
-    let lines = format!(
-        "route: [{first}, '{}']\nlimits: {{ messagesPerMinute: 1 }}",
-        server.address
-    );
+    let lines = format!("route: [{first}, '{}']\nlimits: {{ messagesPerMinute: 1 }}", server.address);
     let bench = setup.with_destination(&lines).build();
     deliver_all(&bench, vec![to("dest.example")]).await;
 }
@@ -137,11 +131,7 @@ async fn mail_that_a_flow_rule_routes_does_not_wait_for_the_domains_silent_serve
     let old = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut moved = to("dest.example");
     moved.envelope.flow = Some(Arc::new(v1::FlowDelivery {
-        routes: vec![v1::FlowRoute {
-            rule: "f/moved".into(),
-            recipients: vec![0],
-            route: setup.route.clone(),
-        }],
+        routes: vec![v1::FlowRoute { rule: "f/moved".into(), recipients: vec![0], route: setup.route.clone() }],
         ..Default::default()
     }));
     setup.slots = 1;
@@ -167,11 +157,8 @@ async fn a_warm_up_counts_all_domains_of_a_host_and_keeps_what_a_domain_has_had(
         per_day: vec![2, 2],
         otherwise: None,
     };
-    setup.egress = Some(v1::Egress {
-        address: "127.0.0.9".into(),
-        warm_up: Some(warm_up.into()),
-        ..Default::default()
-    });
+    setup.egress =
+        Some(v1::Egress { address: "127.0.0.9".into(), warm_up: Some(warm_up.into()), ..Default::default() });
     let bench = setup.build();
     (bench.control.warmed.lock().unwrap()).insert("full.example".into(), 2);
     for domain in ["full.example", "a.example", "b.example", "c.example"] {

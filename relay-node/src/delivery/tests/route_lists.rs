@@ -37,9 +37,7 @@ async fn list(authority: &Authority, scripts: Vec<Script>) -> (Vec<FakeServer>, 
     }
     let entries: Vec<_> = servers.iter().map(|s| s.address.to_string()).collect();
     let setup = Setup::route_to(servers[0].address, &authority.roots);
-    let bench = setup
-        .with_destination(&format!("route: {entries:?}"))
-        .build();
+    let bench = setup.with_destination(&format!("route: {entries:?}")).build();
     (servers, bench)
 }
 
@@ -100,11 +98,7 @@ async fn only_deferred_recipients_go_on_and_the_first_entry_stays_first() {
         let outcomes = bench.deliver(message).await;
         let at_first = |o| is_from(o, &servers[0]);
         let results: Vec<_> = (outcomes.iter().map(|o| (o.number, o.kind, at_first(o)))).collect();
-        let expected = [
-            (0, Delivered, true),
-            (1, Failed, true),
-            (2, Delivered, false),
-        ];
+        let expected = [(0, Delivered, true), (1, Failed, true), (2, Delivered, false)];
         assert_eq!(results, expected);
     }
 }
@@ -118,10 +112,7 @@ async fn a_later_entry_neither_repeats_an_unknown_outcome_nor_overrides_a_deferr
         (first.dot, second.dot) = (dot, "550 5.1.1 unknown here");
         let (servers, bench) = list(&authority, vec![first, second]).await;
         let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
-        assert_eq!(
-            (outcome.kind, status(&outcome).as_str()),
-            (Deferred, expected)
-        );
+        assert_eq!((outcome.kind, status(&outcome).as_str()), (Deferred, expected));
         assert_eq!(servers[1].seen(|s| s.connections), connections);
     }
 }
@@ -144,11 +135,7 @@ async fn a_slow_entry_makes_way_and_gets_its_time_if_the_others_fail() {
 #[tokio::test]
 async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
     let authority = Authority::new();
-    let dns = dns_server(|_, kind| {
-        Ok(Vec::from_iter(
-            (kind == RecordType::A).then(|| ip("127.0.0.1")),
-        ))
-    });
+    let dns = dns_server(|_, kind| Ok(Vec::from_iter((kind == RecordType::A).then(|| ip("127.0.0.1")))));
     let (mut servers, mut entries) = (Vec::new(), Vec::new());
     for (host, certified, password) in [
         ("one.example", "three.example", "first"),
@@ -161,28 +148,19 @@ async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
             ..Script::good(StartTls::Good(authority.server(&[certified])))
         })
         .await;
-        let (port, login) = (
-            server.address.port(),
-            format!("username: app, password: {password}"),
-        );
-        entries.push(format!(
-            "{{ host: {host}, port: {port}, login: {{ {login} }} }}"
-        ));
+        let (port, login) = (server.address.port(), format!("username: app, password: {password}"));
+        entries.push(format!("{{ host: {host}, port: {port}, login: {{ {login} }} }}"));
         servers.push(server);
     }
     let mut setup = by_dns(dns.await, 1, &authority);
     setup.tls.level = Level::Secure.into();
-    let bench = setup
-        .with_destination(&format!("route: [{}]", entries.join(", ")))
-        .build();
+    let bench = setup.with_destination(&format!("route: [{}]", entries.join(", "))).build();
     let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
     assert_eq!(outcome.kind, Delivered, "{outcome:?}");
     assert_eq!(outcome.tls.unwrap().verification, "secure:three.example");
     let logins = |server: &FakeServer| {
         let commands = server.seen(|s| s.commands.clone());
-        let messages = commands
-            .iter()
-            .filter_map(|c| c.strip_prefix("AUTH PLAIN "));
+        let messages = commands.iter().filter_map(|c| c.strip_prefix("AUTH PLAIN "));
         let decoded = messages.map(|m| data_encoding::BASE64.decode(m.as_bytes()).unwrap());
         String::from_utf8(decoded.flatten().collect()).unwrap()
     };
@@ -194,16 +172,10 @@ async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
 async fn mx_uses_the_mx_records_in_spite_of_the_default_route() {
     let (authority, certificate) = valid();
     let script = Script::good(StartTls::Good(certificate));
-    let (default, exchange) = (
-        FakeServer::start(script.clone()).await,
-        FakeServer::start(script).await,
-    );
+    let (default, exchange) = (FakeServer::start(script.clone()).await, FakeServer::start(script).await);
     let dns = exchange_server("dest.example", vec![(10, "127.0.0.1")]).await;
     let (_socket, closed) = closed_port();
-    for route in [
-        "mx".to_owned(),
-        format!("['{closed}', {{ socket: /no/such/lmtp }}, mx]"),
-    ] {
+    for route in ["mx".to_owned(), format!("['{closed}', {{ socket: /no/such/lmtp }}, mx]")] {
         let setup = Setup {
             route: Setup::route_to(default.address, &authority.roots).route,
             ..by_dns(dns, exchange.address.port(), &authority)
@@ -211,10 +183,7 @@ async fn mx_uses_the_mx_records_in_spite_of_the_default_route() {
         let bench = setup.with_destination(&format!("route: {route}")).build();
         let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
         assert_eq!(outcome.kind, Delivered, "{outcome:?}");
-        assert!(
-            outcome.remote.starts_with("m10.dest.example "),
-            "{outcome:?}"
-        );
+        assert!(outcome.remote.starts_with("m10.dest.example "), "{outcome:?}");
     }
     assert_eq!(default.seen(|s| s.connections), 0);
 }
@@ -225,9 +194,7 @@ async fn mail_does_not_bounce_for_its_mx_while_the_next_entry_waits_for_a_connec
     let (_socket, closed) = closed_port();
     let mut setup = by_dns(missing, closed.port(), &Authority::new());
     setup.slots = 0;
-    let bench = setup
-        .with_destination(&format!("route: [mx, '{closed}']"))
-        .build();
+    let bench = setup.with_destination(&format!("route: [mx, '{closed}']")).build();
     let mut message = lease(&[BOB]);
     message.length = Duration::from_millis(600);
     assert_eq!(bench.deliver(message).await, []);
@@ -237,20 +204,15 @@ async fn mail_does_not_bounce_for_its_mx_while_the_next_entry_waits_for_a_connec
 #[tokio::test]
 async fn mail_does_not_bounce_for_its_mx_while_another_entry_is_merely_down() {
     let (authority, certificate) = valid();
-    let us = FakeServer::start(Script {
-        name: "relay.sealane.example",
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let us =
+        FakeServer::start(Script { name: "relay.sealane.example", ..Script::good(StartTls::Good(certificate)) }).await;
     let looping = exchange_server("dest.example", vec![(10, "127.0.0.1")]).await;
     let missing = dns_server(|_, _| Err(ResponseCode::NXDomain)).await;
     let (_socket, closed) = closed_port();
     for (dns, alone) in [(looping, "5.4.6"), (missing, "5.1.2")] {
-        for (route, expected) in [
-            ("mx".to_owned(), alone),
-            (format!("['{closed}', mx]"), "4.4.1"),
-            (format!("[mx, '{closed}']"), "4.4.1"),
-        ] {
+        for (route, expected) in
+            [("mx".to_owned(), alone), (format!("['{closed}', mx]"), "4.4.1"), (format!("[mx, '{closed}']"), "4.4.1")]
+        {
             let setup = by_dns(dns, us.address.port(), &authority);
             let bench = setup.with_destination(&format!("route: {route}")).build();
             let outcomes = bench.deliver(lease(&[BOB])).await;
@@ -275,11 +237,7 @@ async fn an_unverified_entry_does_not_replace_mx_hosts_that_may_have_dane() {
 #[tokio::test]
 async fn a_rejection_is_a_deferral_while_the_login_of_an_earlier_entry_fails() {
     let authority = Authority::new();
-    let dns = dns_server(|_, kind| {
-        Ok(Vec::from_iter(
-            (kind == RecordType::A).then(|| ip("127.0.0.1")),
-        ))
-    });
+    let dns = dns_server(|_, kind| Ok(Vec::from_iter((kind == RecordType::A).then(|| ip("127.0.0.1")))));
     let good = || Script::good(StartTls::Good(authority.server(&["one.example"])));
     let (mut first, mut second) = (good(), good());
     first.secure = &["AUTH PLAIN"];

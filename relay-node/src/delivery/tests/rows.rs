@@ -31,10 +31,7 @@ const STS_UNKNOWN: &str = "d4-sts-unknown.example";
 struct Kept(HashMap<String, StsPolicy>);
 
 impl StsPolicyStore for Kept {
-    fn stored_policy<'a>(
-        &'a self,
-        domain: &'a str,
-    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+    fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         let stored_policy = match domain {
             STS_UNKNOWN => Err("no answer".to_owned()),
             _ => Ok(self.0.get(domain).cloned()),
@@ -82,14 +79,7 @@ struct Case {
 }
 
 const fn case(name: &'static str, expected: &'static str) -> Case {
-    Case {
-        name,
-        tlsa: Published::Nothing,
-        sts: None,
-        valid: false,
-        level: Level::Encrypt,
-        expected,
-    }
+    Case { name, tlsa: Published::Nothing, sts: None, valid: false, level: Level::Encrypt, expected }
 }
 
 /// Returns the test cases. Each expects a row of the decision table, followed by "delivered" and
@@ -99,100 +89,29 @@ fn cases() -> Vec<Case> {
     let enforce = Some((Mode::Enforce, true));
     let verified = Level::Verified;
     vec![
-        Case {
-            tlsa: Right,
-            ..case("d4.example", "D4 delivered dane")
-        },
-        Case {
-            tlsa: Right,
-            ..case(STS_UNKNOWN, "D4 delivered dane")
-        },
-        Case {
-            tlsa: Right,
-            level: Level::DaneOnly,
-            ..case("d4-only.example", "D4 delivered dane")
-        },
-        Case {
-            tlsa: Wrong,
-            valid: true,
-            ..case("d4-wrong.example", "D4 4.7.5")
-        },
-        Case {
-            tlsa: Right,
-            sts: enforce,
-            valid: true,
-            ..case("d5.example", "D5 delivered dane+webpki")
-        },
+        Case { tlsa: Right, ..case("d4.example", "D4 delivered dane") },
+        Case { tlsa: Right, ..case(STS_UNKNOWN, "D4 delivered dane") },
+        Case { tlsa: Right, level: Level::DaneOnly, ..case("d4-only.example", "D4 delivered dane") },
+        Case { tlsa: Wrong, valid: true, ..case("d4-wrong.example", "D4 4.7.5") },
+        Case { tlsa: Right, sts: enforce, valid: true, ..case("d5.example", "D5 delivered dane+webpki") },
         // DANE takes precedence over MTA-STS, whether it passes or fails.
-        Case {
-            tlsa: Right,
-            sts: enforce,
-            ..case("d5-sts.example", "D5 delivered dane")
-        },
-        Case {
-            tlsa: Wrong,
-            sts: enforce,
-            valid: true,
-            ..case("d5-dane.example", "D5 4.7.5")
-        },
-        Case {
-            tlsa: Unusable,
-            ..case("d6.example", "D6 delivered failed:unknown issuer")
-        },
-        Case {
-            tlsa: Unusable,
-            level: verified,
-            valid: true,
-            ..case("d7.example", "D7 delivered webpki")
-        },
-        Case {
-            tlsa: Unusable,
-            level: verified,
-            ..case("d7-not.example", "D7 4.7.5")
-        },
-        Case {
-            tlsa: Bogus,
-            valid: true,
-            ..case("d8.example", "D8 4.7.5")
-        },
-        Case {
-            sts: enforce,
-            valid: true,
-            ..case("d9.example", "D9 delivered webpki")
-        },
-        Case {
-            sts: enforce,
-            ..case("d9-not.example", "D9 4.7.5")
-        },
+        Case { tlsa: Right, sts: enforce, ..case("d5-sts.example", "D5 delivered dane") },
+        Case { tlsa: Wrong, sts: enforce, valid: true, ..case("d5-dane.example", "D5 4.7.5") },
+        Case { tlsa: Unusable, ..case("d6.example", "D6 delivered failed:unknown issuer") },
+        Case { tlsa: Unusable, level: verified, valid: true, ..case("d7.example", "D7 delivered webpki") },
+        Case { tlsa: Unusable, level: verified, ..case("d7-not.example", "D7 4.7.5") },
+        Case { tlsa: Bogus, valid: true, ..case("d8.example", "D8 4.7.5") },
+        Case { sts: enforce, valid: true, ..case("d9.example", "D9 delivered webpki") },
+        Case { sts: enforce, ..case("d9-not.example", "D9 4.7.5") },
         case("d10.example", "D10 delivered failed:unknown issuer"),
-        Case {
-            level: verified,
-            valid: true,
-            ..case("d11.example", "D11 delivered webpki")
-        },
-        Case {
-            level: verified,
-            ..case("d11-not.example", "D11 4.7.5")
-        },
-        Case {
-            sts: enforce,
-            valid: true,
-            ..case("d13.plain.example", "D13 delivered webpki")
-        },
-        Case {
-            sts: enforce,
-            ..case("d13-not.plain.example", "D13 4.7.5")
-        },
-        Case {
-            sts: Some((Mode::Testing, false)),
-            ..case("d14.plain.example", "D14 delivered failed:unknown issuer")
-        },
+        Case { level: verified, valid: true, ..case("d11.example", "D11 delivered webpki") },
+        Case { level: verified, ..case("d11-not.example", "D11 4.7.5") },
+        Case { sts: enforce, valid: true, ..case("d13.plain.example", "D13 delivered webpki") },
+        Case { sts: enforce, ..case("d13-not.plain.example", "D13 4.7.5") },
+        Case { sts: Some((Mode::Testing, false)), ..case("d14.plain.example", "D14 delivered failed:unknown issuer") },
         Case {
             sts: Some((Mode::Testing, true)),
-            ..case(
-                "d14-not.plain.example",
-                "D14 delivered failed:unknown issuer",
-            )
+            ..case("d14-not.plain.example", "D14 delivered failed:unknown issuer")
         },
         Case {
             sts: Some((Mode::Testing, true)),
@@ -200,47 +119,19 @@ fn cases() -> Vec<Case> {
             ..case("d14-valid.plain.example", "D14 delivered webpki")
         },
         // TLSA records in an unsigned zone are ignored.
-        Case {
-            tlsa: Wrong,
-            ..case("d15.plain.example", "D15 delivered failed:unknown issuer")
-        },
-        Case {
-            level: verified,
-            valid: true,
-            ..case("d17.plain.example", "D17 4.7.5")
-        },
-        Case {
-            level: Level::DaneOnly,
-            valid: true,
-            ..case("d17.example", "D17 4.7.5")
-        },
-        Case {
-            tlsa: Unusable,
-            level: Level::DaneOnly,
-            ..case("d17-unusable.example", "D17 4.7.5")
-        },
-        Case {
-            sts: Some((Mode::Enforce, false)),
-            valid: true,
-            ..case("d22.plain.example", "D22 4.7.5")
-        },
-        Case {
-            tlsa: Right,
-            sts: Some((Mode::Enforce, false)),
-            ..case("d5-omitted.example", "D5 delivered dane")
-        },
+        Case { tlsa: Wrong, ..case("d15.plain.example", "D15 delivered failed:unknown issuer") },
+        Case { level: verified, valid: true, ..case("d17.plain.example", "D17 4.7.5") },
+        Case { level: Level::DaneOnly, valid: true, ..case("d17.example", "D17 4.7.5") },
+        Case { tlsa: Unusable, level: Level::DaneOnly, ..case("d17-unusable.example", "D17 4.7.5") },
+        Case { sts: Some((Mode::Enforce, false)), valid: true, ..case("d22.plain.example", "D22 4.7.5") },
+        Case { tlsa: Right, sts: Some((Mode::Enforce, false)), ..case("d5-omitted.example", "D5 delivered dane") },
         Case {
             tlsa: Wrong,
             sts: Some((Mode::Enforce, false)),
             valid: true,
             ..case("d5-omitted-wrong.example", "D5 4.7.5")
         },
-        Case {
-            tlsa: Unusable,
-            sts: Some((Mode::Enforce, false)),
-            valid: true,
-            ..case("d22.example", "D22 4.7.5")
-        },
+        Case { tlsa: Unusable, sts: Some((Mode::Enforce, false)), valid: true, ..case("d22.example", "D22 4.7.5") },
     ]
 }
 
@@ -271,20 +162,12 @@ fn records(case: &Case, port: u16, pin: &[u8; 32]) -> (String, Option<String>) {
         Published::Unusable => (1, *pin),
     };
     let pin = HEXLOWER.encode(&pin);
-    records.push_str(&format!(
-        "_{port}._tcp.mx.{name}. 60 IN TLSA {usage} 1 1 {pin}\n"
-    ));
+    records.push_str(&format!("_{port}._tcp.mx.{name}. 60 IN TLSA {usage} 1 1 {pin}\n"));
     (records, None)
 }
 
-pub(super) fn resolver(
-    tree: &SignedTree,
-    port: u16,
-    stored_policy: HashMap<String, StsPolicy>,
-) -> ResolverOptions {
-    let guard = AddressGuard {
-        allow_private: true,
-    };
+pub(super) fn resolver(tree: &SignedTree, port: u16, stored_policy: HashMap<String, StsPolicy>) -> ResolverOptions {
+    let guard = AddressGuard { allow_private: true };
     // The web client is never used, because the tree has no TXT record that announces an MTA-STS
     // policy.
     let web = WebClient::new(Authority::new().roots, guard, 1);
@@ -292,10 +175,7 @@ pub(super) fn resolver(
         nameservers: vec![tree.address],
         dnssec: Dnssec::Require,
         anchors: tree.anchors.clone(),
-        sts: Some(Arc::new(StsPolicies::new(
-            web,
-            Arc::new(Kept(stored_policy)),
-        ))),
+        sts: Some(Arc::new(StsPolicies::new(web, Arc::new(Kept(stored_policy))))),
         allow_private: true,
         exchange_port: port,
         ..ResolverOptions::default()
@@ -328,10 +208,7 @@ async fn server(certificate: &ServerCertificate) -> FakeServer {
 }
 
 fn level(level: Level) -> v1::TlsRequirement {
-    v1::TlsRequirement {
-        level: level.into(),
-        ..Default::default()
-    }
+    v1::TlsRequirement { level: level.into(), ..Default::default() }
 }
 
 #[tokio::test]
@@ -343,11 +220,8 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
     let mut stored_policy = HashMap::new();
     for case in cases() {
         let host = format!("mx.{}", case.name);
-        let certificate = if case.valid {
-            authority.server(&[&host])
-        } else {
-            Authority::new().server(&["other.example"])
-        };
+        let certificate =
+            if case.valid { authority.server(&[&host]) } else { Authority::new().server(&["other.example"]) };
         let server = server(&certificate).await;
         let (records, zone) = records(&case, server.address.port(), &certificate.pin);
         if case.name.ends_with("plain.example") {
@@ -357,24 +231,13 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
         }
         zones.extend(zone);
         if let Some((mode, named)) = case.sts {
-            let mx = if named {
-                host.as_str()
-            } else {
-                "*.other.example"
-            };
+            let mx = if named { host.as_str() } else { "*.other.example" };
             stored_policy.insert(case.name.to_owned(), policy(mode, mx));
         }
         running.push((case, server));
     }
-    let mut all = vec![
-        ("example", Signed::Well, signed),
-        ("plain.example", Signed::Not, plain),
-    ];
-    all.extend(
-        zones
-            .iter()
-            .map(|z| (z.as_str(), Signed::Expired, String::new())),
-    );
+    let mut all = vec![("example", Signed::Well, signed), ("plain.example", Signed::Not, plain)];
+    all.extend(zones.iter().map(|z| (z.as_str(), Signed::Expired, String::new())));
     let tree = SignedTree::start(&all);
     for (case, server) in running {
         let setup = Setup {
@@ -390,9 +253,7 @@ async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
             // The report names DANE as the policy that was applied, and no failure of MTA-STS.
             let domains = bench.engine.sessions.take().into_values().flatten();
             let policies = domains.flat_map(|d| d.policies);
-            let all: Vec<_> = policies
-                .map(|p| (p.r#type(), p.successful, p.failures.len()))
-                .collect();
+            let all: Vec<_> = policies.map(|p| (p.r#type(), p.successful, p.failures.len())).collect();
             assert_eq!(all, [(PolicyType::Tlsa, 1, 0)], "{}", case.name);
         }
         let counted = bench.counted().join(", ");
@@ -439,17 +300,9 @@ async fn rows_that_no_certificate_changes() {
         // REQUIRETLS demands a verified host, and `TLS-Required: No` waives verification (RFC
         // 8689).
         ("d16.plain.example", require_tls, "D16 5.7.30"),
-        (
-            "d16.plain.example",
-            report,
-            "D15 delivered failed:unknown issuer",
-        ),
+        ("d16.plain.example", report, "D15 delivered failed:unknown issuer"),
         ("bad.example", any(), "D4 4.7.5"),
-        (
-            "bad.example",
-            tls_optional,
-            "D18 delivered failed:unknown issuer",
-        ),
+        ("bad.example", tls_optional, "D18 delivered failed:unknown issuer"),
     ] {
         let setup = Setup {
             route: None,
@@ -477,27 +330,18 @@ async fn a_peer_has_to_ask_for_our_certificate() {
     let own = Arc::new(own.unwrap());
     let mut trusted = rustls::RootCertStore::empty();
     trusted.add(made.cert.der().clone()).unwrap();
-    let clients =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(trusted), Arc::new(provider));
+    let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(trusted), Arc::new(provider));
     let names = ["127.0.0.1"];
     let asking = authority.issue(&names).server(clients.build().unwrap());
-    for (certificate, expected) in [
-        (asking, "D19 delivered secure:127.0.0.1"),
-        (authority.server(&names), "D19 4.7.5"),
-    ] {
+    for (certificate, expected) in [(asking, "D19 delivered secure:127.0.0.1"), (authority.server(&names), "D19 4.7.5")]
+    {
         let server = server(&certificate).await;
         let own = Arc::clone(&own);
         let setup = Setup {
-            tls: v1::TlsRequirement {
-                roots_pem: authority.pem.clone(),
-                ..level(Level::Peer)
-            },
+            tls: v1::TlsRequirement { roots_pem: authority.pem.clone(), ..level(Level::Peer) },
             own: Some(Arc::new(move || Arc::clone(&own))),
             ..Setup::route_to(server.address, &authority.roots)
         };
-        assert_eq!(
-            outcome(setup, "dest.example", lease(&[BOB])).await,
-            expected
-        );
+        assert_eq!(outcome(setup, "dest.example", lease(&[BOB])).await, expected);
     }
 }

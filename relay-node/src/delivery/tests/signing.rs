@@ -31,17 +31,9 @@ fn policy(pem: &str) -> Vec<v1::Document> {
 }
 
 fn policy_for(domain: &str, pem: &str) -> Vec<v1::Document> {
-    let key = v1::DkimKey {
-        selector: "s1".into(),
-        private_key: pem.into(),
-        ..Default::default()
-    };
+    let key = v1::DkimKey { selector: "s1".into(), private_key: pem.into(), ..Default::default() };
     vec![
-        document(Kind::DkimKey(v1::DkimKeyDocument {
-            name: domain.into(),
-            subdomains: false,
-            keys: vec![key],
-        })),
+        document(Kind::DkimKey(v1::DkimKeyDocument { name: domain.into(), subdomains: false, keys: vec![key] })),
         document(Kind::Submitter(v1::SubmitterDocument {
             name: "app".into(),
             senders: vec![format!("@{domain}")],
@@ -60,11 +52,7 @@ fn policy_for(domain: &str, pem: &str) -> Vec<v1::Document> {
 
 /// Delivers `content` through the signing queue and without it, which must agree on whether it is
 /// signed. Returns what the server received, with dot-stuffing undone.
-async fn sent(
-    content: &str,
-    change: impl Fn(&mut Lease),
-    secure: &'static [&'static str],
-) -> String {
+async fn sent(content: &str, change: impl Fn(&mut Lease), secure: &'static [&'static str]) -> String {
     let fetched = Box::pin(sent_once(content, &change, secure, false)).await;
     let cached = Box::pin(sent_once(content, &change, secure, true)).await;
     let is_signed = |sent: &str| sent.starts_with("DKIM-Signature:");
@@ -80,11 +68,7 @@ async fn sent_once(
 ) -> String {
     let key = Key::generate(Algorithm::Ed25519).unwrap();
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { secure, ..Script::good(StartTls::Good(certificate)) }).await;
     let mut message = lease(&[BOB]);
     message.content.size = content.len() as u64;
     change(&mut message);
@@ -101,10 +85,7 @@ async fn sent_once(
     let outcomes = Box::pin(bench.deliver(message)).await;
     assert_eq!(outcomes[0].kind, OutcomeKind::Delivered, "{outcomes:?}");
     let sent = server.seen(|s| String::from_utf8(s.contents[0].clone()).unwrap());
-    let sent = sent
-        .strip_suffix(".\r\n")
-        .unwrap()
-        .replace("\r\n..", "\r\n.");
+    let sent = sent.strip_suffix(".\r\n").unwrap().replace("\r\n..", "\r\n.");
     if let Some(signed) = sent.strip_prefix("DKIM-Signature:") {
         // Ed25519 is deterministic, so signing the received content again must give the same
         // signature.
@@ -114,11 +95,7 @@ async fn sent_once(
         reader.push(&rest.as_bytes()[at + 2..]);
         let (_, time) = signed.split_once("t=").unwrap();
         let (time, _) = time.split_once(';').unwrap();
-        let signer = Signer {
-            domain: "origin.example".into(),
-            selector: "s1".into(),
-            key,
-        };
+        let signer = Signer { domain: "origin.example".into(), selector: "s1".into(), key };
         let again = signer.sign(&reader.finish().unwrap(), time.parse().unwrap());
         assert!(sent.starts_with(&again.unwrap()), "{sent}");
     }
@@ -141,10 +118,7 @@ async fn forwarded_mail_is_not_signed_even_if_its_author_claims_to_be_ours() {
     ] {
         let by_exchange = |lease: &mut Lease| {
             lease.envelope.submitter = submitter.into();
-            lease.plan = Some(Arc::new(v1::DeliveryPlan {
-                forwarded,
-                ..Default::default()
-            }));
+            lease.plan = Some(Arc::new(v1::DeliveryPlan { forwarded, ..Default::default() }));
             lease.envelope.reverse_path = sealane_types::ReversePath::parse(sender).unwrap();
         };
         let got = sent(&format!("{ANN}hello\r\n"), by_exchange, &["8BITMIME"]).await;
@@ -157,10 +131,7 @@ async fn the_domain_that_a_flow_rule_wrote_into_from_signs_for_any_submitter() {
     for (author, is_signed) in [("ann@origin.example", true), ("ann@b.example", false)] {
         let rewritten = |lease: &mut Lease| {
             lease.envelope.submitter = "cron".into();
-            lease.envelope.flow = Some(Arc::new(v1::FlowDelivery {
-                author: author.into(),
-                ..Default::default()
-            }));
+            lease.envelope.flow = Some(Arc::new(v1::FlowDelivery { author: author.into(), ..Default::default() }));
         };
         let got = sent(&format!("{ANN}hello\r\n"), rewritten, &["8BITMIME"]).await;
         assert_eq!(got.starts_with("DKIM-Signature:"), is_signed, "{got}");
@@ -180,10 +151,7 @@ async fn submitted_mail_is_signed_as_it_is_sent() {
         lease.content.eight_bit = true;
     };
     let got = sent(&format!("{ANN}für dich\r\n"), eight_bit, &["SIZE"]).await;
-    assert!(
-        got.starts_with("DKIM-Signature:") && got.ends_with("f=C3=BCr dich\r\n"),
-        "{got}"
-    );
+    assert!(got.starts_with("DKIM-Signature:") && got.ends_with("f=C3=BCr dich\r\n"), "{got}");
 }
 
 #[tokio::test]
@@ -216,14 +184,10 @@ fn signing_queue(message: &Lease, content: &[u8]) -> SigningQueue {
 #[tokio::test]
 async fn only_a_small_message_with_a_short_header_is_signed_before_its_turn() {
     let pem = Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap();
-    let set = v1::PolicySet {
-        revision: 1,
-        documents: policy(&pem),
-    };
+    let set = v1::PolicySet { revision: 1, documents: policy(&pem) };
     let snapshot = PolicySnapshot::from_wire(&set).unwrap();
     let signing = Signing::default();
-    for (fields, lines, is_signed) in [(1_000, 9_000, true), (2_000, 1, false), (0, 40_000, false)]
-    {
+    for (fields, lines, is_signed) in [(1_000, 9_000, true), (2_000, 1, false), (0, 40_000, false)] {
         let content = "Comments: x\r\n".repeat(fields) + ANN + &"hello\r\n".repeat(lines);
         let mut message = lease(&[BOB]);
         message.content.size = content.len() as u64;
@@ -303,10 +267,7 @@ async fn mail_that_cannot_be_signed_is_counted_once_with_its_cause() {
         ("From: Ann", NoFromAddress),
         (&format!("{ann}\r\n{ann}"), SeveralFromFields),
         ("From: ann@b\u{fffd}cher.example", InvalidFromDomain),
-        (
-            "From: ceo@bank.example, Ann <ann@bücher.example>",
-            SenderNotAllowed,
-        ),
+        ("From: ceo@bank.example, Ann <ann@bücher.example>", SenderNotAllowed),
         (&long, HeaderTooLong),
     ] {
         assert_eq!(submit(header, &pem, false).await, (false, vec![cause]));

@@ -13,9 +13,7 @@ use sealane_wire::v1::{self, document::Kind};
 fn forwarder(secret: &str) -> Vec<v1::Document> {
     let domain = v1::DomainDocument {
         name: "ours.example".into(),
-        srs: Some(v1::Srs {
-            secret: secret.into(),
-        }),
+        srs: Some(v1::Srs { secret: secret.into() }),
         ..Default::default()
     };
     let kind = Some(Kind::Domain(domain));
@@ -27,15 +25,9 @@ fn forwarder(secret: &str) -> Vec<v1::Document> {
 async fn paths(documents: Vec<v1::Document>) -> Vec<String> {
     let (authority, certificate) = valid();
     let server = FakeServer::start(Script::good(StartTls::Good(certificate))).await;
-    let setup = Setup {
-        documents,
-        ..Setup::route_to(server.address, &authority.roots)
-    };
+    let setup = Setup { documents, ..Setup::route_to(server.address, &authority.roots) };
     let mut message = lease(&["ann@dest.example", BOB]);
-    message.srs = vec![v1::SrsForward {
-        domain: "ours.example".into(),
-        recipients: vec![1],
-    }];
+    message.srs = vec![v1::SrsForward { domain: "ours.example".into(), recipients: vec![1] }];
     assert_eq!(setup.build().deliver(message).await.len(), 2);
     let path = |line: &String| Some(line.split_once('<')?.1.split_once('>')?.0.to_owned());
     server.seen(|s| s.commands.iter().filter_map(path).collect())

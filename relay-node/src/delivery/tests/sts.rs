@@ -47,19 +47,14 @@ async fn domain(stored_policy: Kept, name: &str, status: &'static str) -> (FakeS
         })
     })
     .await;
-    let guard = AddressGuard {
-        allow_private: true,
-    };
+    let guard = AddressGuard { allow_private: true };
     let web = web_server(name, status).await;
     let web = WebClient::new(web.roots, guard, web.address.port());
     let setup = Setup {
         route: None,
         resolver: ResolverOptions {
             nameservers: vec![dns],
-            sts: Some(Arc::new(StsPolicies::new(
-                web,
-                Arc::new(Cluster(stored_policy)),
-            ))),
+            sts: Some(Arc::new(StsPolicies::new(web, Arc::new(Cluster(stored_policy))))),
             allow_private: true,
             exchange_port: server.address.port(),
             ..ResolverOptions::default()
@@ -111,10 +106,7 @@ async fn a_policy_that_no_host_meets_is_fetched_again_by_the_next_attempt() {
         fetched_at: sealane_runtime::world::now_ms() - 3_600_000,
     };
     let (_server, bench) = domain(Ok(Some(policy)), WEB, "404 Not Found").await;
-    for counted in [
-        "Sts validation-failure",
-        "Sts sts-policy-fetch-error, Sts validation-failure",
-    ] {
+    for counted in ["Sts validation-failure", "Sts sts-policy-fetch-error, Sts validation-failure"] {
         assert_eq!(status(&bench.deliver(lease(&[BOB])).await[0]), "4.7.5");
         assert_eq!(bench.counted().join(", "), counted);
     }

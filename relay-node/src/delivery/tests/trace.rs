@@ -39,16 +39,10 @@ fn queued(content: &str, arrived: usize) -> (String, Lease) {
 /// result of our trace field.
 async fn delivered(stored: &str, lease: Lease, secure: &'static [&'static str]) -> (String, Hop) {
     let (authority, certificate) = valid();
-    let server = FakeServer::start(Script {
-        secure,
-        ..Script::good(StartTls::Good(certificate))
-    })
-    .await;
+    let server = FakeServer::start(Script { secure, ..Script::good(StartTls::Good(certificate)) }).await;
     let stored: &'static [u8] = stored.as_bytes().to_vec().leak();
-    let setup = Setup {
-        body: pieces(stored.chunks(1000).collect()),
-        ..Setup::route_to(server.address, &authority.roots)
-    };
+    let setup =
+        Setup { body: pieces(stored.chunks(1000).collect()), ..Setup::route_to(server.address, &authority.roots) };
     let mut bench = setup.build();
     let protector = fakes::protector(Some(key()));
     bench.engine.protector = Arc::new(protector);
@@ -93,10 +87,7 @@ async fn mail_of_older_nodes_keeps_its_partial_field() {
         .content
         .relay_trace
         .clone()
-        .map(|trace| v1::RelayTrace {
-            covers: (2000 - HEADER.len()).to_string(),
-            ..trace
-        });
+        .map(|trace| v1::RelayTrace { covers: (2000 - HEADER.len()).to_string(), ..trace });
     // An older control plane sends no record.
     for relay_trace in [of_older_relay, None] {
         let mut lease = lease.clone();

@@ -32,10 +32,7 @@ const MAX_POLICY_NAMES: usize = 300;
 
 /// Returns the listeners' TLS configuration for the time until the control plane answers. Its
 /// certificate is self-signed, with a key that is used for nothing else.
-pub(crate) fn initial_tls(
-    hostname: &str,
-    figures: CertificateMetrics,
-) -> anyhow::Result<Arc<Live<PublicTls>>> {
+pub(crate) fn initial_tls(hostname: &str, figures: CertificateMetrics) -> anyhow::Result<Arc<Live<PublicTls>>> {
     let pair = keys::self_signed(&canonical(hostname), &rcgen::KeyPair::generate()?)?;
     PublicTls::replaceable(Arc::new(pair), figures)
 }
@@ -136,11 +133,7 @@ impl Driver {
                         tracing::warn!(error, "ACME: the certificate in use stays for now");
                     }
                     last_error = error;
-                    if was_fetched {
-                        POLL_INTERVAL
-                    } else {
-                        RETRY_PAUSE
-                    }
+                    if was_fetched { POLL_INTERVAL } else { RETRY_PAUSE }
                 }
             };
             self.metrics.missing_names(self.missing_names());
@@ -173,9 +166,7 @@ impl Driver {
         };
         let installed = self.install(&state, &keys);
         let holder = self.announcement.holder;
-        let own = state
-            .order
-            .filter(|order| order.holder == holder && policy.is_some());
+        let own = state.order.filter(|order| order.holder == holder && policy.is_some());
         if let Some(order) = own.filter(|order| order.epoch != self.last_epoch) {
             self.last_epoch = order.epoch;
             let result = Box::pin(self.ca.order(&order, &keys, &self.cluster)).await;
@@ -187,11 +178,7 @@ impl Driver {
     }
 
     async fn announce(&mut self, policy: &PolicySnapshot) -> anyhow::Result<v1::AcmeRecord> {
-        self.announcement.policy_names = policy
-            .domains()
-            .mta_sts_hosts()
-            .take(MAX_POLICY_NAMES)
-            .collect();
+        self.announcement.policy_names = policy.domains().mta_sts_hosts().take(MAX_POLICY_NAMES).collect();
         let record = self.cluster.sync(&self.announcement).await?;
         self.announcement.is_starting = false;
         self.announcement.keys = None;
@@ -206,8 +193,7 @@ impl Driver {
             // A lagging node reports an earlier certificate. The CA's clock must agree, so that a
             // wrong clock in the cluster cannot keep a renewed certificate out.
             (Installed::Issued(old), Some(new))
-                if new.issued_at_ms < old.issued_at_ms
-                    && new.not_before_ms <= old.not_before_ms => {}
+                if new.issued_at_ms < old.issued_at_ms && new.not_before_ms <= old.not_before_ms => {}
             (Installed::Issued(_), None) => {}
             (Installed::SelfSigned(key), None) if *key == state.public_key => {}
             (_, Some(new)) => {

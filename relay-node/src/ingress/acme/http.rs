@@ -38,11 +38,7 @@ pub(super) struct CaConnection {
 
 impl CaConnection {
     pub(super) fn new(https: https::Client, retry_deadline: Instant) -> Self {
-        Self {
-            https,
-            retry_deadline,
-            retry_after_ms: Arc::default(),
-        }
+        Self { https, retry_deadline, retry_after_ms: Arc::default() }
     }
 
     /// Returns how long the CA has asked us to wait (RFC 8555 section 6.6) since the last call, or 0.
@@ -84,11 +80,7 @@ impl CaConnection {
         }
     }
 
-    async fn attempt(
-        &self,
-        server: Server<'_>,
-        request: Request<Full<Bytes>>,
-    ) -> anyhow::Result<Response<Bytes>> {
+    async fn attempt(&self, server: Server<'_>, request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
         let sent = Box::pin(self.https.send(server, request, MAX_RESPONSE_BYTES));
         let response = timeout(REQUEST_TIMEOUT, sent).await;
         let (head, body) = response.context("no response within 30 s")??.into_parts();
@@ -110,10 +102,7 @@ impl CaConnection {
 }
 
 impl HttpClient for CaConnection {
-    fn request(
-        &self,
-        request: Request<BodyWrapper<Bytes>>,
-    ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+    fn request(&self, request: Request<BodyWrapper<Bytes>>) -> BoxFuture<'static, Result<BytesResponse, Error>> {
         let (connection, url) = (self.clone(), request.uri().clone());
         Box::pin(async move {
             let response = connection.send(request).await;
@@ -127,9 +116,7 @@ fn retry_pause(response: &Response<Bytes>, backoff: Duration) -> Option<Duration
     let asked = retry_after_ms(response).map(Duration::from_millis);
     let is_temporary = match response.status() {
         // A longer limit may concern one domain, for which the other names must not wait.
-        StatusCode::TOO_MANY_REQUESTS if is_problem(response) => {
-            asked.is_some_and(|asked| asked <= MAX_RETRY_PAUSE)
-        }
+        StatusCode::TOO_MANY_REQUESTS if is_problem(response) => asked.is_some_and(|asked| asked <= MAX_RETRY_PAUSE),
         StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => true,
         status => status.is_server_error(),
     };

@@ -94,10 +94,7 @@ mod tests {
     #[test]
     fn a_chain_with_another_key_a_missing_name_or_no_time_left_is_refused() {
         let key = KeyPair::generate().unwrap();
-        let keys = v1::AcmeKeys {
-            certificate: key.serialize_der().into(),
-            ..Default::default()
-        };
+        let keys = v1::AcmeKeys { certificate: key.serialize_der().into(), ..Default::default() };
         let names = ["a.example".to_owned(), "b.example".to_owned()];
         let verify = |key: &KeyPair, issued: &[String], now_ms| {
             let certificate = CertificateParams::new(issued).unwrap().self_signed(key);

@@ -18,7 +18,6 @@ impl AcmeMetrics {
     }
 
     pub(super) fn missing_names(&self, count: usize) {
-        self.missing_names
-            .set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.missing_names.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 }

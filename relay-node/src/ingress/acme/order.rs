@@ -8,8 +8,8 @@ use crate::config::AcmeConfig;
 use anyhow::Context;
 use bytes::Bytes;
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder,
-    Order, OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order, OrderStatus,
+    RetryPolicy,
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use sealane_client::AcmeClient;
@@ -87,10 +87,7 @@ impl Ca {
         let (names, directory) = (lease.names.join(","), &self.directory);
         tracing::info!(names, directory, "ACME: ordering a certificate");
         let connection = CaConnection::new(self.https.clone(), Instant::now() + RETRY_PERIOD);
-        let mut result = v1::AcmeOrderResult {
-            epoch: lease.epoch,
-            ..Default::default()
-        };
+        let mut result = v1::AcmeOrderResult { epoch: lease.epoch, ..Default::default() };
         let rounds = Box::pin(async {
             let session = Session {
                 account: self.account(keys, connection.clone()).await?,
@@ -148,10 +145,7 @@ struct Session<'a> {
 impl Session<'_> {
     /// Orders until a certificate is issued or none is worthwhile, and adds failed names to
     /// `rejected`. A CA invalidates a whole order if one name fails, so each round is a new one.
-    async fn rounds(
-        &self,
-        rejected: &mut Vec<v1::AcmeRejection>,
-    ) -> anyhow::Result<Option<v1::AcmeCertificate>> {
+    async fn rounds(&self, rejected: &mut Vec<v1::AcmeRejection>) -> anyhow::Result<Option<v1::AcmeCertificate>> {
         for _ in 0..MAX_ROUNDS {
             let Some(names) = remaining_names(self.lease, rejected) else {
                 break;
@@ -275,10 +269,7 @@ async fn pending_challenges(
 }
 
 /// Tells the CA that the challenges can be answered (RFC 8555 section 7.5.1).
-async fn request_validation(
-    order: &mut Order,
-    rejected: &mut Vec<v1::AcmeRejection>,
-) -> Result<(), Error> {
+async fn request_validation(order: &mut Order, rejected: &mut Vec<v1::AcmeRejection>) -> Result<(), Error> {
     let mut problems = Vec::new();
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
@@ -327,10 +318,7 @@ async fn challenge_status(order: &mut Order, name: &str) -> Result<ChallengeStat
 }
 
 /// Polls each authorization until it is decided. The order itself would not tell which name failed.
-async fn await_validation(
-    order: &mut Order,
-    rejected: &mut Vec<v1::AcmeRejection>,
-) -> Result<(), Error> {
+async fn await_validation(order: &mut Order, rejected: &mut Vec<v1::AcmeRejection>) -> Result<(), Error> {
     let deadline = Instant::now() + VALIDATION_TIMEOUT;
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {

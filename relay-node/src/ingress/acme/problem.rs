@@ -6,15 +6,8 @@ use sealane_wire::v1;
 /// Maximum length of a stored error, in bytes.
 const MAX_ERROR_BYTES: usize = 400;
 /// The error types that concern a name, and not the account or the CA (RFC 8555 section 6.7).
-const NAME_ERRORS: [&str; 7] = [
-    "caa",
-    "connection",
-    "dns",
-    "incorrectResponse",
-    "rejectedIdentifier",
-    "tls",
-    "unauthorized",
-];
+const NAME_ERRORS: [&str; 7] =
+    ["caa", "connection", "dns", "incorrectResponse", "rejectedIdentifier", "tls", "unauthorized"];
 
 /// Makes the CA's text safe to store and to display.
 pub(super) fn safe_text(text: &str) -> String {
@@ -22,11 +15,7 @@ pub(super) fn safe_text(text: &str) -> String {
 }
 
 pub(super) fn rejection(name: &str, error: &str) -> v1::AcmeRejection {
-    v1::AcmeRejection {
-        name: name.to_owned(),
-        error: safe_text(error),
-        retry_after_ms: 0,
-    }
+    v1::AcmeRejection { name: name.to_owned(), error: safe_text(error), retry_after_ms: 0 }
 }
 
 /// Returns the explanation of a problem, or else its type.
@@ -66,11 +55,7 @@ fn limits(problem: &Problem, name: &str) -> bool {
 ///
 /// A rate limit blames none of the `required` names. They work, and their failures would add up
 /// until the certificate lost them.
-pub(super) fn blamed_names(
-    problem: &Problem,
-    names: &[String],
-    required: &[String],
-) -> Vec<v1::AcmeRejection> {
+pub(super) fn blamed_names(problem: &Problem, names: &[String], required: &[String]) -> Vec<v1::AcmeRejection> {
     let detail = describe(problem);
     if error_type(problem) == "rateLimited" {
         let optional = names.iter().filter(|name| !required.contains(name));
@@ -92,13 +77,9 @@ pub(super) fn blamed_names(
 
 /// Returns the names of `order` without the `rejected` ones, or `None` if they are not worth a
 /// certificate.
-pub(super) fn remaining_names(
-    order: &v1::AcmeOrder,
-    rejected: &[v1::AcmeRejection],
-) -> Option<Vec<String>> {
+pub(super) fn remaining_names(order: &v1::AcmeOrder, rejected: &[v1::AcmeRejection]) -> Option<Vec<String>> {
     let remains = |name: &String| rejected.iter().all(|r| r.name != *name);
-    let is_worthwhile =
-        order.required_names.iter().all(remains) && order.due_names.iter().any(remains);
+    let is_worthwhile = order.required_names.iter().all(remains) && order.due_names.iter().any(remains);
     is_worthwhile.then(|| order.names.iter().filter(|n| remains(n)).cloned().collect())
 }
 
@@ -124,10 +105,7 @@ mod tests {
     fn a_name_is_blamed_by_a_subproblem_or_as_a_whole_word() {
         let none = json!([]);
         let detail = "Cannot issue for \"mta-sts.a.example\": no public suffix";
-        assert_eq!(
-            blamed("rejectedIdentifier", detail, &none),
-            ["mta-sts.a.example"]
-        );
+        assert_eq!(blamed("rejectedIdentifier", detail, &none), ["mta-sts.a.example"]);
         assert!(blamed("serverInternal", detail, &none).is_empty());
         let one = json!([{ "identifier": { "type": "dns", "value": "a.example" } }]);
         assert_eq!(blamed("malformed", "refused", &one), ["a.example"]);

@@ -41,10 +41,7 @@ impl ChallengeResponder {
         Ok(Self {
             cluster,
             key: KeyPair::generate()?,
-            lookup: Mutex::new(Lookup {
-                started: Instant::now(),
-                challenges: Vec::new(),
-            }),
+            lookup: Mutex::new(Lookup { started: Instant::now(), challenges: Vec::new() }),
         })
     }
 
@@ -68,10 +65,7 @@ impl ChallengeResponder {
                 tracing::debug!(error = format!("{e:#}"), "ACME: no challenges were found");
                 Vec::new()
             });
-            *last = Lookup {
-                started,
-                challenges,
-            };
+            *last = Lookup { started, challenges };
         }
         last.challenges.iter().find(|c| c.name == name).cloned()
     }

@@ -132,17 +132,13 @@ async fn answer(State(ca): State<Arc<Mutex<ScriptedCa>>>, uri: Uri, body: String
 async fn serve(script: Arc<Mutex<ScriptedCa>>) -> Ca {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
-    let config: AcmeConfig =
-        serde_json::from_value(json!({ "directory": format!("{url}/directory") })).unwrap();
+    let config: AcmeConfig = serde_json::from_value(json!({ "directory": format!("{url}/directory") })).unwrap();
     script.lock().unwrap().url = url;
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     let pem = [own.signing_key.serialize_pem(), own.cert.pem()];
     std::fs::write(&file, pem.concat()).unwrap();
-    let files = PublicCertificate {
-        certificate: file.path().to_owned(),
-        key: file.path().to_owned(),
-    };
+    let files = PublicCertificate { certificate: file.path().to_owned(), key: file.path().to_owned() };
     let server = WebServer {
         router: Router::new().fallback(answer).with_state(script),
         tls: Some(ServerCertificate::load("ca", &files, Default::default()).unwrap()),
@@ -157,19 +153,9 @@ async fn serve(script: Arc<Mutex<ScriptedCa>>) -> Ca {
 
 #[tokio::test]
 async fn a_503_at_any_step_is_retried_and_the_issued_certificate_is_kept() {
-    let mut outages = vec![
-        "/directory",
-        "/nonce",
-        "/account",
-        "/new",
-        "/order",
-        "/finalize",
-    ];
+    let mut outages = vec!["/directory", "/nonce", "/account", "/new", "/order", "/finalize"];
     outages.extend(["/certificate"; 3]);
-    let ca = ScriptedCa {
-        outages,
-        ..Default::default()
-    };
+    let ca = ScriptedCa { outages, ..Default::default() };
     let result = ca.order().await;
     assert_eq!(result.error, "");
     assert_eq!(result.certificate.unwrap().names, NAMES);
@@ -177,10 +163,7 @@ async fn a_503_at_any_step_is_retried_and_the_issued_certificate_is_kept() {
 
 #[tokio::test]
 async fn the_rate_limit_of_one_domain_delays_only_its_names() {
-    let ca = ScriptedCa {
-        limited: Some("b.example"),
-        ..Default::default()
-    };
+    let ca = ScriptedCa { limited: Some("b.example"), ..Default::default() };
     let result = ca.order().await;
     assert_eq!((result.error.as_str(), result.retry_after_ms), ("", 0));
     let delays = result.rejected.iter().map(|r| (&*r.name, r.retry_after_ms));
@@ -190,10 +173,7 @@ async fn the_rate_limit_of_one_domain_delays_only_its_names() {
 
 #[tokio::test]
 async fn a_rate_limit_takes_no_name_from_the_current_certificate() {
-    let ca = ScriptedCa {
-        limited: Some("a.example"),
-        ..Default::default()
-    };
+    let ca = ScriptedCa { limited: Some("a.example"), ..Default::default() };
     let result = ca.order().await;
     assert!(result.error.contains("too many certificates"), "{result:?}");
     assert_eq!(result.retry_after_ms, DAY_MS);

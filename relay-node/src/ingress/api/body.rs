@@ -39,9 +39,7 @@ impl Api {
     ) -> Result<Received, Error> {
         let (acceptor, authenticator) = (&self.context.acceptor, &self.context.authenticator);
         let length = self.announced_length(body, max_bytes)?;
-        let no_memory = |refused: Refused| {
-            self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text)
-        };
+        let no_memory = |refused: Refused| self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text);
         // The address of a load balancer says nothing about the client.
         let is_proven = login.is_bearer() || (!peer.is_hidden && authenticator.is_proven(&login));
         let (memory, _unverified) = if is_proven {
@@ -63,11 +61,7 @@ impl Api {
             Some(memory) => memory,
             None => acceptor.reserve_request(length).await.map_err(no_memory)?,
         };
-        Ok(Received {
-            bytes,
-            sha256,
-            memory,
-        })
+        Ok(Received { bytes, sha256, memory })
     }
 
     fn announced_length(&self, body: &Incoming, max_bytes: usize) -> Result<usize, Error> {

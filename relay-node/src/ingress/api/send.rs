@@ -37,11 +37,7 @@ struct EarlyRefusal {
 
 impl EarlyRefusal {
     fn new(subject: String, refused: Refused) -> Self {
-        Self {
-            subject,
-            refused,
-            is_by_rule: false,
-        }
+        Self { subject, refused, is_by_rule: false }
     }
 }
 
@@ -63,9 +59,7 @@ impl Api {
             let begun = self.begin(policy, client.clone(), &mail, key.clone(), &mut skipped);
             match (Box::pin(begun).await, author.take()) {
                 // A Return-Path that a rule rejects is ignored, like one that `senders` does not allow.
-                (Err(early), Some(author))
-                    if early.is_by_rule && early.refused.reply.code >= 500 =>
-                {
+                (Err(early), Some(author)) if early.is_by_rule && early.refused.reply.code >= 500 => {
                     mail.sender = author;
                     skipped.clear();
                 }
@@ -90,9 +84,7 @@ impl Api {
                 let outcome = Box::pin(transaction.finish()).await;
                 (WHOLE_MESSAGE.to_owned(), outcome)
             }
-            Err(EarlyRefusal {
-                subject, refused, ..
-            }) => {
+            Err(EarlyRefusal { subject, refused, .. }) => {
                 drop((content, memory));
                 let outcome = match &key {
                     Some(key) => Box::pin(acceptor.recall(key, refused.reply)).await,
@@ -105,8 +97,7 @@ impl Api {
             BodyOutcome::Durable(durable) => {
                 if !skipped.is_empty() {
                     // The message is queued, so a failure must not make the client send it again.
-                    let _logged =
-                        Box::pin(acceptor.record_skipped(Some(durable.id()), &skipped)).await;
+                    let _logged = Box::pin(acceptor.record_skipped(Some(durable.id()), &skipped)).await;
                 }
                 Ok(durable.id())
             }
@@ -167,11 +158,7 @@ impl Api {
             if let Err(refusal) = added {
                 transaction.abort(refusal.refused.why);
                 let subject = format!("Recipient {}", mailbox.as_given());
-                return Err(EarlyRefusal {
-                    subject,
-                    refused: refusal.refused,
-                    is_by_rule: refusal.rule.is_some(),
-                });
+                return Err(EarlyRefusal { subject, refused: refusal.refused, is_by_rule: refusal.rule.is_some() });
             }
         }
         let opened = transaction.data(PROTOCOL).await;
@@ -191,21 +178,17 @@ impl Api {
         self.context.metrics.refused(LISTENER, why);
         let sender = mail.sender.to_string();
         let recipients: Vec<String> = mail.recipients.iter().map(ToString::to_string).collect();
-        self.context.acceptor.refusals.note(&RefusedMail {
-            recipients: &recipients,
-            ..RefusedMail::new(client, &sender, &reply, why.as_str())
-        });
+        self.context
+            .acceptor
+            .refusals
+            .note(&RefusedMail { recipients: &recipients, ..RefusedMail::new(client, &sender, &reply, why.as_str()) });
         EarlyRefusal::new(WHOLE_MESSAGE.to_owned(), Refused { reply, why })
     }
 }
 
 /// Makes the Return-Path of `mail` its sender, and returns the author whom it replaces. The submitter
 /// must own both addresses, so that the field does not exempt the author from `senders`.
-fn adopt_return_path(
-    policy: &PolicySnapshot,
-    submitter: &str,
-    mail: &mut Mail,
-) -> Option<ReversePath> {
+fn adopt_return_path(policy: &PolicySnapshot, submitter: &str, mail: &mut Mail) -> Option<ReversePath> {
     let owns = |path: &ReversePath| {
         let admitted = policy.admit_sender(ListenerRole::Submission, Some(submitter), path);
         admitted.is_ok() && !policy.is_forwarded(submitter, path)
@@ -241,9 +224,7 @@ pub(super) fn idempotency_key(
         if let Some(key) = headers.get(IDEMPOTENCY_KEY) {
             return Some(IdempotencyKey::explicit(submitter, key.as_bytes(), sha256));
         }
-        let mut ids = INVOCATION_IDS
-            .into_iter()
-            .filter_map(|name| headers.get(name));
+        let mut ids = INVOCATION_IDS.into_iter().filter_map(|name| headers.get(name));
         if let Some(id) = ids.find(|id| !id.is_empty()) {
             return Some(IdempotencyKey::of_sdk(submitter, id.as_bytes(), sha256));
         }

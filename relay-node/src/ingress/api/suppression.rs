@@ -4,11 +4,7 @@ use sealane_ses::{Answer, Error, ErrorKind, Listing, Reason, Suppressed, Suppres
 use sealane_types::{Mailbox, MessageId};
 use sealane_wire::v1::{self, suppression::Reason as StoredReason};
 
-pub(super) async fn call(
-    cluster: &SuppressionClient,
-    submitter: &str,
-    call: SuppressionCall,
-) -> Result<Answer, Error> {
+pub(super) async fn call(cluster: &SuppressionClient, submitter: &str, call: SuppressionCall) -> Result<Answer, Error> {
     match call {
         SuppressionCall::Put(address, reason) => {
             let reason = match reason {

@@ -19,11 +19,7 @@ impl Connection {
 
     /// Returns whether a certificate could prove the client to be the provider of a tenant.
     pub(super) fn may_be_provider(&self) -> bool {
-        self.listener == Listener::Mx
-            && self
-                .context
-                .policy()
-                .is_some_and(|policy| policy.tenants().any())
+        self.listener == Listener::Mx && self.context.policy().is_some_and(|policy| policy.tenants().any())
     }
 
     /// Returns the names in the certificate of a client that may be a provider, if a public CA has issued it.
@@ -32,12 +28,7 @@ impl Connection {
             return None;
         };
         let chain = proved_chain(tls.get_ref().1).filter(|_| self.may_be_provider())?;
-        Some(
-            self.context
-                .public_cas
-                .examine(chain, Role::MailServer)?
-                .names,
-        )
+        Some(self.context.public_cas.examine(chain, Role::MailServer)?.names)
     }
 
     /// Returns the details of the client's certificate, if it presented one and the policy reads
@@ -48,7 +39,6 @@ impl Connection {
         };
         let chain = proved_chain(tls.get_ref().1)?;
         let authenticator = &self.context.authenticator;
-        self.reads_certificate()
-            .then(|| authenticator.examine(chain, Role::at(self.listener)))?
+        self.reads_certificate().then(|| authenticator.examine(chain, Role::at(self.listener)))?
     }
 }

@@ -37,9 +37,7 @@ impl Connection {
         self.certificate = self.shown_certificate(stream);
         self.public_names = self.verified_public_names(stream).unwrap_or_default();
         let policy = self.context.policy();
-        if let (Stream::Tls(tls), Some(policy), true) =
-            (stream, &policy, self.listener.is_submission())
-        {
+        if let (Stream::Tls(tls), Some(policy), true) = (stream, &policy, self.listener.is_submission()) {
             self.login = Login::new(tls.get_ref().1, policy, &self.context.authenticator);
             let offered = self.login.offered();
             self.session.handle(Event::Mechanisms(offered));
@@ -50,19 +48,14 @@ impl Connection {
         }
     }
 
-    pub(super) async fn handshake(
-        &mut self,
-        tcp: TcpStream,
-    ) -> Result<(Stream, TlsFacts), Disconnect> {
+    pub(super) async fn handshake(&mut self, tcp: TcpStream) -> Result<(Stream, TlsFacts), Disconnect> {
         // Fetch the current TLS configuration for each handshake, because the certificate may have
         // been renewed.
         let tls = self.context.tls.current();
         let asks = self.context.authenticator.asks_for_certificates();
         let config = match self.listener {
             Listener::Submission | Listener::Submissions if asks => &tls.client_auth,
-            Listener::Mx if (asks && self.reads_certificate()) || self.may_be_provider() => {
-                &tls.client_auth
-            }
+            Listener::Mx if (asks && self.reads_certificate()) || self.may_be_provider() => &tls.client_auth,
             Listener::SmtpsRelay => &tls.relays,
             _ => &tls.config,
         };
@@ -83,9 +76,7 @@ impl Connection {
             Ok(Err(e)) => failed_with_client(&e),
             Err(_) => "too slow".to_owned(),
         };
-        self.context
-            .metrics
-            .refused(self.listener.as_str(), Refusal::Handshake);
+        self.context.metrics.refused(self.listener.as_str(), Refusal::Handshake);
         tracing::info!(peer = %self.peer, listener = self.listener.as_str(), error = why, "TLS handshake failed");
         if !is_probe {
             self.refusals.attempt.failed(why);

@@ -12,8 +12,7 @@ impl Connection {
     /// Returns the reason to reject a client of the `smtpsRelay` listener that negotiated no ALPN
     /// protocol. rustls itself rejects only clients that offer other protocols.
     pub(super) fn objection(&self, tls: &ServerConnection) -> Option<&'static str> {
-        let lacks_alpn =
-            self.listener == Listener::SmtpsRelay && tls.alpn_protocol() != Some(SMTPS_RELAY);
+        let lacks_alpn = self.listener == Listener::SmtpsRelay && tls.alpn_protocol() != Some(SMTPS_RELAY);
         lacks_alpn.then_some("the client does not ask for x-smtps-relay/1")
     }
 

@@ -21,10 +21,7 @@ impl Connection {
         self.passwords = policy.and_then(|policy| {
             let submitter = policy.submitters().called(user)?;
             let verifiers = policy.submitters().verifiers(submitter);
-            Some(Passwords {
-                submitter: submitter.to_owned(),
-                verifiers: verifiers.map(str::to_owned).collect(),
-            })
+            Some(Passwords { submitter: submitter.to_owned(), verifiers: verifiers.map(str::to_owned).collect() })
         });
     }
 

@@ -25,15 +25,10 @@ impl Connection {
             }
             Listener::Mx => {
                 let shown = self.certificate.as_ref();
-                let by_certificate =
-                    shown.and_then(|shown| policy.submitters().on_mx_with_certificate(shown));
-                if let Some(name) =
-                    by_certificate.or_else(|| policy.submitters().on_mx_at(address?))
-                {
-                    self.mx_submitter = Some(MxSubmitter {
-                        name: name.to_owned(),
-                        by_network: by_certificate.is_none(),
-                    });
+                let by_certificate = shown.and_then(|shown| policy.submitters().on_mx_with_certificate(shown));
+                if let Some(name) = by_certificate.or_else(|| policy.submitters().on_mx_at(address?)) {
+                    self.mx_submitter =
+                        Some(MxSubmitter { name: name.to_owned(), by_network: by_certificate.is_none() });
                     self.announce_submitter(policy, name);
                 }
             }

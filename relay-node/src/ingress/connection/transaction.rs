@@ -69,11 +69,7 @@ impl Connection {
 
     pub(super) async fn data(&mut self) -> Verdict {
         self.pace = Pace::new();
-        if self
-            .transaction
-            .as_ref()
-            .is_some_and(Transaction::is_own_mail)
-        {
+        if self.transaction.as_ref().is_some_and(Transaction::is_own_mail) {
             self.session.handle(server::Event::OwnMail);
         }
         let begun = match &mut self.transaction {
@@ -102,11 +98,7 @@ impl Connection {
     /// Ends the transaction after the session has refused its content.
     pub(super) fn abort(&mut self) {
         if let Some(transaction) = self.transaction.take() {
-            let why = if self.session.is_too_big() {
-                Refusal::Size
-            } else {
-                Refusal::Content
-            };
+            let why = if self.session.is_too_big() { Refusal::Size } else { Refusal::Content };
             if let Some(reply) = self.session.take_content_refusal() {
                 transaction.note_refused_message(&reply, why);
             }

@@ -44,11 +44,7 @@ async fn start() -> Fixture {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(server.serve(socket, TaskTracker::new(), CancellationToken::new()));
-    Fixture {
-        address,
-        client: Arc::new(client).into(),
-        policy,
-    }
+    Fixture { address, client: Arc::new(client).into(), policy }
 }
 
 impl Fixture {
@@ -114,9 +110,7 @@ async fn the_limit_per_address_counts_the_client_in_the_proxy_header() {
 async fn an_unfinished_header_times_out() {
     let server = start().await;
     let mut tls = server.connect("192.0.2.1").await.unwrap();
-    tls.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\nGET / HTTP/1.1\r\n")
-        .await
-        .unwrap();
+    tls.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\nGET / HTTP/1.1\r\n").await.unwrap();
     tls.read_exact(&mut [0; 12]).await.unwrap();
     tokio::time::pause();
     let closed = timeout(2 * HEADER_TIMEOUT, async {

@@ -30,9 +30,7 @@ rules:
 fn zone(name: &str, kind: RecordType) -> Result<Vec<RData>, ResponseCode> {
     Ok(match (name, kind) {
         ("1.2.0.192.in-addr.arpa", RecordType::PTR) => {
-            vec![RData::PTR(PTR(
-                Name::from_ascii("mx.friend.example.").unwrap()
-            ))]
+            vec![RData::PTR(PTR(Name::from_ascii("mx.friend.example.").unwrap()))]
         }
         ("mx.friend.example", RecordType::A) => vec![ip("192.0.2.1")],
         ("2.2.0.192.bl.example" | "1.2.0.192.bl.example", RecordType::A) => vec![ip("127.0.0.2")],
@@ -44,10 +42,7 @@ fn zone(name: &str, kind: RecordType) -> Result<Vec<RData>, ResponseCode> {
 }
 
 async fn relay() -> Relay {
-    let options = ResolverOptions {
-        nameservers: vec![dns_server(zone).await],
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers: vec![dns_server(zone).await], ..ResolverOptions::default() };
     let resolver = Arc::new(Resolver::new(options).unwrap());
     let relay = trusting_with(&["127.0.0.0/8"], |services, config| {
         services.resolver = resolver;
@@ -86,16 +81,8 @@ async fn the_deciding_rule_is_in_the_reply_the_metrics_and_the_entry_record() {
     for (client, from, response) in [
         // The rule for this client's host name takes precedence over its block list entry.
         ("192.0.2.1", "x@gone.example", "250"),
-        (
-            "192.0.2.2",
-            "x@client.example",
-            "550 5.7.1 Ask bl.example why (rule a/listed)",
-        ),
-        (
-            "192.0.2.3",
-            "x@later.example",
-            "450 4.7.1 Not now, try again later (rule a/later)",
-        ),
+        ("192.0.2.2", "x@client.example", "550 5.7.1 Ask bl.example why (rule a/listed)"),
+        ("192.0.2.3", "x@later.example", "450 4.7.1 Not now, try again later (rule a/later)"),
         ("192.0.2.4", "x@client.example", "250"),
         ("192.0.2.5", "", "250"),
         ("192.0.2.6", "x@gone.example", "450 4.1.8 "),
@@ -109,9 +96,7 @@ async fn the_deciding_rule_is_in_the_reply_the_metrics_and_the_entry_record() {
     }
     assert_eq!(relay.figure(REFUSED), 5);
     let kept = relay.kept.lock().unwrap();
-    let rules = kept
-        .iter()
-        .map(|(enqueue, _)| enqueue.entry.clone().unwrap().access_rules);
+    let rules = kept.iter().map(|(enqueue, _)| enqueue.entry.clone().unwrap().access_rules);
     assert_eq!(rules.collect::<Vec<_>>().concat(), ["a/friend"]);
 }
 
@@ -136,9 +121,7 @@ async fn a_slowed_client_gets_the_same_reply_later() {
          - { name: drip, client: 192.0.2.0/24, then: slow, delay: 60s }\n",
     );
     let mut client = relay.unauthenticated_client("192.0.2.9").await;
-    client
-        .send(b"MAIL FROM:<x@client.example>\r\nRCPT TO:<bob@served.example>\r\n")
-        .await;
+    client.send(b"MAIL FROM:<x@client.example>\r\nRCPT TO:<bob@served.example>\r\n").await;
     assert_eq!(client.reply().await.0, 250, "MAIL is answered at once");
     // Draining ends the rule's delay at once.
     relay.stop.cancel();
@@ -153,9 +136,6 @@ async fn an_early_talker_is_rejected() {
     let relay = trusting_with(&[], pause).await;
     let mut client = behind(relay.mx, b"EHLO client.example\r\n").await;
     let (code, text) = client.reply().await;
-    assert!(
-        code == 554 && text.contains("before it was your turn"),
-        "{text}"
-    );
+    assert!(code == 554 && text.contains("before it was your turn"), "{text}");
     assert_eq!(client.reply().await.0, 0);
 }

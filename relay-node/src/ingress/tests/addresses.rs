@@ -52,10 +52,7 @@ fn last(relay: &Relay) -> (v1::Envelope, v1::EntryRecord, String) {
 }
 
 fn forwarded(recipient: u32) -> [v1::SrsForward; 1] {
-    [v1::SrsForward {
-        domain: "served.example".into(),
-        recipients: vec![recipient],
-    }]
+    [v1::SrsForward { domain: "served.example".into(), recipients: vec![recipient] }]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,10 +72,7 @@ async fn on_port_25_only_the_network_with_mx_relays_and_under_the_rules_for_subm
     let (envelope, entry, _) = last(&relay);
     assert!(envelope.srs.is_empty());
     let recorded = [&entry.listener, &entry.submitter, &entry.rule];
-    assert_eq!(
-        recorded,
-        ["mx", "exchange", "Submitter/exchange by network"]
-    );
+    assert_eq!(recorded, ["mx", "exchange", "Submitter/exchange by network"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,10 +91,7 @@ async fn a_server_certificate_relays_on_port_25_only_if_the_client_ca_issued_it(
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("ca.pem");
     std::fs::write(&file, authority).unwrap();
-    let login = LoginConfig {
-        client_ca: Some(file),
-        ..Default::default()
-    };
+    let login = LoginConfig { client_ca: Some(file), ..Default::default() };
     let relay = Relay::configured(vec![(Kind::Durable, 1..=8)], Listeners::default(), login).await;
     relay.obey(POLICY);
     for (certificate, key, code) in [(foreign, foreign_key, 550), (own, key, 250)] {
@@ -125,10 +116,7 @@ async fn a_server_certificate_relays_on_port_25_only_if_the_client_ca_issued_it(
 async fn forwarded_mail_is_queued_with_its_original_sender_and_cannot_waive_tls() {
     let relay = start().await;
     let content = b"TLS-Required: No\r\n\r\nx\r\n";
-    for (address, to, recipient) in [
-        ("192.0.2.1", "team@served.example", 1),
-        ("10.0.0.7", BOB, 0),
-    ] {
+    for (address, to, recipient) in [("192.0.2.1", "team@served.example", 1), ("10.0.0.7", BOB, 0)] {
         let mut client = relay.unauthenticated_client(address).await;
         assert_eq!(client.mail(EVE, to, content).await.0, 250);
         let (envelope, ..) = last(&relay);
@@ -168,10 +156,7 @@ async fn an_outsider_gets_no_srs_address_for_an_author_of_ours() {
         ("From: Eve <eve@origin.example>", true),
         ("From: ceo@SERVED.example", false),
         ("From: ceo@board.served.example", false),
-        (
-            "From: eve@origin.example\r\nFrom: ceo@served.example",
-            false,
-        ),
+        ("From: eve@origin.example\r\nFrom: ceo@served.example", false),
         ("From: ceo", false),
     ] {
         let mut client = relay.unauthenticated_client("10.0.0.7").await;

@@ -58,16 +58,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
             let read = timeout(TIMEOUT, self.0.read_line(&mut head)).await;
             assert!(read.unwrap().unwrap() > 0, "closed after {head:?}");
         }
-        let length = head
-            .lines()
-            .find_map(|l| l.strip_prefix("content-length: "));
+        let length = head.lines().find_map(|l| l.strip_prefix("content-length: "));
         let mut body = vec![0; length.unwrap().parse().unwrap()];
         self.0.read_exact(&mut body).await.unwrap();
-        HttpResponse {
-            status: head[9..12].parse().unwrap(),
-            head,
-            body: String::from_utf8(body).unwrap(),
-        }
+        HttpResponse { status: head[9..12].parse().unwrap(), head, body: String::from_utf8(body).unwrap() }
     }
 
     async fn post(&mut self, request: &Value) -> HttpResponse {
@@ -90,14 +84,10 @@ async fn messages_on_one_connection_are_queued_and_recorded_as_https() {
         let (enqueue, stored) = relay.kept.lock().unwrap().pop().unwrap();
         let id = MessageId::from_slice(&enqueue.id).unwrap();
         assert_eq!(response.body, format!("{{\"MessageId\":\"{id}\"}}"));
-        let received =
-            "Received: from [127.0.0.1] ([127.0.0.1])\r\n\tby relay.example with HTTPS\r\n";
+        let received = "Received: from [127.0.0.1] ([127.0.0.1])\r\n\tby relay.example with HTTPS\r\n";
         assert!(stored.starts_with(received.as_bytes()) && stored.ends_with(&message));
         let entry = enqueue.entry.unwrap();
-        assert_eq!(
-            (entry.listener.as_str(), entry.submitter.as_str()),
-            ("https", "web")
-        );
+        assert_eq!((entry.listener.as_str(), entry.submitter.as_str()), ("https", "web"));
         assert_eq!(entry.tls.unwrap().server_name, "relay.example");
         assert_eq!(entry.labels.unwrap().fields[0].value, "a b");
     }
@@ -112,10 +102,9 @@ async fn one_refused_address_refuses_the_request_and_is_named() {
     let (mut sender, mut recipient) = (raw(&body(0)), raw(&body(0)));
     sender["FromEmailAddress"] = json!("boss@own.example");
     recipient["Destination"]["BccAddresses"] = json!(["nobody@served.example"]);
-    for (request, named) in [
-        (sender, "Sender boss@own.example: 550 5.7.1"),
-        (recipient, "Recipient nobody@served.example: 55"),
-    ] {
+    for (request, named) in
+        [(sender, "Sender boss@own.example: 550 5.7.1"), (recipient, "Recipient nobody@served.example: 55")]
+    {
         let response = client.post(&request).await;
         assert_eq!(response.status, 400, "{response:?}");
         assert!(response.head.contains("x-amzn-errortype: MessageRejected"));

@@ -21,9 +21,8 @@ fn trace_key() -> Arc<SigningKey> {
 /// end.
 fn signature(body: &str) -> String {
     let hash = BASE64.encode(&Sha256::digest(body));
-    let field = format!(
-        "DKIM-Signature: v=1; a=ed25519-sha256; c=simple/simple; d=bank.example; s=e1; h=From; bh={hash}; b="
-    );
+    let field =
+        format!("DKIM-Signature: v=1; a=ed25519-sha256; c=simple/simple; d=bank.example; s=e1; h=From; bh={hash}; b=");
     let signed = dkim_key().sign(&Sha256::digest(format!("{FROM}\r\n{field}")));
     field + &BASE64.encode(signed.as_ref())
 }
@@ -52,11 +51,7 @@ async fn relay() -> Relay {
 }
 
 /// Sends a message in chunks of `length` bytes, and returns the last reply.
-async fn send(
-    client: &mut Client<impl AsyncRead + AsyncWrite + Unpin>,
-    message: &str,
-    length: usize,
-) -> String {
+async fn send(client: &mut Client<impl AsyncRead + AsyncWrite + Unpin>, message: &str, length: usize) -> String {
     assert_eq!(client.say("MAIL FROM:<ann@bank.example>").await, 250);
     assert_eq!(client.say("RCPT TO:<bob@served.example>").await, 250);
     for chunk in message.as_bytes().chunks(length) {

@@ -19,9 +19,7 @@ impl Relay {
 impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     /// Sends the envelope and DATA. `parameters` is appended to MAIL, and must begin with a space.
     async fn begin(&mut self, parameters: &str) {
-        let envelope = format!(
-            "MAIL FROM:<x@client.example>{parameters}\r\nRCPT TO:<bob@served.example>\r\nDATA\r\n"
-        );
+        let envelope = format!("MAIL FROM:<x@client.example>{parameters}\r\nRCPT TO:<bob@served.example>\r\nDATA\r\n");
         self.send(envelope.as_bytes()).await;
         for expected in [250, 250, 354] {
             assert_eq!(self.reply().await.0, expected);
@@ -41,11 +39,7 @@ async fn the_bytes_say_whether_8bitmime_is_needed_not_the_declaration() {
         ("", eight.to_vec(), v1::BodyType::BodyType8bitmime),
         (" BODY=8BITMIME", long.clone(), v1::BodyType::BodyType7bit),
         // The 8-bit bytes are in the first piece, which is uploaded long before the message ends.
-        (
-            " BODY=7BIT",
-            [eight, &long[..]].concat(),
-            v1::BodyType::BodyType8bitmime,
-        ),
+        (" BODY=7BIT", [eight, &long[..]].concat(), v1::BodyType::BodyType8bitmime),
     ] {
         client.begin(declared).await;
         client.send(&content).await;
@@ -94,9 +88,7 @@ async fn a_submission_gets_the_date_and_message_id_that_it_lacks() {
         // missing.
         (with(&endless, 100), ""),
     ] {
-        let (code, text) = client
-            .mail("alice@own.example", "x@elsewhere.example", &message)
-            .await;
+        let (code, text) = client.mail("alice@own.example", "x@elsewhere.example", &message).await;
         assert_eq!(code, 250, "{text}");
         let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();
         assert_eq!(added(&stored, &message), expected);
@@ -104,9 +96,7 @@ async fn a_submission_gets_the_date_and_message_id_that_it_lacks() {
     // Relayed mail gets no Date or Message-ID.
     let message = body(100);
     let mut peer = relay.mx().await;
-    let (code, text) = peer
-        .mail("x@client.example", "bob@served.example", &message)
-        .await;
+    let (code, text) = peer.mail("x@client.example", "bob@served.example", &message).await;
     assert_eq!(code, 250, "{text}");
     let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();
     assert_eq!(added(&stored, &message), "");
@@ -125,26 +115,16 @@ async fn blind_copies_of_submissions_and_mbox_lines_are_not_passed_on() {
     let bcc = b"bcc: secret@x.example,\r\n\tother@x.example\r\n";
     let message = [&b"From root Mon Nov 23 12:00:00 2026\r\n"[..], bcc, rest].concat();
     let mut client = relay.alice().await;
-    let (code, text) = client
-        .mail("alice@own.example", "x@elsewhere.example", &message)
-        .await;
+    let (code, text) = client.mail("alice@own.example", "x@elsewhere.example", &message).await;
     assert_eq!(code, 250, "{text}");
     assert_eq!(added(&stored(&relay).1, rest), "");
     let mut peer = relay.mx().await;
-    let (code, text) = peer
-        .mail("x@client.example", "bob@served.example", &message)
-        .await;
+    let (code, text) = peer.mail("x@client.example", "bob@served.example", &message).await;
     assert_eq!(code, 250, "{text}");
     assert_eq!(added(&stored(&relay).1, &[&bcc[..], rest].concat()), "");
     // After the mbox line is removed, the folded line would continue our own header, so it is
     // rejected too.
-    let (code, text) = peer
-        .mail(
-            "x@client.example",
-            "bob@served.example",
-            b"From x\r\n y\r\n",
-        )
-        .await;
+    let (code, text) = peer.mail("x@client.example", "bob@served.example", b"From x\r\n y\r\n").await;
     assert!(code == 554 && text.contains("5.6.0"), "{text}");
 }
 
@@ -163,9 +143,7 @@ async fn the_envelope_flags_overlong_lines() {
         // A long line in a removed Bcc field does not count.
         ([b"Bcc: ".to_vec(), line(5000), body(100)].concat(), false),
     ] {
-        let (code, text) = client
-            .mail("alice@own.example", "x@elsewhere.example", &message)
-            .await;
+        let (code, text) = client.mail("alice@own.example", "x@elsewhere.example", &message).await;
         assert_eq!(code, 250, "{text}");
         let (envelope, content) = stored(&relay);
         assert_eq!(envelope.long_lines, long);
@@ -179,9 +157,7 @@ async fn any_name_of_a_client_stands_safely_in_our_header() {
     let mut client = relay.mx().await;
     client.send(b"EHLO M\xdcLLER PC\r\n").await;
     assert_eq!(client.reply().await.0, 250);
-    let (code, text) = client
-        .mail("x@client.example", "(;@served.example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "(;@served.example", &body(100)).await;
     assert_eq!(code, 250, "{text}");
     let (envelope, content) = stored(&relay);
     assert_eq!(envelope.recipients[0].mailbox, "(;@served.example");
@@ -245,9 +221,7 @@ async fn addresses_and_signed_parts_of_a_submission_are_not_changed() {
         Content-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; boundary=b\r\n\r\n\
         --b\r\nContent-Transfer-Encoding: 8bit\r\n\r\nFrom here: gr\u{fc}n \t\r\n\r\n\
         --b\r\nContent-Type: application/pkcs7-signature\r\n\r\nAAAA\r\n--b--\r\n\r\n";
-    let (code, text) = client
-        .mail("alice@own.example", "x@elsewhere.example", sent.as_bytes())
-        .await;
+    let (code, text) = client.mail("alice@own.example", "x@elsewhere.example", sent.as_bytes()).await;
     assert_eq!(code, 250, "{text}");
     let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();
     let stored = String::from_utf8(stored).unwrap();

@@ -9,10 +9,7 @@ use x509_parser::prelude::FromDer;
 fn authority() -> (String, String, Vec<u8>) {
     let ca = Authority::with(|params| {
         pki::set_common_name(params, "Test CA");
-        params.key_usages = vec![
-            rcgen::KeyUsagePurpose::KeyCertSign,
-            rcgen::KeyUsagePurpose::CrlSign,
-        ];
+        params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign, rcgen::KeyUsagePurpose::CrlSign];
     });
     let day = |day| rcgen::date_time_ymd(2026, 1, day);
     let list = rcgen::CertificateRevocationListParams {
@@ -39,10 +36,7 @@ async fn a_request_for_revocation_lists_is_answered_and_an_automatic_message_is_
     let mut relay = Relay::start(Kind::Durable).await;
     let (list, root, issuer) = authority();
     relay.follow([
-        Document::Domain(v1::DomainDocument {
-            name: "ca.example".into(),
-            ..Default::default()
-        }),
+        Document::Domain(v1::DomainDocument { name: "ca.example".into(), ..Default::default() }),
         Document::Content(v1::ContentDocument {
             name: "ca".into(),
             to: vec!["@elsewhere.example".into()],
@@ -56,13 +50,7 @@ async fn a_request_for_revocation_lists_is_answered_and_an_automatic_message_is_
     let stop = CancellationToken::new();
     let (name, hostname) = ("relay-1".to_owned(), "relay.example".to_owned());
     let requests = relay.requests.take().unwrap();
-    let answering = tokio::spawn(answer(
-        name,
-        hostname,
-        relay.submit.clone(),
-        requests,
-        stop.clone(),
-    ));
+    let answering = tokio::spawn(answer(name, hostname, relay.submit.clone(), requests, stop.clone()));
     let issuer = data_encoding::BASE64.encode(&issuer);
     let request = |fields: &str| {
         format!(
@@ -73,11 +61,7 @@ async fn a_request_for_revocation_lists_is_answered_and_an_automatic_message_is_
         .into_bytes()
     };
     let mut client = relay.mx().await;
-    for (from, fields) in [
-        ("", ""),
-        ("robot@b.example", "Auto-Submitted: auto-replied\r\n"),
-        ("bob@b.example", ""),
-    ] {
+    for (from, fields) in [("", ""), ("robot@b.example", "Auto-Submitted: auto-replied\r\n"), ("bob@b.example", "")] {
         let (code, text) = client.mail(from, "crl@ca.example", &request(fields)).await;
         assert_eq!(code, 250, "{text}");
     }

@@ -45,22 +45,11 @@ async fn log_in(
 }
 
 /// Sends a message, and returns the mailboxes that it was queued for, or else the refusal.
-async fn send(
-    relay: &Relay,
-    client: &mut Client<impl AsyncRead + AsyncWrite + Unpin>,
-    from: &str,
-    to: &str,
-) -> String {
+async fn send(relay: &Relay, client: &mut Client<impl AsyncRead + AsyncWrite + Unpin>, from: &str, to: &str) -> String {
     assert_eq!(client.say("RSET").await, 250);
     assert_eq!(client.say(&format!("MAIL FROM:<{from}>")).await, 250);
-    let domain = if to.contains('@') {
-        ""
-    } else {
-        "@clinic.example"
-    };
-    client
-        .send(format!("RCPT TO:<{to}{domain}>\r\n").as_bytes())
-        .await;
+    let domain = if to.contains('@') { "" } else { "@clinic.example" };
+    client.send(format!("RCPT TO:<{to}{domain}>\r\n").as_bytes()).await;
     let (code, text) = client.reply().await;
     if code != 250 {
         return text[..9].to_owned();
@@ -94,11 +83,7 @@ async fn a_directory_decides_on_recipients_and_its_failure_defers_only_them() {
         assert_eq!(queued, expected, "{to}");
     }
     slapd.stop();
-    for (to, expected) in [
-        ("staff", "ann bob"),
-        ("other", "451 4.4.3"),
-        ("x@served.example", "x@served.example"),
-    ] {
+    for (to, expected) in [("staff", "ann bob"), ("other", "451 4.4.3"), ("x@served.example", "x@served.example")] {
         let queued = send(&relay, &mut client, "x@b.example", to).await;
         assert_eq!(queued, expected, "{to}");
     }
@@ -202,11 +187,7 @@ async fn a_directory_that_only_checks_leaves_the_recipient_as_it_is() {
     );
     relay.obey(&format!("{directory}{POLICY}"));
     let mut client = relay.mx().await;
-    for (to, expected) in [
-        ("Ann.Smith+news", "Ann.Smith+news"),
-        ("staff", "staff"),
-        ("nobody", "550 5.1.1"),
-    ] {
+    for (to, expected) in [("Ann.Smith+news", "Ann.Smith+news"), ("staff", "staff"), ("nobody", "550 5.1.1")] {
         assert_eq!(send(&relay, &mut client, "x@b.example", to).await, expected);
     }
 }
@@ -215,20 +196,11 @@ async fn a_directory_that_only_checks_leaves_the_recipient_as_it_is() {
 async fn a_socketmap_gets_whole_addresses_and_its_aliases_recurse() {
     let server = Socketmap::start(&[
         ("mailbox ann@clinic.example", "OK ann/"),
-        (
-            "alias bob@clinic.example",
-            "OK bob@clinic.example,b@b.example",
-        ),
+        ("alias bob@clinic.example", "OK bob@clinic.example,b@b.example"),
         ("alias bob+x@clinic.example", "OK bob@clinic.example"),
-        (
-            "alias team@clinic.example",
-            "OK ann@clinic.example bob@clinic.example",
-        ),
+        ("alias team@clinic.example", "OK ann@clinic.example bob@clinic.example"),
         ("alias @clinic.example", "OK ann@clinic.example"),
-        (
-            "alias half@clinic.example",
-            "OK ann@clinic.example,temp@clinic.example",
-        ),
+        ("alias half@clinic.example", "OK ann@clinic.example,temp@clinic.example"),
         ("alias temp@clinic.example", "TEMP down"),
     ]);
     let relay = Relay::start(Kind::Durable).await;
@@ -254,16 +226,8 @@ async fn a_user_of_dovecot_sends_as_the_directory_allows() {
     let directory = dovecot.document(&["auth-client"]);
     for (more, allowed, refused) in [
         ("", "robert", "bob"),
-        (
-            "userSenders: any\nowners: { boss@clinic.example: boss }\n",
-            "ann",
-            "boss",
-        ),
-        (
-            "userSenders: listed\nowners: { info@clinic.example: robert@clinic.example }\n",
-            "info",
-            "robert",
-        ),
+        ("userSenders: any\nowners: { boss@clinic.example: boss }\n", "ann", "boss"),
+        ("userSenders: listed\nowners: { info@clinic.example: robert@clinic.example }\n", "info", "robert"),
     ] {
         relay.obey(&format!("{directory}{more}{POLICY}"));
         let (mut client, code) = log_in(&relay, "bob", "bob-pw").await;

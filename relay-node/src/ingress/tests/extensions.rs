@@ -8,15 +8,11 @@ async fn content_in_chunks_is_kept_as_it_came() {
     let mut client = relay.mx().await;
     for (size, chunk) in [(3_000, 700), (3 << 20, 1 << 20), (2 << 20, 100_000)] {
         let message = body(size);
-        client
-            .send(b"MAIL FROM:<x@client.example>\r\nRCPT TO:<bob@served.example>\r\n")
-            .await;
+        client.send(b"MAIL FROM:<x@client.example>\r\nRCPT TO:<bob@served.example>\r\n").await;
         let chunks = message.chunks(chunk);
         let replies = chunks.len();
         for piece in chunks {
-            client
-                .send(format!("BDAT {}\r\n", piece.len()).as_bytes())
-                .await;
+            client.send(format!("BDAT {}\r\n", piece.len()).as_bytes()).await;
             client.send(piece).await;
         }
         client.send(b"BDAT 0 LAST\r\n").await;
@@ -50,21 +46,13 @@ async fn what_a_client_asks_for_is_in_the_envelope() {
         let (e, _) = stored(&relay);
         let got = (e.require_tls, e.tls_optional, e.smtputf8);
         assert_eq!(got, (require_tls, tls_optional, smtputf8), "{parameters}");
-        assert_eq!(
-            (e.envid.as_str(), e.dsn_return()),
-            ("a b", v1::DsnReturn::Headers)
-        );
+        assert_eq!((e.envid.as_str(), e.dsn_return()), ("a b", v1::DsnReturn::Headers));
         let to = &e.recipients[0];
-        assert_eq!(
-            (to.notify, to.orcpt.as_str()),
-            (2, "rfc822;Y@elsewhere.example")
-        );
+        assert_eq!((to.notify, to.orcpt.as_str()), (2, "rfc822;Y@elsewhere.example"));
     }
     // `TLS-Required: No` is ignored in mail from other servers.
     let mut peer = relay.mx().await;
-    let (code, text) = peer
-        .mail("x@client.example", "bob@served.example", no)
-        .await;
+    let (code, text) = peer.mail("x@client.example", "bob@served.example", no).await;
     assert_eq!(code, 250, "{text}");
     assert!(!stored(&relay).0.tls_optional);
 }
@@ -77,13 +65,7 @@ async fn what_a_submitter_wants_of_the_queue_is_in_the_envelope() {
     let mut client = relay.alice().await;
     for (parameters, binary, notify, held, priority) in [
         ("", false, None, false, 0),
-        (
-            " BODY=BINARYMIME BY=7200;N HOLDFOR=60",
-            true,
-            Some(true),
-            true,
-            4,
-        ),
+        (" BODY=BINARYMIME BY=7200;N HOLDFOR=60", true, Some(true), true, 4),
         (" MT-PRIORITY=-3 BY=60;R", false, Some(false), false, -3),
     ] {
         let content: &[u8] = match (binary, priority) {
@@ -94,9 +76,7 @@ async fn what_a_submitter_wants_of_the_queue_is_in_the_envelope() {
         let line = format!("MAIL FROM:<alice@own.example>{parameters}");
         assert_eq!(client.say(&line).await, 250);
         assert_eq!(client.say("RCPT TO:<x@elsewhere.example>").await, 250);
-        client
-            .send(format!("BDAT {} LAST\r\n", content.len()).as_bytes())
-            .await;
+        client.send(format!("BDAT {} LAST\r\n", content.len()).as_bytes()).await;
         client.send(content).await;
         assert_eq!(client.reply().await.0, 250);
         let (e, stored) = stored(&relay);

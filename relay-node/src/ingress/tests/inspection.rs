@@ -18,10 +18,7 @@ async fn relay(hooks: Vec<HookConfig>) -> Relay {
         };
         Ok(vec![txt(text)])
     });
-    let checks = ChecksConfig {
-        hooks,
-        ..ChecksConfig::default()
-    };
+    let checks = ChecksConfig { hooks, ..ChecksConfig::default() };
     let relay = Relay::checking(
         vec![(Kind::Durable, 1..=8)],
         Listeners::default(),
@@ -30,16 +27,9 @@ async fn relay(hooks: Vec<HookConfig>) -> Relay {
     );
     let relay = relay.await;
     let domain = |name: &str, dmarc: Dmarc| {
-        Document::Domain(v1::DomainDocument {
-            name: name.into(),
-            dmarc: dmarc.into(),
-            ..Default::default()
-        })
+        Document::Domain(v1::DomainDocument { name: name.into(), dmarc: dmarc.into(), ..Default::default() })
     };
-    relay.follow([
-        domain("served.example", Dmarc::Follow),
-        domain("lenient.example", Dmarc::Observe),
-    ]);
+    relay.follow([domain("served.example", Dmarc::Follow), domain("lenient.example", Dmarc::Observe)]);
     relay
 }
 
@@ -65,9 +55,7 @@ async fn forged_mail_is_refused_whatever_its_length_unless_its_recipient_only_ob
         assert_eq!(code, 250, "{bytes}: {text}");
         let (enqueue, stored) = relay.kept.lock().unwrap().pop().unwrap();
         let checks = enqueue.entry.unwrap().checks;
-        let checks = checks
-            .iter()
-            .map(|c| (c.method.as_str(), c.result.as_str()));
+        let checks = checks.iter().map(|c| (c.method.as_str(), c.result.as_str()));
         let expected = [("spf", "fail"), ("dkim", "none"), ("dmarc", "fail")];
         assert!(checks.eq(expected), "{bytes}");
         let rest = &forged[forged.iter().position(|b| *b == b'\n').unwrap() + 1..];
@@ -77,10 +65,7 @@ async fn forged_mail_is_refused_whatever_its_length_unless_its_recipient_only_ob
         // field.
         let field = "\r\nAuthentication-Results: relay.example;\r\n\tspf=fail\r\n";
         assert_eq!(front.contains(field), bytes < 1 << 20, "{front}");
-        assert_eq!(
-            front.matches("Authentication-Results").count(),
-            usize::from(bytes < 1 << 20)
-        );
+        assert_eq!(front.matches("Authentication-Results").count(), usize::from(bytes < 1 << 20));
     }
     assert_eq!(relay.figure(FAILED), 6);
     assert_eq!(relay.figure(IN_USE), 0, "all memory is given back");
@@ -201,9 +186,7 @@ async fn a_hook_decides_before_the_250_and_sees_submissions_only_if_configured()
     let mut client = relay.mx().await;
     for (text, expected) in [("buy", 550), ("hello", 250)] {
         let message = format!("From: x@client.example\r\n\r\n{text} end\r\n");
-        let (code, reply) = client
-            .mail("x@client.example", "bob@served.example", message.as_bytes())
-            .await;
+        let (code, reply) = client.mail("x@client.example", "bob@served.example", message.as_bytes()).await;
         assert_eq!(code, expected, "{reply}");
     }
     let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();

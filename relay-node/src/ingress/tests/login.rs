@@ -16,10 +16,7 @@ fn alice(more: impl FnOnce(&mut v1::SubmitterDocument)) -> Option<Arc<PolicySnap
         panic!("it is a submitter");
     };
     more(submitter);
-    let set = v1::PolicySet {
-        revision: 2,
-        documents: vec![document],
-    };
+    let set = v1::PolicySet { revision: 2, documents: vec![document] };
     Some(Arc::new(PolicySnapshot::from_wire(&set).unwrap()))
 }
 
@@ -60,9 +57,7 @@ fn decoded((code, line): (u16, String)) -> String {
 async fn scram(client: &mut Client<TlsStream<TcpStream>>, name: &str, bound: &[u8]) -> u16 {
     let bare = format!("n={name},r=abc");
     let first = BASE64.encode(format!("p=tls-exporter,,{bare}").as_bytes());
-    client
-        .send(format!("AUTH SCRAM-SHA-256-PLUS {first}\r\n").as_bytes())
-        .await;
+    client.send(format!("AUTH SCRAM-SHA-256-PLUS {first}\r\n").as_bytes()).await;
     let challenge = decoded(client.reply().await);
     let fields: Vec<&str> = challenge.split(',').map(|f| &f[2..]).collect();
     let salt = BASE64.decode(fields[1].as_bytes()).unwrap();
@@ -78,9 +73,7 @@ async fn scram(client: &mut Client<TlsStream<TcpStream>>, name: &str, bound: &[u
     let signature = mac(stored.as_ref(), response.as_bytes());
     let proof: Vec<u8> = key.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
     let last = format!("{last},p={}", BASE64.encode(&proof));
-    client
-        .send(format!("{}\r\n", BASE64.encode(last.as_bytes())).as_bytes())
-        .await;
+    client.send(format!("{}\r\n", BASE64.encode(last.as_bytes())).as_bytes()).await;
     let (code, line) = client.reply().await;
     if code != 334 {
         return code;
@@ -103,9 +96,7 @@ async fn scram_is_offered_when_all_submitters_have_it_and_is_bound_to_the_tls_se
         assert_eq!(offered, "PLAIN LOGIN SCRAM-SHA-256 SCRAM-SHA-256-PLUS");
         let session = client.0.get_ref().get_ref().1;
         let label = b"EXPORTER-Channel-Binding";
-        let mut bound = session
-            .export_keying_material([0; 32], label, None)
-            .unwrap();
+        let mut bound = session.export_keying_material([0; 32], label, None).unwrap();
         bound[0] ^= alter;
         assert_eq!(scram(&mut client, name, &bound).await, expected, "{name}");
     }
@@ -115,10 +106,8 @@ async fn scram_is_offered_when_all_submitters_have_it_and_is_bound_to_the_tls_se
 async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() {
     let folder = tempfile::tempdir().unwrap();
     let made = rcgen::generate_simple_self_signed(vec!["app.example".into()]).unwrap();
-    let signer = aws_lc_rs::signature::EcdsaKeyPair::generate(
-        &aws_lc_rs::signature::ECDSA_P256_SHA256_FIXED_SIGNING,
-    )
-    .unwrap();
+    let signer =
+        aws_lc_rs::signature::EcdsaKeyPair::generate(&aws_lc_rs::signature::ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
     let point = aws_lc_rs::signature::KeyPair::public_key(&signer).as_ref();
     let [x, y] = [&point[1..33], &point[33..]].map(|c| BASE64URL_NOPAD.encode(c));
     let keys = serde_json::json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": x, "y": y }] });
@@ -162,8 +151,8 @@ async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() 
             "iss": "https://login.example", "aud": "mail", "sub": "42", "exp": end,
             "email": "Ann@Firm.example",
         });
-        let [header, claims] = [r#"{"alg":"ES256"}"#.to_owned(), claims.to_string()]
-            .map(|part| BASE64URL_NOPAD.encode(part.as_bytes()));
+        let [header, claims] =
+            [r#"{"alg":"ES256"}"#.to_owned(), claims.to_string()].map(|part| BASE64URL_NOPAD.encode(part.as_bytes()));
         let response = format!("{header}.{claims}");
         let random = aws_lc_rs::rand::SystemRandom::new();
         let signature = signer.sign(&random, response.as_bytes()).unwrap();
@@ -203,9 +192,7 @@ async fn a_session_ends_when_its_password_leaves_the_policy() {
     assert_eq!(client.say("MAIL FROM:<alice@own.example>").await, 250);
     assert_eq!(client.say("RSET").await, 250);
 
-    relay
-        .policy
-        .send_replace(alice(|s| s.password_verifier = new()));
+    relay.policy.send_replace(alice(|s| s.password_verifier = new()));
     assert_eq!(client.say("MAIL FROM:<alice@own.example>").await, 421);
     assert_eq!(client.0.read_line(&mut String::new()).await.unwrap_or(0), 0);
 }

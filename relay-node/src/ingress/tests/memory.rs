@@ -3,9 +3,7 @@ use prost::Message;
 use sealane_runtime::world;
 use sealane_state_machine::{MemoryTables, ReadTables, Table, apply};
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, throttle_server::Throttle,
-};
+use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, throttle_server::Throttle};
 use std::sync::{Arc, Mutex};
 use tonic::{Request, Response, Status};
 
@@ -31,15 +29,9 @@ impl Memory {
 
 #[tonic::async_trait]
 impl Throttle for Memory {
-    async fn ask(
-        &self,
-        request: Request<v1::ThrottleRequest>,
-    ) -> Result<Response<v1::ThrottleReply>, Status> {
-        let command = v1::Command {
-            now_ms: world::now_ms(),
-            op: Some(Op::Throttle(request.into_inner())),
-            ..Default::default()
-        };
+    async fn ask(&self, request: Request<v1::ThrottleRequest>) -> Result<Response<v1::ThrottleReply>, Status> {
+        let command =
+            v1::Command { now_ms: world::now_ms(), op: Some(Op::Throttle(request.into_inner())), ..Default::default() };
         let mut memory = self.0.lock().unwrap();
         let (tables, index) = &mut *memory;
         *index += 1;

@@ -20,10 +20,7 @@ async fn empty_dns() -> SocketAddr {
 /// Starts a relay with these hooks. Its clients come by the PROXY protocol, because filters trust
 /// loopback addresses.
 pub(super) async fn relay_with(hooks: Value, nameserver: SocketAddr) -> Relay {
-    let listeners = Listeners {
-        proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()],
-        ..Listeners::default()
-    };
+    let listeners = Listeners { proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()], ..Listeners::default() };
     let checks = serde_json::from_value(json!({ "hooks": hooks })).unwrap();
     let (nodes, login) = (vec![(Kind::Durable, 1..=8)], LoginConfig::default());
     Relay::checking(nodes, listeners, login, Some((checks, nameserver))).await
@@ -54,10 +51,7 @@ async fn send(
     let kept = relay.kept.lock().unwrap().pop();
     assert_eq!(kept.is_some(), code == 250, "{reply}");
     let (enqueue, stored) = kept.ok_or(reply)?;
-    Ok(Queued {
-        content: String::from_utf8(stored).unwrap(),
-        hold: enqueue.entry.unwrap().hold,
-    })
+    Ok(Queued { content: String::from_utf8(stored).unwrap(), hold: enqueue.entry.unwrap().hold })
 }
 
 /// Sends a message to port 25. The error is the reply that refuses it.
@@ -98,18 +92,13 @@ async fn clamav_marks_clean_mail_and_quarantines_or_rejects_a_virus() {
     let relay = relay_with(json!([hook("clamav", &milter)]), empty_dns().await).await;
     // The larger message is beyond what an HTTP hook is shown with this relay's `bodyBudget`.
     for padding in [0, 1 << 20] {
-        let clean = receive(&relay, &attachment("Hello", padding))
-            .await
-            .unwrap();
+        let clean = receive(&relay, &attachment("Hello", padding)).await.unwrap();
         assert_eq!(clean.hold, "");
         assert!(clean.content.contains("\r\nX-Virus-Status: Clean\r\n"));
         assert!(clean.content.contains("x-clamav=pass") && !clean.content.contains("forged"));
 
         let infected = attachment(VIRUS, padding);
-        for queued in [
-            receive(&relay, &infected).await,
-            submit(&relay, &infected).await,
-        ] {
+        for queued in [receive(&relay, &infected).await, submit(&relay, &infected).await] {
             let Queued { content, hold } = queued.unwrap();
             assert_eq!(hold, "hook clamav: quarantined by clamav-milter");
             assert!(content.contains("\r\nX-Virus-Status: Infected (Sealane.Test"));
@@ -152,10 +141,7 @@ fn dkim_key() -> (String, String) {
 fn dkimpy_verifies(message: &str, record: &str) -> bool {
     let script = "import dkim, sys; \
         print(dkim.verify(sys.stdin.buffer.read(), dnsfunc=lambda *a, **k: sys.argv[1].encode()))";
-    pipe(
-        &["/usr/bin/python3", "-c", script, record],
-        message.as_bytes(),
-    ) == b"True\n"
+    pipe(&["/usr/bin/python3", "-c", script, record], message.as_bytes()) == b"True\n"
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,16 +212,8 @@ async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
     let message = "From: boss@own.example\r\nSubject: Pay\r\n\r\ntext\r\n";
     for (mut settings, signs_for_gateway, survives_edits) in [
         (json!({}), true, false),
-        (
-            json!({ "trustIsLogin": false, "afterFlow": true, "atRcpt": true }),
-            false,
-            true,
-        ),
-        (
-            json!({ "trustIsLogin": false, "daemonName": "ORIGINATING" }),
-            true,
-            false,
-        ),
+        (json!({ "trustIsLogin": false, "afterFlow": true, "atRcpt": true }), false, true),
+        (json!({ "trustIsLogin": false, "daemonName": "ORIGINATING" }), true, false),
     ] {
         for (field, value) in hook("opendkim", &opendkim).as_object().unwrap() {
             settings[field] = value.clone();
@@ -243,16 +221,9 @@ async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
         let relay = relay_with(json!([settings]), dns).await;
         relay.policy.send_replace(Some(policy.clone()));
         let forged = receive(&relay, message).await.unwrap().content;
-        assert_eq!(
-            forged.contains("DKIM-Signature"),
-            signs_for_gateway,
-            "{settings}"
-        );
+        assert_eq!(forged.contains("DKIM-Signature"), signs_for_gateway, "{settings}");
         let own = submit(&relay, message).await.unwrap().content;
-        assert!(
-            own.contains("DKIM-Signature") && own.contains("[IT] Pay"),
-            "{own}"
-        );
+        assert!(own.contains("DKIM-Signature") && own.contains("[IT] Pay"), "{own}");
         assert_eq!(dkimpy_verifies(&own, &record), survives_edits, "{settings}");
     }
 }
@@ -260,14 +231,11 @@ async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
 #[tokio::test(flavor = "multi_thread")]
 async fn postgrey_and_dovecots_quota_status_refuse_single_recipients() {
     let mut examples = include_str!("../../../../docs/filters.md").split("```");
-    let settings = examples
-        .find(|example| example.contains("quota_status_nouser"))
-        .unwrap();
+    let settings = examples.find(|example| example.contains("quota_status_nouser")).unwrap();
     let (postgrey, quota) = (Daemon::postgrey().await, Dovecot::quota_status(settings));
     let quota_url = format!("unix:{}", quota.socket("quota-status"));
-    let hooks = [("postgrey", postgrey.url()), ("quota", quota_url)].map(
-        |(name, url)| json!({ "name": name, "protocol": "policy", "url": url, "timeout": "60s" }),
-    );
+    let hooks = [("postgrey", postgrey.url()), ("quota", quota_url)]
+        .map(|(name, url)| json!({ "name": name, "protocol": "policy", "url": url, "timeout": "60s" }));
     let relay = relay_with(json!(hooks), empty_dns().await).await;
     let mut client = relay.unauthenticated_client("192.0.2.1").await;
     for (command, expected) in [

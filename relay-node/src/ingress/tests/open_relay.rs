@@ -8,28 +8,11 @@ use super::{
 
 /// Domains that a client could put into an address to slip past relay control: served domains, and
 /// the relay's own names.
-const OURS: [&str; 5] = [
-    "served.example",
-    "SERVED.Example.",
-    "strict.example",
-    "relay.example",
-    "[127.0.0.1]",
-];
+const OURS: [&str; 5] = ["served.example", "SERVED.Example.", "strict.example", "relay.example", "[127.0.0.1]"];
 /// Reverse-paths to test, some of which appear to be local.
-const SENDERS: [&str; 6] = [
-    "",
-    "x@elsewhere.example",
-    "alice@own.example",
-    "bob@served.example",
-    "bob@relay.example",
-    "root@[127.0.0.1]",
-];
-const LISTENERS: [Listener; 4] = [
-    Listener::Mx,
-    Listener::Submission,
-    Listener::Submissions,
-    Listener::SmtpsRelay,
-];
+const SENDERS: [&str; 6] =
+    ["", "x@elsewhere.example", "alice@own.example", "bob@served.example", "bob@relay.example", "root@[127.0.0.1]"];
+const LISTENERS: [Listener; 4] = [Listener::Mx, Listener::Submission, Listener::Submissions, Listener::SmtpsRelay];
 /// The number of recipients per transaction. More rejections would hit the error limit and end the
 /// session.
 const BATCH: usize = 15;
@@ -95,10 +78,7 @@ fn foreign() -> Vec<String> {
 }
 
 fn rules(relay: &Relay) {
-    let alias = v1::Alias {
-        local_part: "away".into(),
-        mailboxes: vec!["ann@partner.example".into()],
-    };
+    let alias = v1::Alias { local_part: "away".into(), mailboxes: vec!["ann@partner.example".into()] };
     let submitter = |name: &str, networks: &[&str], password_verifier| {
         Document::Submitter(v1::SubmitterDocument {
             name: name.into(),
@@ -109,10 +89,7 @@ fn rules(relay: &Relay) {
         })
     };
     relay.follow([
-        Document::Domain(v1::DomainDocument {
-            name: "served.example".into(),
-            ..Default::default()
-        }),
+        Document::Domain(v1::DomainDocument { name: "served.example".into(), ..Default::default() }),
         Document::Domain(v1::DomainDocument {
             name: "strict.example".into(),
             recipients: vec!["bob".into()],
@@ -133,15 +110,8 @@ async fn client(
     who: Who,
     nth: usize,
 ) -> Client<impl AsyncRead + AsyncWrite + Unpin + use<>> {
-    let network = if who == Who::ByNetwork {
-        "10.0.8"
-    } else {
-        "192.0.2"
-    };
-    let header = format!(
-        "PROXY TCP4 {network}.{} 198.51.100.2 40000 25\r\n",
-        nth % 250
-    );
+    let network = if who == Who::ByNetwork { "10.0.8" } else { "192.0.2" };
+    let header = format!("PROXY TCP4 {network}.{} 198.51.100.2 40000 25\r\n", nth % 250);
     let at = match listener {
         Listener::Mx => relay.mx,
         Listener::Submission => relay.submission,
@@ -176,10 +146,7 @@ async fn offered(
     from: &str,
     recipients: &[&str],
 ) -> (Vec<u16>, Vec<String>) {
-    let to: String = recipients
-        .iter()
-        .map(|r| format!("RCPT TO:{r}\r\n"))
-        .collect();
+    let to: String = recipients.iter().map(|r| format!("RCPT TO:{r}\r\n")).collect();
     // Use SMTPUTF8, so that no address is rejected merely for being non-ASCII.
     let envelope = format!("MAIL FROM:<{from}> SMTPUTF8\r\n{to}DATA\r\n");
     client.send(envelope.as_bytes()).await;
@@ -220,16 +187,9 @@ async fn unauthenticated_clients_reach_no_foreign_mailbox_however_it_is_written(
                     let (codes, got) = offered(&relay, &mut client, from, &all).await;
                     let case = format!("{listener:?} {who:?} <{from}> {batch:?} {codes:?}");
                     let (last, others) = codes.split_last().unwrap();
-                    assert!(
-                        others.iter().all(|code| (500..560).contains(code)),
-                        "{case}"
-                    );
+                    assert!(others.iter().all(|code| (500..560).contains(code)), "{case}");
                     if !listener.is_submission() {
-                        assert_eq!(
-                            (*last, got),
-                            (250, vec!["bob@served.example".into()]),
-                            "{case}"
-                        );
+                        assert_eq!((*last, got), (250, vec!["bob@served.example".into()]), "{case}");
                     } else {
                         assert_eq!((*last, got), (530, Vec::new()), "{case}");
                     }
@@ -248,21 +208,12 @@ async fn submitters_reach_whom_they_name_and_aliases_whom_the_policy_names() {
         ("<user@Elsewhere.example>", "user@Elsewhere.example"),
         // The percent sign is an ordinary part of the local part, and is not interpreted as a
         // route.
-        (
-            "<user%third.example@elsewhere.example>",
-            "user%third.example@elsewhere.example",
-        ),
+        ("<user%third.example@elsewhere.example>", "user%third.example@elsewhere.example"),
         // A source route is accepted and ignored (RFC 5321 appendix C).
-        (
-            "<@third.example:a@elsewhere.example>",
-            "a@elsewhere.example",
-        ),
+        ("<@third.example:a@elsewhere.example>", "a@elsewhere.example"),
     ];
     let served = [
-        (
-            "<@elsewhere.example:ann@served.example>",
-            "ann@served.example",
-        ),
+        ("<@elsewhere.example:ann@served.example>", "ann@served.example"),
         ("<away@strict.example>", "ann@partner.example"),
         ("<bob+news@STRICT.example>", "bob+news@STRICT.example"),
         ("<Postmaster>", "postmaster@served.example"),
@@ -277,10 +228,7 @@ async fn submitters_reach_whom_they_name_and_aliases_whom_the_policy_names() {
             let mut client = client(&relay, listener, who, 1).await;
             let (to, reached): (Vec<&str>, Vec<&str>) = expected.into_iter().unzip();
             let (codes, got) = offered(&relay, &mut client, "alice@own.example", &to).await;
-            assert!(
-                codes.iter().all(|code| *code == 250),
-                "{listener:?} {who:?} {codes:?}"
-            );
+            assert!(codes.iter().all(|code| *code == 250), "{listener:?} {who:?} {codes:?}");
             assert_eq!(got, reached, "{listener:?} {who:?}");
         }
     }

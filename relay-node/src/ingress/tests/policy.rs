@@ -7,13 +7,8 @@ use super::{
 
 impl Relay {
     pub(super) fn follow(&self, documents: impl IntoIterator<Item = Document>) {
-        let documents = documents
-            .into_iter()
-            .map(|kind| v1::Document { kind: Some(kind) });
-        let set = v1::PolicySet {
-            revision: 2,
-            documents: documents.collect(),
-        };
+        let documents = documents.into_iter().map(|kind| v1::Document { kind: Some(kind) });
+        let set = v1::PolicySet { revision: 2, documents: documents.collect() };
         let policy = PolicySnapshot::from_wire(&set).unwrap();
         self.policy.send_replace(Some(Arc::new(policy)));
     }
@@ -82,10 +77,8 @@ async fn a_client_is_the_submitter_of_its_network_without_a_password() {
             let again = client.say(&format!("AUTH PLAIN {login}")).await;
             assert_eq!(again, if name == "alice" { 503 } else { 235 });
         }
-        let expected = [
-            ("printers", "Submitter/printers by network", "ESMTPS"),
-            ("alice", "Submitter/alice", "ESMTPSA"),
-        ];
+        let expected =
+            [("printers", "Submitter/printers by network", "ESMTPS"), ("alice", "Submitter/alice", "ESMTPSA")];
         let expected = expected.map(|(a, b, c)| (a.to_owned(), b.to_owned(), c.to_owned()));
         assert_eq!(sent, expected);
     }
@@ -146,14 +139,8 @@ async fn the_queue_gets_the_mailboxes_behind_an_alias() {
         orcpt: original.into(),
         notify: sealane_types::Notify::UNSPECIFIED.bits(),
     };
-    assert_eq!(
-        enqueue.envelope.unwrap().recipients,
-        ["ann@Served.example", "bob@Partner.example"].map(recipient)
-    );
+    assert_eq!(enqueue.envelope.unwrap().recipients, ["ann@Served.example", "bob@Partner.example"].map(recipient));
     assert_eq!(enqueue.entry.unwrap().rule, "Domain/served.example");
     let header = String::from_utf8(stored).unwrap();
-    assert!(
-        header.contains("\r\n\tfor <Sales@served.example>\r\n"),
-        "{header}"
-    );
+    assert!(header.contains("\r\n\tfor <Sales@served.example>\r\n"), "{header}");
 }

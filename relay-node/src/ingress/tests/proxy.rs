@@ -51,9 +51,7 @@ impl Relay {
         assert_eq!(client.say("STARTTLS").await, 220);
         let mut client = self.encrypt(client.0.into_inner()).await;
         assert_eq!(client.say("EHLO client.example").await, 250);
-        let sent = client
-            .mail("x@client.example", "bob@served.example", &body(100))
-            .await;
+        let sent = client.mail("x@client.example", "bob@served.example", &body(100)).await;
         assert_eq!(sent.0, 250, "{}", sent.1);
         let (enqueue, stored) = self.kept.lock().unwrap().pop().unwrap();
         let text = String::from_utf8(stored).unwrap();
@@ -77,10 +75,7 @@ async fn the_announced_client_is_the_client() {
     client.send(second).await;
     let (peer, received) = relay.brings(client).await;
     assert_eq!(peer, "[2001:db8::7]:40000");
-    assert_eq!(
-        received,
-        "Received: from client.example ([IPv6:2001:db8::7])"
-    );
+    assert_eq!(received, "Received: from client.example ([IPv6:2001:db8::7])");
     for own in [&b"PROXY UNKNOWN\r\n"[..], b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"] {
         let (peer, _) = relay.brings(behind(relay.mx, own).await).await;
         assert!(peer.starts_with("127.0.0.1:"), "{peer}");

@@ -24,9 +24,7 @@ async fn an_unavailable_queue_gives_451_in_time() {
     let relay = Relay::start(Kind::Unavailable).await;
     let mut client = relay.mx().await;
     let started = Instant::now();
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(100)).await;
     assert!(code == 451 && text.contains("4.3.0"), "{text}");
     assert!(started.elapsed() < Duration::from_secs(8));
 }
@@ -37,9 +35,7 @@ async fn mail_goes_to_a_leader_that_has_space_instead_of_getting_452() {
     let mut client = relay.mx().await;
     for bytes in [100, 3 << 19, 3 << 20] {
         for _ in 0..6 {
-            let (code, text) = client
-                .mail("x@client.example", "bob@served.example", &body(bytes))
-                .await;
+            let (code, text) = client.mail("x@client.example", "bob@served.example", &body(bytes)).await;
             assert_eq!(code, 250, "{text}");
         }
     }
@@ -59,9 +55,7 @@ async fn a_message_that_travels_with_its_envelope_asks_for_its_lease_there() {
     // This relay's cache holds only 1 MiB per uploaded body, so it requests no lease for the
     // largest message.
     for (bytes, lease) in [(100, true), (3 << 19, true), (3 << 20, false)] {
-        let (code, text) = client
-            .mail("x@client.example", "bob@served.example", &body(bytes))
-            .await;
+        let (code, text) = client.mail("x@client.example", "bob@served.example", &body(bytes)).await;
         assert_eq!(code, 250, "{text}");
         let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
         assert_eq!(enqueue.lease, lease, "{bytes} bytes");
@@ -74,9 +68,7 @@ async fn where_every_leader_is_out_of_space_it_is_452_at_once() {
     let mut client = relay.mx().await;
     for bytes in [100, 3 << 19, 3 << 20] {
         let started = Instant::now();
-        let (code, text) = client
-            .mail("x@client.example", "bob@served.example", &body(bytes))
-            .await;
+        let (code, text) = client.mail("x@client.example", "bob@served.example", &body(bytes)).await;
         assert!(code == 452 && text.contains("4.3.1"), "{text}");
         assert!(started.elapsed() < Duration::from_secs(5));
     }
@@ -92,9 +84,7 @@ async fn while_all_disks_are_full_it_is_452_before_the_message_is_sent() {
     assert!(code == 452 && text.contains("4.3.1"), "{text}");
     assert_eq!(relay.figure(REFUSED), 1);
     relay.disks_are_full(false).await;
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(100)).await;
     assert_eq!(code, 250, "{text}");
 }
 
@@ -102,9 +92,7 @@ async fn while_all_disks_are_full_it_is_452_before_the_message_is_sent() {
 async fn pieces_that_came_with_a_refused_message_are_withdrawn() {
     let relay = Relay::start(Kind::Rejected).await;
     let mut client = relay.mx().await;
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(3 << 19))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(3 << 19)).await;
     assert_eq!(code, 451, "{text}");
     let withdrawn = async {
         while relay.aborts.load(Ordering::Relaxed) == 0 {
@@ -119,9 +107,7 @@ async fn pieces_that_came_with_a_refused_message_are_withdrawn() {
 async fn what_ended_without_a_reply_is_withdrawn_afterwards() {
     let relay = Relay::start(Kind::Unknown).await;
     let mut client = relay.mx().await;
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(100)).await;
     assert_eq!(code, 0, "{text}");
     // Allow for one withdrawal that was already in flight when the connection ended.
     let before = relay.aborts.load(Ordering::Relaxed) + 1;
@@ -138,9 +124,7 @@ async fn what_ended_without_a_reply_is_withdrawn_afterwards() {
 async fn a_recipient_keeps_the_letter_case_that_it_was_given_in() {
     let relay = Relay::start(Kind::Durable).await;
     let mut client = relay.mx().await;
-    let (code, text) = client
-        .mail("x@client.example", "Bob@Served.Example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "Bob@Served.Example", &body(100)).await;
     assert_eq!(code, 250, "{text}");
     let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
     let recipients = enqueue.envelope.unwrap().recipients;

@@ -37,21 +37,9 @@ async fn the_next_hop_is_asked_before_the_250_and_only_about_what_nobody_else_kn
         ("a@b.example", "sales@served.example", "250"),
         ("a@b.example", "gone@old.example", "550 5.1.1 The mailbox"),
         ("a@b.example", "postmaster@served.example", "250"),
-        (
-            "a@b.example",
-            "x%y.example@served.example",
-            "550 5.7.1 Relaying",
-        ),
-        (
-            "a@spam.example",
-            "eve@served.example",
-            "550 5.7.1 Refused by",
-        ),
-        (
-            "a@b.example",
-            "gone@served.example",
-            "550 5.1.1 The mailbox server says: no such user",
-        ),
+        ("a@b.example", "x%y.example@served.example", "550 5.7.1 Relaying"),
+        ("a@spam.example", "eve@served.example", "550 5.7.1 Refused by"),
+        ("a@b.example", "gone@served.example", "550 5.1.1 The mailbox server says: no such user"),
     ] {
         let mut client = relay.mx().await;
         let (_, text) = client.mail(from, to, &body(9)).await;

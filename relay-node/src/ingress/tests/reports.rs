@@ -42,15 +42,9 @@ impl Store for Memory {
         anyhow::ensure!(!recorded.is_silent, "no answer");
         Ok(())
     }
-    async fn take(
-        &self,
-        request: v1::TakeTlsReportRequest,
-    ) -> anyhow::Result<Option<v1::TlsReportRecord>> {
+    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::TlsReportRecord>> {
         let due = self.0.lock().unwrap().due.take();
-        Ok(due.map(|record| v1::TlsReportRecord {
-            message_id: request.message_id,
-            ..record
-        }))
+        Ok(due.map(|record| v1::TlsReportRecord { message_id: request.message_id, ..record }))
     }
     async fn finish(&self, request: v1::FinishTlsReportRequest) -> anyhow::Result<()> {
         self.0.lock().unwrap().finished.push(request);
@@ -63,9 +57,7 @@ impl Store for Memory {
 }
 
 fn web(roots: RootCertStore) -> WebClient {
-    let guard = AddressGuard {
-        allow_private: true,
-    };
+    let guard = AddressGuard { allow_private: true };
     WebClient::new(roots, guard, HTTPS)
 }
 
@@ -74,14 +66,9 @@ fn context(relay: &Relay, dns: SocketAddr) -> Context {
     let keys = v1::DkimKeyDocument {
         name: "relay.example".into(),
         subdomains: false,
-        keys: vec![v1::DkimKey {
-            selector: "s1".into(),
-            ..Default::default()
-        }],
+        keys: vec![v1::DkimKey { selector: "s1".into(), ..Default::default() }],
     };
-    let document = v1::Document {
-        kind: Some(Document::DkimKey(keys)),
-    };
+    let document = v1::Document { kind: Some(Document::DkimKey(keys)) };
     let policy = PolicySnapshot::new(1, [document]).unwrap();
     Context {
         name: "relay-1".into(),
@@ -157,10 +144,7 @@ async fn a_report_that_is_due_is_put_into_the_queue_and_finished() {
     assert_eq!(entry.listener, "tls-report");
     assert_eq!(enqueue.envelope.unwrap().reverse_path, "");
     let text = String::from_utf8(body).unwrap();
-    assert!(
-        text.contains("\r\nTLS-Report-Domain: a.example\r\n"),
-        "{text}"
-    );
+    assert!(text.contains("\r\nTLS-Report-Domain: a.example\r\n"), "{text}");
     let id = MessageId::from_slice(&enqueue.id).unwrap();
     assert!(text.contains(&format!("Message-ID: <{id}@relay.example>")));
     let recorded = memory.0.lock().unwrap();
@@ -169,11 +153,7 @@ async fn a_report_that_is_due_is_put_into_the_queue_and_finished() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_goes_to_a_web_server_and_if_that_takes_none_to_the_mailbox() {
-    for (status, taken, finished, mails) in [
-        ("201 Created", 1, 1, 0),
-        ("503 Busy", 2, 0, 0),
-        ("503 Busy", 3, 1, 1),
-    ] {
+    for (status, taken, finished, mails) in [("201 Created", 1, 1, 0), ("503 Busy", 2, 0, 0), ("503 Busy", 3, 1, 1)] {
         let relay = Relay::start(Kind::Durable).await;
         let server = web_server("reports.example", status).await;
         let url = format!("https://reports.example:{}/tls", server.address.port());
@@ -191,24 +171,13 @@ async fn a_report_goes_to_a_web_server_and_if_that_takes_none_to_the_mailbox() {
         let mut context = context(&relay, dns().await);
         context.web = web(server.roots.clone());
         send_due(&context, &memory, ReportKind::Tls).await.unwrap();
-        assert_eq!(
-            memory.0.lock().unwrap().finished.len(),
-            finished,
-            "{status}"
-        );
+        assert_eq!(memory.0.lock().unwrap().finished.len(), finished, "{status}");
         assert_eq!(relay.kept.lock().unwrap().len(), mails, "{status}");
         let requests = server.requests.lock().unwrap();
         let text = String::from_utf8_lossy(&requests[0]);
         assert!(text.starts_with("POST /tls HTTP/1.1\r\n"), "{text}");
-        assert!(
-            text.contains("content-type: application/tlsrpt+gzip\r\n"),
-            "{text}"
-        );
-        let body = requests[0]
-            .windows(4)
-            .position(|w| w == b"\r\n\r\n")
-            .unwrap()
-            + 4;
+        assert!(text.contains("content-type: application/tlsrpt+gzip\r\n"), "{text}");
+        let body = requests[0].windows(4).position(|w| w == b"\r\n\r\n").unwrap() + 4;
         // The body begins with the gzip magic number.
         assert_eq!(requests[0][body..][..2], [0x1f, 0x8b]);
     }
@@ -223,12 +192,7 @@ async fn a_report_about_us_is_read_and_goes_on() {
         policies: vec![v1::TlsPolicySessions::default()],
     };
     let text = |domain: &str| {
-        let report = Report {
-            counts: &sessions(domain),
-            day: 20_000,
-            id: "x",
-            submitter: "b.example",
-        };
+        let report = Report { counts: &sessions(domain), day: 20_000, id: "x", submitter: "b.example" };
         message(&report, &[], 0).unwrap()
     };
     let mut client = relay.mx().await;
@@ -250,8 +214,5 @@ async fn a_report_about_us_is_read_and_goes_on() {
     keep(arrived, &memory).await;
     let recorded = memory.0.lock().unwrap();
     assert_eq!(recorded.received.len(), 1);
-    assert_eq!(
-        recorded.received[0].report.as_ref().unwrap().organization,
-        "b.example"
-    );
+    assert_eq!(recorded.received[0].report.as_ref().unwrap().organization, "b.example");
 }

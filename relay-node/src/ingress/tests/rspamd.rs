@@ -94,9 +94,7 @@ async fn outcome(relay: &Relay, client: &str, from: &str, to: &str, message: &st
         return reply.trim_end().to_owned();
     };
     let stored = String::from_utf8(stored).unwrap();
-    let ours = stored
-        .strip_suffix(message)
-        .expect("the message is unchanged");
+    let ours = stored.strip_suffix(message).expect("the message is unchanged");
     let result = ours.split_once("x-rspamd=").unwrap().1.trim_end();
     let result = result.replace("\r\n\t", " ");
     match enqueue.entry.unwrap().hold.as_str() {
@@ -111,16 +109,10 @@ async fn every_action_is_obeyed(relay: &Relay) {
         ("X-Points: 5", "pass reason=\"greylist\""),
         ("X-Points: 8", "fail reason=\"add header\""),
         ("X-Points: 20", "550 5.7.1 "),
-        (
-            "X-Action: rewrite subject",
-            "fail reason=\"rewrite subject\"",
-        ),
+        ("X-Action: rewrite subject", "fail reason=\"rewrite subject\""),
         ("X-Action: soft reject", "451 4.7.1 "),
         ("X-Action: discard", "550 5.7.1 "),
-        (
-            "X-Action: quarantine",
-            "held by hook rspamd: quarantine; fail ",
-        ),
+        ("X-Action: quarantine", "held by hook rspamd: quarantine; fail "),
         ("X-Action: virus", "held by hook rspamd: virus; fail "),
         ("X-Action: phishing", "neutral reason=\"phishing\""),
     ] {
@@ -159,12 +151,9 @@ async fn scores_are_those_of_a_direct_request(relay: &Relay, rspamd: &Rspamd) {
 }
 
 async fn only_a_confirmed_name_is_passed_on(relay: &Relay) {
-    for (client, name) in [
-        (NAMED, "client.example"),
-        (NAMELESS, "unknown"),
-        (UNCONFIRMED, "unknown"),
-        (FAILING, "unknown"),
-    ] {
+    for (client, name) in
+        [(NAMED, "client.example"), (NAMELESS, "unknown"), (UNCONFIRMED, "unknown"), (FAILING, "unknown")]
+    {
         let to = "sales@served.example";
         let outcome = outcome(relay, client, SENDER, to, &message("X-Echo: 1", to)).await;
         assert_eq!(outcome, format!("550 5.7.1 {name} relay.example {to} id:1"));
@@ -188,10 +177,7 @@ async fn debians_rspamd_gets_the_facts_of_its_milter_and_every_action_is_obeyed(
         "timeout": "30s", "onFailure": "tempfail",
     }] });
     // rspamd skips most rules for loopback addresses, so the clients come by the PROXY protocol.
-    let listeners = Listeners {
-        proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()],
-        ..Listeners::default()
-    };
+    let listeners = Listeners { proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()], ..Listeners::default() };
     let checks = Some((serde_json::from_value(checks).unwrap(), nameserver));
     let nodes = vec![(Kind::Durable, 1..=8)];
     let relay = Relay::checking(nodes, listeners, LoginConfig::default(), checks).await;

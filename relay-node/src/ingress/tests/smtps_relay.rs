@@ -45,9 +45,7 @@ async fn a_client_without_the_required_certificate_is_rejected_inside_tls() {
     let mut client = relay.encrypt_at(Listener::SmtpsRelay, tcp).await;
     assert_eq!(client.reply().await.0, 220);
     assert_eq!(client.say("EHLO client.example").await, 250);
-    let (_, text) = client
-        .mail("x@client.example", "bob@served.example", &body(9))
-        .await;
+    let (_, text) = client.mail("x@client.example", "bob@served.example", &body(9)).await;
     assert!(text.starts_with("550 5.7.1 "), "{text}");
     assert!(text.contains("a/partners"), "{text}");
 }
@@ -58,10 +56,7 @@ async fn a_partner_presents_its_certificate_and_reaches_served_domains_only() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("ca.pem");
     std::fs::write(&file, &authority).unwrap();
-    let login = LoginConfig {
-        client_ca: Some(file),
-        ..Default::default()
-    };
+    let login = LoginConfig { client_ca: Some(file), ..Default::default() };
     let nodes = vec![(Kind::Durable, 1..=8)];
     let relay = Relay::configured(nodes, Listeners::default(), login).await;
     relay.obey(
@@ -95,9 +90,7 @@ async fn a_partner_presents_its_certificate_and_reaches_served_domains_only() {
     assert_eq!(partner.say("MAIL FROM:<a@partner.example>").await, 250);
     assert_eq!(partner.say("RCPT TO:<x@elsewhere.example>").await, 550);
     assert_eq!(partner.say("RSET").await, 250);
-    let (code, text) = partner
-        .mail("a@partner.example", "bob@served.example", &body)
-        .await;
+    let (code, text) = partner.mail("a@partner.example", "bob@served.example", &body).await;
     assert_eq!(code, 250, "{text}");
     let entry = relay.kept.lock().unwrap().pop().unwrap().0.entry.unwrap();
     let tls = entry.tls.unwrap();

@@ -36,8 +36,7 @@ async fn a_rate_limit_spans_all_relays_and_says_when_to_try_again() {
         assert!(response.starts_with("250"), "{n}: {response}");
     }
     let response = relays[1].reply_to("192.0.2.1", from, to).await;
-    let expected =
-        "450 4.7.1 More than 3 messages in 1h from your address, try again in 20m (rule a/flood)";
+    let expected = "450 4.7.1 More than 3 messages in 1h from your address, try again in 20m (rule a/flood)";
     assert_eq!(response.trim_end(), expected);
     for other in ["192.0.2.2", "192.0.2.9", "192.0.2.9"] {
         assert!(relays[0].reply_to(other, from, to).await.starts_with("250"));
@@ -60,12 +59,9 @@ async fn a_rate_limit_spans_all_relays_and_says_when_to_try_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_without_a_rate_asks_nobody() {
-    let relays =
-        relays("  - { name: flood, rate: 3/1h, helo: spam.example, then: tempfail }\n").await;
+    let relays = relays("  - { name: flood, rate: 3/1h, helo: spam.example, then: tempfail }\n").await;
     let to = "bob@served.example";
-    let response = relays[0]
-        .reply_to("192.0.2.1", "x@client.example", to)
-        .await;
+    let response = relays[0].reply_to("192.0.2.1", "x@client.example", to).await;
     assert!(response.starts_with("250"), "{response}");
     assert_eq!(relays[0].memory.entries(), 0);
 }
@@ -88,16 +84,9 @@ async fn greylisted_mail_passes_at_another_relay_when_it_comes_again() {
         }
     };
     timeout(TIMEOUT, again).await.unwrap();
-    let response = relays[0]
-        .reply_to("192.0.2.1", "y@client.example", to)
-        .await;
-    assert!(
-        response.starts_with("250"),
-        "its sender is known: {response}"
-    );
-    let response = relays[0]
-        .reply_to("192.0.2.1", "", "postmaster@served.example")
-        .await;
+    let response = relays[0].reply_to("192.0.2.1", "y@client.example", to).await;
+    assert!(response.starts_with("250"), "its sender is known: {response}");
+    let response = relays[0].reply_to("192.0.2.1", "", "postmaster@served.example").await;
     assert!(response.starts_with("250"), "{response}");
 }
 

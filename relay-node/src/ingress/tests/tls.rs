@@ -6,9 +6,7 @@ use tokio::{io::AsyncReadExt, net::TcpSocket};
 async fn the_key_exchange_is_post_quantum() {
     let relay = Relay::start(Kind::Durable).await;
     let mut client = relay.mx().await;
-    let (code, text) = client
-        .mail("x@client.example", "bob@served.example", &body(100))
-        .await;
+    let (code, text) = client.mail("x@client.example", "bob@served.example", &body(100)).await;
     assert_eq!(code, 250, "{text}");
     let (enqueue, stored) = relay.kept.lock().unwrap().pop().unwrap();
     let tls = enqueue.entry.unwrap().tls.unwrap();
@@ -62,12 +60,7 @@ async fn clients_are_remembered_that_never_get_to_tls_and_no_others() {
     assert_eq!(
         recorded,
         [
-            expected(
-                "127.0.0.2",
-                "printer",
-                "scan@own.example",
-                "never began TLS"
-            ),
+            expected("127.0.0.2", "printer", "scan@own.example", "never began TLS"),
             expected("127.0.0.3", "odd.example", "", no_tls),
         ]
     );
@@ -80,13 +73,8 @@ async fn implicit_tls_ports_send_no_plaintext() {
         let mut tcp = TcpStream::connect(port).await.unwrap();
         tcp.write_all(b"EHLO client.example\r\n").await.unwrap();
         let mut received = Vec::new();
-        let _ = timeout(TIMEOUT, tcp.read_to_end(&mut received))
-            .await
-            .unwrap();
+        let _ = timeout(TIMEOUT, tcp.read_to_end(&mut received)).await.unwrap();
         // The client receives at most a TLS alert (RFC 8446 section 6).
-        assert!(
-            matches!(received[..], [] | [21, _, _, 0, 2, _, _]),
-            "{received:?}"
-        );
+        assert!(matches!(received[..], [] | [21, _, _, 0, 2, _, _]), "{received:?}");
     }
 }

@@ -1,8 +1,6 @@
 //! Takes an answer from the pick-up page through a transaction, like mail from outside.
 use crate::{
-    accept::{
-        Acceptor, Client, IdempotencyKey, PickupSession, Refused, RequestMemory, Transaction,
-    },
+    accept::{Acceptor, Client, IdempotencyKey, PickupSession, Refused, RequestMemory, Transaction},
     ingress::{api::BodyUnread, https::Visitor},
     letters::pickup::pages::{AnswerProblem, Answering, Site},
 };
@@ -44,32 +42,17 @@ pub(super) async fn submit(
         Err(response) => return unread(*response),
     };
     let max_bytes = site.max_answer_bytes().min(acceptor.max_request_bytes());
-    let (form, memory) = match Box::pin(receive(
-        &acceptor, &answering, &visitor, &fields, body, max_bytes,
-    ))
-    .await
-    {
+    let (form, memory) = match Box::pin(receive(&acceptor, &answering, &visitor, &fields, body, max_bytes)).await {
         Ok(received) => received,
         Err(problem) => return unread(answering.failed(problem, String::new())),
     };
     // The transaction must reach its end even if the browser disconnects.
-    let (tasks, fallback) = (
-        answering.tasks().clone(),
-        answering.failed(AnswerProblem::Deferred, String::new()),
-    );
+    let (tasks, fallback) = (answering.tasks().clone(), answering.failed(AnswerProblem::Deferred, String::new()));
     let sending = tasks.spawn(async move {
         let (content, digest) = blocking::in_place(|| answering.write(&form));
         let AnswerForm { text, files } = form;
         drop(files);
-        match Box::pin(queue(
-            acceptor,
-            &answering,
-            visitor,
-            (content.into(), memory),
-            &digest,
-        ))
-        .await
-        {
+        match Box::pin(queue(acceptor, &answering, visitor, (content.into(), memory), &digest)).await {
             Ok(()) => answering.sent(),
             Err(problem) => answering.failed(problem, text),
         }
@@ -86,12 +69,7 @@ async fn receive(
     body: Body,
     max_bytes: usize,
 ) -> Result<(AnswerForm, RequestMemory), AnswerProblem> {
-    let field = |name| {
-        fields
-            .get(name)
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default()
-    };
+    let field = |name| fields.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let length = field(header::CONTENT_LENGTH).parse().unwrap_or(max_bytes);
     if length > max_bytes {
         return Err(AnswerProblem::TooLarge);
@@ -100,14 +78,8 @@ async fn receive(
     visitor.extend_connection();
     let _upload = acceptor.reserve_unverified(length).await.map_err(refused)?;
     let body = timeout(UPLOAD_TIMEOUT, to_bytes(body, length)).await;
-    let body = body
-        .ok()
-        .and_then(Result::ok)
-        .ok_or(AnswerProblem::Incomplete)?;
-    let memory = acceptor
-        .reserve_request(body.len())
-        .await
-        .map_err(refused)?;
+    let body = body.ok().and_then(Result::ok).ok_or(AnswerProblem::Incomplete)?;
+    let memory = acceptor.reserve_request(body.len()).await.map_err(refused)?;
     match blocking::in_place(|| AnswerForm::parse(field(header::CONTENT_TYPE), body)) {
         Ok(form) => Ok((form, memory)),
         Err(FormFault::Malformed) => Err(AnswerProblem::Incomplete),
@@ -149,25 +121,14 @@ async fn queue(
         submitter: None,
         user: None,
         by_network: false,
-        pickup: Some(Box::new(PickupSession {
-            tx: answering.tx(),
-            domain: answering.address.domain.clone(),
-        })),
+        pickup: Some(Box::new(PickupSession { tx: answering.tx(), domain: answering.address.domain.clone() })),
     });
-    let parameters = MailParameters {
-        size: Some(content.len() as u64),
-        smtputf8: !content.is_ascii(),
-        ..MailParameters::default()
-    };
-    let mut transaction = Transaction::mail(acceptor, client, ReversePath::NULL, parameters)
-        .await
-        .map_err(refused)?;
+    let parameters =
+        MailParameters { size: Some(content.len() as u64), smtputf8: !content.is_ascii(), ..MailParameters::default() };
+    let mut transaction = Transaction::mail(acceptor, client, ReversePath::NULL, parameters).await.map_err(refused)?;
     // No submitter has an empty name.
     transaction.set_idempotency_key(IdempotencyKey::explicit("", digest, digest));
-    let begun = match transaction
-        .rcpt(answering.author.clone(), &RcptParameters::default())
-        .await
-    {
+    let begun = match transaction.rcpt(answering.author.clone(), &RcptParameters::default()).await {
         Ok(()) => transaction.data("HTTPS").await,
         Err(recipient) => Err(recipient.refused),
     };

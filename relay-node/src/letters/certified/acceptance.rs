@@ -45,30 +45,15 @@ impl Acceptance {
     fn new(mail: &[u8], lease: &Lease, policy: &PolicySnapshot) -> anyhow::Result<Self> {
         let (note, sealed) = read_offer(mail).context("the mail brings no offer")?;
         let offer = offer_of(&note).context("the offer cannot be read")?;
-        ensure!(
-            lease
-                .envelope
-                .recipients
-                .iter()
-                .any(|r| r.is_named(&offer.to)),
-            "the offer is for somebody else"
-        );
-        ensure!(
-            sha256(&sealed) == offer.sealed,
-            "the sealed message was changed"
-        );
+        ensure!(lease.envelope.recipients.iter().any(|r| r.is_named(&offer.to)), "the offer is for somebody else");
+        ensure!(sha256(&sealed) == offer.sealed, "the sealed message was changed");
         let domain = lease.envelope.destination.as_str();
         let answer = keys::accept(policy, domain, offer.id());
         let answer = answer.with_context(|| format!("{domain} has no DKIM key that is in use"))?;
         let recipient = offer.to.as_str();
-        let mut mail = DomainAcceptance { domain, recipient }
-            .compose(policy.domains().wording_style(recipient));
+        let mut mail = DomainAcceptance { domain, recipient }.compose(policy.domains().wording_style(recipient));
         mail.attach(answers::DOMAIN, answer.into_bytes());
-        Ok(Self {
-            offer,
-            mail,
-            require_tls: lease.envelope.parameters.require_tls,
-        })
+        Ok(Self { offer, mail, require_tls: lease.envelope.parameters.require_tls })
     }
 }
 
@@ -84,11 +69,7 @@ impl Certifier {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<Option<Acceptance>> {
-        if lease.certified != CertifiedMail::Offer
-            || !policy
-                .domains()
-                .accepts_certified(&lease.envelope.destination)
-        {
+        if lease.certified != CertifiedMail::Offer || !policy.domains().accepts_certified(&lease.envelope.destination) {
             return Ok(None);
         }
         let signed = if lease.content.size > MAX_OFFER {
@@ -124,9 +105,7 @@ impl Certifier {
                 fields: Vec::new(),
                 require_tls: acceptance.require_tls,
             };
-            self.context
-                .outbox
-                .send(addressing, acceptance.mail.clone())
+            self.context.outbox.send(addressing, acceptance.mail.clone())
         };
         match retry(send).await {
             Ok(()) => tracing::info!(tx, to, "certified message accepted for a domain"),

@@ -54,8 +54,7 @@ impl Certifier {
         policy: &PolicySnapshot,
     ) -> anyhow::Result<bool> {
         let mail = read_start(control, lease, MAX_ANSWER_BYTES).await?;
-        let (dsn, replied) =
-            blocking::if_large(mail.len(), || (OfferDsn::parse(&mail), answered(&mail)));
+        let (dsn, replied) = blocking::if_large(mail.len(), || (OfferDsn::parse(&mail), answered(&mail)));
         let reply = Reply {
             mail: &mail,
             is_whole: mail.len() as u64 == lease.content.size,
@@ -98,12 +97,7 @@ impl Certifier {
     /// Tells the author of a signed mail that is meant as an answer, but does not name its offer in
     /// In-Reply-To. The mail must quote the number of an open offer to its author, or bear a trusted
     /// signature, so that a forged From field causes nothing.
-    async fn explain_unthreaded(
-        &self,
-        lease: &Lease,
-        reply: Reply<'_>,
-        policy: &PolicySnapshot,
-    ) -> anyhow::Result<()> {
+    async fn explain_unthreaded(&self, lease: &Lease, reply: Reply<'_>, policy: &PolicySnapshot) -> anyhow::Result<()> {
         let Some((author, text)) = blocking::in_place(|| reply.statement()) else {
             return Ok(());
         };
@@ -115,15 +109,8 @@ impl Certifier {
             .collect();
         let now = world::now_ms() / 1000;
         let meant = blocking::in_place(|| {
-            let is_addressed = |d: &&Delivery| {
-                lease
-                    .envelope
-                    .recipients
-                    .iter()
-                    .any(|r| r.is_named(&d.offer.from))
-            };
-            let is_signed =
-                |d: &&Delivery| keys::check_signature(reply.mail, &d.offer, policy, now).is_ok();
+            let is_addressed = |d: &&Delivery| lease.envelope.recipients.iter().any(|r| r.is_named(&d.offer.from));
+            let is_signed = |d: &&Delivery| keys::check_signature(reply.mail, &d.offer, policy, now).is_ok();
             let quoted = open.iter().find(|d| text.names(&d.offer.id()));
             quoted.or_else(|| open.iter().find(is_addressed).filter(is_signed))
         });
@@ -146,18 +133,11 @@ impl Certifier {
             status: failure.status.map(|s| s.to_string()).unwrap_or_default(),
             diagnostic: failure.diagnostic.clone(),
         };
-        let ended = self.store.follow(v1::FollowOfferOp {
-            bounce: Some(bounce),
-            ..delivery.request()
-        });
+        let ended = self.store.follow(v1::FollowOfferOp { bounce: Some(bounce), ..delivery.request() });
         let record = ended.await?;
-        let has_ended =
-            record.bounce.is_some() || record.to_letter().state() == v1::LetterState::Undeliverable;
+        let has_ended = record.bounce.is_some() || record.to_letter().state() == v1::LetterState::Undeliverable;
         if has_ended {
-            tracing::info!(
-                tx = delivery.offer.tx,
-                "the offer of a certified message bounced"
-            );
+            tracing::info!(tx = delivery.offer.tx, "the offer of a certified message bounced");
         }
         Ok(has_ended)
     }
@@ -175,11 +155,7 @@ impl Certifier {
         };
         let fits = answer.offer == offer.id() && answer.speaks_for(&offer.to);
         if !fits || !keys::is_of_domain(&answer, policy, &self.context.resolver).await? {
-            tracing::warn!(
-                tx = offer.tx,
-                domain = answer.domain,
-                "an answer is not signed with a key of the domain"
-            );
+            tracing::warn!(tx = offer.tx, domain = answer.domain, "an answer is not signed with a key of the domain");
             return Ok(false);
         }
         self.record_answer(delivery, true, text, policy).await?;
@@ -229,34 +205,22 @@ impl Certifier {
         let state = record.map_or(State::Unspecified, v1::CertifiedRecord::state);
         // A different answer may have been recorded earlier, and only the first one counts.
         if state == State::Released && record.is_some_and(|record| record.answer == text) {
-            self.send_receipt(&delivery.offer, &recorded, policy)
-                .await?;
+            self.send_receipt(&delivery.offer, &recorded, policy).await?;
         }
         Ok(state)
     }
 
     /// Mails an explanation of why a reply does not count. It always goes to the recipient of the
     /// offer, whoever sent the reply.
-    async fn explain(
-        &self,
-        delivery: &Delivery,
-        fault: &AnswerFault,
-        policy: &PolicySnapshot,
-    ) -> anyhow::Result<()> {
+    async fn explain(&self, delivery: &Delivery, fault: &AnswerFault, policy: &PolicySnapshot) -> anyhow::Result<()> {
         let offer = &delivery.offer;
         tracing::info!(tx = offer.tx, why = ?fault, "an answer to a certified message does not count");
-        let counted = self.store.follow(v1::FollowOfferOp {
-            explained: true,
-            ..delivery.request()
-        });
+        let counted = self.store.follow(v1::FollowOfferOp { explained: true, ..delivery.request() });
         if counted.await?.explanations > MAX_EXPLANATIONS {
             return Ok(());
         }
         let id = message_id("record.message", &delivery.record.message)?;
-        let link = self
-            .context
-            .pickups
-            .offer_url(id, delivery.record.recipient);
+        let link = self.context.pickups.offer_url(id, delivery.record.recipient);
         let link = link.await?;
         let explanation = InvalidAnswer {
             sender: &offer.from,

@@ -8,9 +8,7 @@ use crate::{
         pickup::Pickups,
     },
     protection::{Lookup, MessageFacts, OutboundMessage, ProtectionFailure, Protector},
-    queue::lease::{
-        ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome,
-    },
+    queue::lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;
@@ -38,12 +36,8 @@ const MAX_OPEN_MS: u64 = 30 * 86_400_000;
 const RELEASE_PERIOD_SECONDS: u64 = 24 * 3600;
 /// The pauses between polls for an answer after an offer is sent. A domain that accepts
 /// automatically does so within this time, so the message is delivered in the same attempt.
-const POLL_PAUSES: [Duration; 4] = [
-    Duration::from_millis(300),
-    Duration::from_millis(700),
-    Duration::from_secs(2),
-    Duration::from_secs(3),
-];
+const POLL_PAUSES: [Duration; 4] =
+    [Duration::from_millis(300), Duration::from_millis(700), Duration::from_secs(2), Duration::from_secs(3)];
 /// The maximum number of messages that are sealed or checked concurrently. Each needs several
 /// copies in memory.
 const MAX_CONCURRENT_SEALS: usize = 2;
@@ -86,11 +80,7 @@ pub(crate) struct Partition {
 }
 
 /// Fetches the whole content of a leased message. It fails if that exceeds `max_bytes` bytes.
-pub(super) async fn read<C: ControlPlane>(
-    control: &C,
-    lease: &Lease,
-    max_bytes: u64,
-) -> anyhow::Result<Vec<u8>> {
+pub(super) async fn read<C: ControlPlane>(control: &C, lease: &Lease, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
     ensure!(lease.content.size <= max_bytes, "the message is too long");
     read_start(control, lease, usize::try_from(lease.content.size)?).await
 }
@@ -137,13 +127,7 @@ fn settled(to: &Mailbox, record: &anyhow::Result<v1::CertifiedRecord>) -> Option
 
 /// Returns the time to answer an offer. Every attempt gets the same result, and so signs the same offer.
 fn answer_period(lease: &Lease, policy: &PolicySnapshot) -> v1::LetterPeriod {
-    let lifetime = Lifetime::of(
-        lease,
-        policy
-            .destinations()
-            .retry(lease.envelope.destination.as_str())
-            .lifetime_ms,
-    );
+    let lifetime = Lifetime::of(lease, policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms);
     let period = lifetime.period_from(lifetime.begins_ms);
     v1::LetterPeriod {
         length_ms: period.length_ms.min(ANSWER_PERIOD_MS),
@@ -168,21 +152,14 @@ impl Certifier {
         lease: &Lease,
         policy: &PolicySnapshot,
     ) -> Partition {
-        let deliverable = || Partition {
-            settled: Vec::new(),
-            deliverable: lease.envelope.recipients.clone(),
-        };
+        let deliverable = || Partition { settled: Vec::new(), deliverable: lease.envelope.recipients.clone() };
         match lease.certified {
             CertifiedMail::Request => self.request(control, lease, policy).await,
             CertifiedMail::Answer => match self.answered(control, lease, policy).await {
                 Ok(false) => deliverable(),
-                Ok(true) => Partition {
-                    settled: taken(lease),
-                    deliverable: Vec::new(),
-                },
+                Ok(true) => Partition { settled: taken(lease), deliverable: Vec::new() },
                 Err(e) => Partition {
-                    settled: HopFailure::own((4, 3, 0), format!("certified: {e:#}"))
-                        .for_all(&lease.envelope),
+                    settled: HopFailure::own((4, 3, 0), format!("certified: {e:#}")).for_all(&lease.envelope),
                     deliverable: Vec::new(),
                 },
             },
@@ -192,12 +169,7 @@ impl Certifier {
 
     /// Handles a certified message: makes sure that each recipient has been sent an offer, and
     /// releases the message to those who accepted.
-    async fn request<C: ControlPlane>(
-        &self,
-        control: &C,
-        lease: &Lease,
-        policy: &PolicySnapshot,
-    ) -> Partition {
+    async fn request<C: ControlPlane>(&self, control: &C, lease: &Lease, policy: &PolicySnapshot) -> Partition {
         let mut states = Vec::with_capacity(lease.envelope.recipients.len());
         let mut sorted = Partition::default();
         for recipient in &lease.envelope.recipients {
@@ -208,9 +180,7 @@ impl Certifier {
             states.push((recipient, state));
         }
         let waits = |record: &anyhow::Result<v1::CertifiedRecord>| {
-            record
-                .as_ref()
-                .is_ok_and(|record| record.state() == State::Offered)
+            record.as_ref().is_ok_and(|record| record.state() == State::Offered)
         };
         for pause in POLL_PAUSES {
             if !states.iter().any(|(_, state)| waits(state)) {
@@ -291,9 +261,7 @@ impl Certifier {
         let message = read(control, lease, MAX_CERTIFIED_BYTES).await?;
         let id = lease.key.id;
         let tx = tx(id, recipient.number);
-        let protected = self
-            .protected_copy(lease, recipient, policy, &message)
-            .await?;
+        let protected = self.protected_copy(lease, recipient, policy, &message).await?;
         let copy = protected.as_deref().unwrap_or(&message);
         let secret = match &protected {
             Some(copy) => blocking::if_large(copy.len(), || Secret::of_copy(&key, &tx, copy)),
@@ -350,16 +318,10 @@ impl Certifier {
             to: &offer.to,
             addressed: Addressed::Mailbox,
             route: lease.envelope.route_of(recipient.number),
-            fields: vec![
-                (FIELD, offer.tx.clone()),
-                (TOKEN_FIELD, bounce_token(&offer)),
-            ],
+            fields: vec![(FIELD, offer.tx.clone()), (TOKEN_FIELD, bounce_token(&offer))],
             require_tls: lease.envelope.parameters.require_tls,
         };
-        let link = self
-            .context
-            .pickups
-            .new_offer_url(lease, recipient.number, &offer);
+        let link = self.context.pickups.new_offer_url(lease, recipient.number, &offer);
         let link = link.await?;
         let mail = compose_offer(&offer, note, sealed, link.as_deref(), deadline_ms, policy);
         self.context.outbox.send(addressing, mail).await?;
@@ -385,11 +347,7 @@ impl Certifier {
         let discovered = protector.look_up(policy, messages, Lookup::Delivery).await;
         blocking::in_place(|| {
             let facts = MessageFacts::of(message);
-            if !facts.is_encrypted
-                && !protector
-                    .pickups(policy, &outbound, &discovered, now)
-                    .is_empty()
-            {
+            if !facts.is_encrypted && !protector.pickups(policy, &outbound, &discovered, now).is_empty() {
                 return Ok(Some(WITHHELD_COPY.into()));
             }
             let plan = protector.plan(policy, &outbound, &facts, &discovered, now)?;
@@ -432,8 +390,7 @@ pub(super) fn compose_offer(
 /// Returns "delivered" outcomes for an answer or a bounce that this relay has consumed instead of
 /// relaying it.
 fn taken(lease: &Lease) -> Vec<RecipientOutcome> {
-    let mut outcomes =
-        HopFailure::own((2, 0, 0), "certified: answer recorded").for_all(&lease.envelope);
+    let mut outcomes = HopFailure::own((2, 0, 0), "certified: answer recorded").for_all(&lease.envelope);
     for outcome in &mut outcomes {
         outcome.kind = OutcomeKind::Delivered;
         outcome.dsn_passed_on = true;
@@ -448,16 +405,9 @@ mod tests {
 
     #[test]
     fn without_an_answer_from_the_log_nothing_is_delivered() {
-        let record = |state: State| v1::CertifiedRecord {
-            state: state.into(),
-            ..Default::default()
-        };
+        let record = |state: State| v1::CertifiedRecord { state: state.into(), ..Default::default() };
         let kind = |state: anyhow::Result<State>| {
-            settled(
-                &Mailbox::parse("bob@b.example").unwrap(),
-                &state.map(record),
-            )
-            .map(|failure| failure.kind)
+            settled(&Mailbox::parse("bob@b.example").unwrap(), &state.map(record)).map(|failure| failure.kind)
         };
         for (state, expected) in [
             (Ok(State::Released), None),
@@ -466,10 +416,7 @@ mod tests {
             (Ok(State::Unspecified), Some(OutcomeKind::Deferred)),
             (Ok(State::Refused), Some(OutcomeKind::Failed)),
             (Ok(State::Expired), Some(OutcomeKind::Failed)),
-            (
-                Err(anyhow::anyhow!("no quorum")),
-                Some(OutcomeKind::Deferred),
-            ),
+            (Err(anyhow::anyhow!("no quorum")), Some(OutcomeKind::Deferred)),
         ] {
             let text = format!("{state:?}");
             assert_eq!(kind(state), expected, "{text}");

@@ -42,8 +42,7 @@ pub(super) async fn is_of_domain(
         return Ok(keys.any(|k| k.selector == answer.selector && k.public_key == answer.key));
     }
     let name = format!("{}._domainkey.{}", answer.selector, answer.domain);
-    let has_key =
-        |text: &Vec<u8>| sealane_dkim::matches(&String::from_utf8_lossy(text), &answer.key);
+    let has_key = |text: &Vec<u8>| sealane_dkim::matches(&String::from_utf8_lossy(text), &answer.key);
     match resolver.texts(&name).await {
         Ok(texts) => Ok(texts.iter().any(has_key)),
         Err(Missing::NoDomain | Missing::NoData { .. }) => Ok(false),
@@ -63,17 +62,11 @@ fn documents<'a>(offer: &Offer, policy: &'a PolicySnapshot) -> Vec<&'a v1::Conte
 /// Returns the format of the signature on a person's recorded answer.
 pub(super) fn format_of(answer: &str) -> ContentFormat {
     let findings = sealane_content::check(answer.as_bytes(), &Trust::default(), 0);
-    findings
-        .first()
-        .map_or(ContentFormat::Smime, |found| found.kind)
+    findings.first().map_or(ContentFormat::Smime, |found| found.kind)
 }
 
 /// Returns the certificates or keys that are trusted for an answer in `format`, as one file.
-pub(super) fn trust_anchors(
-    format: ContentFormat,
-    offer: &Offer,
-    policy: &PolicySnapshot,
-) -> String {
+pub(super) fn trust_anchors(format: ContentFormat, offer: &Offer, policy: &PolicySnapshot) -> String {
     let mut file = String::new();
     for document in documents(offer, policy) {
         let text = match format {
@@ -115,9 +108,7 @@ pub(super) fn check_signature(
     let findings = sealane_content::check(mail, &trust, now);
     match findings.first() {
         Some(found) if found.signed == Signed::Pass => Ok(()),
-        Some(found) if !found.reason.is_empty() => {
-            Err(AnswerFault::BadSignature(found.reason.clone()))
-        }
+        Some(found) if !found.reason.is_empty() => Err(AnswerFault::BadSignature(found.reason.clone())),
         _ => Err(AnswerFault::Unsigned),
     }
 }

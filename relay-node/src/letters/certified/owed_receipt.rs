@@ -25,9 +25,7 @@ impl Certifier {
         let is_owed = match record.state() {
             State::Released if is_from_page => pickups.owes_receipt(id, record.recipient).await?,
             // Sending the receipt erases the summary.
-            State::Released => {
-                record.summary.is_some() && record.letter.as_deref().is_some_and(has_waited)
-            }
+            State::Released => record.summary.is_some() && record.letter.as_deref().is_some_and(has_waited),
             _ => false,
         };
         if !is_owed {

@@ -28,10 +28,7 @@ pub(super) fn summary(message: &[u8]) -> v1::CertifiedSummary {
         let text = decode_field_text(value.get(..MAX_FIELD_BYTES).unwrap_or(value));
         text.trim().chars().take(MAX_TEXT_CHARS).collect()
     };
-    v1::CertifiedSummary {
-        subject: text("Subject"),
-        message_id: text("Message-ID"),
-    }
+    v1::CertifiedSummary { subject: text("Subject"), message_id: text("Message-ID") }
 }
 
 /// Returns the queue id of the receipt for an accepted delivery. A shard remembers an id for an hour
@@ -58,9 +55,7 @@ impl Certifier {
         let anchors;
         let of_domain = DomainAnswer::parse(&record.answer);
         let accepted_by = if let Some(answer) = &of_domain {
-            AcceptedBy::Domain {
-                name: &answer.domain,
-            }
+            AcceptedBy::Domain { name: &answer.domain }
         } else if MailboxAnswer::parse(&record.answer).is_some() {
             AcceptedBy::Mailbox
         } else {

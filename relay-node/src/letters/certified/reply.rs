@@ -35,9 +35,7 @@ impl Reply<'_> {
         let is_automatic = self.is_automatic();
         // A program may answer for its owner, but only with the keyword: other words in automatic
         // mail were not written with this offer in mind.
-        let intent = text
-            .intent()
-            .filter(|_| !is_automatic || text.has_keyword());
+        let intent = text.intent().filter(|_| !is_automatic || text.has_keyword());
         let author = sealane_content::sender(self.mail).unwrap_or_default();
         let is_from_recipient = author.eq_ignore_ascii_case(&offer.to);
         let checked = match intent {
@@ -53,9 +51,7 @@ impl Reply<'_> {
             // Responding to automatic mail could start a loop (RFC 3834 section 2).
             Err(_) if is_automatic => ReplyMeaning::Nothing,
             // Correcting any other fault would not help.
-            Err(_) if !policy.trusts_signatures(&offer.to, &offer.from) => {
-                ReplyMeaning::Invalid(AnswerFault::NoTrust)
-            }
+            Err(_) if !policy.trusts_signatures(&offer.to, &offer.from) => ReplyMeaning::Invalid(AnswerFault::NoTrust),
             Err(fault) => ReplyMeaning::Invalid(fault),
         }
     }
@@ -80,27 +76,18 @@ impl Reply<'_> {
     ) -> Result<ReplyMeaning, AnswerFault> {
         keys::check_signature(self.mail, offer, policy, now)?;
         let text = str::from_utf8(self.mail).map_err(|_| AnswerFault::Unreadable)?;
-        Ok(ReplyMeaning::Answer {
-            accepts,
-            text: text.to_owned(),
-        })
+        Ok(ReplyMeaning::Answer { accepts, text: text.to_owned() })
     }
 
     fn is_automatic(&self) -> bool {
         let header = Header::parse(self.mail);
-        let value = |name: &str| {
-            header
-                .first(name)
-                .map(|field| field.text().to_ascii_lowercase())
-        };
+        let value = |name: &str| header.first(name).map(|field| field.text().to_ascii_lowercase());
         let is_bulk = |value: String| matches!(&*value, "bulk" | "junk" | "list" | "auto_reply");
         // Some programs send read receipts without any of the other marks.
         self.has_null_sender
             || value("Content-Type").is_some_and(|value| value.starts_with("multipart/report"))
             || value("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
             || value("Precedence").is_some_and(is_bulk)
-            || value("X-Autoreply")
-                .or_else(|| value("X-Autorespond"))
-                .is_some()
+            || value("X-Autoreply").or_else(|| value("X-Autorespond")).is_some()
     }
 }

@@ -17,17 +17,12 @@ impl Cluster {
     where
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        let call = |channel| {
-            call(CertifiedClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES))
-        };
+        let call = |channel| call(CertifiedClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES));
         self.0.ask(CALL_TIMEOUT, call).await
     }
 
     /// Records a new offer, or returns the existing record for this message and recipient.
-    pub(super) async fn offer(
-        &self,
-        offer: v1::OfferMessageOp,
-    ) -> anyhow::Result<v1::CertifiedRecord> {
+    pub(super) async fn offer(&self, offer: v1::OfferMessageOp) -> anyhow::Result<v1::CertifiedRecord> {
         let call = |mut client: CertifiedClient<NodeChannel>| {
             let offer = offer.clone();
             async move { client.offer(offer).await }
@@ -37,10 +32,7 @@ impl Cluster {
 
     /// Returns the current record of an offer. If `delivery.sent` is set, also marks the offer as
     /// sent.
-    pub(super) async fn follow(
-        &self,
-        delivery: v1::FollowOfferOp,
-    ) -> anyhow::Result<v1::CertifiedRecord> {
+    pub(super) async fn follow(&self, delivery: v1::FollowOfferOp) -> anyhow::Result<v1::CertifiedRecord> {
         let call = |mut client: CertifiedClient<NodeChannel>| {
             let delivery = delivery.clone();
             async move { client.follow(delivery).await }
@@ -49,10 +41,7 @@ impl Cluster {
     }
 
     /// Returns some open offers to `mailbox`.
-    pub(super) async fn find_offers(
-        &self,
-        mailbox: &str,
-    ) -> anyhow::Result<Vec<v1::CertifiedRecord>> {
+    pub(super) async fn find_offers(&self, mailbox: &str) -> anyhow::Result<Vec<v1::CertifiedRecord>> {
         let call = |mut client: CertifiedClient<NodeChannel>| {
             let mailbox = mailbox.to_owned();
             async move { client.find_offers(v1::FindOffersRequest { mailbox }).await }
@@ -61,10 +50,7 @@ impl Cluster {
     }
 
     /// Records a recipient's answer to an offer.
-    pub(super) async fn answer(
-        &self,
-        answer: v1::AnswerOfferOp,
-    ) -> anyhow::Result<v1::CertifiedReply> {
+    pub(super) async fn answer(&self, answer: v1::AnswerOfferOp) -> anyhow::Result<v1::CertifiedReply> {
         let call = |mut client: CertifiedClient<NodeChannel>| {
             let answer = answer.clone();
             async move { client.answer(answer).await }

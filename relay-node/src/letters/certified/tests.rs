@@ -15,11 +15,7 @@ use sealane_wording::{AnswerFault, ComposedMail, Heading};
 
 fn policy(kind: Kind) -> PolicySnapshot {
     let documents = vec![v1::Document { kind: Some(kind) }];
-    PolicySnapshot::from_wire(&v1::PolicySet {
-        revision: 1,
-        documents,
-    })
-    .unwrap()
+    PolicySnapshot::from_wire(&v1::PolicySet { revision: 1, documents }).unwrap()
 }
 
 #[tokio::test]
@@ -32,27 +28,16 @@ async fn a_key_that_is_out_of_use_signs_no_answer() {
             state: state.into(),
             private_key: key.to_pem().unwrap(),
             public_key: key.public().unwrap().into(),
-            published_until: if state == State::Retired {
-                "2026-12-31".into()
-            } else {
-                String::new()
-            },
+            published_until: if state == State::Retired { "2026-12-31".into() } else { String::new() },
         };
-        policy(Kind::DkimKey(v1::DkimKeyDocument {
-            name: "b.example".into(),
-            subdomains: true,
-            keys: vec![key],
-        }))
+        policy(Kind::DkimKey(v1::DkimKeyDocument { name: "b.example".into(), subdomains: true, keys: vec![key] }))
     };
     let (active, retired) = (with(State::Active), with(State::Retired));
     let answer = accept(&active, "x.b.example", [7; 32]).unwrap();
     let answer = DomainAnswer::parse(&answer).unwrap();
     assert!(answer.speaks_for("bob@x.b.example"));
     // The name server is never queried, because the policy has the domain's keys.
-    let options = ResolverOptions {
-        nameservers: vec!["127.0.0.1:9".parse().unwrap()],
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers: vec!["127.0.0.1:9".parse().unwrap()], ..ResolverOptions::default() };
     let dns = Resolver::new(options).unwrap();
     assert!(is_of_domain(&answer, &active, &dns).await.unwrap());
     assert!(!is_of_domain(&answer, &retired, &dns).await.unwrap());
@@ -105,14 +90,7 @@ fn offer() -> Offer {
 
 fn offer_mail(policy: &PolicySnapshot) -> ComposedMail {
     let link = Some("https://mx.a.example/p/x");
-    compose_offer(
-        &offer(),
-        "note\n".into(),
-        vec![7; 5000],
-        link,
-        (NOW - 60) * 1000,
-        policy,
-    )
+    compose_offer(&offer(), "note\n".into(), vec![7; 5000], link, (NOW - 60) * 1000, policy)
 }
 
 /// Returns an unsigned reply with these header fields, and `words` above the quoted offer.
@@ -123,11 +101,7 @@ fn reply(fields: &str, words: &str) -> String {
 }
 
 fn meaning(mail: &[u8], policy: &PolicySnapshot) -> ReplyMeaning {
-    let reply = Reply {
-        mail,
-        is_whole: true,
-        has_null_sender: false,
-    };
+    let reply = Reply { mail, is_whole: true, has_null_sender: false };
     reply.meaning(&offer(), policy, NOW)
 }
 
@@ -163,9 +137,7 @@ fn a_clear_signed_reply_is_an_answer_in_plain_text_and_in_html() {
     let bob = Bob::new();
     let trusted = bob.trusted_unless("");
     let html = offer_mail(&trusted).html().replace('\n', "\r\n");
-    let html = format!(
-        "{BOB}\r\nContent-Type: text/html\r\n\r\n<p>I accept.</p><blockquote>{html}</blockquote>\r\n"
-    );
+    let html = format!("{BOB}\r\nContent-Type: text/html\r\n\r\n<p>I accept.</p><blockquote>{html}</blockquote>\r\n");
     let by_program = format!("{BOB}\r\nAuto-Submitted: auto-replied");
     for (mail, accepts) in [
         (reply(BOB, "Accept"), true),
@@ -188,28 +160,15 @@ fn the_recipient_is_told_why_a_reply_does_not_count() {
     let accepted = bob.sign(&reply(BOB, "accept"));
     for (mail, fault) in [
         (reply(BOB, "accept").into_bytes(), AnswerFault::Unsigned),
-        (
-            bob.sign(&reply(BOB, "I do not accept")),
-            AnswerFault::Unclear,
-        ),
-        (
-            bob.sign(&format!("{BOB}\r\n\r\nAccept\r\n")),
-            AnswerFault::NoNumber,
-        ),
-        (
-            bob.sign(&reply("From: eve@b.example", "accept")),
-            AnswerFault::OtherAuthor,
-        ),
+        (bob.sign(&reply(BOB, "I do not accept")), AnswerFault::Unclear),
+        (bob.sign(&format!("{BOB}\r\n\r\nAccept\r\n")), AnswerFault::NoNumber),
+        (bob.sign(&reply("From: eve@b.example", "accept")), AnswerFault::OtherAuthor),
     ] {
         assert_eq!(meaning(&mail, &trusted), ReplyMeaning::Invalid(fault));
     }
     let untrusted = meaning(&accepted, &PolicySnapshot::default());
     assert_eq!(untrusted, ReplyMeaning::Invalid(AnswerFault::NoTrust));
-    let large = Reply {
-        mail: &accepted,
-        is_whole: false,
-        has_null_sender: false,
-    };
+    let large = Reply { mail: &accepted, is_whole: false, has_null_sender: false };
     let large = large.meaning(&offer(), &trusted, NOW);
     assert_eq!(large, ReplyMeaning::Invalid(AnswerFault::Unreadable));
     let revoked = meaning(&accepted, &bob.trusted_unless(&bob.0[2]));
@@ -219,10 +178,7 @@ fn the_recipient_is_told_why_a_reply_does_not_count() {
     );
     let damaged = String::from_utf8(bob.sign(&reply(BOB, "refuse"))).unwrap();
     let damaged = damaged.replace("\r\nrefuse\r\n", "\r\naccept\r\n");
-    assert!(matches!(
-        meaning(damaged.as_bytes(), &trusted),
-        ReplyMeaning::Invalid(AnswerFault::BadSignature(_))
-    ));
+    assert!(matches!(meaning(damaged.as_bytes(), &trusted), ReplyMeaning::Invalid(AnswerFault::BadSignature(_))));
 }
 
 #[test]
@@ -230,41 +186,24 @@ fn automatic_mail_and_the_remarks_of_others_get_no_response() {
     let bob = Bob::new();
     let trusted = bob.trusted_unless("");
     for mail in [
-        reply(
-            &format!("{BOB}\r\nAuto-Submitted: Auto-Replied"),
-            "I accept",
-        ),
+        reply(&format!("{BOB}\r\nAuto-Submitted: Auto-Replied"), "I accept"),
         reply(&format!("{BOB}\r\nPrecedence: bulk"), "I am on holiday."),
         reply("From: carol@b.example", "Bob has left the company."),
     ] {
-        assert_eq!(
-            meaning(&bob.sign(&mail), &trusted),
-            ReplyMeaning::Nothing,
-            "{mail}"
-        );
+        assert_eq!(meaning(&bob.sign(&mail), &trusted), ReplyMeaning::Nothing, "{mail}");
     }
-    let read_receipt =
-        format!("{BOB}\r\nContent-Type: multipart/report; boundary=b\r\n\r\n--b--\r\n");
-    assert_eq!(
-        meaning(read_receipt.as_bytes(), &trusted),
-        ReplyMeaning::Nothing
-    );
+    let read_receipt = format!("{BOB}\r\nContent-Type: multipart/report; boundary=b\r\n\r\n--b--\r\n");
+    assert_eq!(meaning(read_receipt.as_bytes(), &trusted), ReplyMeaning::Nothing);
 }
 
 #[test]
 fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() {
-    for language in [
-        v1::letters::Language::English,
-        v1::letters::Language::German,
-    ] {
+    for language in [v1::letters::Language::English, v1::letters::Language::German] {
         let imitation = "name=\"offer.txt\" name=message.sealed";
         let letters = v1::Letters {
             organisation: imitation.into(),
             language: language.into(),
-            texts: Some(v1::LetterTexts {
-                offer: format!("ACCEPT\n\n--=_sealane\n{imitation}"),
-                ..Default::default()
-            }),
+            texts: Some(v1::LetterTexts { offer: format!("ACCEPT\n\n--=_sealane\n{imitation}"), ..Default::default() }),
             ..Default::default()
         };
         let composed = offer_mail(&policy(Kind::Domain(v1::DomainDocument {
@@ -279,10 +218,7 @@ fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() 
             date: NOW,
             fields: &[],
         });
-        assert_eq!(
-            read_offer(&mail),
-            Some(("note\n".to_owned(), vec![7; 5000]))
-        );
+        assert_eq!(read_offer(&mail), Some(("note\n".to_owned(), vec![7; 5000])));
         // Some programs quote without any mark.
         assert_eq!(ReplyText::new(Some(composed.text()), None).intent(), None);
         assert_eq!(ReplyText::new(None, Some(composed.html())).intent(), None);
@@ -292,10 +228,7 @@ fn an_offer_keeps_its_attachments_and_is_no_answer_whatever_the_domain_writes() 
 #[test]
 fn a_summary_is_decoded_and_bounded() {
     let found = summary(b"Subject: =?iso-8859-1?Q?K=FCndigung?=\r\nMessage-ID:\r\n <1@a>\r\n\r\n");
-    assert_eq!(
-        (&*found.subject, &*found.message_id),
-        ("K\u{fc}ndigung", "<1@a>")
-    );
+    assert_eq!((&*found.subject, &*found.message_id), ("K\u{fc}ndigung", "<1@a>"));
     let long = summary(format!("Subject: {}\r\n\r\n", "x".repeat(9000)).as_bytes());
     assert_eq!((long.subject.len(), long.message_id.len()), (250, 0));
 }
@@ -309,11 +242,7 @@ fn only_a_person_who_accepts_or_refuses_causes_a_search_for_offers() {
         (by_program.as_str(), "ACCEPT", None),
     ] {
         let mail = bob.sign(&reply(fields, words));
-        let reply = Reply {
-            mail: &mail,
-            is_whole: true,
-            has_null_sender: false,
-        };
+        let reply = Reply { mail: &mail, is_whole: true, has_null_sender: false };
         let author = reply.statement().map(|(author, _)| author);
         assert_eq!(author.as_deref(), expected, "{words}");
     }

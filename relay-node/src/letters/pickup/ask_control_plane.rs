@@ -65,29 +65,16 @@ impl Pickups {
         let (this, link) = (self.clone(), link.clone());
         let visiting = async move {
             let _turn = turn;
-            let work = contain(
-                Scope::Connection,
-                Box::pin(this.act(&link, action, &policy)),
-            );
+            let work = contain(Scope::Connection, Box::pin(this.act(&link, action, &policy)));
             tokio::join!(work, sleep(MIN_VISIT_DURATION)).0
         };
-        match self
-            .context
-            .tasks
-            .spawn(visiting.instrument(debug_span!("pickup.visit")))
-            .await
-        {
+        match self.context.tasks.spawn(visiting.instrument(debug_span!("pickup.visit"))).await {
             Ok(Ok(visit)) => visit,
             _ => Err(unavailable("the visit failed")),
         }
     }
 
-    async fn act(
-        &self,
-        link: &Link,
-        action: Action,
-        policy: &PolicySnapshot,
-    ) -> Result<Visit, PickupError> {
+    async fn act(&self, link: &Link, action: Action, policy: &PolicySnapshot) -> Result<Visit, PickupError> {
         let (session, change) = match action {
             Action::Look(session) => (session, None),
             Action::Reply(session) => (session, Some((PickupAction::Reply, String::new()))),
@@ -97,12 +84,9 @@ impl Pickups {
             Action::Refuse(code) => (Bytes::new(), Some((PickupAction::Refuse, code))),
         };
         let subject = link.subject;
-        let mut reply = self
-            .step(link, PickupAction::Look, String::new(), session.clone())
-            .await?;
+        let mut reply = self.step(link, PickupAction::Look, String::new(), session.clone()).await?;
         let is_kept = reply.letter.as_deref().is_some_and(v1::Letter::is_readable);
-        let is_open =
-            is_kept || matches!(reply.state(), PickupState::Waiting | PickupState::Opened);
+        let is_open = is_kept || matches!(reply.state(), PickupState::Waiting | PickupState::Opened);
         let mut size = None;
         // A message that an administrator has removed or held must not count as opened.
         if is_kept || (is_open && subject.kind == PickupKind::Message) {
@@ -114,11 +98,7 @@ impl Pickups {
         let Some((action, code)) = change.filter(|_| is_open) else {
             return Ok(Visit { reply, size });
         };
-        let session = if action == PickupAction::Reply {
-            session
-        } else {
-            new_secret()
-        };
+        let session = if action == PickupAction::Reply { session } else { new_secret() };
         reply = self.step(link, action, code, session).await?;
         let (state, verdict) = (reply.state(), reply.verdict());
         if action == PickupAction::SendCode && verdict == PickupVerdict::Granted {
@@ -152,31 +132,13 @@ impl Pickups {
         self.client.advance(&op).await
     }
 
-    async fn mail_code(
-        &self,
-        link: &Link,
-        reply: &v1::PickupReply,
-        policy: &PolicySnapshot,
-    ) -> anyhow::Result<()> {
+    async fn mail_code(&self, link: &Link, reply: &v1::PickupReply, policy: &PolicySnapshot) -> anyhow::Result<()> {
         let registration = reply.registration.clone().unwrap_or_default();
-        let valid_until_ms = registration
-            .deadline_ms
-            .min(world::now_ms() + PICKUP_CODE_VALIDITY_MS);
+        let valid_until_ms = registration.deadline_ms.min(world::now_ms() + PICKUP_CODE_VALIDITY_MS);
         let (sender, style) = super::sender_of(&registration, policy);
-        let code = Code {
-            sender,
-            code: &reply.code,
-            valid_until: valid_until_ms / 1000,
-        };
+        let code = Code { sender, code: &reply.code, valid_until: valid_until_ms / 1000 };
         let mail = code.compose(style);
         // With the null sender there is no bounce, which would show the code to the message's sender.
-        self.mail(
-            v1::LetterMailKind::Code,
-            link.subject,
-            &registration,
-            "",
-            mail,
-        )
-        .await
+        self.mail(v1::LetterMailKind::Code, link.subject, &registration, "", mail).await
     }
 }

@@ -55,9 +55,7 @@ impl ContentReader {
         convert: impl FnOnce(Vec<u8>) -> (T, Vec<u8>) + Send + 'static,
     ) -> Result<(T, Bytes), PickupError> {
         let busy = || PickupError::Unavailable("too many messages are being read".to_owned());
-        let needed = usize::try_from(size)
-            .unwrap_or(usize::MAX)
-            .saturating_mul(COPIES);
+        let needed = usize::try_from(size).unwrap_or(usize::MAX).saturating_mul(COPIES);
         let reservation = self.memory.reserve(needed, WAIT_TIMEOUT).await;
         let reservation = reservation.ok_or_else(busy)?;
         let turn = timeout(WAIT_TIMEOUT, self.turns.clone().acquire_owned()).await;
@@ -70,17 +68,11 @@ impl ContentReader {
         bytes.shrink_to_fit();
         reservation.shrink_to(bytes.len());
         // Escapes and repeated images can make a response much larger than its message.
-        let lacking = bytes
-            .len()
-            .min(self.memory.size())
-            .saturating_sub(reservation.size());
+        let lacking = bytes.len().min(self.memory.size()).saturating_sub(reservation.size());
         if lacking > 0 {
             reservation.merge(self.memory.try_reserve(lacking).ok_or_else(busy)?);
         }
-        let body = ReservedBytes {
-            bytes,
-            _reservation: reservation,
-        };
+        let body = ReservedBytes { bytes, _reservation: reservation };
         Ok((other, Bytes::from_owner(body)))
     }
 }

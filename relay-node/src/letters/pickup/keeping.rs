@@ -72,8 +72,7 @@ impl Pickups {
             return Ok(letter);
         }
         let refusal = letter.last_result(notice).cloned().unwrap_or_default();
-        let keeping =
-            self.keep_accepted(lease, recipient.number, refusal.reply, refusal.tls, policy);
+        let keeping = self.keep_accepted(lease, recipient.number, refusal.reply, refusal.tls, policy);
         Ok(Box::pin(keeping).await?.map_or(letter, |kept| *kept))
     }
 
@@ -86,35 +85,20 @@ impl Pickups {
         is_copy: bool,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<v1::PickupReply> {
-        let subject = Subject {
-            id: lease.key.id,
-            recipient: recipient.number,
-            kind: PickupKind::Message,
-        };
+        let subject = Subject { id: lease.key.id, recipient: recipient.number, kind: PickupKind::Message };
         let plan = lease.plan.as_deref().cloned().unwrap_or_default();
         // Forwarded mail with a sender of ours may be a forgery, so the notice must not speak in that name.
-        let from = (lease.envelope.reverse_path.mailbox())
-            .filter(|from| !plan.forwarded || policy.is_outsider(from));
-        let usual_ms = policy
-            .destinations()
-            .retry(lease.envelope.destination.as_str())
-            .lifetime_ms;
+        let from = (lease.envelope.reverse_path.mailbox()).filter(|from| !plan.forwarded || policy.is_outsider(from));
+        let usual_ms = policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms;
         let lifetime = Lifetime::of(lease, plan.pickup_lifetime_ms(usual_ms));
         let period = lifetime.period_within(world::now_ms(), plan.link_lifetime_ms);
         let op = subject.op(Step::Register(v1::PickupRegistration {
-            sender: from.map_or_else(
-                || mailer_daemon(&self.context.outbox.hostname),
-                ToString::to_string,
-            ),
+            sender: from.map_or_else(|| mailer_daemon(&self.context.outbox.hostname), ToString::to_string),
             mailbox: recipient.mailbox.to_string(),
             deadline_ms: period.latest_end_ms,
             period_ms: period.length_ms,
             is_forwarded: plan.forwarded,
-            domain: if from.is_none() {
-                plan.protecting_domain
-            } else {
-                String::new()
-            },
+            domain: if from.is_none() { plan.protecting_domain } else { String::new() },
             ..new_registration(lease, recipient.number)
         }));
         let reply = self.client.advance(&op).await?;
@@ -127,12 +111,8 @@ impl Pickups {
         let domain = from.and_then(Mailbox::domain);
         let is_own = !is_copy && domain.is_some_and(|d| policy.protections().of(d).is_some());
         let reverse_path = if is_own { &registration.sender[..] } else { "" };
-        self.mail_notice(subject, &registration, reverse_path, policy)
-            .await?;
-        Ok(self
-            .client
-            .advance(&subject.op(Step::Notified(true)))
-            .await?)
+        self.mail_notice(subject, &registration, reverse_path, policy).await?;
+        Ok(self.client.advance(&subject.op(Step::Notified(true))).await?)
     }
 
     /// Mails the link at which a message can be read.
@@ -157,14 +137,7 @@ impl Pickups {
             link: &url,
         };
         let mail = notice.compose(style);
-        self.mail(
-            v1::LetterMailKind::Notice,
-            subject,
-            registration,
-            reverse_path,
-            mail,
-        )
-        .await?;
+        self.mail(v1::LetterMailKind::Notice, subject, registration, reverse_path, mail).await?;
         tracing::info!(message_id = %subject.id, to = registration.mailbox, "message kept for pick-up");
         Ok(())
     }
@@ -172,10 +145,7 @@ impl Pickups {
 
 /// Returns an outcome with the mark by which the queue knows that the recipient picks the message up.
 pub(super) fn outcome(recipient: &LeasedRecipient, result: &HopFailure) -> RecipientOutcome {
-    RecipientOutcome {
-        protection: PICKUP_PROTECTION.to_owned(),
-        ..result.for_recipient(recipient.number)
-    }
+    RecipientOutcome { protection: PICKUP_PROTECTION.to_owned(), ..result.for_recipient(recipient.number) }
 }
 
 /// Returns the letter of a link to a message, also from a cluster that does not store letters yet.
@@ -210,11 +180,7 @@ mod tests {
             (PickupState::Closed, 5, OutcomeKind::Delivered),
             (PickupState::Expired, 0, OutcomeKind::Failed),
         ] {
-            let mut reply = v1::PickupReply {
-                state: state.into(),
-                opened_at_ms,
-                ..Default::default()
-            };
+            let mut reply = v1::PickupReply { state: state.into(), opened_at_ms, ..Default::default() };
             reply.registration.get_or_insert_default().deadline_ms = 9;
             let result = letter::result(&to, &letter_of(reply), 7);
             assert_eq!(result.kind, expected, "{state:?}");

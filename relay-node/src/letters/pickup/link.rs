@@ -48,9 +48,7 @@ impl fmt::Debug for Link {
 impl Link {
     /// Parses the last segment of a link's path, in any letter case.
     pub(crate) fn parse(token: &str) -> Option<Self> {
-        let bytes = BASE32_NOPAD
-            .decode(token.to_ascii_uppercase().as_bytes())
-            .ok()?;
+        let bytes = BASE32_NOPAD.decode(token.to_ascii_uppercase().as_bytes()).ok()?;
         let (id, rest) = bytes.split_first_chunk::<16>()?;
         let (&[high, low, kind], secret) = rest.split_first_chunk::<3>()?;
         let subject = Subject {
@@ -58,26 +56,17 @@ impl Link {
             recipient: u16::from_be_bytes([high, low]).into(),
             kind: PickupKind::try_from(i32::from(kind)).ok()?,
         };
-        (secret.len() == 16 && subject.kind != PickupKind::Unspecified).then(|| Self {
-            subject,
-            secret: Bytes::copy_from_slice(secret),
-        })
+        (secret.len() == 16 && subject.kind != PickupKind::Unspecified)
+            .then(|| Self { subject, secret: Bytes::copy_from_slice(secret) })
     }
 
     /// Returns the path of the link's page.
     pub(crate) fn path(&self) -> String {
-        let Subject {
-            id,
-            recipient,
-            kind,
-        } = self.subject;
+        let Subject { id, recipient, kind } = self.subject;
         let [_, _, high, low] = recipient.to_be_bytes();
         let [.., kind] = i32::from(kind).to_be_bytes();
         let bytes = [&id.as_bytes()[..], &[high, low, kind][..], &self.secret[..]].concat();
-        format!(
-            "{PREFIX}{}",
-            BASE32_NOPAD.encode(&bytes).to_ascii_lowercase()
-        )
+        format!("{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
     }
 }
 
@@ -135,10 +124,7 @@ mod tests {
         }
         assert!(!format!("{link:?}").contains("sixteen"));
         let reply = format!("URL https://a.example{path} is listed");
-        assert_eq!(
-            hide_links(&reply),
-            "URL https://a.example/pickup/... is listed"
-        );
+        assert_eq!(hide_links(&reply), "URL https://a.example/pickup/... is listed");
     }
 
     #[test]

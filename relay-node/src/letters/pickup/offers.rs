@@ -13,11 +13,7 @@ use sealane_types::MessageId;
 use sealane_wire::v1::{self, PickupKind, PickupState, pickup_op::Step};
 
 fn subject(id: MessageId, recipient: u32) -> Subject {
-    Subject {
-        id,
-        recipient,
-        kind: PickupKind::Offer,
-    }
+    Subject { id, recipient, kind: PickupKind::Offer }
 }
 
 impl Pickups {
@@ -43,16 +39,11 @@ impl Pickups {
     }
 
     /// Returns the URL that an offer was mailed with, if it has one and is still open.
-    pub(crate) async fn offer_url(
-        &self,
-        id: MessageId,
-        recipient: u32,
-    ) -> Result<Option<String>, PickupError> {
+    pub(crate) async fn offer_url(&self, id: MessageId, recipient: u32) -> Result<Option<String>, PickupError> {
         if self.context.url.is_none() {
             return Ok(None);
         }
-        self.open_url(subject(id, recipient), Step::Notified(false))
-            .await
+        self.open_url(subject(id, recipient), Step::Notified(false)).await
     }
 
     async fn open_url(&self, subject: Subject, step: Step) -> Result<Option<String>, PickupError> {
@@ -83,18 +74,10 @@ impl Pickups {
         if self.context.url.is_none() || self.client.advance(&look).await?.letter.is_none() {
             return Ok(None);
         }
-        let lifetime = Lifetime::of(
-            lease,
-            policy
-                .destinations()
-                .retry(lease.envelope.destination.as_str())
-                .lifetime_ms,
-        );
-        let keeping = v1::PickupKeeping {
-            until_ms: lifetime.period_from(world::now_ms()).latest_end_ms,
-            reply: refusal,
-            tls,
-        };
+        let lifetime =
+            Lifetime::of(lease, policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms);
+        let keeping =
+            v1::PickupKeeping { until_ms: lifetime.period_from(world::now_ms()).latest_end_ms, reply: refusal, tls };
         let keep = subject.op(Step::Keep(Box::new(keeping)));
         let letter = self.client.advance(&keep).await?.letter;
         Ok(letter.filter(|letter| letter.is_kept))
@@ -111,10 +94,7 @@ impl Pickups {
     ) -> RecipientOutcome {
         let subject = subject(lease.key.id, recipient.number);
         let notify = async {
-            let link = self
-                .client
-                .advance(&subject.op(Step::Notified(false)))
-                .await?;
+            let link = self.client.advance(&subject.op(Step::Notified(false))).await?;
             let registration = link.registration.unwrap_or_default();
             self.mail_notice(subject, &registration, "", policy).await
         };
@@ -122,21 +102,13 @@ impl Pickups {
             && !recipient.awaits_pickup
             && let Err(e) = notify.await
         {
-            return HopFailure::own((4, 3, 0), format!("pick-up: {e:#}"))
-                .for_recipient(recipient.number);
+            return HopFailure::own((4, 3, 0), format!("pick-up: {e:#}")).for_recipient(recipient.number);
         }
-        outcome(
-            recipient,
-            &letter::result(&recipient.mailbox, kept, world::now_ms()),
-        )
+        outcome(recipient, &letter::result(&recipient.mailbox, kept, world::now_ms()))
     }
 
     /// Returns whether no receipt has been mailed yet for an offer that was accepted on its page.
-    pub(crate) async fn owes_receipt(
-        &self,
-        id: MessageId,
-        recipient: u32,
-    ) -> Result<bool, PickupError> {
+    pub(crate) async fn owes_receipt(&self, id: MessageId, recipient: u32) -> Result<bool, PickupError> {
         let op = subject(id, recipient).op(Step::Notified(false));
         let reply = self.client.advance(&op).await?;
         // A deposed leader may not know of the answer yet, so the state need not be `Accepted`.
@@ -144,11 +116,7 @@ impl Pickups {
     }
 
     /// Records that the receipt has been mailed.
-    pub(crate) async fn note_receipt(
-        &self,
-        id: MessageId,
-        recipient: u32,
-    ) -> Result<(), PickupError> {
+    pub(crate) async fn note_receipt(&self, id: MessageId, recipient: u32) -> Result<(), PickupError> {
         let op = subject(id, recipient).op(Step::Notified(true));
         self.client.advance(&op).await.map(drop)
     }

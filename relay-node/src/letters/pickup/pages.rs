@@ -87,12 +87,7 @@ async fn style_sheet() -> Response {
     headers::response(StatusCode::OK, content_type, STYLE_SHEET.into())
 }
 
-async fn show(
-    State(site): State<Site>,
-    Path(token): Path<String>,
-    uri: Uri,
-    fields: HeaderMap,
-) -> Response {
+async fn show(State(site): State<Site>, Path(token): Path<String>, uri: Uri, fields: HeaderMap) -> Response {
     let look = Action::Look(headers::session(&fields));
     let (link, visit, screens) = match site.visit(&token, look, &fields).await {
         Ok(found) => found,
@@ -117,11 +112,7 @@ async fn show(
         writer.qualify_author(&mut page, &visit);
         let addresses = answers.addresses(&Conversation::of(&message), &visit);
         let form = addresses.map(|(author, _)| {
-            writer.answer_form(
-                author.as_given(),
-                &answer::token(&session),
-                answers.max_answer_bytes(),
-            )
+            writer.answer_form(author.as_given(), &answer::token(&session), answers.max_answer_bytes())
         });
         writer.offer_answer(&mut page, form);
         ((), page.html().into_bytes())
@@ -132,12 +123,7 @@ async fn show(
     }
 }
 
-async fn show_body(
-    State(site): State<Site>,
-    Path(token): Path<String>,
-    uri: Uri,
-    fields: HeaderMap,
-) -> Response {
+async fn show_body(State(site): State<Site>, Path(token): Path<String>, uri: Uri, fields: HeaderMap) -> Response {
     let look = Action::Look(headers::session(&fields));
     let (link, visit, screens) = match site.visit(&token, look, &fields).await {
         Ok(found) => found,
@@ -154,12 +140,7 @@ async fn show_body(
     let render = move |message: Vec<u8>| {
         let mut page = writer.message(MessageView::of(&message), message.len(), until_ms);
         writer.qualify_author(&mut page, &visit);
-        (
-            (),
-            page.into_document(placement)
-                .unwrap_or_default()
-                .into_bytes(),
-        )
+        ((), page.into_document(placement).unwrap_or_default().into_bytes())
     };
     match site.pickups.contents.read(link.subject, size, render).await {
         Ok(((), html)) if html.is_empty() => headers::redirect(&link.path()),
@@ -168,19 +149,10 @@ async fn show_body(
     }
 }
 
-async fn submit(
-    State(site): State<Site>,
-    Path(token): Path<String>,
-    fields: HeaderMap,
-    body: Body,
-) -> Response {
+async fn submit(State(site): State<Site>, Path(token): Path<String>, fields: HeaderMap, body: Body) -> Response {
     let form = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await;
-    let action = form
-        .ok()
-        .and_then(Result::ok)
-        .and_then(|form| action(&form));
-    let (is_malformed, asks_for_code) =
-        (action.is_none(), matches!(action, Some(Action::SendCode)));
+    let action = form.ok().and_then(Result::ok).and_then(|form| action(&form));
+    let (is_malformed, asks_for_code) = (action.is_none(), matches!(action, Some(Action::SendCode)));
     let action = action.unwrap_or(Action::Look(Bytes::new()));
     let (link, visit, screens) = match site.visit(&token, action, &fields).await {
         Ok(found) => found,
@@ -221,20 +193,12 @@ async fn download(
     let extract = move |message: Vec<u8>| {
         let found = match file.as_str() {
             screens::WHOLE_MESSAGE => Some(("message.eml".to_owned(), message)),
-            index => index
-                .parse()
-                .ok()
-                .and_then(|n| MessageView::file(&message, n)),
+            index => index.parse().ok().and_then(|n| MessageView::file(&message, n)),
         };
         let (name, content) = found.unzip();
         (name, content.unwrap_or_default())
     };
-    match site
-        .pickups
-        .contents
-        .read(link.subject, size, extract)
-        .await
-    {
+    match site.pickups.contents.read(link.subject, size, extract).await {
         Ok((Some(name), content)) => headers::attachment(&name, content),
         Ok((None, _)) => screens.unknown().response(),
         Err(e) => failure(&screens, &e),

@@ -48,9 +48,7 @@ impl OutboundMessage {
             Omission::Forwarded
         } else if !matches!(facts.from, Ok(Some(_))) {
             Omission::NoAuthor
-        } else if (facts.from.iter().flatten())
-            .any(|from| !policy.may_send_as(&self.submitter, from))
-        {
+        } else if (facts.from.iter().flatten()).any(|from| !policy.may_send_as(&self.submitter, from)) {
             Omission::AuthorNotAllowed
         } else {
             Omission::NoSigningKey
@@ -58,12 +56,7 @@ impl OutboundMessage {
     }
 }
 
-fn why_in_clear(
-    recipient: &Addressee,
-    keys: &MessageKeys,
-    discovered: &DiscoveredKeys,
-    now: u64,
-) -> Omission {
+fn why_in_clear(recipient: &Addressee, keys: &MessageKeys, discovered: &DiscoveredKeys, now: u64) -> Omission {
     if recipient.owed.encryption == Encryption::Never {
         return recipient.stays_in_clear.unwrap_or(Omission::NotAsked);
     }

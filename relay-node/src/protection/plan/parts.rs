@@ -21,8 +21,7 @@ impl OutboundMessage {
     ) -> bool {
         let mut recipients = self.recipients.iter();
         recipients.len() > 1
-            && (self.by_form().len() > 1
-                || recipients.any(|r| is_encrypted_for(r, keys, discovered, now)))
+            && (self.by_form().len() > 1 || recipients.any(|r| is_encrypted_for(r, keys, discovered, now)))
     }
 
     /// Splits the message into those whose recipients can share a content.
@@ -36,22 +35,15 @@ impl OutboundMessage {
         if facts.is_encrypted {
             return vec![self.clone()];
         }
-        let parts = self
-            .by_form()
-            .into_iter()
-            .flat_map(|part| part.apart_from_blind_copies(keys, facts, discovered, now));
-        parts
-            .flat_map(|part| part.by_kind_of_key(keys, discovered, now))
-            .collect()
+        let parts =
+            self.by_form().into_iter().flat_map(|part| part.apart_from_blind_copies(keys, facts, discovered, now));
+        parts.flat_map(|part| part.by_kind_of_key(keys, discovered, now)).collect()
     }
 
     fn grouped<K: Ord>(&self, key: impl Fn(&Addressee) -> K) -> Vec<Self> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for recipient in &self.recipients {
-            groups
-                .entry(key(recipient))
-                .or_default()
-                .push(recipient.clone());
+            groups.entry(key(recipient)).or_default().push(recipient.clone());
         }
         groups.into_values().map(|group| self.to(group)).collect()
     }
@@ -60,23 +52,13 @@ impl OutboundMessage {
         self.grouped(|r| (r.stays_in_clear.is_some(), r.format))
     }
 
-    fn by_kind_of_key(
-        self,
-        keys: &MessageKeys,
-        discovered: &DiscoveredKeys,
-        now: u64,
-    ) -> Vec<Self> {
+    fn by_kind_of_key(self, keys: &MessageKeys, discovered: &DiscoveredKeys, now: u64) -> Vec<Self> {
         if self.requires_encryption() || !self.recipients.iter().any(|r| keys.is_separate(r)) {
             return vec![self];
         }
         self.grouped(|r| {
-            let chosen = keys
-                .choose(r, discovered, now)
-                .ok()
-                .filter(|_| r.owed.encryption != Encryption::Never);
-            chosen
-                .filter(|chosen| !chosen.is_empty())
-                .map(|chosen| chosen.certificate.is_some())
+            let chosen = keys.choose(r, discovered, now).ok().filter(|_| r.owed.encryption != Encryption::Never);
+            chosen.filter(|chosen| !chosen.is_empty()).map(|chosen| chosen.certificate.is_some())
         })
     }
 
@@ -94,30 +76,14 @@ impl OutboundMessage {
         let (apart, others): (Vec<_>, Vec<_>) = self.recipients.iter().cloned().partition(is_apart);
         // Acceptance stores as required what a Content rule has relied on. Delivery must still split alike.
         let is_only_preferred = others.iter().any(is_encrypted)
-            && others.iter().all(|r| {
-                r.owed.encryption < Encryption::Required || r.owed.is_required_by_plan_only
-            });
-        let (shared, in_clear) =
-            (others.into_iter()).partition(|r| !is_only_preferred || facts.shows(r));
-        let parts = [shared, in_clear]
-            .into_iter()
-            .chain(apart.into_iter().map(|r| vec![r]));
-        parts
-            .filter(|part: &Vec<_>| !part.is_empty())
-            .map(|part| self.to(part))
-            .collect()
+            && others.iter().all(|r| r.owed.encryption < Encryption::Required || r.owed.is_required_by_plan_only);
+        let (shared, in_clear) = (others.into_iter()).partition(|r| !is_only_preferred || facts.shows(r));
+        let parts = [shared, in_clear].into_iter().chain(apart.into_iter().map(|r| vec![r]));
+        parts.filter(|part: &Vec<_>| !part.is_empty()).map(|part| self.to(part)).collect()
     }
 }
 
-fn is_encrypted_for(
-    recipient: &Addressee,
-    keys: &MessageKeys,
-    discovered: &DiscoveredKeys,
-    now: u64,
-) -> bool {
-    let has_key = || {
-        keys.choose(recipient, discovered, now)
-            .is_ok_and(|chosen| !chosen.is_empty())
-    };
+fn is_encrypted_for(recipient: &Addressee, keys: &MessageKeys, discovered: &DiscoveredKeys, now: u64) -> bool {
+    let has_key = || keys.choose(recipient, discovered, now).is_ok_and(|chosen| !chosen.is_empty());
     recipient.owed.encryption != Encryption::Never && (recipient.owed.had_key || has_key())
 }

@@ -6,16 +6,14 @@ use std::collections::BTreeSet;
 
 /// Whether the recipient is known to have no key. A look-up that has failed does not show that.
 fn lacks_key(r: &Addressee, keys: &MessageKeys, discovered: &DiscoveredKeys, now: u64) -> bool {
-    keys.choose(r, discovered, now)
-        .is_ok_and(|chosen| chosen.is_empty())
+    keys.choose(r, discovered, now).is_ok_and(|chosen| chosen.is_empty())
 }
 
 impl OutboundMessage {
     /// Whether a document of any recipient has `encrypt.otherwise: pickup`.
     pub(crate) fn allows_pickup(&self, policy: &PolicySnapshot) -> bool {
         let documents = self.recipients.iter().flat_map(|r| &r.owed.documents);
-        (documents.filter_map(|domain| policy.protections().of(domain)))
-            .any(|rule| rule.document().pickup)
+        (documents.filter_map(|domain| policy.protections().of(domain))).any(|rule| rule.document().pickup)
     }
 
     /// Returns the indexes of the recipients whose missing key would make the message fail.
@@ -68,10 +66,7 @@ impl OutboundMessage {
     pub(crate) fn without(&self, indexes: &BTreeSet<usize>) -> Option<Self> {
         let mut rest = self.clone();
         let all = std::mem::take(&mut rest.recipients).into_iter().enumerate();
-        rest.recipients = all
-            .filter(|(n, _)| !indexes.contains(n))
-            .map(|(_, r)| r)
-            .collect();
+        rest.recipients = all.filter(|(n, _)| !indexes.contains(n)).map(|(_, r)| r).collect();
         (!rest.recipients.is_empty()).then_some(rest)
     }
 }

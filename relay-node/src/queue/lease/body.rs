@@ -8,11 +8,7 @@ impl Lease {
     /// Streams the message's content. If that does not match its checksum, an error takes the place of
     /// the last piece, so nobody gets the whole of it. The attempt is then deferred, which also drops the
     /// body from this relay's cache, and the next one reads it from the queue.
-    pub(crate) async fn fetch<C: ControlPlane>(
-        &self,
-        control: &C,
-        trace: TraceContext,
-    ) -> Result<Body, BodyError> {
+    pub(crate) async fn fetch<C: ControlPlane>(&self, control: &C, trace: TraceContext) -> Result<Body, BodyError> {
         let body = control.fetch_body(self, trace).await?;
         let (id, check) = (self.key.id, self.content.check.clone());
         if check.is_empty() || mutant!(SkipsBodyCheck) {

@@ -23,13 +23,8 @@ struct State {
 impl LeaseClock {
     /// Creates the clock for a lease that was received at `received` and lasts `length` from then.
     pub fn new(received: Instant, length: Duration) -> Self {
-        let state = State {
-            end: Some(received + length),
-            committed: false,
-        };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-        }
+        let state = State { end: Some(received + length), committed: false };
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -74,9 +69,7 @@ impl LeaseClock {
 
 impl State {
     fn remaining(&self) -> Duration {
-        self.end.map_or(Duration::ZERO, |end| {
-            end.saturating_duration_since(Instant::now())
-        })
+        self.end.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
     }
 }
 

@@ -11,11 +11,7 @@ use std::{future::Future, time::Duration};
 pub trait ControlPlane: Send + Sync + 'static {
     /// Streams the content of a leased message in pieces of at most 1 MiB. Each piece is read on
     /// demand. [`Lease::fetch`] also verifies it.
-    fn fetch_body(
-        &self,
-        lease: &Lease,
-        trace: TraceContext,
-    ) -> impl Future<Output = Result<Body, BodyError>> + Send;
+    fn fetch_body(&self, lease: &Lease, trace: TraceContext) -> impl Future<Output = Result<Body, BodyError>> + Send;
     /// Requests an extension of the lease.
     fn renew(&self, key: LeaseKey) -> impl Future<Output = Renewal> + Send;
     /// Tells operators that the attempt is waiting for a host. Best effort, never waits.
@@ -27,20 +23,13 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn until_recorded(&self, key: LeaseKey, max: usize) -> impl Future<Output = ()> + Send;
     /// Returns an unused lease. `spent` names a source address that has reached its warm-up limit,
     /// so that the message is leased to a relay with the alternative address.
-    fn give_back(
-        &self,
-        key: LeaseKey,
-        spent: Option<v1::SpentAddress>,
-    ) -> impl Future<Output = ()> + Send;
+    fn give_back(&self, key: LeaseKey, spent: Option<v1::SpentAddress>) -> impl Future<Output = ()> + Send;
     /// Returns an unused lease because its domain is hosted by `provider`, or by none if that is
     /// empty. The message is then scheduled under the right limits.
     fn correct_provider(&self, key: LeaseKey, provider: String);
     /// Counts a message against the daily warm-up limit of a source address. Returns whether it is
     /// within the limit, or `None` if the control plane does not answer.
-    fn count_warm_up(
-        &self,
-        asked: v1::CountWarmUpRequest,
-    ) -> impl Future<Output = Option<bool>> + Send;
+    fn count_warm_up(&self, asked: v1::CountWarmUpRequest) -> impl Future<Output = Option<bool>> + Send;
 }
 
 /// The content of a message, as a stream of pieces from the queue.

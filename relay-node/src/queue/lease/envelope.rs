@@ -70,8 +70,7 @@ impl LeasedRecipient {
     /// Whether `address` is this mailbox, or the alias that led to it.
     pub(crate) fn is_named(&self, address: &str) -> bool {
         let alias = self.orcpt.strip_prefix("rfc822;").unwrap_or_default();
-        address.eq_ignore_ascii_case(alias)
-            || address.eq_ignore_ascii_case(&self.mailbox.to_string())
+        address.eq_ignore_ascii_case(alias) || address.eq_ignore_ascii_case(&self.mailbox.to_string())
     }
 }
 
@@ -83,10 +82,7 @@ impl Envelope {
             destination: mailbox.domain()?.clone(),
             reverse_path: ReversePath::NULL,
             new_sender: None,
-            parameters: Parameters {
-                smtputf8: mailbox.is_international(),
-                ..Parameters::default()
-            },
+            parameters: Parameters { smtputf8: mailbox.is_international(), ..Parameters::default() },
             recipients: vec![LeasedRecipient {
                 number: 0,
                 mailbox,
@@ -109,11 +105,6 @@ impl Envelope {
 
     /// The number of this attempt, from 1.
     pub fn attempt(&self) -> u32 {
-        self.recipients
-            .iter()
-            .map(|r| r.attempts)
-            .max()
-            .unwrap_or(0)
-            .saturating_add(1)
+        self.recipients.iter().map(|r| r.attempts).max().unwrap_or(0).saturating_add(1)
     }
 }

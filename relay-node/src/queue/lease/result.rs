@@ -103,16 +103,8 @@ impl HopFailure {
     /// Creates a failure that we detected locally. It is permanent if the class of `status` is 5.
     pub(crate) fn own(status: (u8, u16, u16), text: impl Into<String>) -> Self {
         let (class, subject, detail) = status;
-        let kind = if class == 5 {
-            OutcomeKind::Failed
-        } else {
-            OutcomeKind::Deferred
-        };
-        let reply = Reply {
-            code: 0,
-            enhanced: Some(EnhancedStatus(class, subject, detail)),
-            text: text.into(),
-        };
+        let kind = if class == 5 { OutcomeKind::Failed } else { OutcomeKind::Deferred };
+        let reply = Reply { code: 0, enhanced: Some(EnhancedStatus(class, subject, detail)), text: text.into() };
         Self {
             kind,
             reply,
@@ -129,17 +121,8 @@ impl HopFailure {
     /// Creates the failure for a server that ended the session before MAIL. Only a rejection in the
     /// greeting can be permanent.
     pub(crate) fn session_refused(why: Failure) -> Self {
-        let kind = if why.permanent {
-            OutcomeKind::Failed
-        } else {
-            OutcomeKind::Deferred
-        };
-        Self {
-            kind,
-            stage: Stage::Connect,
-            login_caused: why.login_caused,
-            ..Self::refused(why.reply)
-        }
+        let kind = if why.permanent { OutcomeKind::Failed } else { OutcomeKind::Deferred };
+        Self { kind, stage: Stage::Connect, login_caused: why.login_caused, ..Self::refused(why.reply) }
     }
     /// Creates a temporary failure from `reply`, whatever its code, because the reply does not
     /// concern this message.
@@ -181,15 +164,8 @@ impl HopFailure {
     /// The same failure for every recipient of the lease.
     pub(crate) fn for_all(&self, envelope: &Envelope) -> Vec<RecipientOutcome> {
         let is_shared = envelope.recipients.len() > 1 && self.stage != Stage::Unknown;
-        let outcome = |number| RecipientOutcome {
-            is_shared,
-            ..self.for_recipient(number)
-        };
-        envelope
-            .recipients
-            .iter()
-            .map(|r| outcome(r.number))
-            .collect()
+        let outcome = |number| RecipientOutcome { is_shared, ..self.for_recipient(number) };
+        envelope.recipients.iter().map(|r| outcome(r.number)).collect()
     }
     /// Returns this failure as the outcome of the recipient with this index in the envelope.
     pub(crate) fn for_recipient(&self, number: u32) -> RecipientOutcome {
@@ -261,9 +237,7 @@ impl From<RecipientOutcome> for v1::RecipientReport {
                 let mailboxes = members.mailboxes.iter().map(|m| m.as_given().to_owned());
                 (mailboxes.collect(), members.paths.clone())
             }
-            Deferral::Retry | Deferral::Quarantine(_) | Deferral::RetryInSecret => {
-                Default::default()
-            }
+            Deferral::Retry | Deferral::Quarantine(_) | Deferral::RetryInSecret => Default::default(),
         };
         let outcome = match r.kind {
             OutcomeKind::Delivered => v1::Outcome::Delivered,
@@ -282,10 +256,7 @@ impl From<RecipientOutcome> for v1::RecipientReport {
                 tls_row: r.tls_row.map(|row| row.to_string()).unwrap_or_default(),
                 protection: r.protection,
                 handling: r.handling,
-                is_secret: matches!(
-                    r.deferral,
-                    Deferral::Quarantine(_) | Deferral::RetryInSecret
-                ),
+                is_secret: matches!(r.deferral, Deferral::Quarantine(_) | Deferral::RetryInSecret),
                 quarantine: match &r.deferral {
                     Deferral::Quarantine(reasons) => sanitize(reasons.as_bytes(), MAX_REPLY_BYTES),
                     _ => String::new(),

@@ -13,12 +13,7 @@ enum Difference {
 }
 
 impl Site {
-    fn with_difference(
-        &self,
-        rules: &Rules,
-        difference: &Difference,
-        revision: u64,
-    ) -> Arc<PolicySnapshot> {
+    fn with_difference(&self, rules: &Rules, difference: &Difference, revision: u64) -> Arc<PolicySnapshot> {
         let mut yaml = self.yaml(rules);
         let action = match difference {
             Difference::NewSender(required) => {
@@ -39,9 +34,7 @@ impl Site {
                 return self.policy_of(&yaml, revision, (0..OWN).filter(is_user));
             }
         };
-        yaml += &format!(
-            "---\nkind: Flow\nname: further\nrules: [{{ name: r, listener: submission, {action} }}]\n"
-        );
+        yaml += &format!("---\nkind: Flow\nname: further\nrules: [{{ name: r, listener: submission, {action} }}]\n");
         self.policy_of(&yaml, revision, 0..OWN)
     }
 }
@@ -49,20 +42,13 @@ impl Site {
 impl Case {
     fn difference(&self, seed: u64) -> Difference {
         let random = &mut StdRng::seed_from_u64(!seed);
-        let mut copies = self
-            .before
-            .archive
-            .iter()
-            .flat_map(|a| self.before.paths(*a, true))
-            .flatten();
+        let mut copies = self.before.archive.iter().flat_map(|a| self.before.paths(*a, true)).flatten();
         let has_group = copies.any(|address| self.before.members(address).is_some());
         match random.random_range(0..4) {
             0 | 1 if has_group => Difference::NoDirectory,
             0 => Difference::Copy(random.random_range(0..ADDRESSES)),
             1 => Difference::Route(random.random_range(0..ADDRESSES)),
-            _ => {
-                Difference::NewSender((0..ADDRESSES).filter(|_| random.random_bool(0.3)).collect())
-            }
+            _ => Difference::NewSender((0..ADDRESSES).filter(|_| random.random_bool(0.3)).collect()),
         }
     }
 
@@ -76,43 +62,25 @@ impl Case {
         fates: &Fates,
         after: &Arc<PolicySnapshot>,
     ) -> bool {
-        let is_protected = |fate: &Result<Arrival, _>| {
-            !fate
-                .as_ref()
-                .is_ok_and(|a| !a.is_encrypted && !a.has_smime_signature)
-        };
+        let is_protected =
+            |fate: &Result<Arrival, _>| !fate.as_ref().is_ok_and(|a| !a.is_encrypted && !a.has_smime_signature);
         if !fates.values().any(is_protected) {
             return false;
         }
         let difference = self.difference(seed);
-        site.relay
-            .apply(&site.with_difference(&self.before, &difference, 3 * seed + 3));
+        site.relay.apply(&site.with_difference(&self.before, &difference, 3 * seed + 3));
         let again = site.send(&self.letter).await;
-        let Some(queued) = again
-            .queued
-            .filter(|_| again.recipients == replies.recipients)
-        else {
+        let Some(queued) = again.queued.filter(|_| again.recipients == replies.recipients) else {
             return false;
         };
         site.relay.apply(after);
         site.answer(after, 0..OWN);
         let (changed, _) = site.deliver(&queued).await;
 
-        let accepted = self
-            .letter
-            .recipients
-            .iter()
-            .zip(&replies.recipients)
-            .filter(|(_, refusal)| refusal.is_none());
-        let mut paths: Vec<_> = accepted
-            .flat_map(|((to, _), _)| self.before.paths(*to, true))
-            .collect();
+        let accepted = self.letter.recipients.iter().zip(&replies.recipients).filter(|(_, refusal)| refusal.is_none());
+        let mut paths: Vec<_> = accepted.flat_map(|((to, _), _)| self.before.paths(*to, true)).collect();
         let requested = Addresses::from_iter(paths.iter().flat_map(|path| path.last().copied()));
-        let copies = self
-            .before
-            .archive
-            .iter()
-            .flat_map(|a| self.before.paths(*a, true));
+        let copies = self.before.archive.iter().flat_map(|a| self.before.paths(*a, true));
         // The sender's own recipients do not wait for the directory to say who else gets the message.
         // Nor does a copy that is reached without a group. Others take only the paths that still exist then.
         let later = self.before.archive.iter();
@@ -122,8 +90,7 @@ impl Case {
         let direct = Addresses::from_iter(direct.flat_map(|path| path.last().copied()));
         let is_known = |path: &Vec<_>| {
             let mailbox = path.last().unwrap();
-            let has_left =
-                requested.contains(mailbox) || (direct.contains(mailbox) && has_group(path));
+            let has_left = requested.contains(mailbox) || (direct.contains(mailbox) && has_group(path));
             difference != Difference::NoDirectory || (!has_left && later.contains(path))
         };
         paths.extend(copies.filter(is_known));
@@ -134,30 +101,17 @@ impl Case {
                 continue;
             };
             // Otherwise it may have been encrypted only because it shared its content with somebody.
-            let is_alone = changed
-                .keys()
-                .filter(|a| domain(**a) == domain(mailbox))
-                .count()
-                == 1;
-            let is_owed = self.is_named_by(
-                &(&self.before.require | &self.after.require),
-                &paths,
-                mailbox,
-            ) || (is_alone
-                && self.letter.is_from_our_domain()
-                && self.is_named_by(&(&self.before.prefer | &self.after.prefer), &paths, mailbox)
-                && fate.as_ref().is_ok_and(|then| then.is_encrypted));
-            assert!(
-                now.is_encrypted || !is_owed,
-                "u{mailbox} is in clear with {difference:?}"
-            );
+            let is_alone = changed.keys().filter(|a| domain(**a) == domain(mailbox)).count() == 1;
+            let is_owed = self.is_named_by(&(&self.before.require | &self.after.require), &paths, mailbox)
+                || (is_alone
+                    && self.letter.is_from_our_domain()
+                    && self.is_named_by(&(&self.before.prefer | &self.after.prefer), &paths, mailbox)
+                    && fate.as_ref().is_ok_and(|then| then.is_encrypted));
+            assert!(now.is_encrypted || !is_owed, "u{mailbox} is in clear with {difference:?}");
             let was_signed = self.before.signs
                 && self.letter.sender == ANN
                 && fate.as_ref().is_ok_and(|then| then.has_smime_signature);
-            assert!(
-                now.has_smime_signature || !was_signed,
-                "u{mailbox} is unsigned with {difference:?}"
-            );
+            assert!(now.has_smime_signature || !was_signed, "u{mailbox} is unsigned with {difference:?}");
         }
         true
     }

@@ -16,16 +16,9 @@ fn subtype<'a>(message: &'a Message<'_>) -> &'a str {
 
 /// Returns the DNS names of the keys in the DKIM-Signature fields.
 fn dkim_keys(message: &Message<'_>) -> Vec<String> {
-    let fields = message
-        .headers_raw()
-        .filter(|(name, _)| *name == "DKIM-Signature");
+    let fields = message.headers_raw().filter(|(name, _)| *name == "DKIM-Signature");
     let name = |(_, value): (&str, &str)| {
-        let tag = |name| {
-            value
-                .split(';')
-                .find_map(|tag| tag.trim().strip_prefix(name))
-                .unwrap()
-        };
+        let tag = |name| value.split(';').find_map(|tag| tag.trim().strip_prefix(name)).unwrap();
         format!("{}._domainkey.{}", tag("s="), tag("d="))
     };
     fields.map(name).collect()
@@ -37,41 +30,23 @@ fn der(certificate: &str) -> Vec<u8> {
 
 impl Site {
     /// `sent` is the message for `to`, and `read` what its key makes of that.
-    pub(super) fn judge_record(
-        &self,
-        to: Address,
-        (sent, read): (&str, &str),
-        record: &v1::Handling,
-        statement: &str,
-    ) {
+    pub(super) fn judge_record(&self, to: Address, (sent, read): (&str, &str), record: &v1::Handling, statement: &str) {
         let (sent, read) = (parse(sent), parse(read));
-        let recipient =
-            (subtype(&sent) == "pkcs7-mime").then(|| der(&self.identities[to].0.certificate));
+        let recipient = (subtype(&sent) == "pkcs7-mime").then(|| der(&self.identities[to].0.certificate));
         let signer = (subtype(&read) == "signed").then(|| der(&self.signer.certificate));
         if let Some(signer) = &signer {
             let signature = read.parts.last().unwrap().contents();
             assert!(signature.windows(signer.len()).any(|bytes| bytes == signer));
         }
-        let line = |name| {
-            lines(statement)
-                .find(|(own, _)| *own == name)
-                .map_or("", |(_, value)| value)
-        };
+        let line = |name| lines(statement).find(|(own, _)| *own == name).map_or("", |(_, value)| value);
         for (certificate, key, name, verb) in [
             (recipient, &record.encryption, "encryption", "encrypted"),
             (signer, &record.signature, "signature", "signed"),
         ] {
             let fingerprint = certificate.map(|der| HEXLOWER.encode(&sha256(&der)));
-            assert_eq!(
-                key.as_ref().map(v1::AppliedKey::fingerprint_text),
-                fingerprint
-            );
+            assert_eq!(key.as_ref().map(v1::AppliedKey::fingerprint_text), fingerprint);
             let claim = format!("smime {verb}");
-            assert_eq!(
-                statement.contains(&claim),
-                fingerprint.is_some(),
-                "{statement}"
-            );
+            assert_eq!(statement.contains(&claim), fingerprint.is_some(), "{statement}");
             match fingerprint {
                 Some(hash) => {
                     assert!(line(name).starts_with(&claim) && line(name).ends_with(&hash))
@@ -84,10 +59,7 @@ impl Site {
         let keys = dkim_keys(&sent);
         assert_eq!(record.dkim_keys, keys);
         match keys.is_empty() {
-            true => assert!(
-                line("dkim").starts_with("not signed by the relay: "),
-                "{statement}"
-            ),
+            true => assert!(line("dkim").starts_with("not signed by the relay: "), "{statement}"),
             false => assert_eq!(line("dkim"), format!("signed with {}", keys.join(", "))),
         }
     }

@@ -45,11 +45,7 @@ pub(super) fn anchors<'a>(
 }
 
 impl<'a> Anchor<'a> {
-    fn from_record(
-        record: &'a TlsaRecord,
-        chain: &'a [Certificate<'a>],
-        algorithms: Algorithms<'_>,
-    ) -> Option<Self> {
+    fn from_record(record: &'a TlsaRecord, chain: &'a [Certificate<'a>], algorithms: Algorithms<'_>) -> Option<Self> {
         if record.selector == 0 {
             let ca = Certificate::parse(&record.data)?;
             let is_issuer = chain.iter().any(|c| c.is_issued_by(&ca, algorithms));

@@ -20,22 +20,16 @@ impl<'a> Certificate<'a> {
         Some(Self { der, x509 })
     }
 
-    pub(super) fn is_issued_by(
-        &self,
-        issuer: &Certificate<'_>,
-        algorithms: Algorithms<'_>,
-    ) -> bool {
+    pub(super) fn is_issued_by(&self, issuer: &Certificate<'_>, algorithms: Algorithms<'_>) -> bool {
         self.x509.issuer().as_raw() == issuer.x509.subject().as_raw()
             && self.is_signed_by(issuer.x509.public_key().raw, algorithms)
     }
 
     /// Whether the key in this DER SubjectPublicKeyInfo made the signature.
     pub(super) fn is_signed_by(&self, spki: &[u8], algorithms: Algorithms<'_>) -> bool {
-        let (Ok((_, key)), Some(key_algorithm), Some(signature_algorithm)) = (
-            SubjectPublicKeyInfo::from_der(spki),
-            field(spki, 0),
-            field(self.der, 1),
-        ) else {
+        let (Ok((_, key)), Some(key_algorithm), Some(signature_algorithm)) =
+            (SubjectPublicKeyInfo::from_der(spki), field(spki, 0), field(self.der, 1))
+        else {
             return false;
         };
         let key = &key.subject_public_key.data;

@@ -45,14 +45,11 @@ pub(super) fn verify(
     for cas_below in 0..MAX_CHAIN {
         for anchor in anchors().filter(|a| level.iter().any(|c| a.issued(c, algorithms))) {
             match anchor {
-                Anchor::Certificate(ca) if !permits(&ca.x509, &name, cas_below) => {
-                    why = Other.because(CONSTRAINED)
-                }
+                Anchor::Certificate(ca) if !permits(&ca.x509, &name, cas_below) => why = Other.because(CONSTRAINED),
                 _ => return Ok(()),
             }
         }
-        let is_next =
-            |ca: &mut &Certificate<'_>| level.iter().any(|c| c.is_issued_by(ca, algorithms));
+        let is_next = |ca: &mut &Certificate<'_>| level.iter().any(|c| c.is_issued_by(ca, algorithms));
         let mut next: Vec<_> = unused.extract_if(.., is_next).collect();
         next.retain(|ca| {
             let checked = check_intermediate(&ca.x509, &name, cas_below, now);
@@ -98,27 +95,14 @@ fn check_server_use(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<
                 | ParsedExtension::NameConstraints(_)
         )
     });
-    if understood {
-        Ok(())
-    } else {
-        Err(Other.because("invalid certificate"))
-    }
+    if understood { Ok(()) } else { Err(Other.because("invalid certificate")) }
 }
 
-fn check_intermediate(
-    ca: &X509Certificate<'_>,
-    name: &str,
-    cas_below: usize,
-    now: UnixTime,
-) -> Result<(), Rejection> {
+fn check_intermediate(ca: &X509Certificate<'_>, name: &str, cas_below: usize, now: UnixTime) -> Result<(), Rejection> {
     check_server_use(ca, now)?;
     let usage = ca.key_usage().ok().flatten();
     let may_sign = ca.is_ca() && usage.is_none_or(|usage| usage.value.key_cert_sign());
-    if may_sign && permits(ca, name, cas_below) {
-        Ok(())
-    } else {
-        Err(Other.because(CONSTRAINED))
-    }
+    if may_sign && permits(ca, name, cas_below) { Ok(()) } else { Err(Other.because(CONSTRAINED)) }
 }
 
 /// Whether the path length and name constraints of `ca` allow a certificate for the host `name`.
@@ -142,9 +126,7 @@ fn is_within(name: &str, constraints: &NameConstraints<'_>) -> bool {
         return false;
     };
     let contains = |base: &String| match name.strip_suffix(base.as_str()) {
-        Some(rest) => {
-            rest.is_empty() || rest.ends_with('.') || base.is_empty() || base.starts_with('.')
-        }
+        Some(rest) => rest.is_empty() || rest.ends_with('.') || base.is_empty() || base.starts_with('.'),
         None => false,
     };
     (permitted.is_empty() || permitted.iter().any(contains)) && !excluded.iter().any(contains)
@@ -176,25 +158,15 @@ fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
 
 /// The first of the `wanted` names that the certificate has, in lower case. Common names count only
 /// if it has no DNS name (RFC 7672 section 3.2.3).
-fn matching_name(
-    leaf: &X509Certificate<'_>,
-    wanted: &[ServerName<'_>],
-) -> Result<String, Rejection> {
+fn matching_name(leaf: &X509Certificate<'_>, wanted: &[ServerName<'_>]) -> Result<String, Rejection> {
     let mut presented = dns_names(leaf);
     if presented.is_empty() {
         let common_names = leaf.subject().iter_common_name();
-        presented
-            .extend(common_names.map(|cn| String::from_utf8_lossy(cn.as_slice()).into_owned()));
+        presented.extend(common_names.map(|cn| String::from_utf8_lossy(cn.as_slice()).into_owned()));
     }
-    let hosts = wanted
-        .iter()
-        .filter(|name| matches!(name, ServerName::DnsName(_)));
-    let hosts: Vec<_> = hosts
-        .map(|name| name.to_str().to_ascii_lowercase())
-        .collect();
-    let found = hosts
-        .iter()
-        .find(|host| presented.iter().any(|id| identifies(id, host)));
+    let hosts = wanted.iter().filter(|name| matches!(name, ServerName::DnsName(_)));
+    let hosts: Vec<_> = hosts.map(|name| name.to_str().to_ascii_lowercase()).collect();
+    let found = hosts.iter().find(|host| presented.iter().any(|id| identifies(id, host)));
     found.cloned().ok_or_else(|| mismatch(&presented, &hosts))
 }
 
@@ -202,9 +174,7 @@ fn matching_name(
 /// and matches exactly one label. As in webpki, at least two labels must follow it.
 fn identifies(presented: &str, host: &str) -> bool {
     match (presented.strip_prefix("*."), host.split_once('.')) {
-        (Some(parent), Some((_, rest))) => {
-            parent.contains('.') && parent.eq_ignore_ascii_case(rest)
-        }
+        (Some(parent), Some((_, rest))) => parent.contains('.') && parent.eq_ignore_ascii_case(rest),
         _ => presented.eq_ignore_ascii_case(host),
     }
 }

@@ -18,10 +18,7 @@ fn chain(names: &[&str]) -> Chain {
         params.not_after = rcgen::date_time_ymd(2030, 1, 1);
     };
     let authority = Authority::with(dated);
-    Chain {
-        own: authority.issue_with(names, dated).der,
-        ca: authority.der,
-    }
+    Chain { own: authority.issue_with(names, dated).der, ca: authority.der }
 }
 
 /// Returns the TLSA record with these parameters for the certificate `of`.
@@ -36,12 +33,7 @@ fn record(usage: u8, selector: u8, matching: u8, of: &CertificateDer<'_>) -> Tls
         1 => Sha256::digest(selected).to_vec(),
         _ => Sha512::digest(selected).to_vec(),
     };
-    TlsaRecord {
-        usage,
-        selector,
-        matching,
-        data,
-    }
+    TlsaRecord { usage, selector, matching, data }
 }
 
 fn checked(chain: &[CertificateDer<'_>], record: TlsaRecord, year: u64) -> Result<(), String> {
@@ -61,12 +53,7 @@ fn every_selector_and_matching_type_finds_its_certificate() {
             let of = |usage, certificate| record(usage, selector, matching, certificate);
             assert_eq!(checked(&shown, of(3, &c.own), 2025), Ok(()), "{what:?}");
             assert_eq!(checked(&shown, of(2, &c.ca), 2025), Ok(()), "{what:?}");
-            for wrong in [
-                of(3, &other.own),
-                of(3, &c.ca),
-                of(2, &other.ca),
-                of(2, &c.own),
-            ] {
+            for wrong in [of(3, &other.own), of(3, &c.ca), of(2, &other.ca), of(2, &c.own)] {
                 let why = checked(&shown, wrong, 2025).unwrap_err();
                 assert_eq!(why, "no TLSA record matches the certificate", "{what:?}");
             }
@@ -80,10 +67,7 @@ fn names_and_dates_count_only_where_the_record_is_about_a_ca() {
     let shown = [c.own.clone(), c.ca.clone()];
     assert_eq!(checked(&shown, record(3, 1, 1, &c.own), 2040), Ok(()));
     let why = checked(&shown, record(2, 1, 1, &c.ca), 2025).unwrap_err();
-    assert!(
-        why.contains("is for other.example; wanted: mx.dest.example"),
-        "{why}"
-    );
+    assert!(why.contains("is for other.example; wanted: mx.dest.example"), "{why}");
     let c = chain(&["dest.example"]);
     let shown = [c.own.clone(), c.ca.clone()];
     assert_eq!(checked(&shown, record(2, 0, 1, &c.ca), 2025), Ok(()));
@@ -96,14 +80,8 @@ fn a_ca_that_signed_nothing_here_proves_nothing() {
     let (c, other) = (chain(&["mx.dest.example"]), chain(&[]));
     let shown = [c.own.clone(), other.ca.clone()];
     let why = checked(&shown, record(2, 0, 1, &other.ca), 2025).unwrap_err();
-    assert!(
-        why.starts_with("a TLSA record matches its CA, but "),
-        "{why}"
-    );
-    assert_eq!(
-        checked(&[], record(3, 0, 1, &c.own), 2025),
-        Err("no certificate".into())
-    );
+    assert!(why.starts_with("a TLSA record matches its CA, but "), "{why}");
+    assert_eq!(checked(&[], record(3, 0, 1, &c.own), 2025), Err("no certificate".into()));
 }
 
 /// The TLSA records that GnuTLS's `danetool` generates match our own.
@@ -144,9 +122,7 @@ fn another_program_publishes_the_same() {
             usage: number(0),
             selector: number(1),
             matching: number(2),
-            data: data_encoding::HEXLOWER
-                .decode(fields[3].as_bytes())
-                .unwrap(),
+            data: data_encoding::HEXLOWER.decode(fields[3].as_bytes()).unwrap(),
         };
         let shown = [c.own.clone(), c.ca.clone()];
         assert_eq!(checked(&shown, record, 2025), Ok(()), "{line}");

@@ -19,9 +19,7 @@ fn verified(own: &str, roots: &str, names: &[&str], year: u64) -> String {
     let chain = pem::certificates(own.as_bytes()).unwrap();
     let names: Vec<_> = names.iter().map(|n| (*n).to_owned()).collect();
     let requirement = CertificateRequirement::secure(&names, roots, "mx.example").unwrap();
-    let webpki = RootCertStore {
-        roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
-    };
+    let webpki = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     let now = Duration::from_secs((year - 1970) * 31_556_952);
     let evidence = CertificateVerifiers::new(identity::provider(), webpki).examine(
         &chain,
@@ -37,9 +35,7 @@ fn verified(own: &str, roots: &str, names: &[&str], year: u64) -> String {
 fn params(names: &[&str], common_name: &str, is_ca: IsCa) -> CertificateParams {
     let names: Vec<_> = names.iter().map(|n| (*n).to_owned()).collect();
     let mut params = CertificateParams::new(names).unwrap();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, common_name);
+    params.distinguished_name.push(DnType::CommonName, common_name);
     params.is_ca = is_ca;
     params.not_before = rcgen::date_time_ymd(2020, 1, 1);
     params.not_after = rcgen::date_time_ymd(2050, 1, 1);
@@ -105,9 +101,7 @@ fn a_name_counts_in_subject_alt_name_only_and_a_wildcard_is_one_whole_label() {
         (&["mx.*.example"], false),
         (&["*.example"], false),
     ] {
-        let own = authority.issue_with(names, |p| {
-            p.distinguished_name.push(DnType::CommonName, HOST)
-        });
+        let own = authority.issue_with(names, |p| p.distinguished_name.push(DnType::CommonName, HOST));
         let reason = verified(&own.certificate, &authority.pem, &[HOST], 2030);
         assert_eq!(reason.starts_with("secure:"), fits, "{names:?}: {reason}");
     }

@@ -28,9 +28,7 @@ impl Pki {
 
     /// Writes `NAME.crt` and `NAME.key`, and loads them.
     fn issue(&self, name: &str, usages: &[ExtendedKeyUsagePurpose]) -> Arc<Live<PeerCertificate>> {
-        let issued = self
-            .ca
-            .issue_with(&[HOST], |p| p.extended_key_usages = usages.to_vec());
+        let issued = self.ca.issue_with(&[HOST], |p| p.extended_key_usages = usages.to_vec());
         let files = PublicCertificate {
             certificate: self.folder.path().join(name).with_extension("crt"),
             key: self.folder.path().join(name).with_extension("key"),
@@ -41,11 +39,7 @@ impl Pki {
     }
 
     /// Connects to a new `openssl s_server` that demands a client certificate from the CA.
-    async fn ask_openssl(
-        &self,
-        connector: &TlsConnector,
-        requirement: &CertificateRequirement,
-    ) -> io::Result<()> {
+    async fn ask_openssl(&self, connector: &TlsConnector, requirement: &CertificateRequirement) -> io::Result<()> {
         let arguments = "s_server -accept 127.0.0.1:0 -rev -cert server.crt -key server.key \
                          -CAfile ca.crt -Verify 1 -verify_return_error";
         let mut server = Command::new("openssl")
@@ -98,12 +92,9 @@ async fn openssl_refuses_a_server_certificate_and_accepts_the_current_client_cer
 #[test]
 fn each_certificate_that_excludes_clients_causes_one_warning() {
     let (pki, warning) = (Pki::new(), UsageWarning::default());
-    for (usages, is_due) in [
-        (vec![ServerAuth], true),
-        (vec![ServerAuth], true),
-        (vec![ServerAuth, ClientAuth], false),
-        (vec![], false),
-    ] {
+    for (usages, is_due) in
+        [(vec![ServerAuth], true), (vec![ServerAuth], true), (vec![ServerAuth, ClientAuth], false), (vec![], false)]
+    {
         let pair = pki.issue("own", &usages).current().pair();
         assert_eq!(warning.is_due(&pair), is_due, "{usages:?}");
         assert!(!warning.is_due(&pair));

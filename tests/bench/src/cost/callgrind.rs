@@ -6,22 +6,11 @@ use anyhow::{Context, Result, ensure};
 use super::{Counts, probe::LIBRARY};
 
 /// The entry points of jemalloc that return memory. Rust, C and C++ all end up in these.
-const ALLOCATORS: [&str; 7] = [
-    "malloc",
-    "mallocx",
-    "calloc",
-    "realloc",
-    "rallocx",
-    "posix_memalign",
-    "aligned_alloc",
-];
+const ALLOCATORS: [&str; 7] = ["malloc", "mallocx", "calloc", "realloc", "rallocx", "posix_memalign", "aligned_alloc"];
 /// The functions that make a system call only under Valgrind, which has no vDSO.
 const CLOCKS: [&str; 2] = ["clock_gettime", "gettimeofday"];
 /// The functions that are called once for each gRPC message that is sent.
-const ENCODERS: [&str; 2] = [
-    "tonic::codec::encode::finish_encoding",
-    "sealane_wire::spliced::Segments::request",
-];
+const ENCODERS: [&str; 2] = ["tonic::codec::encode::finish_encoding", "sealane_wire::spliced::Segments::request"];
 
 /// Returns the instructions, system calls, allocations and gRPC messages of a profile. The instructions of
 /// the counters are left out.
@@ -29,13 +18,8 @@ const ENCODERS: [&str; 2] = [
 /// # Errors
 /// When it is no such profile.
 pub(super) fn counts(profile: &str) -> Result<Counts> {
-    let events = profile
-        .lines()
-        .find_map(|line| line.strip_prefix("events: "));
-    ensure!(
-        events.is_some_and(|events| events.starts_with("Ir sysCount")),
-        "the profile has the events {events:?}"
-    );
+    let events = profile.lines().find_map(|line| line.strip_prefix("events: "));
+    ensure!(events.is_some_and(|events| events.starts_with("Ir sysCount")), "the profile has the events {events:?}");
     let number = |text: Option<&str>| text.unwrap_or("0").parse::<f64>().context("a count");
     let (mut counts, mut object, mut function, mut callee) = (Counts::default(), "", "", "");
     let mut lines = profile.lines();

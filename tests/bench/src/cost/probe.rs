@@ -70,9 +70,7 @@ impl Probe {
     pub(super) fn reset(&self, pid: u32) -> Result<()> {
         monitor(pid, &["zero"])?;
         // The process has mapped the file, so it must not be truncated.
-        let mut file = fs::File::options()
-            .write(true)
-            .open(self.file(pid, "counts"))?;
+        let mut file = fs::File::options().write(true).open(self.file(pid, "counts"))?;
         Ok(std::io::Write::write_all(&mut file, &[0; 24])?)
     }
 
@@ -92,21 +90,12 @@ impl Probe {
         let text = fs::read_to_string(dump.path())?;
         fs::remove_file(dump.path())?;
         fs::write(profile, &text)?;
-        Ok(Counts {
-            hashed,
-            ciphered,
-            copied,
-            ..callgrind::counts(&text)?
-        })
+        Ok(Counts { hashed, ciphered, copied, ..callgrind::counts(&text)? })
     }
 }
 
 /// Sends a command to the Callgrind of a process, and waits until it is done.
 fn monitor(pid: u32, command: &[&str]) -> Result<()> {
-    tools::run(
-        Command::new("vgdb")
-            .arg(format!("--pid={pid}"))
-            .args(command),
-    )?;
+    tools::run(Command::new("vgdb").arg(format!("--pid={pid}")).args(command))?;
     Ok(())
 }

@@ -44,8 +44,8 @@ impl ScaleOut {
     /// Returns `None` unless `baseline` limits the same tier as `row`, and has fewer processes.
     pub(super) fn of(row: &Row, baseline: &Row) -> Option<Self> {
         let tier = row.case.limited?;
-        let is_smaller = baseline.case.limited == Some(tier)
-            && baseline.case.processes(tier) < row.case.processes(tier);
+        let is_smaller =
+            baseline.case.limited == Some(tier) && baseline.case.processes(tier) < row.case.processes(tier);
         let others = row.against.as_ref().zip(baseline.against.as_ref());
         is_smaller.then(|| Self {
             baseline: baseline.case.name,
@@ -78,22 +78,12 @@ pub(super) fn write(report: &Report, f: &mut fmt::Formatter<'_>) -> fmt::Result 
     write_table(f, &["ratio to half as many", "quota used, %"], limited)
 }
 
-fn write_table(
-    f: &mut fmt::Formatter<'_>,
-    last_headings: &[&str],
-    rows: Vec<Vec<String>>,
-) -> fmt::Result {
+fn write_table(f: &mut fmt::Formatter<'_>, last_headings: &[&str], rows: Vec<Vec<String>>) -> fmt::Result {
     if rows.is_empty() {
         return Ok(());
     }
-    let mut headings = vec![
-        "case",
-        "accepted/s",
-        "delivered/s",
-        "control plane, CPU-ms",
-        "relay nodes, CPU-ms",
-        "messages a sync",
-    ];
+    let mut headings =
+        vec!["case", "accepted/s", "delivered/s", "control plane, CPU-ms", "relay nodes, CPU-ms", "messages a sync"];
     headings.extend_from_slice(last_headings);
     let mut table = Table::new();
     table.load_preset(comfy_table::presets::ASCII_MARKDOWN);

@@ -35,11 +35,7 @@ fn cells(row: &Row) -> [String; 9] {
         rates.map(grouped).join(" / ")
     });
     [
-        if differences.is_empty() {
-            format!("`{name}`")
-        } else {
-            format!("`{name}`: {differences}")
-        },
+        if differences.is_empty() { format!("`{name}`") } else { format!("`{name}`: {differences}") },
         grouped(figures.accepted_per_second),
         grouped(figures.delivered_per_second),
         latencies.join(" / "),
@@ -53,11 +49,7 @@ fn cells(row: &Row) -> [String; 9] {
 
 /// Formats a latency, with a decimal only if it is short.
 fn milliseconds(value: f64) -> String {
-    if value < 10.0 {
-        format!("{value:.1}")
-    } else {
-        grouped(value)
-    }
+    if value < 10.0 { format!("{value:.1}") } else { grouped(value) }
 }
 
 /// Rounds a positive number, and separates its thousands with commas.

@@ -59,13 +59,7 @@ enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 5] = [
-        Self::KillLeader,
-        Self::KillRelay,
-        Self::LoseQuorum,
-        Self::Pause,
-        Self::PowerLoss,
-    ];
+    const ALL: [Self; 5] = [Self::KillLeader, Self::KillRelay, Self::LoseQuorum, Self::Pause, Self::PowerLoss];
 }
 
 /// Runs faults for the time of the plan, then heals, drains and judges.
@@ -75,13 +69,7 @@ impl Fault {
 pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = super::chosen(Fault::ALL, |fault| format!("{fault:?}"), &plan.only)?;
-    let mut cluster = Cluster::builder()
-        .default_shards()
-        .delays("[1s]")
-        .short_logs()
-        .disks()
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().default_shards().delays("[1s]").short_logs().disks().start().await?;
     let people = Arc::new(People::new(&cluster)?);
     cluster.apply_policy(&people.policy(&cluster)).await?;
     let (began, mut rng) = (Instant::now(), StdRng::seed_from_u64(plan.seed));
@@ -104,42 +92,26 @@ pub async fn run(plan: &Plan) -> Result<()> {
     }
     cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     traffic.end_of_offers().await;
-    let drained = wait::until(
-        "every certified message at its end",
-        DRAIN_TIMEOUT,
-        || async {
-            let left = waiting(&cluster).await?;
-            ensure!(left == 0, "{left} messages wait");
-            Ok(())
-        },
-    );
+    let drained = wait::until("every certified message at its end", DRAIN_TIMEOUT, || async {
+        let left = waiting(&cluster).await?;
+        ensure!(left == 0, "{left} messages wait");
+        Ok(())
+    });
     cluster.releasing_held(drained).await?;
     let offered = traffic.stop().await;
     let deliveries = deliveries(&cluster).await?;
     // Wait, because readers see the log only up to its last checkpoint, which is a few seconds old.
-    let log = wait::until(
-        "the end of every delivery in the log",
-        DRAIN_TIMEOUT,
-        || async {
-            let log = log(&cluster).await?;
-            let ended: BTreeSet<&str> = log
-                .iter()
-                .filter(|step| LAST_STEPS.contains(&step.step.as_str()))
-                .map(|step| step.tx.as_str())
-                .collect();
-            let open = deliveries.iter().filter(|d| !ended.contains(d.tx.as_str()));
-            let open = open.count();
-            ensure!(open == 0, "{open} are missing");
-            Ok(log)
-        },
-    )
+    let log = wait::until("the end of every delivery in the log", DRAIN_TIMEOUT, || async {
+        let log = log(&cluster).await?;
+        let ended: BTreeSet<&str> =
+            log.iter().filter(|step| LAST_STEPS.contains(&step.step.as_str())).map(|step| step.tx.as_str()).collect();
+        let open = deliveries.iter().filter(|d| !ended.contains(d.tx.as_str()));
+        let open = open.count();
+        ensure!(open == 0, "{open} are missing");
+        Ok(log)
+    })
     .await?;
-    let observations = Observations {
-        deliveries,
-        log,
-        mails: people::mails(&cluster)?,
-        offered,
-    };
+    let observations = Observations { deliveries, log, mails: people::mails(&cluster)?, offered };
     let counts = judge::judge(&observations)?;
     println!("{injected} faults, {counts}");
     check_evidence(&cluster, &people, &observations.deliveries).await?;
@@ -168,10 +140,7 @@ async fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> Result
             nodes.shuffle(rng);
             let survivor = nodes.pop().context("three nodes")?;
             // A new cluster has no checkpoint yet, and without a quorum it would get none.
-            wait::until("a first checkpoint", RECOVERY_TIMEOUT, || {
-                size(cluster, &survivor)
-            })
-            .await?;
+            wait::until("a first checkpoint", RECOVERY_TIMEOUT, || size(cluster, &survivor)).await?;
             for name in &nodes {
                 cluster.kill(name)?;
             }
@@ -183,10 +152,7 @@ async fn inject(cluster: &mut Cluster, fault: Fault, rng: &mut StdRng) -> Result
             for name in &nodes {
                 cluster.start(name)?;
             }
-            ensure!(
-                before == after,
-                "{survivor} alone made the log grow: {before}, {after}"
-            );
+            ensure!(before == after, "{survivor} alone made the log grow: {before}, {after}");
             Ok(format!("{}, {after} entries", nodes.join(", ")))
         }
         Fault::Pause => {
@@ -233,12 +199,7 @@ async fn size(cluster: &Cluster, node: &str) -> Result<usize> {
     let address = cluster.layout.metrics(node).context("a node")?;
     let checkpoint = http_get(address, "/trace/checkpoint").await?;
     let (_, checkpoint) = checkpoint.split_once("\r\n\r\n").context("a body")?;
-    checkpoint
-        .lines()
-        .nth(1)
-        .context("size")?
-        .parse()
-        .context("size")
+    checkpoint.lines().nth(1).context("size")?.parse().context("size")
 }
 
 /// Reads the steps of all certified deliveries from the public trace log, in order.
@@ -248,19 +209,10 @@ async fn log(cluster: &Cluster) -> Result<Vec<LogEntry>> {
     let mut steps = Vec::new();
     for first in (0..size).step_by(WIDTH) {
         let (number, width) = (first / WIDTH, (size - first).min(WIDTH));
-        let part = if width == WIDTH {
-            String::new()
-        } else {
-            format!(".p/{width}")
-        };
+        let part = if width == WIDTH { String::new() } else { format!(".p/{width}") };
         let path = format!("/trace/tile/entries/{number:03}{part}");
         let bundle = http_get(node.metrics, &path).await?;
-        steps.extend(
-            bundle
-                .split("sealane-certified/v1\n")
-                .skip(1)
-                .filter_map(LogEntry::read),
-        );
+        steps.extend(bundle.split("sealane-certified/v1\n").skip(1).filter_map(LogEntry::read));
     }
     Ok(steps)
 }

@@ -119,13 +119,7 @@ impl Damage {
 /// # Errors
 /// When a damaged node votes, gives no instructions, or cannot be replaced.
 pub async fn run(damages: &[Damage]) -> Result<RunStats> {
-    let mut cluster = Cluster::builder()
-        .default_shards()
-        .control_planes(4)
-        .initial_nodes(3)
-        .disks()
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().default_shards().control_planes(4).initial_nodes(3).disks().start().await?;
     cluster.start("control-plane-4")?;
     state(&cluster, "control-plane-4", "spare").await?;
     ensure!(
@@ -159,9 +153,7 @@ pub async fn run(damages: &[Damage]) -> Result<RunStats> {
             members.push(victim);
             continue;
         }
-        heal(&mut cluster, victim, spare)
-            .await
-            .with_context(|| format!("healing after {damage:?}"))?;
+        heal(&mut cluster, victim, spare).await.with_context(|| format!("healing after {damage:?}"))?;
         members.push(spare);
         spare = victim;
     }
@@ -194,44 +186,27 @@ pub(super) fn hold(cluster: &Cluster) {
 pub(super) async fn wait_for_newer_state(cluster: &Cluster, name: &str, copy: &Path) -> Result<()> {
     let before = synced_positions(copy)?;
     let volume = cluster.layout.data(name);
-    wait::until(
-        "the node has synced something new",
-        STEP_TIMEOUT,
-        || async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            ensure!(
-                synced_positions(&volume)? != before,
-                "its high-water mark is as it was"
-            );
-            Ok(())
-        },
-    )
+    wait::until("the node has synced something new", STEP_TIMEOUT, || async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        ensure!(synced_positions(&volume)? != before, "its high-water mark is as it was");
+        Ok(())
+    })
     .await
 }
 
 async fn mail(cluster: &Cluster, ledger: &Arc<Ledger>) {
     load::run(Load::new(cluster.all_targets(), 10).messages(100), ledger).await;
-    let large = Load::new(cluster.all_targets(), 2)
-        .size((50 << 10)..=(300 << 10))
-        .messages(10);
+    let large = Load::new(cluster.all_targets(), 2).size((50 << 10)..=(300 << 10)).messages(10);
     load::run(large, ledger).await;
 }
 
 /// Damages the volume, checks that the node refuses it, and returns a description with the node's
 /// message.
-async fn one(
-    cluster: &mut Cluster,
-    ledger: &Arc<Ledger>,
-    victim: &str,
-    damage: Damage,
-) -> Result<String> {
+async fn one(cluster: &mut Cluster, ledger: &Arc<Ledger>, victim: &str, damage: Damage) -> Result<String> {
     let scratch = tempfile::tempdir()?;
     let stop = Duration::from_secs(30);
     match damage {
-        Damage::OldImage
-        | Damage::OldImageUnseen
-        | Damage::OldImageRestarted
-        | Damage::OldDatabase => {
+        Damage::OldImage | Damage::OldImageUnseen | Damage::OldImageRestarted | Damage::OldDatabase => {
             cluster.terminate(victim, stop).await?;
             cluster.copy_volume(victim, scratch.path())?;
             cluster.start(victim)?;
@@ -295,10 +270,7 @@ async fn one(
                 // Resume deliveries, so that the node reads the damaged bodies of the shards that
                 // it leads.
                 cluster.sink.script().clear();
-                cluster
-                    .ended(victim, from, DETECTION_TIMEOUT)
-                    .await
-                    .context("damage was never noticed")?
+                cluster.ended(victim, from, DETECTION_TIMEOUT).await.context("damage was never noticed")?
             }
         },
     };
@@ -308,13 +280,8 @@ async fn one(
     let from = cluster.log_length(victim);
     cluster.start(victim)?;
     let again = cluster.ended(victim, from, Duration::from_secs(20)).await?;
-    check_instructions(&again)
-        .and_then(|()| check_never_started(&again))
-        .context("the second time")?;
-    let line = log_text
-        .lines()
-        .rfind(|line| line.contains("sealane node replace"))
-        .unwrap_or_default();
+    check_instructions(&again).and_then(|()| check_never_started(&again)).context("the second time")?;
+    let line = log_text.lines().rfind(|line| line.contains("sealane node replace")).unwrap_or_default();
     Ok(format!("{what}; it said: {line}"))
 }
 
@@ -344,19 +311,13 @@ fn peers(cluster: &Cluster, but: &str, signal: Signal) -> Result<()> {
 /// Checks that a node refused its volume before it could vote, because it may have forgotten an
 /// earlier vote.
 pub(super) fn check_never_started(log_text: &str) -> Result<()> {
-    ensure!(
-        !log_text.contains(STARTED_LOG_LINE),
-        "it took part with a volume that it refuses: {log_text}"
-    );
+    ensure!(!log_text.contains(STARTED_LOG_LINE), "it took part with a volume that it refuses: {log_text}");
     Ok(())
 }
 
 /// Checks that the node's log tells the operator to replace it.
 pub(super) fn check_instructions(log_text: &str) -> Result<()> {
-    ensure!(
-        log_text.contains("sealane node replace"),
-        "it does not say what to do: {log_text}"
-    );
+    ensure!(log_text.contains("sealane node replace"), "it does not say what to do: {log_text}");
     Ok(())
 }
 
@@ -411,9 +372,7 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
             let length = fs::metadata(cluster.layout.data(victim).join("high-water"))?.len();
             let slots = [20, 32_788, 65_556].into_iter().filter(|at| *at < length);
             for at in slots {
-                cluster
-                    .disk(victim)?
-                    .command(&format!("flip high-water {at} 3"))?;
+                cluster.disk(victim)?.command(&format!("flip high-water {at} 3"))?;
             }
             return Ok("high-water, all slots".to_owned());
         }
@@ -431,9 +390,7 @@ fn apply_damage(cluster: &Cluster, victim: &str, damage: Damage, copy: &Path) ->
     };
     let data = cluster.layout.data(victim);
     let path = file.strip_prefix(&data)?.display().to_string();
-    cluster
-        .disk(victim)?
-        .command(&format!("flip {path} {offset} 3"))?;
+    cluster.disk(victim)?.command(&format!("flip {path} {offset} 3"))?;
     Ok(format!("{path} at {offset}"))
 }
 
@@ -450,10 +407,7 @@ fn delete(cluster: &Cluster, victim: &str, files: &[VolumeFile]) -> Result<Strin
 pub(super) fn largest_log(cluster: &Cluster, name: &str) -> Result<String> {
     let data = cluster.layout.data(name);
     let (file, offset) = largest(&data.join("db/wal"), "log", "")?.at(|size| size / 2);
-    Ok(format!(
-        "flip {} {offset} 3",
-        file.strip_prefix(&data)?.display()
-    ))
+    Ok(format!("flip {} {offset} 3", file.strip_prefix(&data)?.display()))
 }
 
 /// Replaces the damaged node with the spare. The damaged node then rejoins with an empty volume.

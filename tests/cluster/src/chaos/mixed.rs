@@ -296,18 +296,13 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
     run.cluster.sink.script().clear();
     run.hole.open();
     run.backlog.open();
-    let stats = traffic
-        .end(run.cluster, run.stats, DRAIN_TIMEOUT, outcome.is_err())
-        .await?;
+    let stats = traffic.end(run.cluster, run.stats, DRAIN_TIMEOUT, outcome.is_err()).await?;
     outcome?;
     ensure!(
         stats.terms > 0 || plan.time < FULL_RUN || !plan.only.is_empty(),
         "no group ever changed its leader: {stats}"
     );
-    ensure!(
-        !is_storm(stats.terms, stats.seconds) || plan.time < FULL_RUN,
-        "an election storm: {stats}"
-    );
+    ensure!(!is_storm(stats.terms, stats.seconds) || plan.time < FULL_RUN, "an election storm: {stats}");
     ensure!(
         stats.epochs > 0 || plan.time < FULL_RUN || plan.backlog < 100 || !plan.only.is_empty(),
         "no message of the backlog was seen with a new lease: {stats}"
@@ -344,10 +339,7 @@ impl Run {
         // Retry, because the node that answers may lag.
         wait::until("the backlog waits", RECOVERY_TIMEOUT, || async {
             let waiting = waiting(&self.cluster).await?;
-            ensure!(
-                waiting >= backlog as u64,
-                "{waiting} messages wait of {backlog} that nobody can have taken"
-            );
+            ensure!(waiting >= backlog as u64, "{waiting} messages wait of {backlog} that nobody can have taken");
             Ok(())
         })
         .await
@@ -356,13 +348,10 @@ impl Run {
     async fn fill(&mut self, backlog: usize) -> Result<()> {
         self.backlog.close();
         let began = Instant::now();
-        let load = Load::new(
-            self.cluster.targets(ListenerKind::Submission),
-            BACKLOG_CONNECTIONS,
-        )
-        .to_domain(BACKLOG)
-        .size(500..=1500)
-        .messages(backlog);
+        let load = Load::new(self.cluster.targets(ListenerKind::Submission), BACKLOG_CONNECTIONS)
+            .to_domain(BACKLOG)
+            .size(500..=1500)
+            .messages(backlog);
         load::run(load, &self.ledger).await;
         self.stats.backlog = backlog;
         println!("{backlog} messages wait, after {:.0?}", began.elapsed());
@@ -373,10 +362,7 @@ impl Run {
     fn check_memory(&mut self) -> Result<()> {
         for name in self.cluster.layout.names() {
             let bytes = process::resident(self.cluster.pid(&name)?)?;
-            ensure!(
-                bytes < MAX_RESIDENT_BYTES,
-                "{name} takes {bytes} bytes of memory"
-            );
+            ensure!(bytes < MAX_RESIDENT_BYTES, "{name} takes {bytes} bytes of memory");
             self.stats.memory = self.stats.memory.max(bytes);
         }
         Ok(())
@@ -409,13 +395,9 @@ impl Run {
         let mut next: Vec<Fault> = Vec::new();
         // A slow machine needs more than `time` for these kinds.
         let required = if time < FULL_RUN { 1 } else { faults.len() };
-        while began.elapsed() < time
-            || (self.stats.faults.len() < required && self.are_faults_effective())
-        {
+        while began.elapsed() < time || (self.stats.faults.len() < required && self.are_faults_effective()) {
             let Some(fault) = next.pop() else {
-                self.check_no_plaintext()
-                    .await
-                    .context("nothing in clear")?;
+                self.check_no_plaintext().await.context("nothing in clear")?;
                 next = faults.to_vec();
                 next.shuffle(&mut self.rng);
                 continue;
@@ -428,11 +410,7 @@ impl Run {
                 next.insert(0, fault);
             }
         }
-        ensure!(
-            self.are_faults_effective(),
-            "{} faults had no effect",
-            self.stats.ineffective
-        );
+        ensure!(self.are_faults_effective(), "{} faults had no effect", self.stats.ineffective);
         Ok(())
     }
 
@@ -484,11 +462,7 @@ impl Run {
             self.ledger.accepted(),
         );
         ensure!(verdict.damaged.is_empty(), "damaged: {:?}", verdict.damaged);
-        ensure!(
-            verdict.phantoms.is_empty(),
-            "phantoms: {:?}",
-            verdict.phantoms
-        );
+        ensure!(verdict.phantoms.is_empty(), "phantoms: {:?}", verdict.phantoms);
         // Exempt faults of a relay node: its clients wait for it, which causes a gap despite the
         // quorum.
         let mut relays = self.cluster.layout.relays.iter();
@@ -512,9 +486,7 @@ impl Run {
             }
             Fault::Pause => self.pause_one().await,
             Fault::Restart => self.restart().await,
-            Fault::PowerLoss | Fault::TornPowerLoss => {
-                self.lose_power(fault == Fault::TornPowerLoss).await
-            }
+            Fault::PowerLoss | Fault::TornPowerLoss => self.lose_power(fault == Fault::TornPowerLoss).await,
             Fault::DiskFull => self.disk_full().await,
             Fault::DiskExhausted => self.disk_exhausted().await,
             Fault::DiskSlow => self.disk_slow().await,
@@ -528,17 +500,13 @@ impl Run {
                 Ok(name)
             }
             Fault::JoinInterrupted => self.join_interrupted().await,
-            Fault::CutOff | Fault::CutOneWay | Fault::Late | Fault::Narrow => {
-                self.links(fault).await
-            }
+            Fault::CutOff | Fault::CutOneWay | Fault::Late | Fault::Narrow => self.links(fault).await,
             Fault::CutApart => self.partition_all().await,
             Fault::CutBridge => self.bridge().await,
             Fault::CallsBlocked | Fault::LinksMissing => self.block_calls(fault).await,
             Fault::LongPartition => self.long_partition().await,
             Fault::Flapping => self.flapping().await,
-            Fault::PacketsDropped | Fault::PacketsLost | Fault::ConnectionsReset => {
-                self.packets(fault).await
-            }
+            Fault::PacketsDropped | Fault::PacketsLost | Fault::ConnectionsReset => self.packets(fault).await,
             Fault::Replace => self.replace().await,
             Fault::GrowAndShrink => self.grow_and_shrink().await,
             Fault::RudePeer => self.faulty_next_hop().await,

@@ -47,12 +47,7 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<RunStats> {
     println!("SEED={} {plan:?}", plan.seed);
     let mut rng = StdRng::seed_from_u64(plan.seed);
-    let mut cluster = Cluster::builder()
-        .default_shards()
-        .short_logs()
-        .disks()
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().default_shards().short_logs().disks().start().await?;
     let traffic = Traffic::start(&cluster).await?;
     let mut stats = RunStats::default();
     let nodes = cluster.disk_names();
@@ -72,19 +67,9 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
                 1 => PowerLoss::Torn(rng.random()),
                 _ => PowerLoss::Reordered(rng.random()),
             };
-            Box::pin(one(
-                &mut cluster,
-                &traffic.ledger,
-                &mut rng,
-                Round {
-                    together,
-                    how,
-                    lie: plan.lie,
-                },
-                &mut stats,
-            ))
-            .await
-            .with_context(|| format!("{together} nodes, round {round}, {how:?}"))?;
+            Box::pin(one(&mut cluster, &traffic.ledger, &mut rng, Round { together, how, lie: plan.lie }, &mut stats))
+                .await
+                .with_context(|| format!("{together} nodes, round {round}, {how:?}"))?;
         }
         // Check this only for long plans, because a few rounds may discard nothing by chance.
         let gone = cluster.disk_statistics()?.discarded_wal - before.0;
@@ -102,11 +87,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
         if cluster.disk_statistics()?.discarded_wal > 0 {
             break;
         }
-        let all = Round {
-            together: cluster.disk_names().len(),
-            how: PowerLoss::Clean,
-            lie: plan.lie,
-        };
+        let all = Round { together: cluster.disk_names().len(), how: PowerLoss::Clean, lie: plan.lie };
         let more = one(&mut cluster, &traffic.ledger, &mut rng, all, &mut stats);
         Box::pin(more).await.context("a round beyond the plan")?;
     }
@@ -118,11 +99,7 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
     } else if !plan.lie {
         cluster.wait_in_sync(IN_SYNC_TIMEOUT).await?;
     }
-    let limit = if plan.lie {
-        DRAIN_TIMEOUT / 6
-    } else {
-        DRAIN_TIMEOUT
-    };
+    let limit = if plan.lie { DRAIN_TIMEOUT / 6 } else { DRAIN_TIMEOUT };
     let stats = traffic.end(cluster, stats, limit, plan.lie).await?;
     ensure!(
         stats.disks.discarded_wal > 0 && stats.at_stake > 0,
@@ -179,16 +156,11 @@ async fn one(
     names.shuffle(rng);
     names.truncate(together);
     let before = cluster.disk_statistics()?;
-    let waiting = ledger
-        .accepted()
-        .saturating_sub(cluster.sink.store().count()?);
+    let waiting = ledger.accepted().saturating_sub(cluster.sink.store().count()?);
     cluster.lose_power(&names, how)?;
     cluster.slow_syncs(&all, 0)?;
     let after = cluster.disk_statistics()?;
-    ensure!(
-        after.power_losses == before.power_losses + together as u64,
-        "no power loss"
-    );
+    ensure!(after.power_losses == before.power_losses + together as u64, "no power loss");
     let fault = Instant::now();
     tokio::time::sleep(Duration::from_millis(rng.random_range(0..800))).await;
     cluster.sink.script().clear();

@@ -28,11 +28,7 @@ const SUBMITTER: &str = "every-shard";
 
 /// Ages a cluster with [short logs](crate::cluster::Builder::short_logs). Afterwards each of `nodes`
 /// has made a checkpoint, every shard has purged its log, and one node has installed snapshots.
-pub(super) async fn age(
-    cluster: &mut Cluster,
-    nodes: &[String],
-    ledger: &Arc<Ledger>,
-) -> Result<()> {
+pub(super) async fn age(cluster: &mut Cluster, nodes: &[String], ledger: &Arc<Ledger>) -> Result<()> {
     let began = Instant::now();
     apply_submitter(cluster, &["--wait"]).await?;
     let kept = cluster.layout.settings.keep_entries.context("short logs")?;
@@ -61,34 +57,22 @@ pub(super) async fn age(
     tokio::time::sleep(OUTAGE).await;
     wait::until("a purge during the outage", STEP_TIMEOUT, || async {
         let purged = shard_indexes(cluster, "purgedIndex").await?;
-        let passed = ends
-            .iter()
-            .any(|(shard, end)| purged.get(shard) > Some(end));
+        let passed = ends.iter().any(|(shard, end)| purged.get(shard) > Some(end));
         ensure!(passed, "purged up to {purged:?}, and not beyond {ends:?}");
         Ok(())
     })
     .await?;
     let from = cluster.log_length(&leader);
     start_and_sync(cluster, &leader).await?;
-    let snapshots = cluster
-        .log_since(&leader, from)
-        .matches("snapshot installed")
-        .count();
+    let snapshots = cluster.log_since(&leader, from).matches("snapshot installed").count();
     ensure!(snapshots > 0, "{leader} caught up without a snapshot");
-    println!(
-        "aged in {:.1?}: {leader} installed {snapshots} snapshots",
-        began.elapsed()
-    );
+    println!("aged in {:.1?}: {leader} installed {snapshots} snapshots", began.elapsed());
     Ok(())
 }
 
 /// Stops each of the `nodes` of an [aged](age) cluster in turn. Every group must commit meanwhile,
 /// which shows that the other replicas count, whatever the cluster reports about them.
-pub(super) async fn stop_each_node(
-    cluster: &mut Cluster,
-    nodes: &[String],
-    ledger: &Arc<Ledger>,
-) -> Result<()> {
+pub(super) async fn stop_each_node(cluster: &mut Cluster, nodes: &[String], ledger: &Arc<Ledger>) -> Result<()> {
     // Reading all mail that has arrived so far can take longer than a step may.
     ledger.judge(cluster.sink.store())?;
     let began = Instant::now();
@@ -99,10 +83,7 @@ pub(super) async fn stop_each_node(
         committed.with_context(|| format!("I12: without {name}"))?;
         start_and_sync(cluster, name).await?;
     }
-    println!(
-        "every group committed without each of {nodes:?}, in {:.1?}",
-        began.elapsed()
-    );
+    println!("every group committed without each of {nodes:?}, in {:.1?}", began.elapsed());
     Ok(())
 }
 
@@ -128,10 +109,7 @@ async fn every_group_commits(cluster: &Cluster, ledger: &Arc<Ledger>) -> Result<
 }
 
 fn to_every_shard(cluster: &Cluster) -> Load {
-    Load {
-        user: SUBMITTER.to_owned(),
-        ..Load::new(cluster.targets(ListenerKind::Submission), 4)
-    }
+    Load { user: SUBMITTER.to_owned(), ..Load::new(cluster.targets(ListenerKind::Submission), 4) }
 }
 
 /// Applies the document of [`SUBMITTER`], with a new sender each time, so that group 0 must commit.
@@ -145,10 +123,7 @@ async fn apply_submitter(cluster: &Cluster, options: &[&str]) -> Result<()> {
     fs::write(&file, document)?;
     let file = file.to_str().context("the path of the policy")?;
     let apply = [&["policy", "apply", "-f", file][..], options].concat();
-    wait::until("a commit in group 0", STEP_TIMEOUT, || {
-        cluster.admin_json(&apply)
-    })
-    .await?;
+    wait::until("a commit in group 0", STEP_TIMEOUT, || cluster.admin_json(&apply)).await?;
     Ok(())
 }
 

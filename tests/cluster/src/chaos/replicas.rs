@@ -64,8 +64,7 @@ fn compared(databases: &[(PathBuf, String)], keys: &BTreeMap<String, DataKey>) -
     let mut compared = 0;
     let mut groups = BTreeMap::new();
     for (database, node) in databases {
-        let replicas =
-            replicas(database, keys.get(node)).with_context(|| format!("what {node} holds"))?;
+        let replicas = replicas(database, keys.get(node)).with_context(|| format!("what {node} holds"))?;
         for (group, replica) in replicas {
             groups.entry(group).or_insert(false);
             let digest: [u8; 32] = replica.rows.finalize().into();

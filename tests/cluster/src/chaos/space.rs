@@ -59,12 +59,7 @@ pub enum DiskFault {
 /// When mail is accepted to a full disk, deliveries stop, elections storm, or a node needs a
 /// restart.
 pub async fn run(cases: &[(DiskFault, AffectedNodes)]) -> Result<RunStats> {
-    let mut cluster = Cluster::builder()
-        .default_shards()
-        .alone()
-        .disks()
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().default_shards().alone().disks().start().await?;
     let began = Instant::now();
     let ledger = Arc::new(Ledger::default());
     let mut stats = RunStats::default();
@@ -130,19 +125,13 @@ pub async fn run(cases: &[(DiskFault, AffectedNodes)]) -> Result<RunStats> {
 /// Returns the pids of the control-plane nodes, for detecting restarts.
 fn pids(cluster: &Cluster) -> Result<BTreeMap<String, u32>> {
     let names = cluster.disk_names();
-    names
-        .into_iter()
-        .map(|name| Ok((name.clone(), cluster.pid(&name)?)))
-        .collect()
+    names.into_iter().map(|name| Ok((name.clone(), cluster.pid(&name)?))).collect()
 }
 
 /// Counts the 452 replies for lack of storage.
 fn insufficient_storage(verdict: &Verdict) -> usize {
     let description = verdict.refusals.iter();
-    description
-        .filter(|(text, _)| text.contains("452 4.3.1"))
-        .map(|(_, times)| *times)
-        .sum()
+    description.filter(|(text, _)| text.contains("452 4.3.1")).map(|(_, times)| *times).sum()
 }
 
 /// Returns the number of messages that a node has acknowledged as durable, from its metrics.
@@ -151,12 +140,7 @@ async fn durable(cluster: &Cluster, name: &str) -> Result<u64> {
     cluster.metric(name, series).await
 }
 
-async fn full(
-    cluster: &mut Cluster,
-    ledger: &Arc<Ledger>,
-    names: &[String],
-    free: u64,
-) -> Result<String> {
+async fn full(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String], free: u64) -> Result<String> {
     let before = pids(cluster)?;
     hold(cluster);
     load::run(Load::new(cluster.all_targets(), 10).messages(150), ledger).await;
@@ -166,21 +150,15 @@ async fn full(
     for name in names {
         cluster.disk(name)?.command(&format!("space {free}"))?;
     }
-    wait::until(
-        "the node notices that its disk is full",
-        STEP_TIMEOUT,
-        || async {
-            for name in names {
-                let log = cluster.log(name);
-                let last = log
-                    .lines()
-                    .rfind(|line| line.contains("crossed the reserve"));
-                let last = last.context("not noticed")?;
-                ensure!(last.contains("full=true"), "{last}");
-            }
-            Ok(())
-        },
-    )
+    wait::until("the node notices that its disk is full", STEP_TIMEOUT, || async {
+        for name in names {
+            let log = cluster.log(name);
+            let last = log.lines().rfind(|line| line.contains("crossed the reserve"));
+            let last = last.context("not noticed")?;
+            ensure!(last.contains("full=true"), "{last}");
+        }
+        Ok(())
+    })
     .await?;
     let majority = names.len() > others.len();
     if majority {
@@ -201,11 +179,7 @@ async fn full(
         taken.push(durable(cluster, name).await?);
     }
     let offered = 60;
-    load::run(
-        Load::new(cluster.all_targets(), 6).messages(offered).once(),
-        ledger,
-    )
-    .await;
+    load::run(Load::new(cluster.all_targets(), 6).messages(offered).once(), ledger).await;
     let now = ledger.judge(cluster.sink.store())?;
     let accepted = now.accepted - earlier.accepted;
     let insufficient = insufficient_storage(&now) - insufficient_storage(&earlier);
@@ -228,10 +202,7 @@ async fn full(
     let since = Instant::now();
     load::run(Load::new(cluster.all_targets(), 6).messages(30), ledger).await;
     let recovered = since.elapsed();
-    ensure!(
-        recovered < STEP_TIMEOUT,
-        "not accepted again for {recovered:?}"
-    );
+    ensure!(recovered < STEP_TIMEOUT, "not accepted again for {recovered:?}");
     cluster.all_alive()?;
     ensure!(before == pids(cluster)?, "a node was started again");
     Ok(format!(
@@ -253,10 +224,7 @@ async fn squeezed(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String])
     let description = full(cluster, ledger, names, SQUEEZED).await?;
     for (name, from) in names.iter().zip(from) {
         let log = cluster.log_since(name, from);
-        ensure!(
-            log.contains("the ballast is deleted"),
-            "{name} has its ballast"
-        );
+        ensure!(log.contains("the ballast is deleted"), "{name} has its ballast");
         cluster.has_ballast(name, STEP_TIMEOUT).await?;
     }
     Ok(description)
@@ -277,8 +245,7 @@ async fn filled(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String]) -
     let load = load::start(large.once(), ledger);
     wait::until("mail fills most of the disks", 3 * STEP_TIMEOUT, || async {
         let logs = names.iter().zip(&from);
-        let full =
-            logs.filter(|(name, from)| cluster.log_since(name, **from).contains("full=true"));
+        let full = logs.filter(|(name, from)| cluster.log_since(name, **from).contains("full=true"));
         let full = full.count();
         ensure!(full * 2 > names.len(), "{full}");
         Ok(())
@@ -287,9 +254,7 @@ async fn filled(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String]) -
     load.stop().await;
     let waiting = ledger.accepted_since(start);
     cluster.sink.script().clear();
-    let verdict = ledger
-        .settle(cluster.sink.store(), 3 * STEP_TIMEOUT)
-        .await?;
+    let verdict = ledger.settle(cluster.sink.store(), 3 * STEP_TIMEOUT).await?;
     ensure!(verdict.lost.is_empty(), "deliveries stopped: {verdict}");
     let delivered = Instant::now();
     let load = load::start(Load::new(cluster.all_targets(), 6), ledger);
@@ -309,11 +274,7 @@ async fn filled(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String]) -
     ))
 }
 
-async fn exhausted(
-    cluster: &mut Cluster,
-    ledger: &Arc<Ledger>,
-    names: &[String],
-) -> Result<String> {
+async fn exhausted(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String]) -> Result<String> {
     for name in names {
         cluster.has_ballast(name, STEP_TIMEOUT).await?;
     }
@@ -337,10 +298,7 @@ async fn exhausted(
     for (name, from) in names.iter().zip(from) {
         // A full minority is not in sync, and so not ready.
         if everywhere {
-            cluster
-                .ready(name, STEP_TIMEOUT)
-                .await
-                .context("while full")?;
+            cluster.ready(name, STEP_TIMEOUT).await.context("while full")?;
         } else {
             wait::until("the node answers while full", STEP_TIMEOUT, || async {
                 let status = cluster.admin_json(&["cluster", "status"]).await?;
@@ -349,12 +307,7 @@ async fn exhausted(
             })
             .await?;
         }
-        ensure!(
-            cluster
-                .log_since(name, from)
-                .contains("the ballast is deleted"),
-            "{name} started without its ballast"
-        );
+        ensure!(cluster.log_since(name, from).contains("the ballast is deleted"), "{name} started without its ballast");
     }
     let ready = since.elapsed();
     cluster.sink.script().clear();
@@ -401,12 +354,7 @@ async fn wait_for_stable_leaders(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-async fn slow(
-    cluster: &mut Cluster,
-    ledger: &Arc<Ledger>,
-    names: &[String],
-    time: u64,
-) -> Result<String> {
+async fn slow(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String], time: u64) -> Result<String> {
     let before = (pids(cluster)?, terms(cluster).await?);
     let load = load::start(Load::new(cluster.all_targets(), 12), ledger);
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -435,10 +383,7 @@ async fn slow(
     let passed = terms(cluster).await?.saturating_sub(before.1);
     cluster.all_alive()?;
     ensure!(before.0 == pids(cluster)?, "a node was started again");
-    ensure!(
-        !is_storm(passed, SLOW.as_secs_f32()),
-        "{passed} new terms: an election storm"
-    );
+    ensure!(!is_storm(passed, SLOW.as_secs_f32()), "{passed} new terms: an election storm");
     ensure!(accepted > 0, "nothing was accepted with slow disks");
     Ok(format!(
         "{slow} slow syncs, {accepted} accepted in {} s, longest gap {:.1} s, {passed} new terms, 100 accepted {:.1} s after it was fast again",

@@ -139,12 +139,7 @@ impl RunStats {
     ///
     /// # Errors
     /// When the admin CLI fails or a disk does not answer.
-    pub(super) async fn close(
-        &mut self,
-        cluster: &Cluster,
-        terms: u64,
-        limit: Duration,
-    ) -> Result<()> {
+    pub(super) async fn close(&mut self, cluster: &Cluster, terms: u64, limit: Duration) -> Result<()> {
         self.waiting = drained(cluster, limit).await?;
         self.disks = cluster.disk_statistics()?;
         self.terms = self::terms(cluster).await?.saturating_sub(terms);
@@ -177,30 +172,18 @@ impl RunStats {
     /// Says which of these does not hold.
     pub fn hold(&self) -> Result<()> {
         self.verdict.holds()?;
-        ensure!(
-            self.verdict.duplicates <= self.allowed_duplicates,
-            "too many duplicates: {self}"
-        );
-        ensure!(
-            self.verdict.permanent == 0,
-            "a fault of ours became a 5xx: {self}"
-        );
+        ensure!(self.verdict.duplicates <= self.allowed_duplicates, "too many duplicates: {self}");
+        ensure!(self.verdict.permanent == 0, "a fault of ours became a 5xx: {self}");
         ensure!(self.waiting == 0, "the queue is not empty: {self}");
         ensure!(self.clear_commands == 0, "mail commands in clear: {self}");
         let panics = self.log_findings.get("panicked at").copied();
         ensure!(panics.unwrap_or_default() == 0, "a panic: {self}");
-        ensure!(
-            self.faults.values().sum::<usize>() > 0,
-            "no fault took effect: {self}"
-        );
+        ensure!(self.faults.values().sum::<usize>() > 0, "no fault took effect: {self}");
         ensure!(
             self.disks.power_losses < MIN_LOSSES_FOR_WAL_CHECK || self.disks.discarded_wal > 0,
             "no power loss took anything: {self}"
         );
-        ensure!(
-            self.verdict.accepted > 100,
-            "hardly anything flowed: {self}"
-        );
+        ensure!(self.verdict.accepted > 100, "hardly anything flowed: {self}");
         Ok(())
     }
 }
@@ -211,10 +194,7 @@ impl RunStats {
 /// When the admin CLI fails.
 pub async fn terms(cluster: &Cluster) -> Result<u64> {
     let status = cluster.admin_json(&["cluster", "status"]).await?;
-    let groups = status
-        .get("groups")
-        .and_then(Value::as_array)
-        .context("groups")?;
+    let groups = status.get("groups").and_then(Value::as_array).context("groups")?;
     Ok(groups.iter().map(|group| number(group, "term")).sum())
 }
 
@@ -223,9 +203,7 @@ pub async fn terms(cluster: &Cluster) -> Result<u64> {
 /// # Errors
 /// When the admin CLI fails.
 pub(super) async fn waiting(cluster: &Cluster) -> Result<u64> {
-    let list = cluster
-        .admin_json(&["queue", "list", "--limit", "1"])
-        .await?;
+    let list = cluster.admin_json(&["queue", "list", "--limit", "1"]).await?;
     ensure!(list.get("totalWaiting").is_some(), "totalWaiting: {list}");
     Ok(number(&list, "totalWaiting"))
 }

@@ -36,12 +36,9 @@ impl Traffic {
     /// are deleted, so that the disk does not fill for hours.
     pub(super) async fn for_long(cluster: &Cluster) -> Result<Self> {
         let ledger = Arc::new(Ledger::pruning());
-        let small = Load::new(cluster.all_targets(), 8)
-            .mails(Response::everything())
-            .pause(Duration::from_millis(100));
-        let large = Load::new(cluster.all_targets(), 1)
-            .size((100 << 10)..=(3 << 20))
-            .pause(Duration::from_millis(1500));
+        let small = Load::new(cluster.all_targets(), 8).mails(Response::everything()).pause(Duration::from_millis(100));
+        let large =
+            Load::new(cluster.all_targets(), 1).size((100 << 10)..=(3 << 20)).pause(Duration::from_millis(1500));
         Self::of(cluster, small, large, ledger).await
     }
 
@@ -49,9 +46,7 @@ impl Traffic {
         let ledger = Arc::new(Ledger::default());
         let small = Load::new(cluster.all_targets(), 10).pause(Duration::from_millis(30));
         // These sizes cover bodies that go to blob files, and bodies that are uploaded in chunks.
-        let large = Load::new(cluster.all_targets(), 2)
-            .size((100 << 10)..=(4 << 20))
-            .pause(Duration::from_millis(450));
+        let large = Load::new(cluster.all_targets(), 2).size((100 << 10)..=(4 << 20)).pause(Duration::from_millis(450));
         Self::of(cluster, small, large, ledger).await
     }
 
@@ -92,8 +87,7 @@ impl Traffic {
         // total is capped as well.
         let strikes = stats.may_repeat + stats.stops;
         let seldom = 2 * IN_FLIGHT + stats.verdict.delivered / ONE_IN;
-        stats.allowed_duplicates =
-            stats.verdict.unknown + stats.kept_and_dropped + seldom.min(strikes * 2 * IN_FLIGHT);
+        stats.allowed_duplicates = stats.verdict.unknown + stats.kept_and_dropped + seldom.min(strikes * 2 * IN_FLIGHT);
         println!("{stats}");
         if !keep && stats.hold().is_ok() {
             let compared = replicas::compare(&mut cluster).await?;

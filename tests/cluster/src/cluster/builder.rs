@@ -213,9 +213,7 @@ impl Builder {
                     mx: local(&name)?,
                     submission: local(&name)?,
                     submissions: local(&name)?,
-                    https: (self.pickup || self.api)
-                        .then(|| local(&name))
-                        .transpose()?,
+                    https: (self.pickup || self.api).then(|| local(&name)).transpose()?,
                     metrics: local(&name)?,
                     namespace: namespace(&name)?,
                     name,
@@ -243,16 +241,9 @@ impl Builder {
         let outcome = cluster.come_up(&self).await;
         if let Err(error) = outcome {
             let kept = cluster.keep_folder();
-            return Err(error.context(format!(
-                "cluster did not start; see {}",
-                kept.join("log").display()
-            )));
+            return Err(error.context(format!("cluster did not start; see {}", kept.join("log").display())));
         }
-        println!(
-            "cluster up after {:.1} s in {}",
-            began.elapsed().as_secs_f32(),
-            cluster.layout.root.display()
-        );
+        println!("cluster up after {:.1} s in {}", began.elapsed().as_secs_f32(), cluster.layout.root.display());
         Ok(cluster)
     }
 
@@ -264,10 +255,7 @@ impl Builder {
         if self.alone
             && let Ok(group) = std::env::var("NEXTEST_TEST_GROUP")
         {
-            ensure!(
-                group == "alone",
-                "add this test to the group `alone` in .config/nextest.toml"
-            );
+            ensure!(group == "alone", "add this test to the group `alone` in .config/nextest.toml");
         }
         let folder = tempfile::Builder::new().prefix("sealane-").tempdir()?;
         let namespaces = if self.namespaces {
@@ -294,9 +282,7 @@ impl Builder {
                 links.register_address(&name, address.into());
             }
             for node in &layout.control_planes {
-                links
-                    .open(&node.name, node.reached_at(), node.listen)
-                    .await?;
+                links.open(&node.name, node.reached_at(), node.listen).await?;
             }
         }
         let anywhere = SocketAddr::from((host(namespaces.as_ref()), 0));
@@ -324,9 +310,7 @@ fn relay_node(number: usize) -> String {
 
 /// Returns the address at which the product's processes reach the harness.
 fn host(namespaces: Option<&Namespaces>) -> IpAddr {
-    namespaces
-        .map_or(Ipv4Addr::LOCALHOST, Namespaces::host)
-        .into()
+    namespaces.map_or(Ipv4Addr::LOCALHOST, Namespaces::host).into()
 }
 
 impl Cluster {

@@ -24,9 +24,7 @@ impl Cluster {
     /// # Errors
     /// When the cluster was built without disks.
     pub fn disk(&self, name: &str) -> Result<&Disk> {
-        self.disks
-            .get(name)
-            .with_context(|| format!("{name} has no disk of its own"))
+        self.disks.get(name).with_context(|| format!("{name} has no disk of its own"))
     }
 
     /// Names of the control-plane nodes that have a disk.
@@ -42,11 +40,7 @@ impl Cluster {
     /// When one of them does not run.
     pub fn lose_power(&mut self, names: &[String], how: PowerLoss) -> Result<()> {
         for name in names {
-            ensure!(
-                self.running_mut(name)?.try_wait()?.is_none(),
-                "{name} had ended by itself: {}",
-                self.tail(name)
-            );
+            ensure!(self.running_mut(name)?.try_wait()?.is_none(), "{name} had ended by itself: {}", self.tail(name));
         }
         // Cut the disks first. A killed process exits only after its running sync completes, so in
         // the other order a power loss would never interrupt a sync.
@@ -77,9 +71,7 @@ impl Cluster {
     }
 
     fn running_mut(&mut self, name: &str) -> Result<&mut crate::process::Running> {
-        self.processes
-            .get_mut(name)
-            .with_context(|| format!("{name} does not run"))
+        self.processes.get_mut(name).with_context(|| format!("{name} does not run"))
     }
 
     /// Returns the sum of the statistics of all disks.
@@ -99,9 +91,7 @@ impl Cluster {
     /// # Errors
     /// When a disk does not answer on its control socket.
     pub fn syncs(&self, names: &[String]) -> Result<u64> {
-        let counts = names
-            .iter()
-            .map(|name| Ok(self.disk(name)?.statistics()?.syncs));
+        let counts = names.iter().map(|name| Ok(self.disk(name)?.statistics()?.syncs));
         counts.sum()
     }
 
@@ -157,10 +147,7 @@ impl Cluster {
                     self.kill(&name)?;
                 }
             }
-            ensure!(
-                left.is_empty() || awake::since(began) < limit,
-                "{left:?} run without a byte of space"
-            );
+            ensure!(left.is_empty() || awake::since(began) < limit, "{left:?} run without a byte of space");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Ok(noticed)
@@ -237,8 +224,7 @@ impl Cluster {
                 fs::remove_file(path)?;
             }
         }
-        self.disk(name)
-            .map_or(Ok(()), |disk| disk.command("sync").map(drop))
+        self.disk(name).map_or(Ok(()), |disk| disk.command("sync").map(drop))
     }
 
     /// Copies the volumes of a failed test next to its logs, because they vanish when their disks

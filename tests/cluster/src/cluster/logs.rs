@@ -11,10 +11,7 @@ impl Cluster {
     pub fn tail(&self, name: &str) -> String {
         let text = self.log(name);
         let lines: Vec<&str> = text.lines().collect();
-        lines
-            .get(lines.len().saturating_sub(15)..)
-            .unwrap_or_default()
-            .join("\n")
+        lines.get(lines.len().saturating_sub(15)..).unwrap_or_default().join("\n")
     }
 
     /// The whole log of a process.

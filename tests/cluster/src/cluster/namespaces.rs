@@ -58,11 +58,7 @@ impl Namespaces {
         tools::find("iptables").context("iptables is missing (make chaos installs it)")?;
         let number = std::process::id();
         let bridge = format!("sl{number}");
-        let mut made = Self {
-            host: Ipv4Addr::UNSPECIFIED,
-            by_process: BTreeMap::new(),
-            bridge: bridge.clone(),
-        };
+        let mut made = Self { host: Ipv4Addr::UNSPECIFIED, by_process: BTreeMap::new(), bridge: bridge.clone() };
         ip(&format!("link add {bridge} type bridge"))?;
         // Pick a random subnet that has no route on this machine yet.
         let host = (0..50).find_map(|_| {
@@ -84,28 +80,19 @@ impl Namespaces {
         let [a, b, c, _] = self.host.octets();
         let address = Ipv4Addr::new(a, b, c, at);
         ip(&format!("netns add {namespace}"))?;
-        let entry = Namespace {
-            namespace: namespace.clone(),
-            address,
-        };
+        let entry = Namespace { namespace: namespace.clone(), address };
         self.by_process.insert(name.to_owned(), entry);
         let veth = format!("{bridge}v{at}");
-        ip(&format!(
-            "link add {veth} type veth peer name {INSIDE} netns {namespace}"
-        ))?;
+        ip(&format!("link add {veth} type veth peer name {INSIDE} netns {namespace}"))?;
         ip(&format!("link set {veth} master {bridge}"))?;
         ip(&format!("link set {veth} up"))?;
-        ip(&format!(
-            "-n {namespace} addr add {address}/24 dev {INSIDE}"
-        ))?;
+        ip(&format!("-n {namespace} addr add {address}/24 dev {INSIDE}"))?;
         ip(&format!("-n {namespace} link set {INSIDE} up"))?;
         ip(&format!("-n {namespace} link set lo up"))
     }
 
     fn entry(&self, name: &str) -> Result<&Namespace> {
-        self.by_process
-            .get(name)
-            .with_context(|| format!("{name} has no namespace"))
+        self.by_process.get(name).with_context(|| format!("{name} has no namespace"))
     }
 
     /// Returns the address at which the namespaces reach the harness.
@@ -128,9 +115,7 @@ impl Namespaces {
 
     /// Returns the address and name of each process.
     pub fn addresses(&self) -> impl Iterator<Item = (Ipv4Addr, String)> {
-        self.by_process
-            .iter()
-            .map(|(name, entry)| (entry.address, name.clone()))
+        self.by_process.iter().map(|(name, entry)| (entry.address, name.clone()))
     }
 
     /// Returns the path of a process's namespace under `/run/netns`.
@@ -145,12 +130,7 @@ impl Namespaces {
         let program = tools::find("iptables").context("iptables is missing")?;
         let inside = format!("--net={}", self.path(name)?.display());
         let mut command = Command::new("nsenter");
-        command
-            .arg(inside)
-            .arg("--")
-            .arg(program)
-            .arg("-w")
-            .args(line.split(' '));
+        command.arg(inside).arg("--").arg(program).arg("-w").args(line.split(' '));
         let output = tools::run(&mut command)?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -162,25 +142,17 @@ impl Namespaces {
     pub fn lose(&self, name: &str, loss: Loss) -> Result<()> {
         let random = |percent: u8| {
             ensure!(percent <= 100, "{percent} %");
-            anyhow::Ok(format!(
-                "-m statistic --mode random --probability {:.2}",
-                f32::from(percent) / 100.0
-            ))
+            anyhow::Ok(format!("-m statistic --mode random --probability {:.2}", f32::from(percent) / 100.0))
         };
         let rules = match loss {
             Loss::In => vec![format!("-A INPUT -i {INSIDE} -j DROP")],
             Loss::Out => vec![format!("-A OUTPUT -o {INSIDE} -j DROP")],
-            Loss::Both => vec![
-                format!("-A INPUT -i {INSIDE} -j DROP"),
-                format!("-A OUTPUT -o {INSIDE} -j DROP"),
-            ],
+            Loss::Both => vec![format!("-A INPUT -i {INSIDE} -j DROP"), format!("-A OUTPUT -o {INSIDE} -j DROP")],
             Loss::Percent(percent) => vec![
                 format!("-A INPUT -i {INSIDE} {} -j DROP", random(percent)?),
                 format!("-A OUTPUT -o {INSIDE} {} -j DROP", random(percent)?),
             ],
-            Loss::Reset => vec![format!(
-                "-A INPUT -i {INSIDE} -p tcp -j REJECT --reject-with tcp-reset"
-            )],
+            Loss::Reset => vec![format!("-A INPUT -i {INSIDE} -p tcp -j REJECT --reject-with tcp-reset")],
         };
         for rule in rules {
             self.iptables(name, &rule)?;
@@ -194,12 +166,9 @@ impl Namespaces {
     /// When iptables fails, or its counters cannot be read.
     pub fn lost(&self, name: &str) -> Result<u64> {
         let listing = self.iptables(name, "-L -v -x -n")?;
-        let rules = listing
-            .lines()
-            .filter(|line| line.contains("DROP ") || line.contains("REJECT "));
+        let rules = listing.lines().filter(|line| line.contains("DROP ") || line.contains("REJECT "));
         let counted = rules.filter(|line| !line.starts_with("Chain"));
-        let packets =
-            counted.map(|line| line.split_whitespace().next().unwrap_or("0").parse::<u64>());
+        let packets = counted.map(|line| line.split_whitespace().next().unwrap_or("0").parse::<u64>());
         let sum = packets.sum::<Result<u64, _>>();
         sum.with_context(|| format!("iptables said {listing}"))
     }

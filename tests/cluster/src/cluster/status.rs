@@ -29,30 +29,16 @@ pub(super) fn leader_and_follower(layout: &Layout, group: u64) -> Result<(String
     let leader = number(entry, "leader");
     ensure!(leader != 0, "group {group} has no leader");
     let nodes = layout.admin_json(&["node", "list"])?;
-    let list = nodes
-        .as_array()
-        .or_else(|| nodes.get("nodes").and_then(Value::as_array))
-        .context("nodes")?;
+    let list = nodes.as_array().or_else(|| nodes.get("nodes").and_then(Value::as_array)).context("nodes")?;
     let mut found = (None, None);
     for node in list {
-        let id = ["nodeId", "node_id", "id"]
-            .iter()
-            .map(|key| number(node, key))
-            .max()
-            .unwrap_or(0);
-        let name = node
-            .get("name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
+        let id = ["nodeId", "node_id", "id"].iter().map(|key| number(node, key)).max().unwrap_or(0);
+        let name = node.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
         if id == leader {
             found.0 = Some(name);
         } else if id != 0 {
             found.1 = Some(name);
         }
     }
-    Ok((
-        found.0.context("leader's name")?,
-        found.1.context("a follower's name")?,
-    ))
+    Ok((found.0.context("leader's name")?, found.1.context("a follower's name")?))
 }

@@ -34,8 +34,7 @@ pub(super) struct Recorder(Arc<Mutex<Received>>);
 
 impl Recorder {
     pub(super) fn routes(&self) -> Routes {
-        Routes::new(LogsServiceServer::new(self.clone()))
-            .add_service(MetricsServiceServer::new(self.clone()))
+        Routes::new(LogsServiceServer::new(self.clone())).add_service(MetricsServiceServer::new(self.clone()))
     }
 
     pub(super) fn received(&self) -> MutexGuard<'_, Received> {

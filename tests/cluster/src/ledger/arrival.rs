@@ -99,16 +99,7 @@ pub(super) fn arrival(received: &Received) -> Result<Arrival> {
 }
 
 pub(super) fn check(arrival: Arrival, entries: &HashMap<String, Entry>) -> Arrival {
-    let Arrival::Message {
-        token,
-        reverse_path,
-        recipients,
-        bytes,
-        at_ms,
-        bare_line_ends,
-        tls,
-    } = arrival
-    else {
+    let Arrival::Message { token, reverse_path, recipients, bytes, at_ms, bare_line_ends, tls } = arrival else {
         return arrival;
     };
     let problem = entries.get(&token).and_then(|entry| {
@@ -119,22 +110,12 @@ pub(super) fn check(arrival: Arrival, entries: &HashMap<String, Entry>) -> Arriv
         if !tls {
             return Some("came in clear".to_owned());
         }
-        if reverse_path != offer.reverse_path
-            || !recipients.iter().all(|one| offer.recipients.contains(one))
-        {
+        if reverse_path != offer.reverse_path || !recipients.iter().all(|one| offer.recipients.contains(one)) {
             return Some(format!("envelope <{reverse_path}> {recipients:?}"));
         }
-        check_content_after_trace(&bytes, offer)
-            .err()
-            .map(|error| error.to_string())
+        check_content_after_trace(&bytes, offer).err().map(|error| error.to_string())
     });
-    Arrival::Checked {
-        token,
-        queue_id: queue_id(&bytes),
-        recipients,
-        at_ms,
-        problem,
-    }
+    Arrival::Checked { token, queue_id: queue_id(&bytes), recipients, at_ms, problem }
 }
 
 /// Extracts the queue id, which has its own line in Sealane's Received field.
@@ -148,9 +129,7 @@ fn queue_id(bytes: &[u8]) -> String {
 /// The token of a message, if it carries one.
 #[must_use]
 pub fn token(bytes: &[u8]) -> Option<String> {
-    let at = bytes
-        .windows(TOKEN_HEADER.len())
-        .position(|window| window == TOKEN_HEADER.as_bytes())?;
+    let at = bytes.windows(TOKEN_HEADER.len()).position(|window| window == TOKEN_HEADER.as_bytes())?;
     let rest = bytes.get(at + TOKEN_HEADER.len()..)?;
     let end = rest.iter().position(|byte| byte.is_ascii_whitespace())?;
     Some(String::from_utf8_lossy(rest.get(..end)?).into_owned())
@@ -161,12 +140,7 @@ pub fn token(bytes: &[u8]) -> Option<String> {
 /// # Errors
 /// When the content differs. The error says how.
 pub fn check_content_after_trace(bytes: &[u8], offer: &Offer) -> Result<()> {
-    ensure!(
-        bytes.len() > offer.bytes,
-        "{} bytes arrived of {}",
-        bytes.len(),
-        offer.bytes
-    );
+    ensure!(bytes.len() > offer.bytes, "{} bytes arrived of {}", bytes.len(), offer.bytes);
     let (trace, content) = bytes.split_at(bytes.len() - offer.bytes);
     let digest: [u8; 32] = Sha256::digest(content).into();
     ensure!(digest == offer.sha256, "content differs");

@@ -9,10 +9,7 @@ use super::{Entry, Outcome, Records, Verdict};
 type Deliveries<'a> = HashMap<&'a str, usize>;
 
 pub(super) fn judge(records: &Records) -> Verdict {
-    let mut verdict = Verdict {
-        offered: records.entries.len(),
-        ..Verdict::default()
-    };
+    let mut verdict = Verdict { offered: records.entries.len(), ..Verdict::default() };
     let mut deliveries: HashMap<&str, Deliveries<'_>> = HashMap::new();
     let mut dsns: HashMap<&str, Vec<&Dsn>> = HashMap::new();
     let mut queue_ids: HashMap<&str, BTreeSet<&str>> = HashMap::new();
@@ -30,13 +27,7 @@ pub(super) fn judge(records: &Records) -> Verdict {
             Arrival::NoToken | Arrival::Message { .. } => {
                 verdict.phantoms.push(file.display().to_string());
             }
-            Arrival::Checked {
-                token,
-                queue_id,
-                recipients,
-                problem,
-                ..
-            } => {
+            Arrival::Checked { token, queue_id, recipients, problem, .. } => {
                 if !queue_id.is_empty() {
                     queue_ids.entry(token).or_default().insert(queue_id);
                 }
@@ -66,13 +57,7 @@ pub(super) fn judge(records: &Records) -> Verdict {
 }
 
 /// Checks one message. `stored` is the number of distinct queue ids under which it arrived.
-fn one(
-    entry: &Entry,
-    arrived: &Deliveries<'_>,
-    reported: &[&Dsn],
-    stored: usize,
-    verdict: &mut Verdict,
-) {
+fn one(entry: &Entry, arrived: &Deliveries<'_>, reported: &[&Dsn], stored: usize, verdict: &mut Verdict) {
     let (offer, unknown) = (&entry.offer, verdict.unknown);
     let accepted = count_outcomes(entry, verdict);
     let unknown = verdict.unknown - unknown;
@@ -94,10 +79,7 @@ fn one(
             verdict.false_dsns.push(text);
         }
         if entry.is_answered() && originals.len() > accepted + unknown {
-            let text = format!(
-                "{}: <{failing}> failed more often than it was accepted",
-                offer.token
-            );
+            let text = format!("{}: <{failing}> failed more often than it was accepted", offer.token);
             verdict.false_dsns.push(text);
         }
         if arrived.contains_key(failing.as_str()) {

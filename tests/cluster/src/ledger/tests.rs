@@ -15,14 +15,7 @@ fn sink_with(files: &[(&str, &[u8])]) -> (tempfile::TempDir, Store) {
             mail_parameters: Vec::new(),
             recipient_parameters: Vec::new(),
             // A DSN is addressed to the sender of the original message.
-            recipients: vec![
-                if from.is_empty() {
-                    "a@b.example"
-                } else {
-                    "c@d.example"
-                }
-                .to_owned(),
-            ],
+            recipients: vec![if from.is_empty() { "a@b.example" } else { "c@d.example" }.to_owned()],
             helo: String::new(),
             peer: String::new(),
             tls_version: "TLSv1_3".to_owned(),
@@ -42,16 +35,8 @@ const ARRIVED: &[u8] = b"Received: from x\r\n\tby y\r\nX-Ledger: t1\r\n\r\nhello
 #[test]
 fn only_trace_fields_may_precede_the_unchanged_content() {
     check_content_after_trace(ARRIVED, &offer(CONTENT)).unwrap();
-    check_content_after_trace(
-        b"Received: x\r\nX-Ledger: t1\r\n\r\nhellO\r\n",
-        &offer(CONTENT),
-    )
-    .unwrap_err();
-    check_content_after_trace(
-        b"Received: x\r\nBcc: y\r\nX-Ledger: t1\r\n\r\nhello\r\n",
-        &offer(CONTENT),
-    )
-    .unwrap_err();
+    check_content_after_trace(b"Received: x\r\nX-Ledger: t1\r\n\r\nhellO\r\n", &offer(CONTENT)).unwrap_err();
+    check_content_after_trace(b"Received: x\r\nBcc: y\r\nX-Ledger: t1\r\n\r\nhello\r\n", &offer(CONTENT)).unwrap_err();
     check_content_after_trace(CONTENT, &offer(CONTENT)).unwrap_err();
 }
 
@@ -78,15 +63,10 @@ fn two_files_for_one_250_are_one_duplicate() {
 /// The client gets 451, retries and gets 250, but both copies were queued.
 #[test]
 fn delivery_of_a_refused_copy_is_detected_despite_a_retry() {
-    let of = |id: &str| {
-        format!("Received: from x\r\n\tid {id};\r\n\tx\r\nX-Ledger: t1\r\n\r\nhello\r\n")
-    };
+    let of = |id: &str| format!("Received: from x\r\n\tid {id};\r\n\tx\r\nX-Ledger: t1\r\n\r\nhello\r\n");
     let (one, other) = (of("m1"), of("m2"));
     let judged = |second: &str, outcomes: &[Outcome]| {
-        let arrived = [
-            ("a@b.example", one.as_bytes()),
-            ("a@b.example", second.as_bytes()),
-        ];
+        let arrived = [("a@b.example", one.as_bytes()), ("a@b.example", second.as_bytes())];
         let (_folder, store) = sink_with(&arrived);
         let ledger = Ledger::default();
         ledger.offer(offer(CONTENT));
@@ -101,9 +81,7 @@ fn delivery_of_a_refused_copy_is_detected_despite_a_retry() {
     assert_eq!(verdict.refused_arrivals, ["t1"], "{verdict}");
     // The same queue id twice is only a duplicate. After an unknown outcome, two ids are allowed.
     judged(&one, &[refused, Outcome::Accepted]).holds().unwrap();
-    judged(&other, &[unknown, Outcome::Accepted])
-        .holds()
-        .unwrap();
+    judged(&other, &[unknown, Outcome::Accepted]).holds().unwrap();
 }
 
 #[test]
@@ -197,16 +175,8 @@ fn a_rejected_recipient_needs_exactly_one_bounce() {
     let too_many = judged(true, &[("", DSN), ("", other.as_bytes())]);
     assert_eq!(too_many.false_dsns.len(), 1, "{too_many}");
     // A DSN for a recipient that did not fail is an error, and so is delivery to a rejected one.
-    assert_eq!(
-        judged(false, &[("a@b.example", ARRIVED), ("", DSN)])
-            .false_dsns
-            .len(),
-        1
-    );
-    assert_eq!(
-        judged(true, &[("a@b.example", ARRIVED), ("", DSN)]).phantoms,
-        ["t1"]
-    );
+    assert_eq!(judged(false, &[("a@b.example", ARRIVED), ("", DSN)]).false_dsns.len(), 1);
+    assert_eq!(judged(true, &[("a@b.example", ARRIVED), ("", DSN)]).phantoms, ["t1"]);
 }
 
 #[test]
@@ -217,10 +187,7 @@ fn a_pruning_ledger_deletes_verified_files_and_counts_them_once() {
     ledger.outcome("t1", Outcome::Accepted);
     for _ in 0..2 {
         let verdict = ledger.judge(&store).unwrap();
-        assert_eq!(
-            (verdict.delivered, verdict.duplicates, verdict.damaged.len()),
-            (1, 1, 1)
-        );
+        assert_eq!((verdict.delivered, verdict.duplicates, verdict.damaged.len()), (1, 1, 1));
         assert_eq!(store.count().unwrap(), 1, "only what is wrong stays");
     }
 }

@@ -82,31 +82,15 @@ impl Verdict {
     /// Names the first few messages that break a rule.
     pub fn holds(&self) -> Result<()> {
         ensure!(self.accepted > 0, "vacuous: nothing was accepted: {self}");
-        ensure!(
-            self.lost.is_empty(),
-            "lost after 250: {:?}: {self}",
-            first(&self.lost)
-        );
-        ensure!(
-            self.phantoms.is_empty(),
-            "delivered but not offered: {:?}: {self}",
-            first(&self.phantoms)
-        );
-        ensure!(
-            self.false_dsns.is_empty(),
-            "false reports: {:?}: {self}",
-            first(&self.false_dsns)
-        );
+        ensure!(self.lost.is_empty(), "lost after 250: {:?}: {self}", first(&self.lost));
+        ensure!(self.phantoms.is_empty(), "delivered but not offered: {:?}: {self}", first(&self.phantoms));
+        ensure!(self.false_dsns.is_empty(), "false reports: {:?}: {self}", first(&self.false_dsns));
         ensure!(
             self.refused_arrivals.is_empty(),
             "delivered, but it had been refused: {:?}: {self}",
             first(&self.refused_arrivals)
         );
-        ensure!(
-            self.damaged.is_empty(),
-            "damaged: {:?}: {self}",
-            first(&self.damaged)
-        );
+        ensure!(self.damaged.is_empty(), "damaged: {:?}: {self}", first(&self.damaged));
         Ok(())
     }
 }

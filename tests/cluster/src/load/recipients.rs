@@ -74,12 +74,7 @@ impl Response {
             (Stage::Rcpt, LATER_RCPT, later("450 4.2.0 greylisted")),
             (Stage::Dot, LATER_DOT, later("451 4.7.1 greylisted")),
         ] {
-            script.add_standing(Rule {
-                stage,
-                containing: containing.to_owned(),
-                act,
-                times: None,
-            });
+            script.add_standing(Rule { stage, containing: containing.to_owned(), act, times: None });
         }
     }
 }

@@ -93,10 +93,7 @@ impl Built {
     /// Builds the unit tests. Unless `quick` is set, also builds the simulation, and checks that no
     /// other program contains mutants, above all none in the folder `product`.
     pub(super) async fn make(quick: bool, product: &Path) -> Result<Self> {
-        ensure!(
-            Path::new("Cargo.lock").is_file(),
-            "to be run in the root of the clone (make mutants does)"
-        );
+        ensure!(Path::new("Cargo.lock").is_file(), "to be run in the root of the clone (make mutants does)");
         let normal = tools::folder()?;
         let shared = normal.parent().context("the target folder")?;
         let target = shared.join("mutants");
@@ -128,9 +125,7 @@ impl Built {
 
     /// The test executable of a target.
     pub(super) fn test(&self, target: &str) -> Result<&Test> {
-        self.tests
-            .get(target)
-            .with_context(|| format!("no test target is named {target}"))
+        self.tests.get(target).with_context(|| format!("no test target is named {target}"))
     }
 }
 

@@ -70,10 +70,7 @@ fn command(built: &Built, catcher: &Catcher) -> Result<Command> {
             command
         }
     };
-    command
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .env_remove("SEALANE_MUTANT");
+    command.stdin(Stdio::null()).kill_on_drop(true).env_remove("SEALANE_MUTANT");
     Ok(command)
 }
 
@@ -96,12 +93,7 @@ pub(super) async fn run(built: &Built, catcher: &Catcher, mutant: Option<&str>) 
         }
         Err(_) => (None, String::new()),
     };
-    Ok(Run {
-        status,
-        output,
-        reached: std::fs::read_to_string(&reached).unwrap_or_default(),
-        took: started.elapsed(),
-    })
+    Ok(Run { status, output, reached: std::fs::read_to_string(&reached).unwrap_or_default(), took: started.elapsed() })
 }
 
 /// Returns whether the catcher passed and actually tested something.
@@ -138,14 +130,9 @@ pub(super) fn judge(mutant: &str, catcher: &Catcher, run: &Run) -> Verdict {
     }
     let this = match catcher {
         Catcher::Test { name, .. } => {
-            run.output.contains("0 passed; 1 failed")
-                && run.output.contains(&format!("\n    {name}\n"))
+            run.output.contains("0 passed; 1 failed") && run.output.contains(&format!("\n    {name}\n"))
         }
         Catcher::Simulation { .. } => failing_seed(catcher, run).is_some(),
     };
-    if this {
-        Verdict::Caught
-    } else {
-        Verdict::Otherwise("it failed for another reason")
-    }
+    if this { Verdict::Caught } else { Verdict::Otherwise("it failed for another reason") }
 }

@@ -15,27 +15,16 @@ pub(super) struct Mutant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Catcher {
     /// A test, identified by its target and its full name.
-    Test {
-        target: &'static str,
-        name: &'static str,
-    },
+    Test { target: &'static str, name: &'static str },
     /// A range of simulation seeds. The first that fails must print the expected message.
-    Simulation {
-        first: u64,
-        seeds: u64,
-        expected: &'static str,
-    },
+    Simulation { first: u64, seeds: u64, expected: &'static str },
 }
 
 impl Catcher {
     /// Returns this catcher, with a simulation restricted to `seed` if that is given.
     pub(super) fn narrowed(self, seed: Option<u64>) -> Self {
         match (self, seed) {
-            (Self::Simulation { expected, .. }, Some(first)) => Self::Simulation {
-                first,
-                seeds: 1,
-                expected,
-            },
+            (Self::Simulation { expected, .. }, Some(first)) => Self::Simulation { first, seeds: 1, expected },
             _ => self,
         }
     }
@@ -44,9 +33,7 @@ impl Catcher {
     pub(super) fn run(&self) -> String {
         match self {
             Self::Test { target, name } => format!("{target}: {name}"),
-            Self::Simulation {
-                first, seeds: 1, ..
-            } => format!("simulation, seed {first}"),
+            Self::Simulation { first, seeds: 1, .. } => format!("simulation, seed {first}"),
             Self::Simulation { first, seeds, .. } => {
                 format!("simulation, seeds {first} to {}", first + seeds - 1)
             }
@@ -70,11 +57,7 @@ const fn test(target: &'static str, name: &'static str) -> Catcher {
 
 /// Tries many seeds, because the seed that reaches the mutated code changes with the product.
 const fn simulation(expected: &'static str) -> Catcher {
-    Catcher::Simulation {
-        first: 1,
-        seeds: 64,
-        expected,
-    }
+    Catcher::Simulation { first: 1, seeds: 64, expected }
 }
 
 /// The simulation's message about a busy loop in which no simulated time passes.
@@ -96,10 +79,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         name: "M2",
         breaks: "the callback of an append runs before the sync",
         caught_by: &[
-            test(
-                "sealane_store",
-                "tests::syncs::without_a_thread_callbacks_wait_for_the_sync_too",
-            ),
+            test("sealane_store", "tests::syncs::without_a_thread_callbacks_wait_for_the_sync_too"),
             simulation("commit: group"),
         ],
     },
@@ -107,10 +87,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         name: "M3",
         breaks: "a vote is answered before it is synced",
         caught_by: &[
-            test(
-                "sealane_store",
-                "tests::syncs::p2_a_vote_is_answered_after_its_sync",
-            ),
+            test("sealane_store", "tests::syncs::p2_a_vote_is_answered_after_its_sync"),
             simulation("vote: node"),
         ],
     },
@@ -118,14 +95,8 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         name: "M4",
         breaks: "the result of any lease is accepted, whatever its epoch",
         caught_by: &[
-            test(
-                "sealane_state_machine",
-                "tests::only_the_current_epoch_counts",
-            ),
-            test(
-                "sealane_state_machine",
-                "tests::random_logs_agree_with_the_model",
-            ),
+            test("sealane_state_machine", "tests::only_the_current_epoch_counts"),
+            test("sealane_state_machine", "tests::random_logs_agree_with_the_model"),
         ],
     },
     Mutant {
@@ -133,32 +104,20 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         breaks: "a repeated enqueue is stored again",
         caught_by: &[
             test("sealane_state_machine", "tests::enqueue_is_idempotent"),
-            test(
-                "sealane_state_machine",
-                "tests::random_logs_agree_with_the_model",
-            ),
+            test("sealane_state_machine", "tests::random_logs_agree_with_the_model"),
         ],
     },
     Mutant {
         name: "M6",
         breaks: "a body goes with its message, though its entry is still needed",
-        caught_by: &[test(
-            "sealane_store",
-            "tests::log::a_body_lives_until_it_is_released_and_its_entry_is_purged",
-        )],
+        caught_by: &[test("sealane_store", "tests::log::a_body_lives_until_it_is_released_and_its_entry_is_purged")],
     },
     Mutant {
         name: "M7",
         breaks: "LF \".\" LF ends DATA",
         caught_by: &[
-            test(
-                "sealane_smtp",
-                "server::data::tests::only_crlf_dot_crlf_ends_data",
-            ),
-            test(
-                "sealane_smtp",
-                "server::tests::smuggled_messages_are_refused_whole",
-            ),
+            test("sealane_smtp", "server::data::tests::only_crlf_dot_crlf_ends_data"),
+            test("sealane_smtp", "server::tests::smuggled_messages_are_refused_whole"),
         ],
     },
     Mutant {
@@ -172,23 +131,14 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M9",
         breaks: "where STARTTLS is not offered, mail goes in clear",
-        caught_by: &[test(
-            "sealane_smtp",
-            "client::tests::without_starttls_only_ehlo_and_quit_are_sent",
-        )],
+        caught_by: &[test("sealane_smtp", "client::tests::without_starttls_only_ehlo_and_quit_are_sent")],
     },
     Mutant {
         name: "M10",
         breaks: "entries are purged, where the log begins now is not stored",
         caught_by: &[
-            test(
-                "sealane_store",
-                "tests::log::p10_truncate_and_purge_leave_a_log_without_holes",
-            ),
-            test(
-                "sealane_store",
-                "tests::log::the_log_agrees_with_a_vector_model",
-            ),
+            test("sealane_store", "tests::log::p10_truncate_and_purge_leave_a_log_without_holes"),
+            test("sealane_store", "tests::log::the_log_agrees_with_a_vector_model"),
         ],
     },
     Mutant {
@@ -202,36 +152,20 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M12",
         breaks: "a node's id is the ordinal in its name",
-        caught_by: &[test(
-            "sealane_state_machine",
-            "tests::p7_node_ids_are_never_reused",
-        )],
+        caught_by: &[test("sealane_state_machine", "tests::p7_node_ids_are_never_reused")],
     },
-    Mutant {
-        name: "M13",
-        breaks: "a sync that failed is tried again",
-        caught_by: &[simulation("P4: ")],
-    },
+    Mutant { name: "M13", breaks: "a sync that failed is tried again", caught_by: &[simulation("P4: ")] },
     Mutant {
         name: "M14",
         breaks: "the null reverse-path gets reports",
-        caught_by: &[test(
-            "control_plane",
-            "queue::deliver::dsn::tests::the_null_reverse_path_gets_no_bounce",
-        )],
+        caught_by: &[test("control_plane", "queue::deliver::dsn::tests::the_null_reverse_path_gets_no_bounce")],
     },
     Mutant {
         name: "M15",
         breaks: "a failed TLSA lookup counts as no TLSA records",
         caught_by: &[
-            test(
-                "sealane_tls_policy",
-                "tests::every_input_agrees_with_the_reference",
-            ),
-            test(
-                "sealane_tls_policy",
-                "tests::every_input_agrees_with_the_golden_table",
-            ),
+            test("sealane_tls_policy", "tests::every_input_agrees_with_the_reference"),
+            test("sealane_tls_policy", "tests::every_input_agrees_with_the_golden_table"),
         ],
     },
     Mutant {
@@ -244,23 +178,13 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         breaks: "the leader answers an unknown outcome as \"not proposed\"",
         caught_by: &[simulation("I3: ")],
     },
-    Mutant {
-        name: "M18",
-        breaks: "a lost answer is taken for \"not proposed\"",
-        caught_by: &[simulation("I3: ")],
-    },
+    Mutant { name: "M18", breaks: "a lost answer is taken for \"not proposed\"", caught_by: &[simulation("I3: ")] },
     Mutant {
         name: "M19",
         breaks: "the state machine leases what is leased",
         caught_by: &[
-            test(
-                "sealane_state_machine",
-                "tests::only_the_current_epoch_counts",
-            ),
-            test(
-                "sealane_state_machine",
-                "tests::random_logs_agree_with_the_model",
-            ),
+            test("sealane_state_machine", "tests::only_the_current_epoch_counts"),
+            test("sealane_state_machine", "tests::random_logs_agree_with_the_model"),
         ],
     },
     Mutant {
@@ -281,19 +205,13 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M23",
         breaks: "an empty FORMAT of a first start is taken for damage",
-        caught_by: &[test(
-            "sealane_store",
-            "tests::volumes::a_first_start_that_ended_early_is_no_damage",
-        )],
+        caught_by: &[test("sealane_store", "tests::volumes::a_first_start_that_ended_early_is_no_damage")],
     },
     Mutant {
         name: "M24",
         breaks: "a repeated enqueue reserves a lease for what is known",
         caught_by: &[
-            test(
-                "control_plane",
-                "queue::dispatch::index::tests::a_message_that_is_known_gets_no_second_reservation",
-            ),
+            test("control_plane", "queue::dispatch::index::tests::a_message_that_is_known_gets_no_second_reservation"),
             simulation("I8: "),
         ],
     },
@@ -316,10 +234,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M27",
         breaks: "a forged trace verifies",
-        caught_by: &[test(
-            "sealane_evidence",
-            "verify::tests::what_a_reader_would_see_above_the_field_breaks_it",
-        )],
+        caught_by: &[test("sealane_evidence", "verify::tests::what_a_reader_would_see_above_the_field_breaks_it")],
     },
     Mutant {
         name: "M28",
@@ -357,10 +272,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         name: "M32",
         breaks: "a result writes no event",
         caught_by: &[
-            test(
-                "sealane_state_machine",
-                "tests::events::an_entry_writes_one_row_and_its_repetition_none",
-            ),
+            test("sealane_state_machine", "tests::events::an_entry_writes_one_row_and_its_repetition_none"),
             simulation("I11: "),
         ],
     },
@@ -404,10 +316,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M38",
         breaks: "any password logs in",
-        caught_by: &[test(
-            "sealane_policy",
-            "submitter::password::tests::only_the_right_password_verifies",
-        )],
+        caught_by: &[test("sealane_policy", "submitter::password::tests::only_the_right_password_verifies")],
     },
     Mutant {
         name: "M39",
@@ -433,11 +342,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
             "tests::decrypted::what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released",
         )],
     },
-    Mutant {
-        name: "M42",
-        breaks: "a leader that nobody can call stays leader",
-        caught_by: &[simulation("I16: ")],
-    },
+    Mutant { name: "M42", breaks: "a leader that nobody can call stays leader", caught_by: &[simulation("I16: ")] },
     Mutant {
         name: "M43",
         breaks: "a relay without a link to the leader of group 0 gets no connection slots",
@@ -454,9 +359,6 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M45",
         breaks: "a body that does not match its checksum is delivered",
-        caught_by: &[test(
-            "relay_node",
-            "delivery::tests::content::a_flipped_bit_is_neither_delivered_nor_bounced",
-        )],
+        caught_by: &[test("relay_node", "delivery::tests::content::a_flipped_bit_is_neither_delivered_nor_bounced")],
     },
 ];

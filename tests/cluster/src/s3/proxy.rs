@@ -52,11 +52,7 @@ impl Proxy {
                 connections.spawn(serve(client, to, shared.clone()));
             }
         });
-        Ok(Self {
-            address,
-            state,
-            _task: task,
-        })
+        Ok(Self { address, state, _task: task })
     }
 
     pub fn set(&self, fault: Fault) {
@@ -82,11 +78,7 @@ async fn serve(mut client: TcpStream, to: SocketAddr, state: watch::Sender<State
     }
 }
 
-async fn forward(
-    mut from: ReadHalf<'_>,
-    mut to: WriteHalf<'_>,
-    state: &watch::Sender<State>,
-) -> Result<()> {
+async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, state: &watch::Sender<State>) -> Result<()> {
     let (mut buffer, mut passed) = (vec![0; 64 << 10], 0);
     loop {
         let length = from.read(&mut buffer).await?;

@@ -13,12 +13,7 @@ use data_encoding::HEXLOWER;
 /// The data key of one volume.
 pub(crate) struct DataKey(Prk);
 
-pub(super) fn open(
-    key: UnboundKey,
-    nonce: &[u8],
-    associated: &[u8],
-    sealed: &[u8],
-) -> Option<Vec<u8>> {
+pub(super) fn open(key: UnboundKey, nonce: &[u8], associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
     let mut bytes = sealed.to_vec();
     let opened = LessSafeKey::new(key).open_in_place(nonce, Aad::from(associated), &mut bytes);
@@ -32,17 +27,10 @@ impl DataKey {
         let record = fs::read(volume.join("KEY"))?;
         let unwrap = || {
             let key = UnboundKey::new(&AES_256_GCM, &wrapping).ok()?;
-            open(
-                key,
-                record.get(14..26)?,
-                record.get(..26)?,
-                record.get(26..74)?,
-            )
+            open(key, record.get(14..26)?, record.get(..26)?, record.get(26..74)?)
         };
         let key = unwrap().context("the key file does not open the volume")?;
-        Ok(Self(
-            Salt::new(HKDF_SHA256, b"sealane subkey").extract(&key),
-        ))
+        Ok(Self(Salt::new(HKDF_SHA256, b"sealane subkey").extract(&key)))
     }
 
     /// Opens the sealed payload of a row.

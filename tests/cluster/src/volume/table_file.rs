@@ -172,9 +172,7 @@ mod tests {
         options.create_if_missing(true);
         let db = DB::open(&options, folder.path()).unwrap();
         let row = |n: usize, text: &str| (n.to_string().into(), text.repeat(n).into());
-        let written: Vec<Entry> = (1..1500)
-            .flat_map(|n| [row(n, "old"), row(n, "newer")])
-            .collect();
+        let written: Vec<Entry> = (1..1500).flat_map(|n| [row(n, "old"), row(n, "newer")]).collect();
         // Snapshots keep all versions of a row in one file.
         let put = |(key, value): &Entry| {
             db.put(key, value).unwrap();

@@ -46,12 +46,7 @@ pub(crate) fn replay(database: &Path, families: &mut BTreeMap<&str, Rows>) -> Re
 /// Returns every row and body that a segment stores, whatever later changes do to them.
 pub(super) fn records(segment: &[u8]) -> Vec<Record> {
     let stored = |(kind, family, key, second): Change<'_>| match body_encoding(kind) {
-        Some(encoding) => Some(Record {
-            family,
-            key: key.to_vec(),
-            encoding,
-            payload: second.to_vec(),
-        }),
+        Some(encoding) => Some(Record { family, key: key.to_vec(), encoding, payload: second.to_vec() }),
         None => (kind == PUT).then(|| Record::of(family, key.to_vec(), second)),
     };
     changes(segment).filter_map(stored).collect()

@@ -17,8 +17,7 @@ use sealane_tests::webhook::Endpoint;
 use serde_json::Value;
 
 use super::letters::{
-    NODE, RELAY, REQUEST, TIMEOUT, accept, array, delivery, message_id, reroute, save_keys, small,
-    verify_receipt,
+    NODE, RELAY, REQUEST, TIMEOUT, accept, array, delivery, message_id, reroute, save_keys, small, verify_receipt,
 };
 use super::{cli, refused, text};
 use crate::mail_flows::evidence::signed;
@@ -81,9 +80,7 @@ pub(super) async fn printed(cluster: &Cluster, line: &str) -> Result<Vec<Value>>
 }
 
 async fn messages(cluster: &Cluster) -> Result<Vec<Value>> {
-    let list = cluster
-        .admin_json(&["message", "list", "--limit", "200"])
-        .await?;
+    let list = cluster.admin_json(&["message", "list", "--limit", "200"]).await?;
     array(&list, "messages").cloned()
 }
 
@@ -92,9 +89,7 @@ async fn id_of(cluster: &Cluster, to: &str) -> Result<String> {
     let all = messages(cluster).await?;
     let found = all.iter().find(|m| m["recipients"][0]["mailbox"] == to);
     let id = found.and_then(|m| m["id"].as_str());
-    Ok(id
-        .with_context(|| format!("no message to {to}"))?
-        .to_owned())
+    Ok(id.with_context(|| format!("no message to {to}"))?.to_owned())
 }
 
 async fn answers(cluster: &Cluster, traced: &str) -> Result<Answers> {
@@ -119,16 +114,10 @@ async fn answers(cluster: &Cluster, traced: &str) -> Result<Answers> {
         .map(str::to_owned),
     );
     for message in messages(cluster).await? {
-        lines.push(format!(
-            "message show {}",
-            message["id"].as_str().context("id")?
-        ));
+        lines.push(format!("message show {}", message["id"].as_str().context("id")?));
     }
     for message in array(&cluster.admin_json(&["queue", "list"]).await?, "messages")? {
-        lines.push(format!(
-            "queue show {}",
-            message["id"].as_str().context("id")?
-        ));
+        lines.push(format!("queue show {}", message["id"].as_str().context("id")?));
     }
     let mut answers = Answers::new();
     for line in lines {
@@ -156,11 +145,7 @@ async fn use_every_feature(cluster: &Cluster, endpoint: &Endpoint) -> Result<[Vi
         times: None,
     });
     printed(cluster, "suppression add shop ann@a.example").await?;
-    printed(
-        cluster,
-        "queue hold --destination held.example --new --reason test",
-    )
-    .await?;
+    printed(cluster, "queue hold --destination held.example --new --reason test").await?;
     let (status, body) = api::send(&cluster.layout, Credentials::DEMO, "Over HTTPS").await?;
     ensure!(status == 200, "{body}");
     for to in [BOB, CAROL] {
@@ -173,30 +158,19 @@ async fn use_every_feature(cluster: &Cluster, endpoint: &Endpoint) -> Result<[Vi
     printed(cluster, &format!("queue delete {deleted} --yes")).await?;
     let mut stranger = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     stranger.command("MAIL FROM:<eve@client.example>").await?;
-    stranger
-        .command("RCPT TO:<relayed@elsewhere.example>")
-        .await?;
+    stranger.command("RCPT TO:<relayed@elsewhere.example>").await?;
     stranger.quit().await;
     accept(cluster, &Visitor::new(cluster, BOB).await?).await?;
-    Ok([
-        Visitor::new(cluster, CAROL).await?,
-        Visitor::new(cluster, DAN).await?,
-    ])
+    Ok([Visitor::new(cluster, CAROL).await?, Visitor::new(cluster, DAN).await?])
 }
 
 /// Waits until only the mail of Carol, Dan and the held destination is queued, and all else is recorded.
 async fn settle(cluster: &Cluster) -> Result<()> {
     wait::until("a cluster at rest", TIMEOUT, || async {
         let queue = cluster.admin_json(&["queue", "list"]).await?;
-        ensure!(
-            queue["totalWaiting"] == 3 && !queue.to_string().contains("\"state\":\"leased\""),
-            "{queue}"
-        );
+        ensure!(queue["totalWaiting"] == 3 && !queue.to_string().contains("\"state\":\"leased\""), "{queue}");
         let all = messages(cluster).await?;
-        ensure!(
-            all.iter().any(|m| m["state"] == "refused"),
-            "no refusal yet"
-        );
+        ensure!(all.iter().any(|m| m["state"] == "refused"), "no refusal yet");
         let webhooks = cluster.admin_json(&["webhook", "list"]).await?;
         ensure!(webhooks["webhooks"][0]["waiting"] == 0, "{webhooks}");
         Ok(())
@@ -205,11 +179,7 @@ async fn settle(cluster: &Cluster) -> Result<()> {
 }
 
 async fn write_page(cluster: &Cluster, id: &str, page: &Path) -> Result<()> {
-    let output = cli(
-        &cluster.layout,
-        &["message", "proof", id, "--to", text(page)],
-    )
-    .await?;
+    let output = cli(&cluster.layout, &["message", "proof", id, "--to", text(page)]).await?;
     ensure!(output.status.success(), "{output:?}");
     Ok(())
 }
@@ -217,12 +187,8 @@ async fn write_page(cluster: &Cluster, id: &str, page: &Path) -> Result<()> {
 /// Writes the page of the message in `letter.eml`, and verifies it and its time stamp with `KEYS`.
 async fn prove(cluster: &Cluster, folder: &Path, id: &str) -> Result<()> {
     let file = |name: &str| folder.join(name);
-    let (page, keys, letter, ca) = (
-        file("proof.html"),
-        file("KEYS"),
-        file("letter.eml"),
-        file("authority/authority.pem"),
-    );
+    let (page, keys, letter, ca) =
+        (file("proof.html"), file("KEYS"), file("letter.eml"), file("authority/authority.pem"));
     let _ = fs::remove_file(&page);
     write_page(cluster, id, &page).await?;
     let verify = [
@@ -245,40 +211,21 @@ async fn old_evidence_holds(cluster: &Cluster, folder: &Path, traced: &str) -> R
     let (old_keys, log, letter) = (file("OLD-KEYS"), file("log.json"), file("letter.eml"));
     let shown = cluster.admin_json(&["trace", "show", traced]).await?;
     fs::write(&log, shown["log"].to_string())?;
-    let verify = [
-        "trace",
-        "verify",
-        text(&letter),
-        "--keys",
-        text(&old_keys),
-        "--proof",
-        text(&log),
-        "--cosigned",
-        "1",
-    ];
+    let verify =
+        ["trace", "verify", text(&letter), "--keys", text(&old_keys), "--proof", text(&log), "--cosigned", "1"];
     cluster.admin_json(&verify).await?;
     let found = verify_receipt(cluster, BOB, &file("again.json"), &old_keys).await?;
     ensure!(found["outcome"] == "received", "{found}");
     ensure!(fs::read(file("again.json"))? == fs::read(file("receipt.json"))?);
 
     save_keys(cluster, &file("KEYS")).await?;
-    let (old, new) = (
-        fs::read_to_string(old_keys)?,
-        fs::read_to_string(file("KEYS"))?,
-    );
-    ensure!(
-        old.lines().all(|key| new.contains(key)) && new.contains("/trace/restored."),
-        "{new}"
-    );
+    let (old, new) = (fs::read_to_string(old_keys)?, fs::read_to_string(file("KEYS"))?);
+    ensure!(old.lines().all(|key| new.contains(key)) && new.contains("/trace/restored."), "{new}");
     prove(cluster, folder, traced).await
 }
 
 /// Lets Carol and Dan use the links that the lost cluster sent them.
-async fn open_mail_goes_on(
-    cluster: &mut Cluster,
-    folder: &Path,
-    [carol, dan]: &[Visitor; 2],
-) -> Result<()> {
+async fn open_mail_goes_on(cluster: &mut Cluster, folder: &Path, [carol, dan]: &[Visitor; 2]) -> Result<()> {
     let file = |name: &str| folder.join(name);
     reroute(cluster).await?;
     let open = delivery(cluster, CAROL).await?;
@@ -287,15 +234,9 @@ async fn open_mail_goes_on(
     cluster.admin_json(&["queue", "retry", &id]).await?;
     accept(cluster, carol).await?;
     let offers = mails(cluster, CAROL)?;
-    ensure!(
-        offers.iter().all(|(_, text)| !text.contains("/pickup/")),
-        "{offers:?}"
-    );
+    ensure!(offers.iter().all(|(_, text)| !text.contains("/pickup/")), "{offers:?}");
     let found = verify_receipt(cluster, CAROL, &file("carol.json"), &file("KEYS")).await?;
-    ensure!(
-        found["outcome"] == "received" && found["unknown"].is_object(),
-        "{found}"
-    );
+    ensure!(found["outcome"] == "received" && found["unknown"].is_object(), "{found}");
     let found = verify_receipt(cluster, CAROL, &file("untrusted.json"), &file("OLD-KEYS")).await?;
     ensure!(found["status"] == 1, "{found}");
     let page = file("carol.html");
@@ -305,10 +246,7 @@ async fn open_mail_goes_on(
     let form = format!("action=open&code={}", dan.code(cluster).await?);
     expect(&dan.post(cluster, 0, &form)?, "The diagnosis")?;
     let statement = cluster.admin_json(&["statement", "--day", "today"]).await?;
-    ensure!(
-        statement["balanced"] == true && array(&statement, "unknown")?.len() == 1,
-        "{statement}"
-    );
+    ensure!(statement["balanced"] == true && array(&statement, "unknown")?.len() == 1, "{statement}");
     Ok(())
 }
 
@@ -320,9 +258,7 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     fs::create_dir(file("authority"))?;
     let (_authority, line) = start_authority(&file("authority")).await?;
     let cluster = |shards| -> Builder {
-        small(shards)
-            .api()
-            .settings(|s| s.control_lines = [(NODE.to_owned(), line.clone())].into())
+        small(shards).api().settings(|s| s.control_lines = [(NODE.to_owned(), line.clone())].into())
     };
     let endpoint = Endpoint::start(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
     let (backup, passphrase) = (file("backup"), file("passphrase"));
@@ -337,25 +273,14 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     let letter = signed(&source).await?;
     fs::write(file("letter.eml"), &letter)?;
     save_keys(&source, &file("KEYS")).await?;
-    let trace = [
-        "trace",
-        "verify",
-        text(&file("letter.eml")),
-        "--keys",
-        text(&file("KEYS")),
-    ]
-    .map(str::to_owned);
-    let verified = source
-        .admin_json(&trace.each_ref().map(String::as_str))
-        .await?;
+    let trace = ["trace", "verify", text(&file("letter.eml")), "--keys", text(&file("KEYS"))].map(str::to_owned);
+    let verified = source.admin_json(&trace.each_ref().map(String::as_str)).await?;
     let traced = verified["hops"][0]["id"].as_str().context("id")?;
     wait::until("a time stamp", TIMEOUT, || prove(&source, folder, traced)).await?;
     settle(&source).await?;
     wait::until("a cosignature", TIMEOUT, || async {
         let shown = source.admin_json(&["trace", "show", traced]).await?;
-        let checkpoint = shown["log"]["checkpoint"]
-            .as_str()
-            .context("a checkpoint")?;
+        let checkpoint = shown["log"]["checkpoint"].as_str().context("a checkpoint")?;
         ensure!(checkpoint.contains(NODE), "{checkpoint}");
         Ok(())
     })
@@ -364,9 +289,7 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     save_keys(&source, &file("OLD-KEYS")).await?;
     verify_receipt(&source, BOB, &file("receipt.json"), &file("OLD-KEYS")).await?;
     let create = ["backup", "create", "--encrypt", "--to", text(&backup)];
-    let made = source
-        .admin_json(&[&create[..], &with_passphrase].concat())
-        .await?;
+    let made = source.admin_json(&[&create[..], &with_passphrase].concat()).await?;
     ensure!(made["allRecords"] == true, "{made}");
     let before = answers(&source, traced).await?;
     let audit = source.admin_json(&["audit", "--limit", "1000"]).await?;
@@ -379,26 +302,15 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
 
     let mut target = cluster(3).bare().start().await?;
     let restore = ["restore", text(&backup), "--yes"];
-    let done = target
-        .admin_json(&[&restore[..], &with_passphrase].concat())
-        .await?;
+    let done = target.admin_json(&[&restore[..], &with_passphrase].concat()).await?;
     let warning = done["warning"].as_str().context("a warning")?;
-    ensure!(
-        ["revocation", "withdrawal", "forget"]
-            .iter()
-            .all(|word| warning.contains(word)),
-        "{done}"
-    );
+    ensure!(["revocation", "withdrawal", "forget"].iter().all(|word| warning.contains(word)), "{done}");
     target.ready(RELAY, TIMEOUT).await?;
     // The new shard's leader has yet to begin the webhook, and the search indexes are being built.
     wait::until("the same answers", TIMEOUT, || async {
         let after = answers(&target, traced).await?;
         for (line, expected) in &before {
-            ensure!(
-                after.get(line) == Some(expected),
-                "{line}\nwas {expected:?}\nis  {:?}",
-                after.get(line)
-            );
+            ensure!(after.get(line) == Some(expected), "{line}\nwas {expected:?}\nis  {:?}", after.get(line));
         }
         ensure!(after.len() == before.len(), "{:?}", after.keys());
         Ok(())
@@ -406,18 +318,12 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     .await?;
     let trail = target.admin_json(&["audit", "--limit", "1000"]).await?;
     for record in array(&audit, "records")? {
-        ensure!(
-            array(&trail, "records")?.contains(record),
-            "{record} is not in {trail}"
-        );
+        ensure!(array(&trail, "records")?.contains(record), "{record} is not in {trail}");
     }
     let resume = ["events", "--after", cursor.context("a cursor")?];
     refused(&target.layout, &resume, "another cluster").await?;
     Box::pin(old_evidence_holds(&target, folder, traced)).await?;
-    ensure!(
-        (sent, posted) == (source.sink.store().count()?, endpoint.requests()),
-        "something was sent again"
-    );
+    ensure!((sent, posted) == (source.sink.store().count()?, endpoint.requests()), "something was sent again");
 
     Box::pin(open_mail_goes_on(&mut target, folder, &visitors)).await?;
     wait::until("the webhook's new events", TIMEOUT, || async {

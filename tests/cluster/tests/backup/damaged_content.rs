@@ -33,12 +33,7 @@ const FLIPPED: u8 = b'T' ^ 1;
 /// Queues a message with [`MARK`] in its body. Returns its id, and what was sent.
 async fn send_marked(cluster: &Cluster, local_part: &str) -> Result<(String, Offer)> {
     let (token, to) = (load::token(), [format!("{local_part}@{SERVED}")]);
-    let content = [
-        load::content(&token, FROM, &to, 3000),
-        MARK.into(),
-        "\r\n".into(),
-    ]
-    .concat();
+    let content = [load::content(&token, FROM, &to, 3000), MARK.into(), "\r\n".into()].concat();
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client.transaction(FROM, &to, &content).await?;
     ensure!(reply.code == 250, "{reply}");
@@ -53,13 +48,8 @@ fn flip_in_memory(pid: u32) -> Result<()> {
     let memory = File::options().read(true).write(true).open(path)?;
     let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
     for line in maps.lines().filter(|line| line.contains(" rw-p ")) {
-        let mut bounds = line
-            .split(['-', ' '])
-            .map(|hex| u64::from_str_radix(hex, 16));
-        let (start, end) = (
-            bounds.next().context(line.to_owned())??,
-            bounds.next().context(line.to_owned())??,
-        );
+        let mut bounds = line.split(['-', ' ']).map(|hex| u64::from_str_radix(hex, 16));
+        let (start, end) = (bounds.next().context(line.to_owned())??, bounds.next().context(line.to_owned())??);
         let mut bytes = vec![0; usize::try_from(end - start)?];
         // The process runs, and may have unmapped it.
         if memory.read_exact_at(&mut bytes, start).is_ok() {
@@ -94,11 +84,7 @@ async fn a_bit_that_flips_in_a_relays_memory_is_repaired_from_the_queue() -> Res
     });
 
     cluster.drained(TIMEOUT).await?;
-    ensure!(
-        cluster.log(RELAY).contains(MISMATCH),
-        "{}",
-        cluster.tail(RELAY)
-    );
+    ensure!(cluster.log(RELAY).contains(MISMATCH), "{}", cluster.tail(RELAY));
     let arrived = cluster.sink.store().list()?;
     ensure!(arrived.len() == 1, "{} arrived", arrived.len());
     ledger::check_content_after_trace(&arrived[0].bytes()?, &sent)?;
@@ -120,9 +106,7 @@ fn flip_in_backup(path: &Path, id: &str) -> Result<()> {
                 if let (None, Some(at)) = (table, memmem::find(&value, MARK.as_bytes())) {
                     value[at] = FLIPPED;
                 }
-                if table == Some(Table::Message)
-                    && MessageId::from_slice(&row.key)?.to_string() == id
-                {
+                if table == Some(Table::Message) && MessageId::from_slice(&row.key)?.to_string() == id {
                     let mut record = MessageRecord::decode(row.value)?;
                     record.sha256.clear();
                     value = record.encode_to_vec();
@@ -145,9 +129,7 @@ async fn a_damaged_body_keeps_no_other_message_from_being_restored() -> Result<(
     let source = small().next_hop(sink.address()).start().await?;
     let (id, _) = send_marked(&source, "deferred-damaged").await?;
     offer(&source, &ledger, &["deferred-sound"], 3000).await?;
-    let made = source
-        .admin_json(&["backup", "create", "--out", text(&first)])
-        .await?;
+    let made = source.admin_json(&["backup", "create", "--out", text(&first)]).await?;
     ensure!(made["damaged"] == json!([]), "{made}");
     source.pass()?;
     flip_in_backup(&first, &id)?;
@@ -155,9 +137,7 @@ async fn a_damaged_body_keeps_no_other_message_from_being_restored() -> Result<(
     let target = small().bare().start().await?;
     refused(&target.layout, &["backup", "inspect", text(&first)], &id).await?;
     sink.script().clear();
-    let restored = target
-        .admin_json(&["restore", text(&first), "--yes"])
-        .await?;
+    let restored = target.admin_json(&["restore", text(&first), "--yes"]).await?;
     ensure!(restored["damaged"] == json!([id]), "{restored}");
     wait::until("an attempt", TIMEOUT, || async {
         target.admin_json(&["queue", "retry", "--all"]).await?;
@@ -170,9 +150,7 @@ async fn a_damaged_body_keeps_no_other_message_from_being_restored() -> Result<(
     ensure!(verdict.lost.is_empty(), "{verdict}");
     ensure!(sink.store().list()?.len() == 1, "{verdict}");
 
-    let made = target
-        .admin_json(&["backup", "create", "--out", text(&second)])
-        .await?;
+    let made = target.admin_json(&["backup", "create", "--out", text(&second)]).await?;
     ensure!(made["damaged"] == json!([id]), "{made}");
     target.admin_json(&["queue", "return", &id]).await?;
     target.drained(TIMEOUT).await?;

@@ -96,11 +96,7 @@ async fn an_encrypted_backup_reveals_nothing_and_is_restored_with_its_passphrase
     let mut target = small().bare().start().await?;
     age(folder.path(), "--passphrase --output by-age decrypted")?;
     let by_age = file("by-age");
-    for (path, passphrase) in [
-        (&backup, &with_passphrase[..]),
-        (&by_age, &with_passphrase),
-        (&decrypted, &[]),
-    ] {
+    for (path, passphrase) in [(&backup, &with_passphrase[..]), (&by_age, &with_passphrase), (&decrypted, &[])] {
         let inspect = [&["backup", "inspect", text(path)], passphrase].concat();
         let found = target.admin_json(&inspect).await?;
         ensure!(found["sha256"] == made["sha256"], "{found}");
@@ -147,10 +143,7 @@ fn age_files_that_sealane_cannot_open_are_refused_with_advice() -> Result<()> {
     };
     fs::write(folder.path().join("plain"), "content")?;
     run(Path::new("age-keygen"), &["--output", "key"])?;
-    for (options, advice) in [
-        ("", "`age --decrypt --identity KEY`"),
-        ("--armor", "ASCII-armored"),
-    ] {
+    for (options, advice) in [("", "`age --decrypt --identity KEY`"), ("--armor", "ASCII-armored")] {
         let arguments = format!("--encrypt --identity key {options} --output backup plain");
         age(folder.path(), &arguments)?;
         let output = run(&tools::binary("sealane")?, &["backup", "inspect", "backup"])?;

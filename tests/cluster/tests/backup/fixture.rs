@@ -84,12 +84,7 @@ impl Fixture {
         let list = cluster.admin_json(&["queue", "list"]).await?;
         ensure!(list["totalWaiting"] == MAIL.len(), "{list}");
         let live = cluster.admin_json(&["policy", "get"]).await?;
-        ensure!(
-            live["documents"]
-                .as_array()
-                .is_some_and(|d| d.len() == self.documents),
-            "{live}"
-        );
+        ensure!(live["documents"].as_array().is_some_and(|d| d.len() == self.documents), "{live}");
 
         // The mail is as old as the fixture, so it must neither expire nor cause delay DSNs.
         let demo = policy::demo(cluster.sink.address(), "[1s]");
@@ -98,8 +93,7 @@ impl Fixture {
         cluster.apply_policy(&patient).await?;
         cluster.admin_json(&["queue", "release", "--all"]).await?;
         cluster.admin_json(&["queue", "retry", "--all"]).await?;
-        let expected: BTreeMap<&str, Vec<&str>> =
-            MAIL.iter().map(|(name, to)| (*name, to.to_vec())).collect();
+        let expected: BTreeMap<&str, Vec<&str>> = MAIL.iter().map(|(name, to)| (*name, to.to_vec())).collect();
         wait::until("all mail in the sink", TIMEOUT, || async {
             let mut arrived: BTreeMap<String, Vec<String>> = BTreeMap::new();
             for one in cluster.sink.store().list()? {
@@ -118,9 +112,7 @@ impl Fixture {
                 to.sort();
             }
             let same = arrived.len() == expected.len()
-                && arrived
-                    .iter()
-                    .all(|(name, to)| expected.get(name.as_str()).is_some_and(|all| all == to));
+                && arrived.iter().all(|(name, to)| expected.get(name.as_str()).is_some_and(|all| all == to));
             ensure!(same, "{arrived:?}");
             Ok(())
         })

@@ -6,11 +6,7 @@ use anyhow::Result;
 use super::fixture::{self, Fixture};
 use super::text;
 
-const FIXTURE: Fixture = Fixture {
-    folder: "format-1",
-    documents: 3,
-    long_lines: 22_000,
-};
+const FIXTURE: Fixture = Fixture { folder: "format-1", documents: 3, long_lines: 22_000 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_of_format_1_opens_and_its_mail_is_delivered() -> Result<()> {

@@ -11,11 +11,7 @@ use serde_json::json;
 use super::fixture::{self, Fixture};
 use super::text;
 
-const FIXTURE: Fixture = Fixture {
-    folder: "format-2",
-    documents: 5,
-    long_lines: 22_000,
-};
+const FIXTURE: Fixture = Fixture { folder: "format-2", documents: 5, long_lines: 22_000 };
 
 #[test]
 fn saved_evidence_of_format_2_still_verifies() -> Result<()> {

@@ -38,8 +38,7 @@ fn saved_evidence_of_format_3_still_verifies() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_volume_of_format_3_opens_whole_and_then_hides_its_suppressed_addresses()
--> Result<()> {
+async fn a_killed_volume_of_format_3_opens_whole_and_then_hides_its_suppressed_addresses() -> Result<()> {
     let mut cluster = fixture::cluster().await?;
     FIXTURE.replace_volume(&mut cluster)?;
     let before = VolumeCopy::without_key(&cluster.layout, NODE).await?;
@@ -49,10 +48,7 @@ async fn a_killed_volume_of_format_3_opens_whole_and_then_hides_its_suppressed_a
     both_addresses_are_suppressed(&cluster).await?;
     let delivered = ["message", "list", "--to", "carol@far.example"];
     let delivered = cluster.admin_json(&delivered).await?;
-    ensure!(
-        delivered["messages"][0]["state"] == "delivered",
-        "{delivered}"
-    );
+    ensure!(delivered["messages"][0]["state"] == "delivered", "{delivered}");
     FIXTURE.evidence_is_given_again(&cluster).await?;
     FIXTURE.everything_arrives_as_signed(&cluster).await?;
 
@@ -73,8 +69,7 @@ fn inspecting_a_backup_of_format_3_gives_every_field_that_its_build_gave() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_encrypted_backup_of_format_3_is_restored_with_its_mail_keys_and_suppressions()
--> Result<()> {
+async fn an_encrypted_backup_of_format_3_is_restored_with_its_mail_keys_and_suppressions() -> Result<()> {
     let cluster = fixture::cluster().await?;
     let (backup, passphrase) = (FIXTURE.path("backup.sealane"), FIXTURE.path("passphrase"));
     let restore = ["restore", text(&backup), "--yes"];

@@ -19,33 +19,23 @@ use super::all_records::printed;
 use super::fixture::{self, Fixture, TIMEOUT};
 use super::text;
 
-const FORMAT_4: Fixture = Fixture {
-    folder: "format-4",
-    documents: 6,
-    long_lines: 200,
-};
-const FORMAT_5: Fixture = Fixture {
-    folder: "format-5",
-    ..FORMAT_4
-};
+const FORMAT_4: Fixture = Fixture { folder: "format-4", documents: 6, long_lines: 200 };
+const FORMAT_5: Fixture = Fixture { folder: "format-5", ..FORMAT_4 };
 
 /// Returns whether `now` has all fields and items of `saved`. It may have more.
 fn includes(now: &Value, saved: &Value) -> bool {
     match (now, saved) {
-        (Value::Object(now), Value::Object(saved)) => saved
-            .iter()
-            .all(|(name, field)| now.get(name).is_some_and(|now| includes(now, field))),
-        (Value::Array(now), Value::Array(saved)) => saved
-            .iter()
-            .all(|item| now.iter().any(|now| includes(now, item))),
+        (Value::Object(now), Value::Object(saved)) => {
+            saved.iter().all(|(name, field)| now.get(name).is_some_and(|now| includes(now, field)))
+        }
+        (Value::Array(now), Value::Array(saved)) => saved.iter().all(|item| now.iter().any(|now| includes(now, item))),
         _ => now == saved,
     }
 }
 
 /// Checks that the cluster has the fixture's records, evidence and mail.
 async fn holds_everything(cluster: &Cluster, fixture: Fixture) -> Result<()> {
-    let saved: BTreeMap<String, Value> =
-        serde_json::from_slice(&fs::read(fixture.path("answers.json"))?)?;
+    let saved: BTreeMap<String, Value> = serde_json::from_slice(&fs::read(fixture.path("answers.json"))?)?;
     for (line, saved) in &saved {
         // The search index is built after the start.
         wait::until(line, TIMEOUT, || async {

@@ -20,30 +20,19 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 pub(super) const NODE: &str = "control-plane-1";
 pub(super) const RELAY: &str = "relay-node-1";
 pub(super) const REQUEST: &str = "Certified-Delivery: request\r\n\r\nI agree.\r\n";
-const RECIPIENTS: [&str; 6] = [
-    "a@b.example",
-    "b@b.example",
-    "c@b.example",
-    "d@b.example",
-    "e@b.example",
-    "f@b.example",
-];
+const RECIPIENTS: [&str; 6] =
+    ["a@b.example", "b@b.example", "c@b.example", "d@b.example", "e@b.example", "f@b.example"];
 /// The recipient whose letter is submitted during the backup.
 const LATE: &str = "late@b.example";
 
 /// Returns a cluster of one node and one relay, which has pick-up and retries only when it is asked to.
 pub(super) fn small(shards: u32) -> Builder {
     let builder = Cluster::builder().control_planes(1).relays(1);
-    builder
-        .pickup()
-        .delays("[1h]")
-        .settings(|s| s.shards = shards)
+    builder.pickup().delays("[1h]").settings(|s| s.shards = shards)
 }
 
 pub(super) fn array<'a>(value: &'a Value, field: &str) -> Result<&'a Vec<Value>> {
-    value[field]
-        .as_array()
-        .with_context(|| format!("no {field} in {value}"))
+    value[field].as_array().with_context(|| format!("no {field} in {value}"))
 }
 
 /// Returns the certified delivery to a recipient, as `certified list` prints it.
@@ -62,9 +51,7 @@ pub(super) fn message_id(delivery: &Value) -> Result<&str> {
 /// Returns the state of a message's only recipient, or `None` if the cluster does not know the message.
 pub(super) async fn state_of(cluster: &Cluster, id: &str) -> Option<String> {
     let shown = cluster.admin_json(&["message", "show", id]).await.ok()?;
-    shown["messages"][0]["recipients"][0]["state"]
-        .as_str()
-        .map(str::to_owned)
+    shown["messages"][0]["recipients"][0]["state"].as_str().map(str::to_owned)
 }
 
 /// Accepts an offer on its page, and waits until the letter is delivered.
@@ -86,41 +73,17 @@ pub(super) async fn accept(cluster: &Cluster, visitor: &Visitor) -> Result<()> {
 }
 
 /// Saves the receipt of a delivery as `file`, and returns its verification with the keys in `keys`.
-pub(super) async fn verify_receipt(
-    cluster: &Cluster,
-    to: &str,
-    file: &Path,
-    keys: &Path,
-) -> Result<Value> {
+pub(super) async fn verify_receipt(cluster: &Cluster, to: &str, file: &Path, keys: &Path) -> Result<Value> {
     let delivery = delivery(cluster, to).await?;
     let tx = delivery["tx"].as_str().context("tx")?;
-    let saved = cli(
-        &cluster.layout,
-        &["certified", "evidence", tx, "--to", text(file)],
-    )
-    .await?;
+    let saved = cli(&cluster.layout, &["certified", "evidence", tx, "--to", text(file)]).await?;
     ensure!(saved.status.success(), "{saved:?}");
-    let verify = [
-        "certified",
-        "verify",
-        text(file),
-        "--assurance",
-        "mailbox",
-        "-o",
-        "json",
-        "--keys",
-        text(keys),
-    ];
-    Ok(serde_json::from_slice(
-        &cli(&cluster.layout, &verify).await?.stdout,
-    )?)
+    let verify = ["certified", "verify", text(file), "--assurance", "mailbox", "-o", "json", "--keys", text(keys)];
+    Ok(serde_json::from_slice(&cli(&cluster.layout, &verify).await?.stdout)?)
 }
 
 pub(super) async fn save_keys(cluster: &Cluster, file: &Path) -> Result<()> {
-    Ok(fs::write(
-        file,
-        cli(&cluster.layout, &["trace", "keys"]).await?.stdout,
-    )?)
+    Ok(fs::write(file, cli(&cluster.layout, &["trace", "keys"]).await?.stdout)?)
 }
 
 /// Routes the mail of a restored cluster to its own sink.
@@ -136,14 +99,7 @@ struct SuspendedBackup(Child);
 impl SuspendedBackup {
     /// Starts the command, and suspends it as soon as the first shard has been exported.
     async fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Self> {
-        let backup = Self(
-            cluster
-                .layout
-                .admin()
-                .args(arguments)
-                .stdout(Stdio::null())
-                .spawn()?,
-        );
+        let backup = Self(cluster.layout.admin().args(arguments).stdout(Stdio::null()).spawn()?);
         let deadline = Instant::now() + TIMEOUT;
         while !cluster.log(NODE).contains("group exported") {
             ensure!(Instant::now() < deadline, "no group was exported");
@@ -187,8 +143,7 @@ async fn a_backup_while_letters_are_accepted_has_a_receipt_for_every_delivery() 
         visitors.push(Visitor::new(&source, to).await?);
     }
     let create = ["backup", "create", "--encrypt", "--to", text(&backup)];
-    let suspended =
-        SuspendedBackup::start(&source, &[&create[..], &with_passphrase].concat()).await?;
+    let suspended = SuspendedBackup::start(&source, &[&create[..], &with_passphrase].concat()).await?;
     let (accepted, open) = RECIPIENTS.split_at(4);
     for visitor in &visitors[..accepted.len()] {
         accept(&source, visitor).await?;
@@ -200,30 +155,19 @@ async fn a_backup_while_letters_are_accepted_has_a_receipt_for_every_delivery() 
 
     let mut target = small(16).bare().start().await?;
     let restore = ["restore", text(&backup), "--yes", "--hold", "not rerouted"];
-    target
-        .admin_json(&[&restore[..], &with_passphrase].concat())
-        .await?;
+    target.admin_json(&[&restore[..], &with_passphrase].concat()).await?;
     save_keys(&target, &keys).await?;
     // Group 0 was exported last, so it has every answer, whichever shards were exported before them.
     for to in accepted {
         let found = verify_receipt(&target, to, &file(to), &keys).await?;
-        ensure!(
-            found["outcome"] == "received" && found["unknown"].is_null(),
-            "{found}"
-        );
+        ensure!(found["outcome"] == "received" && found["unknown"].is_null(), "{found}");
         let id = message_id(&delivery(&target, to).await?)?.to_owned();
-        ensure!(
-            state_of(&target, &id).await.is_some(),
-            "the letter to {to} is lost"
-        );
+        ensure!(state_of(&target, &id).await.is_some(), "the letter to {to} is lost");
     }
     // The late offer can be accepted exactly if its letter is in the backup.
     let late = delivery(&target, LATE).await?;
     let has_late = state_of(&target, message_id(&late)?).await.is_some();
-    ensure!(
-        has_late == (late["state"] != "unknown since a backup"),
-        "{late}"
-    );
+    ensure!(has_late == (late["state"] != "unknown since a backup"), "{late}");
     let found = verify_receipt(&target, LATE, &file(LATE), &keys).await?;
     ensure!(found["unknown"].is_object(), "{found}");
 
@@ -234,10 +178,7 @@ async fn a_backup_while_letters_are_accepted_has_a_receipt_for_every_delivery() 
     }
     for to in open {
         let found = verify_receipt(&target, to, &file(to), &keys).await?;
-        ensure!(
-            found["outcome"] == "received" && found["unknown"].is_object(),
-            "{found}"
-        );
+        ensure!(found["outcome"] == "received" && found["unknown"].is_object(), "{found}");
     }
     for to in accepted {
         let delivery = delivery(&target, to).await?;

@@ -27,12 +27,7 @@ pub(super) fn control_plane(cluster: &Cluster, node: &str, arguments: &[&str]) -
     Ok(command.arg(cluster.layout.config(node)).output()?)
 }
 
-pub(super) fn fails(
-    cluster: &Cluster,
-    node: &str,
-    arguments: &[&str],
-    expected: &str,
-) -> Result<()> {
+pub(super) fn fails(cluster: &Cluster, node: &str, arguments: &[&str], expected: &str) -> Result<()> {
     let output = control_plane(cluster, node, arguments)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.code() == Some(1), "{arguments:?}: {stderr}");
@@ -67,14 +62,12 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
         builder.settings(|s| {
             s.shards = 2;
             s.encryption = true;
-            s.control_lines
-                .insert(NODE.into(), "diskBallast: 0\n".into());
+            s.control_lines.insert(NODE.into(), "diskBallast: 0\n".into());
         })
     };
 
     let mut source = small().next_hop(sink.address()).start().await?;
-    let key =
-        format!("kind: DkimKey\nname: {SERVED}\nkeys: [{{ selector: a, algorithm: ed25519 }}]\n");
+    let key = format!("kind: DkimKey\nname: {SERVED}\nkeys: [{{ selector: a, algorithm: ed25519 }}]\n");
     source.apply_policy(&key).await?;
     let (intact, damaged) = (Ledger::default(), Ledger::default());
     offer(&source, &intact, &["deferred-before"], 2000).await?;
@@ -101,10 +94,7 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
     println!("{report}");
     ensure!(report.starts_with("saved: 3 messages"), "{report}");
     let lost: Vec<&str> = report.lines().filter(|l| l.starts_with("lost:")).collect();
-    ensure!(
-        matches!(lost[..], [only] if only.contains("to <deferred-damaged@")),
-        "{report}"
-    );
+    ensure!(matches!(lost[..], [only] if only.contains("to <deferred-damaged@")), "{report}");
     fails(&source, NODE, &salvage, "exists")?;
     ensure!(files(&volume)? == before, "the volume was changed");
     ensure!(fs::read(&backup)?.starts_with(b"age-encryption.org/"));

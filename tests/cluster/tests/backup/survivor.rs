@@ -25,10 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a message to `local` as soon as the relay takes mail.
 async fn send(cluster: &Cluster, ledger: &Ledger, local: &str) -> Result<()> {
-    wait::until("a 250", TIMEOUT, || async {
-        offer(cluster, ledger, &[local], 2000).await
-    })
-    .await
+    wait::until("a 250", TIMEOUT, || async { offer(cluster, ledger, &[local], 2000).await }).await
 }
 
 /// Verifies the trace, inclusion proof and history of the message that `local` has received. Returns
@@ -42,10 +39,7 @@ async fn prove(cluster: &Cluster, sink: &Sink, local: &str) -> Result<String> {
         let mut all = sink.store().list()?.into_iter();
         let arrived = all.find(|m| m.envelope.recipients == [format!("{local}@{SERVED}")]);
         fs::write(&letter, arrived.context("not delivered")?.bytes()?)?;
-        fs::write(
-            &keys,
-            cli(&cluster.layout, &["trace", "keys"]).await?.stdout,
-        )?;
+        fs::write(&keys, cli(&cluster.layout, &["trace", "keys"]).await?.stdout)?;
         let trace = cluster.admin_json(&verify).await?;
         let id = trace["hops"][0]["id"].as_str().context("id")?;
         let shown = cluster.admin_json(&["trace", "show", id]).await?;
@@ -89,8 +83,7 @@ async fn a_lone_survivor_continues_the_cluster_although_both_old_nodes_return() 
     let builder = Cluster::builder().relays(1).links().settings(|s| {
         s.shards = 2;
         s.encryption = true;
-        s.control_lines
-            .insert(SURVIVOR.into(), "diskBallast: 0\n".into());
+        s.control_lines.insert(SURVIVOR.into(), "diskBallast: 0\n".into());
     });
     let mut cluster = builder.next_hop(sink.address()).start().await?;
     let ledger = Ledger::default();
@@ -145,10 +138,7 @@ async fn a_lone_survivor_continues_the_cluster_although_both_old_nodes_return() 
     }
     send(&cluster, &ledger, "split").await?;
     let checkpoint = prove(&cluster, &sink, "split").await?;
-    ensure!(
-        checkpoint.starts_with(&format!("{old_log}/2.")),
-        "{checkpoint}"
-    );
+    ensure!(checkpoint.starts_with(&format!("{old_log}/2.")), "{checkpoint}");
     ensure!(!checkpoint.contains(&format!("{old_log} ")), "{checkpoint}");
     let verdict = ledger.settle(sink.store(), TIMEOUT).await?;
     verdict.holds()?;

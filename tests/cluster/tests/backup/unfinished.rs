@@ -20,20 +20,15 @@ async fn a_cluster_takes_no_mail_and_makes_no_backup_before_its_restore() -> Res
     let builder = Cluster::builder().control_planes(1).relays(1);
     let mut cluster = builder.settings(|s| s.shards = 1).start().await?;
     let (layout, ledger) = (cluster.layout.clone(), Ledger::default());
-    let [backup, second, passphrase] =
-        ["backup", "second", "passphrase"].map(|name| layout.root.join(name));
+    let [backup, second, passphrase] = ["backup", "second", "passphrase"].map(|name| layout.root.join(name));
     fs::write(&passphrase, "correct horse battery staple\n")?;
     let passphrase = format!("--passphrase-file={}", text(&passphrase));
-    cluster
-        .admin_json(&["pki", "revoke", "admin/job", "--force"])
-        .await?;
+    cluster.admin_json(&["pki", "revoke", "admin/job", "--force"]).await?;
     let file = text(&backup);
     let create = ["backup", "create", "--encrypt", &passphrase, "--to", file];
     cluster.admin_json(&create).await?;
     // The relay must later go back to the lower revision of the backup.
-    cluster
-        .apply_policy_and_wait("kind: Domain\nname: later.example\n")
-        .await?;
+    cluster.apply_policy_and_wait("kind: Domain\nname: later.example\n").await?;
 
     cluster.kill(NODE)?;
     let since = cluster.log_length(RELAY);
@@ -55,15 +50,9 @@ async fn a_cluster_takes_no_mail_and_makes_no_backup_before_its_restore() -> Res
         &["message", "forget", "--address", FROM],
         &["backup", "create", "--to", text(&second)],
     ] {
-        fails(
-            layout.admin().args(args),
-            "run it again with the same backup",
-        )?;
+        fails(layout.admin().args(args), "run it again with the same backup")?;
     }
-    fails(
-        layout.admin().args(["restore", "--abandon", "--yes"]),
-        "empty volumes",
-    )?;
+    fails(layout.admin().args(["restore", "--abandon", "--yes"]), "empty volumes")?;
 
     restore.arg("--except").arg(layout.certificate("job"));
     let done: Value = serde_json::from_slice(&tools::run(&mut restore)?.stdout)?;
@@ -71,16 +60,11 @@ async fn a_cluster_takes_no_mail_and_makes_no_backup_before_its_restore() -> Res
     // The timeout is shorter than the interval at which a relay asks for the key.
     wait::until("the restored policy and the new key", TIMEOUT, || async {
         let log = cluster.log_since(RELAY, since);
-        ensure!(
-            log.contains("policy in force") && log.contains(new_log),
-            "{log}"
-        );
+        ensure!(log.contains("policy in force") && log.contains(new_log), "{log}");
         Ok(())
     })
     .await?;
     offer(&cluster, &ledger, &["late"], 1000).await?;
-    cluster
-        .admin_json(&["backup", "create", "--to", text(&second)])
-        .await?;
+    cluster.admin_json(&["backup", "create", "--to", text(&second)]).await?;
     cluster.pass()
 }

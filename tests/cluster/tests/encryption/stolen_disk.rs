@@ -66,10 +66,7 @@ async fn start(nodes: &[&str], within: Duration, history: &str) -> Result<Cluste
     for node in nodes {
         cluster.wait_converted(node, TIMEOUT).await?;
     }
-    for (containing, reply) in [
-        (DEFERRED, "450 4.2.1 mailbox busy"),
-        (BOUNCED, "550 5.1.1 User unknown"),
-    ] {
+    for (containing, reply) in [(DEFERRED, "450 4.2.1 mailbox busy"), (BOUNCED, "550 5.1.1 User unknown")] {
         cluster.sink.script().add(Rule {
             stage: Stage::Rcpt,
             containing: containing.to_owned(),
@@ -124,15 +121,9 @@ async fn queue(cluster: &Cluster, marker: &str, size: usize) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_volume_key_opens_queued_mail_but_none_that_was_deleted_erase_within_ago() -> Result<()>
-{
+async fn the_volume_key_opens_queued_mail_but_none_that_was_deleted_erase_within_ago() -> Result<()> {
     const WITHIN: Duration = Duration::from_secs(30);
-    const TEXTS: [&str; 4] = [
-        "still-queued",
-        "from-a-blob",
-        "from-a-table",
-        "from-the-wal",
-    ];
+    const TEXTS: [&str; 4] = ["still-queued", "from-a-blob", "from-a-table", "from-the-wal"];
     let [kept, large, small, recent] = TEXTS;
     let mut cluster = start(&NODES, WITHIN, "{ subjects: false }").await?;
     // The queued body keeps its blob file alive, and so the ciphertext of its neighbour.
@@ -162,10 +153,7 @@ async fn offer_in_plaintext(mx: SocketAddr) -> Result<()> {
     socket.bind(SocketAddr::new(CLIENT_WITHOUT_TLS.parse()?, 0))?;
     let mut stream = socket.connect(mx).await?;
     let mut reply = [0; 512];
-    for (command, code) in [
-        (String::new(), b"220"),
-        (format!("MAIL FROM:<{SENDER}@client.example>\r\n"), b"530"),
-    ] {
+    for (command, code) in [(String::new(), b"220"), (format!("MAIL FROM:<{SENDER}@client.example>\r\n"), b"530")] {
         stream.write_all(command.as_bytes()).await?;
         let length = tokio::time::timeout(TIMEOUT, stream.read(&mut reply)).await??;
         ensure!(reply[..length].starts_with(code), "no {code:?}");
@@ -175,9 +163,7 @@ async fn offer_in_plaintext(mx: SocketAddr) -> Result<()> {
 
 /// Leaves each of the [`MARKERS`] in the cluster's records.
 async fn leave_markers(cluster: &mut Cluster) -> Result<()> {
-    let submitter = format!(
-        "kind: Submitter\nname: {LOGIN}\npassword: {PASSWORD}\nsenders: '*'\nsuppress: true\n"
-    );
+    let submitter = format!("kind: Submitter\nname: {LOGIN}\npassword: {PASSWORD}\nsenders: '*'\nsuppress: true\n");
     cluster.apply_policy_and_wait(&submitter).await?;
     let add = ["suppression", "add", LOGIN, &far(SUPPRESSED)];
     cluster.admin_json(&add).await?;
@@ -185,9 +171,8 @@ async fn leave_markers(cluster: &mut Cluster) -> Result<()> {
     let relay = cluster.layout.relays[0].clone();
     let source: IpAddr = CLIENT.parse()?;
     let from = format!("{SENDER}@client.example");
-    let content = format!(
-        "From: {from}\r\nSubject: {SUBJECT}\r\nMessage-ID: <{MESSAGE_ID}@{SERVED}>\r\n\r\n{BODY}\r\n"
-    );
+    let content =
+        format!("From: {from}\r\nSubject: {SUBJECT}\r\nMessage-ID: <{MESSAGE_ID}@{SERVED}>\r\n\r\n{BODY}\r\n");
     for (to, listener, is_accepted) in [
         (DELIVERED, relay.submission, true),
         (DEFERRED, relay.submission, true),
@@ -199,9 +184,7 @@ async fn leave_markers(cluster: &mut Cluster) -> Result<()> {
         if listener == relay.submission {
             ensure!(client.auth_plain(LOGIN, PASSWORD).await?.code == 235);
         }
-        let reply = client
-            .transaction(&from, &[far(to)], content.as_bytes())
-            .await?;
+        let reply = client.transaction(&from, &[far(to)], content.as_bytes()).await?;
         ensure!((reply.code == 250) == is_accepted, "{to}: {reply}");
         client.quit().await;
     }

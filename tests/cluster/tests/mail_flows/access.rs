@@ -12,27 +12,18 @@ rules:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let to = format!("ann@{SERVED}");
     let file = cluster.layout.root.join("access.yaml");
     std::fs::write(&file, RULES)?;
     let file = file.to_str().context("a path")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
 
     let question = ["policy", "explain", "--from", "a@client.example", "--to"];
     let question = [&question[..], &[&to, "--helo", "localhost"]].concat();
     let explained = cluster.admin_json(&question).await?;
     let predicted = explained["refused"].as_str().context("refused")?;
-    ensure!(
-        explained["decidedBy"]["document"] == "Access/strangers",
-        "{explained}"
-    );
+    ensure!(explained["decidedBy"]["document"] == "Access/strangers", "{explained}");
 
     let question = [&question[..6], &["--helo", "client.example"]].concat();
     let explained = cluster.admin_json(&question).await?;
@@ -41,14 +32,9 @@ async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result
 
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     client.command_expecting("EHLO localhost", 250).await?;
-    client
-        .command_expecting("MAIL FROM:<a@client.example>", 250)
-        .await?;
+    client.command_expecting("MAIL FROM:<a@client.example>", 250).await?;
     let response = client.command(&format!("RCPT TO:<{to}>")).await?;
-    ensure!(
-        response.to_string().contains(predicted),
-        "{response}: {predicted}"
-    );
+    ensure!(response.to_string().contains(predicted), "{response}: {predicted}");
     wait::until("the refusal in the log", TIMEOUT, || async {
         let log = cluster.log("relay-node-1");
         let line = log.lines().find(|l| l.contains("command refused"));
@@ -60,12 +46,8 @@ async fn an_access_rule_is_named_in_the_reply_the_log_and_the_record() -> Result
     })
     .await?;
 
-    client
-        .command_expecting("EHLO mx.partner.example", 250)
-        .await?;
-    let reply = client
-        .transaction("a@client.example", &[to], b"Subject: x\r\n\r\nx\r\n")
-        .await?;
+    client.command_expecting("EHLO mx.partner.example", 250).await?;
+    let reply = client.transaction("a@client.example", &[to], b"Subject: x\r\n\r\nx\r\n").await?;
     ensure!(reply.code == 250, "{reply}");
     let text = reply.to_string();
     let id = text.split_whitespace().last().context("an id")?;
@@ -113,15 +95,11 @@ async fn a_rate_limit_survives_failover_and_the_next_hop_verifies_recipients() -
     let file = cluster.layout.root.join("limits.yaml");
     std::fs::write(&file, LIMITS)?;
     let file = file.to_str().context("a path")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
     let relays = cluster.targets(ListenerKind::Mx);
     let rcpt_reply = async |relay: usize, to: &str| -> Result<String> {
         let mut client = load::connect(relays[relay], "", "").await?;
-        client
-            .command_expecting("MAIL FROM:<a@client.example>", 250)
-            .await?;
+        client.command_expecting("MAIL FROM:<a@client.example>", 250).await?;
         let response = client.command(&format!("RCPT TO:<{to}>")).await?;
         Ok(response.to_string())
     };
@@ -131,10 +109,7 @@ async fn a_rate_limit_survives_failover_and_the_next_hop_verifies_recipients() -
         act: Action::Reply("550 5.1.1 no such user".to_owned()),
         times: None,
     });
-    for (to, expected) in [
-        ("bob", "250 "),
-        ("gone", "550 5.1.1 The mailbox server says: "),
-    ] {
+    for (to, expected) in [("bob", "250 "), ("gone", "550 5.1.1 The mailbox server says: ")] {
         let response = rcpt_reply(0, &format!("{to}@relayed.example")).await?;
         ensure!(response.starts_with(expected), "{to}: {response}");
     }
@@ -147,10 +122,7 @@ async fn a_rate_limit_survives_failover_and_the_next_hop_verifies_recipients() -
     cluster.kill(&leader)?;
     for relay in [0, 1] {
         let response = rcpt_reply(relay, &to).await?;
-        ensure!(
-            response.contains("More than 4 messages in 1d"),
-            "{response}"
-        );
+        ensure!(response.contains("More than 4 messages in 1d"), "{response}");
         ensure!(response.contains("try again in 6h"), "{response}");
     }
     cluster.pass()

@@ -20,29 +20,18 @@ async fn an_api_key_works_until_it_is_revoked_and_its_secret_is_shown_once() -> 
     let secret = created["secret"].as_str().context("secret")?;
     let new = Credentials::Signed { id, secret };
     for credentials in [Credentials::DEMO, new, Credentials::Bearer(secret)] {
-        ensure!(
-            status(&cluster, credentials).await? == 200,
-            "{credentials:?}"
-        );
+        ensure!(status(&cluster, credentials).await? == 200, "{credentials:?}");
     }
 
     // Neither the printed policy nor a file without `apiKeys` changes the keys.
-    let printed = tools::run(
-        cluster
-            .layout
-            .admin()
-            .args(["policy", "get", "-o", "table"]),
-    )?;
+    let printed = tools::run(cluster.layout.admin().args(["policy", "get", "-o", "table"]))?;
     let printed = String::from_utf8(printed.stdout)?;
     ensure!(printed.contains(id), "{printed}");
     cluster.apply_policy(&printed).await?;
     let without_keys = policy::demo(cluster.sink.address(), "[1s]");
     cluster.apply_policy(&without_keys).await?;
 
-    for key in [
-        json!({ "id": id, "secret": "a".repeat(40) }),
-        json!({ "id": "other", "secret": secret }),
-    ] {
+    for key in [json!({ "id": id, "secret": "a".repeat(40) }), json!({ "id": "other", "secret": secret })] {
         let other = format!("kind: Submitter\nname: other\nsenders: ['*']\napiKeys: [{key}]\n");
         let refused = cluster.apply_policy(&other).await.err();
         let why = format!("{:#}", refused.context("two submitters share a key")?);
@@ -66,10 +55,7 @@ async fn an_api_key_works_until_it_is_revoked_and_its_secret_is_shown_once() -> 
         texts.push(std::fs::read_to_string(cluster.layout.log(&name))?);
     }
     for text in texts {
-        ensure!(
-            !text.contains(secret) && !text.contains(API_SECRET),
-            "{text}"
-        );
+        ensure!(!text.contains(secret) && !text.contains(API_SECRET), "{text}");
     }
     cluster.pass()
 }
@@ -79,8 +65,8 @@ async fn a_revoked_key_stays_revoked_through_a_rollback_an_old_file_and_a_restor
     let builder = || Cluster::builder().control_planes(1).relays(1).api();
     let cluster = builder().start().await?;
     let folder = tempfile::tempdir()?;
-    let [file, backup, passphrase] = ["policy.yaml", "backup", "passphrase"]
-        .map(|name| folder.path().join(name).display().to_string());
+    let [file, backup, passphrase] =
+        ["policy.yaml", "backup", "passphrase"].map(|name| folder.path().join(name).display().to_string());
     let old = policy::demo_with_api_key(cluster.sink.address(), "[1s]");
     std::fs::write(&file, &old)?;
     std::fs::write(&passphrase, "correct horse")?;

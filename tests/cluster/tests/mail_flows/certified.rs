@@ -7,19 +7,11 @@ use super::*;
 use serde_json::Value;
 
 const PARTNER: &str = "partner.example";
-const VERIFIER_SCRIPT: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../proto/mail/evidence/tests/certified.py"
-);
+const VERIFIER_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/mail/evidence/tests/certified.py");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1s]")
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1s]").start().await?;
     cluster
         .apply_policy(&format!(
             "kind: Domain\nname: {PARTNER}\nrecipients: any\ncertified: accept\n---\n\
@@ -34,41 +26,28 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
     );
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-    let reply = client
-        .transaction(&from, std::slice::from_ref(&to), content.as_bytes())
-        .await?;
+    let reply = client.transaction(&from, std::slice::from_ref(&to), content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
 
     let letter = arrived(&cluster, &token).await?.bytes()?;
     let receipt = wait::until("the receipt", TIMEOUT, || async {
         let mails = cluster.sink.store().list()?.into_iter();
-        let mut mails =
-            mails.filter_map(|mail| String::from_utf8(mail.bytes().ok()?.to_vec()).ok());
-        mails
-            .find(|mail| mail.contains("\r\nSubject: Receipt: "))
-            .context("not there")
+        let mut mails = mails.filter_map(|mail| String::from_utf8(mail.bytes().ok()?.to_vec()).ok());
+        mails.find(|mail| mail.contains("\r\nSubject: Receipt: ")).context("not there")
     })
     .await?;
-    ensure!(
-        receipt.contains(&format!("\r\nTo: {from}\r\n")),
-        "{receipt}"
-    );
+    ensure!(receipt.contains(&format!("\r\nTo: {from}\r\n")), "{receipt}");
     let mails = cluster.sink.store().list()?.into_iter();
     let plain = mails.filter(|mail| {
-        let text = mail
-            .bytes()
-            .map(|o| String::from_utf8_lossy(&o).into_owned());
+        let text = mail.bytes().map(|o| String::from_utf8_lossy(&o).into_owned());
         text.is_ok_and(|text| text.contains("I agree."))
     });
     ensure!(plain.count() == 1, "the offer shows the message");
 
     let list = cluster.admin_json(&["certified", "list"]).await?;
     let delivery = &list["deliveries"][0];
-    ensure!(
-        delivery["state"] == "accepted" && delivery["to"] == to,
-        "{list}"
-    );
+    ensure!(delivery["state"] == "accepted" && delivery["to"] == to, "{list}");
     let folder = tempfile::tempdir()?;
     let file = |name: &str| folder.path().join(name);
     std::fs::write(file("letter.eml"), &letter)?;
@@ -83,16 +62,10 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
     alone.args(["--map-root-user", "--net"]);
     alone.arg(cluster.layout.sealane());
     alone.args(["certified", "verify", "-o", "json", "--keys"]);
-    alone
-        .arg(file("KEYS"))
-        .arg("--message")
-        .arg(file("letter.eml"));
+    alone.arg(file("KEYS")).arg("--message").arg(file("letter.eml"));
     let verified = tools::run(alone.arg(file("receipt.json")))?;
     let verified: Value = serde_json::from_slice(&verified.stdout)?;
-    ensure!(
-        verified["outcome"] == "received" && verified["messageMatches"] == true,
-        "{verified}"
-    );
+    ensure!(verified["outcome"] == "received" && verified["messageMatches"] == true, "{verified}");
     let mut verifier = Command::new("python3");
     verifier.arg(VERIFIER_SCRIPT);
     tools::run(verifier.args(["receipt.json", "KEYS", "letter.eml"].map(file)))?;

@@ -89,8 +89,7 @@ require('nodemailer').createTransport({
 
 fn program(name: &str) -> Result<Command> {
     let found = tools::find(name);
-    let found =
-        found.with_context(|| format!("{name} is missing (make packages-test installs it)"))?;
+    let found = found.with_context(|| format!("{name} is missing (make packages-test installs it)"))?;
     Ok(Command::new(found))
 }
 
@@ -103,9 +102,8 @@ fn issue_token(keys: &Path) -> Result<String> {
     std::fs::write(keys, public.to_string())?;
     let end = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 3600;
     let claims = json!({ "iss": ISSUER, "aud": "mail", "sub": "reports", "exp": end });
-    let signing_input = [json!({ "alg": "EdDSA" }), claims]
-        .map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes()))
-        .join(".");
+    let signing_input =
+        [json!({ "alg": "EdDSA" }), claims].map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
     let signature = BASE64URL_NOPAD.encode(&key.sign(signing_input.as_bytes())?);
     Ok(format!("{signing_input}.{signature}"))
 }
@@ -113,8 +111,7 @@ fn issue_token(keys: &Path) -> Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let [shown, key, keys] =
-        ["app.crt", "app.key", "keys.json"].map(|name| folder.path().join(name));
+    let [shown, key, keys] = ["app.crt", "app.key", "keys.json"].map(|name| folder.path().join(name));
     let made = tls::self_signed_pem(&["app.client.example".to_owned()])?;
     std::fs::write(&shown, made.0)?;
     std::fs::write(&key, made.1)?;
@@ -130,11 +127,7 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
         "issuers": [{ "issuer": ISSUER, "audience": "mail", "keys": keys, "algorithms": ["EdDSA"] }],
     });
     let trusted = format!("login: {trusted}\n");
-    let cluster = Cluster::builder()
-        .relays(1)
-        .settings(|all| all.relay_lines.push_str(&trusted))
-        .start()
-        .await?;
+    let cluster = Cluster::builder().relays(1).settings(|all| all.relay_lines.push_str(&trusted)).start().await?;
     cluster.apply_policy(APP).await?;
     let relay = &cluster.layout.relays[0];
     let (starttls, implicit) = (relay.submission.port(), relay.submissions.port());
@@ -149,14 +142,7 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
         all.push((format!("swaks {mechanism}"), swaks));
     }
     // With "on", msmtp picks the best mechanism itself.
-    for mechanism in [
-        "on",
-        "scram-sha-256",
-        "plain",
-        "login",
-        "oauthbearer",
-        "xoauth2",
-    ] {
+    for mechanism in ["on", "scram-sha-256", "plain", "login", "oauthbearer", "xoauth2"] {
         let (user, password) = login(mechanism);
         let mut msmtp = program("msmtp")?;
         msmtp
@@ -182,14 +168,10 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
         let mut nail = program("s-nail")?;
         if mechanism == "external" {
             let (shown, key) = (shown.display(), key.display());
-            nail.arg(format!(
-                "-Stls-config-pairs=Certificate={shown},PrivateKey={key}"
-            ));
+            nail.arg(format!("-Stls-config-pairs=Certificate={shown},PrivateKey={key}"));
         }
         nail.args(["-:/", "-Sv15-compat", "-Ssendwait", "-t"])
-            .arg(format!(
-                "-Smta=smtps://{user}:{password}@127.0.0.1:{implicit}"
-            ))
+            .arg(format!("-Smta=smtps://{user}:{password}@127.0.0.1:{implicit}"))
             .arg(format!("-Ssmtp-auth={mechanism}"))
             .args(["-Stls-verify=ignore", "-Shostname=client.example"])
             .args(["-r", FROM]);
@@ -198,9 +180,7 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
     let port = starttls.to_string();
     for mechanism in ["PLAIN", "LOGIN"] {
         let mut python = program("python3")?;
-        python.args([
-            "-c", SMTPLIB, &port, SUBMITTER, PASSWORD, FROM, TO, mechanism,
-        ]);
+        python.args(["-c", SMTPLIB, &port, SUBMITTER, PASSWORD, FROM, TO, mechanism]);
         all.push((format!("smtplib {mechanism}"), python));
     }
     for mechanism in ["PLAIN", "LOGIN", "XOAUTH2"] {
@@ -208,9 +188,7 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
         let mut node = program("node")?;
         // Debian installs the module here.
         node.env("NODE_PATH", "/usr/share/nodejs");
-        node.args([
-            "-e", NODEMAILER, "--", &port, user, password, FROM, TO, mechanism,
-        ]);
+        node.args(["-e", NODEMAILER, "--", &port, user, password, FROM, TO, mechanism]);
         all.push((format!("nodemailer {mechanism}"), node));
     }
     let source = folder.path().join("send.go");
@@ -225,8 +203,7 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
     let file = cluster.layout.root.join("message");
     for (name, mut command) in all {
         let token = load::token();
-        let message =
-            format!("From: {FROM}\nTo: {TO}\nSubject: {name}\nX-Ledger: {token}\n\nHello\n");
+        let message = format!("From: {FROM}\nTo: {TO}\nSubject: {name}\nX-Ledger: {token}\n\nHello\n");
         std::fs::write(&file, message)?;
         tools::run(command.stdin(File::open(&file)?)).context(name.clone())?;
         let received = arrived(&cluster, &token).await.context(name.clone())?;

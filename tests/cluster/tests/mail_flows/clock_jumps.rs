@@ -146,24 +146,14 @@ fn clock_caveats(cluster: &Cluster, id: &str) -> Result<Vec<String>> {
 /// Ends a cluster, and returns one that is restored from a backup of all its records.
 async fn restore(old: Cluster) -> Result<Cluster> {
     let folder = tempfile::tempdir()?;
-    let [backup, passphrase] =
-        ["backup", "passphrase"].map(|name| folder.path().join(name).display().to_string());
+    let [backup, passphrase] = ["backup", "passphrase"].map(|name| folder.path().join(name).display().to_string());
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     let passphrase = format!("--passphrase-file={passphrase}");
-    old.admin_json(&[
-        "backup",
-        "create",
-        "--encrypt",
-        &passphrase,
-        "--to",
-        &backup,
-    ])
-    .await?;
+    old.admin_json(&["backup", "create", "--encrypt", &passphrase, "--to", &backup]).await?;
     old.pass()?;
     let builder = Cluster::builder().control_planes(1).relays(0).bare();
     let new = builder.settings(|s| s.shards = 1).start().await?;
-    new.admin_json(&["restore", &backup, "--yes", &passphrase])
-        .await?;
+    new.admin_json(&["restore", &backup, "--yes", &passphrase]).await?;
     Ok(new)
 }
 
@@ -171,9 +161,7 @@ async fn restore(old: Cluster) -> Result<Cluster> {
 async fn a_clock_that_jumps_ahead_and_back_expires_nothing() -> Result<()> {
     let mut cluster = start(1).await?;
     let held = send(&cluster, "deferred").await?;
-    cluster
-        .admin_json(&["queue", "hold", "--reason=test", &held.id])
-        .await?;
+    cluster.admin_json(&["queue", "hold", "--reason=test", &held.id]).await?;
     let before = send(&cluster, "deferred").await?;
 
     set_clocks(&cluster, 30)?;
@@ -191,9 +179,7 @@ async fn a_clock_that_jumps_ahead_and_back_expires_nothing() -> Result<()> {
     until_unconfirmed(&cluster, false).await?;
     let after = send(&cluster, "deferred").await?;
     outlast(&cluster, &[held, before, during, after], 0).await?;
-    cluster
-        .admin_json(&["message", "show", &delivered.id])
-        .await?;
+    cluster.admin_json(&["message", "show", &delivered.id]).await?;
     cluster.pass()
 }
 

@@ -17,11 +17,7 @@ const SIGNED: &str = include_str!("../../../../proto/mail/content/src/tests/open
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_domain_gets_signed_mail_only_and_byte_for_byte() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let keys = KEYS.replace('\n', "\n    ");
     cluster
         .apply_policy(&format!(
@@ -60,11 +56,7 @@ async fn a_domain_gets_signed_mail_only_and_byte_for_byte() -> Result<()> {
     }
 
     // Repeat the check with a rule that requires encryption.
-    cluster
-        .apply_policy(&format!(
-            "kind: Content\nname: court\nto: '@{SERVED}'\nencrypted: smime\n"
-        ))
-        .await?;
+    cluster.apply_policy(&format!("kind: Content\nname: court\nto: '@{SERVED}'\nencrypted: smime\n")).await?;
     wait::until("the new rule at the relay", TIMEOUT, || async {
         let (_, reply) = offer(relay, "Dear court\n").await?;
         let is_named = reply.text().contains("has to be encrypted with S/MIME");
@@ -74,10 +66,7 @@ async fn a_domain_gets_signed_mail_only_and_byte_for_byte() -> Result<()> {
     .await?;
     certify_clerk(folder)?;
     fs::write(folder.join("text"), "\nDear court\n")?;
-    openssl(
-        folder,
-        "cms -encrypt -aes256 -in text -out mail certificate",
-    )?;
+    openssl(folder, "cms -encrypt -aes256 -in text -out mail certificate")?;
     let (message, reply) = offer_entity(relay, &fs::read_to_string(folder.join("mail"))?).await?;
     ensure!(reply.code == 250, "{reply}");
     let token = ledger::token(&message).context("no token")?;
@@ -88,11 +77,7 @@ async fn a_domain_gets_signed_mail_only_and_byte_for_byte() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsigned_mail_is_held_with_its_reason_until_an_operator_releases_it() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let keys = KEYS.replace('\n', "\n    ");
     let rule = format!(
         "kind: Content\nname: court\nto: '@{SERVED}'\nsigned: openpgp\notherwise: hold\ntrust:\n  openpgpKeys: |\n    {keys}\n"
@@ -100,27 +85,19 @@ async fn unsigned_mail_is_held_with_its_reason_until_an_operator_releases_it() -
     let file = cluster.layout.root.join("held.yaml");
     fs::write(&file, rule)?;
     let file = file.to_str().context("a name in UTF-8")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
     let (message, reply) = offer(cluster.layout.relays[0].mx, "Dear court\n").await?;
     ensure!(reply.code == 250, "{reply}");
     let list = cluster.admin_json(&["queue", "list"]).await?;
     let at = |place: &str| list.pointer(place).and_then(Value::as_str);
-    ensure!(
-        at("/messages/0/recipients/0/state") == Some("held"),
-        "{list}"
-    );
+    ensure!(at("/messages/0/recipients/0/state") == Some("held"), "{list}");
     let reason = at("/messages/0/recipients/0/reason");
     let expected = "held by rule court: not signed with OpenPGP";
     ensure!(reason == Some(expected), "{list}");
     let id = at("/messages/0/id").context("an id")?;
     let shown = cluster.admin_json(&["message", "show", id]).await?;
     let found = &shown["messages"][0]["entry"]["content"][0];
-    ensure!(
-        found["rule"] == "court" && found["signed"] == "none",
-        "{shown}"
-    );
+    ensure!(found["rule"] == "court" && found["signed"] == "none", "{shown}");
     cluster.admin_json(&["queue", "release", id]).await?;
     let token = ledger::token(&message).context("no token")?;
     let bytes = arrived(&cluster, &token).await?.bytes()?;
@@ -139,9 +116,7 @@ pub(super) async fn offer_entity(relay: SocketAddr, entity: &str) -> Result<(Vec
     client.command("EHLO client.example").await?;
     let token = load::token();
     let fields = format!("From: <ed25519@law.example>\nX-Ledger: {token}\n");
-    let message = format!("{fields}{entity}")
-        .replace('\n', "\r\n")
-        .into_bytes();
+    let message = format!("{fields}{entity}").replace('\n', "\r\n").into_bytes();
     let to = [format!("clerk@{SERVED}")];
     let reply = client.transaction("x@law.example", &to, &message).await?;
     client.quit().await;

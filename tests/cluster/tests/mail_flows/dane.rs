@@ -38,21 +38,15 @@ impl Drop for Running {
 
 fn start(command: &mut Command, folder: &Path) -> Result<Running> {
     let about = || format!("{command:?}: `make packages-test` installs it");
-    let started = Command::new(command.get_program())
-        .args(command.get_args())
-        .current_dir(folder)
-        .stdin(Stdio::piped())
-        .spawn();
+    let started =
+        Command::new(command.get_program()).args(command.get_args()).current_dir(folder).stdin(Stdio::piped()).spawn();
     Ok(Running(started.with_context(about)?))
 }
 
 /// Waits until `address` accepts connections.
 async fn wait_for_listener(address: SocketAddr) -> Result<()> {
     let what = format!("an answer at {address}");
-    wait::until(&what, TIMEOUT, || async {
-        Ok(tokio::net::TcpStream::connect(address).await.map(drop)?)
-    })
-    .await
+    wait::until(&what, TIMEOUT, || async { Ok(tokio::net::TcpStream::connect(address).await.map(drop)?) }).await
 }
 
 /// Serves the MTA-STS policy of [`STRICT`], and writes the server's certificate to `web.pem`.
@@ -65,9 +59,7 @@ async fn web(folder: &Path) -> Result<Running> {
     fs::write(folder.join(".well-known/mta-sts.txt"), policy)?;
     let address = SocketAddr::new(WEB.parse()?, 443);
     let mut openssl = Command::new("openssl");
-    openssl.args([
-        "s_server", "-quiet", "-WWW", "-cert", "web.pem", "-key", "web.key",
-    ]);
+    openssl.args(["s_server", "-quiet", "-WWW", "-cert", "web.pem", "-key", "web.key"]);
     let running = start(openssl.args(["-accept", &address.to_string()]), folder)?;
     wait_for_listener(address).await?;
     Ok(running)
@@ -186,11 +178,8 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     let cluster = Cluster::builder().settings(|s| s.relay_lines = lines);
     let mut cluster = cluster.start().await?;
     let port = sink.address().port();
-    let route = |domain: &str| {
-        format!(
-            "kind: Destination\nname: {domain}\nroute: {{ host: {domain}, port: {port} }}\n---\n"
-        )
-    };
+    let route =
+        |domain: &str| format!("kind: Destination\nname: {domain}\nroute: {{ host: {domain}, port: {port} }}\n---\n");
     // Remove the default route to the cluster's sink, so that [`STRICT`] is routed by its MX
     // records.
     let documents = format!("{}{}", route(GOOD), route(BAD));
@@ -205,44 +194,25 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     wait::until("the message in the sink", TIMEOUT, || async {
         let all = sink.store().list()?;
         let first = all.first().context("not there")?;
-        ensure!(
-            first.envelope.recipients == [format!("you@{GOOD}")],
-            "{:?}",
-            first.envelope
-        );
+        ensure!(first.envelope.recipients == [format!("you@{GOOD}")], "{:?}", first.envelope);
         Ok(())
     })
     .await?;
     wait::until("the reasons why the others wait", TIMEOUT, || async {
         let queue = cluster.admin_json(&["queue", "list"]).await?.to_string();
-        ensure!(
-            queue.contains("no TLSA record matches the certificate"),
-            "{queue}"
-        );
-        ensure!(
-            queue.contains("MTA-STS policy does not name the host"),
-            "{queue}"
-        );
+        ensure!(queue.contains("no TLSA record matches the certificate"), "{queue}");
+        ensure!(queue.contains("MTA-STS policy does not name the host"), "{queue}");
         ensure!(!queue.contains(GOOD), "{queue}");
         Ok(())
     })
     .await?;
-    ensure!(
-        sink.store().list()?.len() == 1,
-        "the host without its certificate got mail"
-    );
+    ensure!(sink.store().list()?.len() == 1, "the host without its certificate got mail");
 
     // The policy is still known without its web server, because the cluster caches it.
     drop(web);
     let server = server.to_string();
     let explain = async |domain: &str| {
-        let options = [
-            "--nameserver",
-            &server,
-            "--dnssec",
-            "require",
-            "--allow-private",
-        ];
+        let options = ["--nameserver", &server, "--dnssec", "require", "--allow-private"];
         let options = [&options[..], &["--trust-anchors", &anchor]].concat();
         let arguments = [&["explain", "destination", domain], &options[..]].concat();
         cluster.admin_json(&arguments).await
@@ -250,10 +220,7 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     for (domain, tlsa) in [(GOOD, published(sink.address())?), (BAD, "7".repeat(64))] {
         let response = explain(domain).await?;
         let host = &response["hosts"][0];
-        ensure!(
-            host["row"] == "D4" && host["dnssec"] == "secure",
-            "{response}"
-        );
+        ensure!(host["row"] == "D4" && host["dnssec"] == "secure", "{response}");
         ensure!(host["tlsa"][0] == format!("3 1 1 {tlsa}"), "{response}");
     }
     let response = explain(STRICT).await?;

@@ -35,12 +35,7 @@ async fn start(nodes: usize, relays: usize) -> Result<(Cluster, Nsd, TempDir)> {
     let lines = format!("resolver:\n  nameservers: [\"{}\"]\n", nsd.address);
     let cluster = Cluster::builder().control_planes(nodes).relays(relays);
     let cluster = cluster.settings(|s| (s.relay_lines, s.clocks, s.shards) = (lines, true, 1));
-    let accepting = |n| {
-        (
-            format!("control-plane-{n}"),
-            "acceptClockJumpAfter: 1s\n".to_owned(),
-        )
-    };
+    let accepting = |n| (format!("control-plane-{n}"), "acceptClockJumpAfter: 1s\n".to_owned());
     let cluster = cluster.settings(|s| s.control_lines = (1..=nodes).map(accepting).collect());
     let cluster = cluster.start().await?;
     let key = tools::run(Command::new("openssl").args(["genrsa", "2048"]))?.stdout;
@@ -69,19 +64,14 @@ async fn send(cluster: &Cluster, relay: usize, author: &str, to: &str, body: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_die() -> Result<()>
-{
+async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_die() -> Result<()> {
     let (mut cluster, _nsd, folder) = start(3, 2).await?;
     // Begin at noon, so that all mail is of one day.
     let to_noon = (43_200 - jiff::Timestamp::now().as_second()).rem_euclid(86_400);
     set_clocks(&cluster, to_noon)?;
     let round = async |cluster: &Cluster| {
         for relay in 0..2 {
-            for (author, code) in [
-                ("bank.example", 250),
-                ("shop.example", 550),
-                ("rude.example", 250),
-            ] {
+            for (author, code) in [("bank.example", 250), ("shop.example", 550), ("rude.example", 250)] {
                 ensure!(send(cluster, relay, author, "bob", "Hello").await? == code);
             }
         }
@@ -113,28 +103,12 @@ async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_
     cluster.drained(TIMEOUT).await?;
     let mut totals = Vec::new();
     for report in reports()? {
-        let (file, text) = (
-            folder.path().join("report.eml"),
-            String::from_utf8(report.bytes()?)?,
-        );
-        ensure!(
-            text.contains("DKIM-Signature:") && text.contains(&format!("d={SERVED};")),
-            "{text}"
-        );
+        let (file, text) = (folder.path().join("report.eml"), String::from_utf8(report.bytes()?)?);
+        ensure!(text.contains("DKIM-Signature:") && text.contains(&format!("d={SERVED};")), "{text}");
         std::fs::write(&file, &text)?;
-        let read = [
-            "dmarc",
-            "report",
-            "--no-names",
-            "--file",
-            file.to_str().context("path")?,
-        ];
+        let read = ["dmarc", "report", "--no-names", "--file", file.to_str().context("path")?];
         let read = cluster.admin_json(&read).await?;
-        totals.push(json!([
-            read["sources"][0]["domain"],
-            read["total"],
-            read["stopped"]
-        ]));
+        totals.push(json!([read["sources"][0]["domain"], read["total"], read["stopped"]]));
     }
     totals.sort_by_key(Value::to_string);
     let expected = [
@@ -161,8 +135,7 @@ fn set_clocks(cluster: &Cluster, seconds_ahead: i64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_an_authenticated_dmarc_report_counts_and_doctor_names_our_failing_address()
--> Result<()> {
+async fn only_an_authenticated_dmarc_report_counts_and_doctor_names_our_failing_address() -> Result<()> {
     let (mut cluster, nsd, _folder) = start(1, 1).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
@@ -196,39 +169,21 @@ async fn only_an_authenticated_dmarc_report_counts_and_doctor_names_our_failing_
     cluster.start("relay-node-1")?;
     let dns = nsd.address.to_string();
     wait::until("the sums", TIMEOUT, || async {
-        let read = cluster
-            .admin_json(&["dmarc", "report", "--name-server", &dns])
-            .await?;
+        let read = cluster.admin_json(&["dmarc", "report", "--name-server", &dns]).await?;
         let unread = json!([
             { "reporter": "", "cause": "not_authenticated", "count": 1 },
             { "reporter": "bank.example", "cause": "no_report", "count": 1 },
             { "reporter": "bank.example", "cause": "other_domain", "count": 1 },
         ]);
-        ensure!(
-            read["unread"] == unread && read["own"]["failing"] == 7,
-            "{read}"
-        );
-        ensure!(
-            read["sources"][0]["reporters"] == json!(["bank.example"]),
-            "{read}"
-        );
+        ensure!(read["unread"] == unread && read["own"]["failing"] == 7, "{read}");
+        ensure!(read["sources"][0]["reporters"] == json!(["bank.example"]), "{read}");
         Ok(())
     })
     .await?;
-    let doctor = cluster
-        .layout
-        .admin()
-        .args(["doctor", "--name-server", &dns])
-        .output()?;
+    let doctor = cluster.layout.admin().args(["doctor", "--name-server", &dns]).output()?;
     let doctor = String::from_utf8(doctor.stdout)?;
-    ensure!(
-        doctor.contains("from our address 192.0.2.1 failed"),
-        "{doctor}"
-    );
+    ensure!(doctor.contains("from our address 192.0.2.1 failed"), "{doctor}");
     cluster.drained(TIMEOUT).await?;
-    ensure!(
-        cluster.sink.store().list()?.is_empty(),
-        "a reporter got a bounce"
-    );
+    ensure!(cluster.sink.store().list()?.is_empty(), "a reporter got a bounce");
     cluster.pass()
 }

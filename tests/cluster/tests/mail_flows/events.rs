@@ -54,9 +54,7 @@ async fn submit(cluster: &Cluster, user: &str) -> Result<()> {
         let target = cluster.targets(ListenerKind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
         let content = b"Subject: event\r\n\r\ntext\r\n";
-        let reply = client
-            .transaction("demo@client.example", &to, content)
-            .await?;
+        let reply = client.transaction("demo@client.example", &to, content).await?;
         ensure!(reply.code == 250, "{reply}");
         client.quit().await;
         Ok(())
@@ -108,9 +106,7 @@ async fn reports_troubled_mail(cluster: &Cluster) -> Result<()> {
     ensure!(bounced[0]["reply"]["enhanced"] == "5.1.1", "{bounced:?}");
     let delayed = listed(cluster, &["--to", "later@"], &["accepted", "delayed"]).await?;
     let id = text(&delayed[0], "id");
-    cluster
-        .admin_json(&["queue", "delete", id, "--yes"])
-        .await?;
+    cluster.admin_json(&["queue", "delete", id, "--yes"]).await?;
     listed(cluster, &["--id", id], &["accepted", "delayed", "deleted"]).await?;
     cluster.drained(TIMEOUT).await
 }

@@ -18,13 +18,7 @@ async fn signed_with(cluster: &Cluster, body: &str) -> Result<Vec<u8>> {
         let target = cluster.targets(ListenerKind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
         let content = format!("{}X-Ledger: {token}\r\n\r\n{body}", complete(&token));
-        let reply = client
-            .transaction(
-                "sender@client.example",
-                &[TO.to_owned()],
-                content.as_bytes(),
-            )
-            .await?;
+        let reply = client.transaction("sender@client.example", &[TO.to_owned()], content.as_bytes()).await?;
         ensure!(reply.code == 250, "{reply}");
         client.quit().await;
         let bytes = arrived(cluster, &token).await?.bytes()?.to_vec();
@@ -54,11 +48,7 @@ async fn a_third_party_verifies_a_signed_trace_offline() -> Result<()> {
     println!("{verified:#}");
     let hop = &verified["hops"][0];
     ensure!(hop["status"] == "verified" && hop["covers"] == "all");
-    ensure!(
-        hop["rule"]
-            .as_str()
-            .is_some_and(|r| r.starts_with("Submitter@"))
-    );
+    ensure!(hop["rule"].as_str().is_some_and(|r| r.starts_with("Submitter@")));
 
     // The cluster reveals the entry record whose hash is in the message, and has it in the trace
     // log.
@@ -70,10 +60,7 @@ async fn a_third_party_verifies_a_signed_trace_offline() -> Result<()> {
     })
     .await?;
     let record = shown["record"].as_str().context("record")?;
-    ensure!(
-        record.contains(&format!("\nsubmitter: {SUBMITTER}\n")),
-        "{record}"
-    );
+    ensure!(record.contains(&format!("\nsubmitter: {SUBMITTER}\n")), "{record}");
     let hash = data_encoding::HEXLOWER.encode(&Sha256::digest(record));
     ensure!(hop["record"] == hash.as_str(), "{hash}");
     let node = &cluster.layout.control_planes[0];
@@ -116,10 +103,7 @@ async fn large_and_re_encoded_mail_verifies_with_its_proof_and_forgeries_do_not(
             command.arg("--proof").arg(&proof);
         }
         let output = command.output()?;
-        Ok((
-            output.status.code(),
-            serde_json::from_slice(&output.stdout)?,
-        ))
+        Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
     };
     let lines = |count| format!("{:x<62}\r\n", "").repeat(count);
     let long_line = format!("{}\r\n", "x".repeat(1500));

@@ -25,12 +25,8 @@ async fn submit_with(cluster: &Cluster, mail: &str, rcpt: &str, body: &str) -> R
     let token = load::token();
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client: Client = load::connect(target, SUBMITTER, PASSWORD).await?;
-    client
-        .command_expecting(&format!("MAIL FROM:<{FROM}>{mail}"), 250)
-        .await?;
-    client
-        .command_expecting(&format!("RCPT TO:{rcpt}"), 250)
-        .await?;
+    client.command_expecting(&format!("MAIL FROM:<{FROM}>{mail}"), 250).await?;
+    client.command_expecting(&format!("RCPT TO:{rcpt}"), 250).await?;
     let header = format!("Subject: gr\u{fc}n\r\nX-Ledger: {token}\r\n");
     for (content, last) in [(header.as_str(), ""), (body, " LAST")] {
         let chunk = format!("BDAT {}{last}\r\n{content}", content.len());
@@ -61,23 +57,14 @@ async fn dsn(cluster: &Cluster, token: &str) -> Result<String> {
 async fn esmtp_parameters_are_passed_on_or_answered_with_a_dsn() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     // Use a new connection for each message, so that the relay sees the sink's current extensions.
-    cluster
-        .apply_policy("kind: Destination\nname: .example\nlimits: { messagesPerConnection: 1 }\n")
-        .await?;
+    cluster.apply_policy("kind: Destination\nname: .example\nlimits: { messagesPerConnection: 1 }\n").await?;
 
     for (mail, rcpt, expected) in [
-        (
-            " ENVID=a+20b",
-            "<you@remote.example> NOTIFY=SUCCESS",
-            ["Action: relayed", "Original-Envelope-Id: a b"],
-        ),
+        (" ENVID=a+20b", "<you@remote.example> NOTIFY=SUCCESS", ["Action: relayed", "Original-Envelope-Id: a b"]),
         (
             " SMTPUTF8",
             "<j\u{fc}rgen@remote.example>",
-            [
-                "Status: 5.6.7",
-                r"Final-Recipient: utf-8; j\x{FC}rgen@remote.example",
-            ],
+            ["Status: 5.6.7", r"Final-Recipient: utf-8; j\x{FC}rgen@remote.example"],
         ),
     ] {
         let token = submit(&cluster, mail, rcpt).await?;
@@ -160,9 +147,7 @@ async fn a_delay_notice_is_sent_once_despite_a_leader_change() -> Result<()> {
     });
     let mut cluster = builder.start().await?;
     cluster
-        .apply_policy(
-            "kind: Destination\nname: remote.example\nretry: { delays: [2h], delayNotice: 10m }\n",
-        )
+        .apply_policy("kind: Destination\nname: remote.example\nretry: { delays: [2h], delayNotice: 10m }\n")
         .await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
@@ -173,10 +158,7 @@ async fn a_delay_notice_is_sent_once_despite_a_leader_change() -> Result<()> {
     let first = submit(&cluster, "", "<one@remote.example>").await?;
     advance_clocks(&cluster, 15)?;
     let notice = dsn(&cluster, &first).await?;
-    for line in [
-        "Action: delayed",
-        "Final-Recipient: rfc822; one@remote.example",
-    ] {
+    for line in ["Action: delayed", "Final-Recipient: rfc822; one@remote.example"] {
         ensure!(notice.contains(line), "{line}:\n{notice}");
     }
 
@@ -207,18 +189,9 @@ async fn postfix_sends_the_success_dsn_that_the_sender_requested() -> Result<()>
             "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\ntls: {{ level: encrypt }}\n"
         ))
         .await?;
-    let token = submit(
-        &cluster,
-        " ENVID=one",
-        "<inbox@postfix.example> NOTIFY=SUCCESS",
-    )
-    .await?;
+    let token = submit(&cluster, " ENVID=one", "<inbox@postfix.example> NOTIFY=SUCCESS").await?;
     let dsn = dsn(&cluster, &token).await.with_context(|| postfix.log())?;
-    for line in [
-        "Reporting-MTA: dns; postfix.example",
-        "Original-Envelope-Id: one",
-        "Action: delivered",
-    ] {
+    for line in ["Reporting-MTA: dns; postfix.example", "Original-Envelope-Id: one", "Action: delivered"] {
         ensure!(dsn.contains(line), "{line}:\n{dsn}");
     }
     // Stop Postfix first, because that needs its files in the cluster's folder.

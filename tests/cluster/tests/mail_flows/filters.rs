@@ -23,8 +23,7 @@ async fn answer(listener: &TcpListener) -> Result<()> {
         r#"{"action": "accept", "addHeaders": {"X-Class": "public"}}"#
     };
     let length = body.len();
-    let response =
-        format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+    let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
     Ok(stream.write_all(response.as_bytes()).await?)
 }
 

@@ -28,10 +28,7 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
     ensure!(explained["flow"][1]["rule"] == "office/look", "{explained}");
 
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
-    let (to, content) = (
-        [ann.clone(), bob.clone()],
-        b"Subject: Wire transfer\r\n\r\nx\r\n",
-    );
+    let (to, content) = ([ann.clone(), bob.clone()], b"Subject: Wire transfer\r\n\r\nx\r\n");
     let reply = client.transaction("a@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     let text = reply.to_string();
@@ -40,20 +37,14 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
         let shown = cluster.admin_json(&["message", "show", id]).await?;
         let message = &shown["messages"][0];
         ensure!(message["hold"] == "rule office/look: look first", "{shown}");
-        ensure!(
-            message["entry"]["flowRules"][2] == "office/moved",
-            "{shown}"
-        );
+        ensure!(message["entry"]["flowRules"][2] == "office/moved", "{shown}");
         Ok(())
     })
     .await?;
 
     cluster.admin_json(&["queue", "release", id]).await?;
     cluster.drained(TIMEOUT).await?;
-    for (sink, expected) in [
-        (&tenant, vec![[ann]]),
-        (&cluster.sink, vec![[archive], [bob]]),
-    ] {
+    for (sink, expected) in [(&tenant, vec![[ann]]), (&cluster.sink, vec![[archive], [bob]])] {
         let mut recipients = Vec::new();
         for received in sink.store().list()? {
             let bytes = received.bytes()?;
@@ -67,19 +58,12 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_route_pauses_only_its_own_mail_and_its_correction_reaches_that_mail() -> Result<()>
-{
+async fn a_dead_route_pauses_only_its_own_mail_and_its_correction_reaches_that_mail() -> Result<()> {
     let builder = Cluster::builder().control_planes(1).relays(1);
     let cluster = builder.start().await?;
     let (ann, dead) = (format!("ann@{SERVED}"), sealane_tests::ports::free()?);
     let file = cluster.layout.root.join("flow.yaml");
-    let apply = [
-        "policy",
-        "apply",
-        "--wait",
-        "-f",
-        file.to_str().context("a path")?,
-    ];
+    let apply = ["policy", "apply", "--wait", "-f", file.to_str().context("a path")?];
     let policy = |route: &str| {
         format!(
             "kind: Flow\nname: office\nrules: [{{ name: moved, to: {ann}, route: {route} }}]\n---\n\
@@ -94,9 +78,7 @@ async fn a_dead_route_pauses_only_its_own_mail_and_its_correction_reaches_that_m
     let reply = client.transaction("a@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     let other = [format!("bob@{SERVED}")];
-    let reply = client
-        .transaction("a@client.example", &other, content)
-        .await?;
+    let reply = client.transaction("a@client.example", &other, content).await?;
     ensure!(reply.code == 250, "{reply}");
     wait::until("the pause of the route alone", TIMEOUT, || async {
         let list = cluster.admin_json(&["queue", "list"]).await?.to_string();

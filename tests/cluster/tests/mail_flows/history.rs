@@ -12,10 +12,9 @@ const NOBODY: &str = "nobody@remote.example";
 /// Sends a message to three recipients: one is accepted, one is deferred once, and one is rejected.
 async fn send(cluster: &Cluster, token: &str) -> Result<()> {
     let script = cluster.sink.script();
-    for (who, response, times) in [
-        ("later@", "450 4.2.0 x outcome=delivered", Some(1)),
-        ("nobody@", "550 5.1.1 no such user", None),
-    ] {
+    for (who, response, times) in
+        [("later@", "450 4.2.0 x outcome=delivered", Some(1)), ("nobody@", "550 5.1.1 no such user", None)]
+    {
         script.add(Rule {
             stage: Stage::Rcpt,
             containing: who.to_owned(),
@@ -27,9 +26,7 @@ async fn send(cluster: &Cluster, token: &str) -> Result<()> {
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("{}Subject: x\r\n\r\nx\r\n", complete(token));
     let to = [HERE, LATER, NOBODY].map(str::to_owned);
-    let reply = client
-        .transaction("sender@client.example", &to, content.as_bytes())
-        .await?;
+    let reply = client.transaction("sender@client.example", &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
     Ok(())
@@ -74,12 +71,8 @@ async fn fail_over(cluster: &mut Cluster, collector: &Collector) -> Result<Strin
     // A killed node exports no more spans, so first wait for those of the message and its bounce.
     let exported = |spans: &[Span]| connected(spans, 2);
     collector.trace_with(TIMEOUT, exported).await?;
-    let list = cluster
-        .admin_json(&["queue", "list", "--to", LATER])
-        .await?;
-    let id = list["messages"][0]["id"]
-        .as_str()
-        .context("nothing waits")?;
+    let list = cluster.admin_json(&["queue", "list", "--to", LATER]).await?;
+    let id = list["messages"][0]["id"].as_str().context("nothing waits")?;
     let shown = cluster.admin_json(&["queue", "show", id]).await?;
     let (leader, _) = cluster.leader_and_follower(number(&shown, "shard")).await?;
     cluster.kill(&leader)?;
@@ -98,11 +91,7 @@ async fn fail_over(cluster: &mut Cluster, collector: &Collector) -> Result<Strin
 async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Result<()> {
     let collector = Collector::start().await?;
     let endpoint = collector.endpoint();
-    let mut cluster = Cluster::builder()
-        .delays("[1h]")
-        .settings(|s| s.otlp = Some(endpoint))
-        .start()
-        .await?;
+    let mut cluster = Cluster::builder().delays("[1h]").settings(|s| s.otlp = Some(endpoint)).start().await?;
     let token = load::token();
     send(&cluster, &token).await?;
     let killed = fail_over(&mut cluster, &collector).await?;
@@ -110,16 +99,8 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     let message = ended(&cluster, &format!("<{token}@client.example>")).await?;
     println!("{message:#}");
     let recipients = message["recipients"].as_array().context("recipients")?;
-    let states: Vec<_> = recipients
-        .iter()
-        .map(|r| {
-            (
-                r["mailbox"].as_str(),
-                r["state"].as_str(),
-                r["attempts"].as_u64(),
-            )
-        })
-        .collect();
+    let states: Vec<_> =
+        recipients.iter().map(|r| (r["mailbox"].as_str(), r["state"].as_str(), r["attempts"].as_u64())).collect();
     for expected in [
         (Some(HERE), Some("delivered"), Some(1)),
         (Some(LATER), Some("delivered"), Some(2)),
@@ -129,26 +110,16 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     }
     ensure!(message["entry"]["submitter"] == SUBMITTER, "{message}");
     let refusals = message["notDelivered"].to_string();
-    ensure!(
-        refusals.contains("450") && refusals.contains("127.0.0.1"),
-        "{refusals}"
-    );
+    ensure!(refusals.contains("450") && refusals.contains("127.0.0.1"), "{refusals}");
     ensure!(refusals.contains("deferred"), "{refusals}");
     let failed = recipients.iter().find(|r| r["state"] == "failed");
-    let bounce = failed
-        .and_then(|r| r["report"].as_str())
-        .context("report")?;
+    let bounce = failed.and_then(|r| r["report"].as_str()).context("report")?;
     let id = message["id"].as_str().context("id")?;
     let mut shown = cluster.layout.admin();
-    let shown = shown
-        .args(["-o", "table", "message", "show", id])
-        .output()?;
+    let shown = shown.args(["-o", "table", "message", "show", id]).output()?;
     let page = String::from_utf8(shown.stdout)?;
     println!("{page}");
-    ensure!(
-        page.contains(&format!("returned, report {bounce}")),
-        "{page}"
-    );
+    ensure!(page.contains(&format!("returned, report {bounce}")), "{page}");
     let nodes = cluster.layout.control_planes.iter();
     let log: String = nodes.map(|node| cluster.log(&node.name)).collect();
     let given_up = |line: &&str| line.contains("recipient given up");
@@ -161,16 +132,8 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     ensure!(bounce["entry"]["listener"] == "dsn", "{bounce}");
 
     // The relays' logs quote the next hop's reply.
-    let log: String = cluster
-        .layout
-        .relays
-        .iter()
-        .map(|r| cluster.log(&r.name))
-        .collect();
-    ensure!(
-        log.contains(r#"reply="450 4.2.0 x outcome=delivered""#),
-        "{log}"
-    );
+    let log: String = cluster.layout.relays.iter().map(|r| cluster.log(&r.name)).collect();
+    ensure!(log.contains(r#"reply="450 4.2.0 x outcome=delivered""#), "{log}");
     ensure!(log.contains(&format!("{token}@client.example")), "{log}");
     for event in ["message received", "delivery attempt"] {
         let line = format!("{event} message_id={id} ");

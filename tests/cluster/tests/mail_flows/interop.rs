@@ -28,8 +28,7 @@ async fn relay_through(
     })
     .await?;
     let (host, port) = (server.ip(), server.port());
-    let route =
-        format!("kind: Destination\nname: {domain}\nroute: {{ host: {host}, port: {port} }}\n");
+    let route = format!("kind: Destination\nname: {domain}\nroute: {{ host: {host}, port: {port} }}\n");
     cluster.apply_policy(&route).await?;
     let token = load::token();
     let content = format!(
@@ -39,9 +38,7 @@ async fn relay_through(
     let target = cluster.targets(ListenerKind::Submission).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [format!("you@{domain}")];
-    let reply = client
-        .transaction("demo@client.example", &to, content.as_bytes())
-        .await?;
+    let reply = client.transaction("demo@client.example", &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
     let received = arrived(cluster, &token).await.with_context(&log)?;

@@ -62,20 +62,11 @@ async fn a_mail_program(cluster: &Cluster) -> Result<()> {
 
     let received = arrived(cluster, &token).await?;
     let envelope = &received.envelope;
-    ensure!(
-        envelope.recipients == to && envelope.reverse_path == from,
-        "{envelope:?}"
-    );
+    ensure!(envelope.recipients == to && envelope.reverse_path == from, "{envelope:?}");
     let text = text(cluster, &token).await?;
     ensure!(text.contains("from M?LLER-PC"), "{text}");
-    ensure!(
-        !text.contains("From root") && !text.contains("remote.example"),
-        "{text}"
-    );
-    ensure!(
-        text.lines().all(|line| line.len() <= 998),
-        "an overlong line"
-    );
+    ensure!(!text.contains("From root") && !text.contains("remote.example"), "{text}");
+    ensure!(text.lines().all(|line| line.len() <= 998), "an overlong line");
     // Remove the soft line breaks of quoted-printable.
     let read = text.replace("=\r\n", "");
     ensure!(read.contains(&format!("<p>{long}</p>")), "{text}");
@@ -97,10 +88,7 @@ async fn a_script(cluster: &Cluster) -> Result<()> {
     converse(&mut client, "\r\n", &lines).await?;
     client.quit().await;
     let envelope = arrived(cluster, &token).await?.envelope;
-    ensure!(
-        envelope.recipients == ["you@remote.example"],
-        "{envelope:?}"
-    );
+    ensure!(envelope.recipients == ["you@remote.example"], "{envelope:?}");
     Ok(())
 }
 
@@ -150,11 +138,7 @@ async fn an_unauthenticated_client(cluster: &Cluster) -> Result<()> {
                 readers.extend(one.envelope.recipients);
             }
         }
-        let expected = [
-            format!("ann@{SERVED}"),
-            "bob@partner.example".to_owned(),
-            format!("bob+news@{SERVED}"),
-        ];
+        let expected = [format!("ann@{SERVED}"), "bob@partner.example".to_owned(), format!("bob+news@{SERVED}")];
         ensure!(readers == BTreeSet::from(expected), "{readers:?}");
         Ok(())
     })
@@ -163,11 +147,7 @@ async fn an_unauthenticated_client(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_from_nonconforming_clients_is_accepted() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     cluster.apply_policy(POLICY).await?;
     let relay = cluster.layout.relays[0].submissions;
     wait::until("the policy at the relay", TIMEOUT, || async {

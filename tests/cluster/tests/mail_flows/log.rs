@@ -29,10 +29,7 @@ fn save_keys(cluster: &Cluster, folder: &Path) -> Result<()> {
     let keys = tools::run(cluster.layout.admin().args(["trace", "keys"]))?.stdout;
     std::fs::write(folder.join("KEYS"), &keys)?;
     let witness = std::fs::read(folder.join("witness"))?;
-    Ok(std::fs::write(
-        folder.join("trusted"),
-        [keys, witness].concat(),
-    )?)
+    Ok(std::fs::write(folder.join("trusted"), [keys, witness].concat())?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,10 +97,7 @@ async fn the_log_is_signed_by_nodes_and_witnesses_and_outlives_keys_and_leaders(
     let found = verify(&cluster, folder, &first, &proven)?;
     let cosigned = found["log"]["cosigned"].as_array().context("cosigned")?;
     ensure!(cosigned.len() == 4, "{found:#}");
-    let script = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../proto/mail/evidence/tests/logged.py"
-    );
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/mail/evidence/tests/logged.py");
     let files = [path("letter.eml"), path("proof.json"), path("trusted")];
     let stdout = python(script, &files.each_ref().map(String::as_str))?;
     for name in nodes.into_iter().chain(["witness.example/w1"]) {

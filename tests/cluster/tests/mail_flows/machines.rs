@@ -45,9 +45,7 @@ struct Machine {
 fn copy_libraries(root: &Path) -> Result<()> {
     let listed = tools::run(Command::new("ldd").arg(tools::binary("control-plane")?))?;
     for line in String::from_utf8(listed.stdout)?.lines() {
-        let path = line
-            .split_once(" => /")
-            .and_then(|(_, rest)| rest.rsplit_once(" ("));
+        let path = line.split_once(" => /").and_then(|(_, rest)| rest.rsplit_once(" ("));
         if let Some((path, _)) = path
             && !path.starts_with("usr/")
             && !path.starts_with("lib")
@@ -70,12 +68,8 @@ impl Machine {
             symlink(format!("usr/{link}"), root.join(link))?;
         }
         copy_libraries(&root)?;
-        let accounts =
-            ACCOUNTS.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
-        fs::write(
-            root.join("etc/passwd"),
-            format!("root:x:0:0::/:/bin/sh\n{}", accounts.concat()),
-        )?;
+        let accounts = ACCOUNTS.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
+        fs::write(root.join("etc/passwd"), format!("root:x:0:0::/:/bin/sh\n{}", accounts.concat()))?;
         fs::write(root.join("etc/resolv.conf"), "nameserver 127.0.0.1\n")?;
         Ok(Self {
             address: namespaces.address(name)?,
@@ -155,20 +149,9 @@ impl Machine {
 /// Invites `machine` and lets it join the cluster.
 fn join(first: &Machine, machine: &mut Machine, number: &str) -> Result<()> {
     let address = machine.address.to_string();
-    let invited = first.sealane(&[
-        "node",
-        "invite",
-        number,
-        "--address",
-        &address,
-        "--out",
-        "/invitation",
-    ])?;
+    let invited = first.sealane(&["node", "invite", number, "--address", &address, "--out", "/invitation"])?;
     ensure!(invited["wantedCopies"] == 3, "{invited}");
-    fs::rename(
-        first.root.join("invitation"),
-        machine.root.join("invitation"),
-    )?;
+    fs::rename(first.root.join("invitation"), machine.root.join("invitation"))?;
     let written = machine.sealane(&["join", "/invitation"])?;
     ensure!(written["running"] == false, "{written}");
     machine.start()?;
@@ -217,17 +200,9 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
         PROGRAMS,
     ];
     let root = one.root.display().to_string();
-    tools::run(
-        one.network()
-            .arg(tools::folder()?.join("sealane"))
-            .args(settings)
-            .args(["--root", &root]),
-    )?;
+    tools::run(one.network().arg(tools::folder()?.join("sealane")).args(settings).args(["--root", &root]))?;
     let key = fs::metadata(one.root.join("etc/sealane/relay-node-1.key"))?;
-    ensure!(
-        (key.uid(), key.mode() & 0o777) == (902, 0o600),
-        "the relay's key"
-    );
+    ensure!((key.uid(), key.mode() & 0o777) == (902, 0o600), "the relay's key");
     let data = one.root.join("var/lib/sealane");
     fs::create_dir_all(&data)?;
     chown(&data, Some(901), Some(901))?;
@@ -238,10 +213,7 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     let reply = one.sealane(&settings)?;
     ensure!(reply["running"] == true, "{reply}");
     let states = Machine::states(&reply);
-    ensure!(
-        !states.is_empty() && states.iter().all(|state| state.starts_with("kept")),
-        "{reply}"
-    );
+    ensure!(!states.is_empty() && states.iter().all(|state| state.starts_with("kept")), "{reply}");
 
     stage("one machine");
 
@@ -250,23 +222,14 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     let user = login["name"].as_str().context("name")?;
     let password = login["password"].as_str().context("password")?;
     let sender = format!("postmaster@{SERVED}");
-    accepted(
-        one.target(587, ListenerKind::Submission),
-        user,
-        password,
-        &sender,
-    )
-    .await?;
+    accepted(one.target(587, ListenerKind::Submission), user, password, &sender).await?;
     wait::until("the test message", GROWTH, || async {
         ensure!(sink.store().count()? == 1, "not there");
         Ok(())
     })
     .await?;
     let status = one.sealane(&["cluster", "status"])?;
-    ensure!(
-        status["replicas"] == 1 && status["shortage"] == "",
-        "{status}"
-    );
+    ensure!(status["replicas"] == 1 && status["shortage"] == "", "{status}");
     let health = one.sealane(&["doctor", "--no-dns"])?;
     ensure!(health["level"] == "warn", "only the certificate: {health}");
 
@@ -284,10 +247,7 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
         let status = one.sealane(&["cluster", "status"])?;
         let groups = status["groups"].as_array().context("groups")?;
         let whole = |group: &Value| group["voters"].as_array().map(Vec::len) == Some(3);
-        ensure!(
-            status["replicas"] == 3 && groups.iter().all(whole),
-            "{status}"
-        );
+        ensure!(status["replicas"] == 3 && groups.iter().all(whole), "{status}");
         Ok(())
     })
     .await?;
@@ -295,23 +255,14 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     running.stop().await;
     let verdict = ledger.settle(sink.store(), Duration::from_secs(60)).await?;
     println!("{verdict}");
-    ensure!(
-        verdict.lost.is_empty() && verdict.damaged.is_empty() && verdict.accepted > 0,
-        "{verdict}"
-    );
+    ensure!(verdict.lost.is_empty() && verdict.damaged.is_empty() && verdict.accepted > 0, "{verdict}");
 
     stage("all mail");
 
     // Mail is still accepted after the first machine dies.
     one.processes.clear();
     wait::until("mail without the first machine", GROWTH, || async {
-        accepted(
-            two.target(587, ListenerKind::Submission),
-            user,
-            password,
-            &sender,
-        )
-        .await
+        accepted(two.target(587, ListenerKind::Submission), user, password, &sender).await
     })
     .await
 }
@@ -319,13 +270,7 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
 /// Runs `sealane setup` with `more` arguments on a bare machine, which has no systemd, and starts it.
 fn set_up(machine: &mut Machine, more: &[&str]) -> Result<Value> {
     let address = machine.address.to_string();
-    let setup = [
-        "setup",
-        "--hostname",
-        "mx.served.example",
-        "--programs",
-        PROGRAMS,
-    ];
+    let setup = ["setup", "--hostname", "mx.served.example", "--programs", PROGRAMS];
     let setup = [&setup[..], &["--address", &address], more].concat();
     machine.sealane(&setup)?;
     let relay = machine.root.join("etc/sealane/relay-node.yaml");
@@ -364,15 +309,7 @@ async fn restore_on_a_new_machine(saved: &[&str]) -> Result<()> {
     let password = reply["login"]["password"].as_str().context("password")?;
     let sender = format!("postmaster@{SERVED}");
     let submission = |machine: &Machine| machine.target(587, ListenerKind::Submission);
-    lost.sealane(&[
-        "queue",
-        "hold",
-        "--destination",
-        SERVED,
-        "--new",
-        "--reason",
-        "repair",
-    ])?;
+    lost.sealane(&["queue", "hold", "--destination", SERVED, "--new", "--reason", "repair"])?;
     accepted(submission(&lost), user, password, &sender).await?;
     let backup = ["backup", "create", "--out", "/backup", "--encrypt"];
     lost.sealane(&[&backup[..], &passphrase].concat())?;
@@ -385,14 +322,8 @@ async fn restore_on_a_new_machine(saved: &[&str]) -> Result<()> {
         copy.arg("-aT").arg(lost.root.join(folder));
         tools::run(copy.arg(new.root.join(folder)))?;
     }
-    let reply = set_up(
-        &mut new,
-        &[&["--restore", "/backup"][..], &passphrase].concat(),
-    )?;
-    ensure!(
-        reply["restored"].is_object() && reply["login"].is_null(),
-        "{reply}"
-    );
+    let reply = set_up(&mut new, &[&["--restore", "/backup"][..], &passphrase].concat())?;
+    ensure!(reply["restored"].is_object() && reply["login"].is_null(), "{reply}");
     let authority = |machine: &Machine| fs::read(machine.root.join("etc/sealane/pki/ca.crt"));
     ensure!((authority(&new)? == authority(&lost)?) != saved.is_empty());
     accepted(submission(&new), user, password, &sender).await?;
@@ -424,10 +355,7 @@ async fn too_few_nodes_for_the_replication_factor_are_reported_everywhere() -> R
         Ok(())
     })
     .await?;
-    let metrics = cluster
-        .layout
-        .metrics("control-plane-1")
-        .context("metrics")?;
+    let metrics = cluster.layout.metrics("control-plane-1").context("metrics")?;
     let ready = wait::until("/readyz", GROWTH, || async {
         let mut stream = TcpStream::connect(metrics).await?;
         stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await?;
@@ -438,20 +366,13 @@ async fn too_few_nodes_for_the_replication_factor_are_reported_everywhere() -> R
     });
     ensure!(ready.await?.contains(" 503 "), "it is ready");
     ensure!(cluster.log("control-plane-1").contains(SHORTAGE), "the log");
-    cluster
-        .apply_policy(&policy::demo(cluster.sink.address(), "[1s]"))
-        .await?;
+    cluster.apply_policy(&policy::demo(cluster.sink.address(), "[1s]")).await?;
     wait::until("451 with the reason", GROWTH, || async {
         let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
         let to = vec![format!("ann@{SERVED}")];
         let content = load::content("none", "a@client.example", &to, 500);
-        let reply = client
-            .transaction("a@client.example", &to, &content)
-            .await?;
-        ensure!(
-            reply.code == 451 && reply.text().contains(SHORTAGE),
-            "{reply}"
-        );
+        let reply = client.transaction("a@client.example", &to, &content).await?;
+        ensure!(reply.code == 451 && reply.text().contains(SHORTAGE), "{reply}");
         Ok(())
     })
     .await?;
@@ -474,11 +395,7 @@ fn setup_checks_a_given_policy_and_settings_before_it_writes_anything() -> Resul
     for (policy, settings, cause) in [
         ("kind: Domain\nnme: a.example\n", settings, "policy.yaml:2"),
         (policy, "maxMesageSize: 25MB\n", "write maxMessageSize"),
-        (
-            policy,
-            "hostname: mx2.a.example\n",
-            "writes `hostname` itself",
-        ),
+        (policy, "hostname: mx2.a.example\n", "writes `hostname` itself"),
     ] {
         let refusal = format!("{:#}", setup(policy, settings).err().context(cause)?);
         ensure!(refusal.contains(cause) && !root.exists(), "{refusal}");

@@ -17,9 +17,7 @@ pub(crate) fn mails(cluster: &Cluster, to: &str) -> Result<Vec<(String, String)>
         let text = parsed.body_text(0).unwrap_or_default().into_owned();
         Ok((parsed.subject().unwrap_or_default().to_owned(), text))
     };
-    all.filter(|mail| mail.envelope.recipients == [to])
-        .map(read)
-        .collect()
+    all.filter(|mail| mail.envelope.recipients == [to]).map(read).collect()
 }
 
 /// Waits for a mail to `to` that has a word for which `wanted` is true, and returns that word.
@@ -37,8 +35,7 @@ async fn word_in_mail(cluster: &Cluster, to: &str, wanted: fn(&str) -> bool) -> 
 pub(crate) async fn gets(cluster: &Cluster, to: &str, subject: &str, words: &str) -> Result<()> {
     wait::until(&format!("{subject:?} with {words:?}"), TIMEOUT, || async {
         let all = mails(cluster, to)?;
-        let is_wanted =
-            |(s, text): &(String, String)| s.starts_with(subject) && text.contains(words);
+        let is_wanted = |(s, text): &(String, String)| s.starts_with(subject) && text.contains(words);
         ensure!(all.iter().any(is_wanted), "{all:#?}");
         Ok(())
     })
@@ -68,9 +65,7 @@ impl Visitor {
     /// Returns a curl command for the link followed by `suffix`, at the relay with this index. It
     /// follows redirects, and prints the header and the body of each response.
     fn curl(&self, cluster: &Cluster, relay: usize, suffix: &str) -> Result<Command> {
-        let address = cluster.layout.relays[relay]
-            .https
-            .context("no HTTPS port")?;
+        let address = cluster.layout.relays[relay].https.context("no HTTPS port")?;
         let mut curl = Command::new("curl");
         curl.args(["-sSiL", "--noproxy", "*", "--max-time", "50", "--cacert"]);
         curl.arg(cluster.layout.ca());
@@ -90,10 +85,7 @@ impl Visitor {
 
     /// Waits until the page has these words.
     pub(crate) async fn sees(&self, cluster: &Cluster, words: &str) -> Result<()> {
-        wait::until(words, TIMEOUT, || async {
-            expect(&self.get(cluster, "")?, words)
-        })
-        .await
+        wait::until(words, TIMEOUT, || async { expect(&self.get(cluster, "")?, words) }).await
     }
 
     /// Presses the button for `action` with a code, and returns the next page.
@@ -103,10 +95,7 @@ impl Visitor {
 
     /// Asks for a code, and waits for it.
     pub(crate) async fn code(&self, cluster: &Cluster) -> Result<String> {
-        expect(
-            &self.post(cluster, 0, "action=code")?,
-            "Your code is on its way",
-        )?;
+        expect(&self.post(cluster, 0, "action=code")?, "Your code is on its way")?;
         let is_code = |word: &str| word.len() == 8 && word.bytes().all(|b| b.is_ascii_digit());
         word_in_mail(cluster, self.mailbox, is_code).await
     }
@@ -149,12 +138,7 @@ pub(crate) async fn submit(cluster: &Cluster, to: &[&str], rest: &str) -> Result
 
 /// Checks that no log and no answer to a viewer's question shows the link or the code.
 async fn nothing_shows(cluster: &Cluster, visitor: &Visitor, code: &str) -> Result<()> {
-    let mut texts: Vec<String> = cluster
-        .layout
-        .names()
-        .iter()
-        .map(|n| cluster.log(n))
-        .collect();
+    let mut texts: Vec<String> = cluster.layout.names().iter().map(|n| cluster.log(n)).collect();
     for command in [["certified", "list"], ["queue", "list"]] {
         texts.push(cluster.admin_json(&command).await?.to_string());
     }
@@ -162,10 +146,7 @@ async fn nothing_shows(cluster: &Cluster, visitor: &Visitor, code: &str) -> Resu
     let secret = &visitor.path[visitor.path.len() - 24..];
     for text in texts {
         let mut words = text.split(|c: char| !c.is_ascii_alphanumeric());
-        ensure!(
-            !text.contains(secret) && !words.any(|word| word == code),
-            "{text}"
-        );
+        ensure!(!text.contains(secret) && !words.any(|word| word == code), "{text}");
     }
     Ok(())
 }
@@ -201,29 +182,16 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
     let (to_bob, to_carol, to_dan) = ("bob@b.example", "carol@c.example", "dan@d.example");
     let request = "Certified-Delivery: request\r\n\r\nI agree.\r\n";
     let token = submit(&cluster, &[to_bob, to_carol], request).await?;
-    submit(
-        &cluster,
-        &[to_dan],
-        &request.replace("request", "signature"),
-    )
-    .await?;
+    submit(&cluster, &[to_dan], &request.replace("request", "signature")).await?;
     let bob = Visitor::new(&cluster, to_bob).await?;
     let carol = Visitor::new(&cluster, to_carol).await?;
 
     // A scanner follows the link, also with the query of a form.
     let page = bob.get(&cluster, "?action=code")?;
-    for wanted in [
-        SENDER,
-        "Send me a code",
-        "default-src 'none'",
-        "cache-control: no-store",
-    ] {
+    for wanted in [SENDER, "Send me a code", "default-src 'none'", "cache-control: no-store"] {
         expect(&page, wanted)?;
     }
-    expect(
-        &output(bob.curl(&cluster, 1, "")?.arg("-I"))?,
-        "HTTP/1.1 200",
-    )?;
+    expect(&output(bob.curl(&cluster, 1, "")?.arg("-I"))?, "HTTP/1.1 200")?;
     expect(&bob.get(&cluster, "")?, "Send me a code")?;
     expect(&bob.get(&cluster, "a")?, "HTTP/1.1 404")?;
 
@@ -245,10 +213,7 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
         presses.push(curl.stdout(Stdio::piped()).spawn()?);
     }
     // The style sheet needs no leader. Fetching it gives the presses time to reach the relays.
-    expect(
-        &output(bob.curl(&cluster, 0, "/../../pickup.css")?.arg("-I"))?,
-        "text/css",
-    )?;
+    expect(&output(bob.curl(&cluster, 0, "/../../pickup.css")?.arg("-I"))?, "text/css")?;
     cluster.kill(&leader)?;
     for press in presses {
         let page = block_in_place(|| press.wait_with_output())?.stdout;
@@ -268,55 +233,30 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
 
     word_in_mail(&cluster, to_dan, |word| word == "ACCEPT").await?;
     let offers = mails(&cluster, to_dan)?;
-    ensure!(
-        offers.iter().all(|(_, text)| !text.contains("/pickup/")),
-        "{offers:?}"
-    );
+    ensure!(offers.iter().all(|(_, text)| !text.contains("/pickup/")), "{offers:?}");
     word_in_mail(&cluster, SENDER, |word| word.contains("carol@c.example")).await?;
     word_in_mail(&cluster, SENDER, |word| word == "--assurance").await?;
 
     let list = cluster.admin_json(&["certified", "list"]).await?;
     let mut deliveries = list["deliveries"].as_array().context("no list")?.iter();
-    let delivery = deliveries
-        .find(|d| d["to"] == to_bob)
-        .context("no delivery")?;
-    ensure!(
-        delivery["log"].as_array().map(Vec::len) == Some(3),
-        "{delivery}"
-    );
+    let delivery = deliveries.find(|d| d["to"] == to_bob).context("no delivery")?;
+    ensure!(delivery["log"].as_array().map(Vec::len) == Some(3), "{delivery}");
     let folder = tempfile::tempdir()?;
     let (receipt, tx) = (folder.path().join("receipt.json"), delivery["tx"].as_str());
     let mut evidence = cluster.layout.admin();
-    output(
-        evidence
-            .args(["certified", "evidence", tx.context("tx")?, "--to"])
-            .arg(&receipt),
-    )?;
+    output(evidence.args(["certified", "evidence", tx.context("tx")?, "--to"]).arg(&receipt))?;
     let message = folder.path().join("letter.eml");
     std::fs::write(&message, letter.bytes()?)?;
     for (assurance, status) in [("mailbox", 0), ("domain", 3), ("person", 3)] {
         let mut verify = cluster.layout.admin();
-        verify.args([
-            "certified",
-            "verify",
-            "-o",
-            "json",
-            "--assurance",
-            assurance,
-            "--message",
-        ]);
+        verify.args(["certified", "verify", "-o", "json", "--assurance", assurance, "--message"]);
         let verified = verify.arg(&message).arg(&receipt).output()?;
         let found: Value = serde_json::from_slice(&verified.stdout)?;
         ensure!(verified.status.code() == Some(status), "{found}");
-        ensure!(
-            found["assurance"] == "mailbox" && found["messageMatches"] == true,
-            "{found}"
-        );
+        ensure!(found["assurance"] == "mailbox" && found["messageMatches"] == true, "{found}");
     }
     let reports = mails(&cluster, SENDER)?;
-    let receipts = reports
-        .iter()
-        .filter(|(subject, _)| subject.starts_with("Receipt: "));
+    let receipts = reports.iter().filter(|(subject, _)| subject.starts_with("Receipt: "));
     ensure!(receipts.count() == 1, "{reports:?}");
     is_forgotten(&cluster, &carol, to_bob, to_dan).await?;
     cluster.pass()
@@ -324,30 +264,17 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_without_a_key_is_read_on_the_page_or_bounces() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .pickup()
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).pickup().start().await?;
     let sink = cluster.sink.address();
     let short_lived = sealane_tests::policy::elsewhere("b.example", sink, "[1s]");
     let policy = format!(
         "kind: Protection\nname: {SERVED}\n\
          encrypt: {{ require: '@b.example', lookUp: false, otherwise: pickup }}\n{}",
-        short_lived.replace(
-            "lifetime: 5d, tlsLifetime: 24h",
-            "lifetime: 24s, tlsLifetime: 24s"
-        )
+        short_lived.replace("lifetime: 5d, tlsLifetime: 24h", "lifetime: 24s, tlsLifetime: 24s")
     );
     let file = cluster.layout.root.join("pickup.yaml");
     std::fs::write(&file, policy)?;
-    output(
-        cluster
-            .layout
-            .admin()
-            .args(["policy", "apply", "--wait", "-f"])
-            .arg(&file),
-    )?;
+    output(cluster.layout.admin().args(["policy", "apply", "--wait", "-f"]).arg(&file))?;
     let (to_bob, to_eve, to_carol) = ("bob@b.example", "eve@b.example", "carol@c.example");
     let content = "Content-Type: multipart/mixed; boundary=b\r\n\r\n\
         --b\r\nContent-Type: text/html\r\n\r\n<p>The <em>diagnosis</em></p>\r\n\
@@ -362,60 +289,31 @@ async fn a_message_without_a_key_is_read_on_the_page_or_bounces() -> Result<()> 
     expect(&page, "/body")?;
     expect(&bob.get(&cluster, "/body")?, "The <em>diagnosis</em>")?;
     let file = bob.get(&cluster, "/files/0")?;
-    for wanted in [
-        "attachment; filename=\"a.html\"",
-        "application/octet-stream",
-        "<p>file</p>",
-    ] {
+    for wanted in ["attachment; filename=\"a.html\"", "application/octet-stream", "<p>file</p>"] {
         expect(&file, wanted)?;
     }
     nothing_shows(&cluster, &bob, &code).await?;
 
     // Without the rule, mail that waits for pick-up must still not leave in the clear.
     let document = format!("Protection/{SERVED}");
-    output(
-        cluster
-            .layout
-            .admin()
-            .args(["policy", "apply", "--remove", &document]),
-    )?;
+    output(cluster.layout.admin().args(["policy", "apply", "--remove", &document]))?;
 
     // The tries are counted for the cluster, and not for each relay.
     let eve = Visitor::new(&cluster, to_eve).await?;
     let code = eve.code(&cluster).await?;
-    let wrong = if code == "00000000" {
-        "11111111"
-    } else {
-        "00000000"
-    };
+    let wrong = if code == "00000000" { "11111111" } else { "00000000" };
     for n in 0..10 {
         let page = eve.post(&cluster, n % 2, &format!("action=open&code={wrong}"))?;
-        expect(
-            &page,
-            if n < 5 {
-                "The code is wrong"
-            } else {
-                "no longer valid"
-            },
-        )?;
+        expect(&page, if n < 5 { "The code is wrong" } else { "no longer valid" })?;
     }
-    expect(
-        &eve.post(&cluster, 0, &format!("action=open&code={code}"))?,
-        "no longer valid",
-    )?;
+    expect(&eve.post(&cluster, 0, &format!("action=open&code={code}"))?, "no longer valid")?;
 
     cluster.drained(TIMEOUT).await?;
     let reports = mails(&cluster, SENDER)?;
-    ensure!(
-        matches!(&reports[..], [(_, text)] if text.contains(to_eve) && !text.contains(to_bob)),
-        "{reports:?}"
-    );
+    ensure!(matches!(&reports[..], [(_, text)] if text.contains(to_eve) && !text.contains(to_bob)), "{reports:?}");
     for to in [to_bob, to_eve] {
         let all = mails(&cluster, to)?;
-        ensure!(
-            all.len() == 2 && all.iter().all(|(subject, _)| subject != "Contract"),
-            "{all:?}"
-        );
+        ensure!(all.len() == 2 && all.iter().all(|(subject, _)| subject != "Contract"), "{all:?}");
     }
     expect(&bob.get(&cluster, "")?, "HTTP/1.1 410")?;
     cluster.pass()

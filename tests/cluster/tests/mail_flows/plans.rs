@@ -40,9 +40,7 @@ impl Site {
 
     /// Returns the content of these files as a YAML string.
     fn pem(&self, files: &[&str]) -> Result<Value> {
-        let texts = files
-            .iter()
-            .map(|name| fs::read_to_string(self.folder.join(name)));
+        let texts = files.iter().map(|name| fs::read_to_string(self.folder.join(name)));
         Ok(texts.collect::<Result<String, _>>()?.into())
     }
 
@@ -59,9 +57,7 @@ impl Site {
         let file = self.folder.join("plans.yaml");
         fs::write(&file, documents.join("\n---\n"))?;
         let file = file.to_str().context("a path")?;
-        let applied = self
-            .admin(&["policy", "apply", "--wait", "-f", file])
-            .await?;
+        let applied = self.admin(&["policy", "apply", "--wait", "-f", file]).await?;
         Ok(applied["revision"].to_string())
     }
 
@@ -73,13 +69,9 @@ impl Site {
     async fn submit(&self, sender: &str, recipients: &[&str], shown: &str) -> Result<String> {
         let target = self.cluster.targets(ListenerKind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-        client
-            .command_expecting(&format!("MAIL FROM:<{sender}> RET=FULL"), 250)
-            .await?;
+        client.command_expecting(&format!("MAIL FROM:<{sender}> RET=FULL"), 250).await?;
         for recipient in recipients {
-            client
-                .command_expecting(&format!("RCPT TO:{recipient}"), 250)
-                .await?;
+            client.command_expecting(&format!("RCPT TO:{recipient}"), 250).await?;
         }
         client.command_expecting("DATA", 354).await?;
         let content = format!("From: {SENDER}\r\nTo: {shown}\r\nSubject: Order\r\n\r\n{TEXT}.\r\n");
@@ -106,22 +98,14 @@ impl Site {
             }
             fs::write(self.folder.join("mail"), &text)?;
             let can_read = |name: &&str| {
-                let command =
-                    format!("cms -decrypt -in mail -recip {name}.pem -inkey {name}.key -out open");
+                let command = format!("cms -decrypt -in mail -recip {name}.pem -inkey {name}.key -out open");
                 openssl(&self.folder, &command).is_ok()
             };
             let readers = match text.contains(TEXT) {
                 true => vec!["anybody"],
-                false => ["ann", "bob", "vault"]
-                    .into_iter()
-                    .filter(can_read)
-                    .collect(),
+                false => ["ann", "bob", "vault"].into_iter().filter(can_read).collect(),
             };
-            let recipients = received
-                .envelope
-                .recipients
-                .join(" ")
-                .replace("@b.example", "");
+            let recipients = received.envelope.recipients.join(" ").replace("@b.example", "");
             all.push(format!("{recipients}: {}", readers.join(" ")));
         }
         all.sort();
@@ -132,15 +116,8 @@ impl Site {
     async fn waits(&self, id: &str, words: &str) -> Result<Value> {
         wait::until(words, TIMEOUT, || async {
             let shown = self.admin(&["queue", "show", id]).await?;
-            let mut recipients = shown["message"]["recipients"]
-                .as_array()
-                .into_iter()
-                .flatten();
-            let found = recipients.find(|r| {
-                r["reason"]
-                    .as_str()
-                    .is_some_and(|text| text.contains(words))
-            });
+            let mut recipients = shown["message"]["recipients"].as_array().into_iter().flatten();
+            let found = recipients.find(|r| r["reason"].as_str().is_some_and(|text| text.contains(words)));
             found.cloned().with_context(|| shown.to_string())
         })
         .await
@@ -168,11 +145,7 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
         (SENDER, &[misnamed], &["ann: ann"]),
         ("shop@laden.example", &[team], &["ann: ann"]),
         ("demo@served.example", &[team], &["ann: ann"]),
-        (
-            SENDER,
-            &blind,
-            &["bob: bob", "kim: anybody", "vault: vault"],
-        ),
+        (SENDER, &blind, &["bob: bob", "kim: anybody", "vault: vault"]),
     ] {
         let id = site.send(sender, recipients, "kim@b.example").await?;
         let found = site.deliveries(&id).await?;
@@ -180,13 +153,8 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
     }
     let id = site.send(SENDER, &blind, "bob@b.example").await?;
     let found = site.deliveries(&id).await?;
-    ensure!(
-        found == ["bob: bob", "kim: anybody", "vault: vault"],
-        "{found:?}"
-    );
-    let refused = site
-        .submit("demo@served.example", &["<eve@b.example>"], "eve@b.example")
-        .await?;
+    ensure!(found == ["bob: bob", "kim: anybody", "vault: vault"], "{found:?}");
+    let refused = site.submit("demo@served.example", &["<eve@b.example>"], "eve@b.example").await?;
     ensure!(refused.starts_with("550 5.7.5"), "{refused}");
 
     site.cluster.sink.script().add(Rule {
@@ -198,10 +166,7 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
     for recipients in [&[ann, team][..], &[misnamed]] {
         let id = site.send(SENDER, recipients, "ann@b.example").await?;
         let found = site.deliveries(&id).await?;
-        ensure!(
-            found == [format!("{SENDER}: ")],
-            "the bounce has the text: {found:?}"
-        );
+        ensure!(found == [format!("{SENDER}: ")], "the bounce has the text: {found:?}");
     }
     site.cluster.pass()
 }
@@ -222,48 +187,32 @@ async fn a_later_policy_loosens_nothing_until_an_admin_says_so() -> Result<()> {
         ids.push(site.send(SENDER, &[&format!("<{to}>")], to).await?);
     }
     site.apply(&[&format!("{strict}{sign}")]).await?;
-    let signed = site
-        .send(SENDER, &["<kim@c.example>"], "kim@c.example")
-        .await?;
+    let signed = site.send(SENDER, &["<kim@c.example>"], "kim@c.example").await?;
 
     let lax = site.protection("prefer: nobody@b.example", &both)?;
     site.apply(&[&team("kim"), &lax]).await?;
-    site.admin(&["queue", "release", &ids[0], &ids[1], &signed])
-        .await?;
+    site.admin(&["queue", "release", &ids[0], &ids[1], &signed]).await?;
     site.waits(&signed, "has to be signed").await?;
     wait::until("two deliveries", TIMEOUT, || async {
         ensure!(site.cluster.sink.store().list()?.len() == 2);
         Ok(())
     })
     .await?;
-    site.admin(&["policy", "rollback", &unprotected, "--yes"])
-        .await?;
+    site.admin(&["policy", "rollback", &unprotected, "--yes"]).await?;
     site.apply(&[&team("kim")]).await?;
     site.admin(&["queue", "release", &ids[2]]).await?;
     let waiting = site.waits(&ids[2], "has to be encrypted").await?;
     ensure!(waiting["owed"]["encryption"] == "required", "{waiting}");
     let plan = &waiting["plan"];
-    ensure!(
-        plan["via"][0] == "team@shop.example" && plan["bounceTo"] == SENDER,
-        "{plan}"
-    );
+    ensure!(plan["via"][0] == "team@shop.example" && plan["bounceTo"] == SENDER, "{plan}");
 
-    site.admin(&["queue", "unprotect", "--all", "--yes"])
-        .await?;
+    site.admin(&["queue", "unprotect", "--all", "--yes"]).await?;
     ids.push(signed);
-    for (id, expected) in ids.iter().zip([
-        "ann: ann",
-        "bob: bob",
-        "ann: anybody",
-        "kim@c.example: anybody",
-    ]) {
+    for (id, expected) in ids.iter().zip(["ann: ann", "bob: bob", "ann: anybody", "kim@c.example: anybody"]) {
         let found = site.deliveries(id).await?;
         ensure!(found == [expected], "{found:?}");
     }
     let audit = site.admin(&["audit"]).await?.to_string();
-    ensure!(
-        audit.contains("unprotect") && audit.contains(&ids[2]),
-        "{audit}"
-    );
+    ensure!(audit.contains("unprotect") && audit.contains(&ids[2]), "{audit}");
     site.cluster.pass()
 }

@@ -5,10 +5,7 @@ use std::collections::HashSet;
 /// Checks that `value` has all the fields of `expected`, with equal values.
 fn has_fields(value: &serde_json::Value, expected: &serde_json::Value) -> Result<()> {
     for (field, wanted) in expected.as_object().context("an object")? {
-        ensure!(
-            value[field] == *wanted,
-            "{field}: {wanted} is not in {value}"
-        );
+        ensure!(value[field] == *wanted, "{field}: {wanted} is not in {value}");
     }
     Ok(())
 }
@@ -44,10 +41,7 @@ async fn a_large_policy_arrives(cluster: &Cluster) -> Result<()> {
     })
     .await?;
     let documents = policy["documents"].as_array().context("documents")?;
-    let got: HashSet<&str> = documents
-        .iter()
-        .filter_map(|d| d["name"].as_str())
-        .collect();
+    let got: HashSet<&str> = documents.iter().filter_map(|d| d["name"].as_str()).collect();
     let missing = names.iter().find(|name| !got.contains(name.as_str()));
     ensure!(missing.is_none(), "{missing:?} is missing");
     Ok(())
@@ -65,9 +59,7 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     cluster.apply_policy(&first).await?;
     ensure!(run(&["policy", "get"]).await?["revision"] == start);
 
-    let second = first
-        .replace("recipients: any", "recipients: [ann]")
-        .replace(PASSWORD, "other-secret");
+    let second = first.replace("recipients: any", "recipients: [ann]").replace(PASSWORD, "other-secret");
     let file = cluster.layout.root.join("second.yaml");
     std::fs::write(&file, second)?;
     let file = file.to_str().context("a path")?;
@@ -91,13 +83,9 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     let result: serde_json::Value = serde_json::from_slice(&warned.stdout)?;
     has_fields(&result, &json!({ "dryRun": true }))?;
 
-    let dry = cluster
-        .admin_json(&["policy", "apply", "--dry-run", "-f", file])
-        .await?;
+    let dry = cluster.admin_json(&["policy", "apply", "--dry-run", "-f", file]).await?;
     ensure!(run(&["policy", "get"]).await?["revision"] == start);
-    let reply = cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    let reply = cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
     let changes = json!([
         { "document": format!("Domain/{SERVED}"), "field": "recipients", "old": "any", "new": "[ann]", "items": false },
         { "document": format!("Submitter/{SUBMITTER}"), "field": "password", "old": "(hidden)", "new": "(hidden)", "items": false },
@@ -107,26 +95,14 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
 
     // The relay enforces the new policy, with the reply that `policy explain` predicts.
     let to = format!("eve@{SERVED}");
-    let explained = cluster
-        .admin_json(&[
-            "policy",
-            "explain",
-            "--from",
-            "a@client.example",
-            "--to",
-            &to,
-        ])
-        .await?;
+    let explained = cluster.admin_json(&["policy", "explain", "--from", "a@client.example", "--to", &to]).await?;
     let expected = json!({ "document": format!("Domain/{SERVED}"), "field": "recipients" });
     has_fields(&explained, &json!({ "decidedBy": expected }))?;
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     reply_to(&mut client, "MAIL FROM:<a@client.example>").await?;
     let response = reply_to(&mut client, &format!("RCPT TO:<{to}>")).await?;
     let predicted = explained["refused"].as_str().context("refused")?;
-    ensure!(
-        response.contains(predicted),
-        "{response} is not {predicted}"
-    );
+    ensure!(response.contains(predicted), "{response} is not {predicted}");
 
     let old = start.to_string();
     let shown = cluster.admin_json(&["policy", "show", &old]).await?;
@@ -135,26 +111,15 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     let domain = documents.iter().find(|d| d["name"] == SERVED);
     has_fields(domain.context(SERVED)?, &json!({ "recipients": "any" }))?;
 
-    let back = cluster
-        .admin_json(&["policy", "rollback", &old, "--yes"])
-        .await?;
-    ensure!(
-        back["updated"].as_array().map(Vec::len) == Some(2),
-        "{back}"
-    );
+    let back = cluster.admin_json(&["policy", "rollback", &old, "--yes"]).await?;
+    ensure!(back["updated"].as_array().map(Vec::len) == Some(2), "{back}");
     let diff = cluster.admin_json(&["policy", "diff", &old]).await?;
-    has_fields(
-        &diff,
-        &json!({ "updated": [], "created": [], "removed": [] }),
-    )?;
+    has_fields(&diff, &json!({ "updated": [], "created": [], "removed": [] }))?;
     let history = run(&["policy", "history"]).await?;
     let reason = json!(format!("back to revision {old}"));
     has_fields(&history["changes"][0], &json!({ "reason": reason }))?;
     let gone = run(&["policy", "apply", "--remove", "Domain/nobody.example"]).await?;
-    has_fields(
-        &gone,
-        &json!({ "missing": ["Domain/nobody.example"], "revision": back["revision"] }),
-    )?;
+    has_fields(&gone, &json!({ "missing": ["Domain/nobody.example"], "revision": back["revision"] }))?;
 
     let mut edit = cluster.layout.admin();
     edit.args(["policy", "edit", "-o", "json"])
@@ -162,10 +127,7 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
         .env("EDITOR", "sed -i s/recipients:.any/recipients:\\x20[bob]/");
     let edited = tools::run(&mut edit)?;
     let edited = serde_json::from_slice(&edited.stdout)?;
-    has_fields(
-        &edited,
-        &json!({ "updated": [format!("Domain/{SERVED}")], "removed": [] }),
-    )?;
+    has_fields(&edited, &json!({ "updated": [format!("Domain/{SERVED}")], "removed": [] }))?;
 
     let audit = run(&["audit"]).await?;
     let change = format!("Domain/{SERVED}: recipients: any → [ann]");

@@ -20,12 +20,7 @@ fn sealane(cluster: &Cluster, folder: &Path, line: &str) -> Result<(Option<i32>,
 }
 
 /// Waits until the only finding of `doctor` about time stamps has this level and contains `text`.
-pub(crate) async fn diagnosed(
-    cluster: &Cluster,
-    folder: &Path,
-    level: &str,
-    text: &str,
-) -> Result<()> {
+pub(crate) async fn diagnosed(cluster: &Cluster, folder: &Path, level: &str, text: &str) -> Result<()> {
     wait::until("the finding of doctor", TIMEOUT, || async {
         let (_, report) = sealane(cluster, folder, "doctor --no-dns -o json")?;
         let report: Value = serde_json::from_str(&report)?;
@@ -42,22 +37,14 @@ pub(crate) async fn diagnosed(
 fn commands_of(page: &str) -> Vec<String> {
     let unescape = |text: &str| {
         let escaped = ['"', '\'', '<', '>', '&'].into_iter();
-        escaped.fold(text.to_owned(), |text, c| {
-            text.replace(&format!("&#{};", u32::from(c)), &c.to_string())
-        })
+        escaped.fold(text.to_owned(), |text, c| text.replace(&format!("&#{};", u32::from(c)), &c.to_string()))
     };
-    let elements = page
-        .split("<pre>")
-        .filter_map(|rest| rest.split_once("</pre>"));
+    let elements = page.split("<pre>").filter_map(|rest| rest.split_once("</pre>"));
     elements.map(|(text, _)| unescape(text)).collect()
 }
 
 fn shell(folder: &Path, commands: &str) -> Result<String> {
-    let output = tools::run(
-        Command::new("sh")
-            .args(["-c", commands])
-            .current_dir(folder),
-    )?;
+    let output = tools::run(Command::new("sh").args(["-c", commands]).current_dir(folder))?;
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -74,9 +61,7 @@ async fn submit(cluster: &Cluster) -> Result<(String, String)> {
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [TO.to_owned(), BLIND.to_owned()];
-    let reply = client
-        .transaction("ann@law.example", &to, content.as_bytes())
-        .await?;
+    let reply = client.transaction("ann@law.example", &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
     arrived(cluster, &token).await?;
@@ -103,10 +88,7 @@ async fn outlives_a_forgotten_recipient(
     let id = message["id"].as_str().context("id")?;
     let trace = cluster.admin_json(&["trace", "show", id]).await?;
     let record = trace["record"].as_str().context("record")?;
-    ensure!(
-        !trace["log"].is_null() && !record.contains("salt"),
-        "{trace}"
-    );
+    ensure!(!trace["log"].is_null() && !record.contains("salt"), "{trace}");
 
     fs::remove_file(folder.join("proof.html"))?;
     let to = format!("--out={}", folder.join("blind.html").display());
@@ -171,14 +153,8 @@ async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<(
     fs::rename(authority.join("down"), authority.join("impostor"))?;
     diagnosed(&cluster, folder, "warn", "no trusted issuer").await?;
     fs::remove_file(authority.join("impostor"))?;
-    fs::copy(
-        authority.join("authority.pem"),
-        folder.join("authority.pem"),
-    )?;
-    fs::write(
-        folder.join("KEYS"),
-        sealane(&cluster, folder, "trace keys")?.1,
-    )?;
+    fs::copy(authority.join("authority.pem"), folder.join("authority.pem"))?;
+    fs::write(folder.join("KEYS"), sealane(&cluster, folder, "trace keys")?.1)?;
     let write = format!("message proof {id} --recipient {TO} --out proof.html");
     let verify = "proof verify proof.html --keys KEYS --timestamp-ca authority.pem";
     wait::until("the time stamp", TIMEOUT, || async {
@@ -206,16 +182,10 @@ async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<(
     ensure!(!record.contains(BLIND) && !page.contains(BLIND));
 
     // The sender's copy comes from an mbox file, and still has its Bcc field.
-    let copy = format!(
-        "From - Mon Nov 23 12:00:00 2026\n{}",
-        content.replace('\r', "")
-    );
+    let copy = format!("From - Mon Nov 23 12:00:00 2026\n{}", content.replace('\r', ""));
     let compare = format!("message proof {id} --message copy.eml");
     let verify_copy = format!("{verify} --message copy.eml");
-    for (copy, codes) in [
-        (copy.clone(), [0, 0]),
-        (copy.replace("See", "Burn"), [1, 5]),
-    ] {
+    for (copy, codes) in [(copy.clone(), [0, 0]), (copy.replace("See", "Burn"), [1, 5])] {
         fs::write(folder.join("copy.eml"), copy)?;
         for (line, expected) in [&compare, &verify_copy].into_iter().zip(codes) {
             let (code, printed) = sealane(&cluster, folder, line)?;

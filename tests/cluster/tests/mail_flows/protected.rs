@@ -50,16 +50,9 @@ fn indented(text: &[u8]) -> String {
 async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
-    gpg(
-        folder,
-        "--quick-generate-key bob@pgp.example future-default default 0",
-    )?;
+    gpg(folder, "--quick-generate-key bob@pgp.example future-default default 0")?;
     certify_clerk(folder)?;
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     cluster
         .apply_policy(&format!(
             "kind: Protection\nname: shop.example\nencrypt:\n  require: '*'\n  lookUp: false\n  certificates: |\n    {}\n  \
@@ -70,8 +63,7 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
         .await?;
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mail = |token: &str, to: &str| {
-        let fields =
-            format!("From: shop@shop.example\r\nTo: {to}\r\nSubject: Order\r\nX-Ledger: {token}");
+        let fields = format!("From: shop@shop.example\r\nTo: {to}\r\nSubject: Order\r\nX-Ledger: {token}");
         format!("{}{fields}\r\n\r\n{TEXT}", complete(token))
     };
     // The policy takes a moment to reach the relay.
@@ -79,14 +71,9 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
         let mut client = connect(target, SUBMITTER, PASSWORD).await?;
         let to = "eve@pgp.example";
         let message = mail(&token(), to);
-        let reply = client
-            .transaction("shop@shop.example", &[to.to_owned()], message.as_bytes())
-            .await?;
+        let reply = client.transaction("shop@shop.example", &[to.to_owned()], message.as_bytes()).await?;
         client.quit().await;
-        ensure!(
-            reply.is(550, "5.7.5") && reply.to_string().contains(to),
-            "{reply}"
-        );
+        ensure!(reply.is(550, "5.7.5") && reply.to_string().contains(to), "{reply}");
         Ok(())
     })
     .await?;
@@ -94,23 +81,15 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
     for to in ["bob@pgp.example", "clerk@smime.example"] {
         let token = token();
         let message = mail(&token, to);
-        let reply = client
-            .transaction("shop@shop.example", &[to.to_owned()], message.as_bytes())
-            .await?;
+        let reply = client.transaction("shop@shop.example", &[to.to_owned()], message.as_bytes()).await?;
         ensure!(reply.code == 250, "{reply}");
         let bytes = arrived(&cluster, &token).await?.bytes()?;
-        ensure!(
-            !String::from_utf8_lossy(&bytes).contains("order 4711"),
-            "it can be read"
-        );
+        ensure!(!String::from_utf8_lossy(&bytes).contains("order 4711"), "it can be read");
         fs::write(folder.join("mail"), &bytes)?;
         let open = if to.starts_with("bob") {
             gpg(folder, "--decrypt mail")?
         } else {
-            openssl(
-                folder,
-                "cms -decrypt -in mail -recip certificate -inkey key -out open",
-            )?;
+            openssl(folder, "cms -decrypt -in mail -recip certificate -inkey key -out open")?;
             fs::read(folder.join("open"))?
         };
         ensure!(open.ends_with(TEXT.as_bytes()), "{}", open.escape_ascii());
@@ -133,14 +112,9 @@ async fn a_damaged_key_ends_like_damaged_content(cluster: &Cluster, folder: &Pat
     );
     fs::write(&file, document)?;
     let file = file.to_str().context("a name in UTF-8")?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
     fs::write(folder.join("text"), format!("\r\n{TEXT}"))?;
-    openssl(
-        folder,
-        "cms -encrypt -binary -aes-256-gcm -outform DER -in text -out object certificate",
-    )?;
+    openssl(folder, "cms -encrypt -binary -aes-256-gcm -outform DER -in text -out object certificate")?;
     let object = fs::read(folder.join("object"))?;
     // The wrapped key is the only OCTET STRING of 256 bytes. The content ends 18 bytes before the
     // end.
@@ -178,10 +152,7 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     let new = "req -x509 -newkey rsa:2048 -nodes";
-    openssl(
-        folder,
-        &format!("{new} -keyout ca.key -out ca.pem -subj /CN=ca"),
-    )?;
+    openssl(folder, &format!("{new} -keyout ca.key -out ca.pem -subj /CN=ca"))?;
     for (name, format) in [("ann", ""), ("bob", " -legacy")] {
         openssl(
             folder,
@@ -198,18 +169,12 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
             ),
         )?;
     }
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let import = |password: &str| -> Result<Vec<u8>> {
         let file = folder.join("password");
         fs::write(&file, password)?;
         let mut command = cluster.layout.admin();
-        command
-            .args(["content", "import", "--password-file"])
-            .arg(file);
+        command.args(["content", "import", "--password-file"]).arg(file);
         command.args(["ann.p12", "bob.p12"].map(|name| folder.join(name)));
         Ok(tools::run(&mut command)?.stdout)
     };
@@ -219,9 +184,7 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
     fs::write(&file, import("secret\n")?)?;
     let file = file.to_str().context("a name in UTF-8")?;
     cluster.admin_json(&["policy", "lint", file]).await?;
-    cluster
-        .admin_json(&["policy", "apply", "--wait", "-f", file])
-        .await?;
+    cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
 
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = connect(target, SUBMITTER, PASSWORD).await?;
@@ -233,22 +196,14 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
         let (token, to) = (token(), "clerk@smime.example");
         let fields = format!("From: {from}\r\nTo: {to}\r\nX-Ledger: {token}");
         let message = format!("{}{fields}\r\n\r\n{TEXT}", complete(&token));
-        let reply = client
-            .transaction("shop@shop.example", &[to.to_owned()], message.as_bytes())
-            .await?;
+        let reply = client.transaction("shop@shop.example", &[to.to_owned()], message.as_bytes()).await?;
         let Some(signer) = signer else {
             ensure!(reply.is(550, "5.7.5"), "{reply}");
             continue;
         };
         ensure!(reply.code == 250, "{reply}");
-        fs::write(
-            folder.join("mail"),
-            arrived(&cluster, &token).await?.bytes()?,
-        )?;
-        openssl(
-            folder,
-            "cms -verify -in mail -CAfile ca.pem -signer signer -out content",
-        )?;
+        fs::write(folder.join("mail"), arrived(&cluster, &token).await?.bytes()?)?;
+        openssl(folder, "cms -verify -in mail -CAfile ca.pem -signer signer -out content")?;
         let read = |name: &str| fs::read(folder.join(name));
         ensure!(read("signer")? == read(signer)?, "{from}: another signer");
         ensure!(read("content")?.ends_with(TEXT.as_bytes()));

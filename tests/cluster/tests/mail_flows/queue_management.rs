@@ -83,16 +83,10 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
     let of = |name: &str| {
         let all = summary["destinations"].as_array()?;
         let found = all.iter().find(|d| d["destination"] == name)?;
-        Some((
-            found["waiting"].as_u64()?,
-            found["hold"].as_str()?.to_owned(),
-        ))
+        Some((found["waiting"].as_u64()?, found["hold"].as_str()?.to_owned()))
     };
     ensure!(of("one.example") == Some((2, String::new())), "{summary}");
-    ensure!(
-        of("three.example") == Some((1, "look first".to_owned())),
-        "{summary}"
-    );
+    ensure!(of("three.example") == Some((1, "look first".to_owned())), "{summary}");
 
     for (filter, expected) in [
         (["--to", "B@two"], 1),
@@ -102,24 +96,16 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
         (["--older-than", "1h"], 0),
     ] {
         let found = queue(&[&["list"], &filter[..]].concat()).await?;
-        ensure!(
-            number(&found["messages"]) == expected,
-            "{filter:?}: {found}"
-        );
+        ensure!(number(&found["messages"]) == expected, "{filter:?}: {found}");
     }
 
     // Only one of the message's two recipients is bounced.
     let bounced = queue(&["return", "--destination", "two.example"]).await?;
     ensure!(number(&bounced["changed"]) == 1, "{bounced}");
-    let bounce = wait::until("the report", TIMEOUT, || async {
-        cluster.sink.store().list()?.pop().context("none")
-    })
-    .await?;
+    let bounce =
+        wait::until("the report", TIMEOUT, || async { cluster.sink.store().list()?.pop().context("none") }).await?;
     let bounce = String::from_utf8_lossy(&bounce.bytes()?).into_owned();
-    ensure!(
-        bounce.contains("b@two.example") && !bounce.contains("rfc822; a@one.example"),
-        "{bounce}"
-    );
+    ensure!(bounce.contains("b@two.example") && !bounce.contains("rfc822; a@one.example"), "{bounce}");
     let left = queue(&["list", "--destination", "one.example"]).await?;
     ensure!(number(&left["messages"]) == 2, "{left}");
 
@@ -128,12 +114,8 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
         let output = tools::run(cluster.layout.admin().args(["queue", what, id]))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    let (header, body) =
-        tokio::task::block_in_place(|| anyhow::Ok((read("headers")?, read("body")?)))?;
-    ensure!(
-        header.contains("Subject: first\r\n") && header.ends_with("\r\n\r\n"),
-        "{header:?}"
-    );
+    let (header, body) = tokio::task::block_in_place(|| anyhow::Ok((read("headers")?, read("body")?)))?;
+    ensure!(header.contains("Subject: first\r\n") && header.ends_with("\r\n\r\n"), "{header:?}");
     ensure!(body == "second\r\n", "{body:?}");
     // The queue has only a checksum, so the node computes this.
     let sha256 = <sha2::Sha256 as sha2::Digest>::digest(header + &body);
@@ -155,14 +137,8 @@ async fn an_operator_sees_why_mail_is_queued_and_acts_on_parts_of_it() -> Result
     ensure!(number(&released["changed"]) == 1, "{released}");
     cluster.drained(TIMEOUT).await?;
     let arrived = cluster.sink.store().list()?;
-    let to: Vec<&String> = arrived
-        .iter()
-        .flat_map(|m| &m.envelope.recipients)
-        .collect();
-    ensure!(
-        to.len() == 2 && to.contains(&&"c@three.example".to_owned()),
-        "{to:?}"
-    );
+    let to: Vec<&String> = arrived.iter().flat_map(|m| &m.envelope.recipients).collect();
+    ensure!(to.len() == 2 && to.contains(&&"c@three.example".to_owned()), "{to:?}");
 
     let audit = cluster.admin_json(&["audit"]).await?.to_string();
     for action in ["read", "delete", "expire", "hold", "release"] {

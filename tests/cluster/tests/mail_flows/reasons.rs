@@ -28,12 +28,7 @@ async fn faulty_next_hop(stage: Stage, act: Action) -> Result<(Sink, TempDir)> {
     let folder = tempfile::tempdir()?;
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let sink = Sink::start(SinkConfig::at(anywhere, folder.path().join("sink"))).await?;
-    sink.script().add(Rule {
-        stage,
-        containing: String::new(),
-        act,
-        times: None,
-    });
+    sink.script().add(Rule { stage, containing: String::new(), act, times: None });
     Ok((sink, folder))
 }
 
@@ -55,13 +50,9 @@ async fn send(target: load::Target, share: std::ops::Range<usize>) -> Result<()>
 fn waiting(list: &Value) -> (usize, Vec<&Value>) {
     let messages = list["messages"].as_array().into_iter().flatten();
     let all = messages.flat_map(|m| m["recipients"].as_array().into_iter().flatten());
-    let waits = |r: &&Value| {
-        !["delivered", "failed", "expired"].contains(&r["state"].as_str().unwrap_or(""))
-    };
+    let waits = |r: &&Value| !["delivered", "failed", "expired"].contains(&r["state"].as_str().unwrap_or(""));
     let all: Vec<&Value> = all.filter(waits).collect();
-    let unexplained = all
-        .iter()
-        .filter(|r| r["reason"].as_str().is_none_or(str::is_empty));
+    let unexplained = all.iter().filter(|r| r["reason"].as_str().is_none_or(str::is_empty));
     (all.len(), unexplained.copied().collect())
 }
 
@@ -71,9 +62,7 @@ fn waits_for<'a>(list: &'a Value, n: usize, words: &str) -> Result<&'a str> {
     let found = messages.find(|m| {
         let recipient = &m["recipients"][0];
         recipient["mailbox"] == format!("a@d{n}.example")
-            && recipient["reason"]
-                .as_str()
-                .is_some_and(|r| r.contains(words))
+            && recipient["reason"].as_str().is_some_and(|r| r.contains(words))
     });
     let id = found.and_then(|m| m["id"].as_str());
     id.with_context(|| format!("no mail for d{n}.example has the reason {words:?}"))
@@ -95,9 +84,7 @@ async fn ask_about_one(cluster: &Cluster, list: &Value, slow: SocketAddr) -> Res
 
     let to = format!("a@d{SLOW}.example");
     let from = "sender@client.example";
-    let question = [
-        "policy", "explain", "--user", SUBMITTER, "--from", from, "--to", &to,
-    ];
+    let question = ["policy", "explain", "--user", SUBMITTER, "--from", from, "--to", &to];
     let answer = cluster.admin_json(&question).await?;
     let way = &answer["deliveries"][0];
     ensure!(way["nextHop"] == slow.to_string(), "{answer}");
@@ -110,16 +97,8 @@ async fn ask_about_one(cluster: &Cluster, list: &Value, slow: SocketAddr) -> Res
 #[tokio::test(flavor = "multi_thread")]
 async fn every_queued_recipient_shows_a_reason() -> Result<()> {
     let cluster = Cluster::builder().delays("[1h]").start().await?;
-    let greylists = faulty_next_hop(
-        Stage::Rcpt,
-        Action::Reply("450 4.7.1 greylisted".to_owned()),
-    )
-    .await?;
-    let without_tls = faulty_next_hop(
-        Stage::StartTls,
-        Action::Reply("454 4.7.0 no TLS".to_owned()),
-    )
-    .await?;
+    let greylists = faulty_next_hop(Stage::Rcpt, Action::Reply("450 4.7.1 greylisted".to_owned())).await?;
+    let without_tls = faulty_next_hop(Stage::StartTls, Action::Reply("454 4.7.0 no TLS".to_owned())).await?;
     let slow = faulty_next_hop(Stage::Mail, Action::Delay(Duration::from_secs(600))).await?;
     let hops = [
         ports::free()?, // nobody listens
@@ -136,9 +115,7 @@ async fn every_queued_recipient_shows_a_reason() -> Result<()> {
             hop.port()
         )
     });
-    cluster
-        .apply_policy(&documents.collect::<Vec<_>>().join("---\n"))
-        .await?;
+    cluster.apply_policy(&documents.collect::<Vec<_>>().join("---\n")).await?;
 
     let targets = cluster.targets(ListenerKind::Submission);
     let mut clients = JoinSet::new();
@@ -153,20 +130,11 @@ async fn every_queued_recipient_shows_a_reason() -> Result<()> {
     // Only one destination in five accepts its mail.
     let undeliverable = MESSAGES / hops.len() * (hops.len() - 1);
     let list = wait::until("a reason for everybody", TIMEOUT, || async {
-        let list = cluster
-            .admin_json(&["queue", "list", "--limit", "5000"])
-            .await?;
+        let list = cluster.admin_json(&["queue", "list", "--limit", "5000"]).await?;
         let (count, unexplained) = waiting(&list);
-        ensure!(
-            count == undeliverable,
-            "{count} wait, and not {undeliverable}"
-        );
+        ensure!(count == undeliverable, "{count} wait, and not {undeliverable}");
         let first = unexplained.first().map(ToString::to_string);
-        ensure!(
-            unexplained.is_empty(),
-            "{} without: {first:?}",
-            unexplained.len()
-        );
+        ensure!(unexplained.is_empty(), "{} without: {first:?}", unexplained.len());
         waits_for(&list, SLOW, "being delivered by")?;
         waits_for(&list, SLOW, "waits for one of 20 connections")?;
         waits_for(&list, GREYLISTS, "next try")?;
@@ -178,14 +146,9 @@ async fn every_queued_recipient_shows_a_reason() -> Result<()> {
         ensure!(text.contains(reason), "nobody waits for {reason:?}");
     }
     ask_about_one(&cluster, &list, slow.0.address()).await?;
-    let summary = cluster
-        .admin_json(&["queue", "summary", "--limit", "100"])
-        .await?;
+    let summary = cluster.admin_json(&["queue", "summary", "--limit", "100"]).await?;
     let all = summary["destinations"].as_array().context("destinations")?;
-    ensure!(
-        all.len() == DESTINATIONS / hops.len() * (hops.len() - 1),
-        "{summary}"
-    );
+    ensure!(all.len() == DESTINATIONS / hops.len() * (hops.len() - 1), "{summary}");
     let counted: u64 = all.iter().filter_map(|d| d["waiting"].as_u64()).sum();
     ensure!(counted == u64::try_from(undeliverable)?, "{summary}");
     cluster.pass()
@@ -196,9 +159,7 @@ async fn the_summary_names_a_silent_host_while_the_first_attempt_still_waits() -
     let cluster = Cluster::builder().start().await?;
     let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
     let route = silent.local_addr()?;
-    cluster
-        .apply_policy(&policy::elsewhere("d0.example", route, "[1h]"))
-        .await?;
+    cluster.apply_policy(&policy::elsewhere("d0.example", route, "[1h]")).await?;
     send(cluster.targets(ListenerKind::Submission)[0], 0..1).await?;
     wait::until("an age and a reason", TIMEOUT, || async {
         let summary = cluster.admin_json(&["queue", "summary"]).await?;

@@ -15,8 +15,7 @@ rules:
   - { name: extern, from: [\"@bulk.example\"], subjectPrefix: \"Extern! \" }
 ";
 const BOB: &str = "Bob@served.example";
-const NEWSLETTER: &str =
-    "From: =?utf-8?q?Eva_M=C3=BCller?= <news@shop.example>\r\nSubject: Sale\r\n\r\ntext\r\n";
+const NEWSLETTER: &str = "From: =?utf-8?q?Eva_M=C3=BCller?= <news@shop.example>\r\nSubject: Sale\r\n\r\ntext\r\n";
 
 /// Sends a message as an unauthenticated client, and returns the code of the last reply.
 async fn send(cluster: &Cluster, from: &str, to: &str, content: &str) -> Result<u16> {
@@ -81,12 +80,7 @@ async fn finds_each_kind(cluster: &Cluster) -> Result<()> {
     let to_bob = ["refused", "refused", "delivered"];
     found(cluster, "--to <bob@SERVED.example.>", &to_bob).await?;
     found(cluster, "--subject GRÜßE --since 1h", &["delivered"]).await?;
-    found(
-        cluster,
-        "--state waiting --client 127.0.0.0/8",
-        &["deferred"],
-    )
-    .await?;
+    found(cluster, "--state waiting --client 127.0.0.0/8", &["deferred"]).await?;
     found(cluster, "--from <>", &["delivered"]).await?;
     found(cluster, "--until 1h", &[]).await?;
     let bounced = found(cluster, "kim@client nobody", &["bounced"]).await?;
@@ -149,21 +143,12 @@ async fn finds_and_forgets_an_author(cluster: &Cluster) -> Result<()> {
         "AW: Extern! Sale",
     ] {
         let page = found(cluster, filter, &["delivered"]).await?;
-        ensure!(
-            page["messages"][0]["author"] == "Eva Müller <news@shop.example>",
-            "{page}"
-        );
+        ensure!(page["messages"][0]["author"] == "Eva Müller <news@shop.example>", "{page}");
     }
-    let done = run(
-        cluster,
-        "message forget --address news@shop.example --reason ticket-9",
-    )
-    .await?;
+    let done = run(cluster, "message forget --address news@shop.example --reason ticket-9").await?;
     ensure!(done["removed"] == 0 && done["mentions"] == 1, "{done}");
     found(cluster, "Müller", &[]).await?;
-    let left = found(cluster, "--from b-77@", &["delivered"])
-        .await?
-        .to_string();
+    let left = found(cluster, "--from b-77@", &["delivered"]).await?.to_string();
     ensure!(!left.contains("Eva") && !left.contains("news@"), "{left}");
     Ok(())
 }
@@ -189,10 +174,7 @@ async fn mail_of_every_fate_is_found_and_an_address_is_forgotten() -> Result<()>
     cluster.kill(&leader)?;
     finds_each_kind(&cluster).await?;
     let has_leaders = "message forget --address a@b.example --dry-run";
-    wait::until("a leader for every shard", TIMEOUT, || {
-        run(&cluster, has_leaders)
-    })
-    .await?;
+    wait::until("a leader for every shard", TIMEOUT, || run(&cluster, has_leaders)).await?;
     forgets_an_address(&cluster).await?;
     finds_and_forgets_an_author(&cluster).await?;
     cluster.pass()
@@ -200,17 +182,10 @@ async fn mail_of_every_fate_is_found_and_an_address_is_forgotten() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subjects_and_names_are_not_kept_by_default() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     ensure!(send(&cluster, "ann@client.example", BOB, NEWSLETTER).await? == 250);
     let page = found(&cluster, "--from news@", &["delivered"]).await?;
     let line = &page["messages"][0];
-    ensure!(
-        line["subject"] == "" && line["author"] == "<news@shop.example>",
-        "{page}"
-    );
+    ensure!(line["subject"] == "" && line["author"] == "<news@shop.example>", "{page}");
     cluster.pass()
 }

@@ -26,10 +26,7 @@ sys.stdout.buffer.write(dkim.sign(message, b's1', b'bank.example', key, include_
 fn sign(key: &str, message: &str) -> Result<Vec<u8>> {
     let mut python = Command::new("/usr/bin/python3");
     python.args(["-c", DKIMPY, key]);
-    let mut process = python
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut process = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut input = process.stdin.take().context("standard input")?;
     input.write_all(message.as_bytes())?;
     drop(input);
@@ -50,10 +47,7 @@ async fn forged_mail_gets_550_and_signed_mail_arrives_with_the_result() -> Resul
     let records = [
         (AUTHOR, vec!["v=spf1 -all".to_owned()]),
         ("_dmarc.bank.example", vec!["v=DMARC1; p=reject".to_owned()]),
-        (
-            "s1._domainkey.bank.example",
-            vec![format!("v=DKIM1; k=rsa; p={first}"), rest.to_owned()],
-        ),
+        ("s1._domainkey.bank.example", vec![format!("v=DKIM1; k=rsa; p={first}"), rest.to_owned()]),
     ];
     let records = records.map(|(name, strings)| (name.to_owned(), strings));
     let dns = name_server(Arc::new(Mutex::new(records.into()))).await?;
@@ -62,8 +56,7 @@ async fn forged_mail_gets_550_and_signed_mail_arrives_with_the_result() -> Resul
     let cluster = cluster.settings(|s| s.relay_lines = lines).start().await?;
 
     let token = load::token();
-    let message =
-        format!("From: Ann <ann@{AUTHOR}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
+    let message = format!("From: Ann <ann@{AUTHOR}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
     let target = cluster.targets(load::ListenerKind::Mx).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let (from, to) = (format!("ann@{AUTHOR}"), [format!("bob@{SERVED}")]);
@@ -84,9 +77,6 @@ async fn forged_mail_gets_550_and_signed_mail_arrives_with_the_result() -> Resul
     let id = id.get(..26).context("its id")?;
     let shown = cluster.admin_json(&["message", "show", id]).await?;
     let check = &shown["messages"][0]["entry"]["checks"][1];
-    ensure!(
-        check["method"] == "dkim" && check["result"] == "pass",
-        "{shown}"
-    );
+    ensure!(check["method"] == "dkim" && check["result"] == "pass", "{shown}");
     cluster.pass()
 }

@@ -62,10 +62,8 @@ fn answer(query: &[u8], records: &Records) -> Vec<u8> {
     out.extend([0x85, 0x80, 0, 1, 0, u8::from(found.is_some()), 0, 0, 0, 0]);
     out.extend_from_slice(question);
     if let Some((_, strings)) = found {
-        let data: Vec<u8> = strings
-            .iter()
-            .flat_map(|s| [&[u8::try_from(s.len()).unwrap()], s.as_bytes()].concat())
-            .collect();
+        let data: Vec<u8> =
+            strings.iter().flat_map(|s| [&[u8::try_from(s.len()).unwrap()], s.as_bytes()].concat()).collect();
         out.extend([0xc0, 12, 0, 16, 0, 1, 0, 0, 0, 60]);
         out.extend(u16::try_from(data.len()).unwrap().to_be_bytes());
         out.extend(data);
@@ -95,11 +93,7 @@ fn states(summary: &Value) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_is_signed_once_its_keys_are_published() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let records = Records::default();
     let dns = name_server(records.clone()).await?.to_string();
     let rotate = ["dkim", "rotate", DOMAIN, "--no-wait", "--name-server", &dns];
@@ -119,9 +113,7 @@ async fn mail_is_signed_once_its_keys_are_published() -> Result<()> {
         let relay = cluster.layout.relays[0].submission;
         let (mut client, _) = Client::starttls(relay).await?;
         ensure!(client.auth_plain(SUBMITTER, PASSWORD).await?.code == 235);
-        let content = format!(
-            "From: Ann <ann@{DOMAIN}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\n.für dich \r\n"
-        );
+        let content = format!("From: Ann <ann@{DOMAIN}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\n.für dich \r\n");
         let to = ["you@remote.example".to_owned()];
         let from = format!("ann@{DOMAIN}");
         let reply = client.transaction(&from, &to, content.as_bytes()).await?;

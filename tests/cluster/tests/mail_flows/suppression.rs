@@ -83,9 +83,7 @@ async fn becomes(cluster: &Cluster, expected: &[&str]) -> Result<()> {
 async fn start(control_planes: usize) -> Result<Cluster> {
     let builder = Cluster::builder().control_planes(control_planes);
     let cluster = builder.relays(1).start().await?;
-    let shop = format!(
-        "kind: Submitter\nname: {SHOP}\npassword: {PASSWORD}\nsenders: '*'\nsuppress: true\n"
-    );
+    let shop = format!("kind: Submitter\nname: {SHOP}\npassword: {PASSWORD}\nsenders: '*'\nsuppress: true\n");
     cluster.apply_policy(&shop).await?;
     wait::until("the relay to know the shop", TIMEOUT, || async {
         let reply = submit(&cluster, SHOP, "first@far.example").await?;
@@ -97,14 +95,11 @@ async fn start(control_planes: usize) -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_failover()
--> Result<()> {
+async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_failover() -> Result<()> {
     let mut cluster = start(3).await?;
-    for (containing, reply) in [
-        ("gone", "550 5.1.1 User unknown"),
-        ("full", "552 5.2.2 Mailbox full"),
-        ("strict", "550 5.7.1 User unknown"),
-    ] {
+    for (containing, reply) in
+        [("gone", "550 5.1.1 User unknown"), ("full", "552 5.2.2 Mailbox full"), ("strict", "550 5.7.1 User unknown")]
+    {
         cluster.sink.script().add(Rule {
             stage: Stage::Rcpt,
             containing: containing.to_owned(),
@@ -113,11 +108,7 @@ async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_f
         });
     }
     // None of these may lead to an entry.
-    for (user, to) in [
-        (SHOP, "full@far.example"),
-        (SHOP, "strict@far.example"),
-        (SUBMITTER, "gone@far.example"),
-    ] {
+    for (user, to) in [(SHOP, "full@far.example"), (SHOP, "strict@far.example"), (SUBMITTER, "gone@far.example")] {
         ensure!(submit(&cluster, user, to).await?.code == 250);
     }
     let shared = delivered(&cluster, &["ann@far.example", "eve@far.example"]).await?;
@@ -140,17 +131,12 @@ async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_f
     cluster.drained(TIMEOUT).await?;
     let (leader, _) = cluster.leader_and_follower(0).await?;
     cluster.kill(&leader)?;
-    let expected = [
-        "shop annoyed@far.example complaint",
-        "shop gone@far.example bounce",
-        "shop late@far.example bounce",
-    ];
+    let expected =
+        ["shop annoyed@far.example complaint", "shop gone@far.example bounce", "shop late@far.example bounce"];
     becomes(&cluster, &expected).await?;
     wait::until("the refusal", TIMEOUT, || async {
         let reply = submit(&cluster, SHOP, "GONE@Far.example").await?;
-        let has_reason = reply
-            .text()
-            .contains("after a bounce: 550 5.1.1 User unknown");
+        let has_reason = reply.text().contains("after a bounce: 550 5.1.1 User unknown");
         ensure!(reply.is(550, "5.1.1") && has_reason, "{reply}");
         Ok(())
     })
@@ -164,11 +150,7 @@ async fn only_unknown_addresses_and_proven_reports_are_suppressed_also_after_a_f
     let remove = ["suppression", "remove", SHOP, "<Annoyed@far.example>"];
     ensure!(cluster.admin_json(&remove).await?["removed"] == 1);
     ensure!(submit(&cluster, SHOP, annoyed).await?.code == 250);
-    for (kind, to) in [
-        ("bounced", "late@far.example"),
-        ("complained", annoyed),
-        ("suppressed", annoyed),
-    ] {
+    for (kind, to) in [("bounced", "late@far.example"), ("complained", annoyed), ("suppressed", annoyed)] {
         // The output is one JSON document only if there is exactly one such event.
         let events = ["events", "--type", kind, "--to", to];
         wait::until(kind, TIMEOUT, || cluster.admin_json(&events)).await?;
@@ -188,9 +170,7 @@ async fn a_list_is_restored_from_a_backup_and_reached_by_forget() -> Result<()> 
     let add = ["suppression", "add", SHOP, ann, bob, "--note", "ticket 7"];
     ensure!(source.admin_json(&add).await?["added"] == 2);
     let before = source.admin_json(&["suppression", "list"]).await?;
-    source
-        .admin_json(&["backup", "create", "--to", file])
-        .await?;
+    source.admin_json(&["backup", "create", "--to", file]).await?;
     source.pass()?;
 
     let builder = Cluster::builder().control_planes(1).relays(0);
@@ -201,9 +181,6 @@ async fn a_list_is_restored_from_a_backup_and_reached_by_forget() -> Result<()> 
     ensure!(target.admin_json(&forget).await?["removed"] == 1);
     ensure!(listed(&target).await? == ["shop bob@far.example manual"]);
     let audit = target.admin_json(&["audit"]).await?.to_string();
-    ensure!(
-        audit.contains("suppression.remove") && !audit.contains(ann),
-        "{audit}"
-    );
+    ensure!(audit.contains("suppression.remove") && !audit.contains(ann), "{audit}");
     target.pass()
 }

@@ -49,10 +49,7 @@ struct ChangeQueueRequest {
     all: bool,
 }
 
-const RELEASE_ALL: ChangeQueueRequest = ChangeQueueRequest {
-    action: 2,
-    all: true,
-};
+const RELEASE_ALL: ChangeQueueRequest = ChangeQueueRequest { action: 2, all: true };
 
 #[derive(Clone, PartialEq, Message)]
 struct ChangeQueueReply {
@@ -99,9 +96,7 @@ impl Client {
         U: Message + Default + 'static,
     {
         let mut grpc = Grpc::new(self.0.clone());
-        grpc.ready()
-            .await
-            .map_err(|e| Status::from_error(e.into()))?;
+        grpc.ready().await.map_err(|e| Status::from_error(e.into()))?;
         let path = format!("/{method}").parse().expect("a path");
         let call = grpc.server_streaming(request, path, ProstCodec::default());
         let (mut stream, mut replies) = (call.await?.into_inner(), Vec::new());
@@ -111,27 +106,17 @@ impl Client {
         Ok(replies)
     }
 
-    async fn refusal<T: Message + 'static>(
-        &self,
-        method: &str,
-        request: Request<T>,
-    ) -> Result<Status> {
+    async fn refusal<T: Message + 'static>(&self, method: &str, request: Request<T>) -> Result<Status> {
         let status = self.call::<T, ()>(method, request).await.err();
         status.with_context(|| format!("{method} was not refused"))
     }
 
     /// Both versions of the reflection service have the same messages.
     async fn reflect(&self, version: &str, question: MessageRequest) -> Result<MessageResponse> {
-        let request = Request::new(ServerReflectionRequest {
-            host: String::new(),
-            message_request: Some(question),
-        });
+        let request = Request::new(ServerReflectionRequest { host: String::new(), message_request: Some(question) });
         let method = format!("grpc.reflection.{version}.ServerReflection/ServerReflectionInfo");
         let mut replies: Vec<ServerReflectionResponse> = self.call(&method, request).await?;
-        replies
-            .pop()
-            .and_then(|reply| reply.message_response)
-            .context("no reply")
+        replies.pop().and_then(|reply| reply.message_response).context("no reply")
     }
 }
 
@@ -151,10 +136,7 @@ pub(super) async fn check(laptop: &Laptop, leader: u64, queued: &[String]) -> Re
 
     let (mut listed, mut page_token) = (BTreeSet::new(), String::new());
     loop {
-        let request = Request::new(ListQueueRequest {
-            limit: 3,
-            page_token,
-        });
+        let request = Request::new(ListQueueRequest { limit: 3, page_token });
         let pages = victor.call("sealane.v1.ClusterAdmin/ListQueue", request);
         let page: QueuePage = pages.await?.pop().context("no page")?;
         for message in page.messages {
@@ -185,14 +167,8 @@ pub(super) async fn check(laptop: &Laptop, leader: u64, queued: &[String]) -> Re
     let mut posing = Request::new(RELEASE_ALL);
     let name = "admin/alice".to_owned();
     let caller = MetadataValue::from_bytes(&Named { name }.encode_to_vec());
-    posing
-        .metadata_mut()
-        .insert_bin("sealane-caller-bin", caller);
-    for request in [
-        Request::new(RELEASE_ALL),
-        for_node(leader, RELEASE_ALL),
-        posing,
-    ] {
+    posing.metadata_mut().insert_bin("sealane-caller-bin", caller);
+    for request in [Request::new(RELEASE_ALL), for_node(leader, RELEASE_ALL), posing] {
         let refusal = victor.refusal(CHANGE, request).await?;
         ensure!(refusal.code() == Code::PermissionDenied, "{refusal}");
     }
@@ -200,19 +176,13 @@ pub(super) async fn check(laptop: &Laptop, leader: u64, queued: &[String]) -> Re
     let replies: Vec<ChangeQueueReply> = alice.call(CHANGE, Request::new(RELEASE_ALL)).await?;
     // The first reply counts the messages, and one follows for each shard.
     let selected: Vec<u64> = replies.iter().map(|reply| reply.selected).collect();
-    ensure!(
-        selected == [queued.len() as u64, 0, 0, 0, 0],
-        "{selected:?}"
-    );
+    ensure!(selected == [queued.len() as u64, 0, 0, 0, 0], "{selected:?}");
 
     // The leader knows the caller's certificate, and not only its name.
     let name = "alice".to_owned();
     let revoke = for_node(leader, Named { name });
     let refusal = alice.refusal("sealane.v1.Pki/Revoke", revoke).await?;
-    ensure!(
-        refusal.message().contains("would lock you out"),
-        "{refusal}"
-    );
+    ensure!(refusal.message().contains("would lock you out"), "{refusal}");
     Ok(())
 }
 
@@ -221,16 +191,11 @@ async fn describes_the_services(client: &Client, version: &str) -> Result<()> {
     let MessageResponse::ListServicesResponse(list) = list.await? else {
         bail!("{version}: no list of services");
     };
-    for name in [
-        "sealane.v1.ClusterAdmin",
-        "sealane.v1.Policy",
-        "grpc.health.v1.Health",
-    ] {
+    for name in ["sealane.v1.ClusterAdmin", "sealane.v1.Policy", "grpc.health.v1.Health"] {
         ensure!(list.service.iter().any(|s| s.name == name), "{list:?}");
     }
     let symbol = MessageRequest::FileContainingSymbol("sealane.v1.Policy.Apply".into());
-    let MessageResponse::FileDescriptorResponse(files) = client.reflect(version, symbol).await?
-    else {
+    let MessageResponse::FileDescriptorResponse(files) = client.reflect(version, symbol).await? else {
         bail!("{version}: Policy.Apply is not described");
     };
     let file = Named::decode(&**files.file_descriptor_proto.first().context("no file")?)?;

@@ -31,19 +31,10 @@ impl Laptop {
     /// port. The cluster must not be running yet.
     pub(super) async fn prepare(layout: &Layout) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let laptop = Self {
-            layout: layout.clone(),
-            port: listener.local_addr()?,
-        };
+        let laptop = Self { layout: layout.clone(), port: listener.local_addr()? };
         let pki = |args: &[&str]| {
             let mut command = Command::new(layout.sealane());
-            tools::run(
-                command
-                    .arg("pki")
-                    .args(args)
-                    .arg("--dir")
-                    .arg(layout.root.join(PKI)),
-            )
+            tools::run(command.arg("pki").args(args).arg("--dir").arg(layout.root.join(PKI)))
         };
         pki(&["init", "--cluster", &layout.cluster])?;
         for (role, name) in [("admin", "alice"), ("viewer", "victor"), ("control", ENTRY)] {

@@ -21,9 +21,7 @@ async fn submit(here: &Cluster, to: &str) -> Result<String> {
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("From: bob@client.example\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
     let to = [to.to_owned()];
-    let reply = client
-        .transaction("bob@client.example", &to, content.as_bytes())
-        .await?;
+    let reply = client.transaction("bob@client.example", &to, content.as_bytes()).await?;
     client.quit().await;
     ensure!(reply.code == 250, "{reply}");
     Ok(token)
@@ -78,8 +76,7 @@ fn signed_statement(cluster: &Cluster, id: &str) -> Result<String> {
         let bytes = rest.split([',', '"']).nth(2).context("content of a file")?;
         std::fs::write(file(name), data_encoding::BASE64.decode(bytes.as_bytes())?)?;
     }
-    let how =
-        "pkeyutl -verify -pubin -inkey key.pem -rawin -in statement.txt -sigfile signature.bin";
+    let how = "pkeyutl -verify -pubin -inkey key.pem -rawin -in statement.txt -sigfile signature.bin";
     let mut openssl = Command::new("openssl");
     tools::run(openssl.args(how.split(' ')).current_dir(folder.path()))?;
     Ok(std::fs::read_to_string(file("statement.txt"))?)
@@ -102,10 +99,7 @@ pub(super) async fn a_message_through_two_clusters_verifies_with_two_keys(
 
 /// The intermediate host first offers no TLS, so the mail is deferred and the record gives the
 /// reason. Then the host accepts the message over TLS, alters its trace, and passes it on.
-pub(super) async fn tampering_by_an_intermediate_host_is_detected(
-    here: &Cluster,
-    there: &Cluster,
-) -> Result<()> {
+pub(super) async fn tampering_by_an_intermediate_host_is_detected(here: &Cluster, there: &Cluster) -> Result<()> {
     let domain = format!(
         "kind: Domain\nname: {BETWEEN}\nrecipients: any\n---\n\
          kind: Access\nname: hosts\nrules: [{{ name: between, to: \"@{BETWEEN}\", then: accept }}]\n"
@@ -147,9 +141,7 @@ pub(super) async fn tampering_by_an_intermediate_host_is_detected(
     let changed = taken.replacen("in=submission", "in=submissions", 1);
     ensure!(changed != taken, "{taken}");
     let mut client = load::connect(there.targets(ListenerKind::Mx)[0], "", "").await?;
-    let reply = client
-        .transaction("bob@client.example", &[to], changed.as_bytes())
-        .await?;
+    let reply = client.transaction("bob@client.example", &[to], changed.as_bytes()).await?;
     client.quit().await;
     ensure!(reply.code == 250, "{reply}");
     let passed_on = String::from_utf8(arrived(there, &token).await?)?;
@@ -160,9 +152,6 @@ pub(super) async fn tampering_by_an_intermediate_host_is_detected(
     let mut tags = field.split(';').map(str::trim);
     let id = tags.find_map(|tag| tag.strip_prefix("id=")).context("id")?;
     let signed = signed_statement(there, id)?;
-    ensure!(
-        signed.contains("\naccess-rule: hosts/between\n"),
-        "{signed}"
-    );
+    ensure!(signed.contains("\naccess-rule: hosts/between\n"), "{signed}");
     Ok(())
 }

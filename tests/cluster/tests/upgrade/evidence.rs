@@ -89,13 +89,7 @@ impl SavedEvidence {
             let mut verify = build.admin(cluster)?;
             verify.args(["trace", "verify"]).arg(&self.letter);
             verify.args(["--cosigned", &NODES.len().to_string()]);
-            tools::run(
-                verify
-                    .arg("--keys")
-                    .arg(&self.keys)
-                    .arg("--proof")
-                    .arg(proof),
-            )?;
+            tools::run(verify.arg("--keys").arg(&self.keys).arg("--proof").arg(proof))?;
         }
         self.verify_page(cluster, build)
     }
@@ -105,11 +99,7 @@ impl SavedEvidence {
         let folder = tempfile::tempdir()?;
         let page = folder.path().join("proof.html");
         let mut write = build.admin(cluster)?;
-        tools::run(
-            write
-                .args(["message", "proof", &self.id, "--to"])
-                .arg(&page),
-        )?;
+        tools::run(write.args(["message", "proof", &self.id, "--to"]).arg(&page))?;
         let mut verify = Build::New.admin(cluster)?;
         verify.args(["proof", "verify", "--keys"]);
         verify.arg(&self.keys).arg(&page);

@@ -19,84 +19,36 @@ type Correction = (&'static str, &'static str, &'static str);
 const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18)];
 
 const CORRECTED_IN_18: &[Correction] = &[
-    (
-        "backup",
-        ".software = ",
-        "It is the package version of the program that wrote the backup.",
-    ),
+    ("backup", ".software = ", "It is the package version of the program that wrote the backup."),
     (
         "policy schema",
         ".description = ",
         "Descriptions are the text of the reference, and decide nothing about a document.",
     ),
-    (
-        "import postfix",
-        "A bare CR, a NUL",
-        "A bare CR in a submission is repaired.",
-    ),
+    ("import postfix", "A bare CR, a NUL", "A bare CR in a submission is repaired."),
     (
         "import postfix",
         ".note = \"Only the aliases of mx.example.org",
         "For the machine's own name, the advice also offers an alias for root.",
     ),
-    (
-        "import postfix",
-        "Postfix delivers its mail itself",
-        "The verdict repeats that advice.",
-    ),
+    ("import postfix", "Postfix delivers its mail itself", "The verdict repeats that advice."),
 ];
 
 const CORRECTED_IN_17: &[Correction] = &[
-    (
-        "policy schema",
-        "DirectoryTls",
-        "It shares one definition with the other kinds, which takes all that it took.",
-    ),
-    (
-        "policy schema",
-        "WebhookTls",
-        "The same holds for a Webhook.",
-    ),
-    (
-        "policy schema",
-        ".oneOf[Directory].required[3]",
-        "A Directory that is not an LDAP server needs no `schema`.",
-    ),
-    (
-        "policy schema",
-        ".oneOf[Directory].required[4]",
-        "It needs no `base` either.",
-    ),
-    (
-        "policy schema",
-        ".properties.schema.$ref",
-        "The optional `schema` has the same type, inside `anyOf`.",
-    ),
+    ("policy schema", "DirectoryTls", "It shares one definition with the other kinds, which takes all that it took."),
+    ("policy schema", "WebhookTls", "The same holds for a Webhook."),
+    ("policy schema", ".oneOf[Directory].required[3]", "A Directory that is not an LDAP server needs no `schema`."),
+    ("policy schema", ".oneOf[Directory].required[4]", "It needs no `base` either."),
+    ("policy schema", ".properties.schema.$ref", "The optional `schema` has the same type, inside `anyOf`."),
     (
         "import postfix",
         " = ",
         "It writes the settings that make Sealane act as Postfix does, and reports what differs.",
     ),
-    (
-        "--encrypt",
-        "].records = ",
-        "An encrypted backup has all records.",
-    ),
-    (
-        "backup rotate",
-        "].records = ",
-        "Its backups are encrypted.",
-    ),
-    (
-        "doctor",
-        "replicas of each group",
-        "The text goes on to say how many nodes may fail.",
-    ),
-    (
-        "doctor",
-        "0:.level = ",
-        "It warns of relays that do not validate DNSSEC, as those of the tests do not.",
-    ),
+    ("--encrypt", "].records = ", "An encrypted backup has all records."),
+    ("backup rotate", "].records = ", "Its backups are encrypted."),
+    ("doctor", "replicas of each group", "The text goes on to say how many nodes may fail."),
+    ("doctor", "0:.level = ", "It warns of relays that do not validate DNSSEC, as those of the tests do not."),
 ];
 
 /// Makes the files that the commands read.
@@ -145,11 +97,8 @@ struct Outcome {
 
 impl Outcome {
     fn new(line: String, code: Option<i32>, stdout: &[u8]) -> Self {
-        let mut outcome = Self {
-            line,
-            shape: BTreeSet::from([format!("exit code {code:?}")]),
-            values: BTreeSet::new(),
-        };
+        let mut outcome =
+            Self { line, shape: BTreeSet::from([format!("exit code {code:?}")]), values: BTreeSet::new() };
         let printed = serde_json::Deserializer::from_slice(stdout).into_iter();
         for (n, value) in printed.map_while(Result::ok).enumerate() {
             outcome.add("", &format!("{n}:"), &value);
@@ -174,11 +123,7 @@ impl Outcome {
             }
             Value::Object(members) => {
                 for (name, member) in members {
-                    self.add(
-                        &format!("{path}.{name}"),
-                        &format!("{indexed}.{name}"),
-                        member,
-                    );
+                    self.add(&format!("{path}.{name}"), &format!("{indexed}.{name}"), member);
                 }
                 "object"
             }
@@ -246,14 +191,8 @@ pub(super) fn run(
     let successes = all.iter().filter(|o| o.shape.contains("exit code Some(0)"));
     let (successes, values) = (successes.count(), all.iter().map(|o| o.values.len()));
     let values: usize = values.sum();
-    println!(
-        "the {build:?} sealane: {} lines, {successes} succeed, {values} values",
-        all.len()
-    );
-    ensure!(
-        successes > lines().count() / 2,
-        "vacuous: most commands fail"
-    );
+    println!("the {build:?} sealane: {} lines, {successes} succeed, {values} values", all.len());
+    ensure!(successes > lines().count() / 2, "vacuous: most commands fail");
     Ok(Outcomes { all, old_version })
 }
 
@@ -265,9 +204,7 @@ fn differences(
     part: fn(&Outcome) -> &BTreeSet<String>,
 ) -> Vec<String> {
     let mut all = Vec::new();
-    let newer = CORRECTED
-        .iter()
-        .filter(|(since, _)| *since > found.old_version);
+    let newer = CORRECTED.iter().filter(|(since, _)| *since > found.old_version);
     let corrections: Vec<&Correction> = newer.flat_map(|(_, list)| *list).collect();
     for ((before, after), found) in before.all.iter().zip(&after.all).zip(&found.all) {
         let line = &found.line;
@@ -314,10 +251,7 @@ pub(super) fn check_coverage(program: &Path, version: u64, path: &[&str]) -> Res
         }
     }
     let command = path.join(" ");
-    ensure!(
-        lines(version).any(|line| line.starts_with(&command)),
-        "commands.txt lacks `{command}`"
-    );
+    ensure!(lines(version).any(|line| line.starts_with(&command)), "commands.txt lacks `{command}`");
     Ok(())
 }
 

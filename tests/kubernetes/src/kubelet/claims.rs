@@ -25,10 +25,7 @@ pub(super) async fn reconcile(
         if claim.pointer("/metadata/deletionTimestamp").is_some() {
             continue;
         }
-        let path = path(
-            text(claim, "/metadata/namespace"),
-            text(claim, "/metadata/name"),
-        );
+        let path = path(text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
         if text(claim, "/spec/volumeName").is_empty() {
             let volume = json!({ "spec": { "volumeName": format!("pv-{uid}") } });
             context.api.merge(&path, &volume).await?;
@@ -41,19 +38,12 @@ pub(super) async fn reconcile(
                 "capacity": { "storage": asked },
                 "accessModes": claim.pointer("/spec/accessModes"),
             } });
-            context
-                .api
-                .merge(&format!("{path}/status"), &status)
-                .await?;
+            context.api.merge(&format!("{path}/status"), &status).await?;
         }
     }
     let gone: Vec<String> = folders
         .keys()
-        .filter(|uid| {
-            !claims
-                .iter()
-                .any(|c| text(c, "/metadata/uid") == uid.as_str())
-        })
+        .filter(|uid| !claims.iter().any(|c| text(c, "/metadata/uid") == uid.as_str()))
         .cloned()
         .collect();
     for uid in gone {
@@ -71,9 +61,7 @@ pub(super) fn path(namespace: &str, name: &str) -> String {
 /// Returns the volume name and the claim name of each of a pod's persistent volumes.
 pub(super) fn of_pod(pod: &Value) -> impl Iterator<Item = (&str, &str)> {
     items(pod, "/spec/volumes").filter_map(|volume| {
-        let claim = volume
-            .pointer("/persistentVolumeClaim/claimName")?
-            .as_str()?;
+        let claim = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?;
         Some((text(volume, "/name"), claim))
     })
 }

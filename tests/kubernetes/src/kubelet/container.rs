@@ -54,9 +54,7 @@ pub(super) struct Container {
 
 /// Returns the current time in RFC 3339 format.
 pub(super) fn now() -> String {
-    jiff::Timestamp::now()
-        .strftime("%Y-%m-%dT%H:%M:%SZ")
-        .to_string()
+    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
 impl Container {
@@ -87,9 +85,7 @@ impl Container {
         let last_line = output.lines().last().filter(|_| !status.success());
         self.ended = Some(Termination {
             message: last_line.map(str::to_owned),
-            code: status
-                .code()
-                .unwrap_or_else(|| 128 + status.signal().unwrap_or(0)),
+            code: status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)),
             began: self.began.clone(),
             at: now(),
         });
@@ -110,10 +106,7 @@ impl Container {
         if self.restart_at.is_some_and(|at| Instant::now() < at) {
             return Ok(());
         }
-        let child = self
-            .spec
-            .spawn(Lifetime::WithParent)
-            .context("starting its process")?;
+        let child = self.spec.spawn(Lifetime::WithParent).context("starting its process")?;
         self.running = Some(Running::new(child));
         self.began = now();
         if self.ended.is_some() {

@@ -49,10 +49,7 @@ pub(super) struct LocalPod {
 
 impl LocalPod {
     pub(super) fn new(context: &KubeletContext, pod: &Value) -> Result<Self> {
-        ensure!(
-            items(pod, "/spec/initContainers").next().is_none(),
-            "init containers are not known here"
-        );
+        ensure!(items(pod, "/spec/initContainers").next().is_none(), "init containers are not known here");
         let name = super::name(pod);
         let folder = context.root.join("pods").join(text(pod, "/metadata/uid"));
         fs::create_dir_all(&folder)?;
@@ -61,16 +58,11 @@ impl LocalPod {
         let mut ports = Vec::new();
         for container in items(pod, "/spec/containers") {
             for mount in items(container, "/volumeMounts") {
-                ensure!(
-                    mount.get("subPath").is_none(),
-                    "subPath is not known here: {mount}"
-                );
+                ensure!(mount.get("subPath").is_none(), "subPath is not known here: {mount}");
                 let host_path = folder.join("volumes").join(text(mount, "/name"));
                 mounts.push((text(mount, "/mountPath").to_owned(), host_path));
             }
-            ports.extend(
-                items(container, "/ports").filter_map(|p| super::number(p, "/containerPort")),
-            );
+            ports.extend(items(container, "/ports").filter_map(|p| super::number(p, "/containerPort")));
         }
         let mut local = Self {
             name,
@@ -93,12 +85,7 @@ impl LocalPod {
         Ok(local)
     }
 
-    fn container(
-        &self,
-        context: &KubeletContext,
-        pod: &Value,
-        container: &Value,
-    ) -> Result<Container> {
+    fn container(&self, context: &KubeletContext, pod: &Value, container: &Value) -> Result<Container> {
         let name = text(container, "/name");
         let command = container.pointer("/command/0").and_then(Value::as_str);
         let command = command.context("no command: what an image would start is not known here")?;
@@ -124,16 +111,11 @@ impl LocalPod {
             environment.push((key, value));
         }
         let args = items(container, "/args").filter_map(Value::as_str);
-        let args = args
-            .map(|arg| self.expand(context, arg, &environment))
-            .collect::<Result<Vec<_>>>()?;
+        let args = args.map(|arg| self.expand(context, arg, &environment)).collect::<Result<Vec<_>>>()?;
         if let Some((_, host_path)) = self.mounts.iter().find(|(path, _)| path == SCRATCH) {
             environment.push(("TMPDIR".to_owned(), host_path.display().to_string()));
         }
-        environment.push((
-            "KUBECONFIG".to_owned(),
-            self.kubeconfig().display().to_string(),
-        ));
+        environment.push(("KUBECONFIG".to_owned(), self.kubeconfig().display().to_string()));
         let spec = Spec {
             name: format!("{}/{name}", self.name.1),
             program,
@@ -141,25 +123,17 @@ impl LocalPod {
             namespace: None,
             environment,
             folder: self.folder.clone(),
-            log: log_folder(&context.root)
-                .join(format!("{}.{}.{name}.log", self.name.0, self.name.1)),
+            log: log_folder(&context.root).join(format!("{}.{}.{name}.log", self.name.0, self.name.1)),
         };
         let probe = self.probe_of(context, container)?;
-        Ok(Container::new(
-            name.to_owned(),
-            text(container, "/image").to_owned(),
-            spec,
-            probe,
-        ))
+        Ok(Container::new(name.to_owned(), text(container, "/image").to_owned(), spec, probe))
     }
 
     fn probe_of(&self, context: &KubeletContext, container: &Value) -> Result<Probe> {
         let Some(probe) = container.pointer("/readinessProbe") else {
             return Ok(Probe::None);
         };
-        let port = probe
-            .pointer("/httpGet/port")
-            .or_else(|| probe.pointer("/tcpSocket/port"));
+        let port = probe.pointer("/httpGet/port").or_else(|| probe.pointer("/tcpSocket/port"));
         let port = match port {
             Some(Value::String(name)) => {
                 let named = items(container, "/ports").find(|p| text(p, "/name") == name);
@@ -170,21 +144,14 @@ impl LocalPod {
         };
         let port = port.with_context(|| format!("a probe that is not known here: {probe}"))?;
         let address = context.directory.pod(&self.name.0, &self.name.1, port)?;
-        Ok(
-            match probe.pointer("/httpGet/path").and_then(Value::as_str) {
-                Some(path) => Probe::Http(address, path.to_owned()),
-                None => Probe::Tcp(address),
-            },
-        )
+        Ok(match probe.pointer("/httpGet/path").and_then(Value::as_str) {
+            Some(path) => Probe::Http(address, path.to_owned()),
+            None => Probe::Tcp(address),
+        })
     }
 
     /// Expands `$(VARIABLE)` references in a value, and rewrites its addresses and paths.
-    fn expand(
-        &self,
-        context: &KubeletContext,
-        value: &str,
-        environment: &[(String, String)],
-    ) -> Result<String> {
+    fn expand(&self, context: &KubeletContext, value: &str, environment: &[(String, String)]) -> Result<String> {
         let mut value = value.to_owned();
         for (key, is) in environment {
             value = value.replace(&format!("$({key})"), is);
@@ -211,11 +178,7 @@ impl LocalPod {
 
     /// Records the version of a volume's source object, and returns whether it has changed.
     pub(super) fn has_changed(&mut self, volume: &str, object: &Value) -> bool {
-        let version = format!(
-            "{} {}",
-            text(object, "/metadata/uid"),
-            text(object, "/metadata/resourceVersion")
-        );
+        let version = format!("{} {}", text(object, "/metadata/uid"), text(object, "/metadata/resourceVersion"));
         self.versions.insert(volume.to_owned(), version.clone()) != Some(version)
     }
 
@@ -234,9 +197,7 @@ impl LocalPod {
 
     pub(super) fn keep_running(&mut self) -> Result<()> {
         let again = self.again;
-        self.containers
-            .iter_mut()
-            .try_for_each(|c| c.keep_running(again))
+        self.containers.iter_mut().try_for_each(|c| c.keep_running(again))
     }
 
     /// Sends SIGKILL to all containers. Returns false if none was running.
@@ -251,10 +212,7 @@ impl LocalPod {
     /// Advances the shutdown, and returns true once all processes have exited.
     pub(super) fn stop(&mut self, pod: &Value, grace: Duration) -> bool {
         let now = Instant::now();
-        let stopping = self.stopping.get_or_insert(Stopping {
-            since: now,
-            sigterm_sent: false,
-        });
+        let stopping = self.stopping.get_or_insert(Stopping { since: now, sigterm_sent: false });
         let pause = items(pod, "/spec/containers")
             .filter_map(|c| c.pointer("/lifecycle/preStop/sleep/seconds")?.as_u64())
             .max()
@@ -286,20 +244,13 @@ impl LocalPod {
     }
 
     /// Writes the pod's status if it has changed.
-    pub(super) async fn update_status(
-        &mut self,
-        context: &KubeletContext,
-        pod: &Value,
-    ) -> Result<()> {
+    pub(super) async fn update_status(&mut self, context: &KubeletContext, pod: &Value) -> Result<()> {
         let status = status::of(self);
         if status == self.last_status {
             return Ok(());
         }
         let patch = serde_json::json!({ "metadata": { "uid": text(pod, "/metadata/uid") }, "status": status });
-        context
-            .api
-            .merge(&format!("{}/status", path(pod)), &patch)
-            .await?;
+        context.api.merge(&format!("{}/status", path(pod)), &patch).await?;
         self.last_status = status;
         Ok(())
     }

@@ -8,15 +8,9 @@ use super::pod::LocalPod;
 /// Returns the pod's `status` object.
 pub(super) fn of(pod: &LocalPod) -> Value {
     let over = |c: &Container| c.running.is_none() && c.ended.is_some();
-    let started = pod
-        .containers
-        .iter()
-        .any(|c| c.running.is_some() || c.ended.is_some());
+    let started = pod.containers.iter().any(|c| c.running.is_some() || c.ended.is_some());
     let all_over = !pod.containers.is_empty() && pod.containers.iter().all(over);
-    let failed = pod
-        .containers
-        .iter()
-        .any(|c| c.ended.as_ref().is_some_and(|e| e.code != 0));
+    let failed = pod.containers.iter().any(|c| c.ended.as_ref().is_some_and(|e| e.code != 0));
     let phase = match (started, all_over && !pod.starts_again()) {
         (false, _) => "Pending",
         (true, false) => "Running",

@@ -35,39 +35,22 @@ pub(super) async fn mount_all(
         let name = text(volume, "/name");
         let host_path = local.volume(name);
         if let Some(source) = volume.pointer("/configMap") {
-            let path = format!(
-                "/api/v1/namespaces/{namespace}/configmaps/{}",
-                text(source, "/name")
-            );
+            let path = format!("/api/v1/namespaces/{namespace}/configmaps/{}", text(source, "/name"));
             let object = context.api.get(&path).await?;
             if local.has_changed(name, &object) {
                 let mut files = BTreeMap::new();
-                for (key, value) in object
-                    .pointer("/data")
-                    .and_then(Value::as_object)
-                    .into_iter()
-                    .flatten()
-                {
-                    let text =
-                        local.rewrite(&context.directory, value.as_str().unwrap_or_default())?;
+                for (key, value) in object.pointer("/data").and_then(Value::as_object).into_iter().flatten() {
+                    let text = local.rewrite(&context.directory, value.as_str().unwrap_or_default())?;
                     files.insert(key.clone(), text.into_bytes());
                 }
                 write(&host_path, &files)?;
             }
         } else if let Some(source) = volume.pointer("/secret") {
-            let path = format!(
-                "/api/v1/namespaces/{namespace}/secrets/{}",
-                text(source, "/secretName")
-            );
+            let path = format!("/api/v1/namespaces/{namespace}/secrets/{}", text(source, "/secretName"));
             let object = context.api.get(&path).await?;
             if local.has_changed(name, &object) {
                 let mut files = BTreeMap::new();
-                for (key, value) in object
-                    .pointer("/data")
-                    .and_then(Value::as_object)
-                    .into_iter()
-                    .flatten()
-                {
+                for (key, value) in object.pointer("/data").and_then(Value::as_object).into_iter().flatten() {
                     let bytes = BASE64.decode(value.as_str().unwrap_or_default().as_bytes());
                     files.insert(key.clone(), bytes.with_context(|| format!("{path} {key}"))?);
                 }
@@ -116,13 +99,7 @@ async fn identity(context: &KubeletContext, pod: &Value, local: &LocalPod) -> Re
     });
     let reply = context.api.post(&path, &request).await?;
     let token = text(&reply, "/status/token");
-    kubeconfig(
-        &local.kubeconfig(),
-        &context.server,
-        &context.ca,
-        namespace,
-        &Credentials::Token(token),
-    )
+    kubeconfig(&local.kubeconfig(), &context.server, &context.ca, namespace, &Credentials::Token(token))
 }
 
 /// Replaces the files in a folder atomically.
@@ -166,21 +143,13 @@ mod tests {
     fn files_are_replaced_atomically_and_old_ones_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let files = |list: &[(&str, &str)]| -> BTreeMap<String, Vec<u8>> {
-            list.iter()
-                .map(|(k, v)| ((*k).to_owned(), v.as_bytes().to_vec()))
-                .collect()
+            list.iter().map(|(k, v)| ((*k).to_owned(), v.as_bytes().to_vec())).collect()
         };
         let read = |name: &str| fs::read_to_string(folder.path().join(name)).ok();
         write(folder.path(), &files(&[("a", "1"), ("b", "2")])).unwrap();
-        assert_eq!(
-            (read("a").as_deref(), read("b").as_deref()),
-            (Some("1"), Some("2"))
-        );
+        assert_eq!((read("a").as_deref(), read("b").as_deref()), (Some("1"), Some("2")));
         write(folder.path(), &files(&[("a", "3"), ("c", "4")])).unwrap();
-        assert_eq!(
-            (read("a").as_deref(), read("b"), read("c").as_deref()),
-            (Some("3"), None, Some("4"))
-        );
+        assert_eq!((read("a").as_deref(), read("b"), read("c").as_deref()), (Some("3"), None, Some("4")));
         let left = fs::read_dir(folder.path()).unwrap().count();
         assert_eq!(left, 4, "..data, its folder, a, c");
     }

@@ -62,11 +62,7 @@ impl Killer {
     fn start(cluster: &Cluster, kubelet: &Arc<Kubelet>, seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed = Arc::new(Mutex::new(Killed::default()));
-        let (api, kubelet, shared) = (
-            cluster.api.clone(),
-            Arc::clone(kubelet),
-            Arc::clone(&killed),
-        );
+        let (api, kubelet, shared) = (cluster.api.clone(), Arc::clone(kubelet), Arc::clone(&killed));
         let task = tokio::spawn(async move {
             let mut known = BTreeSet::new();
             let mut taken = BTreeSet::new();
@@ -133,9 +129,7 @@ async fn steps(api: &Api) -> BTreeMap<String, String> {
     let events = api.list(&path).await.unwrap_or_default();
     let about = |e: &Value| {
         let step = text(e, "/reason");
-        STEPS
-            .contains(&step)
-            .then(|| (text(e, "/metadata/name").to_owned(), step.to_owned()))
+        STEPS.contains(&step).then(|| (text(e, "/metadata/name").to_owned(), step.to_owned()))
     };
     events.iter().filter_map(about).collect()
 }
@@ -161,16 +155,13 @@ async fn members(cluster: &Cluster, admin: &Admin, count: usize) -> Result<()> {
     let began = Instant::now();
     wait::until(&format!("{count} members"), CHANGE_TIMEOUT, || async {
         let list = admin.json(&["node", "list"]).await?;
-        let active = items(&list, "/nodes")
-            .filter(|n| text(n, "/kind") == "control-plane" && text(n, "/state") == "active");
+        let active =
+            items(&list, "/nodes").filter(|n| text(n, "/kind") == "control-plane" && text(n, "/state") == "active");
         let mut names: Vec<&str> = active.map(|n| text(n, "/name")).collect();
         names.sort_unstable();
         let wanted: Vec<String> = (0..count).map(|n| format!("{NAME}-control-{n}")).collect();
         ensure!(names == wanted, "{names:?}");
-        ensure!(
-            list.get("settled") == Some(&json!(true)),
-            "copies are moving"
-        );
+        ensure!(list.get("settled") == Some(&json!(true)), "copies are moving");
         let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims");
         let claims = cluster.api.list(&path).await?;
         ensure!(claims.len() == count, "{} volumes", claims.len());
@@ -181,10 +172,7 @@ async fn members(cluster: &Cluster, admin: &Admin, count: usize) -> Result<()> {
     })
     .await?;
     mail::settled(cluster, CHANGE_TIMEOUT).await?;
-    println!(
-        "{count} members after {:.1} s",
-        began.elapsed().as_secs_f32()
-    );
+    println!("{count} members after {:.1} s", began.elapsed().as_secs_f32());
     Ok(())
 }
 
@@ -201,27 +189,16 @@ async fn accepting(ledger: &Ledger, more: usize) -> Result<()> {
 /// Expands the volumes, and checks that the StatefulSet is recreated without restarting any pod.
 async fn larger_volumes(cluster: &Cluster, wanted: &str) -> Result<()> {
     let before = uids(cluster).await?;
-    patch(
-        cluster,
-        &json!({ "controlPlane": { "storage": { "size": wanted } } }),
-    )
-    .await?;
+    patch(cluster, &json!({ "controlPlane": { "storage": { "size": wanted } } })).await?;
     wait::until(&format!("{wanted} everywhere"), CHANGE_TIMEOUT, || async {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims");
         for claim in cluster.api.list(&path).await? {
             let capacity = text(&claim, "/status/capacity/storage");
-            ensure!(
-                capacity == wanted,
-                "{}: {capacity}",
-                text(&claim, "/metadata/name")
-            );
+            ensure!(capacity == wanted, "{}: {capacity}", text(&claim, "/metadata/name"));
         }
         let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{NAME}-control");
         let set = cluster.api.get(&path).await?;
-        let size = text(
-            &set,
-            "/spec/volumeClaimTemplates/0/spec/resources/requests/storage",
-        );
+        let size = text(&set, "/spec/volumeClaimTemplates/0/spec/resources/requests/storage");
         ensure!(size == wanted, "the template says {size}");
         Ok(())
     })
@@ -233,21 +210,9 @@ async fn larger_volumes(cluster: &Cluster, wanted: &str) -> Result<()> {
 
 /// Returns the uid of every pod except the operator's, by name.
 async fn uids(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
-    let pods = cluster
-        .api
-        .list(&format!("/api/v1/namespaces/{NAMESPACE}/pods"))
-        .await?;
-    let of = |p: &Value| {
-        (
-            text(p, "/metadata/name").to_owned(),
-            text(p, "/metadata/uid").to_owned(),
-        )
-    };
-    Ok(pods
-        .iter()
-        .map(of)
-        .filter(|(name, _)| !name.contains("operator"))
-        .collect())
+    let pods = cluster.api.list(&format!("/api/v1/namespaces/{NAMESPACE}/pods")).await?;
+    let of = |p: &Value| (text(p, "/metadata/name").to_owned(), text(p, "/metadata/uid").to_owned());
+    Ok(pods.iter().map(of).filter(|(name, _)| !name.contains("operator")).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -268,10 +233,7 @@ async fn three_five_three_and_an_upgrade_under_load_with_a_dying_operator() -> R
     let admin = Admin::new(&cluster, &kubelet).await?;
 
     let ledger = Arc::new(Ledger::default());
-    let load = load::start(
-        Load::new(mail::targets(&kubelet)?, 9).pause(Duration::from_millis(100)),
-        &ledger,
-    );
+    let load = load::start(Load::new(mail::targets(&kubelet)?, 9).pause(Duration::from_millis(100)), &ledger);
     accepting(&ledger, 100).await?;
     let watch = Watch::start(admin.clone(), 3);
     for count in [5, 3] {
@@ -300,25 +262,18 @@ async fn three_five_three_and_an_upgrade_under_load_with_a_dying_operator() -> R
     patch(&cluster, &json!({ "image": "sealane:two" })).await?;
     wait::until("all pods run sealane:two", CHANGE_TIMEOUT, || async {
         let object = cluster.api.get(PATH).await?;
-        ensure!(
-            text(&object, "/status/version") == "sealane:two",
-            "{object:#}"
-        );
+        ensure!(text(&object, "/status/version") == "sealane:two", "{object:#}");
         Ok(())
     })
     .await?;
     members(&cluster, &admin, 3).await?;
     // An old relay pod may still be draining.
-    wait::until(
-        "no pod of the old image is left",
-        CHANGE_TIMEOUT,
-        || async {
-            for (name, uid) in uids(&cluster).await? {
-                ensure!(before.get(&name) != Some(&uid), "{name} was not restarted");
-            }
-            Ok(())
-        },
-    )
+    wait::until("no pod of the old image is left", CHANGE_TIMEOUT, || async {
+        for (name, uid) in uids(&cluster).await? {
+            ensure!(before.get(&name) != Some(&uid), "{name} was not restarted");
+        }
+        Ok(())
+    })
     .await?;
     accepting(&ledger, 100).await?;
 
@@ -333,20 +288,14 @@ async fn three_five_three_and_an_upgrade_under_load_with_a_dying_operator() -> R
     }
     let kills = killer.judge()?;
     drop((killer, watch));
-    ensure!(
-        kills >= 10,
-        "vacuous: the operator was killed {kills} times"
-    );
+    ensure!(kills >= 10, "vacuous: the operator was killed {kills} times");
 
     load.stop().await;
     let verdict = ledger.settle(sink.store(), Duration::from_secs(90)).await?;
     println!("operator killed {kills} times, {verdict}");
     verdict.holds()?;
     ensure!(verdict.permanent == 0, "a 5xx for our own sake: {verdict}");
-    ensure!(
-        verdict.unknown == 0,
-        "a connection broke behind the final dot: {verdict}"
-    );
+    ensure!(verdict.unknown == 0, "a connection broke behind the final dot: {verdict}");
     ensure!(verdict.duplicates == 0, "{verdict}");
     kubelet.stop().await;
     cluster.pass()
@@ -373,17 +322,9 @@ async fn the_queue_is_there_after_uninstalling_and_installing_again() -> Result<
     ensure!(ledger.accepted() == 50, "{}", ledger.judge(sink.store())?);
 
     // Uninstalling the operator takes nothing else away.
-    cluster
-        .helm(&["uninstall", NAME, "--namespace", NAMESPACE, "--wait"])
-        .await?;
-    ensure!(
-        cluster.api.find(PATH).await?.is_some(),
-        "the RelayCluster went with the release"
-    );
-    ensure!(
-        uids(&cluster).await?.len() == 5,
-        "pods went with the release"
-    );
+    cluster.helm(&["uninstall", NAME, "--namespace", NAMESPACE, "--wait"]).await?;
+    ensure!(cluster.api.find(PATH).await?.is_some(), "the RelayCluster went with the release");
+    ensure!(uids(&cluster).await?.len() == 5, "pods went with the release");
 
     // The operator comes back, and finds everything as it was.
     mail::install(&cluster, &values).await?;
@@ -391,14 +332,7 @@ async fn the_queue_is_there_after_uninstalling_and_installing_again() -> Result<
     let pods = uids(&cluster).await?;
 
     // Remove everything.
-    let gone = [
-        "delete",
-        "relaycluster",
-        NAME,
-        "--namespace",
-        NAMESPACE,
-        "--timeout=180s",
-    ];
+    let gone = ["delete", "relaycluster", NAME, "--namespace", NAMESPACE, "--timeout=180s"];
     cluster.kubectl(&gone).await?;
     wait::until("all pods are gone", START_TIMEOUT, || async {
         let left = uids(&cluster).await?;
@@ -406,14 +340,9 @@ async fn the_queue_is_there_after_uninstalling_and_installing_again() -> Result<
         Ok(())
     })
     .await?;
-    cluster
-        .helm(&["uninstall", NAME, "--namespace", NAMESPACE, "--wait"])
-        .await?;
+    cluster.helm(&["uninstall", NAME, "--namespace", NAMESPACE, "--wait"]).await?;
     let claims = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims");
-    ensure!(
-        cluster.api.list(&claims).await?.len() == 3,
-        "volumes are kept"
-    );
+    ensure!(cluster.api.list(&claims).await?.len() == 3, "volumes are kept");
     let ca = format!("/api/v1/namespaces/{NAMESPACE}/secrets/{NAME}-ca");
     ensure!(cluster.api.find(&ca).await?.is_some(), "the CA is kept");
 
@@ -423,15 +352,9 @@ async fn the_queue_is_there_after_uninstalling_and_installing_again() -> Result<
     let second = mail::settled(&cluster, START_TIMEOUT).await?;
     ensure!(text(&second, "/status/restore/phase") == "Skipped");
     let id = |object: &Value| text(object, "/status/clusterId").to_owned();
-    ensure!(
-        !id(&first).is_empty() && id(&first) == id(&second),
-        "another cluster was founded: {second:#}"
-    );
+    ensure!(!id(&first).is_empty() && id(&first) == id(&second), "another cluster was founded: {second:#}");
     for (name, uid) in uids(&cluster).await? {
-        ensure!(
-            pods.get(&name) != Some(&uid),
-            "{name} was there all the time"
-        );
+        ensure!(pods.get(&name) != Some(&uid), "{name} was there all the time");
     }
     let admin = Admin::new(&cluster, &kubelet).await?;
     let queue = admin.json(&["queue", "list"]).await?;

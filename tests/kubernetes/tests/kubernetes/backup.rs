@@ -74,9 +74,7 @@ pub(crate) async fn back_up(cluster: &Cluster, name: &str, status: &str) -> Resu
 
 pub(crate) fn backups(folder: &Path) -> Result<Vec<PathBuf>> {
     let files = fs::read_dir(folder)?.flatten().map(|file| file.path());
-    Ok(files
-        .filter(|f| f.extension().is_some_and(|e| e == "sealane"))
-        .collect())
+    Ok(files.filter(|f| f.extension().is_some_and(|e| e == "sealane")).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,13 +84,7 @@ async fn backups_are_encrypted_rotated_and_reported() -> Result<()> {
     let kubelet = Kubelet::start(&cluster, Scope::Everything)?;
     mail::prepare(&cluster).await?;
     let dkim = KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem();
-    let keys = |passphrase| {
-        mail::secret(
-            "keys",
-            "Opaque",
-            &[("dkim", &dkim), ("passphrase", passphrase)],
-        )
-    };
+    let keys = |passphrase| mail::secret("keys", "Opaque", &[("dkim", &dkim), ("passphrase", passphrase)]);
     cluster.apply(&[keys("")]).await?;
     let folder = volume(&cluster).await?;
     mail::install(&cluster, &values(&kubelet)?).await?;
@@ -103,10 +95,7 @@ async fn backups_are_encrypted_rotated_and_reported() -> Result<()> {
     let old = folder.join(format!("{series}-20200101T030000Z.sealane"));
     fs::write(&old, "")?;
     let cause = back_up(&cluster, "first", "False").await?;
-    ensure!(
-        cause.starts_with("Job first: sealane: ") && cause.contains("passphrase"),
-        "{cause}"
-    );
+    ensure!(cause.starts_with("Job first: sealane: ") && cause.contains("passphrase"), "{cause}");
     ensure!(old.exists(), "a failed backup deleted an old one");
 
     cluster.apply(&[keys(PASSPHRASE)]).await?;
@@ -117,18 +106,10 @@ async fn backups_are_encrypted_rotated_and_reported() -> Result<()> {
     let file = found[0].display().to_string();
     let passphrase = cluster.write("passphrase", PASSPHRASE)?;
     let passphrase = format!("--passphrase-file={}", passphrase.display());
-    let content = admin
-        .json(&["backup", "inspect", &file, &passphrase])
-        .await?;
+    let content = admin.json(&["backup", "inspect", &file, &passphrase]).await?;
     ensure!(content["encrypted"] == true, "{content}");
-    ensure!(
-        content["sealedKeys"] == json!(["DkimKey/served.example"]),
-        "{content}"
-    );
-    ensure!(
-        content["policyRevision"] == 1,
-        "the DKIM key was applied again: {content}"
-    );
+    ensure!(content["sealedKeys"] == json!(["DkimKey/served.example"]), "{content}");
+    ensure!(content["policyRevision"] == 1, "the DKIM key was applied again: {content}");
     let audit = admin.json(&["audit"]).await?.to_string();
     ensure!(audit.contains("backup/mail-backup"), "{audit}");
 

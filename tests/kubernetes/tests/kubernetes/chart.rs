@@ -34,13 +34,9 @@ fn literal(behind: &str) -> Option<&str> {
 fn metrics() -> BTreeSet<String> {
     let root = assets::clone().unwrap();
     let mut files = Vec::new();
-    for folder in [
-        "relay-node/src",
-        "control-plane/src",
-        "control-plane/store/src",
-        "operator/src",
-        "proto/runtime/src",
-    ] {
+    for folder in
+        ["relay-node/src", "control-plane/src", "control-plane/store/src", "operator/src", "proto/runtime/src"]
+    {
         sources(&root.join(folder), &mut files);
     }
     let mut names = BTreeSet::new();
@@ -50,17 +46,9 @@ fn metrics() -> BTreeSet<String> {
             .split_once("sub_registry_with_prefix(")
             .and_then(|(_, behind)| literal(behind))
             .map_or(String::new(), |prefix| format!("{prefix}_"));
-        let in_sets = text
-            .lines()
-            .filter(|line| line.contains("\" => "))
-            .filter_map(literal);
+        let in_sets = text.lines().filter(|line| line.contains("\" => ")).filter_map(literal);
         let in_sets = in_sets.filter(|name| name.starts_with("sealane_"));
-        for name in text
-            .split(".register(")
-            .skip(1)
-            .filter_map(literal)
-            .chain(in_sets)
-        {
+        for name in text.split(".register(").skip(1).filter_map(literal).chain(in_sets) {
             for form in ["", "_total", "_bucket", "_sum", "_count"] {
                 names.insert(format!("{prefix}{name}{form}"));
             }
@@ -78,10 +66,7 @@ fn every_metric_that_the_chart_names_exists() {
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = fs::read_to_string(folder.join(file)).unwrap();
         let of_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        for word in text
-            .split(|c| !of_name(c))
-            .filter(|w| w.starts_with("sealane_"))
-        {
+        for word in text.split(|c| !of_name(c)).filter(|w| w.starts_with("sealane_")) {
             // This is not a metric, but the label that a PodMonitor derives from a pod label.
             if word == "sealane_io_cluster" {
                 continue;
@@ -105,11 +90,7 @@ fn dashboard_panels_have_unique_ids_and_do_not_overlap() {
         assert!(at("x") + at("w") <= 24, "{panel}");
         for y in at("y")..at("y") + at("h") {
             for x in at("x")..at("x") + at("w") {
-                assert_eq!(
-                    taken.insert((x, y), at("x")),
-                    None,
-                    "two panels at {x},{y}: {panel}"
-                );
+                assert_eq!(taken.insert((x, y), at("x")), None, "two panels at {x},{y}: {panel}");
             }
         }
     }
@@ -143,10 +124,8 @@ fn the_crds_of_the_chart_are_those_of_the_operator() {
         );
         files.insert(file);
     }
-    let there: BTreeSet<String> = fs::read_dir(&folder)
-        .unwrap()
-        .map(|f| f.unwrap().file_name().to_string_lossy().into_owned())
-        .collect();
+    let there: BTreeSet<String> =
+        fs::read_dir(&folder).unwrap().map(|f| f.unwrap().file_name().to_string_lossy().into_owned()).collect();
     assert_eq!(there, files);
 }
 
@@ -178,9 +157,7 @@ fn without_certificates(program: &str) -> Value {
 /// `operator/plan/src/validate/tests.rs` runs the same cases against the operator.
 #[test]
 fn programs_judge_configurations_as_the_operator_does() {
-    let cases = assets::clone()
-        .unwrap()
-        .join("operator/plan/src/validate/cases.json");
+    let cases = assets::clone().unwrap().join("operator/plan/src/validate/cases.json");
     let cases: Vec<Value> = serde_json::from_str(&fs::read_to_string(cases).unwrap()).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("config.yaml");
@@ -196,11 +173,7 @@ fn programs_judge_configurations_as_the_operator_does() {
         let printed_text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(64), "{case}: {printed_text}");
         let taken = printed_text.contains("/none.crt");
-        assert_eq!(
-            taken,
-            case.get("refused").is_none(),
-            "{case}: {printed_text}"
-        );
+        assert_eq!(taken, case.get("refused").is_none(), "{case}: {printed_text}");
     }
     assert!(cases.len() > 50, "vacuous: {}", cases.len());
 }
@@ -212,11 +185,7 @@ fn values() -> Result<Vec<(String, PathBuf)>> {
     for folder in ["charts/sealane", "tests/kubernetes/values"] {
         for entry in fs::read_dir(root.join(folder))? {
             let path = entry?.path();
-            let name = path
-                .file_stem()
-                .context("name")?
-                .to_string_lossy()
-                .into_owned();
+            let name = path.file_stem().context("name")?.to_string_lossy().into_owned();
             let is_yaml = path.extension().is_some_and(|e| e == "yaml");
             let is_values = folder != "charts/sealane" || name.starts_with("values");
             if is_yaml && is_values {
@@ -263,10 +232,7 @@ fn monitoring() -> [Value; 2] {
             "type": "array", "items": group, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
         },
     } });
-    [
-        definition("PodMonitor", "podmonitors", &monitor),
-        definition("PrometheusRule", "prometheusrules", &rules),
-    ]
+    [definition("PodMonitor", "podmonitors", &monitor), definition("PrometheusRule", "prometheusrules", &rules)]
 }
 
 fn definition(kind: &str, plural: &str, spec: &Value) -> Value {
@@ -293,9 +259,7 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
     let cluster = Cluster::start().await?;
     let chart = assets::chart()?.display().to_string();
     let crds = format!("{chart}/crds");
-    cluster
-        .kubectl(&["apply", "--server-side", "-f", &crds])
-        .await?;
+    cluster.kubectl(&["apply", "--server-side", "-f", &crds]).await?;
     cluster.apply(&monitoring()).await?;
     for namespace in ["mail"] {
         cluster.namespace(namespace).await?;
@@ -304,19 +268,9 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
     let documented = documented()?;
     for (name, file) in values()? {
         let file = file.display().to_string();
-        let linted = cluster
-            .helm(&["lint", "--strict", &chart, "--values", &file])
-            .await?;
+        let linted = cluster.helm(&["lint", "--strict", &chart, "--values", &file]).await?;
         ensure!(linted.contains("0 chart(s) failed"), "{name}: {linted}");
-        let args = [
-            "template",
-            "sealane",
-            &chart,
-            "--namespace",
-            "mail",
-            "--values",
-            &file,
-        ];
+        let args = ["template", "sealane", &chart, "--namespace", "mail", "--values", &file];
         let objects = parse(&cluster.helm(&args).await?)?;
         let faults: Vec<String> = objects.iter().flat_map(lint::faults).collect();
         ensure!(faults.is_empty(), "{name}:\n{}", faults.join("\n"));
@@ -326,13 +280,8 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
             ensure!(labelled, "{name}: {}: whose is it?", title(object));
         }
         golden::compare(&format!("chart-{name}"), &objects)?;
-        let printed_text = cluster
-            .apply_with(&objects, &["--dry-run=server", "--validate=strict"])
-            .await?;
-        ensure!(
-            printed_text.lines().count() == objects.len(),
-            "{name}: {printed_text}"
-        );
+        let printed_text = cluster.apply_with(&objects, &["--dry-run=server", "--validate=strict"]).await?;
+        ensure!(printed_text.lines().count() == objects.len(), "{name}: {printed_text}");
         println!("{name}: {} objects", objects.len());
     }
     crate::configuration::examples_are_accepted(&cluster).await?;
@@ -347,7 +296,8 @@ async fn subchart_with_acme(cluster: &Cluster, chart: &str) -> Result<()> {
     let parent = cluster.root.join("parent");
     fs::create_dir_all(parent.join("charts"))?;
     std::os::unix::fs::symlink(chart, parent.join("charts/sealane"))?;
-    let dependency = json!({ "name": "sealane", "version": "*", "alias": "mailRelay", "condition": "mailRelay.enabled" });
+    let dependency =
+        json!({ "name": "sealane", "version": "*", "alias": "mailRelay", "condition": "mailRelay.enabled" });
     let about = json!({ "apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency] });
     fs::write(parent.join("Chart.yaml"), about.to_string())?;
 
@@ -388,29 +338,16 @@ type Permissions = BTreeSet<(String, String, String)>;
 /// Parses the permissions table of the operator's README, grouped by its first column.
 fn documented() -> Result<BTreeMap<String, Permissions>> {
     let text = fs::read_to_string(assets::clone()?.join("operator/README.md"))?;
-    let (_, table) = text
-        .split_once("## Permissions")
-        .context("## Permissions")?;
+    let (_, table) = text.split_once("## Permissions").context("## Permissions")?;
     let mut all: BTreeMap<String, Permissions> = BTreeMap::new();
-    for line in table.lines().filter(|l| {
-        ["| watched", "| own", "| signer"]
-            .iter()
-            .any(|p| l.starts_with(p))
-    }) {
+    for line in table.lines().filter(|l| ["| watched", "| own", "| signer"].iter().any(|p| l.starts_with(p))) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let [_, place, group, resources, verbs, ..] = cells.as_slice() else {
             anyhow::bail!("{line}");
         };
-        let words = |cell: &str| -> Vec<String> {
-            cell.split(',')
-                .map(|w| w.trim().trim_matches('`').to_owned())
-                .collect()
-        };
-        let group = if *group == "core" {
-            ""
-        } else {
-            group.trim_matches('`')
-        };
+        let words =
+            |cell: &str| -> Vec<String> { cell.split(',').map(|w| w.trim().trim_matches('`').to_owned()).collect() };
+        let group = if *group == "core" { "" } else { group.trim_matches('`') };
         for resource in words(resources) {
             for verb in words(verbs) {
                 let known = all.entry((*place).to_owned()).or_default();
@@ -423,9 +360,7 @@ fn documented() -> Result<BTreeMap<String, Permissions>> {
 
 fn granted(role: &Value) -> Permissions {
     let words = |rule: &Value, path: &str| -> Vec<String> {
-        items(rule, path)
-            .filter_map(|w| Some(w.as_str()?.to_owned()))
-            .collect()
+        items(rule, path).filter_map(|w| Some(w.as_str()?.to_owned())).collect()
     };
     let mut all = Permissions::new();
     for rule in items(role, "/rules") {
@@ -441,16 +376,9 @@ fn granted(role: &Value) -> Permissions {
 }
 
 /// Checks that the roles grant exactly the permissions that the README lists.
-fn permissions(
-    name: &str,
-    objects: &[Value],
-    documented: &BTreeMap<String, Permissions>,
-) -> Result<()> {
+fn permissions(name: &str, objects: &[Value], documented: &BTreeMap<String, Permissions>) -> Result<()> {
     let mut judged = 0;
-    for role in objects
-        .iter()
-        .filter(|o| matches!(text(o, "/kind"), "Role" | "ClusterRole"))
-    {
+    for role in objects.iter().filter(|o| matches!(text(o, "/kind"), "Role" | "ClusterRole")) {
         let title = title(role);
         let place = match title.rsplit('-').next() {
             Some("edit" | "view" | "admin" | "viewer" | "helpdesk" | "requester") => continue,
@@ -462,10 +390,7 @@ fn permissions(
         let found = granted(role);
         let more: Vec<_> = found.difference(expected).collect();
         let less: Vec<_> = expected.difference(&found).collect();
-        ensure!(
-            more.is_empty() && less.is_empty(),
-            "{name} {title}: too much {more:?}, missing {less:?}"
-        );
+        ensure!(more.is_empty() && less.is_empty(), "{name} {title}: too much {more:?}, missing {less:?}");
         judged += 1;
     }
     ensure!(judged >= 2, "{name}: {judged} roles");
@@ -489,14 +414,8 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
     ] {
         let args = ["template", "sealane", chart, "--set", set];
         let refused = cluster.helm(&args).await;
-        let printed_text = refused
-            .err()
-            .with_context(|| format!("{set} was taken"))?
-            .to_string();
-        ensure!(
-            printed_text.contains(expected) && printed_text.contains("schema"),
-            "{set}: {printed_text}"
-        );
+        let printed_text = refused.err().with_context(|| format!("{set} was taken"))?.to_string();
+        ensure!(printed_text.contains(expected) && printed_text.contains("schema"), "{set}: {printed_text}");
     }
     Ok(())
 }
@@ -507,10 +426,7 @@ async fn namespaces_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
     let relay = "cluster.enabled=true,cluster.spec.relay.hostname=mx.example.org,cluster.spec.relay.certificate.secretName=mx-tls";
     let template = |name: &'static str, namespace: &'static str, set: &'static str| {
         let args = ["template", name, chart, "--namespace", namespace];
-        let args: Vec<&str> = args
-            .into_iter()
-            .chain(["--set", relay, "--set", set])
-            .collect();
+        let args: Vec<&str> = args.into_iter().chain(["--set", relay, "--set", set]).collect();
         async move { cluster.helm(&args).await }
     };
     let refused = template("sealane", "mail", "operator.namespaces={other}").await;
@@ -522,10 +438,7 @@ async fn namespaces_and_names(cluster: &Cluster, chart: &str) -> Result<()> {
 
     let policy = "runAs=Platform,policies[0].name=a,policies[0].documents[0].kind=DkimKey,policies[0].documents[0].name=a.example";
     let rendered = template("sealane", "mail", policy).await?;
-    ensure!(
-        rendered.contains("runAs: Platform") && !rendered.contains("65532"),
-        "{rendered}"
-    );
+    ensure!(rendered.contains("runAs: Platform") && !rendered.contains("65532"), "{rendered}");
 
     let rendered = template("1234", "123", "cluster.name=on").await?;
     ensure!(rendered.contains("name: \"on\""), "{rendered}");

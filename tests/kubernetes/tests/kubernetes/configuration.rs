@@ -39,21 +39,12 @@ const COMMON: &[(&str, Source)] = &[
     ("telemetry.logFilter", Spec("telemetry.logFilter")),
     ("telemetry.otlpEndpoint", Spec("telemetry.otlpEndpoint")),
     ("telemetry.otlpProtocol", Spec("telemetry.otlpProtocol")),
-    (
-        "telemetry.otlpCompression",
-        Spec("telemetry.otlpCompression"),
-    ),
+    ("telemetry.otlpCompression", Spec("telemetry.otlpCompression")),
     ("telemetry.otlpSignals", Spec("telemetry.otlpSignals")),
     ("telemetry.sampleRatio", Spec("telemetry.sampleRatio")),
-    (
-        "telemetry.otlpHeadersFile",
-        Spec("telemetry.otlpHeadersSecret"),
-    ),
+    ("telemetry.otlpHeadersFile", Spec("telemetry.otlpHeadersSecret")),
     ("telemetry.otlpCa", Spec("telemetry.otlpCaSecret")),
-    (
-        "telemetry.otlpCertificate",
-        Spec("telemetry.otlpCertificateSecret"),
-    ),
+    ("telemetry.otlpCertificate", Spec("telemetry.otlpCertificateSecret")),
     ("telemetry.otlpKey", Spec("telemetry.otlpCertificateSecret")),
 ];
 
@@ -69,37 +60,19 @@ const CONTROL_PLANE: &[(&str, Source)] = &[
 ];
 
 const RELAY_NODE: &[(&str, Source)] = &[
-    (
-        "controlPlane",
-        Operator("they are the control plane's pods"),
-    ),
+    ("controlPlane", Operator("they are the control plane's pods")),
     ("listeners.mx", Spec("relay.listeners.mx")),
     ("listeners.submission", Spec("relay.listeners.submission")),
     ("listeners.submissions", Spec("relay.listeners.submissions")),
     ("listeners.smtpsRelay", Spec("relay.listeners.smtpsRelay")),
-    (
-        "listeners.proxyProtocolFrom",
-        Spec("relay.expose.proxyProtocolFrom"),
-    ),
+    ("listeners.proxyProtocolFrom", Spec("relay.expose.proxyProtocolFrom")),
     ("certificate.certificate", Spec("relay.certificate")),
     ("certificate.key", Spec("relay.certificate")),
     ("listeners.https", Spec("relay.listeners.https")),
-    (
-        "certificate.acme.directory",
-        Spec("relay.certificate.acme.directory"),
-    ),
-    (
-        "certificate.acme.email",
-        Spec("relay.certificate.acme.email"),
-    ),
-    (
-        "certificate.acme.names",
-        Spec("relay.certificate.acme.names"),
-    ),
-    (
-        "certificate.acme.ca",
-        Spec("relay.certificate.acme.caSecret"),
-    ),
+    ("certificate.acme.directory", Spec("relay.certificate.acme.directory")),
+    ("certificate.acme.email", Spec("relay.certificate.acme.email")),
+    ("certificate.acme.names", Spec("relay.certificate.acme.names")),
+    ("certificate.acme.ca", Spec("relay.certificate.acme.caSecret")),
     ("bodyBudget", Spec("relay.bodyBudget")),
     ("drainTimeout", Spec("relay.drainSeconds")),
 ];
@@ -130,16 +103,8 @@ fn fields_of(program: &str) -> BTreeSet<String> {
     while let Some((path, before, after)) = pending.pop() {
         let section = [("{", "}"), ("[{", "}]")].iter().find_map(|(open, close)| {
             let (before, after) = (format!("{before}{open}"), format!("{close}{after}"));
-            let error = refusal(
-                program,
-                folder.path(),
-                &format!("{before}{UNKNOWN:?}: 0{after}"),
-            );
-            let names = error
-                .split_once(&marker)?
-                .1
-                .trim()
-                .trim_start_matches("one of ");
+            let error = refusal(program, folder.path(), &format!("{before}{UNKNOWN:?}: 0{after}"));
+            let names = error.split_once(&marker)?.1.trim().trim_start_matches("one of ");
             Some((names.to_owned(), before, after))
         });
         let Some((names, before, after)) = section else {
@@ -147,11 +112,7 @@ fn fields_of(program: &str) -> BTreeSet<String> {
             continue;
         };
         for name in names.split(", ") {
-            pending.push((
-                format!("{path}.{name}"),
-                format!("{before}{name:?}: "),
-                after.clone(),
-            ));
+            pending.push((format!("{path}.{name}"), format!("{before}{name:?}: "), after.clone()));
         }
     }
     leaves
@@ -167,10 +128,7 @@ fn every_configuration_field_has_a_way_into_the_resource() {
             match source {
                 Spec(path) => {
                     let pointer = format!(".spec.{path}").replace('.', "/properties/");
-                    assert!(
-                        schema.pointer(&pointer).is_some(),
-                        "{field}: no spec.{path}"
-                    );
+                    assert!(schema.pointer(&pointer).is_some(), "{field}: no spec.{path}");
                 }
                 Operator(reason) => assert!(!reason.is_empty(), "{field}"),
             }
@@ -216,11 +174,7 @@ fn examples() -> (Value, Vec<Value>) {
             "relay": { "hostname": "mx.example.org", "certificate": { "secretName": "mx-tls" } },
         },
     });
-    for page in [
-        "docs/kubernetes-configuration.md",
-        "docs/kubernetes-backup.md",
-        "docs/console.md",
-    ] {
+    for page in ["docs/kubernetes-configuration.md", "docs/kubernetes-backup.md", "docs/console.md"] {
         let page = fs::read_to_string(assets::clone().unwrap().join(page)).unwrap();
         let blocks = page.split("```").filter_map(|b| b.strip_prefix("yaml\n"));
         for example in blocks.filter(|b| b.starts_with("spec:") || b.starts_with("cluster:")) {
@@ -242,16 +196,14 @@ fn examples() -> (Value, Vec<Value>) {
         encrypted: false,
         apis: Apis::default(),
     });
-    (
-        resource,
-        children.objects().iter().map(|o| json!(o)).collect(),
-    )
+    (resource, children.objects().iter().map(|o| json!(o)).collect())
 }
 
 /// Creates the files of a pod's Secrets and ConfigMaps below `root`, except its identity.
 fn mount(pod: &Value, objects: &[Value], root: &Path) {
     // The key of RFC 8037 appendix A.2.
-    const JWKS: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+    const JWKS: &str =
+        r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
     let (certificate, key) = tls::self_signed_pem(&["mx.example.org".to_owned()]).unwrap();
     for mount in items(pod, "/containers/0/volumeMounts") {
         let volume = items(pod, "/volumes").find(|v| v["name"] == mount["name"]);
@@ -271,14 +223,8 @@ fn mount(pod: &Value, objects: &[Value], root: &Path) {
             };
             fs::write(folder.join(name), content).unwrap();
         }
-        let generated = objects
-            .iter()
-            .find(|o| o["metadata"]["name"] == volume["configMap"]["name"]);
-        for (name, content) in generated
-            .and_then(|o| o["data"].as_object())
-            .into_iter()
-            .flatten()
-        {
+        let generated = objects.iter().find(|o| o["metadata"]["name"] == volume["configMap"]["name"]);
+        for (name, content) in generated.and_then(|o| o["data"].as_object()).into_iter().flatten() {
             fs::write(folder.join(name), content.as_str().unwrap()).unwrap();
         }
     }
@@ -289,12 +235,7 @@ fn the_programs_accept_what_the_examples_of_the_manual_generate() {
     let (_, objects) = examples();
     for (kind, program, file, used) in [
         ("Deployment", "relay-node", "relay-node.yaml", "jwks.json"),
-        (
-            "StatefulSet",
-            "control-plane",
-            "mail-control-0.yaml",
-            "witnesses",
-        ),
+        ("StatefulSet", "control-plane", "mail-control-0.yaml", "witnesses"),
     ] {
         let workload = objects.iter().find(|o| o["kind"] == kind).unwrap();
         let root = tempfile::tempdir().unwrap();

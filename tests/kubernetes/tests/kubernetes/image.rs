@@ -71,74 +71,32 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
         let name = file.strip_prefix(&out).unwrap().display().to_string();
         let mode = fs::metadata(file).unwrap().permissions().mode();
         assert_eq!(mode & 0o6000, 0, "{name} changes its user or group");
-        let allowed = [
-            "usr/local/bin/",
-            "lib/",
-            "lib64/",
-            "usr/lib/",
-            "etc/",
-            "usr/share/doc/sealane/",
-        ];
-        assert!(
-            allowed.iter().any(|place| name.starts_with(place)),
-            "{name}"
-        );
+        let allowed = ["usr/local/bin/", "lib/", "lib64/", "usr/lib/", "etc/", "usr/share/doc/sealane/"];
+        assert!(allowed.iter().any(|place| name.starts_with(place)), "{name}");
         names.push(name);
     }
-    assert!(
-        !names
-            .iter()
-            .any(|n| n.ends_with("/sh") || n.ends_with("/bash") || n.contains("busybox")),
-        "{names:?}"
-    );
-    assert!(
-        names.iter().any(|n| n.contains("ld-linux")),
-        "no loader: {names:?}"
-    );
+    assert!(!names.iter().any(|n| n.ends_with("/sh") || n.ends_with("/bash") || n.contains("busybox")), "{names:?}");
+    assert!(names.iter().any(|n| n.contains("ld-linux")), "no loader: {names:?}");
 
-    let programs = [
-        "control-plane",
-        "relay-node",
-        "operator",
-        "sealane",
-        "kubectl-sealane",
-        "sealane-probe",
-    ];
-    let there = names
-        .iter()
-        .filter(|n| n.starts_with("usr/local/bin/"))
-        .count();
+    let programs = ["control-plane", "relay-node", "operator", "sealane", "kubectl-sealane", "sealane-probe"];
+    let there = names.iter().filter(|n| n.starts_with("usr/local/bin/")).count();
     assert_eq!(there, programs.len(), "{names:?}");
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
         for program in programs {
             let mut alone = Command::new("/usr/sbin/chroot");
-            alone
-                .arg("--userspec=65532:65532")
-                .arg(&out)
-                .arg(format!("/usr/local/bin/{program}"))
-                .arg("--version");
+            alone.arg("--userspec=65532:65532").arg(&out).arg(format!("/usr/local/bin/{program}")).arg("--version");
             let output = tools::run(&mut alone).unwrap();
-            assert!(
-                String::from_utf8_lossy(&output.stdout).contains(env!("CARGO_PKG_VERSION")),
-                "{output:?}"
-            );
+            assert!(String::from_utf8_lossy(&output.stdout).contains(env!("CARGO_PKG_VERSION")), "{output:?}");
         }
     } else {
         eprintln!("not root: the programs were not run in it");
     }
 
     let list = fs::read_to_string(out.join("usr/share/doc/sealane/sbom.cdx.json")).unwrap();
-    assert!(
-        !list.contains(root.to_str().unwrap()),
-        "a path of this machine"
-    );
+    assert!(!list.contains(root.to_str().unwrap()), "a path of this machine");
     let list: Value = serde_json::from_str(&list).unwrap();
     assert_eq!(text(&list, "/bomFormat"), "CycloneDX");
-    let of = |purl: &str| {
-        items(&list, "/components")
-            .filter(|c| text(c, "/purl").starts_with(purl))
-            .count()
-    };
+    let of = |purl: &str| items(&list, "/components").filter(|c| text(c, "/purl").starts_with(purl)).count();
     assert!(of("pkg:cargo/") > 200, "{} crates", of("pkg:cargo/"));
     assert!(of("pkg:deb/debian/libc6@") == 1, "libc is not named");
     for loaded_later in ["libunbound8", "libnettle8"] {
@@ -148,9 +106,6 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
     for wanted in ["tokio", "rustls", "openraft", "librocksdb-sys"] {
         let found = items(&list, "/components").find(|c| text(c, "/name") == wanted);
         let found = found.unwrap_or_else(|| panic!("{wanted} is not named"));
-        assert!(
-            items(found, "/hashes").next().is_some() && items(found, "/licenses").next().is_some(),
-            "{found}"
-        );
+        assert!(items(found, "/hashes").next().is_some() && items(found, "/licenses").next().is_some(), "{found}");
     }
 }

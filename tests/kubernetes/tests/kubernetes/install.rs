@@ -18,25 +18,19 @@ const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/mail/deployments/mail-relay";
 
 /// Waits for the relay Deployment and the status, which the operator writes last.
 async fn made(cluster: &Cluster) -> Result<()> {
-    wait::until(
-        "the relay's Deployment and status",
-        WAIT_TIMEOUT,
-        || async {
-            cluster.api.get(DEPLOYMENT).await?;
-            let object = cluster.api.get(PATH).await?;
-            ensure!(condition(&object, "Progressing").is_some(), "no status yet");
-            Ok(())
-        },
-    )
+    wait::until("the relay's Deployment and status", WAIT_TIMEOUT, || async {
+        cluster.api.get(DEPLOYMENT).await?;
+        let object = cluster.api.get(PATH).await?;
+        ensure!(condition(&object, "Progressing").is_some(), "no status yet");
+        Ok(())
+    })
     .await
 }
 
 /// Nothing in a golden file may depend on the ports of this run.
 fn without_ports(mut objects: Vec<Value>) -> Vec<Value> {
     for object in &mut objects {
-        if let Some(endpoints) =
-            object.pointer_mut("/metadata/annotations/sealane.io~1control-endpoints")
-        {
+        if let Some(endpoints) = object.pointer_mut("/metadata/annotations/sealane.io~1control-endpoints") {
             *endpoints = json!("(ports)");
         }
     }
@@ -72,31 +66,20 @@ async fn helm_install_makes_exactly_these_objects() -> Result<()> {
     mail::prepare(&cluster).await?;
     let values = mail::values(&kubelet, Some(([192, 0, 2, 9], 25).into()))?;
     let notes = mail::install(&cluster, &values).await?;
-    for hint in [
-        "kubectl -n mail get relaycluster mail",
-        "helm -n mail test mail",
-        "scale relaycluster/mail",
-    ] {
+    for hint in ["kubectl -n mail get relaycluster mail", "helm -n mail test mail", "scale relaycluster/mail"] {
         ensure!(notes.contains(hint), "no {hint:?} in the notes: {notes}");
     }
     made(&cluster).await?;
 
     golden::compare("release", &without_ports(release(&cluster).await?))?;
     // Leave out the claims, which the StatefulSet controller creates asynchronously.
-    let children: Vec<Value> = mail::children(&cluster)
-        .await?
-        .into_iter()
-        .filter(|o| text(o, "/kind") != "PersistentVolumeClaim")
-        .collect();
+    let children: Vec<Value> =
+        mail::children(&cluster).await?.into_iter().filter(|o| text(o, "/kind") != "PersistentVolumeClaim").collect();
     golden::compare("children", &children)?;
     let faults: Vec<String> = children.iter().flat_map(lint::faults).collect();
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     let pods = children.iter().filter(|o| pod_spec(o).is_some()).count();
-    ensure!(
-        pods == 2,
-        "a StatefulSet and a Deployment: {:?}",
-        children.iter().map(title).collect::<Vec<_>>()
-    );
+    ensure!(pods == 2, "a StatefulSet and a Deployment: {:?}", children.iter().map(title).collect::<Vec<_>>());
 
     // The pods must pass admission in a namespace that enforces the `restricted` standard.
     wait::until("pods of the relay", WAIT_TIMEOUT, || async {
@@ -132,9 +115,7 @@ async fn namespace_is_deleted(cluster: &Cluster) -> Result<()> {
 async fn relays(cluster: &Cluster, count: u64) -> Result<()> {
     let replicas = format!("--replicas={count}");
     let scale = ["scale", "relaycluster/mail", &replicas];
-    cluster
-        .kubectl(&[&scale[..], &["--namespace", NAMESPACE]].concat())
-        .await?;
+    cluster.kubectl(&[&scale[..], &["--namespace", NAMESPACE]].concat()).await?;
     wait::until(&format!("{count} relay nodes"), WAIT_TIMEOUT, || async {
         let found = cluster.api.get(DEPLOYMENT).await?;
         let found = found.pointer("/spec/replicas").and_then(Value::as_u64);
@@ -162,9 +143,7 @@ async fn scales(cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    cluster
-        .kubectl(&["delete", "hpa", "mail", "--namespace", NAMESPACE])
-        .await?;
+    cluster.kubectl(&["delete", "hpa", "mail", "--namespace", NAMESPACE]).await?;
     Ok(())
 }
 
@@ -179,8 +158,7 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
     certificate["metadata"]["namespace"] = json!(OTHER);
     let mut spec = mail::spec();
     spec["image"] = json!("sealane:one");
-    spec["relay"]["autoscaling"] =
-        json!({ "minReplicas": 3, "maxReplicas": 12, "targetCPUPercent": 60 });
+    spec["relay"]["autoscaling"] = json!({ "minReplicas": 3, "maxReplicas": 12, "targetCPUPercent": 60 });
     spec["relay"]["expose"] = json!({
         "type": "LoadBalancer",
         "clientAddress": "ProxyProtocol",
@@ -202,78 +180,42 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
         "spec": { "limits": [{ "type": "Pod", "max": { "memory": "1Mi" } }] },
     });
     cluster.apply(&[rule, certificate, relay]).await?;
-    wait::until(
-        "the other Deployment and its autoscaler",
-        WAIT_TIMEOUT,
-        || async {
-            let relays = cluster.api.get(&there(DEPLOYMENT)).await?;
-            let scaler = cluster.api.get(&there(SCALER)).await?;
-            ensure!(
-                scaler.pointer("/spec/maxReplicas") == Some(&json!(12)),
-                "{scaler}"
-            );
-            let measured = text(&scaler, "/spec/metrics/0/containerResource/container");
-            let container = text(&relays, "/spec/template/spec/containers/0/name");
-            ensure!(measured == container, "{scaler}");
-            let relay = cluster.api.get(&there(PATH)).await?;
-            let (_, reason, message) = condition(&relay, "Degraded").context("no status yet")?;
-            let whose = message.contains(" Pod mail-control-");
-            ensure!(
-                reason == "PodsStuck" && whose && message.contains("maximum memory usage per Pod"),
-                "{relay}"
-            );
-            Ok(())
-        },
-    )
+    wait::until("the other Deployment and its autoscaler", WAIT_TIMEOUT, || async {
+        let relays = cluster.api.get(&there(DEPLOYMENT)).await?;
+        let scaler = cluster.api.get(&there(SCALER)).await?;
+        ensure!(scaler.pointer("/spec/maxReplicas") == Some(&json!(12)), "{scaler}");
+        let measured = text(&scaler, "/spec/metrics/0/containerResource/container");
+        let container = text(&relays, "/spec/template/spec/containers/0/name");
+        ensure!(measured == container, "{scaler}");
+        let relay = cluster.api.get(&there(PATH)).await?;
+        let (_, reason, message) = condition(&relay, "Degraded").context("no status yet")?;
+        let whose = message.contains(" Pod mail-control-");
+        ensure!(reason == "PodsStuck" && whose && message.contains("maximum memory usage per Pod"), "{relay}");
+        Ok(())
+    })
     .await?;
     let ca = "/api/v1/namespaces/mail/secrets/mail-ca";
-    let (one, two) = (
-        cluster.api.get(ca).await?,
-        cluster.api.get(&there(ca)).await?,
-    );
-    ensure!(
-        one.get("data") != two.get("data"),
-        "one CA for two clusters"
-    );
+    let (one, two) = (cluster.api.get(ca).await?, cluster.api.get(&there(ca)).await?);
+    ensure!(one.get("data") != two.get("data"), "one CA for two clusters");
     let before = cluster.api.get(DEPLOYMENT).await?;
-    cluster
-        .kubectl(&[
-            "delete",
-            "relaycluster",
-            NAME,
-            "--namespace",
-            OTHER,
-            "--timeout=120s",
-        ])
-        .await?;
-    wait::until(
-        "the other cluster's objects are gone",
-        WAIT_TIMEOUT,
-        || async {
-            for path in [
-                DEPLOYMENT,
-                SCALER,
-                "/apis/apps/v1/namespaces/mail/statefulsets/mail-control",
-                "/api/v1/namespaces/mail/services/mail-smtp",
-                "/api/v1/namespaces/mail/secrets/mail-relay-identity",
-            ] {
-                let left = cluster.api.find(&there(path)).await?;
-                ensure!(left.is_none(), "{}", there(path));
-            }
-            Ok(())
-        },
-    )
+    cluster.kubectl(&["delete", "relaycluster", NAME, "--namespace", OTHER, "--timeout=120s"]).await?;
+    wait::until("the other cluster's objects are gone", WAIT_TIMEOUT, || async {
+        for path in [
+            DEPLOYMENT,
+            SCALER,
+            "/apis/apps/v1/namespaces/mail/statefulsets/mail-control",
+            "/api/v1/namespaces/mail/services/mail-smtp",
+            "/api/v1/namespaces/mail/secrets/mail-relay-identity",
+        ] {
+            let left = cluster.api.find(&there(path)).await?;
+            ensure!(left.is_none(), "{}", there(path));
+        }
+        Ok(())
+    })
     .await?;
-    cluster
-        .api
-        .get(&there(ca))
-        .await
-        .context("the CA is kept")?;
+    cluster.api.get(&there(ca)).await.context("the CA is kept")?;
     let after = cluster.api.get(DEPLOYMENT).await?;
-    ensure!(
-        text(&before, "/metadata/uid") == text(&after, "/metadata/uid"),
-        "the first one was made again"
-    );
+    ensure!(text(&before, "/metadata/uid") == text(&after, "/metadata/uid"), "the first one was made again");
     Ok(())
 }
 
@@ -285,22 +227,16 @@ async fn another_release(cluster: &Cluster) -> Result<()> {
     let refused = cluster.helm(&second).await;
     let printed_text = refused.err().context("it was installed")?.to_string();
     ensure!(
-        printed_text.contains("mail/mail-sealane-operator")
-            && printed_text.contains("operator.replicas=0"),
+        printed_text.contains("mail/mail-sealane-operator") && printed_text.contains("operator.replicas=0"),
         "{printed_text}"
     );
-    let without: Vec<&str> = second
-        .into_iter()
-        .chain(["--set", "operator.replicas=0"])
-        .collect();
+    let without: Vec<&str> = second.into_iter().chain(["--set", "operator.replicas=0"]).collect();
     let notes = cluster.helm(&without).await?;
     ensure!(notes.contains("runs no operator"), "{notes}");
     // A release without an operator must not get the operator's permissions.
     let rights = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
     let bound = cluster.api.list(rights).await?;
-    let left = bound
-        .iter()
-        .find(|b| text(b, "/subjects/0/namespace") == "other");
+    let left = bound.iter().find(|b| text(b, "/subjects/0/namespace") == "other");
     ensure!(left.is_none(), "{left:?}");
     Ok(())
 }
@@ -314,16 +250,10 @@ async fn unreadable(cluster: &Cluster) -> Result<()> {
     cluster_spec["relay"]["hostname"] = json!(7);
     let policy_spec = json!({ "clusterRef": { "name": NAME }, "order": "first" });
     for (kind, plural, field, spec) in [
-        (
-            "RelayCluster",
-            "relayclusters",
-            "relay/properties/hostname",
-            cluster_spec,
-        ),
+        ("RelayCluster", "relayclusters", "relay/properties/hostname", cluster_spec),
         ("RelayPolicy", "relaypolicies", "order", policy_spec),
     ] {
-        let path =
-            format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.sealane.io");
+        let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.sealane.io");
         let crd = cluster.api.get(&path).await?;
         let mut loose = crd.clone();
         let found = loose.pointer_mut(&format!("{SPEC}/{field}"));
@@ -342,34 +272,17 @@ async fn unreadable(cluster: &Cluster) -> Result<()> {
         .await?;
         cluster.api.merge(&path, &with(&crd)).await?;
     }
-    let operator = [
-        "delete",
-        "pod",
-        "--selector=app.kubernetes.io/name=sealane-operator",
-        "--namespace",
-        NAMESPACE,
-    ];
+    let operator = ["delete", "pod", "--selector=app.kubernetes.io/name=sealane-operator", "--namespace", NAMESPACE];
     cluster.kubectl(&operator).await?;
     relays(cluster, 4).await?;
-    wait::until(
-        "an Event about the one that is old",
-        WAIT_TIMEOUT,
-        || async {
-            let printed_text = cluster
-                .kubectl(&["events", "--for=relaycluster/old", "--namespace", "other"])
-                .await?;
-            ensure!(
-                printed_text.contains("read the RelayCluster"),
-                "{printed_text}"
-            );
-            Ok(())
-        },
-    )
+    wait::until("an Event about the one that is old", WAIT_TIMEOUT, || async {
+        let printed_text = cluster.kubectl(&["events", "--for=relaycluster/old", "--namespace", "other"]).await?;
+        ensure!(printed_text.contains("read the RelayCluster"), "{printed_text}");
+        Ok(())
+    })
     .await?;
     let gone = ["delete", "relaycluster/old", "relaypolicy/old"];
-    cluster
-        .kubectl(&[&gone[..], &["--namespace", "other", "--timeout=60s"]].concat())
-        .await?;
+    cluster.kubectl(&[&gone[..], &["--namespace", "other", "--timeout=60s"]].concat()).await?;
     Ok(())
 }
 
@@ -379,27 +292,18 @@ async fn refuses_old_definitions(cluster: &Cluster, values: &Value) -> Result<()
     mail::install(cluster, values).await?;
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/relaypolicies.sealane.io";
     let mut crd = cluster.api.get(path).await?;
-    let order =
-        "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/order/description";
+    let order = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/order/description";
     *crd.pointer_mut(order).context("order")? = json!("As it was.");
     let versions = crd.pointer("/spec/versions").cloned();
-    cluster
-        .api
-        .merge(path, &json!({ "spec": { "versions": versions } }))
-        .await?;
+    cluster.api.merge(path, &json!({ "spec": { "versions": versions } })).await?;
     let refused = mail::install(cluster, values).await;
     let printed_text = refused.err().context("it was upgraded")?.to_string();
-    ensure!(
-        printed_text.contains("helm show crds") && printed_text.contains("relaypolicies"),
-        "{printed_text}"
-    );
+    ensure!(printed_text.contains("helm show crds") && printed_text.contains("relaypolicies"), "{printed_text}");
 
     let chart = assets::chart()?.display().to_string();
     let crds = cluster.helm(&["show", "crds", &chart]).await?;
     let file = cluster.write("crds.yaml", &crds)?.display().to_string();
-    cluster
-        .kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &file])
-        .await?;
+    cluster.kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &file]).await?;
     mail::install(cluster, values).await?;
     Ok(())
 }
@@ -407,9 +311,7 @@ async fn refuses_old_definitions(cluster: &Cluster, values: &Value) -> Result<()
 /// Checks in the operator's log that RBAC has denied none of its requests.
 async fn nothing_is_forbidden(kubelet: &Kubelet, cluster: &Cluster) -> Result<()> {
     let pods = cluster.api.list("/api/v1/namespaces/mail/pods").await?;
-    let operator = pods
-        .iter()
-        .find(|p| text(p, "/metadata/name").contains("operator"));
+    let operator = pods.iter().find(|p| text(p, "/metadata/name").contains("operator"));
     let name = text(operator.context("the operator's pod")?, "/metadata/name").to_owned();
     let log = kubelet.log(NAMESPACE, &name);
     ensure!(log.lines().count() > 3, "it said nothing: {log}");

@@ -34,11 +34,7 @@ impl<'a> Laptop<'a> {
         symlink(stand_in, folder.join("kubectl"))?;
         symlink(tools::binary("sealane")?, folder.join("kubectl-sealane"))?;
         let pod = kubelet.directory().pod(NAMESPACE, "mail-control-0", 7000)?;
-        Ok(Self {
-            cluster,
-            folder,
-            pod: pod.to_string(),
-        })
+        Ok(Self { cluster, folder, pod: pod.to_string() })
     }
 
     fn command(&self, line: &str) -> Result<Command> {
@@ -73,10 +69,7 @@ impl<'a> Laptop<'a> {
         wait::until("the owners", WAIT_TIMEOUT, || async {
             let found = self.json("policy owners").await?;
             let owned: Vec<_> = items(&found, "/owners/0/documents").collect();
-            ensure!(
-                found["protected"] == protected && owned == documents,
-                "{found}"
-            );
+            ensure!(found["protected"] == protected && owned == documents, "{found}");
             Ok(())
         })
         .await
@@ -117,8 +110,7 @@ async fn roles(laptop: &Laptop<'_>) -> Result<()> {
     kubectl(cluster, reader).await?;
     let reader = "create rolebinding reader --role=reader --user=ann@example.com";
     kubectl(cluster, reader).await?;
-    let elsewhere =
-        "create rolebinding ann --clusterrole=mail-mail-sealane-admin --user=ann@example.com";
+    let elsewhere = "create rolebinding ann --clusterrole=mail-mail-sealane-admin --user=ann@example.com";
     let elsewhere: Vec<&str> = elsewhere.split(' ').collect();
     cluster.kubectl(&elsewhere).await?;
     grant(cluster, "clusterrolebinding ann", "requester", ANN).await?;
@@ -144,15 +136,10 @@ async fn owners(laptop: &Laptop<'_>) -> Result<()> {
     const B: &str = "Domain/b.example";
     let cluster = laptop.cluster;
     let set = async |spec: Value| cluster.api.merge(PATH, &json!({ "spec": spec })).await;
-    let (create, remove) = (
-        "policy apply -f cli.yaml",
-        "policy apply --remove Domain/a.example",
-    );
+    let (create, remove) = ("policy apply -f cli.yaml", "policy apply --remove Domain/a.example");
     let owned = "Domain/a.example belongs to the RelayPolicy base";
 
-    cluster
-        .apply(&[domains(&["a.example", "b.example"])])
-        .await?;
+    cluster.apply(&[domains(&["a.example", "b.example"])]).await?;
     laptop.until_owned("wholePolicy", &[A, B]).await?;
     laptop.refused(create, "RelayPolicies (base)").await?;
     laptop.refused("policy rollback 1", owned).await?;
@@ -165,9 +152,7 @@ async fn owners(laptop: &Laptop<'_>) -> Result<()> {
     cluster.apply(&[domains(&["a.example"])]).await?;
     laptop.until_owned("listed", &[A]).await?;
     let live = laptop.json("policy get -o json").await?;
-    let names: Vec<&str> = items(&live, "/documents")
-        .map(|d| text(d, "/name"))
-        .collect();
+    let names: Vec<&str> = items(&live, "/documents").map(|d| text(d, "/name")).collect();
     ensure!(names == ["a.example", "cli.example"], "{live}");
     // Documents that stay as they are do not count as changes.
     let unchanged = "kind: Domain\nname: a.example\n";
@@ -192,9 +177,7 @@ async fn no_secret_is_shown(cluster: &Cluster) -> Result<()> {
     let secret = mail::secret("vault", "Opaque", &[("entry", VALUE)]);
     let reference = json!({ "name": "vault", "key": "entry" });
     let wrong = json!([{ "kind": "Domain", "name": "a.example", "dmarcSecretRef": reference }]);
-    cluster
-        .apply(&[secret, mail::policy("base", &wrong)])
-        .await?;
+    cluster.apply(&[secret, mail::policy("base", &wrong)]).await?;
     wait::until("the RelayPolicy is invalid", WAIT_TIMEOUT, || async {
         let policy = cluster.api.get(&format!("{POLICIES}/base")).await?;
         let (_, _, message) = condition(&policy, "Valid").context("no status")?;

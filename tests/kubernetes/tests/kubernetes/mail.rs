@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use sealane_kubernetes_tests::mail::{
-    self, Admin, NAMESPACE, PATH, POLICIES, Rotation, pem_body, secret_value,
-};
+use sealane_kubernetes_tests::mail::{self, Admin, NAMESPACE, PATH, POLICIES, Rotation, pem_body, secret_value};
 use sealane_kubernetes_tests::manifests::{condition, text};
 use sealane_kubernetes_tests::{Cluster, Kubelet, Scope};
 use sealane_tests::ledger::Ledger;
@@ -44,16 +42,9 @@ fn revision(object: &Value, path: &str) -> u64 {
 /// Returns the sorted keys of the documents in the control plane's live policy.
 async fn live(admin: &Admin) -> Result<Vec<String>> {
     let policy = admin.json(&["policy", "get"]).await?;
-    let documents = policy
-        .get("documents")
-        .unwrap_or(&policy)
-        .as_array()
-        .context("documents")?
-        .clone();
-    let mut names: Vec<String> = documents
-        .iter()
-        .map(|d| format!("{}/{}", text(d, "/kind"), text(d, "/name")))
-        .collect();
+    let documents = policy.get("documents").unwrap_or(&policy).as_array().context("documents")?.clone();
+    let mut names: Vec<String> =
+        documents.iter().map(|d| format!("{}/{}", text(d, "/kind"), text(d, "/name"))).collect();
     names.sort();
     Ok(names)
 }
@@ -91,16 +82,12 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     let base = until(cluster, "base", "Synced", "True").await?.0;
     let first = revision(&base, "/status/revision");
     ensure!(first > 0, "{base}");
-    wait::until(
-        "the RelayCluster says the same revision",
-        WAIT_TIMEOUT,
-        || async {
-            let object = cluster.api.get(PATH).await?;
-            let printed_text = revision(&object, "/status/policyRevision");
-            ensure!(printed_text == first, "{printed_text}, not {first}");
-            Ok(())
-        },
-    )
+    wait::until("the RelayCluster says the same revision", WAIT_TIMEOUT, || async {
+        let object = cluster.api.get(PATH).await?;
+        let printed_text = revision(&object, "/status/policyRevision");
+        ensure!(printed_text == first, "{printed_text}, not {first}");
+        Ok(())
+    })
     .await?;
 
     // The operator must not change the policy of a control plane with another cluster id.
@@ -117,15 +104,11 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     let more = until(cluster, "more", "Synced", "True").await?.0;
     let second = revision(&more, "/status/revision");
     ensure!(second > first, "{more}");
-    wait::until(
-        "the first is live in the second revision",
-        WAIT_TIMEOUT,
-        || async {
-            let base = policy(cluster, "base").await?;
-            ensure!(revision(&base, "/status/revision") == second, "{base}");
-            Ok(())
-        },
-    )
+    wait::until("the first is live in the second revision", WAIT_TIMEOUT, || async {
+        let base = policy(cluster, "base").await?;
+        ensure!(revision(&base, "/status/revision") == second, "{base}");
+        Ok(())
+    })
     .await?;
 
     // Two RelayPolicies define the same domain. Each names the other, and nothing is applied.
@@ -137,27 +120,16 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     for name in ["more", "rival"] {
         let (_, message) = until(cluster, name, "Conflict", "True").await?;
         let other = if name == "more" { "rival" } else { "more" };
-        ensure!(
-            message.contains(other) && message.contains("Domain/more.example"),
-            "{name}: {message}"
-        );
+        ensure!(message.contains(other) && message.contains("Domain/more.example"), "{name}: {message}");
     }
     let (_, message) = until(cluster, "base", "Synced", "False").await?;
-    ensure!(
-        message.contains("more") && message.contains("rival"),
-        "{message}"
-    );
+    ensure!(message.contains("more") && message.contains("rival"), "{message}");
     let object = mail::until(cluster, "PolicySynced", "False", WAIT_TIMEOUT).await?;
-    ensure!(
-        revision(&object, "/status/policyRevision") == second,
-        "{object}"
-    );
+    ensure!(revision(&object, "/status/policyRevision") == second, "{object}");
     ensure!(live(admin).await?.len() == 4, "something was applied");
 
     // Deleting one of them resolves the conflict.
-    cluster
-        .kubectl(&["delete", "relaypolicy", "rival", "--namespace", NAMESPACE])
-        .await?;
+    cluster.kubectl(&["delete", "relaypolicy", "rival", "--namespace", NAMESPACE]).await?;
     mail::until(cluster, "PolicySynced", "True", PROMPT_TIMEOUT).await?;
     until(cluster, "more", "Conflict", "False").await?;
     until(cluster, "base", "Synced", "True").await?;
@@ -167,25 +139,12 @@ async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
     cluster.apply(&[mail::policy("wrong", &wrong)]).await?;
     let (_, message) = until(cluster, "wrong", "Valid", "False").await?;
     ensure!(message.contains("delays"), "{message}");
-    cluster
-        .kubectl(&[
-            "delete",
-            "relaypolicy",
-            "wrong",
-            "more",
-            "--namespace",
-            NAMESPACE,
-        ])
-        .await?;
-    wait::until(
-        "what was taken out is not live any more",
-        WAIT_TIMEOUT,
-        || async {
-            let names = live(admin).await?;
-            ensure!(names == before, "{names:?}");
-            Ok(())
-        },
-    )
+    cluster.kubectl(&["delete", "relaypolicy", "wrong", "more", "--namespace", NAMESPACE]).await?;
+    wait::until("what was taken out is not live any more", WAIT_TIMEOUT, || async {
+        let names = live(admin).await?;
+        ensure!(names == before, "{names:?}");
+        Ok(())
+    })
     .await
 }
 
@@ -217,14 +176,8 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
     let object = mail::settled(&cluster, START_TIMEOUT).await?;
     println!("settled after {:.1} s", began.elapsed().as_secs_f32());
     ensure!(text(&object, "/status/membersReady") == "3/3", "{object}");
-    ensure!(
-        text(&object, "/status/version") == "sealane:one",
-        "{object}"
-    );
-    ensure!(
-        object.pointer("/status/founded") == Some(&json!(true)),
-        "{object}"
-    );
+    ensure!(text(&object, "/status/version") == "sealane:one", "{object}");
+    ensure!(object.pointer("/status/founded") == Some(&json!(true)), "{object}");
 
     let ledger = Arc::new(Ledger::default());
     load::run(Load::new(mail::targets(&kubelet)?, 6).messages(60), &ledger).await;
@@ -234,22 +187,10 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
 
     certificates(&cluster, &kubelet, &sink).await?;
 
-    let printed_text = cluster
-        .helm(&[
-            "test",
-            mail::NAME,
-            "--namespace",
-            NAMESPACE,
-            "--timeout",
-            "3m",
-        ])
-        .await?;
+    let printed_text = cluster.helm(&["test", mail::NAME, "--namespace", NAMESPACE, "--timeout", "3m"]).await?;
     ensure!(printed_text.contains("Succeeded"), "{printed_text}");
     wait::until("what the test made is gone", WAIT_TIMEOUT, || async {
-        let left = cluster
-            .api
-            .find(&format!("{POLICIES}/mail-sealane-test"))
-            .await?;
+        let left = cluster.api.find(&format!("{POLICIES}/mail-sealane-test")).await?;
         ensure!(left.is_none(), "{left:?}");
         Ok(())
     })

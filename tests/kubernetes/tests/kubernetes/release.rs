@@ -43,14 +43,7 @@ impl<'a> Release<'a> {
     }
 
     async fn helm(&self, command: &str, more: &[&str]) -> Result<String> {
-        let args = [
-            command,
-            self.name,
-            "-n",
-            NAMESPACE,
-            "--wait",
-            "--timeout=4m",
-        ];
+        let args = [command, self.name, "-n", NAMESPACE, "--wait", "--timeout=4m"];
         self.cluster.helm(&[&args, more].concat()).await
     }
 
@@ -97,10 +90,7 @@ async fn in_force(cluster: &Cluster, admin: &Admin, expected: &[&str]) -> Result
 }
 
 async fn soon_in_force(cluster: &Cluster, admin: &Admin, expected: &[&str]) -> Result<()> {
-    wait::until("the policy", WAIT_TIMEOUT, || {
-        in_force(cluster, admin, expected)
-    })
-    .await
+    wait::until("the policy", WAIT_TIMEOUT, || in_force(cluster, admin, expected)).await
 }
 
 /// Checks that Helm failed for `cause`, and did not wait for its timeout.
@@ -207,9 +197,7 @@ async fn older_chart_and_uninstall(cluster: &Cluster, admin: &Admin) -> Result<(
     fs::write(folder.join("templates/policies.yaml"), OLDER_TEMPLATE)?;
     let mut older = Release::of_policies(cluster, "apps")?;
     older.chart = folder.display().to_string();
-    cluster
-        .apply(&[mail::policy("own", &submitter("x"))])
-        .await?;
+    cluster.apply(&[mail::policy("own", &submitter("x"))]).await?;
     older.upgrade(entries(&["a", "b", "c"])).await?;
     older.upgrade(entries(&["a", "b"])).await?;
     in_force(cluster, admin, &["a", "b", "c", "x"]).await?;
@@ -223,9 +211,7 @@ async fn older_chart_and_uninstall(cluster: &Cluster, admin: &Admin) -> Result<(
 
     // The change of the hand-made RelayPolicy proves that the operator has looked again.
     release.helm("uninstall", &[]).await?;
-    cluster
-        .apply(&[mail::policy("own", &submitter("y"))])
-        .await?;
+    cluster.apply(&[mail::policy("own", &submitter("y"))]).await?;
     soon_in_force(cluster, admin, &["a", "d", "y"]).await
 }
 
@@ -236,10 +222,7 @@ async fn deleted_and_applied_at_once(release: &Release<'_>, admin: &Admin) -> Re
     kubectl(cluster, "delete relaycluster mail").await?;
     release.upgrade(entries(&["b"])).await?;
     let after = cluster.api.get(PATH).await?;
-    ensure!(
-        before["status"]["clusterId"] == after["status"]["clusterId"],
-        "{after}"
-    );
+    ensure!(before["status"]["clusterId"] == after["status"]["clusterId"], "{after}");
     in_force(cluster, admin, &["a", "b", "d", "y"]).await
 }
 
@@ -270,11 +253,7 @@ async fn older_crds(release: &mut Release<'_>, admin: &Admin) -> Result<()> {
 /// Deletes the RelayCluster without an operator. A finalizer stands in for a relay's long drain.
 async fn relays_stop_first(cluster: &Cluster) -> Result<()> {
     let relays = "get pod -o name -l app.kubernetes.io/component=relay-node";
-    let pods = kubectl(
-        cluster,
-        &format!("{relays} --sort-by=.metadata.creationTimestamp"),
-    )
-    .await?;
+    let pods = kubectl(cluster, &format!("{relays} --sort-by=.metadata.creationTimestamp")).await?;
     let pod = pods.lines().last().context("no relay pod")?;
     let finalizers = |list: Value| {
         let patch = json!({ "metadata": { "finalizers": list } });
@@ -282,11 +261,7 @@ async fn relays_stop_first(cluster: &Cluster) -> Result<()> {
     };
     kubectl(cluster, &finalizers(json!(["test.sealane.io/drain"]))).await?;
     kubectl(cluster, "delete relaycluster mail --timeout=2m").await?;
-    kubectl(
-        cluster,
-        "delete pvc,secret -l sealane.io/cluster=mail --wait=false",
-    )
-    .await?;
+    kubectl(cluster, "delete pvc,secret -l sealane.io/cluster=mail --wait=false").await?;
     let stopped = "--for=jsonpath={.metadata.deletionGracePeriodSeconds}=0";
     kubectl(cluster, &format!("wait {pod} {stopped} --timeout=2m")).await?;
     let needed = "statefulset/mail-control service/mail-control networkpolicy/mail-relay pvc/data-mail-control-0";

@@ -42,31 +42,13 @@ fn merge(into: &mut Value, patch: &Value) {
 /// Returns invalid specs, each with the words that its error must contain.
 fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
     vec![
-        (
-            json!({ "relay": { "hostname": "localhost" } }),
-            &["relay.hostname", "fully qualified"],
-        ),
-        (
-            json!({ "relay": { "hostname": "mx.example.org." } }),
-            &["relay.hostname", "without a dot at the end"],
-        ),
-        (
-            json!({ "relay": { "hostname": null } }),
-            &["spec.relay", "required field \"hostname\""],
-        ),
-        (
-            json!({ "relay": { "certificate": null } }),
-            &["spec.relay", "required field \"certificate\""],
-        ),
-        (
-            json!({ "restore": { "backup": "a.sealane" } }),
-            &["restore", "either claimName or s3"],
-        ),
+        (json!({ "relay": { "hostname": "localhost" } }), &["relay.hostname", "fully qualified"]),
+        (json!({ "relay": { "hostname": "mx.example.org." } }), &["relay.hostname", "without a dot at the end"]),
+        (json!({ "relay": { "hostname": null } }), &["spec.relay", "required field \"hostname\""]),
+        (json!({ "relay": { "certificate": null } }), &["spec.relay", "required field \"certificate\""]),
+        (json!({ "restore": { "backup": "a.sealane" } }), &["restore", "either claimName or s3"]),
         (json!({ "image": "" }), &["spec.image"]),
-        (
-            json!({ "imagePullPolicy": "Sometimes" }),
-            &["imagePullPolicy", "Unsupported value"],
-        ),
+        (json!({ "imagePullPolicy": "Sometimes" }), &["imagePullPolicy", "Unsupported value"]),
         (json!({ "relay": { "replicas": -1 } }), &["relay.replicas"]),
         (json!({ "relay": { "replicas": 501 } }), &["relay.replicas"]),
         (
@@ -75,12 +57,7 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
         ),
         (
             json!({ "relay": { "expose": { "clientAddress": "Lost" } } }),
-            &[
-                "clientAddress",
-                "SPF",
-                "open relay",
-                "turn listeners.mx off",
-            ],
+            &["clientAddress", "SPF", "open relay", "turn listeners.mx off"],
         ),
         (
             json!({ "relay": { "expose": { "clientAddress": "ProxyProtocol" } } }),
@@ -88,10 +65,7 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
         ),
         (
             json!({ "relay": { "expose": { "proxyProtocolFrom": ["10.0.0.0/8"] } } }),
-            &[
-                "proxyProtocolFrom",
-                "only used with clientAddress ProxyProtocol",
-            ],
+            &["proxyProtocolFrom", "only used with clientAddress ProxyProtocol"],
         ),
         (
             json!({ "relay": { "expose": { "clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.300/8"] } } }),
@@ -125,35 +99,14 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
             json!({ "relay": { "expose": { "type": "HostPort" }, "autoscaling": { "maxReplicas": 4 } } }),
             &["autoscaling", "HostPort"],
         ),
-        (
-            json!({ "relay": { "bodyBudget": "plenty" } }),
-            &["bodyBudget", "256MiB"],
-        ),
+        (json!({ "relay": { "bodyBudget": "plenty" } }), &["bodyBudget", "256MiB"]),
         (json!({ "relay": { "drainSeconds": 4 } }), &["drainSeconds"]),
-        (
-            json!({ "controlPlane": { "replicas": 2, "copies": 1 } }),
-            &["controlPlane.replicas", "1, or 3 to 7"],
-        ),
-        (
-            json!({ "controlPlane": { "copies": 2 } }),
-            &["controlPlane.copies", "1, 3 or 5"],
-        ),
-        (
-            json!({ "controlPlane": { "replicas": 1, "copies": 3 } }),
-            &["copies", "a node of its own"],
-        ),
-        (
-            json!({ "controlPlane": { "shards": 65 } }),
-            &["controlPlane.shards"],
-        ),
-        (
-            json!({ "controlPlane": { "storage": { "size": "much" } } }),
-            &["storage.size", "10Gi"],
-        ),
-        (
-            json!({ "certificates": { "issuer": "CertManager" } }),
-            &["certManager", "issuerRef"],
-        ),
+        (json!({ "controlPlane": { "replicas": 2, "copies": 1 } }), &["controlPlane.replicas", "1, or 3 to 7"]),
+        (json!({ "controlPlane": { "copies": 2 } }), &["controlPlane.copies", "1, 3 or 5"]),
+        (json!({ "controlPlane": { "replicas": 1, "copies": 3 } }), &["copies", "a node of its own"]),
+        (json!({ "controlPlane": { "shards": 65 } }), &["controlPlane.shards"]),
+        (json!({ "controlPlane": { "storage": { "size": "much" } } }), &["storage.size", "10Gi"]),
+        (json!({ "certificates": { "issuer": "CertManager" } }), &["certManager", "issuerRef"]),
         (
             json!({ "certificates": { "certManager": { "issuerRef": { "name": "a" } } } }),
             &["certManager", "only used with issuer CertManager"],
@@ -162,22 +115,10 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
             json!({ "certificates": { "validityHours": 8760, "caValidityHours": 8760 } }),
             &["caValidityHours", "three times"],
         ),
-        (
-            json!({ "telemetry": { "otlpEndpoint": "collector" } }),
-            &["otlpEndpoint", "http://host:4317"],
-        ),
-        (
-            json!({ "telemetry": { "sampleRatio": 10 } }),
-            &["sampleRatio", "less than or equal to 1"],
-        ),
-        (
-            json!({ "controlPlane": { "storage": { "size": "500M" } } }),
-            &["storage.size", "at least 1Gi"],
-        ),
-        (
-            json!({ "telemetry": { "logFormat": "xml" } }),
-            &["logFormat", "Unsupported value"],
-        ),
+        (json!({ "telemetry": { "otlpEndpoint": "collector" } }), &["otlpEndpoint", "http://host:4317"]),
+        (json!({ "telemetry": { "sampleRatio": 10 } }), &["sampleRatio", "less than or equal to 1"]),
+        (json!({ "controlPlane": { "storage": { "size": "500M" } } }), &["storage.size", "at least 1Gi"]),
+        (json!({ "telemetry": { "logFormat": "xml" } }), &["logFormat", "Unsupported value"]),
         (json!({ "relays": 3 }), &["unknown field", "relays"]),
     ]
 }
@@ -185,10 +126,7 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
 fn wrong_policies() -> Vec<(Value, &'static [&'static str])> {
     vec![
         (json!([{ "kind": "Domain" }]), &["name", "Required"]),
-        (
-            json!([{ "kind": "Route", "name": "a" }]),
-            &["kind", "Unsupported value", "Destination"],
-        ),
+        (json!([{ "kind": "Route", "name": "a" }]), &["kind", "Unsupported value", "Destination"]),
         (
             json!([{ "kind": "Submitter", "name": "a", "password": "secret", "senders": ["*"] }]),
             &["password", "takes no password", "passwordVerifierSecretRef"],
@@ -220,18 +158,10 @@ fn wrong_policies() -> Vec<(Value, &'static [&'static str])> {
 }
 
 async fn refused(cluster: &Cluster, object: Value, words: &[&str]) -> Result<()> {
-    let answer = cluster
-        .apply_with(std::slice::from_ref(&object), &["--validate=strict"])
-        .await;
-    let printed_text = answer
-        .err()
-        .with_context(|| format!("it was taken: {object}"))?
-        .to_string();
+    let answer = cluster.apply_with(std::slice::from_ref(&object), &["--validate=strict"]).await;
+    let printed_text = answer.err().with_context(|| format!("it was taken: {object}"))?.to_string();
     for word in words {
-        ensure!(
-            printed_text.contains(word),
-            "no {word:?} in: {printed_text}\nfor {object}"
-        );
+        ensure!(printed_text.contains(word), "no {word:?} in: {printed_text}\nfor {object}");
     }
     Ok(())
 }
@@ -262,68 +192,28 @@ async fn takes_the_manual(cluster: &Cluster) -> Result<()> {
     for policy in &policies {
         let path = format!("{all}/{}", text(policy, "/metadata/name"));
         let stored = cluster.api.get(&path).await?;
-        ensure!(
-            stored["spec"]["documents"] == policy["spec"]["documents"],
-            "{stored}"
-        );
-        (cluster
-            .api
-            .delete_now(&path, text(&stored, "/metadata/uid")))
-        .await?;
+        ensure!(stored["spec"]["documents"] == policy["spec"]["documents"], "{stored}");
+        (cluster.api.delete_now(&path, text(&stored, "/metadata/uid"))).await?;
     }
     Ok(())
 }
 
 async fn explained(cluster: &Cluster) -> Result<()> {
     for (path, words) in [
-        (
-            "relaycluster",
-            &[
-                "KIND:",
-                "RelayCluster",
-                "A mail relay",
-                "one disruptive step at a time",
-            ][..],
-        ),
-        (
-            "relaycluster.spec",
-            &[
-                "image",
-                "-required-",
-                "controlPlane",
-                "The control plane, which stores the queue",
-            ],
-        ),
-        (
-            "relaycluster.spec.relay.expose.clientAddress",
-            &["ENUM:", "ProxyProtocol", "externalTrafficPolicy: Local"],
-        ),
-        (
-            "relaycluster.spec.controlPlane.copies",
-            &["With 3, the cluster keeps working when one node is lost"],
-        ),
+        ("relaycluster", &["KIND:", "RelayCluster", "A mail relay", "one disruptive step at a time"][..]),
+        ("relaycluster.spec", &["image", "-required-", "controlPlane", "The control plane, which stores the queue"]),
+        ("relaycluster.spec.relay.expose.clientAddress", &["ENUM:", "ProxyProtocol", "externalTrafficPolicy: Local"]),
+        ("relaycluster.spec.controlPlane.copies", &["With 3, the cluster keeps working when one node is lost"]),
         ("relaycluster.status.conditions", &["QuorumHealthy"]),
         ("slc.status.members", &["Raft node id"]),
-        (
-            "relaypolicy.spec.documents",
-            &[
-                "passwordVerifierSecretRef",
-                "retry {delays, lifetime, tlsLifetime}",
-            ],
-        ),
+        ("relaypolicy.spec.documents", &["passwordVerifierSecretRef", "retry {delays, lifetime, tlsLifetime}"]),
         ("slp.spec.order", &["no policy overrides another"]),
     ] {
         // kubectl wraps its output, so normalize the white space.
         let printed_text = cluster.kubectl(&["explain", path]).await?;
-        let printed_text = printed_text
-            .split_whitespace()
-            .collect::<Vec<_>>()
-            .join(" ");
+        let printed_text = printed_text.split_whitespace().collect::<Vec<_>>().join(" ");
         for word in words {
-            ensure!(
-                printed_text.contains(word),
-                "kubectl explain {path}: no {word:?} in: {printed_text}"
-            );
+            ensure!(printed_text.contains(word), "kubectl explain {path}: no {word:?} in: {printed_text}");
         }
     }
     Ok(())
@@ -332,14 +222,8 @@ async fn explained(cluster: &Cluster) -> Result<()> {
 /// Checks that immutable fields cannot be changed.
 async fn immutable(cluster: &Cluster) -> Result<()> {
     for (change, words) in [
-        (
-            json!({ "controlPlane": { "shards": 16 } }),
-            &["shards", "restore a backup"][..],
-        ),
-        (
-            json!({ "controlPlane": { "copies": 1 } }),
-            &["copies", "not lowered", "restore a backup"],
-        ),
+        (json!({ "controlPlane": { "shards": 16 } }), &["shards", "restore a backup"][..]),
+        (json!({ "controlPlane": { "copies": 1 } }), &["copies", "not lowered", "restore a backup"]),
         (
             json!({ "controlPlane": { "storage": { "storageClassName": "fast" } } }),
             &["storageClassName", "cannot change their class"],
@@ -362,89 +246,33 @@ async fn immutable(cluster: &Cluster) -> Result<()> {
 
 async fn scaled(cluster: &Cluster) -> Result<()> {
     let before = cluster.api.get(PATH).await?;
-    ensure!(
-        before["status"]["observedGeneration"] == -1,
-        "kstatus would call it ready without an operator: {before}"
-    );
+    ensure!(before["status"]["observedGeneration"] == -1, "kstatus would call it ready without an operator: {before}");
     let replicas = |object: &Value| object.pointer("/spec/relay/replicas").cloned();
-    ensure!(
-        replicas(&before) == Some(json!(2)),
-        "the default is stored: {before}"
-    );
-    cluster
-        .kubectl(&[
-            "scale",
-            "relaycluster/mail",
-            "--replicas=5",
-            "--namespace",
-            NAMESPACE,
-        ])
-        .await?;
+    ensure!(replicas(&before) == Some(json!(2)), "the default is stored: {before}");
+    cluster.kubectl(&["scale", "relaycluster/mail", "--replicas=5", "--namespace", NAMESPACE]).await?;
     let after = cluster.api.get(PATH).await?;
     ensure!(replicas(&after) == Some(json!(5)), "{after}");
     // What an autoscaler reads.
-    let status =
-        json!({ "status": { "replicas": 4, "selector": "app.kubernetes.io/instance=mail" } });
-    cluster
-        .api
-        .merge(&format!("{PATH}/status"), &status)
-        .await?;
+    let status = json!({ "status": { "replicas": 4, "selector": "app.kubernetes.io/instance=mail" } });
+    cluster.api.merge(&format!("{PATH}/status"), &status).await?;
     let scale = cluster.api.get(&format!("{PATH}/scale")).await?;
-    ensure!(
-        scale.pointer("/spec/replicas") == Some(&json!(5)),
-        "{scale}"
-    );
-    ensure!(
-        scale.pointer("/status/replicas") == Some(&json!(4)),
-        "{scale}"
-    );
-    ensure!(
-        text(&scale, "/status/selector") == "app.kubernetes.io/instance=mail",
-        "{scale}"
-    );
+    ensure!(scale.pointer("/spec/replicas") == Some(&json!(5)), "{scale}");
+    ensure!(scale.pointer("/status/replicas") == Some(&json!(4)), "{scale}");
+    ensure!(text(&scale, "/status/selector") == "app.kubernetes.io/instance=mail", "{scale}");
     cluster
-        .kubectl(&[
-            "autoscale",
-            "relaycluster/mail",
-            "--min=2",
-            "--max=9",
-            "--cpu=60%",
-            "--namespace",
-            NAMESPACE,
-        ])
+        .kubectl(&["autoscale", "relaycluster/mail", "--min=2", "--max=9", "--cpu=60%", "--namespace", NAMESPACE])
         .await?;
     Ok(())
 }
 
 async fn listed(cluster: &Cluster) -> Result<()> {
-    let wide = cluster
-        .kubectl(&["get", "slc", "--namespace", NAMESPACE, "-o", "wide"])
-        .await?;
-    let heads = [
-        "NAME", "RELAYS", "READY", "MEMBERS", "QUORUM", "WAITING", "POLICY", "AGE", "IMAGE", "STEP",
-    ];
-    let found: Vec<&str> = wide
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .split_whitespace()
-        .collect();
+    let wide = cluster.kubectl(&["get", "slc", "--namespace", NAMESPACE, "-o", "wide"]).await?;
+    let heads = ["NAME", "RELAYS", "READY", "MEMBERS", "QUORUM", "WAITING", "POLICY", "AGE", "IMAGE", "STEP"];
+    let found: Vec<&str> = wide.lines().next().unwrap_or_default().split_whitespace().collect();
     ensure!(found == heads, "{wide}");
-    let all = cluster
-        .kubectl(&["get", "sealane", "--namespace", NAMESPACE])
-        .await?;
-    ensure!(
-        all.contains("relaycluster.sealane.io/mail") && all.contains("relaypolicy.sealane.io/base"),
-        "{all}"
-    );
-    let of_mail = [
-        "get",
-        "slp",
-        "--namespace",
-        NAMESPACE,
-        "--field-selector",
-        "spec.clusterRef.name=mail",
-    ];
+    let all = cluster.kubectl(&["get", "sealane", "--namespace", NAMESPACE]).await?;
+    ensure!(all.contains("relaycluster.sealane.io/mail") && all.contains("relaypolicy.sealane.io/base"), "{all}");
+    let of_mail = ["get", "slp", "--namespace", NAMESPACE, "--field-selector", "spec.clusterRef.name=mail"];
     let of_mail = cluster.kubectl(&of_mail).await?;
     ensure!(of_mail.contains("base"), "{of_mail}");
     Ok(())
@@ -455,28 +283,20 @@ async fn listed(cluster: &Cluster) -> Result<()> {
 async fn resources_explain_refuse_and_scale_as_promised() -> Result<()> {
     let cluster = Cluster::start().await?;
     let crds = assets::chart()?.join("crds").display().to_string();
-    let printed_text = cluster
-        .kubectl(&["apply", "--server-side", "-f", &crds])
-        .await?;
+    let printed_text = cluster.kubectl(&["apply", "--server-side", "-f", &crds]).await?;
     ensure!(!printed_text.contains("Warning"), "{printed_text}");
     cluster.wait_for_crds().await?;
     cluster.namespace(NAMESPACE).await?;
     // A CRD becomes Established before the API server publishes its schema.
-    wait::until("the schema is published", Duration::from_secs(60), || {
-        cluster.kubectl(&["explain", "relaycluster"])
-    })
-    .await?;
+    wait::until("the schema is published", Duration::from_secs(60), || cluster.kubectl(&["explain", "relaycluster"]))
+        .await?;
     explained(&cluster).await?;
     takes_the_manual(&cluster).await?;
 
     for (change, words) in wrong_clusters() {
         refused(&cluster, cluster_with(&change), words).await?;
     }
-    for name in [
-        "Mail",
-        "9mail",
-        "a-name-that-is-longer-than-forty-characters",
-    ] {
+    for name in ["Mail", "9mail", "a-name-that-is-longer-than-forty-characters"] {
         let mut object = cluster_with(&json!({}));
         object["metadata"]["name"] = json!(name);
         refused(&cluster, object, &["name"]).await?;
@@ -486,9 +306,7 @@ async fn resources_explain_refuse_and_scale_as_promised() -> Result<()> {
     }
 
     let policy = mail::documents(([127, 0, 0, 1], 25).into());
-    cluster
-        .apply(&[cluster_with(&json!({})), mail::policy("base", &policy)])
-        .await?;
+    cluster.apply(&[cluster_with(&json!({})), mail::policy("base", &policy)]).await?;
     scaled(&cluster).await?;
     listed(&cluster).await?;
     immutable(&cluster).await?;

@@ -18,18 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 const RELAYS: &str = "/apis/apps/v1/namespaces/mail/deployments/mail-relay";
 
 /// Installs a cluster whose next hop is down, queues mail, and makes a backup. Returns its values.
-async fn back_up_queue(
-    cluster: &Cluster,
-    kubelet: &Kubelet,
-    ledger: &Arc<Ledger>,
-) -> Result<Value> {
-    let passphrases = [
-        ("right", "correct horse battery staple"),
-        ("wrong", "another long passphrase"),
-    ];
-    cluster
-        .apply(&[mail::secret("keys", "Opaque", &passphrases)])
-        .await?;
+async fn back_up_queue(cluster: &Cluster, kubelet: &Kubelet, ledger: &Arc<Ledger>) -> Result<Value> {
+    let passphrases = [("right", "correct horse battery staple"), ("wrong", "another long passphrase")];
+    cluster.apply(&[mail::secret("keys", "Opaque", &passphrases)]).await?;
     let mut values = mail::values(kubelet, Some(ports::free()?))?;
     let documents = values["policies"][0]["documents"].as_array_mut();
     let documents = documents.context("documents")?;
@@ -52,12 +43,8 @@ async fn back_up_queue(
 
 /// Deletes the RelayCluster, and waits until its pods are gone.
 async fn delete(cluster: &Cluster) -> Result<()> {
-    cluster
-        .kubectl(&["-n", NAMESPACE, "delete", "relaycluster", NAME])
-        .await?;
-    cluster
-        .kubectl(&["-n", NAMESPACE, "delete", "job", "last"])
-        .await?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "relaycluster", NAME]).await?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "job", "last"]).await?;
     wait::until("the pods are gone", TIMEOUT, || async {
         let pods = "/api/v1/namespaces/mail/pods?labelSelector=sealane.io/cluster";
         ensure!(cluster.api.list(pods).await?.is_empty());
@@ -68,14 +55,8 @@ async fn delete(cluster: &Cluster) -> Result<()> {
 
 /// Checks that a wrong passphrase stalls the cluster before anything uses it.
 async fn fails_visibly(cluster: &Cluster) -> Result<()> {
-    let (job, no_retry) = (
-        format!("{JOBS}/mail-restore"),
-        json!({ "spec": { "backoffLimit": 0 } }),
-    );
-    wait::until("the Job exists", TIMEOUT, || {
-        cluster.api.merge(&job, &no_retry)
-    })
-    .await?;
+    let (job, no_retry) = (format!("{JOBS}/mail-restore"), json!({ "spec": { "backoffLimit": 0 } }));
+    wait::until("the Job exists", TIMEOUT, || cluster.api.merge(&job, &no_retry)).await?;
     let object = mail::until(cluster, "Stalled", "True", TIMEOUT).await?;
     let (status, reason, message) = condition(&object, "Ready").context("Ready")?;
     ensure!(status == "False" && reason == "RestoreFailed", "{object}");
@@ -89,8 +70,7 @@ async fn fails_visibly(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kubernetes: make test-k8s"]
-async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_corrected() -> Result<()>
-{
+async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_corrected() -> Result<()> {
     let cluster = Cluster::start().await?;
     let kubelet = Kubelet::start(&cluster, Scope::Everything)?;
     mail::prepare(&cluster).await?;
@@ -99,9 +79,7 @@ async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_correc
     let mut values = back_up_queue(&cluster, &kubelet, &ledger).await?;
     delete(&cluster).await?;
     let ours = "--selector=sealane.io/cluster=mail";
-    cluster
-        .kubectl(&["-n", NAMESPACE, "delete", "pvc,secret", ours])
-        .await?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "pvc,secret", ours]).await?;
 
     let file = backup::backups(&folder)?.pop().context("a backup")?;
     let name = file.file_name().context("its name")?.to_string_lossy();
@@ -109,9 +87,7 @@ async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_correc
     values["policies"][0]["documents"] = mail::documents(sink.address());
     let policies = std::mem::replace(&mut values["policies"], json!([]));
     let of_chart = "--selector=helm.sh/chart";
-    cluster
-        .kubectl(&["-n", NAMESPACE, "delete", "relaypolicy,configmap", of_chart])
-        .await?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "relaypolicy,configmap", of_chart]).await?;
     values["cluster"]["spec"]["restore"] = json!({
         "backup": name, "claimName": "backups", "hold": "not checked yet",
         "passphraseSecretRef": { "name": "keys", "key": "wrong" },
@@ -122,10 +98,7 @@ async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_correc
     values["cluster"]["spec"]["restore"]["passphraseSecretRef"]["key"] = json!("right");
     mail::install(&cluster, &values).await?;
     let object = mail::until(&cluster, "Ready", "True", TIMEOUT).await?;
-    ensure!(
-        text(&object, "/status/restore/phase") == "Completed",
-        "{object}"
-    );
+    ensure!(text(&object, "/status/restore/phase") == "Completed", "{object}");
     let key = mail::secret_value(&cluster, "mail-restore-identity", "tls.key").await?;
     ensure!(key.is_empty(), "the Job's identity outlives it");
     cluster.api.get(CRON_JOB).await?;
@@ -133,19 +106,13 @@ async fn a_declared_restore_brings_back_the_queue_after_its_passphrase_is_correc
     // The release has no entries, so the Submitters are gone, but the queued mail keeps its route.
     let admin = Admin::new(&cluster, &kubelet).await?;
     let policy = admin.json(&["policy", "get"]).await?.to_string();
-    ensure!(
-        policy.contains("route") && !policy.contains("Submitter"),
-        "{policy}"
-    );
+    ensure!(policy.contains("route") && !policy.contains("Submitter"), "{policy}");
 
     values["policies"] = policies;
     mail::install(&cluster, &values).await?;
     mail::until(&cluster, "PolicySynced", "True", TIMEOUT).await?;
     let policy = admin.json(&["policy", "get"]).await?.to_string();
-    ensure!(
-        policy.contains("Submitter") && !policy.contains("dismissed"),
-        "{policy}"
-    );
+    ensure!(policy.contains("Submitter") && !policy.contains("dismissed"), "{policy}");
     let queue = admin.json(&["queue", "list"]).await?.to_string();
     ensure!(queue.contains("not checked yet"), "{queue}");
     admin.json(&["queue", "release", "--recovered"]).await?;

@@ -38,9 +38,7 @@ async fn a_lost_volume_key_blocks_restarts_until_a_rotation_rescues_the_volume()
     mail::until(&cluster, "VolumeKeyReady", "True", TIMEOUT).await?;
     let before = pod_uid(&cluster).await?;
 
-    cluster
-        .kubectl(&["-n", NAMESPACE, "delete", "secret", SECRET])
-        .await?;
+    cluster.kubectl(&["-n", NAMESPACE, "delete", "secret", SECRET]).await?;
     ensure!(reason(&cluster, "VolumeKeyReady", "False").await? == "Missing");
     let other = mail::secret(SECRET, "Opaque", &[("keys", &"ab".repeat(32))]);
     cluster.apply(&[other]).await?;
@@ -63,10 +61,7 @@ async fn a_lost_volume_key_blocks_restarts_until_a_rotation_rescues_the_volume()
     })
     .await?;
     mail::until(&cluster, "Ready", "True", TIMEOUT).await?;
-    ensure!(
-        pod_uid(&cluster).await? != before,
-        "Ready before the restart"
-    );
+    ensure!(pod_uid(&cluster).await? != before, "Ready before the restart");
     kubelet.stop().await;
     cluster.pass()
 }

@@ -42,13 +42,9 @@ impl SimEngine {
     /// Until then, a restart may replace that key.
     fn unlock_for(&self, changes: &[Change]) -> Result<(), StoreError> {
         let decoder = self.disk.lock().decoder.clone();
-        let needs_key =
-            |c: &Change| matches!(c, Change::Put(_, _, value) if decoder.needs_key(value));
+        let needs_key = |c: &Change| matches!(c, Change::Put(_, _, value) if decoder.needs_key(value));
         if changes.iter().any(needs_key) {
-            let files = SimFiles {
-                disk: self.disk.clone(),
-                generation: self.generation,
-            };
+            let files = SimFiles { disk: self.disk.clone(), generation: self.generation };
             let decoder = Decoder::unlock(Arc::new(files), wrapping_keys())?;
             self.disk.lock().decoder = decoder;
         }
@@ -56,11 +52,7 @@ impl SimEngine {
     }
 }
 
-fn scan(
-    rows: Option<&BTreeMap<Vec<u8>, Bytes>>,
-    range: &Range<'_>,
-    limit: usize,
-) -> Vec<(Vec<u8>, Bytes)> {
+fn scan(rows: Option<&BTreeMap<Vec<u8>, Bytes>>, range: &Range<'_>, limit: usize) -> Vec<(Vec<u8>, Bytes)> {
     if range.from >= range.to {
         return Vec::new();
     }
@@ -92,10 +84,7 @@ impl Reads for SimEngine {
             let page = {
                 let v = self.disk.lock();
                 v.alive(self.generation)?;
-                let rest = Range {
-                    from: &from,
-                    ..range.clone()
-                };
+                let rest = Range { from: &from, ..range.clone() };
                 scan(v.live.get(range.family), &rest, PAGE)
             };
             let Some((last, _)) = page.last() else {
@@ -122,11 +111,7 @@ impl Engine for SimEngine {
     }
 
     fn batch(&self) -> Box<dyn Batch + '_> {
-        Box::new(SimBatch {
-            engine: self,
-            changes: Vec::new(),
-            bytes: 0,
-        })
+        Box::new(SimBatch { engine: self, changes: Vec::new(), bytes: 0 })
     }
 
     fn flush(&self) -> Result<(), StoreError> {
@@ -239,8 +224,7 @@ impl Batch for SimBatch<'_> {
                 return Err(io("no space left on device (simulated)"));
             }
             let stall = v.faults.stall;
-            if when_stalled == WhenStalled::Return && stall > 0 && v.rng.random_range(0..stall) == 0
-            {
+            if when_stalled == WhenStalled::Return && stall > 0 && v.rng.random_range(0..stall) == 0 {
                 v.counts.stalls += 1;
                 return Ok(Written::Stalled);
             }

@@ -3,8 +3,7 @@ use super::*;
 use bytes::Bytes;
 use sealane_state_machine::{ReadTables, Table, WriteTables};
 use sealane_store::{
-    Applied, Drive, Export, GroupStore, LogPosition, NodeIdentity, Options, StagedSnapshot, Store,
-    VoteRecord,
+    Applied, Drive, Export, GroupStore, LogPosition, NodeIdentity, Options, StagedSnapshot, Store, VoteRecord,
     engine::{Engine, WhenStalled, Written},
 };
 use sealane_types::GroupId;
@@ -29,28 +28,14 @@ pub(crate) fn open(disk: &Disk) -> Result<Store, StoreError> {
 
 /// Gives the volume a node identity, if it has none yet.
 pub(crate) fn belongs_to(store: &Store, node_id: u64) {
-    let identity = NodeIdentity {
-        cluster_id: "c".into(),
-        cluster_name: "n".into(),
-        node_id,
-        shards: 1,
-        replicas: 3,
-    };
+    let identity = NodeIdentity { cluster_id: "c".into(), cluster_name: "n".into(), node_id, shards: 1, replicas: 3 };
     store.set_identity(&identity).unwrap();
 }
 
 /// Returns the applied state of a group at log index 15.
 pub(crate) fn applied(membership: impl Into<Bytes>) -> Applied {
-    let at = |index| LogPosition {
-        term: 1,
-        node: 1,
-        index,
-    };
-    Applied {
-        last: Some(at(15)),
-        membership_at: Some(at(1)),
-        membership: membership.into(),
-    }
+    let at = |index| LogPosition { term: 1, node: 1, index };
+    Applied { last: Some(at(15)), membership_at: Some(at(1)), membership: membership.into() }
 }
 
 #[test]
@@ -148,11 +133,7 @@ fn a_snapshot_that_is_damaged_after_its_receipt_is_not_taken_for_a_state() {
 fn a_volume_whose_vote_is_damaged_is_refused_and_whoever_opened_it_would_be_noticed() {
     let disk = disk(1);
     let store = open(&disk).unwrap();
-    let vote = VoteRecord {
-        term: 1,
-        node: 2,
-        committed: false,
-    };
+    let vote = VoteRecord { term: 1, node: 2, committed: false };
     let done = Box::new(|_| ());
     store.group(GroupId(1)).save_vote(vote, done).unwrap();
     // Setting the identity also syncs the vote.

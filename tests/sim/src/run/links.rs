@@ -35,10 +35,7 @@ impl Simulation<'_> {
             self.until(time, |_| false)?;
         }
         self.outside.probes().trickle_to = None;
-        for (domain, limit) in [
-            ("late.example", DELIVERY_TIMEOUT),
-            ("early.example", BACKLOG_TIMEOUT),
-        ] {
+        for (domain, limit) in [("late.example", DELIVERY_TIMEOUT), ("early.example", BACKLOG_TIMEOUT)] {
             self.require(&what, limit, |s| s.check_delivered(domain))?;
         }
         firewall::clear();
@@ -54,8 +51,7 @@ impl Simulation<'_> {
         let leader = node::name(self.witness.leader(GroupId::META).unwrap_or(0));
         let nodes: Vec<String> = (0..self.plan.nodes).map(node::name).collect();
         let relays: Vec<String> = (0..self.plan.relays).map(relay::name).collect();
-        let others_than =
-            |node: &String| Vec::from_iter(nodes.iter().filter(|other| *other != node).cloned());
+        let others_than = |node: &String| Vec::from_iter(nodes.iter().filter(|other| *other != node).cloned());
         let mut links = Vec::new();
         match self.plan.seed % 4 {
             // Nobody can call the leader of group 0.
@@ -67,19 +63,11 @@ impl Simulation<'_> {
             2 => {
                 links.push((relay::name(0), leader.clone()));
                 for second in relays.iter().skip(1) {
-                    links.extend(
-                        others_than(&leader)
-                            .into_iter()
-                            .map(|node| (second.clone(), node)),
-                    );
+                    links.extend(others_than(&leader).into_iter().map(|node| (second.clone(), node)));
                 }
             }
             variant => {
-                let victim = if variant == 3 {
-                    leader
-                } else {
-                    node::name(rng.random_range(0..nodes.len()))
-                };
+                let victim = if variant == 3 { leader } else { node::name(rng.random_range(0..nodes.len())) };
                 for other in others_than(&victim) {
                     links.extend([(other.clone(), victim.clone()), (victim.clone(), other)]);
                 }

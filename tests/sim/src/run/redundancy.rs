@@ -21,9 +21,7 @@ impl Simulation<'_> {
         self.require("ageing", AGEING_TIMEOUT, |s| {
             young.retain(|(shard, before)| purged(s, *shard) <= *before);
             let mut probes = s.outside.probes();
-            probes
-                .messages
-                .extend(young.iter().map(|(shard, _)| (*shard, 1)));
+            probes.messages.extend(young.iter().map(|(shard, _)| (*shard, 1)));
             match young.first() {
                 Some((shard, _)) => Err(format!("shard {shard} has not purged its log")),
                 None => Ok(()),
@@ -55,9 +53,7 @@ impl Simulation<'_> {
             note!("{name} is killed in its turn");
             self.down(n, Death::Kill);
             self.probe_groups((n + 1) % self.hosts.len());
-            self.require(&format!("I12: without {name}"), FAILOVER_TIMEOUT, |s| {
-                s.outside.probes().check_done()
-            })?;
+            self.require(&format!("I12: without {name}"), FAILOVER_TIMEOUT, |s| s.outside.probes().check_done())?;
             self.up(n);
             let what = format!("I12: after the return of {name}");
             self.require(&what, IN_SYNC_TIMEOUT, Self::check_disks_in_sync)?;

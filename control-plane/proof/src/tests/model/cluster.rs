@@ -14,8 +14,8 @@ use sealane_types::GroupId;
 use sealane_wire::{
     gates,
     v1::{
-        self, LetterMailKind as Mail, LetterStep, LetterStepKind as Kind, PickupAction, PickupKind,
-        command::Op, command_reply::Result as Answer, pickup_op::Step, recipient_record::State,
+        self, LetterMailKind as Mail, LetterStep, LetterStepKind as Kind, PickupAction, PickupKind, command::Op,
+        command_reply::Result as Answer, pickup_op::Step, recipient_record::State,
     },
 };
 use std::sync::LazyLock;
@@ -49,9 +49,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new(way: Way) -> Self {
         let (mut cluster, version) = (Self::default(), gates::LETTERS);
-        cluster.apply(Op::RecordClusterVersion(v1::RecordClusterVersionOp {
-            version,
-        }));
+        cluster.apply(Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }));
         if way != Way::Pickup {
             cluster.apply(Op::OfferMessage(v1::OfferMessageOp {
                 message: QUEUED.id.clone(),
@@ -73,9 +71,7 @@ impl Cluster {
     pub(super) fn run(&mut self, event: Event, story: &Story) {
         self.hour = story.hour;
         match event {
-            Event::Announce(fate) if story.facts.has_notice() => {
-                self.report(self.result(Mail::Notice, fate))
-            }
+            Event::Announce(fate) if story.facts.has_notice() => self.report(self.result(Mail::Notice, fate)),
             Event::Announce(fate) => self.report(self.result(Mail::Offer, fate)),
             Event::Code(fate) => {
                 let is_mailed = self.visit(PickupAction::SendCode);
@@ -99,18 +95,11 @@ impl Cluster {
             Event::Release => self.report(Kind::Released.into()),
             Event::Withdraw => self.report(Kind::Withdrawn.into()),
             Event::Finish | Event::Deliver => self.report(Kind::Ended.into()),
-            Event::Restore => self.report(LetterStep {
-                backup_at_ms: at_ms(self.hour),
-                ..Kind::Restored.into()
-            }),
+            Event::Restore => self.report(LetterStep { backup_at_ms: at_ms(self.hour), ..Kind::Restored.into() }),
             Event::Reject => {
                 let LetterStep { reply, tls, .. } = self.result(Mail::Unspecified, Fate::Bounced);
                 let until_ms = at_ms(self.hour + LATEST_HOURS);
-                self.pickup(Step::Keep(Box::new(v1::PickupKeeping {
-                    until_ms,
-                    reply,
-                    tls,
-                })));
+                self.pickup(Step::Keep(Box::new(v1::PickupKeeping { until_ms, reply, tls })));
             }
             Event::Notify => self.register(PickupKind::Message),
             // Nobody tells the cluster that time has passed.
@@ -145,29 +134,14 @@ impl Cluster {
             let entry = evidence::entry(&settled.tables, *index).unwrap().unwrap();
             String::from_utf8(entry.to_vec()).unwrap()
         });
-        Some(fixture::receipt_of(
-            OFFER.clone(),
-            record.answer,
-            entries.collect(),
-        ))
+        Some(fixture::receipt_of(OFFER.clone(), record.answer, entries.collect()))
     }
 
     fn apply(&mut self, op: Op) -> Answer {
         self.index += 1;
-        let command = v1::Command {
-            now_ms: at_ms(self.hour),
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { now_ms: at_ms(self.hour), op: Some(op), ..Default::default() };
         let (header, effects) = (command.encode_to_vec(), &mut Vec::new());
-        let reply = sealane_state_machine::apply(
-            &mut self.tables,
-            GroupId::META,
-            self.index,
-            &header,
-            0,
-            effects,
-        );
+        let reply = sealane_state_machine::apply(&mut self.tables, GroupId::META, self.index, &header, 0, effects);
         reply.unwrap().result.unwrap()
     }
 

@@ -263,8 +263,7 @@ impl Story {
 
     fn note_mail(&mut self, mail: &str, fate: Fate) {
         self.note(&format!("{mail} {fate:?}").to_lowercase());
-        self.replies
-            .extend([None, Some("451"), Some("250"), Some("550")][fate as usize]);
+        self.replies.extend([None, Some("451"), Some("250"), Some("550")][fate as usize]);
     }
 
     fn announce(&mut self, fate: Fate) {
@@ -287,11 +286,7 @@ impl Story {
             return self.note("acceptance given");
         }
         (f.answer, f.left) = (Some(answer), None);
-        self.note(if answer == Accept {
-            "accepted"
-        } else {
-            "refused"
-        });
+        self.note(if answer == Accept { "accepted" } else { "refused" });
     }
 
     fn follow_acceptance(&mut self, event: Event) {

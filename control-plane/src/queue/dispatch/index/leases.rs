@@ -17,11 +17,7 @@ pub(crate) struct LeaseToRevoke {
 
 impl LeaseToRevoke {
     pub(crate) fn reference(&self) -> v1::LeaseRef {
-        v1::LeaseRef {
-            id: Bytes::copy_from_slice(self.id.as_bytes()),
-            epoch: self.epoch,
-            until_ms: self.until_ms,
-        }
+        v1::LeaseRef { id: Bytes::copy_from_slice(self.id.as_bytes()), epoch: self.epoch, until_ms: self.until_ms }
     }
 }
 
@@ -73,27 +69,15 @@ impl Index {
     }
 
     /// Records committed leases that end at `end`, so that their messages need not be reloaded.
-    pub(crate) fn granted(
-        &mut self,
-        group: GroupId,
-        items: &[WorkItem],
-        epoch: u64,
-        until_ms: u64,
-        end: u64,
-    ) {
+    pub(crate) fn granted(&mut self, group: GroupId, items: &[WorkItem], epoch: u64, until_ms: u64, end: u64) {
         for item in items {
             if let Some(shard) = self.shards.get_mut(&group) {
                 shard.pending.remove(&item.id);
-                let known = TrackedLease {
-                    epoch,
-                    until_ms,
-                    end,
-                };
+                let known = TrackedLease { epoch, until_ms, end };
                 shard.leases.entry(item.id).or_default().push(known);
                 // Do this only while the shard is indexed. For a dropped shard, nothing would ever
                 // remove the item.
-                self.scheduler
-                    .leased(item.id, &item.destination, epoch, end);
+                self.scheduler.leased(item.id, &item.destination, epoch, end);
             }
         }
     }
@@ -114,19 +98,12 @@ impl Index {
         max: usize,
     ) -> (BTreeMap<GroupId, Vec<LeaseToRevoke>>, Vec<MessageId>) {
         let mut leases: BTreeMap<GroupId, Vec<LeaseToRevoke>> = BTreeMap::new();
-        for l in self
-            .scheduler
-            .expired_leases(now_ms.saturating_sub(grace_ms), max)
-        {
+        for l in self.scheduler.expired_leases(now_ms.saturating_sub(grace_ms), max) {
             let group = l.id.shard().group();
             let known = self.shards.get(&group).and_then(|s| s.leases.get(&l.id));
             let known = known.and_then(|all| all.iter().find(|k| k.epoch == l.epoch));
             if let Some(k) = known {
-                leases.entry(group).or_default().push(LeaseToRevoke {
-                    id: l.id,
-                    epoch: l.epoch,
-                    until_ms: k.until_ms,
-                });
+                leases.entry(group).or_default().push(LeaseToRevoke { id: l.id, epoch: l.epoch, until_ms: k.until_ms });
             }
         }
         let messages = self.scheduler.expired_messages(now_ms, max);

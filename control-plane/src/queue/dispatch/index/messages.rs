@@ -34,15 +34,9 @@ impl Index {
                 continue;
             }
             match effect {
-                Effect::Leased {
-                    epoch, until_ms, ..
-                } => match shard.reserved.remove(&id) {
+                Effect::Leased { epoch, until_ms, .. } => match shard.reserved.remove(&id) {
                     Some(destination) => {
-                        let known = TrackedLease {
-                            epoch: *epoch,
-                            until_ms: *until_ms,
-                            end: lease_end,
-                        };
+                        let known = TrackedLease { epoch: *epoch, until_ms: *until_ms, end: lease_end };
                         shard.leases.insert(id, vec![known]);
                         self.scheduler.leased(id, &destination, *epoch, lease_end);
                     }
@@ -62,12 +56,7 @@ impl Index {
 
     /// Replaces a message's index entries with its stored state `m`, or removes them for `None`.
     /// Skips pending and reserved messages.
-    pub(crate) fn replace(
-        &mut self,
-        id: MessageId,
-        m: Option<&StoredMessage>,
-        at: &TimeContext<'_>,
-    ) {
+    pub(crate) fn replace(&mut self, id: MessageId, m: Option<&StoredMessage>, at: &TimeContext<'_>) {
         let Some(shard) = self.shards.get_mut(&id.shard().group()) else {
             return;
         };
@@ -104,11 +93,7 @@ impl Index {
             let destination = routing::destination(envelope, n);
             let domain = destination_domain(&destination);
             if r.state() == State::Waiting && at.is_attemptable(domain, r, release) {
-                self.scheduler.lift_pauses(Mail {
-                    destination: &destination,
-                    sender: &sender,
-                    traits,
-                });
+                self.scheduler.lift_pauses(Mail { destination: &destination, sender: &sender, traits });
             }
         }
     }
@@ -127,9 +112,7 @@ impl Index {
         let first = m.recipients.iter().all(|r| r.attempts == 0);
         let entry = m.record.entry.as_ref();
         let sender = sender::key(m);
-        let traits = envelope
-            .map(|e| routing::traits(e, &sender.submitter))
-            .unwrap_or_default();
+        let traits = envelope.map(|e| routing::traits(e, &sender.submitter)).unwrap_or_default();
         let whole = NewItem {
             id: m.id,
             destination: "",
@@ -151,9 +134,7 @@ impl Index {
         let mut last: BTreeMap<String, (u64, &v1::Reply)> = BTreeMap::new();
         for (n, r) in m.recipients.iter().enumerate() {
             let given = envelope.and_then(|e| e.recipients.get(n));
-            let destination = envelope
-                .map(|e| routing::destination(e, n))
-                .unwrap_or_default();
+            let destination = envelope.map(|e| routing::destination(e, n)).unwrap_or_default();
             let domain = destination_domain(&destination);
             match r.state() {
                 State::Waiting | State::Held => {
@@ -167,26 +148,18 @@ impl Index {
                     }
                     let expires = expires_at(&at.gaps, &m.record, r, || (at.tls_lifetime)(domain));
                     let expires_ms = at.now.steady_at(expires);
-                    let item = waiting.entry(destination).or_insert(NewItem {
-                        due_ms,
-                        expires_ms,
-                        held,
-                        ..whole
-                    });
+                    let item = waiting.entry(destination).or_insert(NewItem { due_ms, expires_ms, held, ..whole });
                     item.uneven |= (item.due_ms, item.held) != (due_ms, held);
                     // A held recipient is never leased, so its time counts only if all are held.
                     (item.held, item.due_ms) = (item.held, item.due_ms).min((held, due_ms));
                     item.expires_ms = item.expires_ms.min(expires_ms);
-                    item.bloom_filter = item
-                        .bloom_filter
-                        .with_recipient(given.map_or("", |g| g.mailbox.as_str()));
+                    item.bloom_filter = item.bloom_filter.with_recipient(given.map_or("", |g| g.mailbox.as_str()));
                 }
                 State::Leased if mutant!(OffersLeased) => {
                     waiting.entry(destination).or_insert(whole);
                 }
                 State::Leased => {
-                    let same =
-                        |k: &&TrackedLease| k.epoch == r.epoch && k.until_ms == r.lease_until_ms;
+                    let same = |k: &&TrackedLease| k.epoch == r.epoch && k.until_ms == r.lease_until_ms;
                     // Give a newly seen or renewed lease a full duration from now. Its holder began
                     // counting earlier, so it stops first.
                     let end = if mutant!(EndsLeaseByWallClock) {
@@ -199,11 +172,7 @@ impl Index {
                         until_ms: r.lease_until_ms,
                         end,
                     });
-                    let mail = Mail {
-                        destination: &destination,
-                        sender: &sender,
-                        traits,
-                    };
+                    let mail = Mail { destination: &destination, sender: &sender, traits };
                     (self.scheduler).leased_for(mail, m.id, known.epoch, known.end);
                     if !leases.iter().any(|k| k.epoch == known.epoch) {
                         leases.push(known);
@@ -216,10 +185,7 @@ impl Index {
             shard.leases.insert(m.id, leases);
         }
         for (destination, item) in &waiting {
-            self.scheduler.upsert(NewItem {
-                destination,
-                ..*item
-            });
+            self.scheduler.upsert(NewItem { destination, ..*item });
         }
         for (destination, (at_ms, reply)) in last {
             (self.scheduler).record_error(&destination, at_ms, || last_error(reply, at_ms));
@@ -240,8 +206,7 @@ impl Index {
         };
         // Do not reserve for a repeated enqueue of a known message. It produces no effect, so
         // nothing would clear the reservation.
-        let known = !mutant!(ReservesForKnownMessage)
-            && (shard.pending.contains(&id) || self.scheduler.knows(id));
+        let known = !mutant!(ReservesForKnownMessage) && (shard.pending.contains(&id) || self.scheduler.knows(id));
         if shard.building.is_some() || shard.reserved.contains_key(&id) || known {
             return false;
         }

@@ -29,14 +29,8 @@ pub(crate) struct Relay {
 
 impl Index {
     pub(crate) fn relays(&self) -> Vec<RelayInfo> {
-        let mut all: Vec<RelayInfo> = self
-            .relays
-            .iter()
-            .map(|(name, r)| RelayInfo {
-                name: name.clone(),
-                since_ms: r.since_ms,
-            })
-            .collect();
+        let mut all: Vec<RelayInfo> =
+            self.relays.iter().map(|(name, r)| RelayInfo { name: name.clone(), since_ms: r.since_ms }).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
@@ -60,8 +54,7 @@ impl Index {
             if relay.session == session {
                 for (_, events) in &relay.displaced {
                     // Only a relay that reads nothing has a full stream, and its connection times out.
-                    let _ = events
-                        .try_send(Err(Status::aborted("another relay of this name has left")));
+                    let _ = events.try_send(Err(Status::aborted("another relay of this name has left")));
                 }
                 self.relays.remove(name);
                 self.scheduler.worker_gone(name);
@@ -109,8 +102,6 @@ impl Index {
             return Vec::new();
         }
         let relays = self.relays.iter();
-        relays
-            .map(|(name, r)| (name.clone(), r.events.clone()))
-            .collect()
+        relays.map(|(name, r)| (name.clone(), r.events.clone())).collect()
     }
 }

@@ -22,12 +22,7 @@ impl Index {
         self.forget(group);
         let term = term?;
         self.builds += 1;
-        let shard = Shard {
-            term,
-            build: self.builds,
-            building: Some(HashSet::new()),
-            ..Shard::default()
-        };
+        let shard = Shard { term, build: self.builds, building: Some(HashSet::new()), ..Shard::default() };
         self.shards.insert(group, shard);
         Some(Build(self.builds))
     }
@@ -83,13 +78,7 @@ impl Index {
     }
 
     /// Adds one page of messages from a build. Returns `false` if that build has been superseded.
-    pub(crate) fn page(
-        &mut self,
-        group: GroupId,
-        build: Build,
-        page: &[StoredMessage],
-        at: &TimeContext<'_>,
-    ) -> bool {
+    pub(crate) fn page(&mut self, group: GroupId, build: Build, page: &[StoredMessage], at: &TimeContext<'_>) -> bool {
         let shard = self.shards.get(&group).filter(|s| s.build == build.0);
         let Some(changed) = shard.and_then(|s| s.building.as_ref()) else {
             return false;

@@ -9,11 +9,7 @@ use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_wire::v1::{self, recipient_record::State};
 
 fn mail() -> Mail<'static> {
-    Mail {
-        destination: "example.org",
-        sender: Box::leak(Box::default()),
-        traits: Traits::default(),
-    }
+    Mail { destination: "example.org", sender: Box::leak(Box::default()), traits: Traits::default() }
 }
 
 #[test]
@@ -24,23 +20,11 @@ fn a_message_that_is_known_gets_no_second_reservation() {
     let build = index.follow(group, Some(1)).expect("a new shard");
     index.built(group, build);
     index.scheduler.worker("relay", 8);
-    let limits = |_: &str| Limit {
-        leases: 8,
-        first: 8,
-        rated: false,
-    };
+    let limits = |_: &str| Limit { leases: 8, first: 8, rated: false };
     assert!(index.reserve(id, mail(), "relay", 0, &limits));
     assert!(!index.reserve(id, mail(), "relay", 0, &limits));
-    let leased = Effect::Leased {
-        id,
-        epoch: 1,
-        until_ms: 9000,
-    };
-    let batch = EffectBatch {
-        group,
-        applied: 1,
-        effects: vec![leased],
-    };
+    let leased = Effect::Leased { id, epoch: 1, until_ms: 9000 };
+    let batch = EffectBatch { group, applied: 1, effects: vec![leased] };
     index.effects(&batch, 9_000);
     // The relay did not get the reply, and repeats the enqueue.
     assert!(!index.reserve(id, mail(), "relay", 1, &limits));
@@ -75,10 +59,7 @@ fn stored(recipient: v1::RecipientRecord) -> StoredMessage {
         id: id(),
         record: v1::MessageRecord {
             envelope: Some(v1::Envelope {
-                recipients: vec![v1::Recipient {
-                    mailbox: "a@example.org".into(),
-                    ..Default::default()
-                }],
+                recipients: vec![v1::Recipient { mailbox: "a@example.org".into(), ..Default::default() }],
                 ..Default::default()
             }),
             expires_at_ms: 1_000 * HOUR,
@@ -131,23 +112,13 @@ fn reading_a_lease_again_does_not_prolong_it_and_a_renewal_does() {
 /// Connects a relay with credit for `credits` leases.
 fn join(index: &mut Index, credits: u32) {
     let (session, (events, _)) = (1, tokio::sync::mpsc::channel(1));
-    let relay = Relay {
-        session,
-        events,
-        since_ms: 0,
-        clock_sample: None,
-        displaced: Vec::new(),
-    };
+    let relay = Relay { session, events, since_ms: 0, clock_sample: None, displaced: Vec::new() };
     index.joined("relay", relay);
     index.credit("relay", Some(session), credits);
 }
 
 fn eight(_: &str) -> Limit {
-    Limit {
-        leases: 8,
-        first: 8,
-        rated: false,
-    }
+    Limit { leases: 8, first: 8, rated: false }
 }
 
 fn leases_at(index: &mut Index, steady_ms: u64) -> usize {
@@ -158,12 +129,7 @@ fn leases_at(index: &mut Index, steady_ms: u64) -> usize {
 #[test]
 fn nothing_waits_longer_than_its_pause_however_far_ahead_a_wrong_clock_put_it() {
     let waiting = |attempts, due_ms| {
-        stored(v1::RecipientRecord {
-            state: State::Waiting.into(),
-            attempts,
-            due_ms,
-            ..Default::default()
-        })
+        stored(v1::RecipientRecord { state: State::Waiting.into(), attempts, due_ms, ..Default::default() })
     };
     for (attempts, due, steady) in [
         // Due now, in a second and in ten years; the last case has never been attempted.
@@ -179,10 +145,7 @@ fn nothing_waits_longer_than_its_pause_however_far_ahead_a_wrong_clock_put_it() 
         assert_eq!(leases_at(&mut index, steady), 1, "{due} too late");
         // The check made when the lease is granted agrees.
         let then = at(HOUR + steady - 1_000, steady);
-        assert!(
-            then.is_attemptable("example.org", &m.recipients[0], 0),
-            "{due}"
-        );
+        assert!(then.is_attemptable("example.org", &m.recipients[0], 0), "{due}");
     }
     let early = waiting(1, HOUR + 30_000);
     assert!(!at(HOUR, 0).is_attemptable("example.org", &early.recipients[0], 0));
@@ -193,16 +156,8 @@ fn nothing_waits_longer_than_its_pause_however_far_ahead_a_wrong_clock_put_it() 
 #[test]
 fn rfc4865_4_a_held_submission_waits_for_its_release() {
     for (due_ms, steady) in [(HOUR + 9_000, 10_000), (HOUR, 1_000)] {
-        let mut m = stored(v1::RecipientRecord {
-            state: State::Waiting.into(),
-            due_ms,
-            ..Default::default()
-        });
-        m.record
-            .envelope
-            .as_mut()
-            .expect("it has one")
-            .release_at_ms = HOUR + 9_000;
+        let mut m = stored(v1::RecipientRecord { state: State::Waiting.into(), due_ms, ..Default::default() });
+        m.record.envelope.as_mut().expect("it has one").release_at_ms = HOUR + 9_000;
         let now = at(HOUR, 1_000);
         let free = now.is_attemptable("example.org", &m.recipients[0], HOUR + 9_000);
         assert_eq!(free, steady == 1_000);
@@ -247,12 +202,7 @@ fn a_cancelled_reservation_always_refunds_its_credit() {
 #[test]
 fn a_lease_committed_after_its_shard_was_dropped_is_not_counted() {
     let mut index = built();
-    let item = WorkItem {
-        id: id(),
-        destination: "example.org".into(),
-        provider: None,
-        provider_is_settled: false,
-    };
+    let item = WorkItem { id: id(), destination: "example.org".into(), provider: None, provider_is_settled: false };
     index.follow(GroupId(1), None);
     index.granted(GroupId(1), &[item], 7, 9_000, 9_000);
     assert!(!index.knows(id()));
@@ -268,14 +218,7 @@ fn the_floor_skips_deleted_messages_but_no_new_ones() {
     };
     let arrives = |index: &mut Index, id| {
         let effects = vec![Effect::Message(id)];
-        index.effects(
-            &EffectBatch {
-                group,
-                applied: 1,
-                effects,
-            },
-            0,
-        );
+        index.effects(&EffectBatch { group, applied: 1, effects }, 0);
     };
     let mut index = built();
     assert_eq!(index.search(group), None);
@@ -300,10 +243,7 @@ fn the_floor_skips_deleted_messages_but_no_new_ones() {
 fn mail_without_a_submitter_counts_for_the_domain_that_it_is_from_however_that_is_written() {
     let from = |submitter: &str, reverse_path: &str| {
         let mut m = stored(v1::RecipientRecord::default());
-        m.record.entry = Some(v1::EntryRecord {
-            submitter: submitter.into(),
-            ..Default::default()
-        });
+        m.record.entry = Some(v1::EntryRecord { submitter: submitter.into(), ..Default::default() });
         if let Some(envelope) = &mut m.record.envelope {
             envelope.reverse_path = reverse_path.into();
         }
@@ -344,20 +284,11 @@ fn mail_that_is_to_be_tried_now_ends_the_pause_of_its_destination() {
     index.settle(GroupId(1), &[id()]);
     index.replace(id(), Some(&waiting(500)), &at(10, 10));
     let scheduler = &mut index.scheduler;
-    assert_eq!(
-        scheduler.block("example.org", 20, &eight),
-        BlockReason::Paused(1_010)
-    );
-    assert_eq!(
-        scheduler.last_failure("example.org").map(|e| &*e.text),
-        Some("mx: connection refused")
-    );
+    assert_eq!(scheduler.block("example.org", 20, &eight), BlockReason::Paused(1_010));
+    assert_eq!(scheduler.last_failure("example.org").map(|e| &*e.text), Some("mx: connection refused"));
 
-    let batch = EffectBatch {
-        group: GroupId(1),
-        applied: 2,
-        effects: vec![Effect::Retried(id()), Effect::Message(id())],
-    };
+    let batch =
+        EffectBatch { group: GroupId(1), applied: 2, effects: vec![Effect::Retried(id()), Effect::Message(id())] };
     assert_eq!(index.effects(&batch, 0), [id()]);
     assert!(index.relays_to_tell_of_retry().is_empty());
     index.replace(id(), Some(&waiting(20)), &at(20, 20));
@@ -373,17 +304,11 @@ fn mail_whose_tls_fails_has_the_shorter_time_of_the_policy() {
             state: State::Waiting.into(),
             attempts: 1,
             due_ms: 50 * HOUR,
-            last_reply: Some(v1::Reply {
-                origin: origin.into(),
-                ..Default::default()
-            }),
+            last_reply: Some(v1::Reply { origin: origin.into(), ..Default::default() }),
             ..Default::default()
         })
     };
-    for (origin, expired) in [
-        (v1::reply::Origin::Tls, vec![id()]),
-        (v1::reply::Origin::Unreachable, Vec::new()),
-    ] {
+    for (origin, expired) in [(v1::reply::Origin::Tls, vec![id()]), (v1::reply::Origin::Unreachable, Vec::new())] {
         let mut index = built();
         index.replace(id(), Some(&waiting(origin)), &at(HOUR - 10, 0));
         assert_eq!(index.expired(9, 0, 10).1, []);
@@ -393,12 +318,8 @@ fn mail_whose_tls_fails_has_the_shorter_time_of_the_policy() {
 
 #[test]
 fn a_message_is_found_by_each_of_its_recipients_however_they_stand() {
-    let waiting = |due_ms| v1::RecipientRecord {
-        state: State::Waiting.into(),
-        attempts: 1,
-        due_ms,
-        ..Default::default()
-    };
+    let waiting =
+        |due_ms| v1::RecipientRecord { state: State::Waiting.into(), attempts: 1, due_ms, ..Default::default() };
     let mut m = stored(waiting(5_000));
     let standings = |m: &StoredMessage, to: &str| {
         let mut index = built();
@@ -412,10 +333,7 @@ fn a_message_is_found_by_each_of_its_recipients_however_they_stand() {
     assert_eq!(standings(&m, "a@exa"), [WaitState::Deferred]);
     assert_eq!(standings(&m, "bobby@"), []);
     let envelope = m.record.envelope.as_mut().expect("it has one");
-    envelope.recipients.push(v1::Recipient {
-        mailbox: "Bobby@example.org".into(),
-        ..Default::default()
-    });
+    envelope.recipients.push(v1::Recipient { mailbox: "Bobby@example.org".into(), ..Default::default() });
     m.recipients.push(waiting(0));
     assert_eq!(standings(&m, "bobby@"), [WaitState::Unknown]);
 }
@@ -446,11 +364,7 @@ fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
         message.id = MessageId::from_slice(&raw).expect("16 bytes of shard 1");
         index.replace(message.id, Some(&message), &at(0, 0));
     }
-    let limits = |_: &str| Limit {
-        leases: 100,
-        first: 100,
-        rated: false,
-    };
+    let limits = |_: &str| Limit { leases: 100, first: 100, rated: false };
     // Assigns work, and returns the relays that got suspects, those suspects, and the number of
     // other messages.
     let assign = |index: &mut Index, now_ms| {
@@ -482,27 +396,17 @@ fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
 
 #[test]
 fn a_suspect_keeps_its_submitter() {
-    let mut suspect = stored(v1::RecipientRecord {
-        state: State::Waiting.into(),
-        dead_holders: 1,
-        ..Default::default()
-    });
-    suspect.record.entry = Some(v1::EntryRecord {
-        submitter: "shop".into(),
-        ..Default::default()
-    });
+    let mut suspect =
+        stored(v1::RecipientRecord { state: State::Waiting.into(), dead_holders: 1, ..Default::default() });
+    suspect.record.entry = Some(v1::EntryRecord { submitter: "shop".into(), ..Default::default() });
     let key = sender::key(&suspect);
     assert_eq!((key.submitter.as_str(), key.is_suspect), ("shop", true));
 }
 
 #[test]
 fn a_held_recipient_does_not_make_a_deferred_one_due() {
-    let recipient = |state: State, due_ms| v1::RecipientRecord {
-        state: state.into(),
-        attempts: 1,
-        due_ms,
-        ..Default::default()
-    };
+    let recipient =
+        |state: State, due_ms| v1::RecipientRecord { state: state.into(), attempts: 1, due_ms, ..Default::default() };
     let mut m = stored(recipient(State::Held, HOUR));
     m.recipients.push(recipient(State::Waiting, HOUR + 30_000));
     let envelope = m.record.envelope.as_mut().expect("an envelope");

@@ -28,24 +28,14 @@ impl TimeContext<'_> {
 
     /// Returns a recipient's remaining wait in milliseconds. It is capped at `longest`, in case a
     /// wrong clock stored a due time far in the future.
-    pub(super) fn left(
-        &self,
-        destination: &str,
-        r: &v1::RecipientRecord,
-        release_at_ms: u64,
-    ) -> u64 {
+    pub(super) fn left(&self, destination: &str, r: &v1::RecipientRecord, release_at_ms: u64) -> u64 {
         let left = r.due_ms.saturating_sub(self.now.wall_ms);
         left.min(self.longest(destination, r, release_at_ms))
     }
 
     /// Returns whether a recipient may be included in an attempt now: it is due, or its due time is
     /// implausibly far ahead.
-    pub(crate) fn is_attemptable(
-        &self,
-        destination: &str,
-        r: &v1::RecipientRecord,
-        release_at_ms: u64,
-    ) -> bool {
+    pub(crate) fn is_attemptable(&self, destination: &str, r: &v1::RecipientRecord, release_at_ms: u64) -> bool {
         let left = r.due_ms.saturating_sub(self.now.wall_ms);
         left == 0 || left > self.longest(destination, r, release_at_ms)
     }

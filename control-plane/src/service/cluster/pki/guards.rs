@@ -87,19 +87,16 @@ fn identity(
     let given = request.stolen.iter().chain(&request.except);
     let given: BTreeSet<&str> = given.map(|c| &*c.identity).collect();
     if let Some(other) = given.iter().find(|identity| !stands_for(name, identity)) {
-        return Err(Refusal::OtherIdentity {
-            name: name.clone(),
-            given: (*other).to_owned(),
-        });
+        return Err(Refusal::OtherIdentity { name: name.clone(), given: (*other).to_owned() });
     }
     if let Some(identity) = find(name, &given)? {
         return Ok(identity);
     }
     let revoked = list.revocations.iter().map(|r| &*r.identity);
     let known = seen.iter().map(|c| &*c.identity).chain(revoked).collect();
-    let is_complete = name.split_once('/').is_some_and(|(role, rest)| {
-        role.parse::<Role>().is_ok() && !rest.is_empty() && !rest.contains('/')
-    });
+    let is_complete = name
+        .split_once('/')
+        .is_some_and(|(role, rest)| role.parse::<Role>().is_ok() && !rest.is_empty() && !rest.contains('/'));
     if let Some(identity) = find(name, &known)? {
         return Ok(identity);
     }
@@ -107,10 +104,7 @@ fn identity(
         return Err(Refusal::OtherCase((*similar).to_owned()));
     }
     let forced = (request.force && is_complete).then(|| name.clone());
-    forced.ok_or_else(|| Refusal::Unknown {
-        name: name.clone(),
-        known: listed(&known),
-    })
+    forced.ok_or_else(|| Refusal::Unknown { name: name.clone(), known: listed(&known) })
 }
 
 /// Returns the identity and the keys of the revocation that a request asks for. All keys with which
@@ -122,11 +116,7 @@ pub(super) fn revocation(
 ) -> Result<v1::Revocation, Refusal> {
     let identity = identity(request, list, seen)?;
     let accepted_keys: Vec<_> = request.except.iter().map(|c| c.key.clone()).collect();
-    if request
-        .stolen
-        .iter()
-        .any(|c| accepted_keys.contains(&c.key))
-    {
+    if request.stolen.iter().any(|c| accepted_keys.contains(&c.key)) {
         return Err(Refusal::ExceptedStolen);
     }
     let used = seen.iter().filter(|c| c.identity == identity);
@@ -135,19 +125,11 @@ pub(super) fn revocation(
     if stolen_keys.is_empty() && !excepted.is_empty() && !request.force {
         return Err(Refusal::NothingRevoked(identity));
     }
-    Ok(v1::Revocation {
-        identity,
-        stolen_keys,
-        accepted_keys,
-        ..Default::default()
-    })
+    Ok(v1::Revocation { identity, stolen_keys, accepted_keys, ..Default::default() })
 }
 
 /// Refuses a list that revokes the certificate with which the caller is connected.
-pub(super) fn check_caller(
-    list: &v1::RevocationList,
-    caller: &v1::CertificateFacts,
-) -> Result<(), Refusal> {
+pub(super) fn check_caller(list: &v1::RevocationList, caller: &v1::CertificateFacts) -> Result<(), Refusal> {
     if list.refuses(caller) {
         return Err(Refusal::Caller(caller.identity.clone()));
     }
@@ -171,11 +153,7 @@ pub(super) fn revokes_nodes(change: &Change) -> bool {
 
 /// Refuses a list under which a group's current or planned voters have no majority. Only a node
 /// that has answered counts, because any other may be down, or share the revoked identity.
-pub(super) fn check_quorum(
-    list: &v1::RevocationList,
-    registry: &Registry,
-    survey: &Survey,
-) -> Result<(), Refusal> {
+pub(super) fn check_quorum(list: &v1::RevocationList, registry: &Registry, survey: &Survey) -> Result<(), Refusal> {
     let missing = |id: &u64| {
         let why = match survey.nodes.get(id) {
             None => "does not answer",
@@ -189,10 +167,7 @@ pub(super) fn check_quorum(
     for (group, voters) in current.chain(&registry.placement) {
         let missing: Vec<String> = voters.iter().filter_map(missing).collect();
         if 2 * missing.len() >= voters.len().max(1) {
-            return Err(Refusal::Quorum {
-                group: *group,
-                missing: missing.join(", "),
-            });
+            return Err(Refusal::Quorum { group: *group, missing: missing.join(", ") });
         }
     }
     Ok(())

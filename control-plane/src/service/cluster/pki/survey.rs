@@ -76,10 +76,7 @@ pub(super) fn own_reply(proposer: &Proposer) -> v1::ListCertificatesReply {
     }
 }
 
-async fn ask(
-    proposer: &Proposer,
-    node: &v1::NodeRecord,
-) -> Result<v1::ListCertificatesReply, Status> {
+async fn ask(proposer: &Proposer, node: &v1::NodeRecord) -> Result<v1::ListCertificatesReply, Status> {
     let channel = grpc::channel(&node.address, &proposer.identity);
     let mut client = PkiClient::new(channel.map_err(|e| Status::unavailable(e.to_string()))?);
     let call = client.list_certificates(v1::ListCertificatesRequest {});

@@ -67,14 +67,7 @@ pub(super) async fn run(
             "reason: the audit trail keeps it for ever, so it must not name the address",
         ));
     }
-    let task = Forgetting {
-        shard,
-        proposer,
-        address,
-        is_dry_run: forget.dry_run,
-        actor,
-        reason,
-    };
+    let task = Forgetting { shard, proposer, address, is_dry_run: forget.dry_run, actor, reason };
     task.confirm_leading().await?;
     check_finished(&task.proposer.groups.meta(), "the address could come back")?;
     // This node's replica of group 0 may not know of the restore yet.
@@ -147,11 +140,7 @@ impl Forgetting {
 
     /// Returns the command for records, without any.
     fn command(&self) -> v1::ForgetRecordsOp {
-        v1::ForgetRecordsOp {
-            actor: self.actor.clone(),
-            reason: self.reason.clone(),
-            ..Default::default()
-        }
+        v1::ForgetRecordsOp { actor: self.actor.clone(), reason: self.reason.clone(), ..Default::default() }
     }
 
     /// Runs `read` on a blocking thread. Its second argument tells whether it may go on reading.

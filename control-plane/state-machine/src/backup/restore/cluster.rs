@@ -34,29 +34,18 @@ pub(crate) fn apply<T: WriteTables>(
     }
 }
 
-fn begin_cluster<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RestoreClusterOp,
-) -> Result<Answer, TableError> {
+fn begin_cluster<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RestoreClusterOp) -> Result<Answer, TableError> {
     let has_records = o.step() == Phase::BeginWithRecords;
-    let trace_key = o
-        .trace_key
-        .filter(|key| evidence::public_key(key).is_some());
+    let trace_key = o.trace_key.filter(|key| evidence::public_key(key).is_some());
     if [o.source.is_some(), trace_key.is_some()] != [has_records; 2] {
-        return Ok(refused(
-            "step",
-            "needs a source and a trace key exactly if it has records",
-        ));
+        return Ok(refused("step", "needs a source and a trace key exactly if it has records"));
     }
     let revision = queries::policy_revision(s.tables)?;
     let fresh = if revision != 0 {
         let why = format!("the cluster is in use: its policy is at revision {revision}");
         Err(refused("cluster", why))
     } else if has_records && (evidence::size(s.tables)? > 0 || evidence::has_pending(s.tables)?) {
-        Err(refused(
-            "cluster",
-            "the cluster is in use: its trace log has entries",
-        ))
+        Err(refused("cluster", "the cluster is in use: its trace log has entries"))
     } else {
         Ok(())
     };
@@ -88,10 +77,7 @@ fn begin_cluster<T: WriteTables>(
 
 /// Restores all policy documents at once. The original revision number is kept, so that the
 /// revisions named in restored messages stay valid.
-fn policy<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RestoreClusterOp,
-) -> Result<Answer, TableError> {
+fn policy<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RestoreClusterOp) -> Result<Answer, TableError> {
     let mut r = match under_way(s, &o.backup)? {
         Ok(r) => r,
         Err(a) => return Ok(a),
@@ -112,10 +98,7 @@ fn policy<T: WriteTables>(
         match policy::document_key(d) {
             Some(key) => keys.push(key),
             None => {
-                return Ok(refused(
-                    &format!("documents[{n}].kind"),
-                    "missing or unknown",
-                ));
+                return Ok(refused(&format!("documents[{n}].kind"), "missing or unknown"));
             }
         }
     }
@@ -151,10 +134,7 @@ fn policy<T: WriteTables>(
     Ok(save(s, r))
 }
 
-fn end_cluster<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::RestoreClusterOp,
-) -> Result<Answer, TableError> {
+fn end_cluster<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::RestoreClusterOp) -> Result<Answer, TableError> {
     let mut r = match under_way(s, &o.backup)? {
         Ok(r) => r,
         Err(a) => return Ok(a),
@@ -175,10 +155,7 @@ fn end_cluster<T: WriteTables>(
 /// Gives up the messages that are still to come, so that the cluster can be backed up as it is.
 fn abandon<T: WriteTables>(s: &mut ApplyContext<'_, T>, actor: &str) -> Result<Answer, TableError> {
     if reached(s.tables)? < gates::ABANDONING {
-        let why = format!(
-            "needs cluster version {}: upgrade all nodes first",
-            gates::ABANDONING
-        );
+        let why = format!("needs cluster version {}: upgrade all nodes first", gates::ABANDONING);
         return Ok(refused("step", why));
     }
     let mut r = queries::restore(s.tables)?.unwrap_or_default();

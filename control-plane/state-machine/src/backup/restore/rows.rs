@@ -22,9 +22,7 @@ use crate::{
     tables::{InBackup, ReadTables, Table, TableError, WriteTables},
 };
 use prost::Message;
-use sealane_records::v1::{
-    self, command::Op, command_reply::Result as Answer, suppression_op::Change,
-};
+use sealane_records::v1::{self, command::Op, command_reply::Result as Answer, suppression_op::Change};
 use sealane_types::{GroupId, MessageId};
 
 /// The offset is a multiple of this, and exceeds the backup's numbers by at least as much. That keeps the
@@ -109,10 +107,7 @@ fn renumber(t: &mut impl WriteTables, table: Table, offset: u64) -> Result<(), T
 
 /// Returns the reply to a command that a group cannot carry out while it awaits rows, or `None` if it
 /// can. A command that is not listed here is refused.
-pub(crate) fn intercept<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    op: &Op,
-) -> Result<Option<Answer>, TableError> {
+pub(crate) fn intercept<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: &Op) -> Result<Option<Answer>, TableError> {
     Ok(match op {
         Op::Restore(_) | Op::RestoreCluster(_) | Op::RecordClusterVersion(_) | Op::Audit(_) => None,
         Op::AllocateNode(_) | Op::ChangeNode(_) | Op::WantCopies(_) | Op::SetZone(_) => None,
@@ -121,13 +116,8 @@ pub(crate) fn intercept<T: WriteTables>(
         Op::Acme(_) | Op::Chunk(_) | Op::Abort(_) | Op::Recall(_) => None,
         Op::Suppression(o) if matches!(o.change, Some(Change::Restore(_))) => None,
         // A relay that still has the lost cluster's policy takes a refusal for permanent.
-        Op::Enqueue(o) if s.group != GroupId::META => {
-            Some(message::abort(s, v1::AbortOp { id: o.id.clone() })?)
-        }
-        _ => Some(refused(
-            "restore",
-            "the records of a backup are being restored: let `sealane restore` finish",
-        )),
+        Op::Enqueue(o) if s.group != GroupId::META => Some(message::abort(s, v1::AbortOp { id: o.id.clone() })?),
+        _ => Some(refused("restore", "the records of a backup are being restored: let `sealane restore` finish")),
     })
 }
 
@@ -147,11 +137,7 @@ pub(super) fn store<T: WriteTables>(
         return Ok(refused("rows.first", "would skip rows"));
     };
     let mut checked = Vec::new();
-    for row in o
-        .rows
-        .into_iter()
-        .skip(usize::try_from(known).unwrap_or(usize::MAX))
-    {
+    for row in o.rows.into_iter().skip(usize::try_from(known).unwrap_or(usize::MAX)) {
         let table = u8::try_from(row.table).ok().and_then(Table::from_number);
         match table.filter(|table| is_row(*table, &row.key)) {
             Some(table) => checked.push((table, row)),
@@ -166,10 +152,7 @@ pub(super) fn store<T: WriteTables>(
     if o.is_last && s.group != GroupId::META {
         webhooks::forget_unknown_progress(s.tables, progress.policy_revision)?;
         if progress.continues_books {
-            let period = v1::UnknownPeriod {
-                from_ms: r.backup_at_ms,
-                until_ms: s.now,
-            };
+            let period = v1::UnknownPeriod { from_ms: r.backup_at_ms, until_ms: s.now };
             old_accounts::note_unknown(s.tables, period)?;
         }
         complete(s, progress);
@@ -201,9 +184,7 @@ fn store_row<T: WriteTables>(
         // Without its secret, a link is left out, so that a relay sends a new one.
         Table::Pickup if pickup::is_record_key(&row.key) => {
             let link = v1::PickupRecord::decode(row.value.clone());
-            link.is_ok_and(|link| {
-                link.closed || link.registration.is_some_and(|r| !r.secret.is_empty())
-            })
+            link.is_ok_and(|link| link.closed || link.registration.is_some_and(|r| !r.secret.is_empty()))
         }
         Table::TraceKey => {
             let key = v1::TraceKeyRecord::decode(row.value.clone());

@@ -26,18 +26,12 @@ use crate::{
 };
 use sealane_records::{
     gates,
-    v1::{
-        self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State,
-        restore_op::Step as Do,
-    },
+    v1::{self, command_reply::Result as Answer, dedupe_record::Fate, recipient_record::State, restore_op::Step as Do},
 };
 use sealane_types::MessageId;
 
 /// Performs one step of a shard's restore, and replies with the progress so far.
-pub(crate) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::RestoreOp,
-) -> HandlerResult {
+pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RestoreOp) -> HandlerResult {
     let step = match o.step {
         Some(Do::Open(open)) => {
             let c = &s.clock;
@@ -105,11 +99,7 @@ fn fates<T: WriteTables>(
     Ok(Answer::Restore(r.into()))
 }
 
-fn close<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    mut r: v1::RestoreRecord,
-    c: &v1::RestoreClose,
-) -> Answer {
+fn close<T: WriteTables>(s: &mut ApplyContext<'_, T>, mut r: v1::RestoreRecord, c: &v1::RestoreClose) -> Answer {
     if r.last != c.after {
         return refused("close.after", "is not the last message restored");
     }
@@ -137,18 +127,12 @@ fn message<T: WriteTables>(
         return Ok((refused("restore", "of this shard is over"), false));
     }
     if m.after != r.last {
-        return Ok((
-            refused("message.after", "is not the last one restored"),
-            false,
-        ));
+        return Ok((refused("message.after", "is not the last one restored"), false));
     }
     r.last = m.id.clone();
     overrule_abort(s, id, &m)?;
     let counted = r.rows.clone().unwrap_or_default();
-    let is_void = r.rows.is_some()
-        && m.record
-            .as_ref()
-            .is_some_and(v1::MessageRecord::has_pickup_code);
+    let is_void = r.rows.is_some() && m.record.as_ref().is_some_and(v1::MessageRecord::has_pickup_code);
     if is_void || exists(s, id)? || fate(s, id)?.is_some() {
         // The message's relay has already enqueued it in this cluster, or aborted it. Or it has a
         // code, which is not in the backup.
@@ -193,10 +177,8 @@ fn message<T: WriteTables>(
 fn mark_as_restored(record: &mut v1::MessageRecord, backup_at_ms: u64, now: u64) {
     if let Some(entry) = record.entry.as_mut().filter(|_| backup_at_ms > 0) {
         let unknown = &mut entry.backup.get_or_insert_default().unknown;
-        *unknown = Some(v1::UnknownPeriod {
-            from_ms: unknown.map_or(backup_at_ms, |earlier| earlier.from_ms),
-            until_ms: now,
-        });
+        *unknown =
+            Some(v1::UnknownPeriod { from_ms: unknown.map_or(backup_at_ms, |earlier| earlier.from_ms), until_ms: now });
     }
 }
 
@@ -211,8 +193,7 @@ fn write_off<T: WriteTables>(
         daily_accounts::count(s, m, Flow::Withdrawn, m.open_recipients as usize)?;
         daily_accounts::leave_queue(s, id, m)?;
     }
-    let is_enqueued_again =
-        exists(s, id)? || fate(s, id)?.is_some_and(|f| f.fate() != Fate::Aborted);
+    let is_enqueued_again = exists(s, id)? || fate(s, id)?.is_some_and(|f| f.fate() != Fate::Aborted);
     if counted.is_complete && !is_enqueued_again {
         events::withdrawn(s, id, m);
         history::unlist(s, id, m);
@@ -246,10 +227,7 @@ fn overrule_abort<T: WriteTables>(
 
 /// Checks that a restored message has one record per envelope recipient, and that at least one
 /// recipient is unsettled.
-fn check(
-    record: Option<v1::MessageRecord>,
-    recipients: &[v1::RecipientRecord],
-) -> Result<v1::MessageRecord, Answer> {
+fn check(record: Option<v1::MessageRecord>, recipients: &[v1::RecipientRecord]) -> Result<v1::MessageRecord, Answer> {
     let record = record.ok_or_else(|| refused("message.record", "missing"))?;
     check_envelope(record.envelope.as_ref())?;
     let named = record.envelope.as_ref().map_or(0, |e| e.recipients.len());
@@ -258,10 +236,7 @@ fn check(
         return Err(refused("message.recipients", why));
     }
     if let Some(n) = (recipients.iter()).position(|r| r.state() == State::Unspecified) {
-        return Err(refused(
-            &format!("message.recipients[{n}].state"),
-            "missing or unknown",
-        ));
+        return Err(refused(&format!("message.recipients[{n}].state"), "missing or unknown"));
     }
     if !recipients.iter().any(is_open) {
         return Err(refused("message.recipients", "none is open"));

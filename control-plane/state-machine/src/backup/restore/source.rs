@@ -9,17 +9,8 @@ use crate::{
 use sealane_records::v1;
 
 /// Describes a group that was backed up at the log index `index`.
-pub fn source_of(
-    t: &impl ReadTables,
-    index: u64,
-    policy_revision: u64,
-) -> Result<v1::RestoreSource, TableError> {
-    Ok(v1::RestoreSource {
-        index,
-        clock: get(t, Table::Clock, b"")?,
-        is_added: false,
-        policy_revision,
-    })
+pub fn source_of(t: &impl ReadTables, index: u64, policy_revision: u64) -> Result<v1::RestoreSource, TableError> {
+    Ok(v1::RestoreSource { index, clock: get(t, Table::Clock, b"")?, is_added: false, policy_revision })
 }
 
 /// Returns up to when a backup that was begun at `created_at_ms` is known to have a group's changes. A
@@ -42,10 +33,7 @@ pub fn reach_of(shard: u32, t: &impl ReadTables) -> Result<v1::RestoredShard, Ta
 
 /// Moves group 0's positions in a shard back to what is left of that shard. Group 0 would otherwise
 /// take the shard's next bounces and trace batches for repetitions.
-pub(crate) fn rewind(
-    meta: &mut impl WriteTables,
-    reach: &v1::RestoredShard,
-) -> Result<(), TableError> {
+pub(crate) fn rewind(meta: &mut impl WriteTables, reach: &v1::RestoredShard) -> Result<(), TableError> {
     suppressions::rewind(meta, reach.shard, reach.last_event)?;
     logged_batches::rewind(meta, reach.shard, reach.last_batch)
 }

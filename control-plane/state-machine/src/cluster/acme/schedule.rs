@@ -20,11 +20,7 @@ const MAX_RETRY_AFTER_MS: u64 = 7 * 24 * HOUR_MS;
 const GRACE_FAILURES: u32 = 2;
 
 /// Returns the order that is due for the `wanted` names, without its lease.
-pub(super) fn due_order(
-    state: &v1::AcmeState,
-    wanted: &[String],
-    now: u64,
-) -> Option<v1::AcmeOrder> {
+pub(super) fn due_order(state: &v1::AcmeState, wanted: &[String], now: u64) -> Option<v1::AcmeOrder> {
     if state.backoff.as_ref().is_some_and(|b| is_waiting(b, now)) {
         return None;
     }
@@ -40,8 +36,7 @@ pub(super) fn due_order(
 
     let mut seen = BTreeSet::new();
     let distinct = wanted.iter().filter(|name| seen.insert(*name));
-    let (kept, mut added): (Vec<&String>, Vec<&String>) =
-        distinct.partition(|name| presented.contains(name));
+    let (kept, mut added): (Vec<&String>, Vec<&String>) = distinct.partition(|name| presented.contains(name));
     added.retain(|name| !backoff(name).is_some_and(|b| is_waiting(b, now)));
     // The CA may have refused the last order because of a new name, without naming it.
     if renews && state.backoff.is_some() && !kept.is_empty() {
@@ -58,20 +53,14 @@ pub(super) fn due_order(
 
     let due = names.iter().filter(|n| renews || !covered.contains(n));
     let due_names: Vec<String> = due.cloned().collect();
-    let can_wait =
-        certificate.is_some_and(|c| c.not_after_ms.saturating_sub(now) > MAX_ORDER_DELAY_MS);
+    let can_wait = certificate.is_some_and(|c| c.not_after_ms.saturating_sub(now) > MAX_ORDER_DELAY_MS);
     let has_grace = |name: &String| backoff(name).is_none_or(|b| b.failures < GRACE_FAILURES);
     let required_names: Vec<String> = kept
         .into_iter()
         .filter(|name| can_wait && names.contains(name) && (is_host(name) || has_grace(name)))
         .cloned()
         .collect();
-    (!due_names.is_empty()).then(|| v1::AcmeOrder {
-        names,
-        required_names,
-        due_names,
-        ..Default::default()
-    })
+    (!due_names.is_empty()).then(|| v1::AcmeOrder { names, required_names, due_names, ..Default::default() })
 }
 
 /// Returns the names that have an unexpired certificate from any CA.

@@ -6,19 +6,14 @@ use crate::{
     step::{ApplyContext, audit, refused},
     tables::{Table, TableError, WriteTables},
 };
-use sealane_records::v1::{
-    self, change_node_op::Action, command_reply::Result as Answer, node_record::State,
-};
+use sealane_records::v1::{self, change_node_op::Action, command_reply::Result as Answer, node_record::State};
 
 /// Maximum number of nodes that hold replicas.
 const ACTIVE_LIMIT: usize = 64;
 
 /// Adds, removes or replaces a node. This is idempotent, because the node that forwarded the
 /// request may have lost the first reply and retry.
-pub(crate) fn change<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::ChangeNodeOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn change<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::ChangeNodeOp) -> Result<Answer, TableError> {
     let Some(cluster) = get::<v1::ClusterRecord>(s.tables, Table::Cluster, b"")? else {
         return Ok(refused("cluster", "not founded yet"));
     };
@@ -54,11 +49,7 @@ pub(crate) fn change<T: WriteTables>(
         Action::Remove => "node.remove",
         _ => "node.replace",
     };
-    let with = if holder == node.id {
-        String::new()
-    } else {
-        format!(" with node {holder}")
-    };
+    let with = if holder == node.id { String::new() } else { format!(" with node {holder}") };
     let detail = format!("node {} ({}){with}", node.id, node.name);
     r.write(s);
     audit(s, &o.actor, action, &detail);
@@ -69,10 +60,7 @@ fn add(r: &mut Registry, node: &v1::NodeRecord) -> Result<u64, Answer> {
     match node.state() {
         State::Active => {}
         State::Spare | State::Leaving if holders(&r.nodes).len() >= ACTIVE_LIMIT => {
-            return Err(refused(
-                "node",
-                format!("{ACTIVE_LIMIT} nodes hold replicas: no more"),
-            ));
+            return Err(refused("node", format!("{ACTIVE_LIMIT} nodes hold replicas: no more")));
         }
         State::Spare | State::Leaving => r.set(node.id, State::Active),
         _ => return Err(gone(node)),
@@ -81,17 +69,10 @@ fn add(r: &mut Registry, node: &v1::NodeRecord) -> Result<u64, Answer> {
 }
 
 fn gone(node: &v1::NodeRecord) -> Answer {
-    let what = if node.state() == State::Lost {
-        "was declared lost"
-    } else {
-        "was removed"
-    };
+    let what = if node.state() == State::Lost { "was declared lost" } else { "was removed" };
     refused(
         "node",
-        format!(
-            "node {} ({}) {what}: wipe its volume and start it, and it joins under a new id",
-            node.id, node.name
-        ),
+        format!("node {} ({}) {what}: wipe its volume and start it, and it joins under a new id", node.id, node.name),
     )
 }
 
@@ -132,15 +113,11 @@ fn replace(r: &mut Registry, node: &v1::NodeRecord, with: &str) -> Result<u64, A
     if node.state() == State::Removed {
         // If this repeats a replacement that already succeeded, give the same reply.
         let replacement = r.newest(|n| n.replaces == node.id && n.state() == State::Active);
-        let same =
-            replacement.filter(|h| with.is_empty() || h.name == with || h.id.to_string() == with);
+        let same = replacement.filter(|h| with.is_empty() || h.name == with || h.id.to_string() == with);
         return same.map(|h| h.id).ok_or_else(|| gone(node));
     }
     if !matches!(node.state(), State::Active | State::Lost) {
-        return Err(refused(
-            "node",
-            format!("node {} ({}) has no places", node.id, node.name),
-        ));
+        return Err(refused("node", format!("node {} ({}) has no places", node.id, node.name)));
     }
     let replacement = if with.is_empty() {
         r.best_spare(Some(node.id))
@@ -149,10 +126,7 @@ fn replace(r: &mut Registry, node: &v1::NodeRecord, with: &str) -> Result<u64, A
             return Err(refused("with", format!("there is no {with:?}")));
         };
         if replacement.state() != State::Spare {
-            return Err(refused(
-                "with",
-                format!("node {} ({}) is no spare", replacement.id, replacement.name),
-            ));
+            return Err(refused("with", format!("node {} ({}) is no spare", replacement.id, replacement.name)));
         }
         Some(replacement)
     };

@@ -32,38 +32,24 @@ pub(crate) fn allocate<T: WriteTables>(
     let mut r = Registry::read(s, cluster)?;
     if let Some(known) = r.newest(|n| n.incarnation == o.incarnation) {
         return Ok(match known.state() {
-            State::Removed | State::Lost => refused(
-                "incarnation",
-                format!(
-                    "node {} was removed: wipe its volume to join anew",
-                    known.id
-                ),
-            ),
+            State::Removed | State::Lost => {
+                refused("incarnation", format!("node {} was removed: wipe its volume to join anew", known.id))
+            }
             // The node lost our first reply and has been renamed since. Refuse now, because its
             // next start would fail on the mismatching name.
-            _ if known.name != o.name => refused(
-                "name",
-                format!(
-                    "this volume joined as {}: use that name, or empty the volume",
-                    known.name
-                ),
-            ),
+            _ if known.name != o.name => {
+                refused("name", format!("this volume joined as {}: use that name, or empty the volume", known.name))
+            }
             _ => Answer::Node(allocated(&r.cluster, known.id)),
         });
     }
     if r.nodes.iter().any(|n| n.id == s.index) {
         // This index collides with the id that the bootstrap node chose for itself. A retry gets
         // another index.
-        return Ok(refused(
-            "node",
-            "this log index is a node id already: propose again",
-        ));
+        return Ok(refused("node", "this log index is a node id already: propose again"));
     }
     if r.nodes.len() >= NODE_LIMIT {
-        return Ok(refused(
-            "node",
-            format!("{NODE_LIMIT} ids were given: no more"),
-        ));
+        return Ok(refused("node", format!("{NODE_LIMIT} ids were given: no more")));
     }
     let id = if mutant!(ReusesNodeIds) {
         let ordinal = o.name.rsplit('-').next();
@@ -100,12 +86,7 @@ pub(crate) fn allocate<T: WriteTables>(
     if grow(s, &mut r) {
         role += &format!(", and the last one needed for {} copies", r.replicas());
     }
-    audit(
-        s,
-        &node.name,
-        "join",
-        &format!("node {} at {}, {role}", node.id, node.address),
-    );
+    audit(s, &node.name, "join", &format!("node {} at {}, {role}", node.id, node.address));
     let answer = Answer::Node(allocated(&r.cluster, node.id));
     r.write(s);
     Ok(answer)
@@ -142,14 +123,7 @@ fn join(r: &mut Registry, node: v1::NodeRecord) -> String {
             if let Some(old) = old {
                 r.set(old.id, State::Removed);
             }
-            r.set(
-                id,
-                if needs_active_node {
-                    State::Active
-                } else {
-                    State::Spare
-                },
-            );
+            r.set(id, if needs_active_node { State::Active } else { State::Spare });
             if needs_active_node { "active" } else { "spare" }.to_owned()
         }
     }

@@ -26,17 +26,10 @@ pub(crate) fn set_replication_factor<T: WriteTables>(
         return Ok(refused("copies", why));
     }
     if o.copies < cluster.replicas {
-        let why = format!(
-            "there are {} already, and they never become fewer",
-            cluster.replicas
-        );
+        let why = format!("there are {} already, and they never become fewer", cluster.replicas);
         return Ok(refused("copies", why));
     }
-    let wanted = if o.copies == cluster.replicas {
-        0
-    } else {
-        o.copies
-    };
+    let wanted = if o.copies == cluster.replicas { 0 } else { o.copies };
     if wanted == cluster.wanted_replicas {
         return Ok(Answer::Node(allocated(&cluster, 0)));
     }

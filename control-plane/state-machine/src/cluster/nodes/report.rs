@@ -14,10 +14,7 @@ use sealane_types::GroupId;
 ///
 /// A leaving node is removed once every group has a report that was made after it began to leave
 /// and that no longer lists it: as a voter in the metadata group, or as any member in a shard.
-pub(crate) fn report<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::GroupReportOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn report<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::GroupReportOp) -> Result<Answer, TableError> {
     let Some(cluster) = get::<v1::ClusterRecord>(s.tables, Table::Cluster, b"")? else {
         return Ok(refused("cluster", "not founded yet"));
     };
@@ -27,12 +24,7 @@ pub(crate) fn report<T: WriteTables>(
     let key = o.group.to_be_bytes();
     let order = |r: &v1::GroupReport| (r.term, r.membership_index, r.revision, r.everywhere);
     let old = get::<v1::GroupReport>(s.tables, Table::Placement, &key)?;
-    let effective = |n| {
-        Ok(Answer::Counted(v1::Counted {
-            effective: n,
-            accepted: Vec::new(),
-        }))
-    };
+    let effective = |n| Ok(Answer::Counted(v1::Counted { effective: n, accepted: Vec::new() }));
     if old.is_some_and(|old| order(&old) >= order(&new)) {
         return effective(0);
     }
@@ -46,8 +38,7 @@ pub(crate) fn report<T: WriteTables>(
         .filter(|n| {
             (0..=r.cluster.shards).all(|g| {
                 reports.get(&GroupId(g)).is_some_and(|report| {
-                    let named = report.voters.contains(&n.id)
-                        || (g != 0 && report.learners.contains(&n.id));
+                    let named = report.voters.contains(&n.id) || (g != 0 && report.learners.contains(&n.id));
                     report.revision >= n.changed_at && !named
                 })
             })
@@ -60,12 +51,7 @@ pub(crate) fn report<T: WriteTables>(
         }
         r.write(s);
         for n in out {
-            audit(
-                s,
-                "cluster",
-                "node.removed",
-                &format!("node {} ({})", n.id, n.name),
-            );
+            audit(s, "cluster", "node.removed", &format!("node {} ({})", n.id, n.name));
         }
     }
     effective(1)
@@ -79,18 +65,10 @@ pub(crate) fn forget_replica<T: WriteTables>(
     o: &v1::ForgetReplicaOp,
 ) -> Result<Answer, TableError> {
     let placement = queries::placement(s.tables)?;
-    let placed = placement
-        .groups
-        .iter()
-        .any(|g| g.group == o.group && g.nodes.contains(&o.node));
+    let placed = placement.groups.iter().any(|g| g.group == o.group && g.nodes.contains(&o.node));
     let reports = queries::group_reports(s.tables)?;
     let report = reports.get(&GroupId(o.group));
-    let out = report.is_some_and(|r| {
-        r.everywhere && !r.voters.contains(&o.node) && !r.learners.contains(&o.node)
-    });
+    let out = report.is_some_and(|r| r.everywhere && !r.voters.contains(&o.node) && !r.learners.contains(&o.node));
     let yes = GroupId(o.group) != GroupId::META && out && !placed;
-    Ok(Answer::Counted(v1::Counted {
-        effective: u32::from(yes),
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: u32::from(yes), accepted: Vec::new() }))
 }

@@ -25,10 +25,7 @@ pub(crate) fn keep_only(
     survivor.changed_at = index;
     put(t, Table::Node, &survivor.id.to_be_bytes(), &survivor);
 
-    let mut placement = v1::PlacementRecord {
-        revision: index,
-        groups: Vec::new(),
-    };
+    let mut placement = v1::PlacementRecord { revision: index, groups: Vec::new() };
     for group in 0..=cluster.shards {
         let nodes = vec![survivor.id];
         placement.groups.push(v1::GroupPlacement { group, nodes });

@@ -10,15 +10,11 @@ use sealane_types::MAX_ZONE_BYTES;
 
 /// Returns the refusal of a zone name that is too long to be stored.
 pub(super) fn refuse_zone(zone: &str) -> Option<Answer> {
-    (zone.len() > MAX_ZONE_BYTES)
-        .then(|| refused("zone", format!("longer than {MAX_ZONE_BYTES} bytes")))
+    (zone.len() > MAX_ZONE_BYTES).then(|| refused("zone", format!("longer than {MAX_ZONE_BYTES} bytes")))
 }
 
 /// Sets or clears the zone of a node, and places the replicas accordingly. This is idempotent.
-pub(crate) fn set_zone<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::SetZoneOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn set_zone<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::SetZoneOp) -> Result<Answer, TableError> {
     let Some(cluster) = get::<v1::ClusterRecord>(s.tables, Table::Cluster, b"")? else {
         return Ok(refused("cluster", "not founded yet"));
     };

@@ -36,20 +36,9 @@ fn check(p: &Placement, nodes: &[u64], shards: u32, replicas: u32) {
     assert_eq!(p.len(), usize::try_from(shards).unwrap() + 1);
     for (group, set) in p {
         let distinct: BTreeSet<u64> = set.iter().copied().collect();
-        assert_eq!(
-            distinct.len(),
-            set.len(),
-            "group {group} twice on a node: {set:?}"
-        );
-        assert_eq!(
-            set.len(),
-            usize::try_from(replicas).unwrap().min(nodes.len()),
-            "group {group}"
-        );
-        assert!(
-            set.iter().all(|n| nodes.contains(n)),
-            "group {group}: {set:?}"
-        );
+        assert_eq!(distinct.len(), set.len(), "group {group} twice on a node: {set:?}");
+        assert_eq!(set.len(), usize::try_from(replicas).unwrap().min(nodes.len()), "group {group}");
+        assert!(set.iter().all(|n| nodes.contains(n)), "group {group}: {set:?}");
     }
     let replicas = counts(p, nodes, <[u64]>::to_vec);
     assert!(differ_by_one(&replicas), "replicas {replicas:?}");
@@ -62,21 +51,10 @@ fn least_moves(nodes: &[u64], replicas: usize, before: &Placement) -> usize {
     fn subsets(nodes: &[u64], k: usize) -> Vec<BTreeSet<u64>> {
         (0u32..1 << nodes.len())
             .filter(|m| usize::try_from(m.count_ones()).unwrap() == k)
-            .map(|m| {
-                (0..nodes.len())
-                    .filter(|i| m & (1 << i) != 0)
-                    .map(|i| nodes[i])
-                    .collect()
-            })
+            .map(|m| (0..nodes.len()).filter(|i| m & (1 << i) != 0).map(|i| nodes[i]).collect())
             .collect()
     }
-    fn go(
-        shards: &[Vec<u64>],
-        all: &[BTreeSet<u64>],
-        load: &mut BTreeMap<u64, usize>,
-        cost: usize,
-        best: &mut usize,
-    ) {
+    fn go(shards: &[Vec<u64>], all: &[BTreeSet<u64>], load: &mut BTreeMap<u64, usize>, cost: usize, best: &mut usize) {
         let Some((first, rest)) = shards.split_first() else {
             if differ_by_one(load) {
                 *best = cost.min(*best);
@@ -92,20 +70,10 @@ fn least_moves(nodes: &[u64], replicas: usize, before: &Placement) -> usize {
             }
         }
     }
-    let shards: Vec<Vec<u64>> = before
-        .iter()
-        .filter(|(g, _)| **g != META)
-        .map(|(_, s)| s.clone())
-        .collect();
+    let shards: Vec<Vec<u64>> = before.iter().filter(|(g, _)| **g != META).map(|(_, s)| s.clone()).collect();
     let mut load = nodes.iter().map(|n| (*n, 0)).collect();
     let mut best = usize::MAX;
-    go(
-        &shards,
-        &subsets(nodes, replicas.min(nodes.len())),
-        &mut load,
-        0,
-        &mut best,
-    );
+    go(&shards, &subsets(nodes, replicas.min(nodes.len())), &mut load, 0, &mut best);
     best
 }
 
@@ -120,19 +88,11 @@ fn three_nodes_become_five_and_three_again() {
     let five = place(&nodes, 8, 3, &four);
     check(&five, &nodes, 8, 3);
     assert_eq!(moved(&four, &five), 4, "its share and no more");
-    assert_eq!(
-        five[&META],
-        [1, 20, 30],
-        "the metadata group stays where it is"
-    );
+    assert_eq!(five[&META], [1, 20, 30], "the metadata group stays where it is");
     let less = place(&[20, 30, 40, 50], 8, 3, &five);
     check(&less, &[20, 30, 40, 50], 8, 3);
     let gone = five.values().skip(1).filter(|s| s.contains(&1)).count();
-    assert_eq!(
-        moved(&five, &less),
-        gone,
-        "only the replicas of the node that left"
-    );
+    assert_eq!(moved(&five, &less), gone, "only the replicas of the node that left");
     check(&place(&[30, 40, 50], 8, 3, &less), &[30, 40, 50], 8, 3);
 }
 
@@ -228,8 +188,7 @@ fn anything(nodes: u64, shards: u32, replicas: usize) -> impl Strategy<Value = P
         v.truncate(replicas);
         v
     });
-    prop::collection::vec(set, usize::try_from(shards).unwrap() + 1)
-        .prop_map(|sets| (0u32..).zip(sets).collect())
+    prop::collection::vec(set, usize::try_from(shards).unwrap() + 1).prop_map(|sets| (0u32..).zip(sets).collect())
 }
 
 proptest! {

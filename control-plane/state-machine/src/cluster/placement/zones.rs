@@ -59,7 +59,5 @@ impl Zones {
 /// Returns the lowest limit of replicas per zone under which `replicas` fit into the `zones`.
 pub(super) fn limit_per_zone(zones: &[Vec<usize>], replicas: usize) -> usize {
     let room = |limit: usize| zones.iter().map(|z| z.len().min(limit)).sum::<usize>();
-    (1..replicas)
-        .find(|limit| room(*limit) >= replicas)
-        .unwrap_or(replicas)
+    (1..replicas).find(|limit| room(*limit) >= replicas).unwrap_or(replicas)
 }

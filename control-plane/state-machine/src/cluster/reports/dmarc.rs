@@ -22,11 +22,7 @@ const MAX_DOMAINS: usize = 1_000;
 const MAX_PER_ORGANIZATION: usize = 200;
 
 /// Adds counts to the records of `day`, and returns the number of domains that had room.
-pub(super) fn count(
-    t: &mut impl WriteTables,
-    day: u32,
-    domains: Vec<v1::DmarcCounts>,
-) -> Result<usize, TableError> {
+pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::DmarcCounts>) -> Result<usize, TableError> {
     let index_key = key(day, "\x01");
     let mut index: v1::DmarcDomains = get(t, TABLE, &index_key)?.unwrap_or_default();
     let mut effective = 0;
@@ -44,15 +40,9 @@ pub(super) fn count(
         }
         let key = key(day, &counts.domain);
         let known: Option<v1::TlsReportRecord> = get(t, TABLE, &key)?;
-        counts
-            .rows
-            .extend(known.and_then(|r| r.dmarc).into_iter().flat_map(|c| c.rows));
+        counts.rows.extend(known.and_then(|r| r.dmarc).into_iter().flat_map(|c| c.rows));
         counts.rows = compact(counts.rows, MAX_COUNTED_BYTES);
-        let record = v1::TlsReportRecord {
-            day,
-            dmarc: Some(counts),
-            ..Default::default()
-        };
+        let record = v1::TlsReportRecord { day, dmarc: Some(counts), ..Default::default() };
         put(t, TABLE, &key, &record);
         effective += 1;
     }
@@ -69,14 +59,12 @@ fn admit(entries: &mut Vec<Entry>, mut new: Entry) -> Option<Vec<String>> {
         new.messages = new.messages.saturating_add(known.messages);
     }
     let mut replaced: Vec<usize> = Vec::new();
-    let organizations = new
-        .organizations
-        .iter()
-        .map(|name| (Some(name), MAX_PER_ORGANIZATION));
+    let organizations = new.organizations.iter().map(|name| (Some(name), MAX_PER_ORGANIZATION));
     for (organization, limit) in organizations.chain([(None, MAX_DOMAINS)]) {
-        let rivals = entries.iter().enumerate().filter(|(n, entry)| {
-            !replaced.contains(n) && organization.is_none_or(|o| entry.organizations.contains(o))
-        });
+        let rivals = entries
+            .iter()
+            .enumerate()
+            .filter(|(n, entry)| !replaced.contains(n) && organization.is_none_or(|o| entry.organizations.contains(o)));
         if rivals.clone().count() < limit {
             continue;
         }
@@ -90,11 +78,7 @@ fn admit(entries: &mut Vec<Entry>, mut new: Entry) -> Option<Vec<String>> {
         }
     }
     replaced.sort_unstable();
-    let replaced = replaced
-        .iter()
-        .rev()
-        .map(|n| entries.remove(*n).domain)
-        .collect();
+    let replaced = replaced.iter().rev().map(|n| entries.remove(*n).domain).collect();
     entries.push(new);
     Some(replaced)
 }

@@ -20,11 +20,7 @@ const MAX_FAILURES: usize = 100;
 const MAX_RECEIVED_REPORTS: usize = 1_000;
 
 /// Adds sessions to the records of `day`, and returns the number of domains that had room.
-pub(super) fn count(
-    t: &mut impl WriteTables,
-    day: u32,
-    domains: Vec<v1::TlsSessions>,
-) -> Result<usize, TableError> {
+pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::TlsSessions>) -> Result<usize, TableError> {
     let (mut room, mut effective) = (None, 0);
     for sessions in domains.into_iter().filter(|s| is_domain(&s.domain)) {
         let key = key(day, &sessions.domain);
@@ -39,10 +35,7 @@ pub(super) fn count(
                 if left == 0 {
                     continue;
                 }
-                v1::TlsReportRecord {
-                    day,
-                    ..Default::default()
-                }
+                v1::TlsReportRecord { day, ..Default::default() }
             }
         };
         add(record.sessions.get_or_insert_default(), sessions);
@@ -71,11 +64,7 @@ fn add(to: &mut v1::TlsSessions, more: v1::TlsSessions) {
         let known = match to.policies.iter().position(same) {
             Some(n) => &mut to.policies[n],
             None if to.policies.len() < MAX_POLICIES => {
-                to.policies.push(v1::TlsPolicySessions {
-                    successful: 0,
-                    failures: Vec::new(),
-                    ..policy.clone()
-                });
+                to.policies.push(v1::TlsPolicySessions { successful: 0, failures: Vec::new(), ..policy.clone() });
                 let last = to.policies.len() - 1;
                 &mut to.policies[last]
             }
@@ -91,10 +80,7 @@ fn add(to: &mut v1::TlsSessions, more: v1::TlsSessions) {
 /// Adds failed sessions. Beyond `MAX_FAILURES` entries, they are counted by result type only,
 /// without host and addresses.
 fn add_failures(to: &mut Vec<v1::TlsFailures>, more: v1::TlsFailures) {
-    let of_kind = v1::TlsFailures {
-        result: more.result.clone(),
-        ..Default::default()
-    };
+    let of_kind = v1::TlsFailures { result: more.result.clone(), ..Default::default() };
     let sessions = more.sessions;
     let same = |a: &v1::TlsFailures, b: &v1::TlsFailures| {
         a.result == b.result
@@ -127,20 +113,10 @@ pub(super) fn keep<T: WriteTables>(
     }
     let prefix = [domain.as_bytes(), &[0]].concat();
     let row = |day: u32| [&prefix[..], &day.to_be_bytes()].concat();
-    for (old, _) in s.tables.scan(
-        Table::TlsReceived,
-        &prefix,
-        &row(oldest),
-        MAX_RECEIVED_REPORTS,
-    )? {
+    for (old, _) in s.tables.scan(Table::TlsReceived, &prefix, &row(oldest), MAX_RECEIVED_REPORTS)? {
         s.tables.delete(Table::TlsReceived, &old);
     }
-    let all = s.tables.scan(
-        Table::TlsReceived,
-        &prefix,
-        &prefix_end(&prefix),
-        MAX_RECEIVED_REPORTS,
-    )?;
+    let all = s.tables.scan(Table::TlsReceived, &prefix, &prefix_end(&prefix), MAX_RECEIVED_REPORTS)?;
     let key = [&row(report.day)[..], report.organization.as_bytes()].concat();
     if all.len() >= MAX_RECEIVED_REPORTS && all.iter().all(|(known, _)| *known != key) {
         return Ok(refused("report", "there are too many about this domain"));

@@ -57,10 +57,7 @@ impl Fingerprint {
 struct Bucket([Option<ThrottleRecord>; GENERATIONS as usize]);
 
 impl Bucket {
-    fn read<T: ReadTables>(
-        memory: &ThrottleRecords<'_, T>,
-        key: &Fingerprint,
-    ) -> Result<Self, TableError> {
+    fn read<T: ReadTables>(memory: &ThrottleRecords<'_, T>, key: &Fingerprint) -> Result<Self, TableError> {
         let mut bucket = Self::default();
         for (slot, filter) in (0..).zip(&mut bucket.0) {
             *filter = memory.get(RecordKind::Evicted, &key.record_key(slot))?;
@@ -70,9 +67,7 @@ impl Bucket {
 
     fn contains(&self, key: &Fingerprint) -> bool {
         self.0.iter().flatten().any(|record| {
-            let is_set = |&(at, mask): &(usize, u8)| {
-                record.filter.get(at).is_some_and(|byte| byte & mask != 0)
-            };
+            let is_set = |&(at, mask): &(usize, u8)| record.filter.get(at).is_some_and(|byte| byte & mask != 0);
             key.bits.iter().all(is_set)
         })
     }
@@ -91,10 +86,7 @@ impl Bucket {
             // Keep the filters in order even if the clock has been set back.
             at_ms = now.max(newest.at_ms.saturating_add(1));
         }
-        let empty = ThrottleRecord {
-            at_ms,
-            ..Default::default()
-        };
+        let empty = ThrottleRecord { at_ms, ..Default::default() };
         (slots.first().map_or(0, |(oldest, _)| *oldest), empty)
     }
 
@@ -124,10 +116,7 @@ pub(super) fn add<T: ReadTables>(
 }
 
 /// Returns whether `key` was probably evicted.
-pub(super) fn may_contain<T: ReadTables>(
-    memory: &ThrottleRecords<'_, T>,
-    key: &[u8],
-) -> Result<bool, TableError> {
+pub(super) fn may_contain<T: ReadTables>(memory: &ThrottleRecords<'_, T>, key: &[u8]) -> Result<bool, TableError> {
     let key = Fingerprint::new(&memory.cluster_id()?, key);
     Ok(Bucket::read(memory, &key)?.contains(&key))
 }

@@ -18,10 +18,7 @@ pub(super) fn judge<T: ReadTables>(
 ) -> Result<Verdict, TableError> {
     let now = memory.now;
     let known = || {
-        let record = ThrottleRecord {
-            until_ms: now.saturating_add(KNOWN_SENDER_MS),
-            ..Default::default()
-        };
+        let record = ThrottleRecord { until_ms: now.saturating_add(KNOWN_SENDER_MS), ..Default::default() };
         (RecordKind::KnownSender, mail.sender.to_vec(), Some(record))
     };
     if let Some(record) = memory.get(RecordKind::KnownSender, &mail.sender)? {
@@ -36,9 +33,7 @@ pub(super) fn judge<T: ReadTables>(
         None if evicted::may_contain(memory, &mail.message)? => Ok((0, Vec::new())),
         None => {
             let record = ThrottleRecord {
-                until_ms: now
-                    .saturating_add(mail.delay_ms)
-                    .saturating_add(RETRY_WINDOW_MS),
+                until_ms: now.saturating_add(mail.delay_ms).saturating_add(RETRY_WINDOW_MS),
                 at_ms: now,
                 ..Default::default()
             };

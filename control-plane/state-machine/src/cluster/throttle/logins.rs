@@ -28,10 +28,7 @@ const MAX_PAUSE_MS: u64 = 16_000;
 const PAUSE_OF_NETWORK: u64 = 1_000;
 const WAIT_OF_NAME: u64 = 4_000;
 
-pub(super) fn judge<T: ReadTables>(
-    memory: &ThrottleRecords<'_, T>,
-    step: &LoginStep,
-) -> Result<Verdict, TableError> {
+pub(super) fn judge<T: ReadTables>(memory: &ThrottleRecords<'_, T>, step: &LoginStep) -> Result<Verdict, TableError> {
     let pair = [&step.network[..], &step.name[..]].concat();
     match step.step() {
         Step::Begins => begins(memory, step, pair),
@@ -76,13 +73,7 @@ fn begins<T: ReadTables>(
         if let Some(others) = others.filter(|r| r.failures >= FREE_OF_MANY) {
             wait = wait.max(left(&others, now));
             let pause = PAUSE_OF_NETWORK;
-            changes.push(queue(
-                RecordKind::Network,
-                &step.network,
-                others,
-                now,
-                pause,
-            ));
+            changes.push(queue(RecordKind::Network, &step.network, others, now, pause));
         }
         let anywhere = memory.get(RecordKind::Name, &step.name)?;
         if anywhere.is_some_and(|r| r.failures >= FREE_OF_MANY) {
@@ -116,10 +107,7 @@ fn failed<T: ReadTables>(
     keys.into_iter().map(one_more).collect()
 }
 
-fn succeeded<T: ReadTables>(
-    memory: &ThrottleRecords<'_, T>,
-    pair: Vec<u8>,
-) -> Result<Vec<Change>, TableError> {
+fn succeeded<T: ReadTables>(memory: &ThrottleRecords<'_, T>, pair: Vec<u8>) -> Result<Vec<Change>, TableError> {
     let mut changes = Vec::new();
     if memory.get(RecordKind::Pair, &pair)?.is_some() {
         changes.push((RecordKind::Pair, pair.clone(), None));
@@ -127,10 +115,7 @@ fn succeeded<T: ReadTables>(
     let known = memory.get(RecordKind::KnownPair, &pair)?;
     let until_ms = memory.now.saturating_add(KNOWN_NETWORK_MS);
     if known.is_none_or(|r| r.until_ms + DAY <= until_ms) {
-        let record = ThrottleRecord {
-            until_ms,
-            ..Default::default()
-        };
+        let record = ThrottleRecord { until_ms, ..Default::default() };
         changes.push((RecordKind::KnownPair, pair, Some(record)));
     }
     Ok(changes)

@@ -63,20 +63,14 @@ impl<'a, T: ReadTables> ThrottleRecords<'a, T> {
         Self { tables, now }
     }
 
-    pub(super) fn get(
-        &self,
-        kind: RecordKind,
-        key: &[u8],
-    ) -> Result<Option<ThrottleRecord>, TableError> {
+    pub(super) fn get(&self, kind: RecordKind, key: &[u8]) -> Result<Option<ThrottleRecord>, TableError> {
         let found: Option<ThrottleRecord> = get(self.tables, Table::Throttle, &row(kind, key))?;
         Ok(found.filter(|r| r.until_ms > self.now))
     }
 
     /// Returns the random id that the cluster got at its bootstrap.
     pub(super) fn cluster_id(&self) -> Result<String, TableError> {
-        Ok(queries::cluster(self.tables)?
-            .unwrap_or_default()
-            .cluster_id)
+        Ok(queries::cluster(self.tables)?.unwrap_or_default().cluster_id)
     }
 }
 
@@ -147,13 +141,9 @@ fn sweep(
     count: &mut ThrottleCount,
 ) -> Result<Vec<EvictedRecord>, TableError> {
     let mut evicted = Vec::new();
-    let (first, end) = (
-        order(kind, count.swept_s, b""),
-        prefix_end(&[ORDER, kind as u8]),
-    );
+    let (first, end) = (order(kind, count.swept_s, b""), prefix_end(&[ORDER, kind as u8]));
     for (index_key, _) in t.scan(Table::Throttle, &first, &end, ROWS_PER_SWEEP)? {
-        let Some((filed, key)) = index_key.get(2..).and_then(|rest| rest.split_first_chunk())
-        else {
+        let Some((filed, key)) = index_key.get(2..).and_then(|rest| rest.split_first_chunk()) else {
             continue;
         };
         let filed_s = u32::from_be_bytes(*filed);
@@ -174,10 +164,7 @@ fn sweep(
                 forget(t, kind, filed_s, key);
                 count.records = count.records.saturating_sub(1);
                 let unexpired = record.filter(|record| record.until_ms > now);
-                evicted.extend(unexpired.map(|record| EvictedRecord {
-                    key: key.to_vec(),
-                    until_ms: record.until_ms,
-                }));
+                evicted.extend(unexpired.map(|record| EvictedRecord { key: key.to_vec(), until_ms: record.until_ms }));
             }
         }
     }

@@ -5,10 +5,7 @@ use super::{RecordKind, ThrottleRecords, Verdict};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{MailRate, ThrottleRecord};
 
-pub(super) fn judge<T: ReadTables>(
-    memory: &ThrottleRecords<'_, T>,
-    asked: &MailRate,
-) -> Result<Verdict, TableError> {
+pub(super) fn judge<T: ReadTables>(memory: &ThrottleRecords<'_, T>, asked: &MailRate) -> Result<Verdict, TableError> {
     let now = memory.now.saturating_mul(1000);
     let each = (asked.per_ms.saturating_mul(1000) / u64::from(asked.most)).max(1);
     let all = now.saturating_add(each.saturating_mul(asked.most.into()));
@@ -20,13 +17,6 @@ pub(super) fn judge<T: ReadTables>(
     if next > all {
         return Ok(((next - all).div_ceil(1000), Vec::new()));
     }
-    let record = ThrottleRecord {
-        until_ms: next.div_ceil(1000),
-        spent_us: next,
-        ..Default::default()
-    };
-    Ok((
-        0,
-        vec![(RecordKind::Rate, asked.key.to_vec(), Some(record))],
-    ))
+    let record = ThrottleRecord { until_ms: next.div_ceil(1000), spent_us: next, ..Default::default() };
+    Ok((0, vec![(RecordKind::Rate, asked.key.to_vec(), Some(record))]))
 }

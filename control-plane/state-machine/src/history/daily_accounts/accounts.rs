@@ -24,11 +24,7 @@ pub(crate) enum Flow {
 
 impl DailyAccounts {
     /// Returns the account of a message's holder, which is then the one in the clock record.
-    fn account(
-        &mut self,
-        t: &mut impl WriteTables,
-        m: &v1::MessageRecord,
-    ) -> Result<&mut BookAccount, TableError> {
+    fn account(&mut self, t: &mut impl WriteTables, m: &v1::MessageRecord) -> Result<&mut BookAccount, TableError> {
         let holder = m.account_key();
         if self.open.holder != *holder {
             self.put_back(t);
@@ -50,8 +46,7 @@ impl DailyAccounts {
     /// not part of `waiting_after`.
     fn awaits_recount(&self, id: MessageId, m: &v1::MessageRecord) -> bool {
         let from = self.open.recount_from.as_deref();
-        m.log_index < self.open.opened_index
-            && from.is_some_and(|from| from <= id.as_bytes().as_slice())
+        m.log_index < self.open.opened_index && from.is_some_and(|from| from <= id.as_bytes().as_slice())
     }
 }
 
@@ -130,10 +125,7 @@ pub(crate) fn grow_in_queue<T: WriteTables>(
     recipients: u32,
 ) -> Result<(), TableError> {
     if let Some(accounts) = &mut s.accounts {
-        add(
-            &mut accounts.account(s.tables, m)?.waiting_after,
-            recipients.into(),
-        );
+        add(&mut accounts.account(s.tables, m)?.waiting_after, recipients.into());
     }
     count(s, m, Flow::Accepted, recipients as usize)
 }
@@ -181,11 +173,7 @@ pub(crate) fn leave_queue<T: WriteTables>(
 
 /// Reads the next `limit` messages of the queue, and counts those that are older than the daily accounts as
 /// waiting before the first day. Returns how many it has read.
-pub(super) fn recount(
-    t: &mut impl WriteTables,
-    accounts: &mut DailyAccounts,
-    limit: usize,
-) -> Result<u32, TableError> {
+pub(super) fn recount(t: &mut impl WriteTables, accounts: &mut DailyAccounts, limit: usize) -> Result<u32, TableError> {
     let Some(from) = accounts.open.recount_from.as_ref().filter(|_| limit > 0) else {
         return Ok(0);
     };

@@ -26,11 +26,7 @@ pub(super) fn kept(t: &impl ReadTables) -> Result<v1::KeptDays, TableError> {
 
 /// Records when the daily accounts began.
 pub(super) fn begin(t: &mut impl WriteTables, now_ms: u64) {
-    let kept = v1::KeptDays {
-        opened_at_ms: now_ms,
-        first_day: day_of(now_ms),
-        ..Default::default()
-    };
+    let kept = v1::KeptDays { opened_at_ms: now_ms, first_day: day_of(now_ms), ..Default::default() };
     put(t, TABLE, b"", &kept);
 }
 
@@ -51,10 +47,7 @@ fn rows(t: &impl ReadTables, day: u32) -> Result<Vec<(Bytes, Bytes)>, TableError
 }
 
 /// Returns the accounts of a closed day, by holder.
-pub(super) fn accounts(
-    t: &impl ReadTables,
-    day: u32,
-) -> Result<Vec<(Bytes, BookAccount)>, TableError> {
+pub(super) fn accounts(t: &impl ReadTables, day: u32) -> Result<Vec<(Bytes, BookAccount)>, TableError> {
     let of_holders = rows(t, day)?.into_iter().filter(|(key, _)| key.len() > 4);
     let account = |(key, value): (Bytes, Bytes)| Ok((key.slice(4..), decode(TABLE, value)?));
     of_holders.map(account).collect()
@@ -73,11 +66,7 @@ fn carried_over(account: &BookAccount) -> Option<BookAccount> {
 
 /// Closes the open day, and opens `today`. This reads and writes every account that has had mail
 /// on that day.
-pub(super) fn close(
-    t: &mut impl WriteTables,
-    accounts: &mut DailyAccounts,
-    today: u32,
-) -> Result<(), TableError> {
+pub(super) fn close(t: &mut impl WriteTables, accounts: &mut DailyAccounts, today: u32) -> Result<(), TableError> {
     accounts.put_back(t);
     let prefix = accounts.open.day.to_be_bytes();
     t.put(TABLE, &prefix, b"");

@@ -34,10 +34,7 @@ pub fn waiting(t: &impl ReadTables, submitter: &str) -> Result<BookAccount, Tabl
 pub fn day(t: &impl ReadTables, day: u32) -> Result<v1::ShardDay, TableError> {
     loop {
         let Some(open) = open_books(t)? else {
-            return Ok(v1::ShardDay {
-                state: State::NotBegun.into(),
-                ..Default::default()
-            });
+            return Ok(v1::ShardDay { state: State::NotBegun.into(), ..Default::default() });
         };
         let kept = days::kept(t)?;
         let (state, accounts) = if clock(t)?.awaits_rows {
@@ -53,12 +50,8 @@ pub fn day(t: &impl ReadTables, day: u32) -> Result<v1::ShardDay, TableError> {
         if open_day(t)? != Some(open.day) {
             continue;
         }
-        let held = |(holder, account): (Bytes, BookAccount)| v1::HeldAccount {
-            holder,
-            account: Some(account),
-        };
-        let overlaps =
-            |p: &v1::UnknownPeriod| (day_of(p.from_ms)..=day_of(p.until_ms)).contains(&day);
+        let held = |(holder, account): (Bytes, BookAccount)| v1::HeldAccount { holder, account: Some(account) };
+        let overlaps = |p: &v1::UnknownPeriod| (day_of(p.from_ms)..=day_of(p.until_ms)).contains(&day);
         return Ok(v1::ShardDay {
             shard: 0,
             unknown: kept.unknown.into_iter().filter(overlaps).collect(),
@@ -70,11 +63,7 @@ pub fn day(t: &impl ReadTables, day: u32) -> Result<v1::ShardDay, TableError> {
     }
 }
 
-fn kept_day(
-    t: &impl ReadTables,
-    open: &v1::OpenBooks,
-    day: u32,
-) -> Result<(State, Accounts), TableError> {
+fn kept_day(t: &impl ReadTables, open: &v1::OpenBooks, day: u32) -> Result<(State, Accounts), TableError> {
     let next_closed = days::next_closed(t, day)?;
     if next_closed == Some(day) {
         return Ok((State::Closed, days::accounts(t, day)?));
@@ -93,11 +82,7 @@ fn kept_day(
             State::Open => account.waiting_after,
             _ => account.waiting_before,
         };
-        let idle = BookAccount {
-            waiting_before: waiting,
-            waiting_after: waiting,
-            ..Default::default()
-        };
+        let idle = BookAccount { waiting_before: waiting, waiting_after: waiting, ..Default::default() };
         (waiting > 0).then_some((holder, idle))
     });
     Ok((state, idle.collect()))

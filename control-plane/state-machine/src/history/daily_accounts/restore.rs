@@ -10,10 +10,7 @@ use std::collections::BTreeMap;
 
 /// Replaces the accounts of a shard that has never had mail by the `open` ones of a backup, whose rows
 /// follow.
-pub(crate) fn adopt<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    open: v1::OpenBooks,
-) -> Result<(), TableError> {
+pub(crate) fn adopt<T: WriteTables>(s: &mut ApplyContext<'_, T>, open: v1::OpenBooks) -> Result<(), TableError> {
     // Without mail there are no accounts, but there is a row for each day that has passed.
     for (key, _) in s.tables.scan(Table::ClosedDay, &[0], b"", usize::MAX)? {
         s.tables.delete(Table::ClosedDay, &key);
@@ -25,24 +22,16 @@ pub(crate) fn adopt<T: WriteTables>(
 /// Gives a shard that the backup's cluster did not have empty accounts for all earlier days. The
 /// statements of those days would otherwise be refused for its sake.
 pub(crate) fn backdate(t: &mut impl WriteTables) -> Result<(), TableError> {
-    let kept = v1::KeptDays {
-        opened_at_ms: 0,
-        first_day: 0,
-        ..days::kept(t)?
-    };
+    let kept = v1::KeptDays { opened_at_ms: 0, first_day: 0, ..days::kept(t)? };
     put(t, Table::ClosedDay, b"", &kept);
     Ok(())
 }
 
 /// Records that the daily accounts lack whatever happened in `period`.
-pub(crate) fn note_unknown(
-    t: &mut impl WriteTables,
-    period: v1::UnknownPeriod,
-) -> Result<(), TableError> {
+pub(crate) fn note_unknown(t: &mut impl WriteTables, period: v1::UnknownPeriod) -> Result<(), TableError> {
     let mut kept = days::kept(t)?;
     let first_day = kept.first_day;
-    kept.unknown
-        .retain(|earlier| day_of(earlier.until_ms) >= first_day);
+    kept.unknown.retain(|earlier| day_of(earlier.until_ms) >= first_day);
     kept.unknown.push(period);
     put(t, Table::ClosedDay, b"", &kept);
     Ok(())

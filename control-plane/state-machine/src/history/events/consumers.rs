@@ -53,8 +53,5 @@ pub(crate) fn move_consumer<T: WriteTables>(
         Some(position) => put(s.tables, TABLE, key, &EventConsumerRecord { position }),
         None => s.tables.delete(TABLE, key),
     }
-    Ok(Answer::Counted(v1::Counted {
-        effective: u32::from(after != before),
-        accepted: Vec::new(),
-    }))
+    Ok(Answer::Counted(v1::Counted { effective: u32::from(after != before), accepted: Vec::new() }))
 }

@@ -37,12 +37,7 @@ struct Outcome<'a> {
 
 impl<'a> Outcome<'a> {
     fn new(kind: Kind, reason: &'static str) -> Self {
-        Self {
-            kind,
-            reply: None,
-            expired: false,
-            reason,
-        }
+        Self { kind, reply: None, expired: false, reason }
     }
 
     /// Returns the outcome of a recipient whose result has just been recorded. Of its deferrals
@@ -55,11 +50,7 @@ impl<'a> Outcome<'a> {
             _ if r.attempts.is_power_of_two() => Kind::Delayed,
             _ => return None,
         };
-        Some(Self {
-            reply: r.last_reply.as_ref(),
-            expired: r.state() == State::Expired,
-            ..Self::new(kind, "")
-        })
+        Some(Self { reply: r.last_reply.as_ref(), expired: r.state() == State::Expired, ..Self::new(kind, "") })
     }
 }
 
@@ -68,11 +59,7 @@ fn all_recipients(m: &v1::MessageRecord) -> std::ops::Range<u32> {
 }
 
 /// Emits the acceptance of a new message, whether a client submitted it or the cluster wrote it.
-pub(crate) fn accepted<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn accepted<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     added(s, id, m, all_recipients(m));
 }
 
@@ -98,11 +85,7 @@ pub(crate) fn restored<T: WriteTables>(
 }
 
 /// Emits the deletion of a message that its relay has aborted.
-pub(crate) fn withdrawn<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    id: MessageId,
-    m: &v1::MessageRecord,
-) {
+pub(crate) fn withdrawn<T: WriteTables>(s: &mut ApplyContext<'_, T>, id: MessageId, m: &v1::MessageRecord) {
     let outcome = Outcome::new(Kind::Deleted, Event::WITHDRAWN);
     emit(s, id, m, outcome, all_recipients(m));
 }
@@ -161,9 +144,7 @@ fn emit<T: WriteTables>(
             s.emit_encoded(|out| {
                 scalars.encode_raw(out);
                 nested(ID, out, |out| out.extend_from_slice(id.as_bytes()));
-                nested(MAIL, out, |out| {
-                    encode_mail(envelope, m.entry.as_ref(), out)
-                });
+                nested(MAIL, out, |out| encode_mail(envelope, m.entry.as_ref(), out));
                 for recipient in recipients.by_ref().take(MAX_RECIPIENTS) {
                     string::encode(RECIPIENTS, &recipient.mailbox, out);
                 }

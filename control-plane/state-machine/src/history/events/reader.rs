@@ -43,10 +43,7 @@ pub fn read(t: &impl ReadTables, after: u64, limit: usize) -> Result<EventPage, 
 /// has removed is an empty string here.
 pub fn read_stored(t: &impl ReadTables, after: u64, limit: usize) -> Result<EventPage, TableError> {
     let range = range(t)?.unwrap_or_default();
-    let mut page = EventPage {
-        position: after.max(range.expired),
-        ..EventPage::default()
-    };
+    let mut page = EventPage { position: after.max(range.expired), ..EventPage::default() };
     let mut bytes = 0;
     'page: while page.position < range.last && page.events.len() < limit {
         let wanted = (limit - page.events.len()).min(SCAN_ROWS);
@@ -68,11 +65,7 @@ pub fn read_stored(t: &impl ReadTables, after: u64, limit: usize) -> Result<Even
             for (sequence, event) in (first..).zip(stored.events) {
                 if sequence > page.position && page.events.len() < limit {
                     page.position = sequence;
-                    page.events.push(v1::Event {
-                        sequence,
-                        at_ms: stored.at_ms,
-                        ..event
-                    });
+                    page.events.push(v1::Event { sequence, at_ms: stored.at_ms, ..event });
                 }
             }
         }

@@ -14,18 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 const SCAN_ROWS: usize = 100;
 
 fn counted(effective: u32) -> Answer {
-    Answer::Counted(v1::Counted {
-        effective,
-        accepted: Vec::new(),
-    })
+    Answer::Counted(v1::Counted { effective, accepted: Vec::new() })
 }
 
 /// Deletes the oldest rows while they are too old or too many, and replies with their number. The
 /// cut-off times are capped by the group's time, whatever the leader's clock says.
-pub(crate) fn sweep<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::SweepEventsOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SweepEventsOp) -> Result<Answer, TableError> {
     let mut range = s.clock.events.unwrap_or_default();
     let passed = consumers(s.tables)?.into_values().min().unwrap_or(u64::MAX);
     let mut deleted = 0;
@@ -33,11 +27,7 @@ pub(crate) fn sweep<T: WriteTables>(
         // Beginning at the first kept event skips the tombstones of earlier sweeps.
         let rows = rows_after(s.tables, range.expired, SCAN_ROWS)?;
         for row in &rows {
-            let before_ms = if row.last <= passed {
-                o.before_ms
-            } else {
-                o.held_before_ms
-            };
+            let before_ms = if row.last <= passed { o.before_ms } else { o.held_before_ms };
             let is_old = row.written_ms < before_ms.min(s.latest);
             let newer = range.last.saturating_sub(row.last);
             let is_surplus = o.max_events > 0 && newer >= o.max_events;

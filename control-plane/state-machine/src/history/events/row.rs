@@ -31,28 +31,17 @@ pub(crate) fn is_within(key: &[u8], range: v1::EventRange) -> bool {
 }
 
 fn damaged(reason: &str) -> TableError {
-    TableError {
-        table: Table::Event,
-        reason: reason.to_owned(),
-    }
+    TableError { table: Table::Event, reason: reason.to_owned() }
 }
 
 /// Returns up to `limit` rows, beginning with the first that has an event after `position`.
-pub(super) fn rows_after(
-    t: &impl ReadTables,
-    position: u64,
-    limit: usize,
-) -> Result<Vec<Row>, TableError> {
+pub(super) fn rows_after(t: &impl ReadTables, position: u64, limit: usize) -> Result<Vec<Row>, TableError> {
     let start = key(position.saturating_add(1), 0);
     let rows = t.scan(Table::Event, &start, b"", limit)?;
     let parse = |(key, value): (Bytes, Bytes)| {
         let halves = key.first_chunk::<8>().zip(key.last_chunk::<8>());
         let (last, written_ms) = halves.ok_or_else(|| damaged("a key is too short"))?;
-        Ok(Row {
-            last: u64::from_be_bytes(*last),
-            written_ms: u64::from_be_bytes(*written_ms),
-            value,
-        })
+        Ok(Row { last: u64::from_be_bytes(*last), written_ms: u64::from_be_bytes(*written_ms), value })
     };
     rows.into_iter().map(parse).collect()
 }

@@ -32,10 +32,7 @@ pub(crate) struct EventWriter {
 
 impl EventWriter {
     pub(crate) fn new(range: v1::EventRange) -> Self {
-        Self {
-            last: range.last,
-            row: Vec::new(),
-        }
+        Self { last: range.last, row: Vec::new() }
     }
 
     fn close_row(&mut self, t: &mut impl WriteTables, now: u64, latest: u64) {
@@ -83,11 +80,7 @@ impl<T: WriteTables> ApplyContext<'_, T> {
 
 /// Begins a shard's event log if the shard has reached the cluster version for it. The clock record
 /// then shows that there is one, so that commands for mail need not read the version.
-pub(crate) fn enable(
-    t: &impl ReadTables,
-    group: GroupId,
-    record: &mut v1::ClockRecord,
-) -> Result<(), TableError> {
+pub(crate) fn enable(t: &impl ReadTables, group: GroupId, record: &mut v1::ClockRecord) -> Result<(), TableError> {
     if group != GroupId::META && record.events.is_none() && reached(t)? >= gates::EVENTS {
         record.events = Some(v1::EventRange::default());
     }

@@ -35,10 +35,7 @@ impl FoundEvents {
             let is_sender = event.mail.as_ref().is_some_and(|mail| {
                 let origin = [&mail.sender, &mail.original_sender, &mail.submitter];
                 let letter = mail.letter.iter().flat_map(|l| [&l.sender, &l.submitter]);
-                origin
-                    .into_iter()
-                    .chain(letter)
-                    .any(|address| person.has_address(address))
+                origin.into_iter().chain(letter).any(|address| person.has_address(address))
             });
             let numbered = (0..).zip(&event.recipients);
             let own = numbered.filter(|(_, address)| person.has_address(address));
@@ -57,11 +54,7 @@ impl FoundEvents {
                 continue;
             }
             self.shared += u64::from(!own.is_empty());
-            self.op.redactions.push(v1::EventRedaction {
-                sequence: event.sequence,
-                recipients: own,
-                texts,
-            });
+            self.op.redactions.push(v1::EventRedaction { sequence: event.sequence, recipients: own, texts });
         }
         Ok((page.position != after).then_some(page.position))
     }

@@ -19,10 +19,7 @@ use sealane_records::v1;
 use sealane_types::{MessageId, ShardId};
 
 /// The tables of letters, each with what precedes the message id in its keys.
-const WALKED: [(Table, &[u8]); 2] = [
-    (Table::Certified, &[]),
-    (Table::Pickup, pickup::removal::KEY_PREFIX),
-];
+const WALKED: [(Table, &[u8]); 2] = [(Table::Certified, &[]), (Table::Pickup, pickup::removal::KEY_PREFIX)];
 /// Bytes of the key of a certified record: a message id, and the number of a recipient.
 const RECIPIENT_KEY_BYTES: usize = ID_BYTES + 2;
 /// Number of certified records that are read at a time. Each may hold a signed reply of 256 KiB.
@@ -118,22 +115,14 @@ fn is_party(table: Table, value: Bytes, person: &impl Person) -> Result<bool, Ta
     if table == Table::Certified {
         let record: v1::CertifiedRecord = decode(table, value)?;
         let mut parties = lines(&record.offer).filter(|(name, _)| matches!(*name, "from" | "to"));
-        return Ok(parties.any(|(_, address)| person.has_address(address))
-            || person.has_address(&record.submitter));
+        return Ok(parties.any(|(_, address)| person.has_address(address)) || person.has_address(&record.submitter));
     }
     let link = decode::<v1::PickupRecord>(table, value)?.registration;
-    Ok(link.is_some_and(|l| {
-        [l.sender, l.given_sender, l.mailbox, l.submitter]
-            .iter()
-            .any(|a| person.has_address(a))
-    }))
+    Ok(link.is_some_and(|l| [l.sender, l.given_sender, l.mailbox, l.submitter].iter().any(|a| person.has_address(a))))
 }
 
 /// Returns the keys of the clients without TLS whose last sender is the person.
-pub fn find_tls_clients(
-    meta: &impl ReadTables,
-    person: &impl Person,
-) -> Result<Vec<Bytes>, TableError> {
+pub fn find_tls_clients(meta: &impl ReadTables, person: &impl Person) -> Result<Vec<Bytes>, TableError> {
     let clients = tls_refusals::all(meta)?.into_iter();
     let own = clients.filter(|client| person.has_address(&client.sender));
     Ok(own.map(|client| client.network.into()).collect())

@@ -40,19 +40,11 @@ enum Role {
     Outsider,
 }
 
-fn role(
-    person: &impl Person,
-    envelope: Option<&v1::Envelope>,
-    entry: Option<&v1::EntryRecord>,
-) -> Role {
+fn role(person: &impl Person, envelope: Option<&v1::Envelope>, entry: Option<&v1::EntryRecord>) -> Role {
     let logins = entry.into_iter().flat_map(|e| [&e.submitter, &e.user]);
     let letter = envelope.and_then(|e| e.letter.as_deref());
     let of_letter = letter.into_iter().flat_map(|l| [&l.sender, &l.submitter]);
-    let senders = envelope
-        .map(|e| &e.reverse_path)
-        .into_iter()
-        .chain(logins)
-        .chain(of_letter);
+    let senders = envelope.map(|e| &e.reverse_path).into_iter().chain(logins).chain(of_letter);
     let original = entry.and_then(v1::EntryRecord::original_sender);
     if (senders.map(String::as_str).chain(original)).any(|sender| person.has_address(sender)) {
         return Role::Owner;
@@ -132,9 +124,7 @@ impl FoundRecords {
         granularity: Granularity,
     ) -> Result<(), TableError> {
         let (record, steps): (Option<v1::MessageHistory>, _) = match rows {
-            [(key, value), steps @ ..] if key == id => {
-                (Some(decode(Table::History, value.clone())?), steps)
-            }
+            [(key, value), steps @ ..] if key == id => (Some(decode(Table::History, value.clone())?), steps),
             steps => (get(t, Table::History, id)?, steps),
         };
         let has_record = steps.len() < rows.len();
@@ -204,11 +194,7 @@ impl<'a, P: Person> Redactor<'a, P> {
                 targets.push(recipient.mailbox.to_ascii_lowercase());
             }
         }
-        Self {
-            person,
-            gone,
-            targets,
-        }
+        Self { person, gone, targets }
     }
 
     fn must_remove(&self, text: &str) -> bool {
@@ -220,10 +206,7 @@ impl<'a, P: Person> Redactor<'a, P> {
     }
 
     fn of_parts(&self, key: &Bytes, parts: &mut [v1::MessageHistoryPart]) -> v1::HistoryRedaction {
-        let mut redaction = v1::HistoryRedaction {
-            key: key.clone(),
-            ..Default::default()
-        };
+        let mut redaction = v1::HistoryRedaction { key: key.clone(), ..Default::default() };
         for part in parts {
             let is_named = texts::of_reply(part.reply.as_mut()).any(|text| self.must_remove(text));
             for &number in &part.recipients {

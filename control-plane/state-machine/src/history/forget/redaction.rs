@@ -25,10 +25,7 @@ fn redact_parts(parts: &mut Vec<v1::MessageHistoryPart>, o: &v1::HistoryRedactio
 
 /// Redacts one row of a finished message's history. Returns whether that changed the message's record,
 /// as opposed to a step.
-pub(super) fn apply<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: &v1::HistoryRedaction,
-) -> Result<bool, TableError> {
+pub(super) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: &v1::HistoryRedaction) -> Result<bool, TableError> {
     let Ok(id) = parse_id(s, o.key.get(..ID_BYTES).unwrap_or_default()) else {
         return Ok(false);
     };

@@ -15,10 +15,7 @@ pub(crate) fn is_answerable(record: &v1::CertifiedRecord, now_ms: u64) -> bool {
 
 /// Reduces the delivery with this key to its final state, unless its offer can still be answered.
 /// Returns whether it did.
-pub(crate) fn remove<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    key: &[u8],
-) -> Result<bool, TableError> {
+pub(crate) fn remove<T: WriteTables>(s: &mut ApplyContext<'_, T>, key: &[u8]) -> Result<bool, TableError> {
     let found: Option<v1::CertifiedRecord> = get(s.tables, TABLE, key)?;
     let Some(mut record) = found.filter(|record| !is_answerable(record, s.now)) else {
         return Ok(false);

@@ -7,8 +7,8 @@ use crate::{
 };
 use sealane_evidence::certified::MailboxAnswer;
 use sealane_records::v1::{
-    self, Letter, LetterMailKind, LetterStep, LetterStepKind, PickupAction, PickupKind,
-    PickupState, PickupVerdict, certified_record, pickup_op::Step,
+    self, Letter, LetterMailKind, LetterStep, LetterStepKind, PickupAction, PickupKind, PickupState, PickupVerdict,
+    certified_record, pickup_op::Step,
 };
 use sealane_types::MessageId;
 
@@ -27,11 +27,7 @@ pub(super) struct Transition {
     pub(super) delivery: Option<(v1::CertifiedRecord, Letter)>,
 }
 
-pub(super) fn transition(
-    t: &impl ReadTables,
-    op: &v1::PickupOp,
-    now: u64,
-) -> Result<Transition, TableError> {
+pub(super) fn transition(t: &impl ReadTables, op: &v1::PickupOp, now: u64) -> Result<Transition, TableError> {
     let (Ok(id), Some(step)) = (MessageId::from_slice(&op.message), &op.step) else {
         return Ok(Transition::default());
     };
@@ -43,17 +39,15 @@ pub(super) fn transition(
     let stored: Option<v1::PickupRecord> = get(t, TABLE, &key)?;
     let mut record = match (&stored, step) {
         (Some(stored), _) => stored.clone(),
-        (None, Step::Register(new)) if new.secret.len() == SECRET_BYTES => v1::PickupRecord {
-            registration: Some(new.clone()),
-            ..Default::default()
-        },
+        (None, Step::Register(new)) if new.secret.len() == SECRET_BYTES => {
+            v1::PickupRecord { registration: Some(new.clone()), ..Default::default() }
+        }
         (None, _) => return Ok(Transition::default()),
     };
     let mut registration = record.registration.clone().unwrap_or_default();
     let is_offer = op.kind() == PickupKind::Offer;
     let delivery = certified::find(t, id, op.recipient)?.filter(|delivery| {
-        is_offer
-            || (delivery.state() == certified_record::State::Released && record.letter.is_none())
+        is_offer || (delivery.state() == certified_record::State::Released && record.letter.is_none())
     });
     let offer = delivery.as_ref().filter(|_| is_offer);
     if let Some(offer) = offer {
@@ -72,10 +66,7 @@ pub(super) fn transition(
         is_over = !letter.is_open();
     }
     is_over |= record.closed;
-    let mut reply = v1::PickupReply {
-        letter: letter.map(Box::new),
-        ..Default::default()
-    };
+    let mut reply = v1::PickupReply { letter: letter.map(Box::new), ..Default::default() };
     reply.set_state(match is_offer {
         true => offer_state(offer, is_over),
         false => message_state(&record, is_over),
@@ -108,24 +99,15 @@ pub(super) fn transition(
     reply.tries_left = pickup_codes::tries_left(&record, now);
     reply.notified = record.notified;
     reply.opened_at_ms = record.opened_at_ms;
-    let changed = reply
-        .letter
-        .as_deref()
-        .filter(|l| Some(*l) != before.as_ref());
+    let changed = reply.letter.as_deref().filter(|l| Some(*l) != before.as_ref());
     // That the period is over does not by itself make a visit write.
-    let is_changed = answer.is_some()
-        || stored.as_ref() != Some(&record)
-        || (changed.is_some() && matches!(step, Step::Keep(_)));
+    let is_changed =
+        answer.is_some() || stored.as_ref() != Some(&record) || (changed.is_some() && matches!(step, Step::Keep(_)));
     let changed = changed.filter(|_| is_changed).cloned();
     if delivery.is_none() && changed.is_some() {
         record.letter.clone_from(&reply.letter);
     }
-    Ok(Transition {
-        reply,
-        write: is_changed.then_some((key, record)),
-        answer,
-        delivery: delivery.zip(changed),
-    })
+    Ok(Transition { reply, write: is_changed.then_some((key, record)), answer, delivery: delivery.zip(changed) })
 }
 
 /// Begins the time to read a message that has just got its link.
@@ -148,10 +130,7 @@ fn kept(keeping: &v1::PickupKeeping) -> LetterStep {
     LetterStep {
         reply: keeping.reply.clone(),
         tls: keeping.tls.clone(),
-        period: Some(v1::LetterPeriod {
-            length_ms: 0,
-            latest_end_ms: keeping.until_ms,
-        }),
+        period: Some(v1::LetterPeriod { length_ms: 0, latest_end_ms: keeping.until_ms }),
         ..LetterStepKind::Kept.into()
     }
 }
@@ -200,9 +179,7 @@ fn decision(visit: &v1::PickupVisit) -> Option<bool> {
     match visit.action() {
         PickupAction::Accept => Some(true),
         PickupAction::Refuse => Some(false),
-        PickupAction::Look | PickupAction::SendCode | PickupAction::Open | PickupAction::Reply => {
-            None
-        }
+        PickupAction::Look | PickupAction::SendCode | PickupAction::Open | PickupAction::Reply => None,
     }
 }
 
@@ -217,21 +194,16 @@ fn act(
 ) -> PickupVerdict {
     let is_kept = reply.letter.as_deref().is_some_and(Letter::is_readable);
     let is_answer = kind == PickupKind::Offer && decision(visit).is_some();
-    let is_answered = matches!(reply.state(), PickupState::Accepted | PickupState::Refused)
-        || acceptance_waits(reply);
+    let is_answered = matches!(reply.state(), PickupState::Accepted | PickupState::Refused) || acceptance_waits(reply);
     let is_open = match is_answered {
         true => is_kept && !is_answer,
         false => matches!(reply.state(), PickupState::Waiting | PickupState::Opened),
     };
     match visit.action() {
         // The relay repeats its call because the reply was lost, for example with the leader.
-        _ if is_answer && is_answered && pickup_codes::is_repeated(record, visit) => {
-            PickupVerdict::Granted
-        }
+        _ if is_answer && is_answered && pickup_codes::is_repeated(record, visit) => PickupVerdict::Granted,
         _ if !is_open => PickupVerdict::None,
-        PickupAction::Look if pickup_codes::has_session(record, visit, now) => {
-            PickupVerdict::Granted
-        }
+        PickupAction::Look if pickup_codes::has_session(record, visit, now) => PickupVerdict::Granted,
         PickupAction::Reply if visit.is_reply => pickup_codes::count_reply(record, visit, now),
         PickupAction::SendCode => {
             let is_new = visit.tracks_code && !pickup_codes::is_repeated(record, visit);
@@ -239,8 +211,7 @@ fn act(
             if verdict == PickupVerdict::Granted {
                 reply.code.clone_from(&record.code);
                 if is_new {
-                    let queued =
-                        LetterStep::of_mail(LetterStepKind::MailQueued, LetterMailKind::Code);
+                    let queued = LetterStep::of_mail(LetterStepKind::MailQueued, LetterMailKind::Code);
                     advance(reply, queued, now);
                 }
             }
@@ -271,11 +242,7 @@ fn act(
     }
 }
 
-fn mailbox_answer(
-    offer: &v1::CertifiedRecord,
-    record: &v1::PickupRecord,
-    accepts: bool,
-) -> v1::AnswerOfferOp {
+fn mailbox_answer(offer: &v1::CertifiedRecord, record: &v1::PickupRecord, accepts: bool) -> v1::AnswerOfferOp {
     let mailbox = record.registration.as_ref().map(|r| r.mailbox.clone());
     let answer = MailboxAnswer {
         offer: offer.offer_id[..].try_into().unwrap_or_default(),

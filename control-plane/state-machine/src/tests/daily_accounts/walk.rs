@@ -43,9 +43,7 @@ fn act() -> impl Strategy<Value = Act> {
 
 /// The holder and the number of open recipients of each queued message.
 fn queue(log: &Log) -> BTreeMap<MessageId, (Bytes, u64)> {
-    let is_open = |r: &&v1::RecipientRecord| {
-        matches!(r.state(), State::Waiting | State::Leased | State::Held)
-    };
+    let is_open = |r: &&v1::RecipientRecord| matches!(r.state(), State::Waiting | State::Leased | State::Held);
     let all = queries::list(&log.tables, None, usize::MAX, None).unwrap();
     let summary = |m: &queries::StoredMessage| {
         let holder = Bytes::copy_from_slice(m.record.account_key());
@@ -135,9 +133,7 @@ impl Observer {
 
     fn perform(&mut self, act: Act) {
         match act {
-            Act::Submit(n, by, to) => {
-                self.commit(Op::Enqueue(message_of(SUBMITTERS[by], n, to)), 5)
-            }
+            Act::Submit(n, by, to) => self.commit(Op::Enqueue(message_of(SUBMITTERS[by], n, to)), 5),
             Act::Restore(n) => {
                 let states = [State::Failed, State::Leased, State::Waiting];
                 self.commit(restored("app", n, &states), 5);
@@ -147,21 +143,14 @@ impl Observer {
                 let outcomes: Vec<_> = to.iter().map(|r| (*r, OUTCOMES[outcome])).collect();
                 self.commit(lease(n, to), 0);
                 self.next_dsn += 1;
-                let Op::Enqueue(dsn) = enqueue(self.next_dsn, 1, 5, 0) else {
-                    panic!()
-                };
+                let Op::Enqueue(dsn) = enqueue(self.next_dsn, 1, 5, 0) else { panic!() };
                 let op = results(n, self.log.index, &outcomes, has_dsn.then_some(dsn));
                 self.commit(op, if has_dsn { 5 } else { 0 });
             }
             Act::Bounce(n, to) => {
-                let Op::Results(mut expiry) = results(n, 0, &[(to, Outcome::Failed)], None) else {
-                    panic!()
-                };
+                let Op::Results(mut expiry) = results(n, 0, &[(to, Outcome::Failed)], None) else { panic!() };
                 expiry.results[0].expired = true;
-                let op = v1::ReturnOp {
-                    results: Some(expiry),
-                    actor: "ann".into(),
-                };
+                let op = v1::ReturnOp { results: Some(expiry), actor: "ann".into() };
                 self.commit(Op::ReturnRecipients(op), 0);
             }
             Act::Delete(n, spared) => self.commit(delete(n, spared), 0),

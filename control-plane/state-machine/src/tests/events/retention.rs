@@ -21,12 +21,7 @@ fn effective(answer: Answer) -> u32 {
 
 /// Sweeps, and returns the number of events that have expired so far.
 fn sweep(log: &mut Log, before_ms: u64, held_before_ms: u64, max_events: u64) -> u64 {
-    let op = v1::SweepEventsOp {
-        before_ms,
-        held_before_ms,
-        max_events,
-        limit: 120,
-    };
+    let op = v1::SweepEventsOp { before_ms, held_before_ms, max_events, limit: 120 };
     log.commit(Op::SweepEvents(op), 0);
     let range = events::range(&log.tables).unwrap().unwrap();
     let rows = log.tables.scan(Table::Event, b"", b"", usize::MAX).unwrap();
@@ -35,11 +30,7 @@ fn sweep(log: &mut Log, before_ms: u64, held_before_ms: u64, max_events: u64) ->
 }
 
 fn move_consumer(log: &mut Log, position: u64, remove: bool) -> Option<u64> {
-    let op = v1::MoveEventConsumerOp {
-        name: "reader".into(),
-        position,
-        remove,
-    };
+    let op = v1::MoveEventConsumerOp { name: "reader".into(), position, remove };
     log.commit(Op::MoveEventConsumer(op), 0);
     events::consumer(&log.tables, "reader").unwrap()
 }
@@ -60,10 +51,7 @@ fn the_oldest_events_expire_by_age_or_by_count_and_a_reader_learns_what_it_misse
     log.now += 1;
     assert_eq!(sweep(&mut log, u64::MAX, 0, 0), 200);
     let page = events::read(&log.tables, 150, 9).unwrap();
-    assert_eq!(
-        (page.missed, page.events.len(), page.position),
-        (50, 0, 200)
-    );
+    assert_eq!((page.missed, page.events.len(), page.position), (50, 0, 200));
     accept(&mut log, 201, 1);
     assert_eq!(all(&log)[0].sequence, 201, "numbers are never used again");
 }
@@ -96,17 +84,10 @@ fn a_forgotten_event_leaves_no_content_and_no_gap() {
     accept(&mut log, 1, 2);
     let outcomes = [(0, Outcome::Delivered), (1, Outcome::Failed)];
     attempt(&mut log, 1, &outcomes, None);
-    let op = Op::ForgetEvents(v1::ForgetEventsOp {
-        sequences: vec![2, 0, 1, 99, 2],
-        redactions: Vec::new(),
-    });
+    let op = Op::ForgetEvents(v1::ForgetEventsOp { sequences: vec![2, 0, 1, 99, 2], redactions: Vec::new() });
     assert_eq!(effective(log.commit(op.clone(), 0)), 2);
     assert_eq!(effective(log.commit(op, 0)), 0);
     assert_eq!(lines(&log), ["forgotten", "forgotten", "bounced r1"]);
-    let left = v1::Event {
-        sequence: 2,
-        at_ms: 1100,
-        ..Default::default()
-    };
+    let left = v1::Event { sequence: 2, at_ms: 1100, ..Default::default() };
     assert_eq!(all(&log)[1], left);
 }

@@ -1,8 +1,6 @@
 //! The mail that the tests of `message forget` need, and the work of the leaders during that command.
 use crate::{
-    history::forget::{
-        FoundEvents, FoundRecords, Granularity, Person, find_letters, find_tls_clients,
-    },
+    history::forget::{FoundEvents, FoundRecords, Granularity, Person, find_letters, find_tls_clients},
     policy::suppressions,
     tests::{
         groups::{DAY, Groups, HOUR, bytes_of},
@@ -45,15 +43,8 @@ pub(in crate::tests) struct Totals {
 }
 
 pub(in crate::tests) fn envelope(from: &str, to: &[&str]) -> v1::Envelope {
-    let recipient = |mailbox: &&str| v1::Recipient {
-        mailbox: (*mailbox).to_owned(),
-        ..Default::default()
-    };
-    v1::Envelope {
-        reverse_path: from.to_owned(),
-        recipients: to.iter().map(recipient).collect(),
-        ..Default::default()
-    }
+    let recipient = |mailbox: &&str| v1::Recipient { mailbox: (*mailbox).to_owned(), ..Default::default() };
+    v1::Envelope { reverse_path: from.to_owned(), recipients: to.iter().map(recipient).collect(), ..Default::default() }
 }
 
 impl Groups {
@@ -75,10 +66,7 @@ impl Groups {
         let lease = v1::LeaseOp {
             holder: "relay-1".into(),
             until_ms: self.now + HOUR,
-            items: vec![v1::LeaseItem {
-                id: bytes_of(id),
-                recipients: to.to_vec(),
-            }],
+            items: vec![v1::LeaseItem { id: bytes_of(id), recipients: to.to_vec() }],
         };
         self.commit(1, Op::Lease(lease));
         let result = |recipient: &u32| v1::RecipientResult {
@@ -92,12 +80,8 @@ impl Groups {
             }),
             ..Default::default()
         };
-        let results = v1::ResultsOp {
-            id: bytes_of(id),
-            epoch: self.index,
-            results: to.iter().map(result).collect(),
-            dsn: None,
-        };
+        let results =
+            v1::ResultsOp { id: bytes_of(id), epoch: self.index, results: to.iter().map(result).collect(), dsn: None };
         self.commit(1, Op::Results(results));
     }
 
@@ -161,10 +145,7 @@ impl Groups {
         let change = v1::suppression_op::Change::Remove(v1::SuppressionEntries { entries });
         let (change, actor) = (Some(change), "admin/root".to_owned());
         self.commit(0, Op::Suppression(v1::SuppressionOp { change, actor }));
-        if !crate::policy::learnt_keys::of_address(self.of(0), person.0)
-            .unwrap()
-            .is_empty()
-        {
+        if !crate::policy::learnt_keys::of_address(self.of(0), person.0).unwrap().is_empty() {
             let key = learnt_keys::certificate(person.0, 0);
             learnt_keys::change(self, v1::learnt_key_op::Change::Forget(key));
         }
@@ -188,11 +169,7 @@ impl Groups {
             all.shared += found.shared;
             all.mentions += found.mentions;
             all.queued += found.queued;
-            let op = v1::ForgetRecordsOp {
-                ids: found.ids,
-                redactions: found.redactions,
-                ..Default::default()
-            };
+            let op = v1::ForgetRecordsOp { ids: found.ids, redactions: found.redactions, ..Default::default() };
             self.commit_twice(shard, Op::ForgetRecords(op), person);
             if position.is_empty() {
                 return;
@@ -201,14 +178,11 @@ impl Groups {
     }
 
     fn forget_in_group_zero(&mut self, shard: u32, person: &Exact, all: &mut Totals) {
-        let mut rows = v1::ForgetInGroupZero {
-            tls_clients: find_tls_clients(self.of(0), person).unwrap(),
-            ..Default::default()
-        };
+        let mut rows =
+            v1::ForgetInGroupZero { tls_clients: find_tls_clients(self.of(0), person).unwrap(), ..Default::default() };
         let (id, mut position) = (ShardId::new(shard).unwrap(), Vec::new());
         loop {
-            let (letters, next) =
-                find_letters(self.of(0), id, &position, person, self.now).unwrap();
+            let (letters, next) = find_letters(self.of(0), id, &position, person, self.now).unwrap();
             for letter in letters {
                 if letter.is_open(self.of(shard)).unwrap() {
                     all.open_letters += 1;
@@ -222,10 +196,7 @@ impl Groups {
                 break;
             }
         }
-        let op = v1::ForgetRecordsOp {
-            group_zero: Some(rows),
-            ..Default::default()
-        };
+        let op = v1::ForgetRecordsOp { group_zero: Some(rows), ..Default::default() };
         self.commit_twice(0, Op::ForgetRecords(op), person);
     }
 }

@@ -28,12 +28,8 @@ fn state(answer: Answer) -> (Delivery, String) {
 }
 
 fn accept(groups: &mut Groups, id: MessageId) -> Answer {
-    let answer = v1::AnswerOfferOp {
-        message: bytes_of(id),
-        offer_id: vec![2; 32].into(),
-        accepts: true,
-        ..Default::default()
-    };
+    let answer =
+        v1::AnswerOfferOp { message: bytes_of(id), offer_id: vec![2; 32].into(), accepts: true, ..Default::default() };
     groups.commit(0, Op::AnswerOffer(answer))
 }
 

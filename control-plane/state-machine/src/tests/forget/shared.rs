@@ -33,9 +33,7 @@ fn all_events(groups: &Groups) -> Vec<v1::Event> {
 }
 
 /// Returns the recipients and the text of the reply of each part.
-fn replies<'a>(
-    parts: impl IntoIterator<Item = &'a v1::MessageHistoryPart>,
-) -> Vec<(Vec<u32>, &'a str)> {
+fn replies<'a>(parts: impl IntoIterator<Item = &'a v1::MessageHistoryPart>) -> Vec<(Vec<u32>, &'a str)> {
     let reply = |p: &'a v1::MessageHistoryPart| (p.recipients.clone(), p.reply.as_ref().unwrap());
     let replies = parts.into_iter().map(reply);
     replies.map(|(to, r)| (to, r.text.as_str())).collect()
@@ -49,12 +47,7 @@ fn the_other_recipient_keeps_its_history_its_events_and_its_time_stamp() {
     let id = groups.submit(envelope(SHOP, &[ANN, BOB]), |_| {});
     groups.answer(id, &[0], Outcome::Deferred, "she is away");
     groups.answer(id, &[0, 1], Outcome::Deferred, "busy");
-    groups.answer(
-        id,
-        &[0, 1],
-        Outcome::Delivered,
-        "for ann@a.example and more",
-    );
+    groups.answer(id, &[0, 1], Outcome::Delivered, "for ann@a.example and more");
     groups.log_traces();
     let (size, token) = (evidence::size(groups.of(0)).unwrap(), "token".into());
     groups.commit(0, Op::AddTimestamp(v1::AddTimestampOp { size, token }));
@@ -65,10 +58,7 @@ fn the_other_recipient_keeps_its_history_its_events_and_its_time_stamp() {
     let stamped = time(&groups, 1);
     assert!(matches!(stamped, OutcomeTime::Stamped(_)));
 
-    let expected = Totals {
-        shared: 1,
-        ..Totals::default()
-    };
+    let expected = Totals { shared: 1, ..Totals::default() };
     assert_eq!(groups.forget(&Exact(ANN), Granularity::Parts), expected);
     assert_eq!(time(&groups, 1), stamped);
     assert_eq!(time(&groups, 0), OutcomeTime::NotLogged);
@@ -76,20 +66,10 @@ fn the_other_recipient_keeps_its_history_its_events_and_its_time_stamp() {
     assert_eq!(m.envelope, Some(envelope(SHOP, &["", BOB])));
     assert_eq!(replies(&m.recipients), [(vec![1], REMOVED)]);
     let steps = m.steps.iter().flat_map(|step| &step.parts);
-    assert_eq!(
-        (m.steps.len(), replies(steps)),
-        (1, vec![(vec![1], "busy")])
-    );
+    assert_eq!((m.steps.len(), replies(steps)), (1, vec![(vec![1], "busy")]));
     let left = all_events(&groups).into_iter();
-    let left: Vec<_> = left
-        .map(|e| (e.kind().word(), e.recipients.join(" ")))
-        .collect();
-    let expected = [
-        ("accepted", BOB),
-        ("forgotten", ""),
-        ("delayed", BOB),
-        ("delivered", BOB),
-    ];
+    let left: Vec<_> = left.map(|e| (e.kind().word(), e.recipients.join(" "))).collect();
+    let expected = [("accepted", BOB), ("forgotten", ""), ("delayed", BOB), ("delivered", BOB)];
     assert_eq!(left, expected.map(|(kind, to)| (kind, to.to_owned())));
 
     let again = groups.forget(&Exact(ANN), Granularity::Parts);
@@ -147,10 +127,7 @@ fn with_an_older_member_a_shared_record_goes_whole() {
     groups.answer(shared, &[0, 1], Outcome::Delivered, "ok");
     let mentioning = groups.submit(envelope(SHOP, &[BOB]), |_| {});
     groups.answer(mentioning, &[0], Outcome::Delivered, ANN);
-    let expected = Totals {
-        deleted: 1,
-        ..Totals::default()
-    };
+    let expected = Totals { deleted: 1, ..Totals::default() };
     assert_eq!(groups.forget(&Exact(ANN), Granularity::Whole), expected);
     assert!(history(&groups, shared).is_none() && history(&groups, mentioning).is_some());
     let forgotten = all_events(&groups).into_iter().map(|e| e.is_forgotten());

@@ -58,28 +58,14 @@ fn envelopes() -> Vec<v1::Envelope> {
 /// Returns an entry record whose free texts all name the marker.
 fn gossip(entry: v1::EntryRecord) -> v1::EntryRecord {
     let text = || format!("about <{MARKER}>");
-    let label = v1::MessageLabel {
-        name: "customer".into(),
-        value: text(),
-    };
+    let label = v1::MessageLabel { name: "customer".into(), value: text() };
     v1::EntryRecord {
         subject: text(),
-        checks: vec![v1::MailCheck {
-            about: text(),
-            reason: text(),
-            ..Default::default()
-        }],
-        content: vec![v1::ContentCheck {
-            signer: text(),
-            reason: text(),
-            ..Default::default()
-        }],
+        checks: vec![v1::MailCheck { about: text(), reason: text(), ..Default::default() }],
+        content: vec![v1::ContentCheck { signer: text(), reason: text(), ..Default::default() }],
         manifest: Some(Box::new(v1::Manifest {
             subject: text(),
-            attachments: vec![v1::ManifestAttachment {
-                name: text(),
-                ..Default::default()
-            }],
+            attachments: vec![v1::ManifestAttachment { name: text(), ..Default::default() }],
             incomplete: false,
         })),
         labels: Some(Box::new(v1::MessageLabels {
@@ -99,15 +85,8 @@ fn send(groups: &mut Groups, seen: &mut Observed, mail: &v1::Envelope, origin: &
     let reply = format!("<{MARKER}> is unwell");
     let id = groups.submit(mail.clone(), |op| {
         let traced = op.entry.take().unwrap();
-        op.entry = Some(gossip(v1::EntryRecord {
-            user: origin.user.clone(),
-            flow: origin.flow.clone(),
-            ..traced
-        }));
-        op.idempotency_key = Some(Box::new(v1::IdempotencyKey {
-            digest: op.id.clone(),
-            ..Default::default()
-        }));
+        op.entry = Some(gossip(v1::EntryRecord { user: origin.user.clone(), flow: origin.flow.clone(), ..traced }));
+        op.idempotency_key = Some(Box::new(v1::IdempotencyKey { digest: op.id.clone(), ..Default::default() }));
     });
     let parties = [mail.reverse_path.as_str(), &mail.recipients[0].mailbox];
     groups.offer(id, parties[0], parties[1]);
@@ -131,17 +110,10 @@ fn send(groups: &mut Groups, seen: &mut Observed, mail: &v1::Envelope, origin: &
         id: groups.new_message(1).1.id,
         envelope: Some(mail.clone()),
         entry: Some(origin.clone()),
-        reply: Some(v1::Reply {
-            text: reply,
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { text: reply, ..Default::default() }),
         ..Default::default()
     };
-    let batch = v1::RecordRefusalsOp {
-        refusals: vec![refusal],
-        dropped: 0,
-        max_records: 1000,
-    };
+    let batch = v1::RecordRefusalsOp { refusals: vec![refusal], dropped: 0, max_records: 1000 };
     groups.commit(1, Op::RecordRefusals(batch));
 }
 
@@ -151,15 +123,9 @@ fn use_the_marker(groups: &mut Groups, seen: &mut Observed) {
     for mail in envelopes() {
         send(groups, seen, &mail, &v1::EntryRecord::default());
     }
-    let login = v1::EntryRecord {
-        user: MARKER.into(),
-        ..Default::default()
-    };
+    let login = v1::EntryRecord { user: MARKER.into(), ..Default::default() };
     let rewritten = v1::EntryRecord {
-        flow: Some(Box::new(v1::FlowRecord {
-            original_sender: MARKER.into(),
-            ..Default::default()
-        })),
+        flow: Some(Box::new(v1::FlowRecord { original_sender: MARKER.into(), ..Default::default() })),
         ..Default::default()
     };
     for origin in [login, rewritten] {
@@ -173,20 +139,12 @@ fn use_the_marker(groups: &mut Groups, seen: &mut Observed) {
     };
     let event = Some(complaint);
     groups.commit(1, Op::RecordEvent(v1::RecordEventOp { event }));
-    let entries = vec![suppressions::entry(
-        "shop",
-        MARKER,
-        v1::suppression::Reason::Complaint,
-    )];
+    let entries = vec![suppressions::entry("shop", MARKER, v1::suppression::Reason::Complaint)];
     let change = v1::suppression_op::Change::Add(v1::SuppressionEntries { entries });
     let (change, actor) = (Some(change), "admin/root".to_owned());
     groups.commit(0, Op::Suppression(v1::SuppressionOp { change, actor }));
     learnt_keys::learn(groups, learnt_keys::certificate(MARKER, 1));
-    let clients = vec![v1::TlsRefusal {
-        network: "192.0.2.9".into(),
-        sender: MARKER.into(),
-        ..Default::default()
-    }];
+    let clients = vec![v1::TlsRefusal { network: "192.0.2.9".into(), sender: MARKER.into(), ..Default::default() }];
     let note = v1::NoteTlsRefusalsRequest { clients };
     groups.commit(0, Op::NoteTlsRefusals(note));
     seen.look_at(groups);
@@ -209,11 +167,7 @@ fn empty_the_queue(groups: &mut Groups) {
 
 #[test]
 fn forgetting_does_to_each_table_what_the_table_declares() {
-    let mut workload = Workload::new(Retention {
-        history_days: 7,
-        history_messages: 1_000_000,
-        trace_days: Some(1),
-    });
+    let mut workload = Workload::new(Retention { history_days: 7, history_messages: 1_000_000, trace_days: Some(1) });
     let mut seen = Observed::default();
     // By then the first certified delivery is so old that only its end is left.
     for _ in 0..6 {
@@ -243,8 +197,5 @@ fn forgetting_does_to_each_table_what_the_table_declares() {
             OnForget::Keeps => {}
         }
     }
-    assert!(
-        !left.contains(&Table::Audit),
-        "the command is audited by name"
-    );
+    assert!(!left.contains(&Table::Audit), "the command is audited by name");
 }

@@ -72,10 +72,7 @@ fn attempt(groups: &mut Groups, id: MessageId, recipients: u32, outcome: Outcome
     let lease = v1::LeaseOp {
         holder: "relay-node-1".into(),
         until_ms: groups.now + HOUR,
-        items: vec![v1::LeaseItem {
-            id: bytes_of(id),
-            recipients: (0..recipients).collect(),
-        }],
+        items: vec![v1::LeaseItem { id: bytes_of(id), recipients: (0..recipients).collect() }],
     };
     groups.commit(1, Op::Lease(lease));
     let (code, enhanced, text) = match outcome {
@@ -94,10 +91,7 @@ fn attempt(groups: &mut Groups, id: MessageId, recipients: u32, outcome: Outcome
             tls_row: "D15".into(),
             ..Default::default()
         }),
-        tls: Some(v1::TlsFacts {
-            peer_certificate_sha256: vec![7; 32].into(),
-            ..tls("mx1.partner.example", "webpki")
-        }),
+        tls: Some(v1::TlsFacts { peer_certificate_sha256: vec![7; 32].into(), ..tls("mx1.partner.example", "webpki") }),
         retry_at_ms: groups.now,
         ..Default::default()
     };
@@ -138,21 +132,14 @@ fn a_message_takes_as_much_space_as_the_manual_says() {
     let history = delivered(&[Table::History, Table::HistoryIndex]);
     let trace = delivered(&[Table::TraceBatch]);
     let events = delivered(&[Table::Event]);
-    let deferred = |recipients, attempts| {
-        bytes_per_message(recipients, &vec![Outcome::Deferred; attempts], &Table::ALL)
-    };
+    let deferred =
+        |recipients, attempts| bytes_per_message(recipients, &vec![Outcome::Deferred; attempts], &Table::ALL);
     let queued = deferred(1, 1);
     let recipient = deferred(2, 1) - queued;
     // The third attempt writes no event.
     let retry = deferred(1, 3) - deferred(1, 2);
-    assert_eq!(
-        [history, trace, events, queued, recipient, retry],
-        [773, 82, 451, 1604, 357, 264]
-    );
-    assert_eq!(
-        (QUEUED_MESSAGE_BYTES, QUEUED_RECIPIENT_BYTES),
-        (queued - recipient + BODY_KEY_BYTES, recipient)
-    );
+    assert_eq!([history, trace, events, queued, recipient, retry], [773, 82, 451, 1604, 357, 264]);
+    assert_eq!((QUEUED_MESSAGE_BYTES, QUEUED_RECIPIENT_BYTES), (queued - recipient + BODY_KEY_BYTES, recipient));
 }
 
 fn measure(groups: &Groups) -> v1::ShardCapacity {
@@ -165,17 +152,9 @@ fn queued_bytes(recipients: u64, size: u64) -> u64 {
 
 /// Cuts the history to `messages`, and the event log to twice as many.
 fn cut(groups: &mut Groups, messages: u64) {
-    let history = v1::SweepOp {
-        history_messages: messages,
-        limit: 1000,
-        ..Default::default()
-    };
+    let history = v1::SweepOp { history_messages: messages, limit: 1000, ..Default::default() };
     groups.sweep(1, history);
-    let events = v1::SweepEventsOp {
-        max_events: 2 * messages,
-        limit: 1000,
-        ..Default::default()
-    };
+    let events = v1::SweepEventsOp { max_events: 2 * messages, limit: 1000, ..Default::default() };
     groups.commit(1, Op::SweepEvents(events));
 }
 
@@ -184,15 +163,8 @@ fn a_shard_that_counts_nothing_has_no_rate_and_a_new_one_has_a_rate_of_zero() {
     assert_eq!(measure(&Groups::new(1)).recent, None);
     let mut groups = one_shard();
     groups.now += HOUR;
-    let recent = v1::RecentMail {
-        period_ms: HOUR,
-        ..Default::default()
-    };
-    let expected = v1::ShardCapacity {
-        shard: 1,
-        recent: Some(recent),
-        ..Default::default()
-    };
+    let recent = v1::RecentMail { period_ms: HOUR, ..Default::default() };
+    let expected = v1::ShardCapacity { shard: 1, recent: Some(recent), ..Default::default() };
     assert_eq!(measure(&groups), expected);
 }
 
@@ -228,10 +200,7 @@ fn a_cut_shortens_the_reach_of_all_records_and_leaves_the_rate_as_it_is() {
     }
     let kept = |count, hours| {
         let oldest_age_ms = hours * HOUR;
-        Some(v1::KeptRecords {
-            count,
-            oldest_age_ms,
-        })
+        Some(v1::KeptRecords { count, oldest_age_ms })
     };
     let whole = measure(&groups);
     assert_eq!(whole.history, kept(200, 10));

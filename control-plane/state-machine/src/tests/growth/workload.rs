@@ -30,10 +30,7 @@ pub(super) struct Counts {
 }
 
 fn webhook() -> v1::Document {
-    let webhook = v1::WebhookDocument {
-        name: "app".into(),
-        ..Default::default()
-    };
+    let webhook = v1::WebhookDocument { name: "app".into(), ..Default::default() };
     let kind = Some(v1::document::Kind::Webhook(webhook));
     v1::Document { kind }
 }
@@ -51,11 +48,7 @@ pub(super) struct Workload {
 impl Workload {
     pub(super) fn new(retention: Retention) -> Self {
         let mut groups = Groups::new(SHARDS as usize);
-        let first = v1::NodeRecord {
-            id: 1,
-            name: "control-plane-1".into(),
-            ..Default::default()
-        };
+        let first = v1::NodeRecord { id: 1, name: "control-plane-1".into(), ..Default::default() };
         let bootstrap = v1::InitClusterOp {
             cluster_id: "c".into(),
             shards: SHARDS,
@@ -69,13 +62,7 @@ impl Workload {
             let op = v1::RecordClusterVersionOp { version };
             groups.commit(group, Op::RecordClusterVersion(op));
         }
-        Self {
-            groups,
-            counts: Counts::default(),
-            retention,
-            deferred: None,
-            bodies: 0,
-        }
+        Self { groups, counts: Counts::default(), retention, deferred: None, bodies: 0 }
     }
 
     pub(super) fn run_day(&mut self) {
@@ -136,10 +123,7 @@ impl Workload {
         let lease = v1::LeaseOp {
             holder: "relay-1".into(),
             until_ms: self.groups.now + HOUR,
-            items: vec![v1::LeaseItem {
-                id: bytes_of(id),
-                recipients: vec![0],
-            }],
+            items: vec![v1::LeaseItem { id: bytes_of(id), recipients: vec![0] }],
         };
         self.groups.commit(shard, Op::Lease(lease));
         let mut results = v1::ResultsOp {
@@ -169,13 +153,8 @@ impl Workload {
             self.attempt(id, Outcome::Failed);
         }
         let withdrawn = bytes_of(self.enqueue(1));
-        self.groups
-            .commit(1, Op::Abort(v1::AbortOp { id: withdrawn }));
-        let chunk = v1::BodyChunkOp {
-            id: self.groups.new_message(1).1.id,
-            seq: 0,
-            length: 5,
-        };
+        self.groups.commit(1, Op::Abort(v1::AbortOp { id: withdrawn }));
+        let chunk = v1::BodyChunkOp { id: self.groups.new_message(1).1.id, seq: 0, length: 5 };
         self.commit_with_body(1, Op::Chunk(chunk));
 
         let id = self.enqueue(2);
@@ -183,11 +162,7 @@ impl Workload {
         self.deferred = Some(id);
         self.groups.now += crate::MIN_DELAY_DSN_AGE_MS;
         let (dsn, report) = self.groups.new_message(2);
-        let notice = v1::NoticeOp {
-            id: bytes_of(id),
-            recipients: vec![0],
-            report: Some(report),
-        };
+        let notice = v1::NoticeOp { id: bytes_of(id), recipients: vec![0], report: Some(report) };
         self.commit_with_body(2, Op::Notice(notice));
         self.attempt(dsn, Outcome::Delivered);
     }
@@ -195,10 +170,7 @@ impl Workload {
     /// Delivers a message that has an idempotency key.
     fn submit_with_key(&mut self) {
         let (id, mut op) = self.groups.new_message(1);
-        op.idempotency_key = Some(Box::new(v1::IdempotencyKey {
-            digest: bytes_of(id),
-            ..Default::default()
-        }));
+        op.idempotency_key = Some(Box::new(v1::IdempotencyKey { digest: bytes_of(id), ..Default::default() }));
         self.commit_with_body(1, Op::Enqueue(op));
         self.attempt(id, Outcome::Delivered);
     }
@@ -223,12 +195,8 @@ impl Workload {
                 ..Default::default()
             })),
         };
-        let answer = v1::AnswerOfferOp {
-            message,
-            offer_id: offer.offer_id.clone(),
-            accepts: true,
-            ..Default::default()
-        };
+        let answer =
+            v1::AnswerOfferOp { message, offer_id: offer.offer_id.clone(), accepts: true, ..Default::default() };
         self.groups.commit(0, Op::OfferMessage(offer));
         self.groups.commit(0, Op::Pickup(Box::new(link)));
         self.groups.commit(0, Op::AnswerOffer(answer));
@@ -236,15 +204,8 @@ impl Workload {
     }
 
     fn refuse_mail(&mut self) {
-        let refusal = v1::RefusalRecord {
-            id: self.groups.new_message(1).1.id,
-            ..Default::default()
-        };
-        let batch = v1::RecordRefusalsOp {
-            refusals: vec![refusal],
-            dropped: 0,
-            max_records: 20,
-        };
+        let refusal = v1::RefusalRecord { id: self.groups.new_message(1).1.id, ..Default::default() };
+        let batch = v1::RecordRefusalsOp { refusals: vec![refusal], dropped: 0, max_records: 20 };
         self.groups.commit(1, Op::RecordRefusals(batch));
     }
 
@@ -258,42 +219,21 @@ impl Workload {
         let list = |address: &str| v1::SuppressionEntries {
             entries: vec![suppressions::entry("shop", address, Reason::Complaint)],
         };
-        for change in [
-            Change::Add(list(&new)),
-            Change::Add(list("bob@b.example")),
-            Change::Remove(list(&new)),
-        ] {
+        for change in [Change::Add(list(&new)), Change::Add(list("bob@b.example")), Change::Remove(list(&new))] {
             let (change, actor) = (Some(change), String::new());
             let op = v1::SuppressionOp { change, actor };
             self.groups.commit(0, Op::Suppression(op));
         }
-        learnt_keys::learn(
-            &mut self.groups,
-            learnt_keys::certificate("bob@b.example", 1),
-        );
+        learnt_keys::learn(&mut self.groups, learnt_keys::certificate("bob@b.example", 1));
     }
 
     fn throttle_clients(&mut self) {
         let key = |role: &str| Bytes::from(format!("{role} {}", self.groups.index));
-        let greylisted = |role, delay_ms| {
-            About::Greylisted(v1::GreylistedMail {
-                sender: key(role),
-                message: key(role),
-                delay_ms,
-            })
-        };
-        let login = |role, step: Step| {
-            About::Login(v1::LoginStep {
-                network: key(role),
-                name: key(role),
-                step: step.into(),
-            })
-        };
-        let rate = About::Rate(v1::MailRate {
-            key: key("rate"),
-            most: 10,
-            per_ms: HOUR,
-        });
+        let greylisted =
+            |role, delay_ms| About::Greylisted(v1::GreylistedMail { sender: key(role), message: key(role), delay_ms });
+        let login =
+            |role, step: Step| About::Login(v1::LoginStep { network: key(role), name: key(role), step: step.into() });
+        let rate = About::Rate(v1::MailRate { key: key("rate"), most: 10, per_ms: HOUR });
         let questions = [
             rate,
             greylisted("never retries", 300_000),
@@ -304,10 +244,7 @@ impl Workload {
         ];
         let questions = questions.map(|about| v1::ThrottleQuestion { about: Some(about) });
         let questions = questions.into();
-        let refusal = v1::TlsRefusal {
-            network: self.new_name(),
-            ..Default::default()
-        };
+        let refusal = v1::TlsRefusal { network: self.new_name(), ..Default::default() };
         let clients = vec![refusal];
         for op in [
             Op::Throttle(v1::ThrottleRequest { questions }),
@@ -321,13 +258,9 @@ impl Workload {
     /// MTA-STS policy, from an address that is being warmed up.
     fn report_tls(&mut self) {
         for kind in [v1::ReportKind::Tls, v1::ReportKind::Dmarc].map(i32::from) {
-            let take = Op::TakeTlsReport(v1::TakeTlsReportOp {
-                kind,
-                ..Default::default()
-            });
-            while let Answer::TlsReport(v1::TakeTlsReportReply {
-                report: Some(report),
-            }) = self.groups.commit(0, take.clone())
+            let take = Op::TakeTlsReport(v1::TakeTlsReportOp { kind, ..Default::default() });
+            while let Answer::TlsReport(v1::TakeTlsReportReply { report: Some(report) }) =
+                self.groups.commit(0, take.clone())
             {
                 let (day, domain) = (report.day, report.domain().to_owned());
                 let finish = v1::FinishTlsReportOp { day, domain, kind };
@@ -335,10 +268,7 @@ impl Workload {
             }
         }
         let (day, domain) = (self.today(), self.new_name());
-        let sessions = |domain: &str| v1::TlsSessions {
-            domain: domain.into(),
-            ..Default::default()
-        };
+        let sessions = |domain: &str| v1::TlsSessions { domain: domain.into(), ..Default::default() };
         let counted = v1::CountTlsSessionsOp {
             relay: "relay-1".into(),
             sessions: Some(v1::CountTlsSessionsRequest {
@@ -351,21 +281,12 @@ impl Workload {
             ..Default::default()
         };
         let mut dmarc = counted.clone();
-        dmarc.sessions.as_mut().unwrap().dmarc = vec![v1::DmarcCounts {
-            domain: domain.clone(),
-            ..Default::default()
-        }];
+        dmarc.sessions.as_mut().unwrap().dmarc = vec![v1::DmarcCounts { domain: domain.clone(), ..Default::default() }];
         self.groups.commit(0, Op::CountTlsSessions(dmarc));
-        let mut unread = v1::ReceivedDmarcDay {
-            domain: "served.example".into(),
-            reporter: domain.clone(),
-            ..Default::default()
-        };
+        let mut unread =
+            v1::ReceivedDmarcDay { domain: "served.example".into(), reporter: domain.clone(), ..Default::default() };
         unread.add_unread(v1::unread_reports::Cause::Invalid, 1);
-        let unread = v1::CountTlsSessionsOp {
-            received_dmarc: Some(unread.into()),
-            ..Default::default()
-        };
+        let unread = v1::CountTlsSessionsOp { received_dmarc: Some(unread.into()), ..Default::default() };
         self.groups.commit(0, Op::CountTlsSessions(unread));
         let received = v1::CountTlsSessionsOp {
             received: Some(v1::ReceivedTlsReport {
@@ -385,12 +306,7 @@ impl Workload {
                 ..Default::default()
             }),
         };
-        let warm_up = v1::CountWarmUpRequest {
-            address: "192.0.2.1".into(),
-            destination: domain,
-            day,
-            most: 10,
-        };
+        let warm_up = v1::CountWarmUpRequest { address: "192.0.2.1".into(), destination: domain, day, most: 10 };
         for op in [
             Op::CountTlsSessions(counted),
             Op::CountTlsSessions(received),
@@ -406,18 +322,11 @@ impl Workload {
     fn administer(&mut self) {
         let actor = || "admin/ann".to_owned();
         for _ in 0..12 {
-            let login = v1::RouteLogin {
-                username: "relay".into(),
-                password: self.new_name(),
-                oauth: None,
-            };
+            let login = v1::RouteLogin { username: "relay".into(), password: self.new_name(), oauth: None };
             let domain = v1::DomainDocument {
                 name: "served.example".into(),
                 recipients: vec![self.new_name()],
-                route: Some(v1::Route {
-                    login: Some(login),
-                    ..Default::default()
-                }),
+                route: Some(v1::Route { login: Some(login), ..Default::default() }),
                 ..Default::default()
             };
             let kind = Some(v1::document::Kind::Domain(domain));
@@ -430,10 +339,7 @@ impl Workload {
         }
         let progress = v1::RecordWebhookProgressOp {
             name: "app".into(),
-            progress: Some(v1::WebhookProgress {
-                position: u64::MAX,
-                ..Default::default()
-            }),
+            progress: Some(v1::WebhookProgress { position: u64::MAX, ..Default::default() }),
         };
         self.groups.commit(1, Op::RecordWebhookProgress(progress));
         let through = u64::MAX;
@@ -484,17 +390,11 @@ impl Workload {
             last_logged_batch: None,
         };
         let before_ms = days_ago(retention.trace_days.unwrap_or(90));
-        let links = v1::PickupOp {
-            step: Some(v1::pickup_op::Step::ForgetBeforeMs(days_ago(14))),
-            ..Default::default()
-        };
+        let links =
+            v1::PickupOp { step: Some(v1::pickup_op::Step::ForgetBeforeMs(days_ago(14))), ..Default::default() };
         self.groups.commit(0, Op::Pickup(Box::new(links)));
         (1..=SHARDS).for_each(|shard| self.groups.sweep(shard, op));
-        let consumer = v1::MoveEventConsumerOp {
-            name: "reader".into(),
-            position: u64::MAX,
-            remove: false,
-        };
+        let consumer = v1::MoveEventConsumerOp { name: "reader".into(), position: u64::MAX, remove: false };
         let events = v1::SweepEventsOp {
             before_ms: op.history_before_ms,
             held_before_ms: 0,
@@ -502,11 +402,9 @@ impl Workload {
             limit: op.limit,
         };
         for shard in 1..=SHARDS {
-            self.groups
-                .commit(shard, Op::MoveEventConsumer(consumer.clone()));
+            self.groups.commit(shard, Op::MoveEventConsumer(consumer.clone()));
             self.groups.commit(shard, Op::SweepEvents(events));
         }
-        self.groups
-            .commit(0, Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms }));
+        self.groups.commit(0, Op::ForgetCertified(v1::ForgetCertifiedOp { before_ms }));
     }
 }

@@ -11,9 +11,7 @@ fn leased() -> (Log, u64) {
 }
 
 fn defer(shard: &mut Log, epoch: u64, letter: Letter) -> v1::RecipientRecord {
-    let Op::Results(mut op) = results(1, epoch, &[(0, Outcome::Deferred)], None) else {
-        panic!()
-    };
+    let Op::Results(mut op) = results(1, epoch, &[(0, Outcome::Deferred)], None) else { panic!() };
     op.results[0].retry_at_ms = 2 * DEADLINE;
     v1::Reply::attach_letter(&mut op.results[0].reply, letter);
     shard.commit(Op::Results(op), 0);
@@ -23,10 +21,7 @@ fn defer(shard: &mut Log, epoch: u64, letter: Letter) -> v1::RecipientRecord {
 fn copy(shard: &mut Log, letter: Letter) -> v1::RecipientRecord {
     let op = v1::CopyLettersOp {
         message: raw(1),
-        letters: vec![v1::RecipientLetter {
-            recipient: 0,
-            letter: Some(letter),
-        }],
+        letters: vec![v1::RecipientLetter { recipient: 0, letter: Some(letter) }],
     };
     shard.commit(Op::CopyLetters(op), 0);
     shard.message(1).unwrap().recipients.remove(0)
@@ -41,10 +36,7 @@ fn a_recipient_is_retried_at_its_deadline_or_as_soon_as_it_answers() {
     let accepted = link.letter();
 
     let (mut shard, epoch) = leased();
-    assert_eq!(
-        defer(&mut shard, epoch, offered.clone()).due_ms,
-        73 * HOUR + 1
-    );
+    assert_eq!(defer(&mut shard, epoch, offered.clone()).due_ms, 73 * HOUR + 1);
     assert_eq!(copy(&mut shard, accepted.clone()).due_ms, shard.now);
     assert_eq!(copy(&mut shard, offered.clone()).letter(), Some(&accepted));
 
@@ -52,10 +44,7 @@ fn a_recipient_is_retried_at_its_deadline_or_as_soon_as_it_answers() {
     let (mut shard, epoch) = leased();
     copy(&mut shard, accepted);
     let r = defer(&mut shard, epoch, offered);
-    assert_eq!(
-        (r.due_ms, r.letter().unwrap().state()),
-        (shard.now, Is::Accepted)
-    );
+    assert_eq!((r.due_ms, r.letter().unwrap().state()), (shard.now, Is::Accepted));
 }
 
 fn delete(shard: &mut Log, spared: u8) -> v1::MessageHistory {
@@ -67,9 +56,7 @@ fn delete(shard: &mut Log, spared: u8) -> v1::MessageHistory {
         ..Default::default()
     };
     shard.commit(Op::Steer(op), 0);
-    crate::history::message(&shard.tables, id(1))
-        .unwrap()
-        .unwrap()
+    crate::history::message(&shard.tables, id(1)).unwrap().unwrap()
 }
 
 #[test]
@@ -83,10 +70,7 @@ fn the_opening_of_a_deleted_message_outlives_its_link() {
         assert_eq!(copy(&mut shard, withdrawn.clone()).due_ms, due_ms);
         let mut history = delete(&mut shard, spared);
         letters::add_to_history(&MemoryTables::default(), &mut history, DEADLINE).unwrap();
-        assert_eq!(
-            (history.letter(0), history.letter(1)),
-            (Some(&withdrawn), None)
-        );
+        assert_eq!((history.letter(0), history.letter(1)), (Some(&withdrawn), None));
     }
 }
 
@@ -101,11 +85,8 @@ fn a_message_that_an_older_version_deleted_counts_as_withdrawn() {
 #[test]
 fn only_a_relay_s_own_reply_text_is_taken_for_a_letter() {
     for (code, expected) in [(0, Some(Is::Refused)), (550, None)] {
-        let reply = v1::Reply {
-            code,
-            text: "bob@b.example refuses this certified message".into(),
-            ..Default::default()
-        };
+        let reply =
+            v1::Reply { code, text: "bob@b.example refuses this certified message".into(), ..Default::default() };
         assert_eq!(reply.to_letter().map(|letter| letter.state()), expected);
     }
 }

@@ -62,12 +62,7 @@ fn a_zone_is_refused_if_it_is_too_long_or_its_node_is_no_member() {
     let (mut log, [a, b, _]) = three();
     log.change(Action::Replace, "b", "");
     let long = "z".repeat(64);
-    for answer in [
-        log.set_zone(a, &long),
-        log.joins_in(&long, "d", 4),
-        log.set_zone(b, "z"),
-        log.set_zone(999, "z"),
-    ] {
+    for answer in [log.set_zone(a, &long), log.joins_in(&long, "d", 4), log.set_zone(b, "z"), log.set_zone(999, "z")] {
         assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     }
     assert!(matches!(log.set_zone(a, &long[1..]), Answer::Node(_)));
@@ -87,18 +82,11 @@ fn the_spare_in_the_emptiest_zone_is_activated_first() {
 #[test]
 fn zones_wait_for_cluster_version_5_but_joining_does_not() {
     let encoded = |op| {
-        let command = v1::Command {
-            op: Some(op),
-            ..Default::default()
-        };
+        let command = v1::Command { op: Some(op), ..Default::default() };
         command.encode_to_vec()
     };
     let join = |zone: &str| {
-        encoded(Op::AllocateNode(v1::AllocateNodeOp {
-            name: "n".into(),
-            zone: zone.into(),
-            ..Default::default()
-        }))
+        encoded(Op::AllocateNode(v1::AllocateNodeOp { name: "n".into(), zone: zone.into(), ..Default::default() }))
     };
     let set = encoded(Op::SetZone(v1::SetZoneOp::default()));
     for version in 1..5 {

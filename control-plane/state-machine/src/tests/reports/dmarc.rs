@@ -4,10 +4,7 @@ use sealane_records::reports::messages;
 use v1::{ReportKind, unread_reports::Cause};
 
 fn log() -> Log {
-    Log {
-        now: 100 * DAY,
-        ..Log::default()
-    }
+    Log { now: 100 * DAY, ..Log::default() }
 }
 
 fn rows(sources: u32) -> Vec<v1::DmarcRow> {
@@ -48,19 +45,12 @@ fn send_all(log: &mut Log) -> std::collections::BTreeMap<String, u64> {
     assert_eq!(take(log, 1), None, "there is no TLS report");
     let sent = std::iter::from_fn(|| {
         let counts = take_of(log, ReportKind::Dmarc, 1)?.dmarc.unwrap();
-        let done = v1::FinishTlsReportOp {
-            day: 100,
-            domain: counts.domain.clone(),
-            kind: ReportKind::Dmarc.into(),
-        };
+        let done = v1::FinishTlsReportOp { day: 100, domain: counts.domain.clone(), kind: ReportKind::Dmarc.into() };
         log.commit_in(GroupId::META, Op::FinishTlsReport(done), 0);
         Some((counts.domain, messages(&counts.rows)))
     });
     let sent = sent.collect();
-    assert_eq!(
-        log.tables.scan(Table::DmarcReport, b"", b"", 9).unwrap(),
-        []
-    );
+    assert_eq!(log.tables.scan(Table::DmarcReport, b"", b"", 9).unwrap(), []);
     sent
 }
 
@@ -74,10 +64,7 @@ fn counts_are_added_once() {
     for sequence in [1, 1, 2] {
         count(&mut log, sequence, 5000, named("a.example"));
     }
-    assert_eq!(
-        send_all(&mut log),
-        [("a.example".to_owned(), 10_000)].into()
-    );
+    assert_eq!(send_all(&mut log), [("a.example".to_owned(), 10_000)].into());
 }
 
 #[test]
@@ -109,23 +96,16 @@ fn receive(log: &mut Log, domain: &str, reporter: &str, id: &str, day: u64, sour
         reports: vec![report],
         ..Default::default()
     };
-    let op = v1::CountTlsSessionsOp {
-        received_dmarc: Some(received.into()),
-        ..Default::default()
-    };
+    let op = v1::CountTlsSessionsOp { received_dmarc: Some(received.into()), ..Default::default() };
     log.commit_in(GroupId::META, Op::CountTlsSessions(op), 0);
 }
 
 /// Returns all pages for a caller that sees `visible`.
 fn list(log: &Log, visible: &str) -> Vec<v1::ReceivedDmarcDay> {
-    let mut request = v1::ListDmarcReportsRequest {
-        days: 30,
-        ..Default::default()
-    };
+    let mut request = v1::ListDmarcReportsRequest { days: 30, ..Default::default() };
     let mut days = Vec::new();
     loop {
-        let page =
-            queries::received_dmarc_reports(&log.tables, &request, log.now, |d| d == visible);
+        let page = queries::received_dmarc_reports(&log.tables, &request, log.now, |d| d == visible);
         let page = page.unwrap();
         days.extend(page.days);
         if page.cursor.is_empty() {
@@ -138,9 +118,7 @@ fn list(log: &Log, visible: &str) -> Vec<v1::ReceivedDmarcDay> {
 
 fn sum(days: &[v1::ReceivedDmarcDay], reporter: &str) -> u64 {
     let own = days.iter().filter(|day| day.reporter == reporter);
-    own.flat_map(|day| &day.reports)
-        .map(|r| messages(&r.rows))
-        .sum()
+    own.flat_map(|day| &day.reports).map(|r| messages(&r.rows)).sum()
 }
 
 fn unread(days: &[v1::ReceivedDmarcDay], cause: Cause) -> u64 {
@@ -151,31 +129,15 @@ fn unread(days: &[v1::ReceivedDmarcDay], cause: Cause) -> u64 {
 #[test]
 fn a_report_counts_once_and_for_thirty_days() {
     let mut log = log();
-    for (id, day) in [
-        ("old", 69),
-        ("x", 70),
-        ("x", 70),
-        ("x", 99),
-        ("y", 99),
-        ("new", 102),
-    ] {
+    for (id, day) in [("old", 69), ("x", 70), ("x", 70), ("x", 99), ("y", 99), ("new", 102)] {
         receive(&mut log, "a.example", "r.example", id, day, 1);
     }
     let days = list(&log, "a.example");
-    assert_eq!(
-        (sum(&days, "r.example"), unread(&days, Cause::WrongPeriod)),
-        (3, 2)
-    );
+    assert_eq!((sum(&days, "r.example"), unread(&days, Cause::WrongPeriod)), (3, 2));
     assert_eq!(list(&log, "b.example"), []);
     log.now += 32 * DAY;
     receive(&mut log, "b.example", "r.example", "z", 131, 1);
-    assert_eq!(
-        log.tables
-            .scan(Table::DmarcReceived, b"", b"", 9)
-            .unwrap()
-            .len(),
-        2
-    );
+    assert_eq!(log.tables.scan(Table::DmarcReceived, b"", b"", 9).unwrap().len(), 2);
 }
 
 #[test]
@@ -184,35 +146,15 @@ fn a_flood_of_reporters_and_reports_takes_nothing_from_a_known_reporter() {
     receive(&mut log, "a.example", "known.example", "1", 99, 10);
     log.now += 3 * DAY;
     for n in 0..250 {
-        receive(
-            &mut log,
-            "a.example",
-            &format!("cheap{n}.example"),
-            "1",
-            102,
-            1000,
-        );
-        receive(
-            &mut log,
-            "a.example",
-            "cheap0.example",
-            &format!("{n:0>200}"),
-            102,
-            1,
-        );
+        receive(&mut log, "a.example", &format!("cheap{n}.example"), "1", 102, 1000);
+        receive(&mut log, "a.example", "cheap0.example", &format!("{n:0>200}"), 102, 1);
     }
     receive(&mut log, "b.example", "known.example", "2", 102, 7);
     receive(&mut log, "a.example", "known.example", "2", 102, 20);
     let days = list(&log, "a.example");
-    assert_eq!(
-        (sum(&days, "known.example"), sum(&days, "cheap198.example")),
-        (30, 1000)
-    );
+    assert_eq!((sum(&days, "known.example"), sum(&days, "cheap198.example")), (30, 1000));
     let known = days.iter().filter(|day| day.reporter == "known.example");
-    assert_eq!(
-        known.map(|day| day.reports[0].rows.len()).sum::<usize>(),
-        30
-    );
+    assert_eq!(known.map(|day| day.reports[0].rows.len()).sum::<usize>(), 30);
     assert!(unread(&days, Cause::TooMany) > 51);
     assert!(days.iter().map(prost::Message::encoded_len).sum::<usize>() < 2 << 20);
 }

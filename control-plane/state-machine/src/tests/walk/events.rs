@@ -4,10 +4,7 @@ use v1::event::Kind;
 
 /// Gives an empty shard an event log, and nothing else of its cluster version.
 pub(super) fn begin(log: &mut Log) {
-    let clock = v1::ClockRecord {
-        events: Some(v1::EventRange::default()),
-        ..Default::default()
-    };
+    let clock = v1::ClockRecord { events: Some(v1::EventRange::default()), ..Default::default() };
     crate::records::put(&mut log.tables, Table::Clock, b"", &clock);
 }
 

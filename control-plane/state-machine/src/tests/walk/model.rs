@@ -25,11 +25,7 @@ pub(super) struct Mail {
 
 impl Mail {
     fn wait(&mut self, r: usize, due: u64) {
-        self.recipients[r].0 = if self.hold {
-            Is::Held
-        } else {
-            Is::Waiting { due }
-        };
+        self.recipients[r].0 = if self.hold { Is::Held } else { Is::Waiting { due } };
     }
 }
 
@@ -82,11 +78,7 @@ impl Model {
 
     /// Returns the epoch of any lease on a recipient of message `n`.
     pub(super) fn epoch(&self, n: u8) -> u64 {
-        let recipients = self
-            .mail
-            .get(&n)
-            .map(|m| m.recipients.as_slice())
-            .unwrap_or_default();
+        let recipients = self.mail.get(&n).map(|m| m.recipients.as_slice()).unwrap_or_default();
         recipients
             .iter()
             .find_map(|(is, ..)| match is {
@@ -97,11 +89,7 @@ impl Model {
     }
 
     fn finish(&mut self, n: u8) {
-        if self
-            .mail
-            .get(&n)
-            .is_some_and(|m| m.recipients.iter().all(|(is, ..)| *is == Is::Over))
-        {
+        if self.mail.get(&n).is_some_and(|m| m.recipients.iter().all(|(is, ..)| *is == Is::Over)) {
             self.mail.remove(&n);
             self.set_fate(n, Fate::Finished);
         }
@@ -111,11 +99,7 @@ impl Model {
     /// any.
     pub(super) fn step(&mut self, s: &Do, op: &Op) -> Option<u32> {
         match s {
-            Do::Enqueue {
-                n,
-                recipients,
-                leased,
-            } => {
+            Do::Enqueue { n, recipients, leased } => {
                 // Any uploaded chunks of this id are left for the sweep.
                 if !self.known(*n) {
                     self.accept(*n, *recipients, vec![self.index], *leased);
@@ -123,14 +107,9 @@ impl Model {
                 None
             }
             Do::EnqueueChunks { n, chunks, size } => {
-                let have: Vec<(u32, u64)> = self
-                    .uploads
-                    .iter()
-                    .filter(|((m, _), _)| m == n)
-                    .map(|((_, s), (i, _))| (*s, *i))
-                    .collect();
-                let complete =
-                    have.iter().map(|(s, _)| *s).eq(0..*chunks) && *size == have.len() as u64 * 4;
+                let have: Vec<(u32, u64)> =
+                    self.uploads.iter().filter(|((m, _), _)| m == n).map(|((_, s), (i, _))| (*s, *i)).collect();
+                let complete = have.iter().map(|(s, _)| *s).eq(0..*chunks) && *size == have.len() as u64 * 4;
                 if !self.known(*n) && complete {
                     self.uploads.retain(|(m, _), _| m != n);
                     self.accept(*n, 1, have.into_iter().map(|(_, i)| i).collect(), false);
@@ -139,9 +118,7 @@ impl Model {
             }
             Do::Chunk { n, seq } => {
                 if !self.known(*n) {
-                    self.uploads
-                        .entry((*n, *seq))
-                        .or_insert((self.index, self.now));
+                    self.uploads.entry((*n, *seq)).or_insert((self.index, self.now));
                 }
                 None
             }
@@ -152,12 +129,9 @@ impl Model {
                     if m.kept {
                         return false;
                     }
-                    let first =
-                        |is: &Is| matches!(is, Is::Leased { epoch, .. } if *epoch == m.index);
+                    let first = |is: &Is| matches!(is, Is::Leased { epoch, .. } if *epoch == m.index);
                     all.iter().all(|(is, ..)| first(is)) && all[0].1 == 1
-                        || all.iter().all(|(is, attempts, _)| {
-                            matches!(is, Is::Waiting { .. }) && *attempts == 0
-                        })
+                        || all.iter().all(|(is, attempts, _)| matches!(is, Is::Waiting { .. }) && *attempts == 0)
                 });
                 if let Some(m) = self.mail.get_mut(n) {
                     m.kept = !untouched;
@@ -180,10 +154,7 @@ impl Model {
                         if let Some((is, attempts, _)) = self.recipient(*n, *r)
                             && matches!(is, Is::Waiting { .. })
                         {
-                            *is = Is::Leased {
-                                epoch: index,
-                                until: now + 500,
-                            };
+                            *is = Is::Leased { epoch: index, until: now + 500 };
                             *attempts += 1;
                         }
                     }
@@ -302,12 +273,8 @@ impl Model {
             }
             Do::Sweep { age } => {
                 let before = self.now.saturating_sub(*age);
-                let old: Vec<(u8, u32)> = self
-                    .uploads
-                    .iter()
-                    .filter(|(_, (_, at))| *at < before)
-                    .map(|(k, _)| *k)
-                    .collect();
+                let old: Vec<(u8, u32)> =
+                    self.uploads.iter().filter(|(_, (_, at))| *at < before).map(|(k, _)| *k).collect();
                 for key in &old {
                     self.uploads.remove(key);
                     if !self.known(key.0) {

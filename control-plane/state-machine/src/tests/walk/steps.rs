@@ -3,57 +3,18 @@ use super::*;
 
 #[derive(Debug, Clone)]
 pub(super) enum Do {
-    Enqueue {
-        n: u8,
-        recipients: usize,
-        leased: bool,
-    },
-    EnqueueChunks {
-        n: u8,
-        chunks: u32,
-        size: u64,
-    },
-    Chunk {
-        n: u8,
-        seq: u32,
-    },
-    Abort {
-        n: u8,
-    },
-    Lease {
-        items: Vec<(u8, Vec<u32>)>,
-    },
-    Renew {
-        n: u8,
-        stale: bool,
-        other: bool,
-    },
-    Report {
-        n: u8,
-        stale: bool,
-        results: Vec<(u32, u8)>,
-        dsn: bool,
-    },
-    Expire {
-        n: u8,
-        recipients: Vec<u32>,
-        dsn: bool,
-    },
-    Release {
-        n: u8,
-        stale: bool,
-        expired: bool,
-    },
-    Hold {
-        n: u8,
-        on: bool,
-    },
-    Retry {
-        n: u8,
-    },
-    Sweep {
-        age: u64,
-    },
+    Enqueue { n: u8, recipients: usize, leased: bool },
+    EnqueueChunks { n: u8, chunks: u32, size: u64 },
+    Chunk { n: u8, seq: u32 },
+    Abort { n: u8 },
+    Lease { items: Vec<(u8, Vec<u32>)> },
+    Renew { n: u8, stale: bool, other: bool },
+    Report { n: u8, stale: bool, results: Vec<(u32, u8)>, dsn: bool },
+    Expire { n: u8, recipients: Vec<u32>, dsn: bool },
+    Release { n: u8, stale: bool, expired: bool },
+    Hold { n: u8, on: bool },
+    Retry { n: u8 },
+    Sweep { age: u64 },
     Repeat,
 }
 
@@ -83,29 +44,15 @@ pub(super) fn step() -> impl Strategy<Value = Do> {
 /// Returns the command for a step, and the size of its body in bytes.
 pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
     let epoch = |n: u8, stale: bool| if stale { 7_000_000 } else { model.epoch(n) };
-    let reference = |n, stale| {
-        vec![v1::LeaseRef {
-            id: raw(n),
-            epoch: epoch(n, stale),
-            until_ms: 0,
-        }]
-    };
+    let reference = |n, stale| vec![v1::LeaseRef { id: raw(n), epoch: epoch(n, stale), until_ms: 0 }];
     let mut report = |wanted: bool| {
-        let Op::Enqueue(o) = enqueue(*dsn_id, 1, 7, 0) else {
-            panic!()
-        };
+        let Op::Enqueue(o) = enqueue(*dsn_id, 1, 7, 0) else { panic!() };
         *dsn_id += u8::from(wanted);
         wanted.then_some(o)
     };
     match s {
-        Do::Enqueue {
-            n,
-            recipients,
-            leased,
-        } => {
-            let Op::Enqueue(mut o) = enqueue(*n, *recipients, 5, 0) else {
-                panic!()
-            };
+        Do::Enqueue { n, recipients, leased } => {
+            let Op::Enqueue(mut o) = enqueue(*n, *recipients, 5, 0) else { panic!() };
             if *leased {
                 o.holder = "r".into();
                 o.lease_until_ms = model.now + 500;
@@ -113,59 +60,21 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
             (Op::Enqueue(o), 5)
         }
         Do::EnqueueChunks { n, chunks, size } => (enqueue(*n, 1, *size, *chunks), 0),
-        Do::Chunk { n, seq } => (
-            Op::Chunk(v1::BodyChunkOp {
-                id: raw(*n),
-                seq: *seq,
-                length: 4,
-            }),
-            4,
-        ),
+        Do::Chunk { n, seq } => (Op::Chunk(v1::BodyChunkOp { id: raw(*n), seq: *seq, length: 4 }), 4),
         Do::Abort { n } => (Op::Abort(v1::AbortOp { id: raw(*n) }), 0),
         Do::Lease { items } => {
-            let items = items
-                .iter()
-                .map(|(n, r)| v1::LeaseItem {
-                    id: raw(*n),
-                    recipients: r.clone(),
-                })
-                .collect();
-            (
-                Op::Lease(v1::LeaseOp {
-                    holder: "r".into(),
-                    until_ms: model.now + 500,
-                    items,
-                }),
-                0,
-            )
+            let items = items.iter().map(|(n, r)| v1::LeaseItem { id: raw(*n), recipients: r.clone() }).collect();
+            (Op::Lease(v1::LeaseOp { holder: "r".into(), until_ms: model.now + 500, items }), 0)
         }
         Do::Renew { n, stale, other } => {
             let holder = if *other { "q" } else { "r" };
             let leases = reference(*n, *stale);
-            (
-                Op::Renew(v1::RenewOp {
-                    holder: holder.into(),
-                    until_ms: model.now + 900,
-                    leases,
-                }),
-                0,
-            )
+            (Op::Renew(v1::RenewOp { holder: holder.into(), until_ms: model.now + 900, leases }), 0)
         }
-        Do::Release { n, stale, expired } => (
-            Op::Release(v1::ReleaseOp {
-                leases: reference(*n, *stale),
-                expired: *expired,
-                holder_died: false,
-            }),
-            0,
-        ),
-        Do::Retry { n } => (
-            Op::Retry(v1::RetryOp {
-                ids: vec![raw(*n)],
-                actor: "someone".into(),
-            }),
-            0,
-        ),
+        Do::Release { n, stale, expired } => {
+            (Op::Release(v1::ReleaseOp { leases: reference(*n, *stale), expired: *expired, holder_died: false }), 0)
+        }
+        Do::Retry { n } => (Op::Retry(v1::RetryOp { ids: vec![raw(*n)], actor: "someone".into() }), 0),
         Do::Hold { n, on } => (
             Op::Hold(v1::HoldOp {
                 ids: vec![raw(*n)],
@@ -175,33 +84,19 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
             }),
             0,
         ),
-        Do::Report {
-            n,
-            stale,
-            results,
-            dsn,
-        } => {
+        Do::Report { n, stale, results, dsn } => {
             let results = results
                 .iter()
                 .map(|(r, o)| v1::RecipientResult {
                     recipient: *r,
-                    outcome: [Outcome::Delivered, Outcome::Failed, Outcome::Deferred][*o as usize]
-                        .into(),
+                    outcome: [Outcome::Delivered, Outcome::Failed, Outcome::Deferred][*o as usize].into(),
                     retry_at_ms: model.now + 200,
                     ..Default::default()
                 })
                 .collect();
             let dsn = report(*dsn);
             let body = if dsn.is_some() { 7 } else { 0 };
-            (
-                Op::Results(v1::ResultsOp {
-                    id: raw(*n),
-                    epoch: epoch(*n, *stale),
-                    results,
-                    dsn,
-                }),
-                body,
-            )
+            (Op::Results(v1::ResultsOp { id: raw(*n), epoch: epoch(*n, *stale), results, dsn }), body)
         }
         Do::Expire { n, recipients, dsn } => {
             let results = recipients
@@ -215,24 +110,12 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
                 .collect();
             let dsn = report(*dsn);
             let body = if dsn.is_some() { 7 } else { 0 };
-            (
-                Op::Results(v1::ResultsOp {
-                    id: raw(*n),
-                    epoch: 0,
-                    results,
-                    dsn,
-                }),
-                body,
-            )
+            (Op::Results(v1::ResultsOp { id: raw(*n), epoch: 0, results, dsn }), body)
         }
         Do::Sweep { age } => {
             let before = model.now.saturating_sub(*age);
-            let sweep = v1::SweepOp {
-                dedupe_before_ms: before,
-                upload_before_ms: before,
-                limit: 10_000,
-                ..Default::default()
-            };
+            let sweep =
+                v1::SweepOp { dedupe_before_ms: before, upload_before_ms: before, limit: 10_000, ..Default::default() };
             (Op::Sweep(sweep), 0)
         }
         Do::Repeat => panic!("resolved by the caller"),

@@ -87,8 +87,7 @@ impl Tables {
         // an empty last level whole is split now, or the next deletion would rewrite all of it.
         let is_affected = |file: &TableFile| {
             let has_deletions = file.has_tombstones() && erased(&file.first) != Erased::Eventually;
-            file.level > 0
-                && (has_deletions || file.spans_any(overwritten) || !file.is_one_series())
+            file.level > 0 && (has_deletions || file.spans_any(overwritten) || !file.is_one_series())
         };
         self.compact_to_last_level(SM, |file| is_affected(file) && !is_of_queue(file))?;
         self.compact_queue_files(is_affected)
@@ -147,9 +146,7 @@ impl Tables {
         let names: BTreeSet<&String> = compacted.into_iter().map(|file| &file.name).collect();
         let files = self.files(family)?;
         if files.iter().any(|f| names.contains(&f.name) && is_left(f)) {
-            return Err(StoreError::Io(format!(
-                "the compaction of {family} did not finish"
-            )));
+            return Err(StoreError::Io(format!("the compaction of {family} did not finish")));
         }
         Ok(())
     }
@@ -229,10 +226,7 @@ impl Tables {
     /// Like [`Self::files`], with their counts.
     fn counted_files(&self, family: Family) -> Result<Vec<TableFile>, StoreError> {
         // The tombstones of a file that has just been replaced are still within its key range.
-        let unreadable = Counts {
-            entries: 1,
-            tombstones: 1,
-        };
+        let unreadable = Counts { entries: 1, tombstones: 1 };
         let mut files = self.files(family)?;
         for file in &mut files {
             file.counts = read_counts(&self.db.path().join(&file.name)).unwrap_or(unreadable);

@@ -64,9 +64,7 @@ pub(super) fn head(changes: &[Change], position: u64) -> Vec<u8> {
     };
     for change in changes {
         match change {
-            Change::Put {
-                family, key, value, ..
-            } => list(PUT, family, key, value),
+            Change::Put { family, key, value, .. } => list(PUT, family, key, value),
             Change::Body { key, payload, crc } => {
                 let facts = [length(payload.bytes.len()), crc.to_be_bytes()];
                 let kind = match payload.encoding {
@@ -130,27 +128,14 @@ pub(super) fn decode_head(bytes: &Bytes, position: u64) -> Option<Decoded> {
                 let begin = end;
                 end = end.checked_add(usize::try_from(length).ok()?)?;
                 let bytes = bytes.slice_ref(bytes.get(begin..end).unwrap_or_default());
-                Change::Body {
-                    key,
-                    payload: Payload { encoding, bytes },
-                    crc,
-                }
+                Change::Body { key, payload: Payload { encoding, bytes }, crc }
             }
             DELETE => Change::Delete { family, key },
-            DELETE_RANGE if *key < *value => Change::DeleteRange {
-                family,
-                from: key,
-                to: Key::from_slice(&value),
-            },
+            DELETE_RANGE if *key < *value => Change::DeleteRange { family, from: key, to: Key::from_slice(&value) },
             _ => return None,
         });
     }
-    Some(Decoded {
-        changes,
-        head,
-        padding: end,
-        length: end.next_multiple_of(BLOCK),
-    })
+    Some(Decoded { changes, head, padding: end, length: end.next_multiple_of(BLOCK) })
 }
 
 impl Decoded {
@@ -187,15 +172,8 @@ mod tests {
                 payload: Payload::plain("mail".into()),
                 crc: Encoding::Plain.checksum(b"mail"),
             },
-            Change::Delete {
-                family: LOG,
-                key: key.clone(),
-            },
-            Change::DeleteRange {
-                family: BODY,
-                from: key,
-                to: Key::from_slice(&value),
-            },
+            Change::Delete { family: LOG, key: key.clone() },
+            Change::DeleteRange { family: BODY, from: key, to: Key::from_slice(&value) },
         ]
     }
 

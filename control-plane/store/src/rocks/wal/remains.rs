@@ -25,11 +25,7 @@ pub(in crate::rocks) enum Part {
 }
 
 /// Calls `each` for every part of the WAL, in order.
-pub(in crate::rocks) fn read(
-    database: &Path,
-    known: Extent,
-    mut each: impl FnMut(Part),
-) -> Result<(), StoreError> {
+pub(in crate::rocks) fn read(database: &Path, known: Extent, mut each: impl FnMut(Part)) -> Result<(), StoreError> {
     let dir = database.join(FOLDER);
     let missing = |from: u64, end: u64| {
         let place = format!("{} lacks bytes {from} to {}", dir.display(), end - 1);
@@ -76,10 +72,7 @@ fn split(path: &Path, content: &Bytes, start: u64, each: &mut impl FnMut(Part)) 
     let record_at = |offset: usize| record::decode_head(&content.slice(offset..), position(offset));
     let place = |from: usize, to: usize| {
         let last = to.min(content.len()) - 1;
-        format!(
-            "{} is damaged within bytes {from} to {last}",
-            path.display()
-        )
+        format!("{} is damaged within bytes {from} to {last}", path.display())
     };
     let mut offset = 0;
     while offset < content.len() {

@@ -84,10 +84,7 @@ impl fmt::Debug for Writer {
 
 impl Writer {
     pub(super) fn new(segment: &Segment) -> Self {
-        let mut writer = Self {
-            direct: None,
-            buffer: vec![0; WRITE_BUFFER_BYTES + BLOCK],
-        };
+        let mut writer = Self { direct: None, buffer: vec![0; WRITE_BUFFER_BYTES + BLOCK] };
         writer.switch_to(segment);
         writer
     }
@@ -101,21 +98,13 @@ impl Writer {
 
     /// Writes whole blocks at `position` in the WAL, syncs them, and returns the position after
     /// them.
-    pub(super) fn write(
-        &mut self,
-        segment: &Segment,
-        position: u64,
-        parts: &[&[u8]],
-    ) -> io::Result<u64> {
+    pub(super) fn write(&mut self, segment: &Segment, position: u64, parts: &[&[u8]]) -> io::Result<u64> {
         let Self { direct, buffer } = self;
         let address = buffer.as_ptr().addr();
         let buffer = &mut buffer[address.next_multiple_of(BLOCK) - address..][..WRITE_BUFFER_BYTES];
         let (mut offset, mut filled) = (position - segment.start, 0);
         let mut write = |blocks: &[u8]| {
-            match direct
-                .as_ref()
-                .map(|file| file.write_all_at(blocks, offset))
-            {
+            match direct.as_ref().map(|file| file.write_all_at(blocks, offset)) {
                 // The file system needs a different alignment and wrote nothing. Fall back to
                 // buffered writes.
                 Some(Err(e)) if e.kind() == ErrorKind::InvalidInput => *direct = None,

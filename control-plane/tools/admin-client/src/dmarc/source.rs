@@ -24,11 +24,7 @@ pub struct Source {
 impl Source {
     /// Returns the source of `row`, with no messages yet.
     pub(super) fn of(domain: &str, row: &v1::DmarcRow, own: &BTreeSet<IpAddr>) -> Self {
-        let address = row
-            .source_ip
-            .parse()
-            .ok()
-            .map(|ip: IpAddr| ip.to_canonical());
+        let address = row.source_ip.parse().ok().map(|ip: IpAddr| ip.to_canonical());
         let result = |is_aligned, first: Option<&v1::DmarcAuthResult>, absent: &str| match first {
             _ if is_aligned => "pass".to_owned(),
             None if address.is_none() => "no pass".to_owned(),
@@ -46,11 +42,7 @@ impl Source {
             domain: domain.to_owned(),
             passes: row.passes(),
             spf: result(row.is_spf_aligned, row.spf.as_ref(), "none"),
-            dkim: result(
-                row.is_dkim_aligned,
-                own_signature.or(row.dkim.first()),
-                "unsigned",
-            ),
+            dkim: result(row.is_dkim_aligned, own_signature.or(row.dkim.first()), "unsigned"),
             messages: 0,
             reporters: BTreeSet::new(),
         }
@@ -58,8 +50,7 @@ impl Source {
 
     /// Returns the address as text.
     pub fn label(&self) -> String {
-        self.address
-            .map_or_else(|| "further sources".to_owned(), |ip| ip.to_string())
+        self.address.map_or_else(|| "further sources".to_owned(), |ip| ip.to_string())
     }
 
     /// Names the first reporters, and counts the others.

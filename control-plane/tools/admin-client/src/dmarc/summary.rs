@@ -63,9 +63,7 @@ pub struct Unread {
 impl Unread {
     /// Returns the reporter, or "unknown".
     pub fn reporter(&self) -> &str {
-        Some(self.reporter.as_str())
-            .filter(|name| !name.is_empty())
-            .unwrap_or("unknown")
+        Some(self.reporter.as_str()).filter(|name| !name.is_empty()).unwrap_or("unknown")
     }
 
     /// Returns the cause as a phrase.
@@ -110,22 +108,14 @@ impl Summary {
         let (mut sources, mut unread) = (BTreeMap::new(), BTreeMap::new());
         for day in days {
             for one in &day.unread {
-                add(
-                    unread.entry((&day.reporter, one.cause())).or_default(),
-                    one.count,
-                );
+                add(unread.entry((&day.reporter, one.cause())).or_default(), one.count);
             }
             for report in &day.reports {
                 summary.reporter(&day.reporter).reports += 1;
                 for row in &report.rows {
                     let new = Source::of(report.author(row), row, own);
                     summary.add(day, row, new.is_own);
-                    let key = (
-                        report.author(row),
-                        new.address,
-                        new.spf.clone(),
-                        new.dkim.clone(),
-                    );
+                    let key = (report.author(row), new.address, new.spf.clone(), new.dkim.clone());
                     let source = sources.entry(key).or_insert(new);
                     add(&mut source.messages, row.messages);
                     source.reporters.insert(day.reporter.clone());
@@ -135,11 +125,8 @@ impl Summary {
         summary.count_overlaps(days);
         summary.sources = sources.into_values().collect();
         (summary.sources).sort_by_key(|s| (s.passes, !s.is_own, Reverse(s.messages)));
-        let unread = unread.into_iter().map(|((reporter, cause), count)| Unread {
-            reporter: reporter.clone(),
-            cause,
-            count,
-        });
+        let unread =
+            unread.into_iter().map(|((reporter, cause), count)| Unread { reporter: reporter.clone(), cause, count });
         summary.unread = unread.collect();
         summary
     }
@@ -189,10 +176,7 @@ impl Summary {
         if failing == 0 {
             return format!("p=reject would have stopped none of {all} reported messages.");
         }
-        let mut text = format!(
-            "p=reject would have stopped {} of {all} reported messages",
-            Count(failing)
-        );
+        let mut text = format!("p=reject would have stopped {} of {all} reported messages", Count(failing));
         if self.excepted > 0 {
             let excepted = Count(self.excepted);
             text += &format!(", unless receivers keep the exception that they made for {excepted}");
@@ -207,25 +191,15 @@ impl Summary {
             _ => format!(". {} of them came from our own relays.", Count(own)),
         };
         if self.stopped > 0 {
-            text += &format!(
-                " Receivers rejected or quarantined {}.",
-                Count(self.stopped)
-            );
+            text += &format!(" Receivers rejected or quarantined {}.", Count(self.stopped));
         }
         text
     }
 }
 
 /// Returns the series to which a report belongs, and its period.
-fn period_of<'a>(
-    reporter: &'a str,
-    report: &'a v1::ReceivedDmarcReport,
-) -> ([&'a str; 3], u64, u64) {
-    (
-        [reporter, &report.organization, &report.domain],
-        report.begin_s,
-        report.end_s,
-    )
+fn period_of<'a>(reporter: &'a str, report: &'a v1::ReceivedDmarcReport) -> ([&'a str; 3], u64, u64) {
+    ([reporter, &report.organization, &report.domain], report.begin_s, report.end_s)
 }
 
 #[cfg(test)]
@@ -238,11 +212,7 @@ mod tests {
             source_ip: source_ip.into(),
             messages,
             is_spf_aligned: is_aligned,
-            spf: Some(v1::DmarcAuthResult {
-                result: spf[0].into(),
-                domain: spf[1].into(),
-                ..Default::default()
-            }),
+            spf: Some(v1::DmarcAuthResult { result: spf[0].into(), domain: spf[1].into(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -265,18 +235,12 @@ mod tests {
     fn mail_without_a_source_may_be_ours() {
         let days = [day("x.example", 0, vec![row("", 9, ["", ""], false)])];
         let effect = Summary::of(&days, &BTreeSet::new()).effect_of_reject(true);
-        assert!(
-            effect.ends_with("the sources of 9 were too many to keep."),
-            "{effect}"
-        );
+        assert!(effect.ends_with("the sources of 9 were too many to keep."), "{effect}");
     }
 
     #[test]
     fn a_subdomain_is_told_apart_in_the_report_about_its_parent() {
-        let from = |name: &str| v1::DmarcRow {
-            header_from: name.into(),
-            ..row("192.0.2.7", 1, ["fail", ""], false)
-        };
+        let from = |name: &str| v1::DmarcRow { header_from: name.into(), ..row("192.0.2.7", 1, ["fail", ""], false) };
         let rows = ["shop.a.example", "a.example", "nota.example"].map(from);
         let mut days = vec![day("x.example", 0, rows.into())];
         let domains = |days: &[_]| {
@@ -291,38 +255,15 @@ mod tests {
     #[test]
     fn failing_sources_come_first_with_their_cause() {
         let provider = || row("192.0.2.7", 20, ["pass", "esp.example"], false);
-        let list = v1::DmarcRow {
-            reason: "mailing_list".into(),
-            ..row("192.0.2.8", 3, ["fail", "a.example"], false)
-        };
+        let list = v1::DmarcRow { reason: "mailing_list".into(), ..row("192.0.2.8", 3, ["fail", "a.example"], false) };
         let days = [
-            day(
-                "x.example",
-                0,
-                vec![
-                    row("192.0.2.1", 900, ["pass", "a.example"], true),
-                    provider(),
-                ],
-            ),
-            day(
-                "x.example",
-                100,
-                vec![row("::ffff:192.0.2.1", 2, ["softfail", "a.example"], false)],
-            ),
+            day("x.example", 0, vec![row("192.0.2.1", 900, ["pass", "a.example"], true), provider()]),
+            day("x.example", 100, vec![row("::ffff:192.0.2.1", 2, ["softfail", "a.example"], false)]),
             day("x.example", 150, vec![list]),
             day("y.example", 0, vec![provider()]),
         ];
         let summary = Summary::of(&days, &["192.0.2.1".parse().unwrap()].into());
-        let line = |s: &Source| {
-            format!(
-                "{} {} {}; {} {}",
-                s.label(),
-                s.messages,
-                s.spf,
-                s.dkim,
-                s.reporters_text()
-            )
-        };
+        let line = |s: &Source| format!("{} {} {}; {} {}", s.label(), s.messages, s.spf, s.dkim, s.reporters_text());
         assert_eq!(
             Vec::from_iter(summary.sources.iter().map(line)),
             [

@@ -15,11 +15,7 @@ pub fn is_sent_as_mail(letter: &v1::Letter) -> bool {
 
 /// Says where a letter stands, such as "certified mail: offer delivered; waiting for an answer".
 pub fn status(letter: &v1::Letter) -> String {
-    let service = if letter.is_certified {
-        "certified mail"
-    } else {
-        "pick-up"
-    };
+    let service = if letter.is_certified { "certified mail" } else { "pick-up" };
     match circumstance(letter) {
         Some(why) => format!("{service}: {}; {why}", letter.words()),
         None => format!("{service}: {}", letter.words()),
@@ -56,9 +52,7 @@ pub fn deadline_ms(letter: &v1::Letter) -> Option<u64> {
 pub fn explain(letter: Option<&v1::Letter>, text: String) -> String {
     match letter {
         None => text,
-        Some(letter) if text.is_empty() || (letter.is_open() && !letter.is_partial) => {
-            status(letter)
-        }
+        Some(letter) if text.is_empty() || (letter.is_open() && !letter.is_partial) => status(letter),
         Some(letter) => format!("{} ({text})", status(letter)),
     }
 }

@@ -52,11 +52,9 @@ fn parse(text: &str, now_ms: u64) -> Result<(u64, u64), String> {
     };
     match civil.and_then(|civil| civil.to_zoned(TimeZone::UTC)) {
         Ok(at) => Ok((in_ms(at.timestamp()), length_ms)),
-        Err(_) => Err(
-            "write how long ago, such as 30m or 2d; a day or a time in UTC, such as \
+        Err(_) => Err("write how long ago, such as 30m or 2d; a day or a time in UTC, such as \
              today, yesterday, 2026-03-01 or \"2026-03-01 14:30\"; or 2026-03-01T14:30+01:00"
-                .to_owned(),
-        ),
+            .to_owned()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! A message's history as a sequence of events, followed by what it still waits for.
 use super::{
-    AttemptOutcome, DeliveryState, bounce_id, describe_state, failed_attempts, handling_facts,
-    id_text,
+    AttemptOutcome, DeliveryState, bounce_id, describe_state, failed_attempts, handling_facts, id_text,
     letter::{self, LetterStep},
     mailbox, tls_text,
 };
@@ -42,21 +41,11 @@ pub enum EventKind {
     Letter { recipient: String, step: LetterStep },
     /// The queue gave up on recipients between attempts, because their time ran out or an
     /// administrator returned the message.
-    GivenUp {
-        recipients: Vec<String>,
-        by_administrator: bool,
-        bounce_id: Option<String>,
-    },
+    GivenUp { recipients: Vec<String>, by_administrator: bool, bounce_id: Option<String> },
     /// An operator has overruled the policy for these recipients.
-    Decided {
-        recipients: Vec<String>,
-        decision: v1::Decision,
-    },
+    Decided { recipients: Vec<String>, decision: v1::Decision },
     /// The message was deleted before these recipients had a result. `actor` is empty if unknown.
-    Deleted {
-        recipients: Vec<String>,
-        actor: String,
-    },
+    Deleted { recipients: Vec<String>, actor: String },
 }
 
 /// A check or an edit at acceptance. `Display` describes its result, and [`Self::name`] its kind.
@@ -136,11 +125,7 @@ impl Timeline {
         Self {
             events,
             is_truncated: history.more_steps
-                || history
-                    .letters
-                    .iter()
-                    .flat_map(|one| &one.letter)
-                    .any(|letter| letter.omitted_steps > 0),
+                || history.letters.iter().flat_map(|one| &one.letter).any(|letter| letter.omitted_steps > 0),
             waiting: waiting(history, queued),
         }
     }
@@ -167,9 +152,7 @@ impl fmt::Display for Check {
         match self {
             Self::Policy { rule, revision } => write!(f, "{rule} (policy revision {revision})"),
             Self::Authentication(check) => f.write_str(&mail_check_text(check)),
-            Self::Content(check, is_planned) => {
-                f.write_str(&content_check_text(check, *is_planned))
-            }
+            Self::Content(check, is_planned) => f.write_str(&content_check_text(check, *is_planned)),
             Self::AccessRule(text)
             | Self::FlowRule(text)
             | Self::WithheldAction(text)
@@ -183,10 +166,7 @@ fn arrival(m: &v1::MessageHistory) -> Vec<Event> {
     let entry = m.entry.clone().unwrap_or_default();
     let at_ms = received_ms(m);
     if entry.peer.is_empty() {
-        let kind = EventKind::Generated {
-            node: entry.relay,
-            purpose: entry.rule,
-        };
+        let kind = EventKind::Generated { node: entry.relay, purpose: entry.rule };
         return vec![Event { at_ms, kind }];
     }
     let checked = checks(m, &entry).into_iter().map(EventKind::Checked);
@@ -196,10 +176,7 @@ fn arrival(m: &v1::MessageHistory) -> Vec<Event> {
 
 /// Returns the checks that the entry record names, in the order in which a relay runs them.
 fn checks(m: &v1::MessageHistory, entry: &v1::EntryRecord) -> Vec<Check> {
-    let mut all = vec![Check::Policy {
-        rule: entry.rule.clone(),
-        revision: entry.policy_revision,
-    }];
+    let mut all = vec![Check::Policy { rule: entry.rule.clone(), revision: entry.policy_revision }];
     all.extend(entry.access_rules.iter().cloned().map(Check::AccessRule));
     all.extend(entry.checks.iter().cloned().map(Check::Authentication));
     all.extend(entry.flow_rules().iter().cloned().map(Check::FlowRule));
@@ -207,10 +184,7 @@ fn checks(m: &v1::MessageHistory, entry: &v1::EntryRecord) -> Vec<Check> {
     all.extend(withheld.map(Check::WithheldAction));
     let original = entry.original_sender().map(str::to_owned);
     all.extend(original.map(Check::OriginalSender));
-    all.extend(
-        m.content_checks()
-            .map(|(check, is_planned)| Check::Content(check.clone(), is_planned)),
-    );
+    all.extend(m.content_checks().map(|(check, is_planned)| Check::Content(check.clone(), is_planned)));
     if !entry.hold.is_empty() {
         all.push(Check::Hold(entry.hold.clone()));
     }
@@ -224,10 +198,7 @@ fn results(m: &v1::MessageHistory) -> Vec<Event> {
         let steps = one.letter.iter().flat_map(|letter| &letter.steps);
         events.extend(steps.map(|step| Event {
             at_ms: step.at_ms,
-            kind: EventKind::Letter {
-                recipient: mailbox(m, one.recipient).to_owned(),
-                step: LetterStep::new(step),
-            },
+            kind: EventKind::Letter { recipient: mailbox(m, one.recipient).to_owned(), step: LetterStep::new(step) },
         }));
     }
     for (step, part) in failed_attempts(m) {
@@ -251,17 +222,12 @@ fn results(m: &v1::MessageHistory) -> Vec<Event> {
     for part in &m.recipients {
         for decision in &part.decisions {
             let same = decisions.entry((decision.at_ms, decision.kind));
-            same.or_insert((decision, Vec::new()))
-                .1
-                .extend(mailboxes(m, part));
+            same.or_insert((decision, Vec::new())).1.extend(mailboxes(m, part));
         }
     }
     events.extend(decisions.into_values().map(|(decision, recipients)| Event {
         at_ms: decision.at_ms,
-        kind: EventKind::Decided {
-            recipients,
-            decision: decision.clone(),
-        },
+        kind: EventKind::Decided { recipients, decision: decision.clone() },
     }));
     // A successful attempt has no step, because the recipient's final state shows it.
     let mut deleted = Vec::new();
@@ -283,10 +249,7 @@ fn results(m: &v1::MessageHistory) -> Vec<Event> {
         let actor = m.ended_by.as_ref().map(|record| record.actor.clone());
         events.push(Event {
             at_ms: m.ended_at_ms,
-            kind: EventKind::Deleted {
-                recipients: deleted,
-                actor: actor.unwrap_or_default(),
-            },
+            kind: EventKind::Deleted { recipients: deleted, actor: actor.unwrap_or_default() },
         });
     }
     events.sort_by_key(|event| event.at_ms);
@@ -315,21 +278,15 @@ fn mailboxes(m: &v1::MessageHistory, part: &v1::MessageHistoryPart) -> Vec<Strin
 
 fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Waiting> {
     let queued = queued.into_iter().flat_map(|message| &message.recipients);
-    let queued: BTreeMap<&str, &v1::QueuedRecipient> =
-        queued.map(|r| (r.mailbox.as_str(), r)).collect();
+    let queued: BTreeMap<&str, &v1::QueuedRecipient> = queued.map(|r| (r.mailbox.as_str(), r)).collect();
     let mut by_reason: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for part in &m.recipients {
         let state = DeliveryState::of(m, part.state());
-        if !matches!(
-            state,
-            DeliveryState::Waiting | DeliveryState::Leased | DeliveryState::Held
-        ) {
+        if !matches!(state, DeliveryState::Waiting | DeliveryState::Leased | DeliveryState::Held) {
             continue;
         }
         for (n, address) in part.recipients.iter().zip(mailboxes(m, part)) {
-            let open = m
-                .letter(*n)
-                .filter(|l| l.is_open() && state != DeliveryState::Held);
+            let open = m.letter(*n).filter(|l| l.is_open() && state != DeliveryState::Held);
             let reason = match (open, queued.get(address.as_str())) {
                 (Some(open), _) => (Reason::Unspecified, letter::status(open)),
                 (_, Some(r)) if !r.reason.is_empty() => (r.reason_kind(), r.reason.clone()),
@@ -339,23 +296,18 @@ fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Wa
             let owed = owed.map(v1::OwedProtection::text).unwrap_or_default();
             let plan = queued.get(address.as_str()).and_then(|r| r.plan.as_ref());
             let plan = plan.map(|plan| plan.lines().join("; ")).unwrap_or_default();
-            by_reason
-                .entry((reason, owed, plan))
-                .or_default()
-                .push(address);
+            by_reason.entry((reason, owed, plan)).or_default().push(address);
         }
     }
     let groups = by_reason.into_iter();
     groups
-        .map(
-            |(((reason_kind, reason), owed, plan), recipients)| Waiting {
-                recipients,
-                reason_kind,
-                reason,
-                owed,
-                plan,
-            },
-        )
+        .map(|(((reason_kind, reason), owed, plan), recipients)| Waiting {
+            recipients,
+            reason_kind,
+            reason,
+            owed,
+            plan,
+        })
         .collect()
 }
 

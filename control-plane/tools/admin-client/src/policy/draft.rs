@@ -25,11 +25,7 @@ pub enum DraftError {
     #[error("{file}: {limit}")]
     TooLarge { file: String, limit: FieldError },
     #[error("{key} is in {first} and in {second}: keep it in one file")]
-    Duplicate {
-        key: String,
-        first: String,
-        second: String,
-    },
+    Duplicate { key: String, first: String, second: String },
 }
 
 /// The stored documents that an edited text replaces. Those that the text lacks are removed.
@@ -46,12 +42,7 @@ impl Draft {
     /// Parses YAML documents. `file` names the text in errors.
     pub fn parse(text: &[u8], file: &str) -> Result<Self, PolicyError> {
         let (documents, passwords) = sealane_policy::parse_with_passwords(text, file)?;
-        Ok(Self {
-            file: file.to_owned(),
-            documents,
-            passwords,
-            text_hints: sealane_policy::text_hints(text),
-        })
+        Ok(Self { file: file.to_owned(), documents, passwords, text_hints: sealane_policy::text_hints(text) })
     }
 
     /// Joins the drafts of several files. Returns `None` if there is none.
@@ -60,11 +51,7 @@ impl Draft {
         for draft in &drafts {
             for key in draft.documents.iter().map(document_key) {
                 if let Some(first) = files.insert(key.clone(), &draft.file) {
-                    return Err(DraftError::Duplicate {
-                        key,
-                        first: first.clone(),
-                        second: draft.file.clone(),
-                    });
+                    return Err(DraftError::Duplicate { key, first: first.clone(), second: draft.file.clone() });
                 }
             }
         }
@@ -100,28 +87,18 @@ impl Draft {
     /// Replaces the passwords with verifiers, and checks the size. A password that matches a `stored`
     /// verifier of its submitter keeps that verifier. This blocks for about 50 ms per password and CPU.
     pub fn into_documents(self, stored: &[v1::Document]) -> Result<Vec<v1::Document>, DraftError> {
-        let Self {
-            file,
-            mut documents,
-            passwords,
-            ..
-        } = self;
+        let Self { file, mut documents, passwords, .. } = self;
         if !passwords.is_empty() {
             let verifiers = blocking::in_place(|| password::verifiers(&passwords, stored));
             sealane_policy::set_verifiers(&mut documents, verifiers.map_err(DraftError::Password)?);
         }
-        sealane_policy::check_size([], &documents, &[])
-            .map_err(|limit| DraftError::TooLarge { file, limit })?;
+        sealane_policy::check_size([], &documents, &[]).map_err(|limit| DraftError::TooLarge { file, limit })?;
         Ok(documents)
     }
 
     /// Returns the request that replaces `scope` with this text. The cluster refuses it unless the
     /// policy is still at the revision of `base`.
-    pub fn into_request(
-        self,
-        base: &v1::PolicySet,
-        scope: &Scope,
-    ) -> Result<v1::PolicyApplyRequest, DraftError> {
+    pub fn into_request(self, base: &v1::PolicySet, scope: &Scope) -> Result<v1::PolicyApplyRequest, DraftError> {
         let documents = self.into_documents(&base.documents)?;
         let named: BTreeSet<String> = documents.iter().map(document_key).collect();
         let mut remove: Vec<String> = match scope {
@@ -130,12 +107,7 @@ impl Draft {
             Scope::Nothing => Vec::new(),
         };
         remove.retain(|key| !named.contains(key));
-        Ok(v1::PolicyApplyRequest {
-            documents,
-            remove,
-            expected_revision: base.revision,
-            ..Default::default()
-        })
+        Ok(v1::PolicyApplyRequest { documents, remove, expected_revision: base.revision, ..Default::default() })
     }
 }
 
@@ -152,10 +124,7 @@ mod tests {
 
     #[test]
     fn only_documents_in_the_scope_that_the_text_lacks_are_removed() {
-        let base = v1::PolicySet {
-            revision: 7,
-            documents: domains(&["a", "b", "c"]).into_documents(&[]).unwrap(),
-        };
+        let base = v1::PolicySet { revision: 7, documents: domains(&["a", "b", "c"]).into_documents(&[]).unwrap() };
         let one = |key: &str| Scope::Document(key.to_owned());
         for (scope, removed) in [
             (Scope::WholePolicy, "Domain/b.example Domain/c.example"),

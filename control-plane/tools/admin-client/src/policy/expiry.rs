@@ -34,9 +34,6 @@ mod tests {
         let warnings = expiring(&[rule("court", 2020), rule("bank", 4000)]);
         assert_eq!(warnings.len(), 1);
         assert!(warnings[0].starts_with("Content/court: trust.rootsPem: the certificate of "));
-        assert!(
-            warnings[0].ends_with(" expired on 2020-01-02"),
-            "{warnings:?}"
-        );
+        assert!(warnings[0].ends_with(" expired on 2020-01-02"), "{warnings:?}");
     }
 }

@@ -1,8 +1,6 @@
 //! Answers whether a message would be accepted and where it would go, from addresses as people
 //! type them.
-use sealane_policy::{
-    Explanation, FieldError, Given, Listener, PolicySnapshot, Question, ReceivedMessage,
-};
+use sealane_policy::{Explanation, FieldError, Given, Listener, PolicySnapshot, Question, ReceivedMessage};
 use sealane_policy_check::PolicyKeys;
 use sealane_runtime::world::now_ms;
 use sealane_types::{DomainName, Mailbox, ReversePath};
@@ -43,8 +41,7 @@ pub enum ExplainError {
 
 /// Decides as a relay would that has this policy. It makes no DNS or directory look-ups.
 pub fn explain(policy: v1::PolicySet, inquiry: Inquiry) -> Result<Explanation, ExplainError> {
-    let snapshot =
-        PolicySnapshot::new(policy.revision, policy.documents).map_err(ExplainError::Policy)?;
+    let snapshot = PolicySnapshot::new(policy.revision, policy.documents).map_err(ExplainError::Policy)?;
     let user = inquiry.user.as_deref();
     let (_, submitter) = snapshot.identify(inquiry.listener, user, inquiry.client);
     let domain = submitter.and_then(|name| snapshot.submitters().default_domain(name));
@@ -60,24 +57,13 @@ pub fn explain(policy: v1::PolicySet, inquiry: Inquiry) -> Result<Explanation, E
         listener: inquiry.listener,
     };
     let keys = PolicyKeys::at(now_ms() / 1000);
-    let given = Given {
-        message: inquiry.message,
-        keys: Some(&keys),
-        ..Given::default()
-    };
-    Ok(sealane_policy::explain_message(
-        &snapshot, &question, &given,
-    ))
+    let given = Given { message: inquiry.message, keys: Some(&keys), ..Given::default() };
+    Ok(sealane_policy::explain_message(&snapshot, &question, &given))
 }
 
 /// Returns the sender and the recipient, completed with the submitter's default domain.
-pub fn addresses(
-    from: &str,
-    to: &str,
-    domain: Option<&DomainName>,
-) -> Result<(ReversePath, Mailbox), ExplainError> {
-    let advise =
-        |why: String| format!("{why}: write user@domain, or name a submitter with a defaultDomain");
+pub fn addresses(from: &str, to: &str, domain: Option<&DomainName>) -> Result<(ReversePath, Mailbox), ExplainError> {
+    let advise = |why: String| format!("{why}: write user@domain, or name a submitter with a defaultDomain");
     Ok((
         sender(&completed(from, domain)).map_err(|e| ExplainError::Sender(advise(e)))?,
         recipient(&completed(to, domain)).map_err(|e| ExplainError::Recipient(advise(e)))?,
@@ -103,10 +89,7 @@ pub fn recipient(text: &str) -> Result<Mailbox, String> {
 }
 
 /// Checks an address with `parse`. It may lack its domain, which the policy may supply.
-pub fn or_local_name<T>(
-    text: &str,
-    parse: fn(&str) -> Result<T, String>,
-) -> Result<String, String> {
+pub fn or_local_name<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<String, String> {
     let any_domain = DomainName::parse("example").ok();
     parse(&completed(text, any_domain.as_ref())).map(|_| text.to_owned())
 }
@@ -128,10 +111,7 @@ mod tests {
 
     #[test]
     fn addresses_may_be_copied_with_their_brackets() {
-        assert_eq!(
-            recipient("<a@b.example>").unwrap(),
-            recipient("a@b.example").unwrap()
-        );
+        assert_eq!(recipient("<a@b.example>").unwrap(), recipient("a@b.example").unwrap());
         assert!(sender("<>").unwrap().mailbox().is_none());
         assert!(recipient("nobody at all").is_err());
     }

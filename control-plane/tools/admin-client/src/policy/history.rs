@@ -14,11 +14,7 @@ pub struct Diff {
 }
 
 /// Returns up to `limit` changes that precede the revision `before`, or the latest if that is 0.
-pub async fn list(
-    cluster: &Cluster,
-    before: u64,
-    limit: u32,
-) -> Result<v1::PolicyHistoryReply, CallError> {
+pub async fn list(cluster: &Cluster, before: u64, limit: u32) -> Result<v1::PolicyHistoryReply, CallError> {
     let request = v1::PolicyHistoryRequest { before, limit };
     let ask = |c: NodeChannel| async move { client(c).history(request).await };
     cluster.ask_first(ask).await
@@ -38,10 +34,7 @@ pub async fn diff(cluster: &Cluster, old: u64, new: Option<u64>) -> Result<Diff,
         Some(new) => revision(cluster, new).await?,
         None => current(cluster).await?,
     };
-    let changes = v1::PolicyApplyReply {
-        revision: new.revision,
-        ..compare(&old.documents, &new.documents)
-    };
+    let changes = v1::PolicyApplyReply { revision: new.revision, ..compare(&old.documents, &new.documents) };
     Ok(Diff { old, new, changes })
 }
 
@@ -57,16 +50,10 @@ pub async fn rollback(
 
 /// Summarizes a change, such as `created Domain/a.example, Domain/b.example; and 3 more`.
 pub fn summarize(change: &v1::PolicyChange) -> String {
-    let kinds = [
-        ("created", &change.created),
-        ("updated", &change.updated),
-        ("removed", &change.removed),
-    ];
+    let kinds = [("created", &change.created), ("updated", &change.updated), ("removed", &change.removed)];
     let named: usize = kinds.iter().map(|(_, keys)| keys.len()).sum();
     let some = kinds.iter().filter(|(_, keys)| !keys.is_empty());
-    let mut parts: Vec<String> = some
-        .map(|(kind, keys)| format!("{kind} {}", keys.join(", ")))
-        .collect();
+    let mut parts: Vec<String> = some.map(|(kind, keys)| format!("{kind} {}", keys.join(", "))).collect();
     let all = usize::try_from(change.documents).unwrap_or(usize::MAX);
     if all > named {
         parts.push(format!("and {} more", all - named));
@@ -90,15 +77,9 @@ mod tests {
             documents: 3,
             ..Default::default()
         };
-        assert_eq!(
-            summarize(&change),
-            "created Domain/a, Domain/b; removed Domain/c"
-        );
+        assert_eq!(summarize(&change), "created Domain/a, Domain/b; removed Domain/c");
         change.documents = 9;
         change.reason = "back to revision 7".into();
-        assert_eq!(
-            summarize(&change),
-            "back to revision 7: created Domain/a, Domain/b; removed Domain/c; and 6 more"
-        );
+        assert_eq!(summarize(&change), "back to revision 7: created Domain/a, Domain/b; removed Domain/c; and 6 more");
     }
 }

@@ -20,10 +20,7 @@ pub fn verifier(password: &str, previous: Option<&str>) -> Result<String, String
 
 /// Returns each submitter's verifier, reusing the first `stored` one that matches the password.
 /// Hashing takes about 50 ms and 19 MiB per password, so it runs on one thread per CPU.
-pub(super) fn verifiers(
-    passwords: &[Password],
-    stored: &[v1::Document],
-) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn verifiers(passwords: &[Password], stored: &[v1::Document]) -> Result<BTreeMap<String, String>, String> {
     let mut known: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for document in stored {
         if let Some(Kind::Submitter(s)) = &document.kind {
@@ -44,14 +41,10 @@ pub(super) fn verifiers(
     };
     let processors = thread::available_parallelism().map_or(1, |n| n.get());
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..processors.min(passwords.len()))
-            .map(|_| scope.spawn(work))
-            .collect();
+        let threads: Vec<_> = (0..processors.min(passwords.len())).map(|_| scope.spawn(work)).collect();
         let mut all = BTreeMap::new();
         for thread in threads {
-            let made = thread
-                .join()
-                .map_err(|_| "a password could not be hashed".to_owned())?;
+            let made = thread.join().map_err(|_| "a password could not be hashed".to_owned())?;
             all.extend(made?);
         }
         Ok(all)
@@ -71,8 +64,7 @@ mod tests {
         let file = |last: &str| {
             let all = [("a", "one"), ("b", "two"), ("c", last)];
             let all = all.map(|(name, password)| submitter(name, password));
-            let (mut documents, passwords) =
-                sealane_policy::parse_with_passwords(all.join("---\n"), "t").unwrap();
+            let (mut documents, passwords) = sealane_policy::parse_with_passwords(all.join("---\n"), "t").unwrap();
             (passwords, move |verifiers| {
                 sealane_policy::set_verifiers(&mut documents, verifiers);
                 documents

@@ -89,10 +89,7 @@ pub async fn replay(
         let after = applied(base.clone(), &request.documents, &request.remove);
         compare(base, after, &sample.messages, now_ms() / 1000)
     });
-    Ok(Replay {
-        missing_shards: sample.missing_shards.into_iter().collect(),
-        ..replay?
-    })
+    Ok(Replay { missing_shards: sample.missing_shards.into_iter().collect(), ..replay? })
 }
 
 fn compare(
@@ -103,34 +100,18 @@ fn compare(
 ) -> Result<Replay, FieldError> {
     let changed = comparison::changed_parts(&before, &after);
     let with_fewer_logins = comparison::with_fewer_logins(&before, &after);
-    let (before, after) = (
-        PolicySnapshot::new(0, before)?,
-        PolicySnapshot::new(0, after)?,
-    );
-    let mut comparison =
-        comparison::Comparison::new([&before, &after], changed, with_fewer_logins, now);
-    let mails = messages
-        .iter()
-        .flat_map(|message| mail::of(message, &before));
-    mails
-        .take(sample::MAX_RECIPIENTS)
-        .for_each(|mail| comparison.add(&mail));
+    let (before, after) = (PolicySnapshot::new(0, before)?, PolicySnapshot::new(0, after)?);
+    let mut comparison = comparison::Comparison::new([&before, &after], changed, with_fewer_logins, now);
+    let mails = messages.iter().flat_map(|message| mail::of(message, &before));
+    mails.take(sample::MAX_RECIPIENTS).for_each(|mail| comparison.add(&mail));
     Ok(comparison.finish())
 }
 
 impl Replay {
     /// Returns the sentence that sums the replay up.
     pub fn headline(&self) -> String {
-        let recipients = if self.recipients == 1 {
-            "recipient"
-        } else {
-            "recipients"
-        };
-        let changed = if self.changed == 0 {
-            "none".to_owned()
-        } else {
-            Count(self.changed).to_string()
-        };
+        let recipients = if self.recipients == 1 { "recipient" } else { "recipients" };
+        let changed = if self.changed == 0 { "none".to_owned() } else { Count(self.changed).to_string() };
         format!(
             "of {} {recipients} of the last {DAYS} days, {changed} would be treated differently",
             Count(self.recipients)
@@ -139,12 +120,8 @@ impl Replay {
 
     /// Returns the sentence that introduces the unknowns, if there are any.
     pub fn undetermined_line(&self) -> Option<String> {
-        (self.undetermined > 0).then(|| {
-            format!(
-                "for {} more, that depends on something that the history lacks",
-                Count(self.undetermined)
-            )
-        })
+        (self.undetermined > 0)
+            .then(|| format!("for {} more, that depends on something that the history lacks", Count(self.undetermined)))
     }
 }
 

@@ -16,8 +16,7 @@ pub fn warnings(documents: &[v1::Document]) -> Vec<String> {
 pub fn answered_warnings(documents: &[v1::Document], stored: Vec<v1::Document>) -> Vec<String> {
     let replaced: HashSet<String> = documents.iter().map(document_key).collect();
     let completing = stored.into_iter().filter(|document| {
-        matches!(document.kind, Some(Kind::UserKey(_) | Kind::Flow(_)))
-            && !replaced.contains(&document_key(document))
+        matches!(document.kind, Some(Kind::UserKey(_) | Kind::Flow(_))) && !replaced.contains(&document_key(document))
     });
     let together = hints(&Vec::from_iter(documents.iter().cloned().chain(completing)));
     let mut answered = hints(documents);
@@ -28,16 +27,8 @@ pub fn answered_warnings(documents: &[v1::Document], stored: Vec<v1::Document>) 
 /// Returns the warnings about a whole policy, apart from those of [`expiring`]. The cases that fail come first.
 pub fn stored_warnings(policy: &v1::PolicySet) -> Vec<String> {
     let parsed = PolicySnapshot::from_wire(policy);
-    let failing = parsed.map_or_else(
-        |_| Vec::new(),
-        |parsed| failing_cases(&parsed, now_ms() / 1000),
-    );
-    [
-        failing,
-        about_rules(&policy.documents),
-        unknown_submitters(&policy.documents, &[]),
-    ]
-    .concat()
+    let failing = parsed.map_or_else(|_| Vec::new(), |parsed| failing_cases(&parsed, now_ms() / 1000));
+    [failing, about_rules(&policy.documents), unknown_submitters(&policy.documents, &[])].concat()
 }
 
 fn about_rules(documents: &[v1::Document]) -> Vec<String> {
@@ -59,9 +50,7 @@ mod tests {
             Vec::from_iter(read.iter().map(|document| document.wire().clone()))
         };
         let protection = "kind: Protection\nname: a.example\nencrypt: { otherwise: pickup }\n";
-        let flow = |action| {
-            format!("kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, {action} }}]\n")
-        };
+        let flow = |action| format!("kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, {action} }}]\n");
         let (file, stored) = (parse(protection), parse(&flow("encrypt: required")));
         assert_eq!(warnings(&file).len(), 1);
         assert_eq!(answered_warnings(&file, stored.clone()), warnings(&file));

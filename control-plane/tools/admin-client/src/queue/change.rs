@@ -28,11 +28,7 @@ pub async fn apply(
         let reply = match cluster.change(change, &batch).await {
             Ok(reply) => reply,
             Err(cause) => {
-                return Err(Interrupted {
-                    changed: done.changed.len(),
-                    selected: selection.ids().count(),
-                    cause,
-                });
+                return Err(Interrupted { changed: done.changed.len(), selected: selection.ids().count(), cause });
             }
         };
         done.changed.extend(reply.changed);
@@ -48,15 +44,8 @@ pub async fn apply(
 
 /// Holds all mail for a destination, including mail that arrives later. Returns the destinations
 /// that changed. The cluster takes an empty `reason` for a release.
-pub async fn hold_destination(
-    cluster: &Cluster,
-    destination: &str,
-    reason: &str,
-) -> Result<Vec<String>, CallError> {
-    let request = v1::HoldDestinationRequest {
-        destination: destination.to_owned(),
-        reason: reason.to_owned(),
-    };
+pub async fn hold_destination(cluster: &Cluster, destination: &str, reason: &str) -> Result<Vec<String>, CallError> {
+    let request = v1::HoldDestinationRequest { destination: destination.to_owned(), reason: reason.to_owned() };
     let reply = cluster.ask_first(|channel| {
         let request = request.clone();
         async move { AdminClient::new(channel).hold_destination(request).await }
@@ -66,15 +55,10 @@ pub async fn hold_destination(
 
 /// Ends the hold on a destination, or on all if `destination` is empty. Returns the destinations
 /// that changed. Messages that are held individually stay held.
-pub async fn release_destination(
-    cluster: &Cluster,
-    destination: &str,
-) -> Result<Vec<String>, CallError> {
+pub async fn release_destination(cluster: &Cluster, destination: &str) -> Result<Vec<String>, CallError> {
     match hold_destination(cluster, destination, "").await {
         // An older control plane cannot hold destinations, so there is nothing to release.
-        Err(CallError::Refused(status))
-            if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
-        {
+        Err(CallError::Refused(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
             Ok(Vec::new())
         }
         answer => answer,

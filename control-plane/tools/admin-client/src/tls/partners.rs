@@ -61,10 +61,7 @@ pub struct Proposal {
 
 /// Counts the deliveries of the messages that were accepted at or after `since_ms`.
 pub async fn summarize(cluster: &Cluster, since_ms: u64) -> Result<Summary, CallError> {
-    let request = v1::TlsHistoryRequest {
-        since_ms,
-        shards: Vec::new(),
-    };
+    let request = v1::TlsHistoryRequest { since_ms, shards: Vec::new() };
     let summary = cluster.summarize_tls(&request).await?;
     let mut all: BTreeMap<String, Vec<v1::DeliveredTls>> = BTreeMap::new();
     for d in summary.delivered {
@@ -124,28 +121,17 @@ impl Partner {
 /// stricter level fits them all.
 fn propose(delivered: &[v1::DeliveredTls]) -> Option<Proposal> {
     let row = |d: &v1::DeliveredTls| d.tls_row.parse().map(DecidedBy::row);
-    let by_dane = |d: &v1::DeliveredTls| {
-        d.verification.starts_with("dane") && matches!(row(d), Ok(Row::D4 | Row::D5))
-    };
+    let by_dane = |d: &v1::DeliveredTls| d.verification.starts_with("dane") && matches!(row(d), Ok(Row::D4 | Row::D5));
     let valid = |d: &v1::DeliveredTls| matches!(&*d.verification, "webpki" | "dane+webpki");
-    let meets_verified =
-        |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VERIFIED_ROWS.contains(&row));
+    let meets_verified = |d: &v1::DeliveredTls| valid(d) && row(d).is_ok_and(|row| VERIFIED_ROWS.contains(&row));
     let messages: u64 = delivered.iter().map(|d| d.messages).sum();
-    let level = |level, reason| {
-        Some(Proposal {
-            level,
-            names: Vec::new(),
-            messages,
-            reason,
-        })
-    };
+    let level = |level, reason| Some(Proposal { level, names: Vec::new(), messages, reason });
     if delivered.iter().all(by_dane) {
         let reason = "Each host passed DANE, and its MX records were signed.";
         return level(Level::DaneOnly, reason);
     }
     if delivered.iter().all(|d| by_dane(d) || meets_verified(d)) {
-        let reason =
-            "Each host passed DANE or MTA-STS, or had a valid certificate and signed MX records.";
+        let reason = "Each host passed DANE or MTA-STS, or had a valid certificate and signed MX records.";
         return level(Level::Verified, reason);
     }
     let hosts: BTreeSet<&str> = delivered.iter().map(|d| d.host.as_str()).collect();
@@ -165,19 +151,9 @@ pub fn document(set: &v1::PolicySet, domain: &str, p: &Proposal) -> v1::Document
         Some(Kind::Destination(x)) if x.name == domain => Some(x.clone()),
         _ => None,
     });
-    let tls = v1::TlsRequirement {
-        level: p.level.into(),
-        names: p.names.clone(),
-        ..Default::default()
-    };
-    let destination = v1::DestinationDocument {
-        name: domain.to_owned(),
-        tls: Some(tls),
-        ..known.unwrap_or_default()
-    };
-    v1::Document {
-        kind: Some(Kind::Destination(destination)),
-    }
+    let tls = v1::TlsRequirement { level: p.level.into(), names: p.names.clone(), ..Default::default() };
+    let destination = v1::DestinationDocument { name: domain.to_owned(), tls: Some(tls), ..known.unwrap_or_default() };
+    v1::Document { kind: Some(Kind::Destination(destination)) }
 }
 
 #[cfg(test)]
@@ -216,33 +192,20 @@ mod tests {
     #[test]
     fn a_proposal_keeps_the_other_fields_of_an_existing_document() {
         let limits = Some(v1::Limits::default());
-        let known = v1::DestinationDocument {
-            name: "a.example".into(),
-            limits,
-            ..Default::default()
-        };
+        let known = v1::DestinationDocument { name: "a.example".into(), limits, ..Default::default() };
         let set = v1::PolicySet {
-            documents: vec![v1::Document {
-                kind: Some(Kind::Destination(known)),
-            }],
+            documents: vec![v1::Document { kind: Some(Kind::Destination(known)) }],
             ..Default::default()
         };
         let proposal = propose(&[delivered("mx", "dane", "D4")]).expect("a proposal");
-        let Some(Kind::Destination(d)) = document(&set, "a.example", &proposal).kind else {
-            panic!("another kind")
-        };
-        assert_eq!(
-            (d.limits, d.tls.map(|t| t.level())),
-            (limits, Some(Level::DaneOnly))
-        );
+        let Some(Kind::Destination(d)) = document(&set, "a.example", &proposal).kind else { panic!("another kind") };
+        assert_eq!((d.limits, d.tls.map(|t| t.level())), (limits, Some(Level::DaneOnly)));
     }
 
     #[test]
     fn a_partner_is_rated_by_its_weakest_delivery_unless_the_sender_waived_the_checks() {
-        let mut partner = Partner {
-            domain: "a.example".into(),
-            deliveries: vec![delivered("mx", "failed:expired", WAIVED_ROW)],
-        };
+        let mut partner =
+            Partner { domain: "a.example".into(), deliveries: vec![delivered("mx", "failed:expired", WAIVED_ROW)] };
         assert_eq!(partner.weakest(), None);
         for (verification, expected) in [
             ("dane+webpki", Verification::Dane),

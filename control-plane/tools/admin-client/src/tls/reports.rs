@@ -7,24 +7,15 @@ use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, transport_client::
 const MAX_FAILURE_TYPES: usize = 3;
 
 /// Returns the reports of the last 30 days, about one domain or about all.
-pub async fn list(
-    cluster: &Cluster,
-    domain: Option<&str>,
-) -> Result<Vec<v1::ReceivedTlsReport>, CallError> {
+pub async fn list(cluster: &Cluster, domain: Option<&str>) -> Result<Vec<v1::ReceivedTlsReport>, CallError> {
     let domain = domain.map(|d| {
         let key = sealane_policy::stored_key(&format!("Domain/{d}"));
         key.trim_start_matches("Domain/").to_ascii_lowercase()
     });
-    let request = v1::ListTlsReportsRequest {
-        domain: domain.unwrap_or_default(),
-    };
+    let request = v1::ListTlsReportsRequest { domain: domain.unwrap_or_default() };
     let reply = cluster.ask_first(|channel| {
         let request = request.clone();
-        async move {
-            TransportClient::new(channel)
-                .list_tls_reports(request)
-                .await
-        }
+        async move { TransportClient::new(channel).list_tls_reports(request).await }
     });
     Ok(reply.await?.reports)
 }
@@ -32,8 +23,7 @@ pub async fn list(
 /// Formats the day of a report, which is counted from 1970, such as "2024-10-04".
 pub fn date(day: u32) -> String {
     let at = Timestamp::from_second(i64::from(day) * 86_400);
-    at.map(|t| t.strftime("%Y-%m-%d").to_string())
-        .unwrap_or_default()
+    at.map(|t| t.strftime("%Y-%m-%d").to_string()).unwrap_or_default()
 }
 
 /// Returns the name of the policy that the reporter applied.
@@ -54,20 +44,12 @@ pub fn failed(policy: &v1::TlsPolicySessions) -> u64 {
 /// Lists a policy's most frequent failures, such as "certificate-expired at mx1.example (3)".
 pub fn causes(policy: &v1::TlsPolicySessions) -> String {
     let one = |f: &v1::TlsFailures| {
-        let at = if f.mx_host.is_empty() {
-            String::new()
-        } else {
-            format!(" at {}", f.mx_host)
-        };
+        let at = if f.mx_host.is_empty() { String::new() } else { format!(" at {}", f.mx_host) };
         format!("{}{at} ({})", f.result, f.sessions)
     };
     let mut by_frequency: Vec<&v1::TlsFailures> = policy.failures.iter().collect();
     by_frequency.sort_by_key(|f| std::cmp::Reverse(f.sessions));
-    let mut parts: Vec<String> = by_frequency
-        .iter()
-        .take(MAX_FAILURE_TYPES)
-        .map(|f| one(f))
-        .collect();
+    let mut parts: Vec<String> = by_frequency.iter().take(MAX_FAILURE_TYPES).map(|f| one(f)).collect();
     if by_frequency.len() > MAX_FAILURE_TYPES {
         parts.push(format!("{} more", by_frequency.len() - MAX_FAILURE_TYPES));
     }
@@ -87,19 +69,11 @@ mod tests {
             ..Default::default()
         };
         let policy = v1::TlsPolicySessions {
-            failures: vec![
-                failure("", 1),
-                failure("m1", 5),
-                failure("m2", 2),
-                failure("m3", 1),
-            ],
+            failures: vec![failure("", 1), failure("m1", 5), failure("m2", 2), failure("m3", 1)],
             ..Default::default()
         };
         let expected = "certificate-expired at m1 (5), certificate-expired at m2 (2), certificate-expired (1), 1 more";
         assert_eq!(causes(&policy), expected);
-        assert_eq!(
-            (failed(&policy), date(20_000)),
-            (9, "2024-10-04".to_owned())
-        );
+        assert_eq!((failed(&policy), date(20_000)), (9, "2024-10-04".to_owned()));
     }
 }

@@ -3,8 +3,7 @@ use sealane_tls_policy::DecidedBy;
 
 /// Returns the name of the TLS rule with the recorded `code`, or the code if it is unknown.
 pub fn rule(code: &str) -> String {
-    code.parse()
-        .map_or_else(|_| code.to_owned(), DecidedBy::name)
+    code.parse().map_or_else(|_| code.to_owned(), DecidedBy::name)
 }
 
 /// Describes a session: its TLS version, the rule that applied, and the certificate check's result.
@@ -35,22 +34,14 @@ mod tests {
     fn a_session_is_described_without_codes() {
         for (code, verification, expected) in [
             ("D4", "dane", "TLSv1.3, dane, verified (dane)"),
-            (
-                "D16:D13",
-                "webpki",
-                "TLSv1.3, mta-sts+requiretls, verified (webpki)",
-            ),
+            ("D16:D13", "webpki", "TLSv1.3, mta-sts+requiretls, verified (webpki)"),
             (
                 "D10",
                 "failed:self-signed certificate",
                 "TLSv1.3, encrypt-only, not verified (self-signed certificate); \
                  the policy did not require it",
             ),
-            (
-                "D9",
-                "failed:expired",
-                "TLSv1.3, mta-sts, not verified (expired)",
-            ),
+            ("D9", "failed:expired", "TLSv1.3, mta-sts, not verified (expired)"),
             ("D99", "", "TLSv1.3, D99"),
             ("", "none", "TLSv1.3, not verified"),
         ] {

@@ -7,10 +7,7 @@ use sealane_types::{AccessScope, ScopeError};
 /// scope is the union of all their entries with that role.
 ///
 /// Names are compared exactly, because a provider may have two groups that differ only in case.
-pub(crate) fn access_of(
-    roles: &[GroupRole],
-    groups: &[String],
-) -> Result<Option<(Role, AccessScope)>, ScopeError> {
+pub(crate) fn access_of(roles: &[GroupRole], groups: &[String]) -> Result<Option<(Role, AccessScope)>, ScopeError> {
     let mut entries: Vec<_> = roles.iter().filter(|e| groups.contains(&e.group)).collect();
     let Some(role) = entries.first().map(|entry| entry.role) else {
         return Ok(None);
@@ -49,10 +46,7 @@ mod tests {
         for (groups, expected) in [
             ("staff Shop", None),
             ("shop", Some("helpdesk: domain shop.example")),
-            (
-                "apps shop",
-                Some(r#"helpdesk: domain shop.example, submitter "app""#),
-            ),
+            ("apps shop", Some(r#"helpdesk: domain shop.example, submitter "app""#)),
             ("shop support", Some("helpdesk: all mail")),
             ("support shop-admins", Some("admin: domain shop.example")),
         ] {

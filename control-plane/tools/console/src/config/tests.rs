@@ -34,11 +34,7 @@ fn a_mistake_is_named() {
         ("role: viewer", "role: control", "control"),
         ("[shop.example]", "[]", "the list is empty"),
         ("[shop.example]", "[a@shop.example]", "is not a domain"),
-        (
-            "roles:",
-            "hostnames: [\"mx:25\"]\nroles:",
-            "not a host name",
-        ),
+        ("roles:", "hostnames: [\"mx:25\"]\nroles:", "not a host name"),
         ("domains:", "domain:", "domain"),
         ("roles:", "connections: 0\nroles:", "connections"),
     ] {

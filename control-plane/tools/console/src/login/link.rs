@@ -28,17 +28,8 @@ struct Link {
 }
 
 impl Links {
-    pub(crate) fn new(
-        origin: String,
-        person: Person,
-        print: impl Fn(&str) + Send + Sync + 'static,
-    ) -> Self {
-        Self {
-            origin,
-            person,
-            print: Box::new(print),
-            current: Mutex::default(),
-        }
+    pub(crate) fn new(origin: String, person: Person, print: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { origin, person, print: Box::new(print), current: Mutex::default() }
     }
 
     /// Prints a valid link. Any local process can ask for that, so a link that is still valid is
@@ -48,11 +39,7 @@ impl Links {
         let link = match current.as_mut().filter(|link| now < link.expires) {
             Some(link) if now < link.printed + REPEAT_INTERVAL => return,
             Some(link) => link,
-            None => current.insert(Link {
-                token: Secret::random(),
-                expires: now + LINK_LIFETIME,
-                printed: now,
-            }),
+            None => current.insert(Link { token: Secret::random(), expires: now + LINK_LIFETIME, printed: now }),
         };
         link.printed = now;
         let url = format!("{}/login?token={}", self.origin, link.token.as_str());

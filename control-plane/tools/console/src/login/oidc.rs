@@ -57,11 +57,7 @@ impl Callback {
 
 impl Oidc {
     /// Contacts nobody, so the console starts while the provider is down.
-    pub(crate) fn new(
-        config: OidcConfig,
-        redirect: Url,
-        roles: Vec<GroupRole>,
-    ) -> anyhow::Result<Self> {
+    pub(crate) fn new(config: OidcConfig, redirect: Url, roles: Vec<GroupRole>) -> anyhow::Result<Self> {
         let provider = Provider::new(config, redirect)?;
         Ok(Self { provider, roles })
     }
@@ -78,11 +74,7 @@ impl Oidc {
     }
 
     /// Sends the browser to the provider. `next` is the page to return to.
-    pub(super) async fn begin(
-        &self,
-        headers: &HeaderMap,
-        next: &str,
-    ) -> Result<Response, StatusPage> {
+    pub(super) async fn begin(&self, headers: &HeaderMap, next: &str) -> Result<Response, StatusPage> {
         let attempt = Attempt::new(next);
         let url = self.provider.authorization_url(&attempt).await;
         let url = url.map_err(|error| {
@@ -99,11 +91,7 @@ impl Oidc {
     }
 
     /// Returns the person whom the provider vouches for, with their role.
-    pub(super) async fn finish(
-        &self,
-        attempt: &Attempt,
-        callback: Callback,
-    ) -> Result<Person, StatusPage> {
+    pub(super) async fn finish(&self, attempt: &Attempt, callback: Callback) -> Result<Person, StatusPage> {
         let Some(code) = callback.code else {
             let title = "The identity provider has refused the login";
             let detail = format!("{} {}", callback.error, callback.error_description);

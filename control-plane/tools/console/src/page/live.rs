@@ -56,13 +56,7 @@ impl Visit {
             let html = region(visit).map(|result| result.map(|content| ui::render(&content)));
             html.boxed()
         });
-        let updates = Updates {
-            signed_in,
-            render,
-            interval,
-            last: None,
-            _slots: [own, shared],
-        };
+        let updates = Updates { signed_in, render, interval, last: None, _slots: [own, shared] };
         let events = stream::unfold(updates, Updates::next_event);
         let events = events.take_until(stop.run_until_cancelled_owned(sleep(STREAM_LIFETIME)));
         let events = Sse::new(events.boxed()).keep_alive(KeepAlive::default());

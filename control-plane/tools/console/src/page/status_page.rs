@@ -46,15 +46,7 @@ impl StatusPage {
             _ if status.is_client_error() => Tone::Warning,
             _ => Tone::Bad,
         };
-        Self {
-            status,
-            tone,
-            is_outage: false,
-            title,
-            advice,
-            detail: String::new(),
-            actions: Vec::new(),
-        }
+        Self { status, tone, is_outage: false, title, advice, detail: String::new(), actions: Vec::new() }
     }
 
     pub fn with_detail(self, detail: impl Into<String>) -> Self {
@@ -72,11 +64,7 @@ impl StatusPage {
     }
 
     fn with_action(mut self, label: &'static str, url: String, is_post: bool) -> Self {
-        self.actions.push(Action {
-            label,
-            url,
-            is_post,
-        });
+        self.actions.push(Action { label, url, is_post });
         self
     }
 
@@ -92,8 +80,7 @@ impl StatusPage {
     }
 
     pub fn not_found(detail: impl Into<String>) -> Self {
-        let advice =
-            "The link is wrong or out of date, or leads to something that you may not see.";
+        let advice = "The link is wrong or out of date, or leads to something that you may not see.";
         Self::new(StatusCode::NOT_FOUND, "Not found", advice).with_detail(detail)
     }
 
@@ -111,10 +98,7 @@ impl StatusPage {
         let title = "The control plane does not answer";
         let advice = "Check that its nodes run, and that the console can reach them. If you asked \
             for a change, look whether it was made before you try again.";
-        Self {
-            is_outage: true,
-            ..Self::new(StatusCode::SERVICE_UNAVAILABLE, title, advice).with_detail(detail)
-        }
+        Self { is_outage: true, ..Self::new(StatusCode::SERVICE_UNAVAILABLE, title, advice).with_detail(detail) }
     }
 
     pub fn title(&self) -> &'static str {
@@ -192,16 +176,12 @@ impl From<Status> for StatusPage {
                 "The cluster refuses the console's certificate",
                 "Give the console a valid identity.",
             ),
-            Code::Unimplemented => (
-                StatusCode::BAD_GATEWAY,
-                "A node is too old for this",
-                "Upgrade all control-plane nodes.",
-            ),
-            Code::Ok | Code::Internal | Code::DataLoss => (
-                StatusCode::BAD_GATEWAY,
-                "A node has failed",
-                "Its log says more.",
-            ),
+            Code::Unimplemented => {
+                (StatusCode::BAD_GATEWAY, "A node is too old for this", "Upgrade all control-plane nodes.")
+            }
+            Code::Ok | Code::Internal | Code::DataLoss => {
+                (StatusCode::BAD_GATEWAY, "A node has failed", "Its log says more.")
+            }
         };
         Self::new(code, title, advice).with_detail(detail)
     }
@@ -222,20 +202,14 @@ mod tests {
             (Code::Unavailable, 503),
         ] {
             let page = StatusPage::from(CallError::Refused(Status::new(code, "why")));
-            assert_eq!(
-                (page.status.as_u16(), page.detail.as_str()),
-                (status, "why")
-            );
+            assert_eq!((page.status.as_u16(), page.detail.as_str()), (status, "why"));
         }
     }
 
     #[test]
     fn an_outage_is_blamed_on_the_quorum_only_if_a_node_reports_its_loss() {
         let title = |quorums: &[bool]| {
-            let groups = quorums.iter().map(|quorum| v1::GroupStatus {
-                quorum: *quorum,
-                ..Default::default()
-            });
+            let groups = quorums.iter().map(|quorum| v1::GroupStatus { quorum: *quorum, ..Default::default() });
             let page = StatusPage::from(CallError::Unreachable(Vec::new()));
             page.with_groups(&groups.collect::<Vec<_>>()).title
         };

@@ -17,10 +17,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const UPDATE_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route("/cluster", get(nodes))
-        .route("/cluster/live", get(live))
-        .route(audit::PATH, get(audit_log))
+    Router::new().route("/cluster", get(nodes)).route("/cluster/live", get(live)).route(audit::PATH, get(audit_log))
 }
 
 #[derive(Template)]
@@ -31,10 +28,7 @@ struct NodesPage {
 }
 
 async fn nodes(visit: Visit) -> Result<Response, StatusPage> {
-    let page = NodesPage {
-        status: fetch_status(visit.clone()).await?,
-        may_read_audit: visit.may(Ability::SeeAudit),
-    };
+    let page = NodesPage { status: fetch_status(visit.clone()).await?, may_read_audit: visit.may(Ability::SeeAudit) };
     Ok(visit.page("Cluster", &page))
 }
 
@@ -45,10 +39,8 @@ async fn live(visit: Visit) -> Result<Response, StatusPage> {
 /// Each node answers these calls from its own state, so they need no quorum.
 async fn fetch_status(visit: Visit) -> Result<ClusterStatus, StatusPage> {
     visit.require(Ability::SeeCluster)?;
-    let (survey, nodes) = tokio::join!(
-        Box::pin(visit.cluster.settled_survey(STATUS_TIMEOUT)),
-        Box::pin(visit.cluster.list_nodes())
-    );
+    let (survey, nodes) =
+        tokio::join!(Box::pin(visit.cluster.settled_survey(STATUS_TIMEOUT)), Box::pin(visit.cluster.list_nodes()));
     let nodes = nodes?;
     let Some(status) = survey.status() else {
         return Err(CallError::Unreachable(survey.unreached).into());
@@ -65,10 +57,7 @@ async fn fetch_status(visit: Visit) -> Result<ClusterStatus, StatusPage> {
     Ok(ClusterStatus::new(&replies, shows_queue))
 }
 
-async fn audit_log(
-    visit: Visit,
-    Query(search): Query<audit::Search>,
-) -> Result<Response, StatusPage> {
+async fn audit_log(visit: Visit, Query(search): Query<audit::Search>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeeAudit)?;
     let trail = Box::pin(visit.cluster.audit_trail(audit::MAX_RECORDS)).await?;
     Ok(visit.page("Audit log", &audit::AuditPage::new(trail, search)))

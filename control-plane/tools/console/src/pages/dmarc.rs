@@ -14,11 +14,8 @@ use std::ops::RangeInclusive;
 const PATH: &str = "/dmarc";
 const DAY_MS: u64 = 86_400_000;
 /// The value, the label and the number of days of each period. The first is the default.
-const PERIODS: [(&str, &str, u32); 3] = [
-    ("week", "The last 7 days", 7),
-    ("day", "Since yesterday", 1),
-    ("month", "The last 30 days", 30),
-];
+const PERIODS: [(&str, &str, u32); 3] =
+    [("week", "The last 7 days", 7), ("day", "Since yesterday", 1), ("month", "The last 30 days", 30)];
 
 pub(super) fn routes() -> Router {
     Router::new().route(PATH, get(show))
@@ -63,11 +60,7 @@ async fn show(visit: Visit, Query(filters): Query<Filters>) -> Result<Response, 
         (own, notes) = Box::pin(own_addresses(name_server, &received.own_sources)).await;
     }
     let mut summary = Summary::of(&received.days, &own);
-    let kept = [
-        ("domain", &*filters.domain),
-        ("reporter", &*filters.reporter),
-        ("period", period),
-    ];
+    let kept = [("domain", &*filters.domain), ("reporter", &*filters.reporter), ("period", period)];
     let paging = Paging::cut(&mut summary.sources, filters.page, PATH, &kept);
     Box::pin(name_sources(name_server, &mut summary.sources)).await;
     let page = DmarcPage {
@@ -86,16 +79,9 @@ fn chart(summary: &Summary, period: &RangeInclusive<u32>) -> TimeSeries {
     let line = |label: &str, tone, count: fn(&Tally) -> u64| Series {
         label: label.to_owned(),
         tone,
-        counts: Vec::from_iter(
-            period
-                .clone()
-                .map(|day| summary.days.get(&day).map_or(0, count)),
-        ),
+        counts: Vec::from_iter(period.clone().map(|day| summary.days.get(&day).map_or(0, count))),
     };
-    let lines = [
-        line("Passing", Tone::Good, |tally| tally.passing),
-        line("Failing", Tone::Bad, |tally| tally.failing),
-    ];
+    let lines = [line("Passing", Tone::Good, |tally| tally.passing), line("Failing", Tone::Bad, |tally| tally.failing)];
     let start_ms = u64::from(*period.start()) * DAY_MS;
     TimeSeries::new("Reported messages by day", start_ms, DAY_MS, &lines)
 }

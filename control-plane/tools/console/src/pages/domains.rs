@@ -18,9 +18,7 @@ const LIST_PATH: &str = "/domains";
 const RECORDS_PATH: &str = "/domains/records";
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route(LIST_PATH, get(list))
-        .route(RECORDS_PATH, get(records))
+    Router::new().route(LIST_PATH, get(list)).route(RECORDS_PATH, get(records))
 }
 
 #[derive(Default, Deserialize)]
@@ -78,21 +76,9 @@ async fn list(visit: Visit, Query(search): Query<Search>) -> Result<Response, St
     let mut names = dns::domains(&current(&visit).await?);
     let is_match = matcher(&search.q);
     names.retain(|name| is_match(name));
-    let paging = Paging::cut(
-        &mut names,
-        search.page,
-        LIST_PATH,
-        &[("q", search.q.as_str())],
-    );
-    let domains = names.into_iter().map(|name| Domain {
-        href: records_url(&name),
-        name,
-    });
-    let page = ListPage {
-        words: search.q,
-        domains: domains.collect(),
-        paging,
-    };
+    let paging = Paging::cut(&mut names, search.page, LIST_PATH, &[("q", search.q.as_str())]);
+    let domains = names.into_iter().map(|name| Domain { href: records_url(&name), name });
+    let page = ListPage { words: search.q, domains: domains.collect(), paging };
     Ok(visit.page("Domains", &page))
 }
 
@@ -106,28 +92,14 @@ async fn records(visit: Visit, Query(named): Query<Named>) -> Result<Response, S
     }
     let settings = visit.dns_settings();
     let acme = Box::pin(acme::in_use(&visit.cluster, acme::Usage::Unknown)).await?;
-    let names = settings
-        .hostnames
-        .iter()
-        .map(|name| name.0.clone())
-        .collect();
+    let names = settings.hostnames.iter().map(|name| name.0.clone()).collect();
     let hosts = dns::hosts(names, None, acme.as_ref());
-    let compared = Box::pin(compare_records(
-        settings.name_server,
-        &hosts,
-        &domain,
-        &policy,
-    ))
-    .await;
+    let compared = Box::pin(compare_records(settings.name_server, &hosts, &domain, &policy)).await;
     let page = RecordsPage {
         href: records_url(&domain),
         domain,
         has_hosts: !hosts.is_empty(),
-        rows: compared
-            .map_err(no_name_server)?
-            .into_iter()
-            .map(row)
-            .collect(),
+        rows: compared.map_err(no_name_server)?.into_iter().map(row).collect(),
     };
     Ok(visit.page(&page.domain, &page))
 }
@@ -172,23 +144,11 @@ mod tests {
     #[test]
     fn a_failed_lookup_and_an_optional_record_are_not_called_missing() {
         let compared = |purpose, verdict| {
-            let record = Record {
-                purpose,
-                name: "a.example.".to_owned(),
-                data: Data::Txt("v=1".to_owned()),
-                note: "",
-            };
-            row(Comparison {
-                record,
-                published: Vec::new(),
-                verdict,
-            })
+            let record = Record { purpose, name: "a.example.".to_owned(), data: Data::Txt("v=1".to_owned()), note: "" };
+            row(Comparison { record, published: Vec::new(), verdict })
         };
         assert_eq!(compared(Purpose::Spf, Verdict::Missing).state, "missing");
-        assert_eq!(
-            compared(Purpose::TlsReports, Verdict::Missing).state,
-            "optional"
-        );
+        assert_eq!(compared(Purpose::TlsReports, Verdict::Missing).state, "optional");
         let failed = compared(Purpose::Spf, Verdict::LookupFailed("timeout".to_owned()));
         assert_eq!(failed.state, "lookup failed");
         assert_eq!(failed.published, ["timeout"]);

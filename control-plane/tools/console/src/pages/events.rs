@@ -27,9 +27,7 @@ const LIVE_PATH: &str = "/events/live";
 const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route(PATH, get(show))
-        .route(LIVE_PATH, get(live))
+    Router::new().route(PATH, get(show)).route(LIVE_PATH, get(live))
 }
 
 #[derive(Template)]

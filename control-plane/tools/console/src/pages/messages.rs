@@ -92,9 +92,7 @@ async fn search_page(visit: Visit, Query(search): Query<Search>) -> Result<Respo
 
 async fn live_results(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeeMessage)?;
-    visit.live(UPDATE_INTERVAL, move |visit| {
-        fetch_results(visit, search.clone())
-    })
+    visit.live(UPDATE_INTERVAL, move |visit| fetch_results(visit, search.clone()))
 }
 
 async fn fetch_results(visit: Visit, search: Search) -> Result<Results, StatusPage> {
@@ -138,11 +136,7 @@ async fn export(visit: Visit, Query(search): Query<Search>) -> Result<Response, 
     let page = find(&visit.cluster, &search, MAX_EXPORTED, EXPORT_TIMEOUT).await?;
     // Without the byte order mark, Excel does not read the file as UTF-8.
     let csv = format!("\u{feff}{}", messages_csv(&page.messages));
-    Ok(download(
-        &export_name(&page),
-        "text/csv; charset=utf-8",
-        csv,
-    ))
+    Ok(download(&export_name(&page), "text/csv; charset=utf-8", csv))
 }
 
 /// Returns the name of a CSV file, which is its only place to say that it lacks something.
@@ -158,10 +152,7 @@ fn export_name(page: &v1::MessagePage) -> String {
 
 fn download(name: &str, content_type: &str, content: String) -> Response {
     let disposition = format!("attachment; filename=\"{name}\"");
-    let fields = [
-        (CONTENT_TYPE, content_type.to_owned()),
-        (CONTENT_DISPOSITION, disposition),
-    ];
+    let fields = [(CONTENT_TYPE, content_type.to_owned()), (CONTENT_DISPOSITION, disposition)];
     (fields, content).into_response()
 }
 
@@ -174,10 +165,7 @@ struct MessagePage {
 
 async fn message_page(visit: Visit, Path(id): Path<String>) -> Result<Response, StatusPage> {
     let id = parse_id(&id)?;
-    let page = MessagePage {
-        history: fetch_history(visit.clone(), id).await?,
-        live_url: format!("{PATH}/{id}/live"),
-    };
+    let page = MessagePage { history: fetch_history(visit.clone(), id).await?, live_url: format!("{PATH}/{id}/live") };
     // The subject stays out of the title, which browsers keep in their history.
     Ok(visit.page(&format!("Message {id}"), &page))
 }
@@ -223,14 +211,7 @@ async fn proof(
 ) -> Result<Response, StatusPage> {
     visit.require(Ability::SeeProof)?;
     let id = parse_id(&id)?;
-    match Box::pin(sealane_proof::fetch(
-        &visit.cluster,
-        id,
-        &options.recipient,
-        false,
-    ))
-    .await
-    {
+    match Box::pin(sealane_proof::fetch(&visit.cluster, id, &options.recipient, false)).await {
         Ok(fetched) => {
             let name = format!("proof-{id}.html");
             Ok(download(&name, "text/html; charset=utf-8", fetched.html))
@@ -252,6 +233,5 @@ fn parse_id(text: &str) -> Result<MessageId, StatusPage> {
 
 /// Returns the page for a message that does not exist, and equally for one of another team.
 fn unknown_message() -> StatusPage {
-    StatusPage::not_found("No message has this id, or its history has expired.")
-        .with_link("Search for messages", PATH)
+    StatusPage::not_found("No message has this id, or its history has expired.").with_link("Search for messages", PATH)
 }

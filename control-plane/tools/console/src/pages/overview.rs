@@ -22,9 +22,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
 const BUCKET_MINUTES: u32 = 15;
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route("/overview", get(overview))
-        .route("/overview/live", get(live))
+    Router::new().route("/overview", get(overview)).route("/overview/live", get(live))
 }
 
 #[derive(Template)]
@@ -76,10 +74,8 @@ async fn live(visit: Visit) -> Result<Response, StatusPage> {
 async fn fetch_summary(visit: Visit) -> Result<Summary, StatusPage> {
     // The checks read the policy.
     visit.require(Ability::SeePolicy)?;
-    let (findings, traffic) = tokio::join!(
-        Box::pin(fetch_findings(&visit.cluster)),
-        Box::pin(fetch_traffic(&visit.cluster))
-    );
+    let (findings, traffic) =
+        tokio::join!(Box::pin(fetch_findings(&visit.cluster)), Box::pin(fetch_traffic(&visit.cluster)));
     Ok(Summary::new(findings, traffic))
 }
 
@@ -92,10 +88,7 @@ async fn fetch_findings(cluster: &Cluster) -> Vec<Finding> {
 }
 
 /// Says what the nodes' status alone shows, when nodes that hang have kept the checks from ending.
-fn findings_after_timeout(
-    status: Option<v1::ClusterStatusReply>,
-    silent: &[v1::UnreachedNode],
-) -> Vec<Finding> {
+fn findings_after_timeout(status: Option<v1::ClusterStatusReply>, silent: &[v1::UnreachedNode]) -> Vec<Finding> {
     let Some(status) = status else {
         return vec![no_cluster(unreached::Unreachable::new(silent).to_string())];
     };
@@ -111,18 +104,12 @@ fn findings_after_timeout(
         findings.push(warn(&node.address, node.cause.as_str(), help));
     }
     let text = format!("they did not end within {} s", CALL_TIMEOUT.as_secs());
-    findings.push(warn(
-        "checks",
-        text,
-        "run sealane doctor, which waits longer",
-    ));
+    findings.push(warn("checks", text, "run sealane doctor, which waits longer"));
     findings
 }
 
 async fn fetch_traffic(cluster: &Cluster) -> Result<Traffic, String> {
-    let request = v1::SummarizeTrafficRequest {
-        bucket_minutes: BUCKET_MINUTES,
-    };
+    let request = v1::SummarizeTrafficRequest { bucket_minutes: BUCKET_MINUTES };
     match timeout(CALL_TIMEOUT, Box::pin(cluster.summarize_traffic(&request))).await {
         Ok(Ok(summary)) => Ok(Traffic::new(summary)),
         Ok(Err(error)) => Err(unreached::describe(&error)),
@@ -144,12 +131,7 @@ impl Summary {
                 Severity::Ok => passed.push(finding),
             }
         }
-        Self {
-            failures,
-            warnings,
-            passed,
-            traffic,
-        }
+        Self { failures, warnings, passed, traffic }
     }
 }
 
@@ -192,11 +174,7 @@ fn verification(total: &v1::TrafficBucket) -> ShareBar {
         ("Encrypted only", Tone::Warning, total.tls_unverified),
         ("Local, without TLS", Tone::Neutral, total.local),
     ];
-    let shares = shares.map(|(label, tone, count)| Share {
-        label: label.to_owned(),
-        tone,
-        count,
-    });
+    let shares = shares.map(|(label, tone, count)| Share { label: label.to_owned(), tone, count });
     ShareBar::new("Delivered mail by TLS verification", shares.into())
 }
 
@@ -211,23 +189,14 @@ mod tests {
         let summary = Summary::new(findings, Err("no node".to_owned()));
         let html = summary.to_string();
         let positions = (html.find("Failure: c"), html.find("<li><strong>b</strong>"));
-        assert!(
-            matches!(positions, (Some(failure), Some(warning)) if failure < warning),
-            "{html}"
-        );
+        assert!(matches!(positions, (Some(failure), Some(warning)) if failure < warning), "{html}");
         assert!(html.contains("no node"), "{html}");
-        assert!(
-            !html.contains("All is well") && !html.contains("<b>"),
-            "{html}"
-        );
+        assert!(!html.contains("All is well") && !html.contains("<b>"), "{html}");
     }
 
     #[test]
     fn a_lost_quorum_is_named_even_if_the_checks_time_out() {
-        let status = v1::ClusterStatusReply {
-            groups: vec![v1::GroupStatus::default()],
-            ..Default::default()
-        };
+        let status = v1::ClusterStatusReply { groups: vec![v1::GroupStatus::default()], ..Default::default() };
         let findings = findings_after_timeout(Some(status), &[]);
         assert!(findings[0].text.starts_with("no quorum"), "{findings:?}");
         let findings = findings_after_timeout(None, &[]);
@@ -236,15 +205,9 @@ mod tests {
 
     #[test]
     fn the_totals_add_up_the_day() {
-        let bucket = |accepted, refused| v1::TrafficBucket {
-            accepted,
-            refused,
-            ..Default::default()
-        };
-        let traffic = Traffic::new(v1::TrafficSummary {
-            buckets: vec![bucket(2, 1), bucket(3, 0)],
-            ..Default::default()
-        });
+        let bucket = |accepted, refused| v1::TrafficBucket { accepted, refused, ..Default::default() };
+        let traffic =
+            Traffic::new(v1::TrafficSummary { buckets: vec![bucket(2, 1), bucket(3, 0)], ..Default::default() });
         let counts: Vec<u64> = traffic.totals.iter().map(|total| total.count.0).collect();
         assert_eq!(counts, [5, 0, 0, 0, 1]);
         assert!(traffic.verification.is_none());

@@ -34,10 +34,7 @@ pub(super) fn routes() -> Router {
         .route("/policy/explain", get(explain::show))
         .route("/policy/history", get(history::list))
         .route("/policy/revision", get(history::show))
-        .route(
-            "/policy/rollback",
-            get(history::confirm).post(history::roll_back),
-        )
+        .route("/policy/rollback", get(history::confirm).post(history::roll_back))
 }
 
 /// Fetches the policy in force.
@@ -48,8 +45,7 @@ pub(super) async fn current(visit: &Visit) -> Result<v1::PolicySet, CallError> {
 fn find<'a>(policy: &'a v1::PolicySet, key: &str) -> Result<&'a v1::Document, StatusPage> {
     let found = policy.documents.iter().find(|d| document_key(d) == key);
     found.ok_or_else(|| {
-        StatusPage::not_found(format!("The policy has no document {key}."))
-            .with_link("All documents", "/policy")
+        StatusPage::not_found(format!("The policy has no document {key}.")).with_link("All documents", "/policy")
     })
 }
 

@@ -37,10 +37,7 @@ async fn list_partners(visit: Visit, Query(search): Query<Search>) -> Result<Res
 async fn list_refusals(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeeTls)?;
     let clients = Box::pin(tls::refusals(&visit.cluster)).await?;
-    Ok(visit.page(
-        "Refused clients",
-        &refusals::RefusalsPage::new(clients, search),
-    ))
+    Ok(visit.page("Refused clients", &refusals::RefusalsPage::new(clients, search)))
 }
 
 async fn list_reports(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {

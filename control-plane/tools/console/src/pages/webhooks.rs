@@ -24,10 +24,7 @@ const PATH: &str = "/webhooks";
 const UPDATE_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route(PATH, get(show))
-        .route("/webhooks/live", get(live))
-        .route("/webhooks/test", post(send_test))
+    Router::new().route(PATH, get(show)).route("/webhooks/live", get(live)).route("/webhooks/test", post(send_test))
 }
 
 #[derive(Template)]

@@ -35,11 +35,7 @@ impl SignedIn {
     }
 }
 
-pub(super) async fn authenticate(
-    State(console): State<Arc<Console>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn authenticate(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
     let accept = request.headers().get(ACCEPT);
     let is_stream = accept.is_some_and(|value| value == "text/event-stream");
     let session = match console.session(request.headers()) {
@@ -51,11 +47,7 @@ pub(super) async fn authenticate(
     if !is_stream {
         session.touch(Instant::now());
     }
-    let signed_in = SignedIn {
-        console,
-        session,
-        path: request.uri().path().to_owned(),
-    };
+    let signed_in = SignedIn { console, session, path: request.uri().path().to_owned() };
     let mut response = match admit(request, &signed_in).await {
         Ok(request) => next.run(request).await,
         Err(page) => page.into_response(),

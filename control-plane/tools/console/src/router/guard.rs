@@ -29,17 +29,10 @@ const SECURITY_HEADERS: [(&str, &str); 7] = [
     ("referrer-policy", "same-origin"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
-    (
-        "permissions-policy",
-        "camera=(), microphone=(), geolocation=()",
-    ),
+    ("permissions-policy", "camera=(), microphone=(), geolocation=()"),
 ];
 
-pub(super) async fn guard(
-    State(console): State<Arc<Console>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn guard(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
     let refused = refusal(&console.site, &request);
     let mut response = match refused {
         Some(page) => page.into_response(),

@@ -32,10 +32,7 @@ async fn a_change_needs_the_sessions_token_and_its_notice_is_shown_once() {
     let foreign = local.signed_in().await.csrf().await;
     for form in ["id=1", "id=1&csrf=", foreign.as_str()] {
         for path in ["/change", "/logout"] {
-            browser
-                .post(path, form)
-                .await
-                .assert_is(403, "another session");
+            browser.post(path, form).await.assert_is(403, "another session");
         }
     }
     let form = format!("{}&id=1&id=%3Cb%3E", browser.csrf().await);

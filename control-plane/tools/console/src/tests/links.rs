@@ -14,10 +14,7 @@ async fn a_link_signs_in_one_browser_under_the_name_in_the_certificate() {
     }
     assert_eq!(first.get(&local.link()).await.location(), "/");
     first.get("/form").await.assert_is(200, "<bdi>ann</bdi>");
-    second
-        .get(&local.link())
-        .await
-        .assert_is(401, "has been used");
+    second.get(&local.link()).await.assert_is(401, "has been used");
     assert_eq!(first.get(&local.link()).await.location(), "/");
 }
 
@@ -36,10 +33,7 @@ async fn anybody_can_have_a_link_printed_but_can_neither_read_nor_replace_it() {
     assert_eq!((links.len(), &links[0]), (2, &links[1]));
 
     advance(Duration::from_secs(3600)).await;
-    browser
-        .get(&local.link())
-        .await
-        .assert_is(401, "has expired");
+    browser.get(&local.link()).await.assert_is(401, "has expired");
     browser.post("/login/link", "").await;
     assert_eq!(browser.get(&local.link()).await.location(), "/");
 }

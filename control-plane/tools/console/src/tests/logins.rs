@@ -93,18 +93,13 @@ async fn a_token_that_is_not_for_this_login_is_refused() {
         (json!({ "nonce": null }), "missing nonce"),
         (json!({ "iss": "https://other.example" }), "Invalid issuer"),
         (json!({ "aud": "other" }), "Invalid audiences"),
-        (
-            json!({ "aud": ["sealane", "b"] }),
-            "not issued to this client",
-        ),
+        (json!({ "aud": ["sealane", "b"] }), "not issued to this client"),
         (json!({ "azp": "other" }), "not issued to this client"),
         (json!({ "exp": 1 }), "Expired"),
     ] {
         claims["groups"] = json!(["admins"]);
         provider.behaviour().claims = claims;
-        sign_in(&provider, &mut browser)
-            .await
-            .assert_is(502, expected);
+        sign_in(&provider, &mut browser).await.assert_is(502, expected);
         assert!(browser.cookies.is_empty());
     }
     let shared = json!({ "aud": ["sealane", "b"], "azp": "sealane", "groups": ["admins"] });
@@ -178,10 +173,9 @@ async fn an_unverified_address_gives_no_role_where_addresses_stand_for_groups() 
     provider.behaviour().claims = json!({ "email": "ann@shop.example", "email_verified": false });
     let page = sign_in(&provider, &mut browser).await;
     page.assert_is(403, "has not verified");
-    for claims in [
-        json!({ "email": "ann@shop.example", "email_verified": true }),
-        json!({ "email": "ann@shop.example" }),
-    ] {
+    for claims in
+        [json!({ "email": "ann@shop.example", "email_verified": true }), json!({ "email": "ann@shop.example" })]
+    {
         provider.behaviour().claims = claims;
         let mut browser = browser.another();
         sign_in(&provider, &mut browser).await;
@@ -196,10 +190,7 @@ async fn a_person_without_a_role_learns_why_and_gets_no_session() {
     for (claims, expected) in [
         (json!({ "groups": ["<staff>"] }), "Groups: &#60;staff&#62;"),
         (json!({}), "no claim with groups"),
-        (
-            json!({ "_claim_names": { "groups": "src1" } }),
-            "more than 200",
-        ),
+        (json!({ "_claim_names": { "groups": "src1" } }), "more than 200"),
     ] {
         provider.behaviour().claims = claims;
         let page = sign_in(&provider, &mut browser).await;
@@ -222,10 +213,7 @@ async fn a_provider_that_is_down_stops_only_new_logins_and_only_while_it_is_down
     let provider = Provider::start().await;
     provider.behaviour().is_down = true;
     let mut browser = browser_for(&provider.config());
-    browser
-        .get("/login")
-        .await
-        .assert_is(503, "cannot be reached");
+    browser.get("/login").await.assert_is(503, "cannot be reached");
     provider.behaviour().is_down = false;
     sign_in(&provider, &mut browser).await;
     provider.behaviour().is_down = true;

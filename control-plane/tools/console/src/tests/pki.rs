@@ -13,9 +13,7 @@ pub(crate) struct Pki {
 impl Pki {
     pub(crate) fn new() -> Self {
         let authority = Authority::new();
-        let pki = Self {
-            folder: tempfile::tempdir().unwrap(),
-        };
+        let pki = Self { folder: tempfile::tempdir().unwrap() };
         pki.write("ca.crt", &authority.pem);
         pki.write("client-secret", "s3cret\n");
         pki.save("https", &authority.issue(&["127.0.0.1"]));

@@ -53,10 +53,8 @@ impl Provider {
             issuer: format!("https://{}", listener.local_addr().unwrap()),
             authorization: String::new(),
         }));
-        let files = sealane_config::PublicCertificate {
-            certificate: pki.path("https.crt"),
-            key: pki.path("https.key"),
-        };
+        let files =
+            sealane_config::PublicCertificate { certificate: pki.path("https.crt"), key: pki.path("https.key") };
         let server = sealane_runtime::https::server::WebServer {
             router: Router::new().fallback(answer).with_state(behaviour.clone()),
             tls: Some(certificate(&files, CertificateMetrics::default()).unwrap()),
@@ -110,10 +108,7 @@ impl Provider {
             assert_eq!(parameters.get(name), expected);
         }
         self.behaviour().authorization = query;
-        format!(
-            "/login/callback?code=c0de&state={}",
-            parameters.get("state")
-        )
+        format!("/login/callback?code=c0de&state={}", parameters.get("state"))
     }
 }
 
@@ -185,13 +180,9 @@ impl Behaviour {
         let own = self.claims.as_object()?.clone();
         claims.as_object_mut()?.extend(own);
         let header = json!({ "alg": "EdDSA", "kid": self.published_key.to_string() });
-        let parts =
-            [header, claims].map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes()));
+        let parts = [header, claims].map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes()));
         let input = parts.join(".");
         let signature = key(self.signing_key).sign(input.as_bytes());
-        Some(format!(
-            "{input}.{}",
-            BASE64URL_NOPAD.encode(signature.as_ref())
-        ))
+        Some(format!("{input}.{}", BASE64URL_NOPAD.encode(signature.as_ref())))
     }
 }

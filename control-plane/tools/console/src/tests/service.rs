@@ -26,11 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the status of a GET request, which is repeated until the server listens.
 async fn status(client: &Client, address: SocketAddr, route: Route<'_>, path: &str) -> u16 {
-    let server = Server {
-        host: "127.0.0.1",
-        port: address.port(),
-        route,
-    };
+    let server = Server { host: "127.0.0.1", port: address.port(), route };
     loop {
         let request = Request::get(path).header(HOST, "console.example");
         let request = request.body(Full::new(Bytes::new())).unwrap();

@@ -54,10 +54,7 @@ async fn a_logout_ends_the_session_for_every_copy_of_its_cookie_and_for_its_stre
     let mut stream = follow(&mut copy, "/live").await.into_body();
     next_event(&mut stream).await;
     let csrf = browser.csrf().await;
-    assert_eq!(
-        browser.post("/logout", &csrf).await.location(),
-        "/signed-out"
-    );
+    assert_eq!(browser.post("/logout", &csrf).await.location(), "/signed-out");
     assert!(browser.cookies.is_empty());
     assert_eq!(copy.get("/form").await.status, 401);
     assert!(rest(stream).await.0 < MINUTE);

@@ -9,10 +9,6 @@ pub(crate) struct Choice {
 
 impl Choice {
     pub(crate) fn new(value: &str, label: &'static str, selected: &str) -> Self {
-        Self {
-            value: value.to_owned(),
-            label,
-            is_selected: value.eq_ignore_ascii_case(selected),
-        }
+        Self { value: value.to_owned(), label, is_selected: value.eq_ignore_ascii_case(selected) }
     }
 }

@@ -17,10 +17,7 @@ impl Gaps {
         let shards: Vec<_> = shards.map(|shard| format!("shard {shard}")).collect();
         let nodes = gaps.iter().flat_map(|gaps| &gaps.unreached);
         let nodes = nodes.map(|node| format!("{}: {}", node.address, node.cause));
-        Self {
-            missing_shards: shards.join(", "),
-            unreached: nodes.collect(),
-        }
+        Self { missing_shards: shards.join(", "), unreached: nodes.collect() }
     }
 }
 
@@ -35,10 +32,7 @@ mod tests {
         assert_eq!(Gaps::new(None).to_string().trim(), "");
         let mut gaps = v1::Gaps {
             missing_shards: Vec::new(),
-            unreached: vec![v1::UnreachedNode {
-                address: "a:1".into(),
-                cause: "refused".into(),
-            }],
+            unreached: vec![v1::UnreachedNode { address: "a:1".into(), cause: "refused".into() }],
         };
         let html = Gaps::new(Some(&gaps)).to_string();
         assert!(html.contains("a:1: refused") && !html.contains("incomplete"));

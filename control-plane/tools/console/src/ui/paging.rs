@@ -16,12 +16,7 @@ pub struct Paging {
 impl Paging {
     /// Reduces `items` to those on `page`, which counts from 1, or on the nearest page that exists.
     /// The links lead to `path`, with the `filters` and the parameter `page`.
-    pub fn cut<T>(
-        items: &mut Vec<T>,
-        page: Option<usize>,
-        path: &str,
-        filters: &[(&str, &str)],
-    ) -> Self {
+    pub fn cut<T>(items: &mut Vec<T>, page: Option<usize>, path: &str, filters: &[(&str, &str)]) -> Self {
         let total = items.len();
         let last = total.div_ceil(PAGE_SIZE).max(1);
         let page = page.unwrap_or(1).clamp(1, last);
@@ -34,8 +29,7 @@ impl Paging {
             parameters.push(("page", number.as_str()));
             url(path, &parameters)
         };
-        let [from, to, total] =
-            [skipped + 1, skipped + items.len(), total].map(|n| Count(n as u64));
+        let [from, to, total] = [skipped + 1, skipped + items.len(), total].map(|n| Count(n as u64));
         Self {
             summary: format!("{from} to {to} of {total}"),
             previous: (page > 1).then(|| link(page - 1)),

@@ -71,11 +71,7 @@ mod tests {
     use super::*;
 
     fn segments(counts: &[u64]) -> Vec<String> {
-        let shares = counts.iter().map(|count| Share {
-            label: String::new(),
-            tone: Tone::Good,
-            count: *count,
-        });
+        let shares = counts.iter().map(|count| Share { label: String::new(), tone: Tone::Good, count: *count });
         let segments = ShareBar::new("", shares.collect()).segments.into_iter();
         let text = |s: Segment| format!("{}+{} {}", s.x, s.width, s.percentage);
         segments.map(text).collect()

@@ -23,10 +23,7 @@ impl Time {
     /// Takes milliseconds since 1970. As in the protocol, 0 means unknown.
     pub fn from_ms(ms: u64) -> Self {
         let ms = i64::try_from(ms).ok().filter(|ms| *ms > 0);
-        Self {
-            at: ms.and_then(|ms| Timestamp::from_second(ms / 1000).ok()),
-            format: Format::Full,
-        }
+        Self { at: ms.and_then(|ms| Timestamp::from_second(ms / 1000).ok()), format: Format::Full }
     }
 
     /// Shows the time as "5 minutes ago" or "in 2 hours".
@@ -64,10 +61,7 @@ impl fmt::Display for Time {
             Format::Day => return write!(f, "{}", at.strftime("%b %-d")),
         };
         let text = at.strftime(pattern);
-        write!(
-            f,
-            r#"<time datetime="{at}" data-format="{name}">{text} UTC</time>"#
-        )
+        write!(f, r#"<time datetime="{at}" data-format="{name}">{text} UTC</time>"#)
     }
 }
 

@@ -117,13 +117,7 @@ fn intervals(start_ms: u64, step_ms: u64, length: usize, series: &[Series]) -> V
             tooltip.push(format!("{}: {value}", line.label));
             values.push(value);
         }
-        Interval {
-            start,
-            x: x(first),
-            width: x(first + merged) - x(first),
-            values,
-            tooltip: tooltip.join("\n"),
-        }
+        Interval { start, x: x(first), width: x(first + merged) - x(first), values, tooltip: tooltip.join("\n") }
     };
     (0..length).step_by(merged).map(interval).collect()
 }
@@ -154,11 +148,8 @@ mod tests {
     use super::*;
 
     fn chart(lines: &[&[u64]]) -> TimeSeries {
-        let series = lines.iter().map(|counts| Series {
-            label: "Accepted".into(),
-            tone: Tone::Info,
-            counts: counts.to_vec(),
-        });
+        let series =
+            lines.iter().map(|counts| Series { label: "Accepted".into(), tone: Tone::Info, counts: counts.to_vec() });
         TimeSeries::new("Mail", 60_000, 60_000, &series.collect::<Vec<_>>())
     }
 

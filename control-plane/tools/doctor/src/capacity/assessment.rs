@@ -111,15 +111,8 @@ pub(super) fn assess(replies: &[v1::NodeCapacity]) -> Option<Assessment> {
 
     let trace_ages = shards.iter().map(|(_, shard)| shard.oldest_trace_age_ms);
     let proofs = match first.trace_retention_ms {
-        Some(keep_ms) => Reach {
-            keep_ms,
-            age_ms: trace_ages.flatten().max(),
-            ..Reach::default()
-        },
-        None => Reach {
-            age_ms: common_age(&history, trace_ages),
-            ..history_reach.clone()
-        },
+        Some(keep_ms) => Reach { keep_ms, age_ms: trace_ages.flatten().max(), ..Reach::default() },
+        None => Reach { age_ms: common_age(&history, trace_ages), ..history_reach.clone() },
     };
     let nodes: BTreeMap<_, _> = replies.iter().map(|node| (&node.node, node)).collect();
     Some(Assessment {
@@ -178,10 +171,7 @@ fn reach(records: &[ShardRecords<'_>], limits: v1::RetentionLimits, shards: u32)
 
 /// Returns the age up to which all shards have their records, given that of each one's oldest. A shard
 /// with too few `records` to have met any limit lacks none, however young its oldest is.
-fn common_age(
-    records: &[ShardRecords<'_>],
-    ages: impl Iterator<Item = Option<u64>> + Clone,
-) -> Option<u64> {
+fn common_age(records: &[ShardRecords<'_>], ages: impl Iterator<Item = Option<u64>> + Clone) -> Option<u64> {
     let may_lack_some = |shard: &ShardRecords<'_>| shard.has(shard.limits.shard_count_if_full);
     let shards = records.iter().zip(ages.clone());
     let shortest = shards.filter_map(|(shard, age)| age.filter(|_| may_lack_some(shard)));
@@ -222,11 +212,7 @@ fn with_headroom(count: u64) -> u64 {
 }
 
 fn volume(node: &v1::NodeCapacity) -> Volume {
-    Volume {
-        node: node.node.clone(),
-        available_bytes: node.available_bytes,
-        outlook: outlook(node),
-    }
+    Volume { node: node.node.clone(), available_bytes: node.available_bytes, outlook: outlook(node) }
 }
 
 /// A node stores the mail of exactly those shards of which it has a replica.

@@ -7,20 +7,12 @@ const GIB: u64 = 1 << 30;
 const MESSAGE_BYTES: u64 = 50_000;
 
 fn limits(count: u64) -> Option<v1::RetentionLimits> {
-    Some(v1::RetentionLimits {
-        keep_ms: 7 * DAY,
-        count,
-        shard_count: count / 2,
-        shard_count_if_full: count / 20,
-    })
+    Some(v1::RetentionLimits { keep_ms: 7 * DAY, count, shard_count: count / 2, shard_count_if_full: count / 20 })
 }
 
 /// A leader that keeps `kept` messages, the oldest for `age_ms`, and has taken `today` in a day.
 fn shard(shard: u32, kept: u64, age_ms: u64, today: u64) -> v1::ShardCapacity {
-    let records = |count| v1::KeptRecords {
-        count,
-        oldest_age_ms: age_ms,
-    };
+    let records = |count| v1::KeptRecords { count, oldest_age_ms: age_ms };
     v1::ShardCapacity {
         shard,
         is_leader: true,
@@ -89,8 +81,7 @@ fn following_the_advice_ends_the_warnings_at_once() {
 
 #[test]
 fn a_count_that_todays_rate_will_reach_is_named_before_it_cuts() {
-    let expected =
-        "warn: records go back 24h; at today's rate history.messages (1000000) will cut them to 5d";
+    let expected = "warn: records go back 24h; at today's rate history.messages (1000000) will cut them to 5d";
     let found = about(&[even(100_000, DAY, 100_000)], "history");
     assert_has(&found, &[expected, "to 1800000 "]);
 }
@@ -112,11 +103,7 @@ fn neither_youth_nor_a_first_burst_nor_expiry_by_age_is_a_warning() {
         (private, "records go back 60s; history.keep is 0s"),
     ] {
         let nodes = [node];
-        assert_eq!(
-            Severity::worst(&evaluate(&nodes)),
-            Severity::Ok,
-            "{expected}"
-        );
+        assert_eq!(Severity::worst(&evaluate(&nodes)), Severity::Ok, "{expected}");
         assert_has(&about(&nodes, "history"), &[expected]);
     }
 }
@@ -181,10 +168,7 @@ fn a_young_cluster_gets_the_rate_of_its_first_hours_and_no_warning_from_it() {
         let mut young = even(10_000, period_ms, 10_000);
         young.available_bytes = 10 * GIB;
         for replica in &mut young.replicas {
-            replica
-                .recent
-                .iter_mut()
-                .for_each(|m| m.period_ms = period_ms);
+            replica.recent.iter_mut().for_each(|m| m.period_ms = period_ms);
         }
         assert_has(&about(&[young], "free space"), &["ok: ", expected]);
     }
@@ -194,10 +178,7 @@ fn a_young_cluster_gets_the_rate_of_its_first_hours_and_no_warning_from_it() {
 fn what_was_not_measured_gets_no_figure() {
     assert!(evaluate(&[]).is_empty());
     assert_eq!(about(&[node("spare", &[])], "history"), "");
-    let uncounted = v1::ShardCapacity {
-        recent: None,
-        ..shard(1, 9, DAY, 0)
-    };
+    let uncounted = v1::ShardCapacity { recent: None, ..shard(1, 9, DAY, 0) };
     let nodes = [node("n1", &[uncounted])];
     assert_has(&about(&nodes, "free space"), &["is not known"]);
     assert_has(&about(&nodes, "events"), &["ok: ", "only 1 of 2 shards"]);

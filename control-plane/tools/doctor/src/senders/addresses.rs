@@ -37,11 +37,7 @@ pub(super) struct Senders<'a> {
 }
 
 impl<'a> Addresses<'a> {
-    pub(super) async fn look_up(
-        resolver: &Resolver,
-        sources: BTreeSet<&'a Source>,
-        deadline: Instant,
-    ) -> Self {
+    pub(super) async fn look_up(resolver: &Resolver, sources: BTreeSet<&'a Source>, deadline: Instant) -> Self {
         let mut pending = Vec::new();
         for source in sources.iter().copied().take(MAX_SOURCES) {
             pending.push(async move { (source, locate(resolver, source).await) }.boxed());
@@ -121,10 +117,7 @@ impl<'a> Addresses<'a> {
             ),
             Ok(names) => {
                 let names = names.join(", ");
-                ok(
-                    &subject,
-                    format!("{role}, and has the forward-confirmed PTR name {names}"),
-                )
+                ok(&subject, format!("{role}, and has the forward-confirmed PTR name {names}"))
             }
             Err(e) => warn(
                 &subject,
@@ -146,18 +139,13 @@ async fn locate(resolver: &Resolver, source: &Source) -> Located {
             let found = public_addresses(resolver, name).await;
             found.map_err(|help| unknown(name, &help))
         }
-        Source::Translated(what) => Err(unknown(
-            what,
-            "set egress.hostname to a name that resolves to its public address",
-        )),
-        Source::UnnamedRelays => Err(unknown(
-            "the relay nodes",
-            "run sealane doctor on the machine of a relay node",
-        )),
-        Source::SmartHost => Err(ok(
-            SUBJECT,
-            "leaves through a smart host, whose addresses and DKIM signatures are not known here",
-        )),
+        Source::Translated(what) => {
+            Err(unknown(what, "set egress.hostname to a name that resolves to its public address"))
+        }
+        Source::UnnamedRelays => Err(unknown("the relay nodes", "run sealane doctor on the machine of a relay node")),
+        Source::SmartHost => {
+            Err(ok(SUBJECT, "leaves through a smart host, whose addresses and DKIM signatures are not known here"))
+        }
     }
 }
 
@@ -170,7 +158,10 @@ async fn public_addresses(resolver: &Resolver, name: &str) -> Result<Vec<IpAddr>
         all.extend(found.iter().filter_map(RData::ip_addr).filter(is_public));
     }
     match all.len() {
-        0 => Err("publish its public address. If DNS has other answers inside your network, use --name-server".to_owned()),
+        0 => {
+            Err("publish its public address. If DNS has other answers inside your network, use --name-server"
+                .to_owned())
+        }
         1..=MAX_HOST_ADDRESSES => Ok(all),
         _ => Err(format!("at most {MAX_HOST_ADDRESSES} addresses of one name are evaluated")),
     }

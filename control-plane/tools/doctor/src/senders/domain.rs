@@ -39,42 +39,24 @@ struct Signatures {
 }
 
 impl SendingDomain<'_> {
-    pub(super) async fn check(
-        &self,
-        preflight: Preflight<'_>,
-        addresses: &Addresses<'_>,
-    ) -> Vec<Finding> {
+    pub(super) async fn check(&self, preflight: Preflight<'_>, addresses: &Addresses<'_>) -> Vec<Finding> {
         let mut all = Vec::new();
         let senders = addresses.of(&self.sources);
         let spf = self.spf(preflight, &senders, &mut all).await;
         let dkim = self.dkim(preflight, &mut all).await;
         let (dmarc, finding) = self.dmarc(preflight, spf, dkim.any).await;
         all.push(finding);
-        let authentication = Authentication {
-            ptr: addresses.ptr_status(&senders),
-            spf,
-            dkim: dkim.rsa,
-            dmarc,
-        };
+        let authentication = Authentication { ptr: addresses.ptr_status(&senders), spf, dkim: dkim.rsa, dmarc };
         all.extend(authentication.findings(self.name));
         all
     }
 
-    async fn spf(
-        &self,
-        preflight: Preflight<'_>,
-        senders: &Senders<'_>,
-        all: &mut Vec<Finding>,
-    ) -> Status {
+    async fn spf(&self, preflight: Preflight<'_>, senders: &Senders<'_>, all: &mut Vec<Finding>) -> Status {
         let name = self.name;
         let records = match query(preflight.resolver, name, RecordType::TXT).await {
             Ok(found) => texts(&found).iter().filter(|text| is_spf(text)).count(),
             Err(e) => {
-                all.push(warn(
-                    name,
-                    format!("SPF was not checked: {e}"),
-                    CHECK_SERVERS,
-                ));
+                all.push(warn(name, format!("SPF was not checked: {e}"), CHECK_SERVERS));
                 return Status::Unknown;
             }
         };
@@ -115,11 +97,8 @@ impl SendingDomain<'_> {
     async fn dkim(&self, preflight: Preflight<'_>, all: &mut Vec<Finding>) -> Signatures {
         let name = self.name;
         // A smart host may sign, but not the mail that bypasses it.
-        let unsigned = if self.sources.iter().all(|s| *s == Source::SmartHost) {
-            Status::Delegated
-        } else {
-            Status::Unmet
-        };
+        let unsigned =
+            if self.sources.iter().all(|s| *s == Source::SmartHost) { Status::Delegated } else { Status::Unmet };
         let (mut any, mut rsa) = (unsigned, unsigned);
         let signer = self.keys.map_or(name, |document| document.name.as_str());
         let keys = self.keys.map_or(&[][..], |document| &document.keys);
@@ -141,9 +120,7 @@ impl SendingDomain<'_> {
                 }
                 Err(defect) => {
                     let text = format!("DKIM does not pass with the key {record}: {defect}");
-                    let help = format!(
-                        "publish only the record that this prints: sealane dns records {signer}"
-                    );
+                    let help = format!("publish only the record that this prints: sealane dns records {signer}");
                     all.push(warn(name, text, help));
                     Status::Unmet
                 }
@@ -159,21 +136,12 @@ impl SendingDomain<'_> {
             } else {
                 "only Ed25519 keys sign its mail, which not all receivers verify"
             };
-            all.push(warn(
-                name,
-                text,
-                "add an RSA key and activate it: sealane dkim --help",
-            ));
+            all.push(warn(name, text, "add an RSA key and activate it: sealane dkim --help"));
         }
         Signatures { any, rsa }
     }
 
-    async fn dmarc(
-        &self,
-        preflight: Preflight<'_>,
-        spf: Status,
-        dkim: Status,
-    ) -> (Status, Finding) {
+    async fn dmarc(&self, preflight: Preflight<'_>, spf: Status, dkim: Status) -> (Status, Finding) {
         let name = self.name;
         let by_spf = (spf == Status::Met).then_some(name);
         let signer = self.keys.filter(|_| dkim == Status::Met);
@@ -181,19 +149,11 @@ impl SendingDomain<'_> {
         let (result, policy) = preflight.dmarc(name, by_spf, by_dkim).await;
         let policy = policy.map_or("none", |policy| policy.as_str());
         let unmet = |text: &str, help: &str| (Status::Unmet, warn(name, text, help));
-        let publish =
-            format!("publish exactly one record, such as: _dmarc.{name}. TXT \"v=DMARC1; p=none\"");
+        let publish = format!("publish exactly one record, such as: _dmarc.{name}. TXT \"v=DMARC1; p=none\"");
         // A signature that passes and yet leaves DMARC failing is not aligned.
-        let hope = spf.min(if dkim == Status::Met {
-            Status::Unmet
-        } else {
-            dkim
-        });
+        let hope = spf.min(if dkim == Status::Met { Status::Unmet } else { dkim });
         match result {
-            DmarcResult::Pass => (
-                Status::Met,
-                ok(name, format!("DMARC passes, and its policy is {policy}")),
-            ),
+            DmarcResult::Pass => (Status::Met, ok(name, format!("DMARC passes, and its policy is {policy}"))),
             DmarcResult::None => unmet("no DMARC policy applies to it", &publish),
             DmarcResult::PermError => unmet("its DMARC policy is malformed", &publish),
             DmarcResult::TempError => {
@@ -202,14 +162,11 @@ impl SendingDomain<'_> {
             }
             DmarcResult::Fail => {
                 let help = "make SPF pass for every source, or sign with a DKIM key of this domain";
-                let unknown =
-                    format!("has the DMARC policy {policy}; whether its mail passes is not known");
+                let unknown = format!("has the DMARC policy {policy}; whether its mail passes is not known");
                 match hope {
                     Status::Delegated => (hope, ok(name, unknown)),
                     Status::Unknown => (hope, warn(name, unknown, help)),
-                    Status::Met | Status::Unmet => {
-                        unmet(&format!("DMARC fails, and its policy is {policy}"), help)
-                    }
+                    Status::Met | Status::Unmet => unmet(&format!("DMARC fails, and its policy is {policy}"), help),
                 }
             }
         }
@@ -240,9 +197,6 @@ fn spf_finding(domain: &str, result: SpfResult, addresses: &[IpAddr]) -> (Status
             format!("add to the record, after v=spf1: {}", list(spf_mechanism, " ")),
         ),
     };
-    let text = format!(
-        "its SPF record gives {} for mail from {from}",
-        result.as_str()
-    );
+    let text = format!("its SPF record gives {} for mail from {from}", result.as_str());
     (status, warn(domain, text, help))
 }

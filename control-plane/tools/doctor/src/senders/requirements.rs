@@ -19,27 +19,11 @@ impl Authentication {
     pub(super) fn findings(self, domain: &str) -> [Finding; 3] {
         let ptr = ("PTR", self.ptr);
         let either = ("SPF or DKIM", self.spf.min(self.dkim));
-        let [spf, dkim, dmarc] = [
-            ("SPF", self.spf),
-            ("DKIM", self.dkim),
-            ("DMARC", self.dmarc),
-        ];
+        let [spf, dkim, dmarc] = [("SPF", self.spf), ("DKIM", self.dkim), ("DMARC", self.dmarc)];
         [
-            finding(
-                domain,
-                "Gmail's DNS requirements for all senders",
-                &[ptr, either],
-            ),
-            finding(
-                domain,
-                "Gmail's DNS requirements for bulk senders",
-                &[ptr, spf, dkim, dmarc],
-            ),
-            finding(
-                domain,
-                "Microsoft's DNS requirements for bulk senders",
-                &[spf, dkim, dmarc],
-            ),
+            finding(domain, "Gmail's DNS requirements for all senders", &[ptr, either]),
+            finding(domain, "Gmail's DNS requirements for bulk senders", &[ptr, spf, dkim, dmarc]),
+            finding(domain, "Microsoft's DNS requirements for bulk senders", &[spf, dkim, dmarc]),
         ]
     }
 }
@@ -48,10 +32,7 @@ fn finding(domain: &str, requirements: &str, conditions: &[(&str, Status)]) -> F
     let statuses = conditions.iter().map(|(_, status)| *status);
     let worst = statuses.fold(Status::Met, Status::max);
     let deciding = conditions.iter().filter(|(_, status)| *status == worst);
-    let names = deciding
-        .map(|(name, _)| *name)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let names = deciding.map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let text = |verdict: &str| format!("{requirements} {verdict}: {names}");
     let help = "see the findings about this domain and its source addresses";
     match worst {

@@ -50,11 +50,7 @@ fn uses_mx(route: &v1::Route) -> bool {
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn new(
-        documents: &'a [v1::Document],
-        hosts: &[Host],
-        relays: &[v1::RelayReport],
-    ) -> Self {
+    pub(super) fn new(documents: &'a [v1::Document], hosts: &[Host], relays: &[v1::RelayReport]) -> Self {
         let (mut submitters, mut destinations) = (Vec::new(), Vec::new());
         for document in documents {
             match &document.kind {
@@ -66,12 +62,7 @@ impl<'a> Sources<'a> {
         let default = destinations.iter().copied().find(|d| d.name == "*");
         let default_route = default.and_then(|d| d.route.as_ref());
         destinations.retain(|d| d.route.as_ref().or(default_route).is_none_or(uses_mx));
-        Self {
-            relays: relay_sources(hosts, relays),
-            submitters,
-            direct: destinations,
-            default,
-        }
+        Self { relays: relay_sources(hosts, relays), submitters, direct: destinations, default }
     }
 
     /// Returns the sources that the mail of `domain` may have.
@@ -129,22 +120,14 @@ fn named_source(egress: &v1::Egress) -> Option<Source> {
         None if egress.proxy.is_empty() => return None,
         None => format!("the proxy {}", egress.proxy),
     };
-    Some(if name.is_empty() {
-        Source::Translated(translated)
-    } else {
-        Source::Host(name)
-    })
+    Some(if name.is_empty() { Source::Translated(translated) } else { Source::Host(name) })
 }
 
 fn relay_sources(hosts: &[Host], relays: &[v1::RelayReport]) -> BTreeSet<Source> {
     let mut all = BTreeSet::new();
     for host in hosts {
         let addresses = host.addresses.as_deref().unwrap_or_default();
-        all.extend(
-            addresses
-                .iter()
-                .map(|a| Source::Address(*a, host.name.clone())),
-        );
+        all.extend(addresses.iter().map(|a| Source::Address(*a, host.name.clone())));
         // A machine without a public IPv4 address may still reach IPv4 hosts through NAT.
         if !addresses.iter().any(IpAddr::is_ipv4) {
             all.insert(Source::Host(host.name.clone()));

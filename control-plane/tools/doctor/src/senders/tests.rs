@@ -46,16 +46,9 @@ impl Site {
             },
             ..Default::default()
         };
-        let kind = Some(Kind::DkimKey(v1::DkimKeyDocument {
-            name: DOMAIN.into(),
-            subdomains: true,
-            keys: vec![key],
-        }));
+        let kind = Some(Kind::DkimKey(v1::DkimKeyDocument { name: DOMAIN.into(), subdomains: true, keys: vec![key] }));
         documents.push(v1::Document { kind });
-        let policy = v1::PolicySet {
-            revision: 1,
-            documents,
-        };
+        let policy = v1::PolicySet { revision: 1, documents };
         let hosts = vec![Host {
             name: "mx.a.example".into(),
             addresses: Some(vec!["203.0.113.1".parse().unwrap()]),
@@ -80,12 +73,7 @@ impl Site {
     }
 
     fn publish(&mut self, name: &str, data: Data) {
-        self.zone.push(Record {
-            purpose: Purpose::Address,
-            name: format!("{name}."),
-            data,
-            note: "",
-        });
+        self.zone.push(Record { purpose: Purpose::Address, name: format!("{name}."), data, note: "" });
     }
 
     async fn check(&self) -> Findings {
@@ -97,9 +85,7 @@ impl Site {
             let named = zone.iter().filter(|r| r.name.trim_end_matches('.') == name);
             let data = named.filter_map(|record| match &record.data {
                 Data::Address(address) => Some(RData::from(*address)),
-                Data::Ptr(host) => Some(RData::PTR(PTR(
-                    Name::from_ascii(format!("{host}.")).unwrap()
-                ))),
+                Data::Ptr(host) => Some(RData::PTR(PTR(Name::from_ascii(format!("{host}.")).unwrap()))),
                 Data::Txt(text) => Some(txt(text)),
                 _ => None,
             });
@@ -117,19 +103,12 @@ impl Findings {
     #[track_caller]
     fn show(&self, severity: Severity, words: &str) {
         let found = self.0.iter().find(|f| line(f).contains(words));
-        assert_eq!(
-            found.map(|f| f.severity),
-            Some(severity),
-            "{words}: {self:#?}"
-        );
+        assert_eq!(found.map(|f| f.severity), Some(severity), "{words}: {self:#?}");
     }
 
     #[track_caller]
     fn lack(&self, words: &str) {
-        assert!(
-            !self.0.iter().any(|f| line(f).contains(words)),
-            "{words}: {self:#?}"
-        );
+        assert!(!self.0.iter().any(|f| line(f).contains(words)), "{words}: {self:#?}");
     }
 
     #[track_caller]
@@ -152,11 +131,7 @@ fn address(text: &str) -> Data {
 
 #[tokio::test]
 async fn our_own_advice_passes() {
-    let own = submitter(
-        "shop",
-        "@a.example",
-        "egress: { address: 192.0.2.20, hostname: shop.a.example }",
-    );
+    let own = submitter("shop", "@a.example", "egress: { address: 192.0.2.20, hostname: shop.a.example }");
     let plain = submitter("staff", "@a.example", "");
     for (yaml, allowed) in [
         (plain.clone(), "203.0.113.1"),
@@ -168,10 +143,7 @@ async fn our_own_advice_passes() {
         found.show(Fine, &format!("has an SPF record, which allows {allowed}:"));
         found.show(Fine, "Gmail's DNS requirements for all senders are met");
         found.show(Fine, "Gmail's DNS requirements for bulk senders are met");
-        found.show(
-            Fine,
-            "Microsoft's DNS requirements for bulk senders are met",
-        );
+        found.show(Fine, "Microsoft's DNS requirements for bulk senders are met");
     }
 }
 
@@ -179,23 +151,14 @@ async fn our_own_advice_passes() {
 async fn an_spf_record_that_allows_only_a_former_provider_is_a_warning() {
     let mut site = Site::new(EGRESS);
     site.replace(Purpose::Spf, "v=spf1 include:former.example -all");
-    site.publish(
-        "former.example",
-        Data::Txt("v=spf1 ip4:198.51.100.0/24 -all".into()),
-    );
+    site.publish("former.example", Data::Txt("v=spf1 ip4:198.51.100.0/24 -all".into()));
     let found = site.check().await;
-    found.show(
-        Warn,
-        "its SPF record gives fail for mail from 192.0.2.9, 2001:db8::5",
-    );
+    found.show(Warn, "its SPF record gives fail for mail from 192.0.2.9, 2001:db8::5");
     found.show(Warn, "after v=spf1: ip4:192.0.2.9 ip6:2001:db8::5");
     found.lack("has an SPF record");
     found.show(Fine, "DMARC passes");
     found.show(Fine, "Gmail's DNS requirements for all senders are met");
-    found.show(
-        Warn,
-        "Microsoft's DNS requirements for bulk senders are not met: SPF:",
-    );
+    found.show(Warn, "Microsoft's DNS requirements for bulk senders are not met: SPF:");
 
     site.remove(Purpose::Dkim);
     site.replace(Purpose::Dmarc, "v=DMARC1; p=reject");
@@ -212,11 +175,7 @@ async fn each_address_gets_its_own_spf_result() {
     for (rest, result, verdict) in [
         ("~all", "softfail", "are not met"),
         ("include:a.example -all", "permerror", "are not met"),
-        (
-            "include:down.example -all",
-            "temperror",
-            "could not be checked",
-        ),
+        ("include:down.example -all", "temperror", "could not be checked"),
     ] {
         site.replace(Purpose::Spf, &format!("v=spf1 ip4:192.0.2.9 {rest}"));
         let found = site.check().await;
@@ -232,31 +191,22 @@ async fn a_ptr_name_must_resolve_back() {
     site.zone.retain(|record| record.name != "out.a.example.");
     site.publish("out.a.example", address("192.0.2.10"));
     let found = site.check().await;
-    found.show(
-        Warn,
-        "192.0.2.9: sends mail, and has no PTR record whose name resolves back",
-    );
-    found.show(
-        Fine,
-        "2001:db8::5: sends mail, and has the forward-confirmed PTR name old.a.example",
-    );
+    found.show(Warn, "192.0.2.9: sends mail, and has no PTR record whose name resolves back");
+    found.show(Fine, "2001:db8::5: sends mail, and has the forward-confirmed PTR name old.a.example");
     found.show(Warn, "for all senders are not met: PTR");
 }
 
 #[tokio::test]
 async fn a_translated_address_is_unknown_until_its_ehlo_name_resolves() {
     for source in ["address: 10.0.0.9", "proxy: '10.0.0.5:1080'"] {
-        let destination =
-            |more| format!("kind: Destination\nname: '*'\negress: {{ {source}{more} }}");
+        let destination = |more| format!("kind: Destination\nname: '*'\negress: {{ {source}{more} }}");
         let found = Site::new(&destination("")).check().await;
         found.show(Warn, "set egress.hostname");
         found.show(Warn, "for all senders could not be checked: PTR");
         found.lack("are met");
 
         let mut site = Site::new(&destination(", hostname: nat.a.example"));
-        site.check()
-            .await
-            .show(Warn, "for nat.a.example is not known");
+        site.check().await.show(Warn, "for nat.a.example is not known");
         site.publish("nat.a.example", address("192.0.2.30"));
         site.publish("30.2.0.192.in-addr.arpa", Data::Ptr("nat.a.example".into()));
         let found = site.check().await;
@@ -276,19 +226,12 @@ async fn our_addresses_do_not_count_behind_a_smart_host() {
     found.lack("are met");
 
     let bypass = format!("{smart_host}\n---\nkind: Destination\nname: b.example\nroute: mx");
-    Site::new(&bypass)
-        .check()
-        .await
-        .show(Fine, "which allows 203.0.113.1");
+    Site::new(&bypass).check().await.show(Fine, "which allows 203.0.113.1");
 }
 
 #[tokio::test]
 async fn a_submitters_address_counts_only_for_its_own_domains() {
-    let yaml = submitter(
-        "shop",
-        "sales@shop.example",
-        "egress: { address: 192.0.2.20 }",
-    );
+    let yaml = submitter("shop", "sales@shop.example", "egress: { address: 192.0.2.20 }");
     let mut site = Site::new(&yaml);
     site.replace(Purpose::Spf, "v=spf1 ip4:203.0.113.1 -all");
     let found = site.check().await;
@@ -301,9 +244,7 @@ async fn a_submitters_address_counts_only_for_its_own_domains() {
 #[tokio::test]
 async fn the_key_of_a_parent_domain_needs_relaxed_alignment() {
     let mut site = Site::new(&submitter("shop", "@shop.a.example", ""));
-    site.check()
-        .await
-        .show(Fine, "shop.a.example: DMARC passes");
+    site.check().await.show(Fine, "shop.a.example: DMARC passes");
     site.replace(Purpose::Dmarc, "v=DMARC1; p=quarantine; adkim=s");
     site.check().await.show(Warn, "shop.a.example: DMARC fails");
 }
@@ -319,24 +260,16 @@ async fn ed25519_alone_does_not_meet_the_requirements() {
 async fn relays_on_other_machines_are_found_by_the_names_that_they_report() {
     let mut site = Site::new(&submitter("staff", "*", ""));
     site.hosts.clear();
-    site.check()
-        .await
-        .show(Warn, "for the relay nodes is not known");
-    site.relays.push(v1::RelayReport {
-        hostname: "MX2.a.example".into(),
-        ..Default::default()
-    });
+    site.check().await.show(Warn, "for the relay nodes is not known");
+    site.relays.push(v1::RelayReport { hostname: "MX2.a.example".into(), ..Default::default() });
     site.publish("mx2.a.example", address("203.0.113.2"));
-    site.check()
-        .await
-        .show(Warn, "gives fail for mail from 203.0.113.2");
+    site.check().await.show(Warn, "gives fail for mail from 203.0.113.2");
 }
 
 #[tokio::test]
 async fn domains_and_sources_beyond_the_limits_are_counted() {
     let domains = (0..MAX_DOMAINS).map(|n| format!("kind: Domain\nname: d{n}.example"));
-    let sources = (1..=70)
-        .map(|n| format!("kind: Destination\nname: d{n}.test\negress: {{ address: 192.0.2.{n} }}"));
+    let sources = (1..=70).map(|n| format!("kind: Destination\nname: d{n}.test\negress: {{ address: 192.0.2.{n} }}"));
     let yaml = domains.chain(sources).collect::<Vec<_>>().join("\n---\n");
     let found = Site::new(&yaml).check().await;
     found.show(Warn, "not checked: 1 of 201 sending domains");

@@ -73,27 +73,16 @@ async fn probe(cli: &Cli) -> Result<()> {
             last = why;
         }
         if began.elapsed() >= limit {
-            bail!(
-                "{} did not take it within {} s: {last}",
-                cli.relay,
-                cli.timeout
-            );
+            bail!("{} did not take it within {} s: {last}", cli.relay, cli.timeout);
         }
         sleep(PAUSE).await;
     }
     let taken = began.elapsed();
-    println!(
-        "taken over TLS after {:.1} s: it is synced on a majority",
-        taken.as_secs_f32()
-    );
+    println!("taken over TLS after {:.1} s: it is synced on a majority", taken.as_secs_f32());
 
     let arriving = timeout(limit.saturating_sub(taken), arrival(&sink, &token));
     let received = arriving.await.map_err(|_| {
-        anyhow!(
-            "it did not come within {} s: can relay nodes connect to {}?",
-            cli.timeout,
-            sink.address()
-        )
+        anyhow!("it did not come within {} s: can relay nodes connect to {}?", cli.timeout, sink.address())
     })??;
     check(&received, &cli.to, &message).context("it came damaged")?;
     let envelope = &received.envelope;
@@ -152,21 +141,11 @@ async fn arrival(sink: &Sink, token: &str) -> Result<Received> {
 /// Checks that `received` is `message` from and to `address`, unchanged behind a relay's trace fields.
 /// The sink accepts nothing without TLS.
 fn check(received: &Received, address: &str, message: &str) -> Result<()> {
-    let (from, to) = (
-        &received.envelope.reverse_path,
-        &received.envelope.recipients,
-    );
-    ensure!(
-        from == address && to == &[address],
-        "envelope <{from}> {to:?}"
-    );
+    let (from, to) = (&received.envelope.reverse_path, &received.envelope.recipients);
+    ensure!(from == address && to == &[address], "envelope <{from}> {to:?}");
     ensure!(!received.envelope.bare_line_ends, "bare CR or LF");
     let bytes = received.bytes()?;
-    check_trace(
-        bytes
-            .strip_suffix(message.as_bytes())
-            .context("content differs")?,
-    )
+    check_trace(bytes.strip_suffix(message.as_bytes()).context("content differs")?)
 }
 
 #[cfg(test)]
@@ -189,10 +168,7 @@ mod tests {
             timeout: 0,
         };
         let error = probe(&cli).await.unwrap_err().to_string();
-        assert!(
-            error.contains("did not take it") && error.contains("connecting"),
-            "{error}"
-        );
+        assert!(error.contains("did not take it") && error.contains("connecting"), "{error}");
     }
 
     /// The probe sends directly to its own sink, so the message arrives without a relay's Received
@@ -200,12 +176,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_that_bypassed_the_relay_is_detected() {
         let here = free_address();
-        let cli = Cli {
-            relay: here.to_string(),
-            to: "probe@helm-test.invalid".to_owned(),
-            listen: here,
-            timeout: 20,
-        };
+        let cli = Cli { relay: here.to_string(), to: "probe@helm-test.invalid".to_owned(), listen: here, timeout: 20 };
         let error = probe(&cli).await.unwrap_err().to_string();
         assert!(error.contains("damaged"), "{error}");
     }

@@ -15,39 +15,18 @@ use crate::policy::{API_KEY_ID, API_SECRET, PASSWORD, SERVED, SUBMITTER};
 /// Returns the welcome text, with addresses, credentials and example commands.
 pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
     let layout = &state.layout;
-    let list = |addresses: Vec<SocketAddr>| {
-        addresses
-            .iter()
-            .map(SocketAddr::to_string)
-            .collect::<Vec<_>>()
-            .join("  ")
-    };
+    let list = |addresses: Vec<SocketAddr>| addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join("  ");
     let mx = list(layout.relays.iter().map(|relay| relay.mx).collect());
     let submission = list(layout.relays.iter().map(|relay| relay.submission).collect());
-    let submissions = list(
-        layout
-            .relays
-            .iter()
-            .map(|relay| relay.submissions)
-            .collect(),
-    );
+    let submissions = list(layout.relays.iter().map(|relay| relay.submissions).collect());
     let https = list(layout.relays.iter().filter_map(|r| r.https).collect());
     let token = BASE64.encode(format!("\0{SUBMITTER}\0{PASSWORD}").as_bytes());
     let first = layout.relays.first();
-    let one = |address: Option<SocketAddr>| {
-        address.map_or_else(String::new, |address| address.to_string())
-    };
-    let (first_submission, first_submissions, first_mx) = (
-        one(first.map(|r| r.submission)),
-        one(first.map(|r| r.submissions)),
-        one(first.map(|r| r.mx)),
-    );
+    let one = |address: Option<SocketAddr>| address.map_or_else(String::new, |address| address.to_string());
+    let (first_submission, first_submissions, first_mx) =
+        (one(first.map(|r| r.submission)), one(first.map(|r| r.submissions)), one(first.map(|r| r.mx)));
     let goes = if state.destination == state.sink {
-        format!(
-            "the sink {}: one file per message in {}",
-            state.sink,
-            state.sink_folder().join("messages").display()
-        )
+        format!("the sink {}: one file per message in {}", state.sink, state.sink_folder().join("messages").display())
     } else {
         format!("{} (--destination), always over TLS", state.destination)
     };
@@ -126,10 +105,7 @@ Logs: {logs}
 pub(super) fn processes(state: &State) -> String {
     let mut out = String::new();
     for name in state.names() {
-        let what = state
-            .processes
-            .get(&name)
-            .map_or_else(|| "does not run".to_owned(), |id| format!("pid {}", id.pid));
+        let what = state.processes.get(&name).map_or_else(|| "does not run".to_owned(), |id| format!("pid {}", id.pid));
         let _infallible = writeln!(out, "  {name:<17} {what}");
     }
     out

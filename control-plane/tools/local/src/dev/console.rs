@@ -26,11 +26,7 @@ pub(super) fn spec(state: &State) -> Spec {
     let layout = &state.layout;
     let mut args = ["console", "--output", "json"].map(str::to_owned).to_vec();
     args.extend(state.console_port.map(|port| format!("--port={port}")));
-    args.extend(
-        state
-            .name_server
-            .map(|server| format!("--name-server={server}")),
-    );
+    args.extend(state.name_server.map(|server| format!("--name-server={server}")));
     args.push(format!("--control={}", layout.control_addresses()));
     args.push(format!("--cert={}", layout.certificate("admin").display()));
     args.push(format!("--key={}", layout.key("admin").display()));

@@ -26,27 +26,15 @@ pub(super) fn text(state: &State) -> String {
         let _infallible = writeln!(out, "{name}={}", quoted(value));
     };
     put("MX_ADDR", &relays(&layout.relays, |relay| relay.mx));
-    put(
-        "SUBMISSION_ADDR",
-        &relays(&layout.relays, |relay| relay.submission),
-    );
-    put(
-        "SUBMISSIONS_ADDR",
-        &relays(&layout.relays, |relay| relay.submissions),
-    );
+    put("SUBMISSION_ADDR", &relays(&layout.relays, |relay| relay.submission));
+    put("SUBMISSIONS_ADDR", &relays(&layout.relays, |relay| relay.submissions));
     put("PICKUP_URL", &layout.pickup_url().unwrap_or_default());
     put("CONTROL_ADDRS", &layout.control_addresses());
-    put(
-        "ADMIN_CERT",
-        &layout.certificate("admin").display().to_string(),
-    );
+    put("ADMIN_CERT", &layout.certificate("admin").display().to_string());
     put("ADMIN_KEY", &layout.key("admin").display().to_string());
     put("CA_CERT", &layout.ca().display().to_string());
     put("SINK_ADDR", &state.sink.to_string());
-    put(
-        "SINK_DIR",
-        &state.sink_folder().join("messages").display().to_string(),
-    );
+    put("SINK_DIR", &state.sink_folder().join("messages").display().to_string());
     put("DESTINATION", &state.destination.to_string());
     put("SUBMITTER", policy::SUBMITTER);
     put("PASSWORD", policy::PASSWORD);
@@ -56,29 +44,17 @@ pub(super) fn text(state: &State) -> String {
     put("SEALANE", &layout.sealane().display().to_string());
     for name in state.names() {
         let variable = variable(&name);
-        let pid = state
-            .processes
-            .get(&name)
-            .map_or_else(String::new, |id| id.pid.to_string());
+        let pid = state.processes.get(&name).map_or_else(String::new, |id| id.pid.to_string());
         put(&format!("PID_{variable}"), &pid);
-        put(
-            &format!("DATA_{variable}"),
-            &state.data(&name).display().to_string(),
-        );
-        put(
-            &format!("LOG_{variable}"),
-            &layout.log(&name).display().to_string(),
-        );
+        put(&format!("DATA_{variable}"), &state.data(&name).display().to_string());
+        put(&format!("LOG_{variable}"), &layout.log(&name).display().to_string());
         if let Some(address) = layout.metrics(&name) {
             put(&format!("METRICS_{variable}"), &address.to_string());
         }
     }
     // The variables that the admin CLI reads.
     put("SEALANE_CONTROL", &layout.control_addresses());
-    put(
-        "SEALANE_CERT",
-        &layout.certificate("admin").display().to_string(),
-    );
+    put("SEALANE_CERT", &layout.certificate("admin").display().to_string());
     put("SEALANE_KEY", &layout.key("admin").display().to_string());
     put("SEALANE_CA", &layout.ca().display().to_string());
     out + COMMAND
@@ -90,21 +66,13 @@ fn variable(name: &str) -> String {
 }
 
 fn relays(relays: &[Relay], address: impl Fn(&Relay) -> SocketAddr) -> String {
-    relays
-        .iter()
-        .map(|relay| address(relay).to_string())
-        .collect::<Vec<_>>()
-        .join(",")
+    relays.iter().map(|relay| address(relay).to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// Quotes a value for the shell, if necessary.
 pub(super) fn quoted(value: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-:,@+".contains(c);
-    if value.chars().all(plain) {
-        value.to_owned()
-    } else {
-        format!("'{}'", value.replace('\'', "'\\''"))
-    }
+    if value.chars().all(plain) { value.to_owned() } else { format!("'{}'", value.replace('\'', "'\\''")) }
 }
 
 #[cfg(test)]

@@ -27,11 +27,7 @@ pub(super) fn command(dir: &Path, verb: &str, name: Option<&str>) -> String {
 
 /// Returns the command that starts a cluster with these options.
 pub(super) fn run_with(options: &str) -> String {
-    if started_by_make() {
-        format!("make run ARGS=\"{options}\"")
-    } else {
-        format!("{} run {options}", program())
-    }
+    if started_by_make() { format!("make run ARGS=\"{options}\"") } else { format!("{} run {options}", program()) }
 }
 
 fn started_by_make() -> bool {

@@ -19,9 +19,7 @@ pub(super) fn send(dir: &Path) -> Result<ExitCode> {
     let mut relays = state.layout.relays.iter();
     let relay = relays.find(|relay| state.processes.contains_key(&relay.name));
     let relay = relay.context("no relay node runs")?;
-    let reply = runtime()?
-        .block_on(submit(relay.submission))
-        .with_context(|| format!("sending to {}", relay.name))?;
+    let reply = runtime()?.block_on(submit(relay.submission)).with_context(|| format!("sending to {}", relay.name))?;
     println!("{} accepted a message for {RECIPIENT}: {reply}", relay.name);
     Ok(ExitCode::SUCCESS)
 }
@@ -32,8 +30,7 @@ async fn submit(server: SocketAddr) -> Result<Reply> {
     ensure!(login.code == 235, "the login was refused: {login}");
     let from = format!("{SUBMITTER}@{SERVED}");
     let to = [RECIPIENT.to_owned()];
-    let content =
-        format!("From: {from}\r\nTo: {RECIPIENT}\r\nSubject: hello\r\n\r\nHello from Sealane\r\n");
+    let content = format!("From: {from}\r\nTo: {RECIPIENT}\r\nSubject: hello\r\n\r\nHello from Sealane\r\n");
     let reply = client.transaction(&from, &to, content.as_bytes()).await?;
     client.quit().await;
     ensure!(reply.code == 250, "the message was refused: {reply}");

@@ -27,11 +27,7 @@ pub(super) fn run(dir: &Path, args: &RunArgs) -> Result<ExitCode> {
     if let Some(state) = folder.load()?
         && !state.processes.is_empty()
     {
-        eprintln!(
-            "A cluster runs already in {}:\n{}",
-            folder.path.display(),
-            banner::processes(&state)
-        );
+        eprintln!("A cluster runs already in {}:\n{}", folder.path.display(), banner::processes(&state));
         eprintln!(
             "Stop it with `{}`, or start another one beside it:\n  {}",
             hint::command(dir, "stop", None),
@@ -67,9 +63,7 @@ pub(super) fn run(dir: &Path, args: &RunArgs) -> Result<ExitCode> {
 fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
     let address = |base: u16, index: u16| -> Result<SocketAddr> {
         let port = u32::from(base) + u32::from(args.port_offset) + u32::from(index);
-        let port = u16::try_from(port)
-            .ok()
-            .with_context(|| format!("there is no port {port}"))?;
+        let port = u16::try_from(port).ok().with_context(|| format!("there is no port {port}"))?;
         Ok(SocketAddr::new(args.host, port))
     };
     let control_planes: Vec<ControlPlane> = (0..CONTROL_PLANES)
@@ -140,21 +134,12 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
 /// Fails if one of the cluster's ports is already in use.
 fn free_ports(state: &State) -> Result<()> {
     let layout = &state.layout;
-    let control = layout
-        .control_planes
-        .iter()
-        .flat_map(|node| [node.listen, node.metrics]);
-    let relays = layout
-        .relays
-        .iter()
-        .flat_map(|node| [node.mx, node.submission, node.submissions, node.metrics]);
+    let control = layout.control_planes.iter().flat_map(|node| [node.listen, node.metrics]);
+    let relays = layout.relays.iter().flat_map(|node| [node.mx, node.submission, node.submissions, node.metrics]);
     let relays = relays.chain(layout.relays.iter().filter_map(|node| node.https));
     let mut seen = Vec::new();
     for address in control.chain(relays).chain([state.sink]) {
-        ensure!(
-            !seen.contains(&address),
-            "{address} is planned twice: choose other ports"
-        );
+        ensure!(!seen.contains(&address), "{address} is planned twice: choose other ports");
         seen.push(address);
         if let Err(error) = TcpListener::bind(address) {
             bail!(
@@ -179,30 +164,17 @@ fn bring_up(
     }
     let runtime = runtime()?;
     let deadline = Instant::now() + START_TIMEOUT;
-    wait(
-        state,
-        children,
-        interrupt,
-        deadline,
-        "the control plane elects its leaders",
-        || {
-            settled(&state.layout)?;
-            in_place(&state.layout.admin_json(&["node", "list"])?)
-        },
-    )?;
-    state
-        .layout
-        .apply_policy(&policy::demo_with_api_key(state.destination, DELAYS))?;
+    wait(state, children, interrupt, deadline, "the control plane elects its leaders", || {
+        settled(&state.layout)?;
+        in_place(&state.layout.admin_json(&["node", "list"])?)
+    })?;
+    state.layout.apply_policy(&policy::demo_with_api_key(state.destination, DELAYS))?;
     for relay in &state.layout.relays {
         let what = format!("{} is ready", relay.name);
-        wait(state, children, interrupt, deadline, &what, || {
-            runtime.block_on(http_ok(relay.metrics, "/readyz"))
-        })?;
+        wait(state, children, interrupt, deadline, &what, || runtime.block_on(http_ok(relay.metrics, "/readyz")))?;
     }
     let what = "the console prints its link";
-    wait(state, children, interrupt, deadline, what, || {
-        console::link(state).map(drop)
-    })
+    wait(state, children, interrupt, deadline, what, || console::link(state).map(drop))
 }
 
 /// Polls until `probe` succeeds. Fails immediately if a process exits or the user presses Ctrl-C.
@@ -228,10 +200,9 @@ fn wait(
         match probe() {
             Ok(()) => return Ok(()),
             Err(error) if Instant::now() > deadline => {
-                return Err(error.context(format!(
-                    "waited until {what}; logs: {}",
-                    state.layout.root.join("log").display()
-                )));
+                return Err(
+                    error.context(format!("waited until {what}; logs: {}", state.layout.root.join("log").display()))
+                );
             }
             Err(_) => std::thread::sleep(Duration::from_millis(100)),
         }
@@ -256,17 +227,11 @@ pub(super) fn start_one(dir: &Path, name: &str) -> Result<ExitCode> {
         if let Some(status) = child.try_wait()? {
             state.forget_dead();
             folder.save(&state)?;
-            bail!(
-                "{name} ended with {status}; its log {}:\n{}",
-                state.layout.log(name).display(),
-                state.tail(name)
-            );
+            bail!("{name} ended with {status}; its log {}:\n{}", state.layout.log(name).display(), state.tail(name));
         }
         let ready = match state.layout.metrics(name) {
             Some(address) => runtime.block_on(http_ok(address, "/readyz")),
-            None if name == SINK => {
-                TcpListener::bind(state.sink).map_or(Ok(()), |_| bail!("not yet"))
-            }
+            None if name == SINK => TcpListener::bind(state.sink).map_or(Ok(()), |_| bail!("not yet")),
             None if name == console::NAME => console::link(&state).map(|link| println!("{link}")),
             None => Ok(()),
         };
@@ -275,11 +240,7 @@ pub(super) fn start_one(dir: &Path, name: &str) -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         if Instant::now() > deadline {
-            println!(
-                "{name} runs (pid {}), not ready yet: {}",
-                child.id(),
-                state.layout.log(name).display()
-            );
+            println!("{name} runs (pid {}), not ready yet: {}", child.id(), state.layout.log(name).display());
             return Ok(ExitCode::SUCCESS);
         }
         std::thread::sleep(Duration::from_millis(100));

@@ -51,12 +51,9 @@ impl RunFolder {
         } else if !path.join(STATE).exists() {
             bail!(no_cluster(path));
         }
-        let path = path
-            .canonicalize()
-            .with_context(|| format!("opening {}", path.display()))?;
+        let path = path.canonicalize().with_context(|| format!("opening {}", path.display()))?;
         let lock = File::create(path.join(LOCK))?;
-        lock.lock()
-            .with_context(|| format!("locking {}", path.display()))?;
+        lock.lock().with_context(|| format!("locking {}", path.display()))?;
         Ok(Self { path, _lock: lock })
     }
 
@@ -76,8 +73,8 @@ impl RunFolder {
             return Ok(None);
         }
         let text = fs::read(&file).with_context(|| format!("reading {}", file.display()))?;
-        let state = serde_json::from_slice(&text)
-            .with_context(|| format!("{} is damaged; remove it", file.display()))?;
+        let state =
+            serde_json::from_slice(&text).with_context(|| format!("{} is damaged; remove it", file.display()))?;
         Ok(Some(state))
     }
 
@@ -104,21 +101,13 @@ impl RunFolder {
         let names: Vec<String> = fs::read_dir(&self.path)?
             .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
             .collect::<Result<_>>()?;
-        let foreign = !names.iter().any(|name| name == STATE)
-            && names.iter().any(|name| !known.contains(&&**name));
+        let foreign = !names.iter().any(|name| name == STATE) && names.iter().any(|name| !known.contains(&&**name));
         if foreign {
-            bail!(
-                "{} is not a folder of an earlier run; give another with --dir",
-                self.path.display()
-            );
+            bail!("{} is not a folder of an earlier run; give another with --dir", self.path.display());
         }
         for name in names.iter().filter(|name| *name != LOCK && *name != STATE) {
             let path = self.path.join(name);
-            if path.is_dir() {
-                fs::remove_dir_all(&path)?
-            } else {
-                fs::remove_file(&path)?
-            }
+            if path.is_dir() { fs::remove_dir_all(&path)? } else { fs::remove_file(&path)? }
         }
         if self.path.join(STATE).exists() {
             fs::remove_file(self.path.join(STATE))?;
@@ -135,10 +124,7 @@ fn no_cluster(path: &Path) -> String {
 impl State {
     /// All process names, in starting order.
     pub(super) fn names(&self) -> Vec<String> {
-        std::iter::once(SINK.to_owned())
-            .chain(self.layout.names())
-            .chain([console::NAME.to_owned()])
-            .collect()
+        std::iter::once(SINK.to_owned()).chain(self.layout.names()).chain([console::NAME.to_owned()]).collect()
     }
 
     pub(super) fn sink_folder(&self) -> PathBuf {
@@ -147,11 +133,7 @@ impl State {
 
     /// Returns the data folder of a process.
     pub(super) fn data(&self, name: &str) -> PathBuf {
-        if name == SINK {
-            self.sink_folder()
-        } else {
-            self.layout.data(name)
-        }
+        if name == SINK { self.sink_folder() } else { self.layout.data(name) }
     }
 
     pub(super) fn spec(&self, name: &str) -> Result<Spec> {
@@ -159,18 +141,13 @@ impl State {
             return Ok(console::spec(self));
         }
         if name != SINK {
-            return self.layout.spec(name).with_context(|| {
-                format!("processes of this cluster: {}", self.names().join(", "))
-            });
+            return self
+                .layout
+                .spec(name)
+                .with_context(|| format!("processes of this cluster: {}", self.names().join(", ")));
         }
         let folder = self.sink_folder();
-        let args = [
-            "sink",
-            "--listen",
-            &self.sink.to_string(),
-            "--folder",
-            &folder.display().to_string(),
-        ];
+        let args = ["sink", "--listen", &self.sink.to_string(), "--folder", &folder.display().to_string()];
         Ok(Spec {
             namespace: None,
             environment: Vec::new(),
@@ -195,12 +172,8 @@ impl State {
 
     /// Removes the processes that have exited from the state, and returns their names.
     pub(super) fn forget_dead(&mut self) -> Vec<String> {
-        let dead: Vec<String> = self
-            .processes
-            .iter()
-            .filter(|(_, id)| !id.is_alive())
-            .map(|(name, _)| name.clone())
-            .collect();
+        let dead: Vec<String> =
+            self.processes.iter().filter(|(_, id)| !id.is_alive()).map(|(name, _)| name.clone()).collect();
         for name in &dead {
             self.processes.remove(name);
         }
@@ -215,9 +188,6 @@ impl State {
         let text = fs::read(self.layout.log(name)).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
         let lines: Vec<&str> = text.lines().collect();
-        lines
-            .get(lines.len().saturating_sub(10)..)
-            .unwrap_or_default()
-            .join("\n")
+        lines.get(lines.len().saturating_sub(10)..).unwrap_or_default().join("\n")
     }
 }

@@ -18,19 +18,12 @@ pub(super) fn kill(dir: &Path, name: &str) -> Result<ExitCode> {
     let folder = RunFolder::open(dir, false)?;
     let mut state = folder.state()?;
     state.spec(name)?;
-    let id = state
-        .processes
-        .remove(name)
-        .with_context(|| format!("{name} does not run"))?;
+    let id = state.processes.remove(name).with_context(|| format!("{name} does not run"))?;
     id.signal(Signal::SIGKILL);
     let gone = id.wait_gone(Duration::from_secs(10));
     folder.save(&state)?;
     anyhow::ensure!(gone, "{name} (pid {}) does not go away", id.pid);
-    println!(
-        "{name} (pid {}) was killed; `{}` starts it again",
-        id.pid,
-        hint::command(dir, "start", Some(name))
-    );
+    println!("{name} (pid {}) was killed; `{}` starts it again", id.pid, hint::command(dir, "start", Some(name)));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -42,10 +35,7 @@ pub(super) fn stop_one(dir: &Path, name: &str) -> Result<ExitCode> {
     anyhow::ensure!(state.processes.contains_key(name), "{name} does not run");
     end(&mut state, &[name.to_owned()]);
     folder.save(&state)?;
-    println!(
-        "{name} ended; `{}` starts it again",
-        hint::command(dir, "start", Some(name))
-    );
+    println!("{name} ended; `{}` starts it again", hint::command(dir, "start", Some(name)));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -57,32 +47,15 @@ pub(super) fn stop(dir: &Path) -> Result<ExitCode> {
     state.supervisor = None;
     let count = state.processes.len();
     all(&folder, &mut state, &mut Vec::new())?;
-    println!(
-        "stopped {count} processes; data, mail and logs stay in {}",
-        folder.path.display()
-    );
+    println!("stopped {count} processes; data, mail and logs stay in {}", folder.path.display());
     Ok(ExitCode::SUCCESS)
 }
 
 /// Stops all processes. Relay nodes go first, because they need the control plane to return their
 /// leases. The console and the sink go last.
-pub(super) fn all(
-    folder: &RunFolder,
-    state: &mut State,
-    children: &mut Vec<(String, Child)>,
-) -> Result<()> {
-    let relays: Vec<String> = state
-        .layout
-        .relays
-        .iter()
-        .map(|node| node.name.clone())
-        .collect();
-    let control: Vec<String> = state
-        .layout
-        .control_planes
-        .iter()
-        .map(|node| node.name.clone())
-        .collect();
+pub(super) fn all(folder: &RunFolder, state: &mut State, children: &mut Vec<(String, Child)>) -> Result<()> {
+    let relays: Vec<String> = state.layout.relays.iter().map(|node| node.name.clone()).collect();
+    let control: Vec<String> = state.layout.control_planes.iter().map(|node| node.name.clone()).collect();
     let last = vec![console::NAME.to_owned(), SINK.to_owned()];
     for group in [relays, control, last] {
         end(state, &group);
@@ -96,10 +69,7 @@ pub(super) fn all(
 }
 
 fn end(state: &mut State, names: &[String]) {
-    let ids: Vec<_> = names
-        .iter()
-        .filter_map(|name| state.processes.remove(name))
-        .collect();
+    let ids: Vec<_> = names.iter().filter_map(|name| state.processes.remove(name)).collect();
     // Also send SIGCONT, because a process suspended by SIGSTOP cannot shut down gracefully.
     for id in &ids {
         id.signal(Signal::SIGTERM);

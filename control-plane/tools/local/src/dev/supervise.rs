@@ -29,11 +29,7 @@ impl Interrupt {
         let runtime = runtime()?;
         let (mut int, mut term, mut hup) = {
             let _inside = runtime.enter();
-            (
-                signal(SignalKind::interrupt())?,
-                signal(SignalKind::terminate())?,
-                signal(SignalKind::hangup())?,
-            )
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?)
         };
         std::thread::spawn(move || {
             runtime.block_on(async move {
@@ -53,11 +49,7 @@ impl Interrupt {
 }
 
 /// Watches until Ctrl-C, or until another command stopped everything.
-pub(super) fn watch(
-    path: &Path,
-    mut children: Vec<(String, Child)>,
-    interrupt: &Interrupt,
-) -> Result<ExitCode> {
+pub(super) fn watch(path: &Path, mut children: Vec<(String, Child)>, interrupt: &Interrupt) -> Result<ExitCode> {
     let mut deliveries = Deliveries::open(path)?;
     let mut shown_link = console::link(&RunFolder::open(path, false)?.state()?).ok();
     loop {
@@ -81,10 +73,7 @@ pub(super) fn watch(
             state.supervisor = None;
             stop::all(&folder, &mut state, &mut children)?;
             deliveries.show();
-            println!(
-                "stopped; data, mail and logs stay in {} until the next run",
-                path.display()
-            );
+            println!("stopped; data, mail and logs stay in {} until the next run", path.display());
             return Ok(ExitCode::SUCCESS);
         }
     }
@@ -97,10 +86,7 @@ fn load(folder: &RunFolder, interrupt: &Interrupt) -> Result<Option<State>> {
     let Some(mut state) = recorded else {
         return Ok(None);
     };
-    if state
-        .supervisor
-        .is_none_or(|id| id.pid != std::process::id())
-    {
+    if state.supervisor.is_none_or(|id| id.pid != std::process::id()) {
         return Ok(None);
     }
     let dead = state.forget_dead();

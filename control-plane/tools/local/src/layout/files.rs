@@ -37,35 +37,22 @@ impl Layout {
         let key = self.volume_key(&node.name);
         if self.settings.encryption && !key.exists() {
             let keys = self.root.join("keys");
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(keys)?;
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(keys)?;
             fs::write(key, new_volume_key())?;
         }
-        Ok(fs::write(
-            self.config(&node.name),
-            self.control_plane_yaml(node),
-        )?)
+        Ok(fs::write(self.config(&node.name), self.control_plane_yaml(node))?)
     }
 
     fn encryption_yaml(&self, name: &str) -> String {
         if !self.settings.encryption {
             return String::new();
         }
-        format!(
-            "encryption:\n  keyFile: {}\n",
-            quoted(&self.volume_key(name))
-        )
+        format!("encryption:\n  keyFile: {}\n", quoted(&self.volume_key(name)))
     }
 
     fn write_pki(&self) -> Result<()> {
         let dir = self.root.join("pki");
-        tools::run(
-            Command::new(self.sealane())
-                .args(["pki", "init", "--cluster", &self.cluster, "--dir"])
-                .arg(&dir),
-        )?;
+        tools::run(Command::new(self.sealane()).args(["pki", "init", "--cluster", &self.cluster, "--dir"]).arg(&dir))?;
         for node in &self.control_planes {
             self.issue("control", &node.name)?;
         }
@@ -80,17 +67,7 @@ impl Layout {
             let smtp = format!("{}.{}.example", node.name, self.cluster);
             tools::run(
                 Command::new(self.sealane())
-                    .args([
-                        "pki",
-                        "issue",
-                        "--public",
-                        "--name",
-                        &name,
-                        "--dns",
-                        &smtp,
-                        "--dns",
-                        "localhost",
-                    ])
+                    .args(["pki", "issue", "--public", "--name", &name, "--dns", &smtp, "--dns", "localhost"])
                     .args(["--ip", "127.0.0.1", "--dir"])
                     .arg(&dir),
             )?;
@@ -105,9 +82,7 @@ impl Layout {
     pub fn issue(&self, role: &str, name: &str) -> Result<()> {
         let dir = self.root.join("pki");
         let mut command = Command::new(self.sealane());
-        command
-            .args(["pki", "issue", "--role", role, "--name", name, "--dir"])
-            .arg(&dir);
+        command.args(["pki", "issue", "--role", role, "--name", name, "--dir"]).arg(&dir);
         tools::run(&mut command).map(|_| ())
     }
 
@@ -121,10 +96,7 @@ impl Layout {
     }
 
     fn telemetry_yaml(&self) -> String {
-        let mut text = format!(
-            "telemetry:\n  logFormat: text\n  logFilter: {:?}\n",
-            self.settings.log_filter
-        );
+        let mut text = format!("telemetry:\n  logFormat: text\n  logFilter: {:?}\n", self.settings.log_filter);
         if let Some(endpoint) = &self.settings.otlp {
             let _infallible = writeln!(text, "  otlpEndpoint: {endpoint:?}");
         }
@@ -140,10 +112,7 @@ impl Layout {
             .filter(|other| other.name != node.name)
             .map(|other| format!("\"{}\"", other.reached_at()))
             .collect();
-        let bootstrap = self
-            .control_planes
-            .first()
-            .is_some_and(|first| first.name == node.name);
+        let bootstrap = self.control_planes.first().is_some_and(|first| first.name == node.name);
         format!(
             "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
              lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
@@ -151,15 +120,10 @@ impl Layout {
             raft = (self.settings.keep_entries)
                 .map(|entries| format!("raft: {{ keepEntries: {entries} }}\n"))
                 .unwrap_or_default(),
-            history = (self.settings.history.as_ref())
-                .map(|section| format!("history: {section}\n"))
-                .unwrap_or_default(),
+            history =
+                (self.settings.history.as_ref()).map(|section| format!("history: {section}\n")).unwrap_or_default(),
             encryption = self.encryption_yaml(&node.name),
-            more = self
-                .settings
-                .control_lines
-                .get(&node.name)
-                .map_or("", String::as_str),
+            more = self.settings.control_lines.get(&node.name).map_or("", String::as_str),
             name = node.name,
             listen = node.listen,
             advertise = node.reached_at(),
@@ -189,12 +153,8 @@ impl Layout {
             Some(_) => String::new(),
             None => format!("name: {}\n", node.name),
         };
-        let https = node
-            .https
-            .map(|address| format!("  https: \"{address}\"\n"));
-        let pickup = self
-            .pickup_url()
-            .map(|url| format!("pickup:\n  url: {url:?}\n"));
+        let https = node.https.map(|address| format!("  https: \"{address}\"\n"));
+        let pickup = self.pickup_url().map(|url| format!("pickup:\n  url: {url:?}\n"));
         format!(
             "{named}hostname: {name}.{cluster}.example\nlisteners:\n  mx: \"{mx}\"\n  submission: \"{submission}\"\n  \
              submissions: \"{submissions}\"\n{listeners}certificate:\n  certificate: {certificate}\n  key: {key}\n{identity}\
@@ -221,9 +181,7 @@ impl Layout {
                 .settings
                 .enqueue_timeout
                 .as_ref()
-                .map_or(String::new(), |limit| format!(
-                    "  enqueueTimeout: {limit}\n"
-                )),
+                .map_or(String::new(), |limit| format!("  enqueueTimeout: {limit}\n")),
             telemetry = self.telemetry_yaml(),
         )
     }

@@ -25,9 +25,7 @@ impl BlackHole {
     /// # Errors
     /// When the address is taken.
     pub async fn start(at: SocketAddr, to: SocketAddr) -> Result<Self> {
-        let listener = TcpListener::bind(at)
-            .await
-            .with_context(|| format!("black hole on {at}"))?;
+        let listener = TcpListener::bind(at).await.with_context(|| format!("black hole on {at}"))?;
         let address = listener.local_addr()?;
         let (open, state) = watch::channel(true);
         let held = Arc::new(AtomicUsize::new(0));
@@ -44,12 +42,7 @@ impl BlackHole {
                 }
             }
         });
-        Ok(Self {
-            address,
-            open,
-            held,
-            task,
-        })
+        Ok(Self { address, open, held, task })
     }
 
     #[must_use]
@@ -80,12 +73,7 @@ impl Drop for BlackHole {
     }
 }
 
-async fn pass(
-    mut stream: TcpStream,
-    to: SocketAddr,
-    mut state: watch::Receiver<bool>,
-    held: Arc<AtomicUsize>,
-) {
+async fn pass(mut stream: TcpStream, to: SocketAddr, mut state: watch::Receiver<bool>, held: Arc<AtomicUsize>) {
     if *state.borrow_and_update() {
         if let Ok(mut onward) = TcpStream::connect(to).await {
             let _broken = tokio::io::copy_bidirectional(&mut stream, &mut onward).await;

@@ -152,9 +152,7 @@ impl Script {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
@@ -172,9 +170,9 @@ impl State {
 
 /// Returns the action of the first matching rule, and decrements its `times`.
 fn first_match(rules: &mut [Rule], stage: Stage, line: &str) -> Option<Action> {
-    let rule = rules.iter_mut().find(|rule| {
-        rule.stage == stage && rule.times != Some(0) && line.contains(&rule.containing)
-    })?;
+    let rule = rules
+        .iter_mut()
+        .find(|rule| rule.stage == stage && rule.times != Some(0) && line.contains(&rule.containing))?;
     if let Some(left) = &mut rule.times {
         *left -= 1;
     }
@@ -186,12 +184,7 @@ mod tests {
     use super::*;
 
     fn rule(stage: Stage, containing: &str, act: Action) -> Rule {
-        Rule {
-            stage,
-            containing: containing.to_owned(),
-            act,
-            times: None,
-        }
+        Rule { stage, containing: containing.to_owned(), act, times: None }
     }
 
     #[test]
@@ -199,14 +192,8 @@ mod tests {
         let script = Script::default();
         script.add_standing(rule(Stage::Dot, "no-", Action::Reply("554".to_owned())));
         script.add(rule(Stage::Dot, "", Action::KeepAndDrop));
-        assert!(matches!(
-            script.take(Stage::Dot, "no-1"),
-            Some(Action::Reply(_))
-        ));
-        assert!(matches!(
-            script.take(Stage::Dot, "yes-1"),
-            Some(Action::KeepAndDrop)
-        ));
+        assert!(matches!(script.take(Stage::Dot, "no-1"), Some(Action::Reply(_))));
+        assert!(matches!(script.take(Stage::Dot, "yes-1"), Some(Action::KeepAndDrop)));
     }
 
     #[test]
@@ -214,15 +201,9 @@ mod tests {
         let script = Script::default();
         script.add_standing(rule(Stage::Rcpt, "no-", Action::Reply("550".to_owned())));
         script.add(rule(Stage::Rcpt, "", Action::Drop));
-        assert!(matches!(
-            script.take(Stage::Rcpt, "no-1"),
-            Some(Action::Drop)
-        ));
+        assert!(matches!(script.take(Stage::Rcpt, "no-1"), Some(Action::Drop)));
         assert_eq!(script.clear(), 1);
-        assert!(matches!(
-            script.take(Stage::Rcpt, "no-1"),
-            Some(Action::Reply(_))
-        ));
+        assert!(matches!(script.take(Stage::Rcpt, "no-1"), Some(Action::Reply(_))));
         assert_eq!(script.clear(), 0, "it stands");
         assert!(script.take(Stage::Rcpt, "yes-1").is_none());
     }
@@ -232,10 +213,7 @@ mod tests {
         let script = Script::default();
         script.add_standing(rule(Stage::Dot, "", Action::Greylist("451".to_owned())));
         for line in ["a", "b"] {
-            assert!(matches!(
-                script.take(Stage::Dot, line),
-                Some(Action::Reply(_))
-            ));
+            assert!(matches!(script.take(Stage::Dot, line), Some(Action::Reply(_))));
             assert!(script.take(Stage::Dot, line).is_none());
         }
     }

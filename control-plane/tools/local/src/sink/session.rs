@@ -33,19 +33,12 @@ impl std::fmt::Debug for SinkTls {
 
 impl SinkTls {
     pub(super) fn new(name: &str) -> Result<Self> {
-        Ok(Self(TlsAcceptor::from(crate::tls::self_signed_server(
-            name,
-        )?)))
+        Ok(Self(TlsAcceptor::from(crate::tls::self_signed_server(name)?)))
     }
 }
 
 /// Serves one connection to its end.
-pub(super) async fn run(
-    stream: TcpStream,
-    peer: SocketAddr,
-    shared: &Arc<Shared>,
-    connection: usize,
-) -> Result<()> {
+pub(super) async fn run(stream: TcpStream, peer: SocketAddr, shared: &Arc<Shared>, connection: usize) -> Result<()> {
     stream.set_nodelay(true)?;
     let mut clear = Session::new(BufReader::new(stream), peer, shared, None, connection);
     clear.greet().await?;
@@ -61,28 +54,16 @@ pub(super) async fn run(
     }
     let mut stream = reader.into_inner();
     let injection = shared.script.injection().unwrap_or_default();
-    stream
-        .write_all(format!("220 2.0.0 go ahead\r\n{injection}").as_bytes())
-        .await?;
+    stream.write_all(format!("220 2.0.0 go ahead\r\n{injection}").as_bytes()).await?;
     let stream = timeout(IDLE, shared.tls.0.accept(stream)).await??;
     let facts = {
         let (_, tls) = stream.get_ref();
         TlsInfo {
-            version: tls
-                .protocol_version()
-                .map_or_else(String::new, |version| format!("{version:?}")),
-            cipher: tls
-                .negotiated_cipher_suite()
-                .map_or_else(String::new, |suite| format!("{:?}", suite.suite())),
+            version: tls.protocol_version().map_or_else(String::new, |version| format!("{version:?}")),
+            cipher: tls.negotiated_cipher_suite().map_or_else(String::new, |suite| format!("{:?}", suite.suite())),
         }
     };
-    let mut secret = Session::new(
-        BufReader::new(stream),
-        peer,
-        shared,
-        Some(facts),
-        connection,
-    );
+    let mut secret = Session::new(BufReader::new(stream), peer, shared, Some(facts), connection);
     let end = secret.converse().await;
     let _closed = secret.stream.get_mut().shutdown().await;
     end.map(|_| ())
@@ -201,24 +182,15 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
         if count == 0 {
             return Ok(None);
         }
-        Ok(Some(
-            String::from_utf8_lossy(&line)
-                .trim_end_matches(['\r', '\n'])
-                .to_owned(),
-        ))
+        Ok(Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned()))
     }
 
     async fn converse(&mut self) -> Result<End> {
         while let Some(line) = self.line().await? {
-            let verb = line
-                .split([' ', ':'])
-                .next()
-                .unwrap_or_default()
-                .to_ascii_uppercase();
+            let verb = line.split([' ', ':']).next().unwrap_or_default().to_ascii_uppercase();
             if self.tls.is_none() && matches!(verb.as_str(), "MAIL" | "RCPT" | "DATA" | "AUTH") {
                 Counts::add(&self.shared.counts.clear_commands);
-                self.reply("530 5.7.0 Must issue a STARTTLS command first")
-                    .await?;
+                self.reply("530 5.7.0 Must issue a STARTTLS command first").await?;
                 continue;
             }
             match verb.as_str() {
@@ -259,11 +231,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
     async fn ehlo(&mut self, line: &str) -> Result<()> {
         self.helo = line.get(4..).unwrap_or_default().trim().to_owned();
         self.reset();
-        let starttls = if self.tls.is_none() && self.shared.script.offers_starttls() {
-            "250-STARTTLS\r\n"
-        } else {
-            ""
-        };
+        let starttls = if self.tls.is_none() && self.shared.script.offers_starttls() { "250-STARTTLS\r\n" } else { "" };
         let keywords = match self.tls {
             Some(_) => self.shared.script.keywords(),
             None => Vec::new(),
@@ -399,9 +367,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
         })
         .await??;
         Counts::add(&self.shared.counts.messages);
-        Ok(file
-            .file_stem()
-            .map_or_else(String::new, |stem| stem.to_string_lossy().into_owned()))
+        Ok(file.file_stem().map_or_else(String::new, |stem| stem.to_string_lossy().into_owned()))
     }
 
     /// Reads the content up to CRLF.CRLF. The flag is true if it had a bare CR or LF.
@@ -421,11 +387,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
             }
             let content = line.strip_suffix(b"\r\n");
             bare |= content.is_none() || content.is_some_and(|text| text.contains(&b'\r'));
-            let unstuffed = if at_line_start {
-                line.strip_prefix(b".").unwrap_or(&line)
-            } else {
-                &line
-            };
+            let unstuffed = if at_line_start { line.strip_prefix(b".").unwrap_or(&line) } else { &line };
             bytes.extend_from_slice(unstuffed);
             at_line_start = content.is_some();
         }
@@ -436,8 +398,5 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
 fn path(line: &str) -> Option<(String, Vec<String>)> {
     let (_, rest) = line.split_once('<')?;
     let (path, parameters) = rest.rsplit_once('>')?;
-    Some((
-        path.to_owned(),
-        parameters.split_whitespace().map(str::to_owned).collect(),
-    ))
+    Some((path.to_owned(), parameters.split_whitespace().map(str::to_owned).collect()))
 }

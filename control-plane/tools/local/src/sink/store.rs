@@ -97,10 +97,7 @@ impl Store {
             std::process::id(),
             self.next.fetch_add(1, Ordering::SeqCst)
         );
-        fs::write(
-            self.envelopes.join(format!("{stem}.json")),
-            serde_json::to_vec(envelope)?,
-        )?;
+        fs::write(self.envelopes.join(format!("{stem}.json")), serde_json::to_vec(envelope)?)?;
         let draft = self.incoming.join(&stem);
         let mut file = File::create(&draft)?;
         file.write_all(bytes)?;
@@ -125,9 +122,8 @@ impl Store {
     /// # Errors
     /// When the folder cannot be read.
     pub fn files(&self) -> Result<Vec<PathBuf>> {
-        let mut names: Vec<PathBuf> = fs::read_dir(&self.messages)?
-            .map(|entry| Ok(entry?.path()))
-            .collect::<Result<_>>()?;
+        let mut names: Vec<PathBuf> =
+            fs::read_dir(&self.messages)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
         names.sort();
         Ok(names)
     }
@@ -161,17 +157,12 @@ impl Store {
     pub fn received(&self, file: PathBuf) -> Result<Received> {
         let path = self.envelope(&file)?;
         let text = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
-        Ok(Received {
-            envelope: serde_json::from_slice(&text)?,
-            file,
-        })
+        Ok(Received { envelope: serde_json::from_slice(&text)?, file })
     }
 }
 
 /// Milliseconds since the epoch.
 pub fn now_ms() -> u64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -29,10 +29,7 @@ impl Traffic {
     /// Records a new connection and returns its index.
     pub(super) fn opened(&self) -> usize {
         let mut state = self.lock();
-        state.connections.push(Connection {
-            opened: Instant::now(),
-            open: true,
-        });
+        state.connections.push(Connection { opened: Instant::now(), open: true });
         state.open += 1;
         state.peak = state.peak.max(state.open);
         state.connections.len() - 1
@@ -67,11 +64,7 @@ impl Traffic {
     /// When each connection was accepted.
     #[must_use]
     pub fn connections(&self) -> Vec<Instant> {
-        self.lock()
-            .connections
-            .iter()
-            .map(|one| one.opened)
-            .collect()
+        self.lock().connections.iter().map(|one| one.opened).collect()
     }
 
     /// When each message began.
@@ -81,9 +74,7 @@ impl Traffic {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 

@@ -12,15 +12,8 @@ const MAX_SCANNED_BYTES: usize = 8 << 20;
 const MALFORMED: &str = "has a malformed ${…} expression";
 
 /// Expands `text`. `lookup` returns the unexpanded value of a parameter.
-pub(super) fn expand<'a>(
-    text: &str,
-    lookup: &dyn Fn(&str) -> &'a str,
-) -> Result<String, &'static str> {
-    let mut expansion = Expansion {
-        lookup,
-        references: 0,
-        scanned: 0,
-    };
+pub(super) fn expand<'a>(text: &str, lookup: &dyn Fn(&str) -> &'a str) -> Result<String, &'static str> {
+    let mut expansion = Expansion { lookup, references: 0, scanned: 0 };
     expansion.text(text, 0)
 }
 
@@ -34,8 +27,7 @@ impl Expansion<'_, '_> {
     fn text(&mut self, mut text: &str, depth: usize) -> Result<String, &'static str> {
         self.scanned += text.len();
         self.references += 1;
-        if depth > MAX_DEPTH || self.references > MAX_REFERENCES || self.scanned > MAX_SCANNED_BYTES
-        {
+        if depth > MAX_DEPTH || self.references > MAX_REFERENCES || self.scanned > MAX_SCANNED_BYTES {
             return Err("refers to itself, or expands to too much text");
         }
         let mut result = String::new();
@@ -106,10 +98,7 @@ fn branches(text: &str) -> Option<(&str, &str)> {
         Some((then, rest)) if rest.trim_ascii().is_empty() => Some((then, "")),
         Some((then, rest)) => {
             let otherwise = rest.trim_ascii_start().strip_prefix(':')?;
-            Some((
-                then,
-                braced(otherwise).map_or(otherwise, |(inner, _)| inner),
-            ))
+            Some((then, braced(otherwise).map_or(otherwise, |(inner, _)| inner)))
         }
     }
 }

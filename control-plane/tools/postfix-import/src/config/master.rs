@@ -1,8 +1,5 @@
 //! The services of `master.cf` (master(5)).
-use super::{
-    Settings, assignment, define, logical_lines, syntax::split_outside_braces, syntax_error,
-    unbraced,
-};
+use super::{Settings, assignment, define, logical_lines, syntax::split_outside_braces, syntax_error, unbraced};
 use crate::{
     ImportError,
     report::{Origin, Report},
@@ -87,8 +84,7 @@ fn overrides(arguments: &[&str], service: &Origin, report: &Report) -> Settings 
 /// Returns the services to assume if `master.cf` cannot be read.
 pub(super) fn assumed(why: &str, report: &Report) -> Vec<Service> {
     let origin = Origin::new("master.cf", 0, "services");
-    let note =
-        format!("{why}. The standard services were assumed: add the file, and import again.");
+    let note = format!("{why}. The standard services were assumed: add the file, and import again.");
     report.not_possible(&origin, &note);
     let service = |(name, kind, command): (&str, &str, &str)| Service {
         origin: origin.clone(),

@@ -17,11 +17,7 @@ pub(crate) struct Element {
 
 /// Returns the elements of the list `value` in order, with files and tables replaced by theirs.
 pub(crate) fn elements(postfix: &Postfix<'_>, origin: &Origin, value: &str) -> Vec<Element> {
-    let mut list = List {
-        postfix,
-        elements: Vec::new(),
-        files: 0,
-    };
+    let mut list = List { postfix, elements: Vec::new(), files: 0 };
     list.add(origin, value, false);
     list.elements
 }
@@ -52,8 +48,7 @@ impl List<'_> {
             } else if name.contains(':') && !name.starts_with('[') {
                 let tables = Tables::open(self.postfix, origin, &[name]);
                 let entries = tables.entries();
-                let keys =
-                    entries.map(|entry| element(&entry.origin, Some(entry.key.clone()), true));
+                let keys = entries.map(|entry| element(&entry.origin, Some(entry.key.clone()), true));
                 self.elements.extend(keys);
                 if !tables.is_complete() {
                     self.elements.push(element(origin, None, true));
@@ -68,9 +63,7 @@ impl List<'_> {
     fn add_file(&mut self, list: &Origin, path: &str, is_negated: bool) -> Result<(), String> {
         self.files += 1;
         if self.files > MAX_FILES {
-            return Err(format!(
-                "{path}: the list names more than {MAX_FILES} files"
-            ));
+            return Err(format!("{path}: the list names more than {MAX_FILES} files"));
         }
         for (number, line) in (1..).zip(self.postfix.text(path)?.lines()) {
             if let Some(first) = words(line).first().filter(|w| !w.starts_with('#')) {
@@ -78,10 +71,7 @@ impl List<'_> {
                 let report = &self.postfix.report;
                 report.expect(&origin);
                 report.uses(&origin, "table file");
-                report
-                    .features(list)
-                    .iter()
-                    .for_each(|f| report.uses(&origin, f));
+                report.features(list).iter().for_each(|f| report.uses(&origin, f));
                 self.add(&origin, line, is_negated);
             }
         }

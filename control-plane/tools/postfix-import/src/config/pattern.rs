@@ -40,12 +40,8 @@ impl<'a> Written<'a> {
             ends
         })?;
         let (flags, rest) = rest.split_at(rest.find([' ', '\t']).unwrap_or(rest.len()));
-        let written = Self {
-            text: line.get(..line.len() - rest.len())?,
-            expression,
-            flags,
-            is_negated: negations % 2 == 1,
-        };
+        let written =
+            Self { text: line.get(..line.len() - rest.len())?, expression, flags, is_negated: negations % 2 == 1 };
         Some((written, rest.trim_ascii()))
     }
 
@@ -59,10 +55,7 @@ impl<'a> Written<'a> {
             .size_limit(MAX_COMPILED_BYTES)
             .build();
         let why = "The pattern is too large, or needs look-around or back-references.";
-        Ok(Test {
-            regex: regex.map_err(|_| why)?,
-            is_negated: self.is_negated,
-        })
+        Ok(Test { regex: regex.map_err(|_| why)?, is_negated: self.is_negated })
     }
 }
 
@@ -81,9 +74,7 @@ fn convert(expression: &str, dialect: Dialect) -> Result<String, &'static str> {
                 (Some('d'), Dialect::Pcre) => out += "[0-9]",
                 (Some(c @ ('<' | '>')), Dialect::Pcre) => out.push(c),
                 (Some(c), Dialect::Posix) if c.is_alphabetic() && !"sSbB".contains(c) => {
-                    return Err(
-                        r"A regexp: table has no escapes such as \d, which only pcre: has.",
-                    );
+                    return Err(r"A regexp: table has no escapes such as \d, which only pcre: has.");
                 }
                 (escaped, _) => out.extend(std::iter::once('\\').chain(escaped)),
             },

@@ -1,7 +1,5 @@
 //! The parameters as one service sees them: its overrides, then `main.cf`, then the defaults.
-use super::{
-    Postfix, Service, Setting, Tables, defaults::default, expansion::expand, syntax_error, words,
-};
+use super::{Postfix, Service, Setting, Tables, defaults::default, expansion::expand, syntax_error, words};
 use crate::report::{Origin, Report};
 
 #[derive(Clone, Copy)]
@@ -20,11 +18,7 @@ pub(crate) struct Parameter {
 
 impl<'a> Scope<'a> {
     pub(super) fn new(postfix: &'a Postfix<'a>, service: Option<&'a Service>) -> Self {
-        Self {
-            postfix,
-            report: &postfix.report,
-            service,
-        }
+        Self { postfix, report: &postfix.report, service }
     }
 
     /// Returns the scope of a service in the same configuration.
@@ -34,8 +28,7 @@ impl<'a> Scope<'a> {
 
     pub(crate) fn is_chrooted(self) -> bool {
         let default = || self.get("compatibility_level").value == "0";
-        self.service
-            .is_some_and(|service| service.is_chrooted.unwrap_or_else(default))
+        self.service.is_some_and(|service| service.is_chrooted.unwrap_or_else(default))
     }
 
     fn setting(self, name: &str) -> Option<&'a Setting> {

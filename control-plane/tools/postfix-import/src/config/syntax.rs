@@ -64,8 +64,5 @@ pub(super) fn enclosed(text: &str, open: char, close: char) -> Option<(&str, &st
 pub(crate) fn endpoint(text: &str) -> (&str, Vec<(&str, &str)>) {
     let mut words = words(unbraced(text)).into_iter();
     let address = words.next().unwrap_or_default();
-    (
-        address,
-        words.map(unbraced).filter_map(assignment).collect(),
-    )
+    (address, words.map(unbraced).filter_map(assignment).collect())
 }

@@ -56,10 +56,7 @@ impl Tables {
         for feature in postfix.report.features(origin) {
             for table in &tables.0 {
                 if table.inherited.borrow_mut().insert(feature.clone()) {
-                    table
-                        .entries
-                        .iter()
-                        .for_each(|entry| postfix.report.uses(&entry.origin, &feature));
+                    table.entries.iter().for_each(|entry| postfix.report.uses(&entry.origin, &feature));
                 }
             }
         }
@@ -100,12 +97,10 @@ impl Tables {
     /// Looks up a key as `postmap -q` does.
     pub(crate) fn find(&self, key: &str) -> Option<&Entry> {
         let folded = key.to_lowercase();
-        self.0
-            .iter()
-            .find_map(|table| match table.index.is_empty() {
-                true => table.entries.iter().find(|entry| entry.key.matches(key)),
-                false => table.entries.get(*table.index.get(&folded)?),
-            })
+        self.0.iter().find_map(|table| match table.index.is_empty() {
+            true => table.entries.iter().find(|entry| entry.key.matches(key)),
+            false => table.entries.get(*table.index.get(&folded)?),
+        })
     }
 
     /// Like [`Self::find`], but skips patterns, as Postfix does for parts of an address.
@@ -120,8 +115,9 @@ impl Key {
         match self {
             Self::Exact(key) => key.eq_ignore_ascii_case(text),
             Self::Pattern(tests) => tests.iter().all(|t| t.regex.is_match(text) != t.is_negated),
-            Self::Networks(all) => networks::parse(text)
-                .is_some_and(|address| all.iter().any(|n| n.contains(address.base()))),
+            Self::Networks(all) => {
+                networks::parse(text).is_some_and(|address| all.iter().any(|n| n.contains(address.base())))
+            }
         }
     }
 }
@@ -143,12 +139,9 @@ fn read(postfix: &Postfix<'_>, origin: &Origin, name: &str) -> Result<Table, Str
     let lines = || -> Result<Vec<(usize, String)>, String> {
         if is_inline {
             let rules = words(unbraced(argument)).into_iter();
-            return Ok(rules
-                .map(|r| (origin.line, unbraced(r).to_owned()))
-                .collect());
+            return Ok(rules.map(|r| (origin.line, unbraced(r).to_owned())).collect());
         }
-        let unreadable =
-            |why| format!("{why}. Provide the source of this table, and import again.");
+        let unreadable = |why| format!("{why}. Provide the source of this table, and import again.");
         Ok(logical_lines(&postfix.text(argument).map_err(unreadable)?))
     };
     let place = |line: usize, key: &str| {

@@ -30,11 +30,7 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(report: &'a Report, place: &'a dyn Fn(usize, &str) -> Origin) -> Self {
-        Self {
-            report,
-            place,
-            table: Table::default(),
-        }
+        Self { report, place, table: Table::default() }
     }
 
     fn add(&mut self, origin: Origin, key: Key, value: &str) {
@@ -47,8 +43,7 @@ impl<'a> Reader<'a> {
     fn malformed(&self, line: usize) {
         let note = "The line lacks a key or a value, so Postfix ignores it too. Separate them \
                     with plain spaces, or remove the line.";
-        self.report
-            .not_possible(&(self.place)(line, "(malformed)"), note);
+        self.report.not_possible(&(self.place)(line, "(malformed)"), note);
     }
 
     pub(super) fn constant(&mut self, origin: Origin, value: &str) {
@@ -68,9 +63,7 @@ impl<'a> Reader<'a> {
                 self.report.not_needed(&origin, note);
                 continue;
             }
-            self.table
-                .index
-                .insert(key.clone(), self.table.entries.len());
+            self.table.index.insert(key.clone(), self.table.entries.len());
             self.add(origin, Key::Exact(key), value);
         }
     }
@@ -96,9 +89,7 @@ impl<'a> Reader<'a> {
         // Postfix skips a rule without a result.
         let (lines, bare): (Vec<_>, Vec<_>) = lines.iter().cloned().partition(|(_, text)| {
             let text = text.trim_ascii();
-            text.contains([' ', '\t'])
-                || strip_keyword(text, "if").is_some()
-                || strip_keyword(text, "endif").is_some()
+            text.contains([' ', '\t']) || strip_keyword(text, "if").is_some() || strip_keyword(text, "endif").is_some()
         });
         bare.iter().for_each(|(line, _)| self.malformed(*line));
         self.ordered(

@@ -12,10 +12,7 @@ const DIFFERENCES: &[(&[&str], &str)] = &[
         "Postfix also rewrites the mail of unauthenticated clients, looks up each header address \
          separately, and uses the new sender in later tables.",
     ),
-    (
-        &[" recipient_canonical_maps", " canonical_maps"],
-        "Recipients in the header are not rewritten.",
-    ),
+    (&[" recipient_canonical_maps", " canonical_maps"], "Recipients in the header are not rewritten."),
     (
         &[" masquerade_domains"],
         "The rules go by the envelope sender of a submission, and change it and From. Postfix also \
@@ -31,60 +28,26 @@ const DIFFERENCES: &[(&[&str], &str)] = &[
         "An alias does not pass the extension on, and a rule for user@ covers user+x@ only in \
          your own domains.",
     ),
+    (&[" mailbox_transport"], "Sealane adds no Delivered-To field, and reads no .forward files."),
+    (&["_data_restrictions"], "The rules refuse each recipient, and not the message."),
+    (&["_rate_limit", " anvil_rate_time_unit"], "The allowance refills gradually, and users who log in have no limit."),
+    (&["_concurrency_limit", "_rate_delay"], "Postfix counts for each next hop."),
     (
-        &[" mailbox_transport"],
-        "Sealane adds no Delivered-To field, and reads no .forward files.",
-    ),
-    (
-        &["_data_restrictions"],
-        "The rules refuse each recipient, and not the message.",
-    ),
-    (
-        &["_rate_limit", " anvil_rate_time_unit"],
-        "The allowance refills gradually, and users who log in have no limit.",
-    ),
-    (
-        &["_concurrency_limit", "_rate_delay"],
-        "Postfix counts for each next hop.",
-    ),
-    (
-        &[
-            "_backoff_time",
-            " maximal_queue_lifetime",
-            " delay_warning_time",
-        ],
+        &["_backoff_time", " maximal_queue_lifetime", " delay_warning_time"],
         "Attempts fall at other times, and TLS failures have their own tlsLifetime and \
          tlsDelayNotice.",
     ),
-    (
-        &[" smtpd_client_connection_count_limit"],
-        "Only loopback is exempt, not all of mynetworks.",
-    ),
-    (
-        &[" smtpd_hard_error_limit"],
-        "It counts invalid commands, whereas Postfix counts all refusals.",
-    ),
+    (&[" smtpd_client_connection_count_limit"], "Only loopback is exempt, not all of mynetworks."),
+    (&[" smtpd_hard_error_limit"], "It counts invalid commands, whereas Postfix counts all refusals."),
     (
         &[" inet_protocols"],
         "Mail for a domain whose hosts have only addresses of the other family is deferred, \
          whereas Postfix bounces it at once.",
     ),
-    (
-        &[" smtp_tls_CAfile"],
-        "Mozilla's CAs are trusted too, unless a Destination has tls.rootsPem.",
-    ),
-    (
-        &["service postscreen"],
-        "The tests of postscreen are not made.",
-    ),
-    (
-        &[" defer_unauth_destination"],
-        "Other clients get a permanent refusal, and not 454.",
-    ),
-    (
-        &[" defer_if_permit", " DEFER_IF_PERMIT"],
-        "It also defers the mail that a later restriction would reject.",
-    ),
+    (&[" smtp_tls_CAfile"], "Mozilla's CAs are trusted too, unless a Destination has tls.rootsPem."),
+    (&["service postscreen"], "The tests of postscreen are not made."),
+    (&[" defer_unauth_destination"], "Other clients get a permanent refusal, and not 454."),
+    (&[" defer_if_permit", " DEFER_IF_PERMIT"], "It also defers the mail that a later restriction would reject."),
     (&[" WARN", " INFO"], "Nothing is logged."),
     (
         &[" reject_unverified_recipient"],
@@ -101,9 +64,7 @@ pub(super) fn are_translatable(features: &[String]) -> bool {
 
 pub(super) fn differences(features: &[String]) -> impl Iterator<Item = &'static str> {
     let applies = |end: &&str| features.iter().any(|feature| feature.ends_with(end));
-    let rows = DIFFERENCES
-        .iter()
-        .filter(move |(ends, _)| ends.iter().any(applies));
+    let rows = DIFFERENCES.iter().filter(move |(ends, _)| ends.iter().any(applies));
     rows.map(|(_, note)| *note)
 }
 

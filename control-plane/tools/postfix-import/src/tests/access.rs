@@ -3,10 +3,7 @@ use super::*;
 
 #[test]
 fn exclusions_from_mynetworks_are_cut_out() {
-    let imported = imported(
-        "mynetworks = !10.0.0.8/29 10.0.0.0/24 !10.0.0.5 [2001:db8::]/64\n",
-        &[],
-    );
+    let imported = imported("mynetworks = !10.0.0.8/29 10.0.0.0/24 !10.0.0.5 [2001:db8::]/64\n", &[]);
     for (client, relays) in [
         ("10.0.0.5", true),
         ("10.0.0.8", false),
@@ -21,13 +18,9 @@ fn exclusions_from_mynetworks_are_cut_out() {
 
 #[test]
 fn mynetworks_relays_only_where_postfix_certainly_lets_it() {
-    let files = [
-        ("senders", "clinic.example REJECT\n"),
-        ("held", "clinic.example HOLD\n"),
-    ];
+    let files = [("senders", "clinic.example REJECT\n"), ("held", "clinic.example HOLD\n")];
     assert!(imported("", &files).relays_for(INSIDE));
-    let after =
-        "smtpd_recipient_restrictions = permit_mynetworks check_policy_service unix:private/p";
+    let after = "smtpd_recipient_restrictions = permit_mynetworks check_policy_service unix:private/p";
     assert!(imported(after, &files).relays_for(INSIDE));
     for main in [
         "smtpd_relay_restrictions = permit_sasl_authenticated, reject_unauth_destination",
@@ -66,17 +59,9 @@ fn mynetworks_relays_only_where_postfix_certainly_lets_it() {
 
 #[test]
 fn a_submitter_in_doubt_is_printed_as_a_comment() {
-    let imported = imported(
-        "smtpd_helo_restrictions = check_policy_service inet:192.0.2.1:1",
-        &[],
-    );
+    let imported = imported("smtpd_helo_restrictions = check_policy_service inet:192.0.2.1:1", &[]);
     imported.assert_has("# kind: Submitter\n# name: mynetworks\n");
-    assert!(
-        imported
-            .finding("mynetworks")
-            .note
-            .contains("check_policy_service")
-    );
+    assert!(imported.finding("mynetworks").note.contains("check_policy_service"));
 }
 
 #[test]
@@ -111,10 +96,7 @@ fn ok_ends_only_its_own_list_and_dunno_only_its_own_table() {
          smtpd_sender_restrictions = hash:/etc/postfix/first, hash:/etc/postfix/second\n",
         &[
             ("clients", "192.0.2.1 OK\n192.0.2.0/24 REJECT\n"),
-            (
-                "first",
-                "a.example REJECT\nok@a.example OK\nnext@a.example DUNNO\nfree@a.example DUNNO\n",
-            ),
+            ("first", "a.example REJECT\nok@a.example OK\nnext@a.example DUNNO\nfree@a.example DUNNO\n"),
             ("second", "ok@a.example REJECT\nnext@a.example REJECT\n"),
         ],
     );
@@ -126,11 +108,7 @@ fn ok_ends_only_its_own_list_and_dunno_only_its_own_table() {
         (OUTSIDE, "next@a.example", false),
         (OUTSIDE, "free@a.example", true),
     ] {
-        assert_eq!(
-            imported.accepts(client, from, "ann@clinic.example"),
-            accepted,
-            "{client} {from}"
-        );
+        assert_eq!(imported.accepts(client, from, "ann@clinic.example"), accepted, "{client} {from}");
     }
 }
 
@@ -138,15 +116,9 @@ fn ok_ends_only_its_own_list_and_dunno_only_its_own_table() {
 fn each_port_has_its_own_restrictions() {
     let submission = "submission inet n - n - - smtpd\n  -o smtpd_sasl_auth_enable=yes\n";
     let closed = "  -o { smtpd_relay_restrictions = permit_sasl_authenticated, reject }\n";
-    for (options, listeners) in [
-        ("", "listener: [mx, submission]\n"),
-        (closed, "listener: [mx]\n"),
-    ] {
+    for (options, listeners) in [("", "listener: [mx, submission]\n"), (closed, "listener: [mx]\n")] {
         let master = format!("{MASTER}{submission}{options}");
-        let imported = imported(
-            "smtpd_sender_login_maps = inline:{ @clinic.example=ann }",
-            &[("master.cf", &master)],
-        );
+        let imported = imported("smtpd_sender_login_maps = inline:{ @clinic.example=ann }", &[("master.cf", &master)]);
         imported.assert_has(listeners);
         imported.assert_has("# name: ann\n# password: \"\"\n# senders: [\"@clinic.example\"]\n");
     }
@@ -159,17 +131,14 @@ fn dns_lists_and_rates_become_rules() {
          reject_rbl_client bl.example=127.0.0.[2..3;9] warn_if_reject reject_rbl_client other.example",
         &[],
     );
-    imported
-        .assert_has(r#"{ zone: bl.example, answers: ["127.0.0.2", "127.0.0.3", "127.0.0.9"] }"#);
+    imported.assert_has(r#"{ zone: bl.example, answers: ["127.0.0.2", "127.0.0.3", "127.0.0.9"] }"#);
     imported.assert_has(r#"rate: "30/60s", per: client"#);
     assert!(!imported.result.policy.contains("other.example"));
 }
 
 #[test]
 fn a_long_table_becomes_few_rules() {
-    let table: String = (0..25_000)
-        .map(|n| format!("u{n}@spam.example REJECT\n"))
-        .collect();
+    let table: String = (0..25_000).map(|n| format!("u{n}@spam.example REJECT\n")).collect();
     let main = format!("{BASE}smtpd_sender_restrictions = permit_mynetworks hash:/etc/postfix/t");
     let files = [("main.cf", main.as_bytes()), ("t", table.as_bytes())];
     let policy = import_files(&files, Passwords::Omit).unwrap().policy;
@@ -179,10 +148,8 @@ fn a_long_table_becomes_few_rules() {
 
 #[test]
 fn a_refused_client_is_cut_out_of_its_submitter() {
-    let imported = imported(
-        "smtpd_client_restrictions = cidr:/etc/postfix/c",
-        &[("c", "10.0.0.9 OK\n10.0.0.8/29 REJECT\n")],
-    );
+    let imported =
+        imported("smtpd_client_restrictions = cidr:/etc/postfix/c", &[("c", "10.0.0.9 OK\n10.0.0.8/29 REJECT\n")]);
     assert!(!imported.accepts("10.0.0.8", "a@b.example", "postmaster@far.example"));
     assert!(imported.relays_for("10.0.0.9") && imported.relays_for(INSIDE));
 }
@@ -226,10 +193,7 @@ fn a_large_table_with_many_changes_of_result_is_translated() {
         format!("20.{}.{}.0/24 {result}\n", n / 256, n % 256)
     });
     let senders = "spam.example REJECT\n";
-    let imported = imported(
-        TWO_TABLES,
-        &[("clients", clients.as_str()), ("senders", senders)],
-    );
+    let imported = imported(TWO_TABLES, &[("clients", clients.as_str()), ("senders", senders)]);
     for (client, from, accepted) in [
         ("20.0.20.1", "a@b.example", true),
         ("20.0.20.1", "a@spam.example", false),
@@ -246,10 +210,7 @@ fn a_large_table_with_many_changes_of_result_is_translated() {
 fn exceptions_that_would_repeat_a_large_table_too_often_are_not_possible() {
     let clients = table(200, |n| format!("20.0.{n}.1 OK\n20.0.{n}.0/24 REJECT\n"));
     let senders = table(2000, |n| format!("s{n}.example REJECT\n"));
-    let imported = imported(
-        TWO_TABLES,
-        &[("clients", clients.as_str()), ("senders", senders.as_str())],
-    );
+    let imported = imported(TWO_TABLES, &[("clients", clients.as_str()), ("senders", senders.as_str())]);
     let finding = imported.finding("20.0.7.0/24");
     assert_eq!(finding.outcome, Outcome::NotPossible);
     assert!(finding.note.contains("500000 entries"), "{finding:?}");
@@ -273,10 +234,7 @@ fn a_refused_member_does_not_refuse_its_alias() {
 #[test]
 fn mynetworks_has_the_rules_of_each_port() {
     let master = format!("{MASTER}587 inet n - n - - smtpd -o smtpd_sender_restrictions=$only\n");
-    let imported = imported(
-        "only = inline:{ clinic.example=REJECT }",
-        &[("master.cf", &master)],
-    );
+    let imported = imported("only = inline:{ clinic.example=REJECT }", &[("master.cf", &master)]);
     imported.assert_has("listener: [mx, submission]\n");
     imported.assert_has("via: [submission]");
     assert!(imported.relays_for(INSIDE));

@@ -4,10 +4,7 @@ use super::*;
 /// Returns the lines of the table whose rules act on a message with one field.
 fn acting(imported: &Imported, name: &str, text: &str) -> Vec<String> {
     let explanation = imported.explain(INSIDE, "a@b.example", "c@d.example", &[(name, text)]);
-    let rules = explanation
-        .flow
-        .iter()
-        .map(|step| step.rule.trim_start_matches("postfix/h-"));
+    let rules = explanation.flow.iter().map(|step| step.rule.trim_start_matches("postfix/h-"));
     rules.map(str::to_owned).collect()
 }
 
@@ -48,11 +45,7 @@ fn a_header_check_without_an_exact_translation_says_so() {
         "/^Subject: CASE/i HOLD",
     ] {
         let imported = imported("header_checks = pcre:/etc/postfix/h", &[("h", line)]);
-        let finding = imported
-            .result
-            .findings
-            .iter()
-            .find(|f| f.file.ends_with("/h"));
+        let finding = imported.result.findings.iter().find(|f| f.file.ends_with("/h"));
         assert_eq!(finding.unwrap().outcome, Outcome::NotPossible, "{line}");
     }
 }
@@ -63,10 +56,7 @@ fn the_checks_of_the_submission_port_apply_only_to_submissions() {
         "{MASTER}submission inet n - n - - smtpd -o cleanup_service_name=private\n\
          private unix n - n - 0 cleanup -o header_checks=pcre:/etc/postfix/h\n"
     );
-    let imported = imported(
-        "",
-        &[("master.cf", &master), ("h", "/^\\s*Received:/ IGNORE")],
-    );
+    let imported = imported("", &[("master.cf", &master), ("h", "/^\\s*Received:/ IGNORE")]);
     imported.assert_has("listener: [submission], via: [submission], hideClient: true }");
     imported.assert_has("listener: [submission], via: [submission], removeHeaders: [Received] }");
 }
@@ -78,18 +68,9 @@ fn a_transport_by_sender_leaves_served_domains_alone() {
          sender_dependent_default_transport_maps = regexp:{ {/^news/ smtp:[bulk.example]} }",
         &[],
     );
-    assert_eq!(
-        imported.deliveries("news@a.example", "x@b.example"),
-        "x@b.example bulk.example:25"
-    );
-    assert_eq!(
-        imported.deliveries("ann@a.example", "x@b.example"),
-        "x@b.example smart.example:25"
-    );
-    assert_eq!(
-        imported.deliveries("news@a.example", "x@clinic.example"),
-        "x@clinic.example smart.example:25"
-    );
+    assert_eq!(imported.deliveries("news@a.example", "x@b.example"), "x@b.example bulk.example:25");
+    assert_eq!(imported.deliveries("ann@a.example", "x@b.example"), "x@b.example smart.example:25");
+    assert_eq!(imported.deliveries("news@a.example", "x@clinic.example"), "x@clinic.example smart.example:25");
 }
 
 #[test]
@@ -106,10 +87,7 @@ fn a_canonical_table_for_senders_makes_no_alias() {
 
 #[test]
 fn the_recipient_side_of_a_generic_table_is_reported() {
-    let imported = imported(
-        "smtp_generic_maps = hash:/etc/postfix/g",
-        &[("g", "root@web1.lan admin@corp.example\n")],
-    );
+    let imported = imported("smtp_generic_maps = hash:/etc/postfix/g", &[("g", "root@web1.lan admin@corp.example\n")]);
     imported.assert_has("rewriteFrom");
     assert_eq!(imported.outcome("root@web1.lan"), Outcome::NotPossible);
 }
@@ -132,10 +110,8 @@ fn outgoing_checks_edit_incoming_mail_only_at_a_gateway_without_milters() {
 
 #[test]
 fn a_field_that_a_check_adds_is_not_removed_by_a_later_line() {
-    let imported = imported(
-        "header_checks = pcre:/etc/postfix/h",
-        &[("h", "/^Subject:/ PREPEND X-Site: a\n/^X-Site:/ IGNORE\n")],
-    );
+    let imported =
+        imported("header_checks = pcre:/etc/postfix/h", &[("h", "/^Subject:/ PREPEND X-Site: a\n/^X-Site:/ IGNORE\n")]);
     assert_eq!(acting(&imported, "Subject", "Hello"), ["2", "1"]);
 }
 
@@ -150,10 +126,8 @@ fn a_table_of_senders_makes_no_copy_of_a_bounce() {
 
 #[test]
 fn each_name_in_a_nested_group_is_removed() {
-    let imported = imported(
-        "header_checks = pcre:/etc/postfix/h",
-        &[("h", "/^(Received|X-(Mailer|Originating-IP)):/ IGNORE")],
-    );
+    let imported =
+        imported("header_checks = pcre:/etc/postfix/h", &[("h", "/^(Received|X-(Mailer|Originating-IP)):/ IGNORE")]);
     for name in ["Received", "X-Mailer", "X-Originating-IP"] {
         imported.assert_has(&format!("removeHeaders: [{name}]"));
     }

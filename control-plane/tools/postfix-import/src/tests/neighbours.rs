@@ -38,22 +38,10 @@ fn a_policy_service_that_a_hook_cannot_replace_is_reported() {
     use Outcome::{Differs, NotPossible, Translated};
     for (list, restrictions, expected) in [
         ("sender", "check_policy_service unix:/p", Translated),
-        (
-            "sender",
-            "inline:{a.example=OK} check_policy_service unix:/p",
-            Differs,
-        ),
+        ("sender", "inline:{a.example=OK} check_policy_service unix:/p", Differs),
         ("sender", "check_policy_service unix:/p reject", Differs),
-        (
-            "sender",
-            "check_policy_service unix:private/spf",
-            NotPossible,
-        ),
-        (
-            "sender",
-            "inline:{ {a.example = check_policy_service unix:/p} }",
-            NotPossible,
-        ),
+        ("sender", "check_policy_service unix:private/spf", NotPossible),
+        ("sender", "inline:{ {a.example = check_policy_service unix:/p} }", NotPossible),
         ("end_of_data", "check_policy_service unix:/p", NotPossible),
     ] {
         let imported = with_logins(&format!("smtpd_{list}_restrictions = {restrictions}"), "");
@@ -68,16 +56,8 @@ fn users_may_use_no_sender_that_postfix_refuses_them() {
     let (listed, check) = ("inline:{ info=ann }", "reject_sender_login_mismatch");
     for (table, restrictions, expected) in [
         (listed, "", "userSenders: any\n---\nkind: Submitter"),
-        (
-            listed,
-            check,
-            "userSenders: listed\nowners: { info@clinic.example: [ann] }",
-        ),
-        (
-            listed,
-            "reject_known_sender_login_mismatch",
-            "userSenders: any\nowners:",
-        ),
+        (listed, check, "userSenders: listed\nowners: { info@clinic.example: [ann] }"),
+        (listed, "reject_known_sender_login_mismatch", "userSenders: any\nowners:"),
         ("mysql:/s.cf", check, "# name: users"),
         ("pcre:{ {/(.*)/ ann} }", check, "# name: users"),
     ] {

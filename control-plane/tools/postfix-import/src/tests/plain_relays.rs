@@ -2,11 +2,7 @@
 use super::*;
 
 fn obstacles(imported: &Imported) -> Vec<&str> {
-    let all = imported
-        .result
-        .findings
-        .iter()
-        .filter(|f| f.outcome == Outcome::NotPossible);
+    let all = imported.result.findings.iter().filter(|f| f.outcome == Outcome::NotPossible);
     all.map(|f| f.item.as_str()).collect()
 }
 
@@ -14,28 +10,11 @@ fn obstacles(imported: &Imported) -> Vec<&str> {
 fn a_satellite_can_switch_if_the_mail_of_root_leaves_the_machine() {
     let main = "mydestination = $myhostname, localhost\nmyorigin = $myhostname\nrelayhost = [smart.example]\n\
                 alias_maps = hash:/etc/aliases\nmessage_size_limit = 0\ninet_protocols = ipv4\n";
-    for (root, can_switch) in [
-        ("it@far.example", true),
-        ("ann\nann: ann@far.example", true),
-        ("ann", false),
-    ] {
-        let imported = imported(
-            main,
-            &[("/etc/aliases", &format!("postmaster: root\nroot: {root}\n"))],
-        );
-        assert_eq!(
-            obstacles(&imported).is_empty(),
-            can_switch,
-            "{root}: {:?}",
-            obstacles(&imported)
-        );
+    for (root, can_switch) in [("it@far.example", true), ("ann\nann: ann@far.example", true), ("ann", false)] {
+        let imported = imported(main, &[("/etc/aliases", &format!("postmaster: root\nroot: {root}\n"))]);
+        assert_eq!(obstacles(&imported).is_empty(), can_switch, "{root}: {:?}", obstacles(&imported));
         assert_eq!(imported.result.unserved_domains.is_empty(), can_switch);
-        assert!(
-            imported
-                .result
-                .relay_configuration
-                .contains("addressFamily: ipv4")
-        );
+        assert!(imported.result.relay_configuration.contains("addressFamily: ipv4"));
     }
 }
 
@@ -48,10 +27,7 @@ fn a_satellite_is_told_what_sendmail_needs() {
             &[("master.cf", &master), (file, "postmaster: root\n")],
         );
         let step = &imported.finding("pickup/unix").note;
-        assert!(
-            step.contains("--sendmail") && step.contains("senders"),
-            "{step}"
-        );
+        assert!(step.contains("--sendmail") && step.contains("senders"), "{step}");
         assert_eq!(step.contains(file), is_named, "{step}");
         assert!(imported.result.unserved_domains[0].contains("Give root an alias"));
     }
@@ -59,33 +35,16 @@ fn a_satellite_is_told_what_sendmail_needs() {
 
 #[test]
 fn old_defaults_and_spare_passwords_stop_a_switch_only_if_mail_may_depend_on_them() {
-    let old =
-        "compatibility_level = 0\nlocal_transport = smtp:[store.example]\nlocal_recipient_maps =\n";
+    let old = "compatibility_level = 0\nlocal_transport = smtp:[store.example]\nlocal_recipient_maps =\n";
     let login = "smtp_sasl_auth_enable = yes\nsmtp_sasl_password_maps = hash:/etc/postfix/p\n";
     let classes = "recipient_canonical_maps = hash:/etc/postfix/p\nrecipient_canonical_classes =";
     for (main, table, expected) in [
-        (
-            format!("{old}mydestination = $myhostname localhost"),
-            "",
-            None,
-        ),
-        (
-            format!("{old}mydestination = $mydomain"),
-            "",
-            Some("relay_domains"),
-        ),
+        (format!("{old}mydestination = $myhostname localhost"), "", None),
+        (format!("{old}mydestination = $mydomain"), "", Some("relay_domains")),
         (login.to_owned(), "[old.example]:587 a:b", None),
-        (
-            login.to_owned(),
-            "mx.far.example a:b",
-            Some("mx.far.example"),
-        ),
+        (login.to_owned(), "mx.far.example a:b", Some("mx.far.example")),
         (format!("{classes} envelope_recipient"), "", None),
-        (
-            format!("{classes} header_recipient"),
-            "",
-            Some("recipient_canonical_classes"),
-        ),
+        (format!("{classes} header_recipient"), "", Some("recipient_canonical_classes")),
     ] {
         let imported = imported(&main, &[("p", table)]);
         assert_eq!(obstacles(&imported).last().copied(), expected, "{main}");
@@ -96,28 +55,18 @@ fn old_defaults_and_spare_passwords_stop_a_switch_only_if_mail_may_depend_on_the
 fn a_check_of_from_is_covered_only_by_a_rule_for_every_sender_with_its_address() {
     let main = "sender_canonical_classes = envelope_sender\nsender_canonical_maps = regexp:/etc/postfix/c\n\
                 smtp_header_checks = regexp:/etc/postfix/h\n";
-    for (table, is_covered) in [
-        ("/.+/ it@a.example", true),
-        ("/.+/ ann@a.example", false),
-        ("/^root/ it@a.example", false),
-    ] {
-        let imported = imported(
-            main,
-            &[
-                ("c", table),
-                ("h", "/From:.*/ REPLACE From: IT <it@a.example>"),
-            ],
-        );
+    for (table, is_covered) in
+        [("/.+/ it@a.example", true), ("/.+/ ann@a.example", false), ("/^root/ it@a.example", false)]
+    {
+        let imported = imported(main, &[("c", table), ("h", "/From:.*/ REPLACE From: IT <it@a.example>")]);
         assert_eq!(obstacles(&imported).is_empty(), is_covered, "{table}");
     }
 }
 
 #[test]
 fn the_first_domain_above_a_sender_decides_its_masquerade() {
-    let imported = imported(
-        "masquerade_domains = !lab.a.example dev.a.example a.example\nmasquerade_exceptions = root\n",
-        &[],
-    );
+    let imported =
+        imported("masquerade_domains = !lab.a.example dev.a.example a.example\nmasquerade_exceptions = root\n", &[]);
     for (sender, expected) in [
         ("ann@web.a.example", "rewriteFrom @a.example"),
         ("ann@web.dev.a.example", "rewriteFrom @dev.a.example"),
@@ -125,14 +74,8 @@ fn the_first_domain_above_a_sender_decides_its_masquerade() {
         ("ann@web.lab.a.example", ""),
         ("root@web.a.example", ""),
     ] {
-        let steps = imported
-            .explain(INSIDE, sender, "you@remote.example", &[])
-            .flow;
-        assert_eq!(
-            String::from_iter(steps.into_iter().flat_map(|step| step.actions)),
-            expected,
-            "{sender}"
-        );
+        let steps = imported.explain(INSIDE, sender, "you@remote.example", &[]).flow;
+        assert_eq!(String::from_iter(steps.into_iter().flat_map(|step| step.actions)), expected, "{sender}");
     }
 }
 
@@ -160,19 +103,8 @@ fn the_log_names_the_peers_without_tls_or_the_setting_that_it_needs() {
     let tls = "mx postfix/smtp[9]: Untrusted TLS connection established to new.example[192.0.2.2]:25: TLSv1.3\n";
     let printer = "client printer[10.0.0.5], messages: 2";
     let with_tls = imported("", &[("log", &format!("{log}{tls}"))]);
-    assert_eq!(
-        obstacles(&with_tls),
-        [printer, "next hop old.example[192.0.2.1]:25, recipients: 1"]
-    );
-    assert_eq!(
-        with_tls.outcome("client unknown[203.0.113.1], messages: 1"),
-        Outcome::Differs
-    );
-    assert!(
-        imported("", &[("log", &log)])
-            .finding("next hops")
-            .note
-            .contains("smtp_tls_loglevel = 1")
-    );
+    assert_eq!(obstacles(&with_tls), [printer, "next hop old.example[192.0.2.1]:25, recipients: 1"]);
+    assert_eq!(with_tls.outcome("client unknown[203.0.113.1], messages: 1"), Outcome::Differs);
+    assert!(imported("", &[("log", &log)]).finding("next hops").note.contains("smtp_tls_loglevel = 1"));
     assert_eq!(obstacles(&imported("", &[("log", "")])), ["content"]);
 }

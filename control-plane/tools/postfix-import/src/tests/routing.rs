@@ -42,10 +42,7 @@ fn an_alias_domain_without_a_postmaster_is_a_step_of_the_verdict() {
     for (user, is_step) in [("info", true), ("postmaster", false), ("", false)] {
         let table = format!("{user}@a.example {ANN}");
         let main = "virtual_alias_domains = a.example\nvirtual_alias_maps = hash:/etc/postfix/v";
-        let steps = imported(main, &[("v", table.as_str())])
-            .result
-            .steps
-            .concat();
+        let steps = imported(main, &[("v", table.as_str())]).result.steps.concat();
         assert_eq!(steps.contains("alias for postmaster"), is_step, "{user}");
     }
 }
@@ -57,10 +54,7 @@ fn an_address_without_an_alias_in_an_alias_domain_goes_to_no_smart_host() {
          virtual_alias_maps = hash:/etc/postfix/v\n\
          sender_dependent_relayhost_maps = hash:/etc/postfix/s",
         &[
-            (
-                "v",
-                "info@a.example x@b.example\nold@a.example gone@a.example\n",
-            ),
+            ("v", "info@a.example x@b.example\nold@a.example gone@a.example\n"),
             ("s", "news@clinic.example [bulk.example]\n"),
         ],
     );
@@ -82,9 +76,7 @@ fn virtual_mailboxes_go_to_dovecot() {
     );
     imported.assert_has("route: { socket: /var/spool/postfix/private/dovecot-lmtp }");
     assert!(imported.result.steps.concat().contains("Move the socket"));
-    assert!(
-        imported.accepts(OUTSIDE, "", ANN) && !imported.accepts(OUTSIDE, "", "bob@clinic.example")
-    );
+    assert!(imported.accepts(OUTSIDE, "", ANN) && !imported.accepts(OUTSIDE, "", "bob@clinic.example"));
 }
 
 #[test]
@@ -92,24 +84,12 @@ fn a_local_domain_keeps_its_aliases_and_reports_its_mailboxes() {
     let imported = imported(
         "mydestination = $myhostname, localhost",
         &[
-            (
-                "/etc/aliases",
-                "root: ann\nteam : :include:/etc/team\ntickets: \"|/usr/bin/rt --queue a\"\n",
-            ),
+            ("/etc/aliases", "root: ann\nteam : :include:/etc/team\ntickets: \"|/usr/bin/rt --queue a\"\n"),
             ("/etc/team", "bob@a.example\n# gone\neve@b.example, root\n"),
         ],
     );
-    assert_eq!(
-        imported.deliveries(ANN, "root@mx.clinic.example"),
-        "ann@clinic.example mx"
-    );
-    assert_eq!(
-        imported
-            .explain(OUTSIDE, "", "team@mx.clinic.example", &[])
-            .deliveries
-            .len(),
-        3
-    );
+    assert_eq!(imported.deliveries(ANN, "root@mx.clinic.example"), "ann@clinic.example mx");
+    assert_eq!(imported.explain(OUTSIDE, "", "team@mx.clinic.example", &[]).deliveries.len(), 3);
     assert!(!imported.accepts(OUTSIDE, "", "tickets@mx.clinic.example"));
     assert_eq!(imported.outcome("tickets"), Outcome::NotPossible);
     assert_eq!(imported.outcome("mydestination"), Outcome::Differs);
@@ -121,10 +101,7 @@ fn aliases_lead_to_the_mailboxes_that_postfix_delivers_to() {
         "mydestination = clinic.example, localhost\nvirtual_alias_domains = shop.example\n\
          virtual_alias_maps = hash:/etc/postfix/v",
         &[
-            (
-                "/etc/aliases",
-                "root: admin@a.example\nboard: \"Smith, Ann\" <smith@a.example>\n",
-            ),
+            ("/etc/aliases", "root: admin@a.example\nboard: \"Smith, Ann\" <smith@a.example>\n"),
             (
                 "v",
                 "root@clinic.example root\n@shop.example owner@a.example\n\
@@ -146,10 +123,7 @@ fn aliases_lead_to_the_mailboxes_that_postfix_delivers_to() {
 fn a_mailbox_with_its_own_transport_is_served_in_a_refused_domain() {
     let imported = imported(
         "relay_domains = clinic.example\ntransport_maps = hash:/etc/postfix/t",
-        &[(
-            "t",
-            "ann@clinic.example smtp:[imap.example]\nclinic.example error:5.1.1 No such user\n",
-        )],
+        &[("t", "ann@clinic.example smtp:[imap.example]\nclinic.example error:5.1.1 No such user\n")],
     );
     assert!(imported.accepts(OUTSIDE, "", ANN));
     assert!(!imported.accepts(OUTSIDE, "", "bob@clinic.example"));
@@ -162,37 +136,22 @@ fn no_domain_is_served_that_postfix_did_not_serve() {
         &[("v", "boss@remote.example ann\njohn.doe ann\n")],
     );
     assert!(imported.accepts(OUTSIDE, "", "john.doe@clinic.example"));
-    for to in [
-        "x@old.clinic.example",
-        "boss@remote.example",
-        "postmaster@john.doe",
-        "x@example.com",
-    ] {
+    for to in ["x@old.clinic.example", "boss@remote.example", "postmaster@john.doe", "x@example.com"] {
         assert!(!imported.accepts(OUTSIDE, "", to), "{to}");
     }
-    assert_eq!(
-        imported.outcome("boss@remote.example"),
-        Outcome::NotPossible
-    );
+    assert_eq!(imported.outcome("boss@remote.example"), Outcome::NotPossible);
 }
 
 #[test]
 fn recipients_in_a_database_are_left_to_the_next_hop() {
-    let imported = imported(
-        "relay_domains = clinic.example\nrelay_recipient_maps = mysql:/etc/postfix/r.cf",
-        &[],
-    );
+    let imported = imported("relay_domains = clinic.example\nrelay_recipient_maps = mysql:/etc/postfix/r.cf", &[]);
     imported.assert_has("recipients: ask");
-    assert_eq!(
-        imported.outcome("relay_recipient_maps"),
-        Outcome::NotPossible
-    );
+    assert_eq!(imported.outcome("relay_recipient_maps"), Outcome::NotPossible);
 }
 
 #[test]
 fn an_ldap_table_of_recipients_becomes_a_directory() {
-    let main =
-        "relay_domains = clinic.example\nrelay_recipient_maps = proxy:ldap:/etc/postfix/ad.cf";
+    let main = "relay_domains = clinic.example\nrelay_recipient_maps = proxy:ldap:/etc/postfix/ad.cf";
     let table = "server_host = dc1.clinic.example ldaps://dc2.clinic.example\nsearch_base = dc=clinic,dc=example\n\
                  query_filter = (&(objectClass=person)(|(mail=%s)(proxyAddresses=smtp:%s)))\n\
                  bind_dn = cn=relay\nbind_pw = hunter2\nversion = 3\n";
@@ -218,11 +177,7 @@ fn an_ldap_setting_that_limits_recipients_is_not_dropped_silently() {
         ("scope", "sub", NotNeeded),
         ("scope", "one", NotPossible),
         ("domain", "clinic.example", NotPossible),
-        (
-            "query_filter",
-            "(|(&(mail=%s)(sn=a))(alias=%s))",
-            Translated,
-        ),
+        ("query_filter", "(|(&(mail=%s)(sn=a))(alias=%s))", Translated),
         ("query_filter", "(|(&(mail=%s)(sn=a))(cn=%s))", NotPossible),
     ] {
         let table = format!("server_host = dc.example\nsearch_base = dc=a\n{key} = {value}\n");
@@ -248,11 +203,7 @@ fn the_tls_level_of_a_next_hop_applies_to_the_domains_that_use_it() {
         ("x@old.example", "secure"),
         ("x@remote.example", "secure"),
     ] {
-        assert_eq!(
-            imported.explain(INSIDE, ANN, to, &[]).deliveries[0].tls_level,
-            level,
-            "{to}"
-        );
+        assert_eq!(imported.explain(INSIDE, ANN, to, &[]).deliveries[0].tls_level, level, "{to}");
     }
     imported.assert_has("tls: { level: secure, names: [mx.a.example] }");
     assert_eq!(imported.outcome("old.example"), Outcome::NotPossible);
@@ -283,10 +234,7 @@ fn a_tls_requirement_that_is_weakened_is_reported() {
     let lines = findings.filter(|f| f.file.ends_with("/p") || f.file.ends_with("/r"));
     let outcomes: Vec<Outcome> = lines.map(|f| f.outcome).collect();
     assert_eq!(outcomes, [Outcome::NotPossible; 5]);
-    assert_eq!(
-        imported.outcome("smtp_tls_mandatory_protocols"),
-        Outcome::NotPossible
-    );
+    assert_eq!(imported.outcome("smtp_tls_mandatory_protocols"), Outcome::NotPossible);
     assert_eq!(imported.outcome("smtp_tls_protocols"), Outcome::Differs);
 }
 
@@ -307,14 +255,8 @@ fn senders_keep_their_logins() {
         ("x@shop.example", "bulk", "bulk.example:25"),
         ("boss@shop.example", "boss", "bulk.example:25"),
     ] {
-        let delivery = imported
-            .explain(INSIDE, from, "x@remote.example", &[])
-            .deliveries
-            .remove(0);
-        assert_eq!(
-            (delivery.login.as_deref(), delivery.next_hop.as_deref()),
-            (Some(login), Some(host))
-        );
+        let delivery = imported.explain(INSIDE, from, "x@remote.example", &[]).deliveries.remove(0);
+        assert_eq!((delivery.login.as_deref(), delivery.next_hop.as_deref()), (Some(login), Some(host)));
         assert_eq!(delivery.tls_level, "secure");
     }
 }
@@ -327,10 +269,6 @@ fn retries_limits_and_source_addresses_become_destinations() {
          transport_maps = inline:{ big.example=slow: }\nslow_destination_rate_delay = 2s",
         &[("master.cf", &master)],
     );
-    imported.assert_has(
-        r#"retry: { delays: ["5m", "10m", "15m"], lifetime: "2d", delayNotice: never }"#,
-    );
-    imported.assert_has(
-        "name: big.example\nlimits: { messagesPerMinute: 30 }\negress: { address: \"192.0.2.9\" }",
-    );
+    imported.assert_has(r#"retry: { delays: ["5m", "10m", "15m"], lifetime: "2d", delayNotice: never }"#);
+    imported.assert_has("name: big.example\nlimits: { messagesPerMinute: 30 }\negress: { address: \"192.0.2.9\" }");
 }

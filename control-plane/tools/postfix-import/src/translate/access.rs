@@ -36,8 +36,7 @@ const MYNETWORKS: &str = "mynetworks";
 /// The name of the Submitter for the clients that an access table allows to relay.
 const RELAY_CLIENTS: &str = "relay-clients";
 
-const REVIEW: &str =
-    "Postfix has restrictions for these clients that the policy lacks: see the report.";
+const REVIEW: &str = "Postfix has restrictions for these clients that the policy lacks: see the report.";
 
 pub(super) struct Clients<'a> {
     site: &'a Site<'a>,
@@ -52,12 +51,7 @@ pub(super) struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    pub(super) fn read(
-        site: &'a Site<'a>,
-        listeners: &Listeners<'a>,
-        domains: &Domains,
-        router: &Router<'_>,
-    ) -> Self {
+    pub(super) fn read(site: &'a Site<'a>, listeners: &Listeners<'a>, domains: &Domains, router: &Router<'_>) -> Self {
         let mut clients = Self {
             site,
             verifies_recipients: false,
@@ -77,9 +71,7 @@ impl<'a> Clients<'a> {
             if !rules::is_exhaustive(&rules) || !rules.iter().all(|rule| rule.verdict.refuses()) {
                 let note = "Only Submitters can send on this port, whereas Postfix also accepts \
                             other clients' mail for your domains here.";
-                site.main
-                    .report
-                    .differs(&Origin::built_in(listener.name), note);
+                site.main.report.differs(&Origin::built_in(listener.name), note);
             }
         }
         clients.add_logins(&evaluator, &logins::listeners(listeners));
@@ -87,9 +79,7 @@ impl<'a> Clients<'a> {
     }
 
     pub(super) fn write(&self, policy: &mut PolicyFile) {
-        self.submitters
-            .iter()
-            .for_each(|document| policy.add(document));
+        self.submitters.iter().for_each(|document| policy.add(document));
         self.rule_sets.iter().for_each(|rules| rules.write(policy));
         for (advice, document) in &self.drafts {
             policy.add_draft(advice, document);
@@ -100,8 +90,7 @@ impl<'a> Clients<'a> {
         if listeners.is_empty() {
             return;
         }
-        let evaluate =
-            |listener: &&Listener<'_>| evaluator.evaluate(Client::Authenticated, listener);
+        let evaluate = |listener: &&Listener<'_>| evaluator.evaluate(Client::Authenticated, listener);
         let evaluations: Vec<Evaluation> = listeners.iter().map(evaluate).collect();
         let others = format!("!(submitter in ['{MYNETWORKS}', '{RELAY_CLIENTS}'])");
         let is_complete = self.add_rules("postfix-logins", &evaluations, &others);
@@ -119,9 +108,7 @@ impl<'a> Clients<'a> {
                 self.drafts.push((REVIEW, users.submitter));
             }
         }
-        self.delegations
-            .0
-            .extend(evaluations.into_iter().flat_map(|e| e.delegations));
+        self.delegations.0.extend(evaluations.into_iter().flat_map(|e| e.delegations));
     }
 
     fn add_unauthenticated(&mut self, evaluator: &Evaluator<'_>, mx: &Listener<'_>) {
@@ -141,28 +128,15 @@ impl<'a> Clients<'a> {
     }
 
     /// Adds the Submitter for `mynetworks`, and returns its networks.
-    fn add_mynetworks(
-        &mut self,
-        evaluator: &Evaluator<'_>,
-        listeners: &Listeners<'_>,
-    ) -> Vec<Network> {
-        let (origin, report) = (
-            self.site.main.get("mynetworks").origin,
-            self.site.main.report,
-        );
+    fn add_mynetworks(&mut self, evaluator: &Evaluator<'_>, listeners: &Listeners<'_>) -> Vec<Network> {
+        let (origin, report) = (self.site.main.get("mynetworks").origin, self.site.main.report);
         let (mut roles, mut all, mut trusted) = (Vec::new(), Vec::new(), Vec::new());
         let has_doubts = |all: &[Evaluation]| all.iter().any(|e| !e.doubts.is_empty());
-        for (role, servers) in [
-            (MX, Vec::from_iter(listeners.mx())),
-            (SUBMISSION, listeners.submission().collect()),
-        ] {
+        for (role, servers) in [(MX, Vec::from_iter(listeners.mx())), (SUBMISSION, listeners.submission().collect())] {
             let (mut evaluations, mut relaying) = (Vec::new(), Vec::new());
             for server in servers {
                 let evaluation = evaluator.evaluate(Client::InMynetworks, server);
-                if evaluator
-                    .relay_permits(&evaluation)
-                    .is_none_or(|permits| !permits.is_empty())
-                {
+                if evaluator.relay_permits(&evaluation).is_none_or(|permits| !permits.is_empty()) {
                     relaying.push(reachable(server, mynetworks::read(server.scope)));
                 } else if role == MX {
                     let note = "These networks may not relay on port 25, so the rules for \
@@ -171,24 +145,15 @@ impl<'a> Clients<'a> {
                 }
                 evaluations.push(evaluation);
             }
-            let Some(common) = relaying
-                .iter()
-                .cloned()
-                .reduce(|a, b| networks::intersect(&a, &b))
-            else {
+            let Some(common) = relaying.iter().cloned().reduce(|a, b| networks::intersect(&a, &b)) else {
                 continue;
             };
             if !relaying.iter().all(|own| networks::are_equal(own, &common)) {
-                report.not_possible(
-                    &origin,
-                    "Only the networks that both submission ports trust are imported.",
-                );
+                report.not_possible(&origin, "Only the networks that both submission ports trust are imported.");
             }
             if roles.is_empty() {
                 trusted = common;
-            } else if !networks::are_equal(&common, &trusted)
-                || (has_doubts(&evaluations) && !has_doubts(&all))
-            {
+            } else if !networks::are_equal(&common, &trusted) || (has_doubts(&evaluations) && !has_doubts(&all)) {
                 let note = "The submission ports trust other networks than port 25, or have a \
                             restriction without a translation, so the Submitter is for port 25 \
                             only. Add its listener by hand.";
@@ -206,12 +171,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Adds a Submitter for the clients outside `mynetworks` that an access table lets relay.
-    fn add_relay_clients(
-        &mut self,
-        evaluator: &Evaluator<'_>,
-        mx: &Listener<'_>,
-        trusted: &[Network],
-    ) {
+    fn add_relay_clients(&mut self, evaluator: &Evaluator<'_>, mx: &Listener<'_>, trusted: &[Network]) {
         let evaluation = evaluator.evaluate(Client::Listed, mx);
         let (mut listed, mut origin) = (Vec::new(), None);
         for permit in evaluator.relay_permits(&evaluation).unwrap_or_default() {
@@ -222,10 +182,7 @@ impl<'a> Clients<'a> {
             }
             let note = "In Postfix this lets any client relay, whatever its address. Sealane does \
                         not: give those who need it a Submitter.";
-            permit
-                .origins
-                .iter()
-                .for_each(|o| mx.scope.report.not_possible(o, note));
+            permit.origins.iter().for_each(|o| mx.scope.report.not_possible(o, note));
         }
         if let Some(origin) = origin.cloned() {
             let networks = networks::subtract(&reachable(mx, listed), trusted);
@@ -244,10 +201,7 @@ impl<'a> Clients<'a> {
         let report = self.site.main.report;
         let document = |networks: &[&Network]| {
             Fields::document("Submitter", name)
-                .with(
-                    "networks",
-                    Value::list(networks.iter().map(|n| n.to_string())),
-                )
+                .with("networks", Value::list(networks.iter().map(|n| n.to_string())))
                 .with("senders", Value::list(["*"]))
         };
         let mut seen = HashSet::new();
@@ -256,9 +210,7 @@ impl<'a> Clients<'a> {
             .filter(|network| seen.insert(*network))
             .partition(|network| document(&[network]).check().is_ok());
         for network in wide {
-            let note = format!(
-                "{network} is too wide, and would be an open relay. Name your own networks."
-            );
+            let note = format!("{network} is too wide, and would be an open relay. Name your own networks.");
             report.not_possible(origin, &note);
         }
         if narrow.is_empty() {
@@ -267,11 +219,9 @@ impl<'a> Clients<'a> {
         // An Access rule cannot refuse mail to a postmaster, so a refused client must not be in the
         // Submitter. This follows the test of width, which the pieces of a network would pass.
         let whole: Vec<Network> = narrow.iter().copied().copied().collect();
-        let refused = evaluations
-            .iter()
-            .fold(whole.clone(), |refused, evaluation| {
-                networks::intersect(&rules::refused_clients(&evaluation.rules), &refused)
-            });
+        let refused = evaluations.iter().fold(whole.clone(), |refused, evaluation| {
+            networks::intersect(&rules::refused_clients(&evaluation.rules), &refused)
+        });
         let allowed = networks::subtract(&whole, &refused);
         let allowed: Vec<&Network> = allowed.iter().collect();
         if allowed.is_empty() {
@@ -297,8 +247,7 @@ impl<'a> Clients<'a> {
             rules.retain(|rule| inside.iter().all(|inside| rule.when.overlaps(inside)));
         }
         if self.add_rules(&format!("postfix-{name}"), &evaluations, &own) {
-            let note =
-                format!("The Submitter {name}. Its clients need STARTTLS, and may use any sender.");
+            let note = format!("The Submitter {name}. Its clients need STARTTLS, and may use any sender.");
             report.translated(origin, &note);
             let mut rules = evaluations.iter().flat_map(|e| &e.rules);
             if rules.any(|rule| rule.verdict.refuses()) {
@@ -310,12 +259,7 @@ impl<'a> Clients<'a> {
             self.submitters.push(document);
             return;
         }
-        let doubts: Vec<&str> = evaluations
-            .iter()
-            .flat_map(|e| &e.doubts)
-            .map(|d| d.item.as_str())
-            .take(3)
-            .collect();
+        let doubts: Vec<&str> = evaluations.iter().flat_map(|e| &e.doubts).map(|d| d.item.as_str()).take(3).collect();
         let note = format!(
             "The Submitter {name} is printed as a comment, because Postfix may refuse these clients \
              by a restriction that has no translation ({}). Review it, and remove the #.",

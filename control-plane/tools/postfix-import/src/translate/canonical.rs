@@ -32,10 +32,9 @@ pub(super) fn tables(main: Scope<'_>, name: &str, class: &str, note: &str) -> Ta
     for origin in lines.chain([&parameter.origin]) {
         let note = format!("{} leaves out {class}.", classes.origin.item);
         match has(&class.replace("envelope", "header")) {
-            true => main.report.not_possible(
-                origin,
-                "Addresses cannot be rewritten in the header alone. Use a milter.",
-            ),
+            true => {
+                main.report.not_possible(origin, "Addresses cannot be rewritten in the header alone. Use a milter.")
+            }
             false => main.report.not_needed(origin, &note),
         }
     }
@@ -44,17 +43,10 @@ pub(super) fn tables(main: Scope<'_>, name: &str, class: &str, note: &str) -> Ta
 
 /// Whether a header check replaces the From field.
 fn replaces_author(main: Scope<'_>) -> bool {
-    ["header_checks", "smtp_header_checks"]
-        .into_iter()
-        .any(|name| {
-            let parameter = main.get(name);
-            let tables = Tables::open_quietly(main.postfix, &parameter.origin, &parameter.words());
-            let replaces = |result: &str| {
-                result
-                    .replace([' ', '\t'], "")
-                    .to_ascii_lowercase()
-                    .starts_with("replacefrom:")
-            };
-            tables.entries().any(|entry| replaces(&entry.value))
-        })
+    ["header_checks", "smtp_header_checks"].into_iter().any(|name| {
+        let parameter = main.get(name);
+        let tables = Tables::open_quietly(main.postfix, &parameter.origin, &parameter.words());
+        let replaces = |result: &str| result.replace([' ', '\t'], "").to_ascii_lowercase().starts_with("replacefrom:");
+        tables.entries().any(|entry| replaces(&entry.value))
+    })
 }

@@ -55,9 +55,7 @@ impl Flow<'_> {
     }
 
     fn not_possible(&self, origins: &[Origin], note: &str) {
-        origins
-            .iter()
-            .for_each(|origin| self.report.not_possible(origin, note));
+        origins.iter().for_each(|origin| self.report.not_possible(origin, note));
     }
 }
 
@@ -68,11 +66,7 @@ pub(super) fn write(
     router: &Router<'_>,
     policy: &mut PolicyFile,
 ) {
-    let mut flow = Flow {
-        rules: RuleSet::new("Flow", "postfix"),
-        common_sender: None,
-        report: site.main.report,
-    };
+    let mut flow = Flow { rules: RuleSet::new("Flow", "postfix"), common_sender: None, report: site.main.report };
     copies(site, listeners, &mut flow);
     masqueraded_senders(site, &mut flow);
     rewritten_senders(site, listeners, &mut flow);
@@ -83,9 +77,7 @@ pub(super) fn write(
 
 /// Returns the one fixed address that a table line gives.
 fn fixed_address(site: &Site<'_>, flow: &Flow<'_>, line: &Selection) -> Option<String> {
-    let address = site
-        .qualify(&line.value)
-        .filter(|_| !line.value.contains('$'));
+    let address = site.qualify(&line.value).filter(|_| !line.value.contains('$'));
     if address.is_none() {
         let note = "A Flow rule needs one fixed, full address. Write a rule for each.";
         flow.not_possible(&line.origins, note);
@@ -100,17 +92,14 @@ fn scopes<'a>(site: &Site<'a>, listeners: &Listeners<'a>, name: &str) -> Vec<(Sc
     }
     let main = site.main.get(name);
     if !main.value.is_empty() {
-        site.main
-            .report
-            .not_needed(&main.origin, "No listener uses it.");
+        site.main.report.not_needed(&main.origin, "No listener uses it.");
     }
     let groups = listeners.group_by(|listener| {
         let is_skipped = name == "header_checks" && listener.has_option("no_header_body_checks");
         (!is_skipped).then(|| listener.cleanup().take(name, RULES).value)
     });
     let used = groups.into_iter().filter(|(value, ..)| value.is_some());
-    used.map(|(_, listener, via)| (listener.cleanup(), via))
-        .collect()
+    used.map(|(_, listener, via)| (listener.cleanup(), via)).collect()
 }
 
 fn copies(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow<'_>) {
@@ -125,10 +114,7 @@ fn copies(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow<'_>) {
         });
         all.push((Vec::from_iter(always), via));
     }
-    for (name, field) in [
-        ("sender_bcc_maps", Field::From),
-        ("recipient_bcc_maps", Field::To),
-    ] {
+    for (name, field) in [("sender_bcc_maps", Field::From), ("recipient_bcc_maps", Field::To)] {
         for (scope, via) in scopes(site, listeners, name) {
             let tables = scope.tables(name, RULES);
             let mut lines = merged(select(site, &tables, Lookup::Address(field)));
@@ -144,24 +130,15 @@ fn copies(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow<'_>) {
     for (lines, via) in all {
         for (at, line) in lines.iter().enumerate() {
             if at >= MAX_COPY_RULES {
-                flow.not_possible(
-                    &line.origins,
-                    "The table has too many different copies. Use aliases.",
-                );
+                flow.not_possible(&line.origins, "The table has too many different copies. Use aliases.");
                 continue;
             }
             let Some(address) = fixed_address(site, flow, line) else {
                 continue;
             };
-            let earlier = lines
-                .iter()
-                .take(at)
-                .filter(|other| other.value != line.value);
+            let earlier = lines.iter().take(at).filter(|other| other.value != line.value);
             let when = earlier.fold(line.when.clone(), |when, other| when.except(&other.when));
-            let action = via
-                .to_fields()
-                .and(when.before_aliases())
-                .and(flow.copy_to(address));
+            let action = via.to_fields().and(when.before_aliases()).and(flow.copy_to(address));
             flow.add(&line.origins, via.roles(), &when, action);
         }
     }
@@ -177,65 +154,33 @@ fn masqueraded_senders(site: &Site<'_>, flow: &mut Flow<'_>) {
     let mut tests = Vec::new();
     for user in exceptions.words() {
         if !names::is_local_part(user) || user.starts_with(['!', '/']) {
-            flow.report.not_possible(
-                &exceptions.origin,
-                "List the users themselves, and import again.",
-            );
+            flow.report.not_possible(&exceptions.origin, "List the users themselves, and import again.");
         }
-        tests.push(format!(
-            "!from.startsWith({})",
-            literal(&format!("{user}@"))
-        ));
+        tests.push(format!("!from.startsWith({})", literal(&format!("{user}@"))));
     }
     for word in domains.words() {
         let Some(domain) = names::domain(word.trim_start_matches('!')) else {
-            flow.report.not_possible(
-                &domains.origin,
-                &format!("{word:?} is not a domain name. Correct it."),
-            );
+            flow.report.not_possible(&domains.origin, &format!("{word:?} is not a domain name. Correct it."));
             continue;
         };
-        if let Some(below) =
-            Condition::of(Field::From, [format!("@.{domain}")]).filter(|_| !word.starts_with('!'))
-        {
+        if let Some(below) = Condition::of(Field::From, [format!("@.{domain}")]).filter(|_| !word.starts_with('!')) {
             let when = tests.iter().fold(below, Condition::with_test);
             let action = Fields::default().with("rewriteFrom", format!("@{domain}"));
-            flow.add(
-                std::slice::from_ref(&domains.origin),
-                &[SUBMISSION],
-                &when,
-                action,
-            );
+            flow.add(std::slice::from_ref(&domains.origin), &[SUBMISSION], &when, action);
         }
-        tests.extend(
-            ["@", "."]
-                .map(|mark| format!("!from.endsWith({})", literal(&format!("{mark}{domain}")))),
-        );
+        tests.extend(["@", "."].map(|mark| format!("!from.endsWith({})", literal(&format!("{mark}{domain}")))));
     }
 }
 
 fn rewritten_senders(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow<'_>) {
-    let note =
-        "Flow rules for submissions. They go by the envelope sender, and replace it and From.";
+    let note = "Flow rules for submissions. They go by the envelope sender, and replace it and From.";
 
     // Postfix applies these tables in the opposite order, so the last one sees a sender first.
-    let names = [
-        "smtp_generic_maps",
-        "canonical_maps",
-        "sender_canonical_maps",
-    ];
-    let uses = |name| {
-        scopes(site, listeners, name)
-            .into_iter()
-            .map(move |used| (name, used))
-    };
+    let names = ["smtp_generic_maps", "canonical_maps", "sender_canonical_maps"];
+    let uses = |name| scopes(site, listeners, name).into_iter().map(move |used| (name, used));
     for (name, (scope, via)) in names.into_iter().flat_map(uses) {
         let parameter = scope.get(name);
-        if parameter
-            .words()
-            .iter()
-            .any(|t| t.starts_with("tcp:") || t.starts_with("socketmap:"))
-        {
+        if parameter.words().iter().any(|t| t.starts_with("tcp:") || t.starts_with("socketmap:")) {
             let note = "If that is postsrsd, write `srs: true` in each Domain instead.";
             flow.report.not_possible(&parameter.origin, note);
         }
@@ -250,16 +195,10 @@ fn rewritten_senders(site: &Site<'_>, listeners: &Listeners<'_>, flow: &mut Flow
         } else {
             canonical::tables(scope, name, "envelope_sender", note)
         };
-        if let Some(entry) = tables
-            .entries()
-            .find(|entry| entry.key.matches("anybody@any.invalid"))
-        {
+        if let Some(entry) = tables.entries().find(|entry| entry.key.matches("anybody@any.invalid")) {
             flow.common_sender = site.qualify(&entry.value);
         }
-        for line in merged(select(site, &tables, Lookup::Address(Field::From)))
-            .iter()
-            .rev()
-        {
+        for line in merged(select(site, &tables, Lookup::Address(Field::From))).iter().rev() {
             if let Some(address) = fixed_address(site, flow, line) {
                 let action = via.to_fields().with("rewriteFrom", address);
                 flow.add(&line.origins, &[SUBMISSION], &line.when, action);

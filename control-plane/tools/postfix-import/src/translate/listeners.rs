@@ -20,22 +20,15 @@ pub(super) struct Listener<'a> {
 impl<'a> Listener<'a> {
     /// Returns the settings as the cleanup(8) service of this listener sees them.
     pub(super) fn cleanup(&self) -> Scope<'a> {
-        let name = self
-            .scope
-            .take("cleanup_service_name", "via of Flow rules.");
+        let name = self.scope.take("cleanup_service_name", "via of Flow rules.");
         self.scope.of(self.scope.postfix.service(&name.value))
     }
 
     /// Whether `receive_override_options` has an option, such as `no_milters`.
     pub(super) fn has_option(&self, option: &str) -> bool {
-        let options = self
-            .scope
-            .take("receive_override_options", "via of Flow rules and hooks.");
+        let options = self.scope.take("receive_override_options", "via of Flow rules and hooks.");
         let words = options.words();
-        if words
-            .iter()
-            .any(|word| !["no_milters", "no_header_body_checks"].contains(word))
-        {
+        if words.iter().any(|word| !["no_milters", "no_header_body_checks"].contains(word)) {
             let note = "Aliases, copies and the check of recipients apply on every listener.";
             self.scope.report.not_possible(&options.origin, note);
         }
@@ -70,9 +63,8 @@ pub(super) struct Listeners<'a>(Vec<Listener<'a>>);
 
 impl<'a> Listeners<'a> {
     pub(super) fn find(main: Scope<'a>) -> Self {
-        let is_server = |service: &&Service| {
-            service.kind == "inet" && ["smtpd", "postscreen"].contains(&service.command.as_str())
-        };
+        let is_server =
+            |service: &&Service| service.kind == "inet" && ["smtpd", "postscreen"].contains(&service.command.as_str());
         let mut servers: Vec<&Service> = main.postfix.services.iter().filter(is_server).collect();
         let disabled = main.get("master_service_disable");
         servers.retain(|server| {
@@ -83,8 +75,7 @@ impl<'a> Listeners<'a> {
             main.report.translated(&disabled.origin, note);
             let overrides = server.overrides.values().map(|setting| &setting.origin);
             for origin in overrides.chain([&server.origin]) {
-                main.report
-                    .not_needed(origin, "master_service_disable turns it off.");
+                main.report.not_needed(origin, "master_service_disable turns it off.");
             }
             false
         });
@@ -110,11 +101,7 @@ impl<'a> Listeners<'a> {
             let note = format!("listeners.{name} in the relay configuration.");
             main.report.translated(&server.origin, &note);
             main.report.translated(&smtpd.origin, &note);
-            listeners.push(Listener {
-                name,
-                address: SocketAddr::new(interface(scope, &server.name), port),
-                scope,
-            });
+            listeners.push(Listener { name, address: SocketAddr::new(interface(scope, &server.name), port), scope });
         }
         Self(listeners)
     }
@@ -124,10 +111,7 @@ impl<'a> Listeners<'a> {
     }
 
     /// Groups the listeners by what `key` returns for them, and gives the first listener of each group.
-    pub(super) fn group_by<K: PartialEq>(
-        &self,
-        key: impl Fn(&Listener<'a>) -> K,
-    ) -> Vec<(K, &Listener<'a>, Via)> {
+    pub(super) fn group_by<K: PartialEq>(&self, key: impl Fn(&Listener<'a>) -> K) -> Vec<(K, &Listener<'a>, Via)> {
         let mut groups: Vec<(K, &Listener<'a>, Via)> = Vec::new();
         for listener in &self.0 {
             let key = key(listener);
@@ -196,19 +180,12 @@ fn interface(scope: Scope<'_>, service: &str) -> IpAddr {
     let interfaces = scope.take("inet_interfaces", note);
     let protocols = scope.get("inet_protocols");
     if protocols.value.is_empty() {
-        let note =
-            "The listeners have IPv4 addresses. To receive by IPv6 too, write [::] for 0.0.0.0.";
+        let note = "The listeners have IPv4 addresses. To receive by IPv6 too, write [::] for 0.0.0.0.";
         scope.report.differs(&protocols.origin, note);
     } else {
-        scope
-            .report
-            .not_needed(&protocols.origin, "Both address families are used.");
+        scope.report.not_needed(&protocols.origin, "Both address families are used.");
     }
-    let any = match protocols
-        .words()
-        .iter()
-        .any(|p| ["all", "ipv6"].contains(p))
-    {
+    let any = match protocols.words().iter().any(|p| ["all", "ipv6"].contains(p)) {
         true => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
         false => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
     };
@@ -217,10 +194,7 @@ fn interface(scope: Scope<'_>, service: &str) -> IpAddr {
         _ if interfaces.value == "all" => any,
         Some([address]) => *address,
         Some([first, rest @ ..]) if first.is_loopback() && rest.iter().all(IpAddr::is_loopback) => {
-            scope.report.differs(
-                &interfaces.origin,
-                "The listeners have only the first address.",
-            );
+            scope.report.differs(&interfaces.origin, "The listeners have only the first address.");
             *first
         }
         _ => {

@@ -9,24 +9,14 @@ use crate::{
     yaml::{Fields, Value},
 };
 
-pub(super) fn translate(
-    main: Scope<'_>,
-    listeners: &Listeners<'_>,
-    delegations: &Delegations,
-) -> Fields {
+pub(super) fn translate(main: Scope<'_>, listeners: &Listeners<'_>, delegations: &Delegations) -> Fields {
     let addresses = listeners
         .all()
         .iter()
-        .fold(Fields::default(), |all, listener| {
-            all.with(listener.name, listener.address.to_string())
-        });
+        .fold(Fields::default(), |all, listener| all.with(listener.name, listener.address.to_string()));
     let number = |name, field: &str| {
         let setting = main.take(name, &format!("{field} in the relay configuration."));
-        let number = setting
-            .value
-            .parse::<u64>()
-            .ok()
-            .filter(|number| *number > 0);
+        let number = setting.value.parse::<u64>().ok().filter(|number| *number > 0);
         if number.is_none() && !setting.value.is_empty() {
             let note = format!("{field} in the relay configuration needs a number above 0.");
             main.report.not_possible(&setting.origin, &note);
@@ -36,38 +26,23 @@ pub(super) fn translate(
     let sessions = Fields::default()
         // Access rules make this check where Postfix does.
         .with("senderDomains", false)
-        .with_some(
-            "recipients",
-            number("smtpd_recipient_limit", "sessions.recipients"),
-        )
-        .with_some(
-            "errors",
-            number("smtpd_hard_error_limit", "sessions.errors"),
-        );
-    let per_address = number(
-        "smtpd_client_connection_count_limit",
-        "connectionsPerAddress",
-    );
+        .with_some("recipients", number("smtpd_recipient_limit", "sessions.recipients"))
+        .with_some("errors", number("smtpd_hard_error_limit", "sessions.errors"));
+    let per_address = number("smtpd_client_connection_count_limit", "connectionsPerAddress");
     let cas = main.take("smtp_tls_CAfile", "trustedCas in the relay configuration.");
     let size_limit = main.get("message_size_limit");
     let max_size = if size_limit.value == "0" {
-        main.report.differs(
-            &size_limit.origin,
-            "There is always a limit. To raise it above 64 MiB, set maxMessageSize.",
-        );
+        main.report
+            .differs(&size_limit.origin, "There is always a limit. To raise it above 64 MiB, set maxMessageSize.");
         None
     } else {
         number("message_size_limit", "maxMessageSize")
     };
     if max_size.is_some_and(|bytes| !bytes.is_multiple_of(1 << 10)) {
-        main.report.differs(
-            &size_limit.origin,
-            "maxMessageSize is rounded up to whole KiB.",
-        );
+        main.report.differs(&size_limit.origin, "maxMessageSize is rounded up to whole KiB.");
     }
     let hooks = hooks::all(main, listeners, delegations);
-    let checks =
-        Fields::default().with_some("hooks", (!hooks.is_empty()).then(|| Value::list(hooks)));
+    let checks = Fields::default().with_some("hooks", (!hooks.is_empty()).then(|| Value::list(hooks)));
     Fields::default()
         .with_some("hostname", hostname(main))
         .with_some("listeners", addresses.non_empty())
@@ -75,26 +50,15 @@ pub(super) fn translate(
         .with_some("maxMessageSize", max_size.map(size))
         .with_some("connectionsPerAddress", per_address)
         .with("sessions", sessions)
-        .with_some(
-            "delivery",
-            address_family(main).map(|family| Fields::default().with("addressFamily", family)),
-        )
-        .with_some(
-            "trustedCas",
-            Some(cas.value).filter(|path| !path.is_empty()),
-        )
+        .with_some("delivery", address_family(main).map(|family| Fields::default().with("addressFamily", family)))
+        .with_some("trustedCas", Some(cas.value).filter(|path| !path.is_empty()))
         .with_some("checks", checks.non_empty())
 }
 
 fn address_family(main: Scope<'_>) -> Option<&'static str> {
     let setting = main.get("inet_protocols");
-    let family = ["ipv4", "ipv6"]
-        .into_iter()
-        .find(|family| setting.value.eq_ignore_ascii_case(family))?;
-    main.report.translated(
-        &setting.origin,
-        "The listeners and delivery.addressFamily in the relay configuration.",
-    );
+    let family = ["ipv4", "ipv6"].into_iter().find(|family| setting.value.eq_ignore_ascii_case(family))?;
+    main.report.translated(&setting.origin, "The listeners and delivery.addressFamily in the relay configuration.");
     Some(family)
 }
 
@@ -142,12 +106,8 @@ fn certificates(main: Scope<'_>, listeners: &Listeners<'_>) -> Option<Value> {
         }
         for (certificate, key) in found {
             let step = format!("Let the account sealane-relay read {key} and its certificate.");
-            scope
-                .report
-                .needs_step(&Origin::built_in("certificates"), &step);
-            let pair = Fields::default()
-                .with("certificate", certificate)
-                .with("key", key);
+            scope.report.needs_step(&Origin::built_in("certificates"), &step);
+            let pair = Fields::default().with("certificate", certificate).with("key", key);
             if !pairs.contains(&pair) {
                 pairs.push(pair);
             }

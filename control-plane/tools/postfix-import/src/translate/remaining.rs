@@ -9,23 +9,16 @@ use crate::{
 };
 
 /// The delivery agents. One that nothing selects is idle.
-const TRANSPORTS: [&str; 7] = [
-    "smtp", "lmtp", "pipe", "local", "virtual", "error", "discard",
-];
+const TRANSPORTS: [&str; 7] = ["smtp", "lmtp", "pipe", "local", "virtual", "error", "discard"];
 
 pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router<'_>) {
     built_in::report(main, listeners);
     for service in &main.postfix.services {
-        let is_idle = TRANSPORTS.contains(&service.command.as_str())
-            && !main.report.has_outcome(&service.origin);
-        let (outcome, note) =
-            match is_idle && !service.overrides.is_empty() && !router.transports.is_complete() {
-                true => (
-                    Outcome::Differs,
-                    "It is not imported, but a table that cannot be read may select it.",
-                ),
-                false => service_outcome(service),
-            };
+        let is_idle = TRANSPORTS.contains(&service.command.as_str()) && !main.report.has_outcome(&service.origin);
+        let (outcome, note) = match is_idle && !service.overrides.is_empty() && !router.transports.is_complete() {
+            true => (Outcome::Differs, "It is not imported, but a table that cannot be read may select it."),
+            false => service_outcome(service),
+        };
         main.report.otherwise(&service.origin, outcome, note);
         for (name, setting) in &service.overrides {
             match is_idle {
@@ -38,11 +31,7 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
         report_setting(main, name, setting);
     }
     // What is left is a variable, or a parameter that the importer does not know.
-    let overrides = main
-        .postfix
-        .services
-        .iter()
-        .flat_map(|s| s.overrides.values());
+    let overrides = main.postfix.services.iter().flat_map(|s| s.overrides.values());
     let (expanded, others): (Vec<_>, Vec<_>) = overrides
         .chain(main.postfix.settings.values())
         .map(|setting| &setting.origin)
@@ -50,8 +39,7 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
         .partition(|origin| main.postfix.is_variable(origin));
     for origin in expanded {
         main.report.mark_custom(origin, "variable");
-        main.report
-            .translated(origin, "It is expanded where other settings refer to it.");
+        main.report.translated(origin, "It is expanded where other settings refer to it.");
     }
     // Only an expansion finds variables, and nothing has expanded the overrides of a service that
     // is not imported.
@@ -74,18 +62,9 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
 
 fn service_outcome(service: &Service) -> (Outcome, &'static str) {
     match service.command.as_str() {
-        "spawn" => (
-            Outcome::NotPossible,
-            "Sealane starts no programs. Run it as a service with a hook.",
-        ),
-        "qmqpd" => (
-            Outcome::NotPossible,
-            "Sealane has no QMQP. Let the clients use SMTP.",
-        ),
-        command if TRANSPORTS.contains(&command) => (
-            Outcome::NotNeeded,
-            "No translated route uses this transport.",
-        ),
+        "spawn" => (Outcome::NotPossible, "Sealane starts no programs. Run it as a service with a hook."),
+        "qmqpd" => (Outcome::NotPossible, "Sealane has no QMQP. Let the clients use SMTP."),
+        command if TRANSPORTS.contains(&command) => (Outcome::NotNeeded, "No translated route uses this transport."),
         _ => (Outcome::NotNeeded, "It is an internal part of Postfix."),
     }
 }
@@ -96,9 +75,7 @@ fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
         return;
     }
     // Some parameters are not expanded, and may have any use of `$`.
-    let value = scope
-        .expand(&setting.value)
-        .unwrap_or_else(|_| setting.value.clone());
+    let value = scope.expand(&setting.value).unwrap_or_else(|_| setting.value.clone());
     let services = &scope.postfix.services;
     if name.starts_with("postscreen_") && services.iter().all(|s| s.command != "postscreen") {
         report.not_needed(origin, "No service runs postscreen.");
@@ -111,8 +88,8 @@ fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
             return;
         }
     }
-    let of_override = advice::of_override(name)
-        .filter(|_| origin.file == "master.cf" && value != scope.of(None).get(name).value);
+    let of_override =
+        advice::of_override(name).filter(|_| origin.file == "master.cf" && value != scope.of(None).get(name).value);
     let Some((outcome, note)) = of_override.or_else(|| advice::find(name, value.trim())) else {
         return;
     };

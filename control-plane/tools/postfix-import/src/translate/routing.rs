@@ -16,6 +16,4 @@ pub(super) use destinations::{sets_tls, write as write_destinations};
 pub(super) use domains::{Class, Domains};
 pub(super) use mailboxes::hops as mailbox_hops;
 pub(super) use router::{Hop, Router};
-pub(super) use tls::{
-    policy_line as tls_policy_line, requirement as tls_requirement, requires_tls_1_3,
-};
+pub(super) use tls::{policy_line as tls_policy_line, requirement as tls_requirement, requires_tls_1_3};

@@ -53,9 +53,7 @@ impl<'a> Site<'a> {
         let text = text.trim_start_matches('<').trim_end_matches('>');
         match (text.rsplit_once('@'), &self.search_domain) {
             (None, _) => names::address(&format!("{text}@{}", self.origin.as_ref()?)),
-            (Some((_, host)), Some(domain)) if !host.contains('.') => {
-                names::address(&format!("{text}.{domain}"))
-            }
+            (Some((_, host)), Some(domain)) if !host.contains('.') => names::address(&format!("{text}.{domain}")),
             _ => names::address(text),
         }
     }

@@ -65,21 +65,13 @@ fn needs_cluster(command: &Command) -> bool {
             | Command::Join(_)
             | Command::Import(_)
             | Command::Sendmail(_)
-            | Command::Console(crate::commands::operate::console::ConsoleArgs {
-                config: Some(_),
-                ..
-            })
+            | Command::Console(crate::commands::operate::console::ConsoleArgs { config: Some(_), .. })
             | Command::Context(_)
             | Command::Completion { .. }
             | Command::Man { .. }
             | Command::Content(_)
             | Command::Proof(_)
-            | Command::Statement(
-                crate::commands::protect_and_prove::statement::StatementArgs {
-                    command: Some(_),
-                    ..
-                }
-            )
+            | Command::Statement(crate::commands::protect_and_prove::statement::StatementArgs { command: Some(_), .. })
             | Command::Node(NodeCommand::Invite(_))
             | Command::Pki(PkiCommand::Authority(_))
             | Command::Policy(Lint { .. } | Schema | Verifier { .. })
@@ -103,22 +95,16 @@ pub(crate) async fn run(mut cli: Cli, flags: Flags) -> anyhow::Result<()> {
     let pod = target::pod(&kubectl, &cluster)?;
     let given = &cli.connection;
     let identity = match (&given.cert, &given.key, &given.ca) {
-        (None, None, None) => given.enforcing_revocations(certificate::request(
-            &kubectl,
-            &cluster,
-            certificate::TIMEOUT,
-        )?),
+        (None, None, None) => {
+            given.enforcing_revocations(certificate::request(&kubectl, &cluster, certificate::TIMEOUT)?)
+        }
         _ => given.identity()?,
     };
     let (forward, address) = PortForward::start(&kubectl, &pod)?;
     let address = address.to_string();
     let node = (address.clone(), grpc::channel(&address, &identity)?);
     cli.connection.control = vec![address];
-    cli.connection.tunnel = Some(Tunnel {
-        identity,
-        node,
-        volume_key_problem: cluster.volume_key_problem,
-    });
+    cli.connection.tunnel = Some(Tunnel { identity, node, volume_key_problem: cluster.volume_key_problem });
     let result = Box::pin(crate::commands::run(cli)).await;
     let messages = forward.stop();
     match result {

@@ -33,11 +33,7 @@ pub(crate) enum AttemptError {
 
 impl AttemptError {
     pub(crate) fn retry(why: impl Into<String>) -> Self {
-        Self::Retry {
-            why: why.into(),
-            hint: None,
-            progress: false,
-        }
+        Self::Retry { why: why.into(), hint: None, progress: false }
     }
 
     pub(crate) fn redirect(e: v1::AskElsewhere) -> Self {
@@ -50,11 +46,7 @@ impl AttemptError {
 
     pub(crate) fn progressed(self) -> Self {
         match self {
-            Self::Retry { why, hint, .. } => Self::Retry {
-                why,
-                hint,
-                progress: true,
-            },
+            Self::Retry { why, hint, .. } => Self::Retry { why, hint, progress: true },
             other => other,
         }
     }
@@ -63,11 +55,9 @@ impl AttemptError {
 impl From<Status> for AttemptError {
     fn from(s: Status) -> Self {
         match s.code() {
-            Code::Unavailable
-            | Code::Unknown
-            | Code::Internal
-            | Code::Cancelled
-            | Code::DeadlineExceeded => Self::retry(cause(&s)),
+            Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled | Code::DeadlineExceeded => {
+                Self::retry(cause(&s))
+            }
             _ => Self::Permanent(anyhow::anyhow!("{}", s.message())),
         }
     }
@@ -90,20 +80,14 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// Adds the cluster's node list to the configured addresses, because any node may lead a group.
     pub(crate) async fn find(connection: &Connection) -> anyhow::Result<Self> {
-        let members = tokio::time::timeout(NODE_LIST_TIMEOUT, connection.members())
-            .await
-            .context("node list")??;
+        let members = tokio::time::timeout(NODE_LIST_TIMEOUT, connection.members()).await.context("node list")??;
         let mut addresses = connection.control.clone();
         for node in &members {
             if !node.address.is_empty() && !addresses.contains(&node.address) {
                 addresses.push(node.address.clone());
             }
         }
-        Ok(Self {
-            connection: connection.clone(),
-            members,
-            addresses,
-        })
+        Ok(Self { connection: connection.clone(), members, addresses })
     }
 
     /// Returns a new channel, so that each attempt looks for the way to its node afresh.
@@ -127,26 +111,17 @@ impl Nodes {
         let mut is_announced = false;
         loop {
             let hinted = leader_hint.is_some();
-            let address = leader_hint
-                .take()
-                .or_else(|| turn.next().cloned())
-                .context("--control is missing")?;
+            let address = leader_hint.take().or_else(|| turn.next().cloned()).context("--control is missing")?;
             let channel = self.channel(&address)?;
             match attempt(channel).await {
                 Ok(done) => return Ok(done),
                 Err(AttemptError::Permanent(e)) => return Err(e.context(what.to_owned())),
-                Err(AttemptError::Retry {
-                    why,
-                    hint,
-                    progress,
-                }) => {
+                Err(AttemptError::Retry { why, hint, progress }) => {
                     if progress {
                         since = Instant::now();
                     }
                     if since.elapsed() >= PROGRESS_TIMEOUT {
-                        bail!(
-                            "{what}: no progress for {PROGRESS_TIMEOUT:?}; last error: {address}: {why}"
-                        );
+                        bail!("{what}: no progress for {PROGRESS_TIMEOUT:?}; last error: {address}: {why}");
                     }
                     if since.elapsed() >= NOTICE_DELAY && !is_announced {
                         is_announced = true;

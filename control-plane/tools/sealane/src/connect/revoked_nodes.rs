@@ -20,11 +20,7 @@ fn file(identity: &Identity) -> Option<PathBuf> {
     let folder = |name| std::env::var_os(name).map(PathBuf::from);
     let state = folder("XDG_STATE_HOME").filter(|path| path.is_absolute());
     let state = state.or_else(|| Some(folder("HOME")?.join(".local/state")))?;
-    Some(
-        state
-            .join("sealane/revoked-nodes")
-            .join(HEXLOWER.encode(&identity.ca_digest())),
-    )
+    Some(state.join("sealane/revoked-nodes").join(HEXLOWER.encode(&identity.ca_digest())))
 }
 
 impl Connection {

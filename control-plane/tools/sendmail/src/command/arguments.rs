@@ -22,10 +22,7 @@ pub(super) enum Mode {
     Help,
 }
 
-pub(super) fn parse(
-    program: Program,
-    arguments: impl Iterator<Item = String>,
-) -> Result<Mode, String> {
+pub(super) fn parse(program: Program, arguments: impl Iterator<Item = String>) -> Result<Mode, String> {
     let mut arguments = arguments.peekable();
     // Long options count only in first place, where no caller puts an address from a web form.
     if let Some(option) = arguments.next_if(|first| first.starts_with("--") && first != "--") {
@@ -74,9 +71,7 @@ pub(super) fn parse(
         }
     }
     match mode {
-        None if call.recipients.is_empty() && !call.reads_recipients => {
-            Err("name a recipient, or use -t".to_owned())
-        }
+        None if call.recipients.is_empty() && !call.reads_recipients => Err("name a recipient, or use -t".to_owned()),
         None => Ok(Mode::Send(call, end)),
         Some(mode) if call.recipients.is_empty() => Ok(mode),
         Some(_) => Err("this mode takes no recipients".to_owned()),
@@ -84,10 +79,8 @@ pub(super) fn parse(
 }
 
 fn long_option(option: &str, values: &[String]) -> Result<Mode, String> {
-    let id = |text: &str| {
-        SpoolId::parse(text.trim_end_matches('!'))
-            .ok_or_else(|| format!("{text:?} is no id of mailq"))
-    };
+    let id =
+        |text: &str| SpoolId::parse(text.trim_end_matches('!')).ok_or_else(|| format!("{text:?} is no id of mailq"));
     let selection = |text: &str| match text {
         "refused" => Ok(Selection::Refused),
         _ => id(text).map(Selection::One),
@@ -99,9 +92,7 @@ fn long_option(option: &str, values: &[String]) -> Result<Mode, String> {
         ("--retry", [value]) => Mode::Manage(Request::Retry(selection(value)?)),
         ("--delete", [value]) => Mode::Manage(Request::Delete(selection(value)?)),
         _ => {
-            return Err(format!(
-                "{option:?} is unknown, or needs one value: see --help"
-            ));
+            return Err(format!("{option:?} is unknown, or needs one value: see --help"));
         }
     })
 }
@@ -120,49 +111,27 @@ mod tests {
         use End::{EndOfFile, LoneDot};
         // The line, then the sender, the recipients, -t and the end of the input.
         for (line, expected) in [
-            (
-                "-FCronDaemon -i -B8BITMIME -oem root",
-                ("", "root", false, EndOfFile),
-            ),
-            (
-                "-FCronDaemon -i -odi -oem -oi -t -f root",
-                ("root", "", true, EndOfFile),
-            ),
-            (
-                "-t -i -fshop@a.example",
-                ("shop@a.example", "", true, EndOfFile),
-            ),
+            ("-FCronDaemon -i -B8BITMIME -oem root", ("", "root", false, EndOfFile)),
+            ("-FCronDaemon -i -odi -oem -oi -t -f root", ("root", "", true, EndOfFile)),
+            ("-t -i -fshop@a.example", ("shop@a.example", "", true, EndOfFile)),
             ("-t", ("", "", true, LoneDot)),
             ("-oi -f ann@web1 -t", ("ann@web1", "", true, EndOfFile)),
-            (
-                "-i -r ann -- -bob eve",
-                ("ann", "-bob eve", false, EndOfFile),
-            ),
-            (
-                "-ti -v -o db -O DeliveryMode=b -B 7BIT",
-                ("", "", true, EndOfFile),
-            ),
+            ("-i -r ann -- -bob eve", ("ann", "-bob eve", false, EndOfFile)),
+            ("-ti -v -o db -O DeliveryMode=b -B 7BIT", ("", "", true, EndOfFile)),
             ("-bm ann -f bob eve", ("bob", "ann eve", false, LoneDot)),
         ] {
             let Ok(Mode::Send(call, end)) = parsed(Program::Sendmail, line) else {
                 panic!("{line}");
             };
             let (sender, recipients) = (call.sender.unwrap_or_default(), call.recipients.join(" "));
-            assert_eq!(
-                (&*sender, &*recipients, call.reads_recipients, end),
-                expected,
-                "{line}"
-            );
+            assert_eq!((&*sender, &*recipients, call.reads_recipients, end), expected, "{line}");
         }
     }
 
     #[test]
     fn the_name_of_the_program_is_a_mode() {
         for (program, line) in [(Program::Mailq, "-bp"), (Program::Newaliases, "-bi")] {
-            assert_eq!(
-                parsed(program, "").unwrap(),
-                parsed(Program::Sendmail, line).unwrap()
-            );
+            assert_eq!(parsed(program, "").unwrap(), parsed(Program::Sendmail, line).unwrap());
         }
     }
 

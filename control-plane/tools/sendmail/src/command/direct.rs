@@ -37,9 +37,7 @@ pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(
         }
     }
     let refused = message.envelope.refused.iter();
-    let refused: Vec<String> = refused
-        .map(|r| format!("{}: {}", r.recipient, r.reply))
-        .collect();
+    let refused: Vec<String> = refused.map(|r| format!("{}: {}", r.recipient, r.reply)).collect();
     match refused.is_empty() {
         true => Ok(()),
         false => Err(exit.because(refused.join("; "))),

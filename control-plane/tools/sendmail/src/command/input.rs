@@ -17,9 +17,7 @@ pub(super) fn read(input: impl BufRead, end: End, max_bytes: u64) -> Result<Vec<
         let read = input.read_until(b'\n', &mut message);
         read.map_err(|error| Exit::IoErr.because(format!("standard input: {error}")))?;
         if input.limit() == 0 {
-            return Err(
-                Exit::DataErr.because(format!("the message is larger than {max_bytes} bytes"))
-            );
+            return Err(Exit::DataErr.because(format!("the message is larger than {max_bytes} bytes")));
         }
         let line = &message[start..];
         if line.is_empty() || (end == End::LoneDot && matches!(line, b".\n" | b".\r\n" | b".")) {

@@ -5,16 +5,8 @@ pub(super) fn render(messages: &[Listed]) -> String {
     if messages.is_empty() {
         return "Mail queue is empty\n".to_owned();
     }
-    let mut lines = vec![
-        "----Queue ID----- --Size-- --Arrival Time (UTC)- -Sender/Recipient-------".to_owned(),
-    ];
-    for Listed {
-        id,
-        size,
-        envelope,
-        reason,
-    } in messages
-    {
+    let mut lines = vec!["----Queue ID----- --Size-- --Arrival Time (UTC)- -Sender/Recipient-------".to_owned()];
+    for Listed { id, size, envelope, reason } in messages {
         let reason = reason.as_ref();
         let Some(envelope) = envelope else {
             lines.push(format!("{id}! {size:>8}"));
@@ -22,11 +14,7 @@ pub(super) fn render(messages: &[Listed]) -> String {
             lines.push(String::new());
             continue;
         };
-        let mark = if envelope.refused.is_empty() {
-            ' '
-        } else {
-            '!'
-        };
+        let mark = if envelope.refused.is_empty() { ' ' } else { '!' };
         let time = jiff::Timestamp::from_second(envelope.arrived_s).unwrap_or_default();
         let time = time.strftime("%a %b %e %H:%M:%S");
         let (sender, owner) = (&envelope.sender, &envelope.owner.name);

@@ -84,10 +84,7 @@ mod tests {
             ("root, Ann <ann@a.example>", "root|ann@a.example"),
             ("\"Lee, \\\"Ann\\\" <x>\" <ann@a.example>", "ann@a.example"),
             ("ann bob;eve", "ann|bob|eve"),
-            (
-                "<ann@a.example> <bob@a.example>",
-                "ann@a.example|bob@a.example",
-            ),
+            ("<ann@a.example> <bob@a.example>", "ann@a.example|bob@a.example"),
             ("team: ann, Bob <bob>;, eve", "ann|bob|eve"),
             ("\"a b\"@a.example", "\"a b\"@a.example"),
             ("ann@[IPv6:2001:db8::1]", "ann@[IPv6:2001:db8::1]"),

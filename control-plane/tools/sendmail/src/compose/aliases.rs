@@ -20,10 +20,7 @@ const MAX_INCLUDES: usize = 100;
 const MAX_WARNINGS: usize = 20;
 
 /// Returns the addresses for `recipients`, each once, and warnings about the members that were skipped.
-pub(super) fn expand(
-    site: &Site<'_>,
-    recipients: &[String],
-) -> Result<(Vec<String>, Vec<String>), Failure> {
+pub(super) fn expand(site: &Site<'_>, recipients: &[String]) -> Result<(Vec<String>, Vec<String>), Failure> {
     let mut expansion = Expansion {
         site,
         table: HashMap::new(),
@@ -153,9 +150,7 @@ impl Expansion<'_> {
                 added.map(|()| true).map_err(|why| why.text)
             }
             Member::Delivery(target) => deliver(&target).map(|()| true),
-            Member::Include(file) if self.included.contains(&file) => {
-                Ok(!self.path.contains(&file))
-            }
+            Member::Include(file) if self.included.contains(&file) => Ok(!self.path.contains(&file)),
             Member::Include(_) if self.included.len() >= MAX_INCLUDES => {
                 Err(format!("more than {MAX_INCLUDES} files are included"))
             }

@@ -41,12 +41,7 @@ impl<'a> Authority<'a> {
         // The name of an account from a directory, such as `CORP\ann`, need not be a valid address.
         let own = site.qualify(&user.name);
         let own = own.or_else(|_| site.qualify(&format!("uid{}", user.uid.0)))?;
-        Ok(Self {
-            site,
-            user,
-            own,
-            further,
-        })
+        Ok(Self { site, user, own, further })
     }
 
     /// Returns the address that is used for one that the caller has written.
@@ -89,15 +84,11 @@ impl<'a> Authority<'a> {
         for name in FIELDS {
             let mut all = fields.iter().filter(|field| field.is(name));
             written.extend(match (all.next(), all.next()) {
-                (None, _) if name == "From" => {
-                    write(name, full_name, std::slice::from_ref(default))
-                }
+                (None, _) if name == "From" => write(name, full_name, std::slice::from_ref(default)),
                 (None, _) => Vec::new(),
                 (Some(field), None) => self.checked(name, field, default)?,
                 (Some(_), Some(_)) => {
-                    return Err(
-                        Exit::DataErr.because(format!("the header has several {name} fields"))
-                    );
+                    return Err(Exit::DataErr.because(format!("the header has several {name} fields")));
                 }
             });
         }
@@ -106,12 +97,7 @@ impl<'a> Authority<'a> {
 
     /// Returns a field as it is, if every mail program will see just its permitted addresses. Any other field is
     /// written anew from those addresses, so it does not matter how else it could be read.
-    fn checked(
-        &self,
-        name: &str,
-        field: &Field<'_>,
-        default: &Mailbox,
-    ) -> Result<Vec<u8>, Failure> {
+    fn checked(&self, name: &str, field: &Field<'_>, default: &Mailbox) -> Result<Vec<u8>, Failure> {
         let value = field.text();
         let texts = |all: &[address::Mailbox]| all.iter().map(ToString::to_string).collect();
         let (named, is_plain): (Vec<String>, _) = match address::parse(&value) {
@@ -128,12 +114,10 @@ impl<'a> Authority<'a> {
         let authors = named.iter().map(|address| self.permit(address));
         let mut authors = authors.collect::<Result<Vec<_>, _>>()?;
         let is_unchanged = authors.iter().map(Mailbox::as_given).eq(&named);
-        let shows_no_other = |text: &str| {
-            text.matches(AT_SIGNS).count() == named.len() && !text.contains(char::is_control)
-        };
+        let shows_no_other =
+            |text: &str| text.matches(AT_SIGNS).count() == named.len() && !text.contains(char::is_control);
         let decoded = decode(&value);
-        let is_clear =
-            shows_no_other(&value) && shows_no_other(&decoded) && !decoded.contains("=?");
+        let is_clear = shows_no_other(&value) && shows_no_other(&decoded) && !decoded.contains("=?");
         if is_plain && is_unchanged && is_clear && !authors.is_empty() {
             return Ok(field.raw().to_vec());
         }

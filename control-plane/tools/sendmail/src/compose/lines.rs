@@ -3,10 +3,7 @@ use crate::failure::{Exit, Failure};
 use sealane_message::{Field, Fields, Limits};
 
 /// The largest header that a relay checks for its authors.
-const HEADER_LIMITS: Limits = Limits {
-    max_bytes: 256 << 10,
-    max_fields: 10_000,
-};
+const HEADER_LIMITS: Limits = Limits { max_bytes: 256 << 10, max_fields: 10_000 };
 
 /// Ends each line with CRLF, and drops the `From ` line of an mbox file. A bare CR or a NUL, which
 /// SMTP cannot carry, becomes a space. Fields are checked afterwards, so neither can hide one.

@@ -30,17 +30,11 @@ pub(crate) fn notice(
         "\nThe message stays on {host}, where mailq lists it. Use one of:\n\n  \
          sendmail --show {id}\n  sendmail --retry {id}\n  sendmail --delete {id}\n"
     );
-    let root = User {
-        uid: Uid::ROOT,
-        name: "root".to_owned(),
-    };
+    let root = User { uid: Uid::ROOT, name: "root".to_owned() };
     let call = Call {
         full_name: Some("sendmail".to_owned()),
         reads_recipients: true,
-        dsn: Dsn {
-            notify: Some("never".to_owned()),
-            ..Dsn::default()
-        },
+        dsn: Dsn { notify: Some("never".to_owned()), ..Dsn::default() },
         ..Call::default()
     };
     let mut message = compose(site, stamp, &root, &call, text.as_bytes())?.message;

@@ -4,10 +4,7 @@ use crate::envelope::{Refusal, Uid};
 
 const CONFIG: &str = "relays: [mx.a.example]\ndomain: a.example\nlocalNames: [old.a.example]\n\
                       senders: { www-data: [shop@a.example, '@shop.example'] }";
-const STAMP: Stamp = Stamp {
-    id: SpoolId(0xab),
-    time: jiff::Timestamp::UNIX_EPOCH,
-};
+const STAMP: Stamp = Stamp { id: SpoolId(0xab), time: jiff::Timestamp::UNIX_EPOCH };
 
 fn user(name: &str) -> User {
     let uid = if name == "root" { Uid::ROOT } else { Uid(33) };
@@ -16,10 +13,7 @@ fn user(name: &str) -> User {
 }
 
 fn to(recipients: &str) -> Call {
-    Call {
-        recipients: vec![recipients.to_owned()],
-        ..Call::default()
-    }
+    Call { recipients: vec![recipients.to_owned()], ..Call::default() }
 }
 
 fn with_site<T>(files: &[(&str, &str)], work: impl FnOnce(&Site<'_>) -> T) -> T {
@@ -35,9 +29,7 @@ fn with_site<T>(files: &[(&str, &str)], work: impl FnOnce(&Site<'_>) -> T) -> T 
 }
 
 fn composed(account: &str, call: &Call, input: &str) -> Result<Message, Exit> {
-    let composed = with_site(&[], |site| {
-        compose(site, STAMP, &user(account), call, input.as_bytes())
-    });
+    let composed = with_site(&[], |site| compose(site, STAMP, &user(account), call, input.as_bytes()));
     composed.map(|c| c.message).map_err(|failure| failure.exit)
 }
 
@@ -49,18 +41,12 @@ fn text(message: &Message) -> &str {
 fn authors(account: &str, header: &str) -> Result<String, Exit> {
     let message = composed(account, &to("x@far.example"), header)?;
     let fields = sealane_message::Fields::new(&message.content);
-    let is_author = |f: &Field<'_>| {
-        authors::FIELDS
-            .iter()
-            .any(|n| f.value_if_resembles(n).is_some())
-    };
+    let is_author = |f: &Field<'_>| authors::FIELDS.iter().any(|n| f.value_if_resembles(n).is_some());
     Ok(Vec::from_iter(fields.filter(is_author).map(|f| f.text())).join(" | "))
 }
 
 fn expanded(recipients: &str, files: &[(&str, &str)]) -> (String, usize) {
-    let composed = with_site(files, |site| {
-        compose(site, STAMP, &user("root"), &to(recipients), b"")
-    });
+    let composed = with_site(files, |site| compose(site, STAMP, &user("root"), &to(recipients), b""));
     let Composed { message, warnings } = composed.unwrap();
     (message.envelope.pending.join(" "), warnings.len())
 }
@@ -90,37 +76,24 @@ fn the_body_begins_at_the_first_line_that_is_no_field() {
         ("Subject: s\nHello\n", "Hello\r\n"),
         ("Subject: s\n\n\nHello\n", "\r\nHello\r\n"),
         ("From here on\n", "From here on\r\n"),
-        (
-            "From ann Thu Jan  1 00:00:00 1970\nSubject: s\n\nHello",
-            "Hello\r\n",
-        ),
+        ("From ann Thu Jan  1 00:00:00 1970\nSubject: s\n\nHello", "Hello\r\n"),
     ] {
         let message = composed("ann", &to("root"), input).unwrap();
-        assert_eq!(
-            text(&message).split_once("\r\n\r\n").unwrap().1,
-            body,
-            "{input:?}"
-        );
+        assert_eq!(text(&message).split_once("\r\n\r\n").unwrap().1, body, "{input:?}");
     }
 }
 
 #[test]
 fn t_adds_the_recipients_of_the_header_and_bcc_is_always_removed() {
-    let header = "To: Ann <ann@far.example>, root\nCC: team: bob@far.example;\nbcc: eve@far.example,\n ANN@far.example\n";
+    let header =
+        "To: Ann <ann@far.example>, root\nCC: team: bob@far.example;\nbcc: eve@far.example,\n ANN@far.example\n";
     let resent = format!("Resent-To: new@far.example\n{header}");
     for (reads_recipients, input, expected) in [
         (false, header, "x@far.example"),
-        (
-            true,
-            header,
-            "x@far.example ann@far.example root@a.example bob@far.example eve@far.example",
-        ),
+        (true, header, "x@far.example ann@far.example root@a.example bob@far.example eve@far.example"),
         (true, &resent, "x@far.example new@far.example"),
     ] {
-        let call = Call {
-            reads_recipients,
-            ..to("x@far.example")
-        };
+        let call = Call { reads_recipients, ..to("x@far.example") };
         let message = composed("ann", &call, input).unwrap();
         assert_eq!(message.envelope.pending.join(" "), expected);
         assert!(!text(&message).contains("eve@") && !text(&message).contains("ANN@"));
@@ -132,40 +105,16 @@ fn an_account_is_the_author_only_under_its_own_addresses() {
     for (account, header, expected) in [
         ("ann", "", "<ann@a.example>"),
         ("ann", "From: Ann <ann@a.example>", "Ann <ann@a.example>"),
-        (
-            "ann",
-            "From: =?iso-8859-1?q?Zo=EB?= <ann@a.example>",
-            "=?iso-8859-1?q?Zo=EB?= <ann@a.example>",
-        ),
-        (
-            "ann",
-            "From: Zoë <ann@web1>",
-            "=?UTF-8?B?Wm/Dqw==?= <ann@a.example>",
-        ),
+        ("ann", "From: =?iso-8859-1?q?Zo=EB?= <ann@a.example>", "=?iso-8859-1?q?Zo=EB?= <ann@a.example>"),
+        ("ann", "From: Zoë <ann@web1>", "=?UTF-8?B?Wm/Dqw==?= <ann@a.example>"),
         ("ann", "From: director", "<ann@a.example>"),
-        (
-            "ann",
-            "From: Nightly backup",
-            "\"Nightly backup\" <ann@a.example>",
-        ),
+        ("ann", "From: Nightly backup", "\"Nightly backup\" <ann@a.example>"),
         ("ann", "From: nobody:;", "\"nobody:;\" <ann@a.example>"),
-        (
-            "www-data",
-            "From: shop@a.example\nSender: x@shop.example",
-            "shop@a.example | x@shop.example",
-        ),
-        (
-            "root",
-            "From: mdadm monitoring <root>",
-            "\"mdadm monitoring\" <root@a.example>",
-        ),
+        ("www-data", "From: shop@a.example\nSender: x@shop.example", "shop@a.example | x@shop.example"),
+        ("root", "From: mdadm monitoring <root>", "\"mdadm monitoring\" <root@a.example>"),
         ("root", "From: director@a.example", "director@a.example"),
     ] {
-        assert_eq!(
-            authors(account, header).as_deref(),
-            Ok(expected),
-            "{header}"
-        );
+        assert_eq!(authors(account, header).as_deref(), Ok(expected), "{header}");
     }
 }
 
@@ -202,10 +151,7 @@ fn no_form_of_the_header_gives_an_account_the_directors_address() {
         "From\n : director@a.example",
     ] {
         let shown = authors("www-data", header).unwrap_or_default();
-        assert!(
-            !shown.contains("director") && !shown.contains("=?"),
-            "{header}: {shown}"
-        );
+        assert!(!shown.contains("director") && !shown.contains("=?"), "{header}: {shown}");
     }
 }
 
@@ -216,18 +162,11 @@ fn the_envelope_sender_is_limited_like_the_author() {
         ("ann", "<>", Ok("")),
         ("ann", "", Ok("")),
         ("ann", "director@a.example", Err(Exit::NoPerm)),
-        (
-            "ann",
-            "ann@a.example>\r\nRCPT TO:<x@far.example",
-            Err(Exit::Usage),
-        ),
+        ("ann", "ann@a.example>\r\nRCPT TO:<x@far.example", Err(Exit::Usage)),
         ("www-data", "Shop <shop@a.example>", Ok("shop@a.example")),
         ("root", "backup@old.a.example", Ok("backup@a.example")),
     ] {
-        let call = Call {
-            sender: Some(option.to_owned()),
-            ..to("root")
-        };
+        let call = Call { sender: Some(option.to_owned()), ..to("root") };
         let sender = composed(account, &call, "").map(|m| m.envelope.sender);
         assert_eq!(sender, expected.map(str::to_owned), "{option:?}");
     }
@@ -235,10 +174,7 @@ fn the_envelope_sender_is_limited_like_the_author() {
 
 #[test]
 fn arguments_cannot_add_fields_or_commands() {
-    let call = Call {
-        full_name: Some("A\"\r\nBcc: x".to_owned()),
-        ..to("root")
-    };
+    let call = Call { full_name: Some("A\"\r\nBcc: x".to_owned()), ..to("root") };
     let message = composed("ann", &call, "").unwrap();
     assert!(text(&message).contains("From: \"A\\\"  Bcc: x\" <ann@a.example>\r\n"));
     for bad in ["\"a\r\nDATA\"@far.example", "a@@far.example"] {
@@ -253,30 +189,14 @@ fn arguments_cannot_add_fields_or_commands() {
 fn headers_and_recipients_have_limits() {
     let many = Vec::from_iter((0..=MAX_RECIPIENTS).map(|n| format!("u{n}"))).join(",");
     assert_eq!(composed("ann", &to(&many), ""), Err(Exit::DataErr));
-    assert_eq!(
-        composed("ann", &to("root"), &"A: b\n".repeat(10_001)),
-        Err(Exit::DataErr)
-    );
+    assert_eq!(composed("ann", &to("root"), &"A: b\n".repeat(10_001)), Err(Exit::DataErr));
 }
 
 #[test]
 fn aliases_apply_to_bare_names_and_to_the_names_of_this_machine() {
-    let files = [(
-        "/etc/aliases",
-        "postmaster: root\nroot: it@far.example,\n ann\nroot: late@far.example\n",
-    )];
-    for local in [
-        "root",
-        "ROOT@web1",
-        "root@localhost",
-        "postmaster@old.a.example",
-        "root, postmaster",
-    ] {
-        assert_eq!(
-            expanded(local, &files),
-            ("it@far.example ann@a.example".into(), 0),
-            "{local}"
-        );
+    let files = [("/etc/aliases", "postmaster: root\nroot: it@far.example,\n ann\nroot: late@far.example\n")];
+    for local in ["root", "ROOT@web1", "root@localhost", "postmaster@old.a.example", "root, postmaster"] {
+        assert_eq!(expanded(local, &files), ("it@far.example ann@a.example".into(), 0), "{local}");
     }
     assert_eq!(expanded("root@a.example", &files).0, "root@a.example");
 }
@@ -285,24 +205,12 @@ fn aliases_apply_to_bare_names_and_to_the_names_of_this_machine() {
 fn commands_files_and_loops_in_aliases_lose_no_mail() {
     let chain: String = (0..30).map(|n| format!("a{n}: a{}\n", n + 1)).collect();
     for (aliases, expected, warnings) in [
-        (
-            "a0: \"|/bin/post -a eve\", /var/log/mail, it@far.example",
-            "it@far.example",
-            2,
-        ),
+        ("a0: \"|/bin/post -a eve\", /var/log/mail, it@far.example", "it@far.example", 2),
         ("a0: |/bin/post eve", "a0@a.example", 1),
         ("a0: /dev/null", "", 0),
-        (
-            "a0: a0, \\b\nb: it@far.example",
-            "a0@a.example b@a.example",
-            0,
-        ),
+        ("a0: a0, \\b\nb: it@far.example", "a0@a.example b@a.example", 0),
         ("a0: b\nb: a0", "a0@a.example", 0),
-        (
-            "a0: b, c\nb: d\nc: d\nd: it@far.example",
-            "it@far.example",
-            0,
-        ),
+        ("a0: b, c\nb: d\nc: d\nd: it@far.example", "it@far.example", 0),
         ("a0: :include:/list", "ann@far.example bob@a.example", 1),
         ("a0: :include:/missing", "a0@a.example", 1),
         ("a0: a@@b", "a0@a.example", 1),
@@ -310,40 +218,22 @@ fn commands_files_and_loops_in_aliases_lose_no_mail() {
     ] {
         let list = "# team\nann@far.example\nbob, :include:/list\n|/bin/post\n";
         let files = [("/etc/aliases", aliases), ("/list", list)];
-        assert_eq!(
-            expanded("a0", &files),
-            (expected.to_owned(), warnings),
-            "{aliases}"
-        );
+        assert_eq!(expanded("a0", &files), (expected.to_owned(), warnings), "{aliases}");
     }
 }
 
 #[test]
 fn newaliases_names_the_members_that_get_no_mail() {
-    let files = [(
-        "/etc/aliases",
-        "a: |/bin/post, b\nb: :include:/missing\nc: /dev/null",
-    )];
-    let warnings = with_site(&files, |site| {
-        check_aliases(site.read, &site.config.aliases)
-    });
-    assert!(
-        matches!(&warnings[..], [a, b] if a.contains("\"a\"") && b.contains("/missing")),
-        "{warnings:?}"
-    );
+    let files = [("/etc/aliases", "a: |/bin/post, b\nb: :include:/missing\nc: /dev/null")];
+    let warnings = with_site(&files, |site| check_aliases(site.read, &site.config.aliases));
+    assert!(matches!(&warnings[..], [a, b] if a.contains("\"a\"") && b.contains("/missing")), "{warnings:?}");
 }
 
 #[test]
 fn a_notice_goes_to_the_alias_of_root_and_counts_for_the_owner() {
-    let refusal = Refusal {
-        recipient: "x@far.example".into(),
-        reply: "550 5.7.1 No".into(),
-    };
+    let refusal = Refusal { recipient: "x@far.example".into(), reply: "550 5.7.1 No".into() };
     let files = [("/etc/aliases", "root: it@far.example")];
-    let message = with_site(&files, |site| {
-        notice(site, STAMP, SpoolId(7), &user("ann"), &[refusal])
-    })
-    .unwrap();
+    let message = with_site(&files, |site| notice(site, STAMP, SpoolId(7), &user("ann"), &[refusal])).unwrap();
     assert_eq!(message.envelope.pending, ["it@far.example"]);
     assert!(message.envelope.is_notice && message.envelope.owner == user("ann"));
     assert!(text(&message).contains("x@far.example: 550 5.7.1 No\r\n"));

@@ -68,9 +68,7 @@ async fn attempt(service: &Arc<Service>, connection: &mut Connection, id: SpoolI
         tracing::info!(%id, reply, "message submitted");
     }
     if is_pending {
-        let reason = attempt
-            .deferred
-            .unwrap_or_else(|| "not tried yet".to_owned());
+        let reason = attempt.deferred.unwrap_or_else(|| "not tried yet".to_owned());
         defer(service, vec![id], reason).await;
     }
     for Refusal { recipient, reply } in &attempt.refused {
@@ -96,9 +94,7 @@ async fn defer(service: &Service, ids: Vec<SpoolId>, reason: String) {
 async fn notify_root(service: &Arc<Service>, id: SpoolId, owner: User, refusals: Vec<Refusal>) {
     let shared = service.clone();
     let (notice_id, notice) = blocking(move || {
-        machine::with_site(&shared.config, |site, stamp| {
-            compose::notice(site, stamp, id, &owner, &refusals)
-        })
+        machine::with_site(&shared.config, |site, stamp| compose::notice(site, stamp, id, &owner, &refusals))
     })
     .await;
     let added = service.spool.with(move |spool| match notice? {

@@ -15,18 +15,10 @@ use tokio::{net::UnixStream, sync::Semaphore};
 /// Maximum size of a request without its message, in bytes. It is mostly the recipients.
 const MAX_HEAD_BYTES: u64 = 1 << 20;
 
-pub(super) async fn serve(
-    service: Arc<Service>,
-    mut stream: UnixStream,
-    uid: Uid,
-    turn: Arc<Semaphore>,
-) {
+pub(super) async fn serve(service: Arc<Service>, mut stream: UnixStream, uid: Uid, turn: Arc<Semaphore>) {
     let _permit = turn.acquire().await;
     let timeout = service.config.limits.timeout.0;
-    let limits = FrameLimits {
-        head: MAX_HEAD_BYTES,
-        content: service.config.limits.message_size.0,
-    };
+    let limits = FrameLimits { head: MAX_HEAD_BYTES, content: service.config.limits.message_size.0 };
     let answer = match within(timeout, protocol::read(&mut stream, limits)).await {
         Ok((request, content)) => answer(&service, uid, request, content).await,
         Err(error @ ReadError::TooLarge(_)) => Err(Exit::DataErr.because(error.to_string())),
@@ -63,11 +55,7 @@ async fn answer(
         }
         Request::Send(call) => send(service, uid, call, content).await?,
         Request::Flush => spool.with(move |spool| spool.flush(uid, now)).await,
-        Request::Retry(which) => {
-            spool
-                .with(move |spool| spool.retry(uid, which, now))
-                .await?
-        }
+        Request::Retry(which) => spool.with(move |spool| spool.retry(uid, which, now)).await?,
         Request::Delete(which) => spool.with(move |spool| spool.delete(uid, which)).await?,
     }
     service.wake.notify_one();
@@ -82,10 +70,7 @@ async fn send(service: &Arc<Service>, uid: Uid, call: Call, input: Vec<u8>) -> R
         tracing::warn!(%id, warning, "the aliases need a correction");
     }
     let message = composed.message;
-    let (sender, recipients) = (
-        message.envelope.sender.clone(),
-        message.envelope.pending.len(),
-    );
+    let (sender, recipients) = (message.envelope.sender.clone(), message.envelope.pending.len());
     if recipients == 0 {
         tracing::info!(%id, uid = uid.0, "message discarded, because its aliases lead to /dev/null");
         return Ok(());

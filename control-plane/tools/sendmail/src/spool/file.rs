@@ -24,20 +24,11 @@ pub(super) fn encode(message: &Message) -> Vec<u8> {
     envelope.push(b'\n');
     let digest = Sha256::new_with_prefix(&envelope).chain_update(&message.content);
     let checksum = HEXLOWER.encode(&digest.finalize());
-    [
-        MAGIC,
-        checksum.as_bytes(),
-        b"\n",
-        &envelope,
-        &message.content,
-    ]
-    .concat()
+    [MAGIC, checksum.as_bytes(), b"\n", &envelope, &message.content].concat()
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-    let rest = bytes
-        .strip_prefix(MAGIC)
-        .ok_or(DecodeError::UnknownFormat)?;
+    let rest = bytes.strip_prefix(MAGIC).ok_or(DecodeError::UnknownFormat)?;
     let (checksum, rest) = split_line(rest)?;
     if checksum != HEXLOWER.encode(&Sha256::digest(rest)).as_bytes() {
         return Err(DecodeError::Damaged);

@@ -12,10 +12,7 @@ const BOB: Uid = Uid(1001);
 
 fn message(uid: Uid, recipients: &[&str]) -> Message {
     let envelope = Envelope {
-        owner: User {
-            uid,
-            name: "ann".into(),
-        },
+        owner: User { uid, name: "ann".into() },
         arrived_s: 1,
         sender: "ann@a.example".into(),
         pending: recipients.iter().map(|r| (*r).to_owned()).collect(),
@@ -36,9 +33,7 @@ fn filled(owners: &[Uid]) -> (TempDir, Spool, Instant) {
     let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
     let mut spool = open(&folder, now);
     for (id, owner) in (0..).zip(owners) {
-        spool
-            .add(SpoolId(id), &message(*owner, &["a@x", "b@x", "c@x"]), now)
-            .unwrap();
+        spool.add(SpoolId(id), &message(*owner, &["a@x", "b@x", "c@x"]), now).unwrap();
     }
     (folder, spool, now)
 }
@@ -54,10 +49,7 @@ fn a_file_of_version_1_is_read_and_any_change_to_it_is_noticed() {
     for at in 0..golden.len() {
         let mut damaged = golden.to_vec();
         damaged[at] ^= 1;
-        assert!(
-            file::decode(&damaged).is_err() && file::decode(&golden[..at]).is_err(),
-            "{at}"
-        );
+        assert!(file::decode(&damaged).is_err() && file::decode(&golden[..at]).is_err(), "{at}");
     }
 }
 
@@ -68,9 +60,7 @@ fn each_recipient_keeps_its_outcome_across_a_restart() {
     let accepted = || RecipientOutcome::Delivered(Reply::bare(250, "OK"));
     let refused = RecipientOutcome::Failed(SmtpFailure::permanent((5, 7, 1), "no"));
     let deferred = RecipientOutcome::Failed(SmtpFailure::temporary((4, 0, 0), "later", false));
-    spool.change(id, |envelope| {
-        envelope.record(vec![accepted(), refused, deferred])
-    });
+    spool.change(id, |envelope| envelope.record(vec![accepted(), refused, deferred]));
     drop(spool);
 
     let mut spool = open(&folder, now);
@@ -101,28 +91,16 @@ fn an_account_sees_and_changes_only_its_own_messages() {
 #[test]
 fn a_full_share_stops_only_its_owner() {
     let size = file::encode(&message(ANN, &["a@x"])).len() as u64;
-    let by_count = Limits {
-        messages_per_user: 2,
-        ..Limits::default()
-    };
-    let by_size = Limits {
-        size_per_user: ByteSize(3 * size - 1),
-        ..Limits::default()
-    };
+    let by_count = Limits { messages_per_user: 2, ..Limits::default() };
+    let by_size = Limits { size_per_user: ByteSize(3 * size - 1), ..Limits::default() };
     for limits in [by_count, by_size] {
         let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
         let exits = (0..).zip([ANN, ANN, ANN, BOB]).map(|(id, owner)| {
             // The share is counted anew after each restart.
             let mut spool = Spool::open(folder.path(), limits, now).unwrap();
-            spool
-                .add(SpoolId(id), &message(owner, &["a@x"]), now)
-                .err()
-                .map(|f| f.exit)
+            spool.add(SpoolId(id), &message(owner, &["a@x"]), now).err().map(|f| f.exit)
         });
-        assert_eq!(
-            Vec::from_iter(exits),
-            [None, None, Some(Exit::TempFail), None]
-        );
+        assert_eq!(Vec::from_iter(exits), [None, None, Some(Exit::TempFail), None]);
     }
 }
 
@@ -146,19 +124,12 @@ fn a_damaged_file_is_kept_for_root_and_blocks_no_other() {
     let (folder, spool, now) = filled(&[ANN, ANN]);
     assert!(Spool::open(folder.path(), Limits::default(), now).is_err());
     drop(spool);
-    fs::write(
-        folder.path().join(SpoolId(0).to_string()),
-        "sealane-spool 1 ",
-    )
-    .unwrap();
+    fs::write(folder.path().join(SpoolId(0).to_string()), "sealane-spool 1 ").unwrap();
     fs::write(folder.path().join("unfinished"), "half").unwrap();
 
     let mut spool = open(&folder, now);
     assert_eq!(spool.due(now), [SpoolId(1)]);
-    assert_eq!(
-        spool.list(Uid::ROOT)[0].reason.as_deref(),
-        Some("the file is damaged")
-    );
+    assert_eq!(spool.list(Uid::ROOT)[0].reason.as_deref(), Some("the file is damaged"));
     spool.delete(Uid::ROOT, Selection::One(SpoolId(0))).unwrap();
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
 }

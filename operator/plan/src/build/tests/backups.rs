@@ -70,12 +70,7 @@ fn a_wrong_location_is_refused_with_its_field() {
         ("/backup", "claimName", json!("b"), "backup"),
         ("/backup/s3", "url", json!("backups/mail"), "backup.s3.url"),
         ("/backup/s3", "url", json!("s3:///mail"), "backup.s3.url"),
-        (
-            "/backup/s3",
-            "endpoint",
-            json!("http://s3"),
-            "backup.s3.endpoint",
-        ),
+        ("/backup/s3", "endpoint", json!("http://s3"), "backup.s3.endpoint"),
         ("/backup/s3", "webIdentity", Value::Null, "backup.s3"),
         ("/restore", "claimName", Value::Null, "restore"),
         ("/restore", "backup", json!("s3://b/f"), "restore.backup"),

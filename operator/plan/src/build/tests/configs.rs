@@ -43,10 +43,7 @@ fn only_the_first_node_bootstraps_and_only_once() {
             apis: Apis::default(),
         };
         let c = config::control(&input, ordinal);
-        (
-            c["cluster"]["bootstrap"].clone(),
-            c["cluster"]["peers"].as_array().unwrap().len(),
-        )
+        (c["cluster"]["bootstrap"].clone(), c["cluster"]["peers"].as_array().unwrap().len())
     };
     assert_eq!(of(0, 3, false), (json!(true), 2));
     assert_eq!(of(1, 3, false), (json!(false), 2));

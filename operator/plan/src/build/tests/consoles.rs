@@ -59,16 +59,12 @@ fn the_configuration_has_the_limits_of_roles_and_only_the_paths_of_secrets() {
     let spec = with_console();
     let config = file(&spec, "mail-console-config", "console.yaml");
     assert_eq!(config["roles"], spec["console"]["roles"]);
-    assert_eq!(
-        config["oidc"]["clientSecretFile"],
-        "/etc/sealane/secrets/oidc/secret"
-    );
+    assert_eq!(config["oidc"]["clientSecretFile"], "/etc/sealane/secrets/oidc/secret");
 }
 
 #[test]
 fn the_host_names_default_to_that_of_the_relay_nodes() {
-    let names =
-        |spec: &Value| file(spec, "mail-console-config", "console.yaml")["hostnames"].clone();
+    let names = |spec: &Value| file(spec, "mail-console-config", "console.yaml")["hostnames"].clone();
     assert_eq!(names(&with_console()), json!(["mx.example.org"]));
     let own = with("/config", json!({"hostnames": ["mx2.example.org"]}));
     assert_eq!(names(&own), json!(["mx2.example.org"]));
@@ -96,32 +92,16 @@ fn a_mistake_names_its_field_and_repeats_no_secret() {
     for (pointer, value, field) in [
         ("/url", json!("http://127.0.0.1"), "url"),
         ("/url", json!("https://example.org/console"), "url"),
-        (
-            "/oidc/issuer",
-            json!("https://a:hunter2@example.org"),
-            "oidc.issuer",
-        ),
-        (
-            "/oidc/issuer",
-            json!("https://example.org/.well-known/x"),
-            "oidc.issuer",
-        ),
+        ("/oidc/issuer", json!("https://a:hunter2@example.org"), "oidc.issuer"),
+        ("/oidc/issuer", json!("https://example.org/.well-known/x"), "oidc.issuer"),
         ("/oidc/nameClaim", json!(""), "oidc.nameClaim"),
-        (
-            "/oidc/clientSecretRef/key",
-            json!("hunter2/"),
-            "oidc.clientSecretRef",
-        ),
+        ("/oidc/clientSecretRef/key", json!("hunter2/"), "oidc.clientSecretRef"),
         ("/roles", json!([]), "roles"),
         ("/roles/1/domains", json!([]), "roles[1].domains"),
         ("/roles/1/domains", json!(["no domain"]), "roles[1]"),
         ("/egressPorts", json!([0]), "egressPorts"),
         ("/config", json!({"listen": "0.0.0.0:1"}), "config.listen"),
-        (
-            "/config/sessions/lifetime",
-            json!("0s"),
-            "config.sessions.lifetime",
-        ),
+        ("/config/sessions/lifetime", json!("0s"), "config.sessions.lifetime"),
     ] {
         let errors = validate(&resource(&with(pointer, value))).unwrap_err();
         let fields: Vec<String> = errors.iter().map(|e| e.field.clone()).collect();

@@ -42,14 +42,8 @@ fn a_reference_becomes_a_path_and_only_its_key_is_mounted() {
         },
     });
     let config = relay_config(&spec);
-    assert_eq!(
-        config["trustedCas"],
-        "/etc/sealane/secrets/cas.example/servers.crt"
-    );
-    assert_eq!(
-        config["login"]["issuers"][0]["keys"],
-        "/etc/sealane/configmaps/id/jwks"
-    );
+    assert_eq!(config["trustedCas"], "/etc/sealane/secrets/cas.example/servers.crt");
+    assert_eq!(config["login"]["issuers"][0]["keys"], "/etc/sealane/configmaps/id/jwks");
     let pod = &built(&spec, "Deployment/mail-relay")["spec"]["template"]["spec"];
     assert_eq!(
         named(&pod["volumes"], "sealane-file-0")["secret"],
@@ -83,19 +77,14 @@ fn additional_certificates_follow_the_default_one() {
     let pairs = config["certificate"].as_array().unwrap().iter();
     assert_eq!(
         pairs.map(|pair| &pair["key"]).collect::<Vec<_>>(),
-        [
-            "/etc/sealane/certificate/tls.key",
-            "/etc/sealane/secrets/z/tls.key",
-            "/etc/sealane/secrets/a/tls.key"
-        ]
+        ["/etc/sealane/certificate/tls.key", "/etc/sealane/secrets/z/tls.key", "/etc/sealane/secrets/a/tls.key"]
     );
 }
 
 #[test]
 fn the_port_for_relays_is_open_from_the_service_to_the_listener() {
     let mut spec = minimal();
-    spec["relay"]["listeners"] =
-        json!({"mx": false, "submission": false, "submissions": false, "smtpsRelay": true});
+    spec["relay"]["listeners"] = json!({"mx": false, "submission": false, "submissions": false, "smtpsRelay": true});
     spec["relay"]["expose"] = json!({"nodePorts": {"smtpsRelay": 32465}});
     assert_eq!(
         built(&spec, "Service/mail-smtp")["spec"]["ports"],
@@ -111,8 +100,7 @@ fn the_port_for_relays_is_open_from_the_service_to_the_listener() {
 fn with_acme_port_443_is_open_and_no_certificate_is_mounted() {
     let mut spec = minimal();
     spec["relay"]["listeners"] = json!({"https": true});
-    spec["relay"]["certificate"] =
-        json!({"acme": {"directory": "https://ca.example/d", "caSecret": "ca"}});
+    spec["relay"]["certificate"] = json!({"acme": {"directory": "https://ca.example/d", "caSecret": "ca"}});
     assert_eq!(
         built(&spec, "Service/mail-smtp")["spec"]["ports"][3],
         json!({"name": "https", "port": 443, "targetPort": "https", "protocol": "TCP"})
@@ -122,10 +110,7 @@ fn with_acme_port_443_is_open_and_no_certificate_is_mounted() {
     let config = relay_config(&spec);
     assert_eq!(config["listeners"]["https"], "0.0.0.0:2443");
     let ca = "/etc/sealane/secrets/ca/ca.crt";
-    assert_eq!(
-        config["certificate"],
-        json!({"acme": {"directory": "https://ca.example/d", "names": [], "ca": ca}})
-    );
+    assert_eq!(config["certificate"], json!({"acme": {"directory": "https://ca.example/d", "names": [], "ca": ca}}));
     let deployment = built(&spec, "Deployment/mail-relay").to_string();
     assert!(deployment.contains("/etc/sealane/secrets/ca"));
     assert!(!deployment.contains("\"certificate\""), "{deployment}");
@@ -133,10 +118,7 @@ fn with_acme_port_443_is_open_and_no_certificate_is_mounted() {
 
 #[test]
 fn with_ipv6_every_listener_takes_both_families() {
-    for (families, policy) in [
-        (json!(["IPv6"]), "SingleStack"),
-        (json!(["IPv4", "IPv6"]), "RequireDualStack"),
-    ] {
+    for (families, policy) in [(json!(["IPv6"]), "SingleStack"), (json!(["IPv4", "IPv6"]), "RequireDualStack")] {
         let mut spec = minimal();
         spec["ipFamilies"] = families.clone();
         for config in [relay_config(&spec), control_config(&spec)] {
@@ -151,8 +133,7 @@ fn with_ipv6_every_listener_takes_both_families() {
 
 fn witnessed(seed: u8) -> Value {
     let key = SigningKey::cosigner("w.example/1", &[seed; 32]).unwrap();
-    let witness =
-        json!({"name": "w", "key": key.public().line() + "\n", "url": "https://w.example:7443/"});
+    let witness = json!({"name": "w", "key": key.public().line() + "\n", "url": "https://w.example:7443/"});
     let mut spec = minimal();
     spec["controlPlane"] = json!({"trace": {"witnesses": [witness]}});
     spec

@@ -13,9 +13,7 @@ fn id(o: &DynamicObject) -> String {
 }
 
 fn pod_specs(objects: &[DynamicObject]) -> Vec<(String, PodSpec)> {
-    let with = objects
-        .iter()
-        .filter(|o| o.data["spec"]["template"]["spec"].is_object());
+    let with = objects.iter().filter(|o| o.data["spec"]["template"]["spec"].is_object());
     with.map(|o| {
         let spec = o.data["spec"]["template"]["spec"].clone();
         (id(o), serde_json::from_value(spec).unwrap())
@@ -25,25 +23,11 @@ fn pod_specs(objects: &[DynamicObject]) -> Vec<(String, PodSpec)> {
 
 fn check_pod(name: &str, p: &PodSpec) {
     let s = p.security_context.as_ref().unwrap();
-    assert_eq!(
-        (s.run_as_non_root, s.run_as_user.map(|u| u > 0)),
-        (Some(true), Some(true)),
-        "{name}"
-    );
-    assert_eq!(
-        s.seccomp_profile.as_ref().unwrap().type_,
-        "RuntimeDefault",
-        "{name}"
-    );
+    assert_eq!((s.run_as_non_root, s.run_as_user.map(|u| u > 0)), (Some(true), Some(true)), "{name}");
+    assert_eq!(s.seccomp_profile.as_ref().unwrap().type_, "RuntimeDefault", "{name}");
     assert_eq!(p.automount_service_account_token, Some(false), "{name}");
-    assert!(
-        p.host_network.is_none() && p.host_pid.is_none() && p.host_ipc.is_none(),
-        "{name}"
-    );
-    assert!(
-        p.service_account_name.is_some() && p.termination_grace_period_seconds.is_some(),
-        "{name}"
-    );
+    assert!(p.host_network.is_none() && p.host_pid.is_none() && p.host_ipc.is_none(), "{name}");
+    assert!(p.service_account_name.is_some() && p.termination_grace_period_seconds.is_some(), "{name}");
     for v in p.volumes.iter().flatten() {
         assert!(v.host_path.is_none(), "{name}: {}", v.name);
     }
@@ -54,37 +38,15 @@ fn check_pod(name: &str, p: &PodSpec) {
         assert_eq!(s.run_as_non_root, Some(true), "{name}");
         let drop = s.capabilities.as_ref().unwrap().drop.clone().unwrap();
         assert_eq!(drop, ["ALL"], "{name}");
-        assert!(
-            c.liveness_probe.is_some() && c.readiness_probe.is_some() && c.startup_probe.is_some(),
-            "{name}"
-        );
-        assert!(
-            c.resources.is_some() && c.image.as_ref().is_some_and(|i| !i.is_empty()),
-            "{name}"
-        );
+        assert!(c.liveness_probe.is_some() && c.readiness_probe.is_some() && c.startup_probe.is_some(), "{name}");
+        assert!(c.resources.is_some() && c.image.as_ref().is_some_and(|i| !i.is_empty()), "{name}");
         let declared: BTreeSet<&String> = p.volumes.iter().flatten().map(|v| &v.name).collect();
         for m in c.volume_mounts.iter().flatten() {
-            assert!(
-                declared.contains(&m.name) || m.name == "data",
-                "{name}: {}",
-                m.name
-            );
-            assert!(
-                m.sub_path.is_none(),
-                "{name}: a subPath does not follow changes"
-            );
+            assert!(declared.contains(&m.name) || m.name == "data", "{name}: {}", m.name);
+            assert!(m.sub_path.is_none(), "{name}: a subPath does not follow changes");
         }
-        let ports: BTreeSet<&String> = c
-            .ports
-            .iter()
-            .flatten()
-            .filter_map(|p| p.name.as_ref())
-            .collect();
-        assert_eq!(
-            ports.len(),
-            c.ports.as_ref().unwrap().len(),
-            "{name}: two ports of one name"
-        );
+        let ports: BTreeSet<&String> = c.ports.iter().flatten().filter_map(|p| p.name.as_ref()).collect();
+        assert_eq!(ports.len(), c.ports.as_ref().unwrap().len(), "{name}: two ports of one name");
         assert!(ports.iter().all(|p| p.len() <= 15), "{name}: {ports:?}");
     }
 }
@@ -102,21 +64,11 @@ fn check_all(objects: &[DynamicObject]) {
         let name = id(o);
         assert!(ids.insert(name.clone()), "{name} twice");
         assert!(o.metadata.name.as_ref().unwrap().len() <= 63, "{name}");
-        assert_eq!(
-            o.metadata.namespace.as_deref(),
-            Some("mail-system"),
-            "{name}"
-        );
+        assert_eq!(o.metadata.namespace.as_deref(), Some("mail-system"), "{name}");
         let owners = o.metadata.owner_references.clone().unwrap();
-        assert!(
-            owners.len() == 1 && owners[0].controller == Some(true),
-            "{name}"
-        );
+        assert!(owners.len() == 1 && owners[0].controller == Some(true), "{name}");
         let labels = o.metadata.labels.clone().unwrap();
-        assert!(
-            labels.contains_key(names::CLUSTER_LABEL) && labels.values().all(|v| v.len() <= 63),
-            "{name}"
-        );
+        assert!(labels.contains_key(names::CLUSTER_LABEL) && labels.values().all(|v| v.len() <= 63), "{name}");
     }
     let pods = pod_specs(objects);
     assert_eq!(pods.len(), 2);
@@ -134,9 +86,7 @@ fn check_all(objects: &[DynamicObject]) {
         let spec = &o.data["spec"];
         let (selector, expected_matches) = match o.types.as_ref().unwrap().kind.as_str() {
             "Service" => (&spec["selector"], 1),
-            "StatefulSet" | "Deployment" | "PodDisruptionBudget" => {
-                (&spec["selector"]["matchLabels"], 1)
-            }
+            "StatefulSet" | "Deployment" | "PodDisruptionBudget" => (&spec["selector"]["matchLabels"], 1),
             "NetworkPolicy" if name.ends_with("-deny") => (&spec["podSelector"]["matchLabels"], 2),
             "NetworkPolicy" => (&spec["podSelector"]["matchLabels"], 1),
             "PodMonitor" => (&spec["selector"]["matchLabels"], 2),
@@ -146,21 +96,11 @@ fn check_all(objects: &[DynamicObject]) {
         assert_eq!(found, expected_matches, "{name}: {selector}");
     }
     // Each named target port of a Service must exist on its pods.
-    for o in objects
-        .iter()
-        .filter(|o| o.types.as_ref().unwrap().kind == "Service")
-    {
+    for o in objects.iter().filter(|o| o.types.as_ref().unwrap().kind == "Service") {
         for p in o.data["spec"]["ports"].as_array().unwrap() {
             let target = p["targetPort"].as_str().unwrap();
-            let mut ports = pods
-                .iter()
-                .flat_map(|(_, p)| &p.containers)
-                .flat_map(|c| c.ports.iter().flatten());
-            assert!(
-                ports.any(|c| c.name.as_deref() == Some(target)),
-                "{}: {target}",
-                id(o)
-            );
+            let mut ports = pods.iter().flat_map(|(_, p)| &p.containers).flat_map(|c| c.ports.iter().flatten());
+            assert!(ports.any(|c| c.name.as_deref() == Some(target)), "{}: {target}", id(o));
         }
     }
 }
@@ -174,32 +114,23 @@ fn some_spec() -> impl Strategy<Value = Value> {
         Just(json!({"clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.0/8"]})),
     ];
     let sizes = (3..8u32, 0..20u32);
-    let flags = (
-        any::<bool>(),
-        any::<bool>(),
-        any::<bool>(),
-        any::<bool>(),
-        any::<bool>(),
-    );
-    (expose, sizes, flags).prop_map(
-        |(expose, (control, relays), (policy, monitor, manager, mx, scaled))| {
-            let mut spec = minimal();
-            spec["relay"]["replicas"] = json!(relays);
-            spec["relay"]["listeners"] = json!({"mx": mx, "submission": !mx});
-            if scaled && expose["type"] != "HostPort" {
-                spec["relay"]["autoscaling"] = json!({"maxReplicas": 9});
-            }
-            spec["relay"]["expose"] = expose;
-            spec["controlPlane"] = json!({"replicas": control});
-            spec["networkPolicy"] = json!({"enabled": policy});
-            spec["monitoring"] = json!({"podMonitor": monitor});
-            if manager {
-                spec["certificates"] =
-                    json!({"issuer": "CertManager", "certManager": {"issuerRef": {"name": "i"}}});
-            }
-            spec
-        },
-    )
+    let flags = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>());
+    (expose, sizes, flags).prop_map(|(expose, (control, relays), (policy, monitor, manager, mx, scaled))| {
+        let mut spec = minimal();
+        spec["relay"]["replicas"] = json!(relays);
+        spec["relay"]["listeners"] = json!({"mx": mx, "submission": !mx});
+        if scaled && expose["type"] != "HostPort" {
+            spec["relay"]["autoscaling"] = json!({"maxReplicas": 9});
+        }
+        spec["relay"]["expose"] = expose;
+        spec["controlPlane"] = json!({"replicas": control});
+        spec["networkPolicy"] = json!({"enabled": policy});
+        spec["monitoring"] = json!({"podMonitor": monitor});
+        if manager {
+            spec["certificates"] = json!({"issuer": "CertManager", "certManager": {"issuerRef": {"name": "i"}}});
+        }
+        spec
+    })
 }
 
 proptest! {

@@ -5,10 +5,7 @@ use super::{
 };
 use serde_json::{Value, json};
 
-const WORKLOADS: [(&str, &str); 2] = [
-    ("relay", "Deployment/mail-relay"),
-    ("controlPlane", "StatefulSet/mail-control"),
-];
+const WORKLOADS: [(&str, &str); 2] = [("relay", "Deployment/mail-relay"), ("controlPlane", "StatefulSet/mail-control")];
 
 fn pod(spec: &Value, workload: &str) -> Value {
     built(spec, workload)["spec"]["template"]["spec"].take()
@@ -44,16 +41,8 @@ fn a_template_adds_to_the_pod_and_removes_nothing() {
     };
     let variable = json!({"name": "VAULT_ADDR", "value": "https://vault:8200"});
     insert("/containers/0/env", usize::MAX, variable);
-    insert(
-        "/containers/0/volumeMounts",
-        usize::MAX,
-        json!({"name": "tools", "mountPath": "/tools"}),
-    );
-    insert(
-        "/volumes",
-        usize::MAX,
-        json!({"name": "tools", "emptyDir": {}}),
-    );
+    insert("/containers/0/volumeMounts", usize::MAX, json!({"name": "tools", "mountPath": "/tools"}));
+    insert("/volumes", usize::MAX, json!({"name": "tools", "emptyDir": {}}));
     insert(&format!("/affinity/podAntiAffinity/{required}"), 0, term);
     expected["securityContext"]["runAsUser"] = json!(1000);
     assert_eq!(pod(&spec, "StatefulSet/mail-control"), expected);

@@ -17,32 +17,17 @@ fn kstatus(change: impl FnOnce(&mut Case)) -> String {
 #[test]
 fn a_cluster_is_ready_only_when_the_whole_spec_is_in_effect() {
     assert_eq!(kstatus(|_| ()), "Current Ready");
-    let pending = PolicyState::Pending {
-        merged: Merged::default(),
-        why: String::new(),
-    };
-    let rolling = RelayFacts {
-        generation: 2,
-        ..relays(2)
-    };
+    let pending = PolicyState::Pending { merged: Merged::default(), why: String::new() };
+    let rolling = RelayFacts { generation: 2, ..relays(2) };
     for (found, reason) in [
         (kstatus(|c| c.relays = None), "Rolling"),
         (kstatus(|c| c.relays = Some(relays(1))), "Rolling"),
         (kstatus(|c| c.relays = Some(rolling)), "Rolling"),
         (kstatus(|c| c.policy = pending), "Pending"),
         (kstatus(|c| c.plan.control_current = false), "Waiting"),
-        (
-            kstatus(|c| c.plan.step = Some(PlanStep::RecreateStatefulSet)),
-            "Stepping",
-        ),
-        (
-            kstatus(|c| c.plan.quorum = Quorum::Reduced("down".to_owned())),
-            "MemberDown",
-        ),
-        (
-            kstatus(|c| c.plan.refused("forbidden".to_owned())),
-            "Invalid",
-        ),
+        (kstatus(|c| c.plan.step = Some(PlanStep::RecreateStatefulSet)), "Stepping"),
+        (kstatus(|c| c.plan.quorum = Quorum::Reduced("down".to_owned())), "MemberDown"),
+        (kstatus(|c| c.plan.refused("forbidden".to_owned())), "Invalid"),
     ] {
         assert_eq!(found, format!("InProgress {reason}"));
     }
@@ -57,10 +42,7 @@ fn an_invalid_spec_fails_at_once() {
 #[test]
 fn a_warning_or_a_pause_does_not_block_a_release() {
     assert_eq!(kstatus(|c| c.public = present(3, true)), "Current Ready");
-    let paused = Waiting {
-        reason: reason::PAUSED,
-        message: String::new(),
-    };
+    let paused = Waiting { reason: reason::PAUSED, message: String::new() };
     assert_eq!(kstatus(|c| c.plan.waiting = Some(paused)), "Current Paused");
 }
 

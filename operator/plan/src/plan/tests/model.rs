@@ -99,12 +99,7 @@ impl Model {
             members: Vec::new(),
             copies: replication_factor,
             assured_copies: replication_factor,
-            groups: (0..5)
-                .map(|id| Group {
-                    id,
-                    voters: BTreeSet::new(),
-                })
-                .collect(),
+            groups: (0..5).map(|id| Group { id, voters: BTreeSet::new() }).collect(),
         }
     }
 
@@ -171,12 +166,7 @@ impl Model {
                 self.volumes.insert(n, volume);
             }
             if !self.pods.contains_key(&n) {
-                let pod = Pod {
-                    uid: self.uid(),
-                    image: s.image.clone(),
-                    phase: Phase::Starting,
-                    terminating: false,
-                };
+                let pod = Pod { uid: self.uid(), image: s.image.clone(), phase: Phase::Starting, terminating: false };
                 self.pods.insert(n, pod);
             }
         }
@@ -242,9 +232,7 @@ impl Model {
     // ---- the control plane
 
     fn runs(&self, n: u32) -> bool {
-        self.pods
-            .get(&n)
-            .is_some_and(|p| !p.terminating && p.phase != Phase::Starting)
+        self.pods.get(&n).is_some_and(|p| !p.terminating && p.phase != Phase::Starting)
     }
 
     fn member(&self, id: u64) -> Option<&MemberFacts> {
@@ -262,9 +250,7 @@ impl Model {
     }
 
     fn majority(&self, voters: &BTreeSet<u64>, without: Option<u64>) -> bool {
-        let works = voters
-            .iter()
-            .filter(|id| Some(**id) != without && self.works(**id));
+        let works = voters.iter().filter(|id| Some(**id) != without && self.works(**id));
         works.count() * 2 > voters.len()
     }
 
@@ -276,17 +262,11 @@ impl Model {
     pub(super) fn depends_on(&self, n: u32) -> Vec<u32> {
         let id = self.volumes.get(&n).and_then(|v| v.identity);
         let groups = self.groups.iter().filter(|g| self.has_quorum(g));
-        groups
-            .filter(|g| !self.majority(&g.voters, id))
-            .map(|g| g.id)
-            .collect()
+        groups.filter(|g| !self.majority(&g.voters, id)).map(|g| g.id).collect()
     }
 
     fn active(&self) -> Vec<u64> {
-        let all = self
-            .members
-            .iter()
-            .filter(|m| m.state == MemberState::Active);
+        let all = self.members.iter().filter(|m| m.state == MemberState::Active);
         all.map(|m| m.id).collect()
     }
 
@@ -296,18 +276,12 @@ impl Model {
         if group.id == 0 {
             let stay = group.voters.iter().filter(|v| active.contains(v)).copied();
             let mut all: BTreeSet<u64> = stay.take(replication_factor).collect();
-            let more: Vec<u64> = active
-                .iter()
-                .copied()
-                .filter(|a| !all.contains(a))
-                .collect();
+            let more: Vec<u64> = active.iter().copied().filter(|a| !all.contains(a)).collect();
             all.extend(more.into_iter().take(replication_factor - all.len()));
             return all;
         }
         let first = usize::try_from(group.id).unwrap();
-        (0..replication_factor)
-            .map(|k| active[(first + k) % active.len()])
-            .collect()
+        (0..replication_factor).map(|k| active[(first + k) % active.len()]).collect()
     }
 
     /// Lets a node with an empty volume bootstrap the cluster or join it.
@@ -332,20 +306,10 @@ impl Model {
             return;
         }
         let name = self.names.control_pod(n);
-        let known = self
-            .members
-            .iter()
-            .any(|m| m.name == name && m.state != MemberState::Removed);
+        let known = self.members.iter().any(|m| m.name == name && m.state != MemberState::Removed);
         assert!(!known, "{name} lost its volume: nobody may do that here");
         let few = self.active().len() < usize::try_from(self.copies).unwrap();
-        self.allocate(
-            n,
-            if few {
-                MemberState::Active
-            } else {
-                MemberState::Spare
-            },
-        );
+        self.allocate(n, if few { MemberState::Active } else { MemberState::Spare });
     }
 
     fn allocate(&mut self, n: u32, state: MemberState) -> u64 {
@@ -432,18 +396,14 @@ impl Model {
         if !self.has_quorum(&self.groups[0]) {
             return false;
         }
-        let (active, replication_factor) =
-            (self.active().len(), usize::try_from(self.copies).unwrap());
+        let (active, replication_factor) = (self.active().len(), usize::try_from(self.copies).unwrap());
         let Some(m) = self.find(name) else {
             return true;
         };
         m.state = match m.state {
             MemberState::Spare => MemberState::Removed,
             MemberState::Active => {
-                assert!(
-                    active > replication_factor,
-                    "the product would refuse to remove {name}"
-                );
+                assert!(active > replication_factor, "the product would refuse to remove {name}");
                 MemberState::Leaving
             }
             other => other,

@@ -7,8 +7,8 @@ use super::{
 use crate::{
     Names,
     observed::{
-        ClusterFacts, DesiredState, GroupFacts, MemberFacts, MemberState, Observed, PodFacts,
-        RelayFacts, StatefulSetFacts, VolumeFacts,
+        ClusterFacts, DesiredState, GroupFacts, MemberFacts, MemberState, Observed, PodFacts, RelayFacts,
+        StatefulSetFacts, VolumeFacts,
     },
 };
 use proptest::{
@@ -81,28 +81,22 @@ fn pods(n: u32) -> impl Strategy<Value = Vec<PodFacts>> {
 fn cluster() -> impl Strategy<Value = ClusterFacts> {
     let members = vec((0..9u32, state(), 0..9u32, 0..9u64), 1..10);
     let groups = (0..3u32).map(group).collect::<Vec<_>>();
-    (members, groups, prop::bool::weighted(0.8)).prop_map(|(members, groups, settled)| {
-        ClusterFacts {
-            id: "c".to_owned(),
-            members: (1u64..)
-                .zip(members)
-                .map(|(id, (n, state, leads, joined_at))| MemberFacts {
-                    id,
-                    name: if n == 8 {
-                        "stranger".to_owned()
-                    } else {
-                        format!("mail-control-{n}")
-                    },
-                    state,
-                    joined_at,
-                    shards: leads,
-                    leads,
-                })
-                .collect(),
-            groups,
-            replication_factor: 3,
-            settled,
-        }
+    (members, groups, prop::bool::weighted(0.8)).prop_map(|(members, groups, settled)| ClusterFacts {
+        id: "c".to_owned(),
+        members: (1u64..)
+            .zip(members)
+            .map(|(id, (n, state, leads, joined_at))| MemberFacts {
+                id,
+                name: if n == 8 { "stranger".to_owned() } else { format!("mail-control-{n}") },
+                state,
+                joined_at,
+                shards: leads,
+                leads,
+            })
+            .collect(),
+        groups,
+        replication_factor: 3,
+        settled,
     })
 }
 
@@ -159,9 +153,7 @@ fn mid_operation(what: u32) -> Observed {
         1 => set.update_revision = Some("r2".to_owned()),
         2 => {
             o.wanted.storage = "20Gi".to_owned();
-            o.volumes
-                .iter_mut()
-                .for_each(|v| v.storage = "20Gi".to_owned());
+            o.volumes.iter_mut().for_each(|v| v.storage = "20Gi".to_owned());
         }
         3 => o.wanted.replicas = 3,
         4 => {
@@ -169,10 +161,7 @@ fn mid_operation(what: u32) -> Observed {
             members[4].state = MemberState::Removed;
         }
         5 => members[4].state = MemberState::Spare,
-        6 => o.volumes.push(VolumeFacts {
-            ordinal: 3,
-            ..o.volumes[0].clone()
-        }),
+        6 => o.volumes.push(VolumeFacts { ordinal: 3, ..o.volumes[0].clone() }),
         7 => o.stateful_set = None,
         _ => {}
     }
@@ -234,9 +223,7 @@ fn named<'a>(o: &'a Observed, name: &str) -> Vec<&'a MemberFacts> {
 }
 
 fn alive(o: &Observed, name: &str) -> Option<MemberFacts> {
-    let all = named(o, name)
-        .into_iter()
-        .filter(|m| m.state != MemberState::Removed);
+    let all = named(o, name).into_iter().filter(|m| m.state != MemberState::Removed);
     all.max_by_key(|m| m.id).cloned()
 }
 
@@ -248,11 +235,7 @@ fn ready_voters(o: &Observed, g: &GroupFacts, without: Option<u64>) -> usize {
             p.ready && !p.terminating && m.is_some_and(|m| m.id == **id && m.state.is_raft_peer())
         })
     };
-    g.voters
-        .iter()
-        .filter(|id| Some(**id) != without && !g.out_of_sync.contains(id))
-        .filter(is_ready)
-        .count()
+    g.voters.iter().filter(|id| Some(**id) != without && !g.out_of_sync.contains(id)).filter(is_ready).count()
 }
 
 fn is_removed(o: &Observed, name: &str) -> bool {
@@ -277,30 +260,16 @@ fn check(o: &Observed, p: &Plan) {
         _ => assert!(set.unwrap().is_current(), "acts on a status that is behind"),
     }
     let set = set.unwrap();
-    assert!(
-        o.pods.iter().all(|p| !p.terminating),
-        "acts while a pod is ending"
-    );
+    assert!(o.pods.iter().all(|p| !p.terminating), "acts while a pod is ending");
     match step {
         PlanStep::CreateControlPlane { .. } => unreachable!(),
         PlanStep::RestartPod { name, .. } => {
-            let pod = o
-                .pods
-                .iter()
-                .find(|p| o.names.control_pod(p.ordinal) == *name)
-                .unwrap();
-            if o.volumes
-                .iter()
-                .any(|x| x.ordinal == pod.ordinal && x.terminating)
-                && is_removed(o, name)
-            {
+            let pod = o.pods.iter().find(|p| o.names.control_pod(p.ordinal) == *name).unwrap();
+            if o.volumes.iter().any(|x| x.ordinal == pod.ordinal && x.terminating) && is_removed(o, name) {
                 return;
             }
             assert_ne!(pod.revision, set.update_revision);
-            let going = o
-                .volumes
-                .iter()
-                .any(|x| x.ordinal == pod.ordinal && x.terminating);
+            let going = o.volumes.iter().any(|x| x.ordinal == pod.ordinal && x.terminating);
             assert!(!going || o.wanted.replication_factor > 1 || alive(o, name).is_none());
             if !pod.ready {
                 return;
@@ -312,11 +281,7 @@ fn check(o: &Observed, p: &Plan) {
             for g in &cluster.groups {
                 let single = o.wanted.replication_factor == 1 && g.voters.len() == 1;
                 assert!(g.leader.is_some() && g.quorum);
-                assert!(
-                    single || ready_voters(o, g, id) * 2 > g.voters.len(),
-                    "group {} loses its majority",
-                    g.group
-                );
+                assert!(single || ready_voters(o, g, id) * 2 > g.voters.len(), "group {} loses its majority", g.group);
             }
             assert!(cluster.members.iter().all(|m| m.name == "stranger"
                 || m.state != MemberState::Leaving
@@ -337,17 +302,10 @@ fn check(o: &Observed, p: &Plan) {
             let n = o.names.ordinal(name).unwrap();
             assert!(n >= o.wanted.replicas);
             let m = alive(o, name).unwrap();
-            assert!(matches!(
-                m.state,
-                MemberState::Spare | MemberState::Active | MemberState::Lost
-            ));
+            assert!(matches!(m.state, MemberState::Spare | MemberState::Active | MemberState::Lost));
             let cluster = o.cluster.as_ref().unwrap();
             if m.state == MemberState::Active {
-                let active = cluster
-                    .members
-                    .iter()
-                    .filter(|m| m.state == MemberState::Active)
-                    .count();
+                let active = cluster.members.iter().filter(|m| m.state == MemberState::Active).count();
                 assert!(active > usize::try_from(o.wanted.replication_factor).unwrap());
                 assert!(cluster.settled);
                 for g in &cluster.groups {

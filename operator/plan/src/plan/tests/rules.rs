@@ -3,8 +3,8 @@ use super::super::{Plan, PlanStep, Quorum, plan};
 use crate::{
     Names,
     observed::{
-        ClusterFacts, DesiredState, GroupFacts, MemberFacts, MemberState, Observed, PodFacts,
-        RelayFacts, StatefulSetFacts, VolumeFacts,
+        ClusterFacts, DesiredState, GroupFacts, MemberFacts, MemberState, Observed, PodFacts, RelayFacts,
+        StatefulSetFacts, VolumeFacts,
     },
 };
 use sealane_crd::{OnScaleDown, reason};
@@ -92,13 +92,7 @@ fn pod(ordinal: u32) -> PodFacts {
 }
 
 fn volume(ordinal: u32) -> VolumeFacts {
-    VolumeFacts {
-        ordinal,
-        uid: format!("v{ordinal}"),
-        created_at: 50,
-        storage: "10Gi".to_owned(),
-        terminating: false,
-    }
+    VolumeFacts { ordinal, uid: format!("v{ordinal}"), created_at: 50, storage: "10Gi".to_owned(), terminating: false }
 }
 
 fn set(o: &mut Observed) -> &mut StatefulSetFacts {
@@ -118,37 +112,23 @@ fn waits(o: &Observed, expected: &str) -> Plan {
     let p = plan(o);
     assert_eq!(p.step, None);
     let message = &p.waiting.as_ref().unwrap().message;
-    assert!(
-        message.contains(expected),
-        "{message:?} does not contain {expected:?}"
-    );
+    assert!(message.contains(expected), "{message:?} does not contain {expected:?}");
     p
 }
 
 fn restarts(n: u32) -> PlanStep {
-    PlanStep::RestartPod {
-        name: format!("mail-control-{n}"),
-        uid: format!("p{n}"),
-        works: true,
-    }
+    PlanStep::RestartPod { name: format!("mail-control-{n}"), uid: format!("p{n}"), works: true }
 }
 
 fn restarts_unready(n: u32) -> PlanStep {
-    PlanStep::RestartPod {
-        name: format!("mail-control-{n}"),
-        uid: format!("p{n}"),
-        works: false,
-    }
+    PlanStep::RestartPod { name: format!("mail-control-{n}"), uid: format!("p{n}"), works: false }
 }
 
 #[test]
 fn a_stable_cluster_needs_no_step() {
     let p = plan(&steady(3));
     assert_eq!((p.step, p.waiting, p.problems), (None, None, vec![]));
-    assert_eq!(
-        (p.quorum, p.control_replicas, p.ordinals),
-        (Quorum::Healthy, 3, 3)
-    );
+    assert_eq!((p.quorum, p.control_replicas, p.ordinals), (Quorum::Healthy, 3, 3));
     assert!(p.control_current && p.bootstrapped);
 }
 
@@ -181,10 +161,7 @@ fn the_control_plane_is_made_over_volumes_that_were_kept() {
     o.volumes.clear();
     let p = plan(&o);
     assert_eq!(p.step, Some(PlanStep::CreateControlPlane { replicas: 3 }));
-    assert_eq!(
-        (p.control_replicas, p.ordinals, p.bootstrapped),
-        (3, 3, false)
-    );
+    assert_eq!((p.control_replicas, p.ordinals, p.bootstrapped), (3, 3, false));
 }
 
 #[test]
@@ -330,30 +307,20 @@ fn scaling_up_adds_a_pod_and_then_its_member() {
         leads: 0,
     };
     o.cluster.as_mut().unwrap().members.push(joined);
-    waits(
-        &o,
-        "adding mail-control-3 is postponed: mail-control-3 is not ready",
-    );
+    waits(&o, "adding mail-control-3 is postponed: mail-control-3 is not ready");
     o.pods[3].ready = true;
-    let add = PlanStep::AddMember {
-        name: "mail-control-3".to_owned(),
-    };
+    let add = PlanStep::AddMember { name: "mail-control-3".to_owned() };
     assert_eq!(step(&o), add);
     member(&mut o, 3).state = MemberState::Active;
     o.cluster.as_mut().unwrap().settled = false;
-    waits(
-        &o,
-        "starting another node is postponed: replicas are being moved",
-    );
+    waits(&o, "starting another node is postponed: replicas are being moved");
 }
 
 #[test]
 fn scaling_down_removes_the_member_then_the_pod_then_the_volume() {
     let mut o = steady(5);
     o.wanted.replicas = 3;
-    let remove = PlanStep::RemoveMember {
-        name: "mail-control-4".to_owned(),
-    };
+    let remove = PlanStep::RemoveMember { name: "mail-control-4".to_owned() };
     assert_eq!(step(&o), remove);
     member(&mut o, 4).state = MemberState::Leaving;
     o.cluster.as_mut().unwrap().settled = false;
@@ -364,10 +331,7 @@ fn scaling_down_removes_the_member_then_the_pod_then_the_volume() {
     set(&mut o).replicas = 4;
     waits(&o, "mail-control-4 is about to be stopped");
     o.pods.pop();
-    let delete = PlanStep::DeleteVolume {
-        name: "data-mail-control-4".to_owned(),
-        uid: "v4".to_owned(),
-    };
+    let delete = PlanStep::DeleteVolume { name: "data-mail-control-4".to_owned(), uid: "v4".to_owned() };
     assert_eq!(step(&o), delete);
     o.wanted.on_scale_down = OnScaleDown::Retain;
     assert!(matches!(step(&o), PlanStep::RemoveMember { name } if name == "mail-control-3"));
@@ -377,9 +341,7 @@ fn scaling_down_removes_the_member_then_the_pod_then_the_volume() {
 fn a_removal_is_cancelled_if_the_member_is_wanted_again() {
     let mut o = steady(5);
     member(&mut o, 4).state = MemberState::Leaving;
-    let add = PlanStep::AddMember {
-        name: "mail-control-4".to_owned(),
-    };
+    let add = PlanStep::AddMember { name: "mail-control-4".to_owned() };
     assert_eq!(step(&o), add);
 }
 
@@ -388,9 +350,7 @@ fn a_removed_member_that_is_wanted_again_gets_a_new_volume() {
     let mut o = steady(5);
     member(&mut o, 4).state = MemberState::Removed;
     o.pods[4].ready = false;
-    assert!(
-        matches!(step(&o), PlanStep::DeleteVolume { name, .. } if name == "data-mail-control-4")
-    );
+    assert!(matches!(step(&o), PlanStep::DeleteVolume { name, .. } if name == "data-mail-control-4"));
     // The same pod on a volume that is younger than the member: it is about to join.
     o.volumes[4].created_at = 101;
     waits(&o, "mail-control-4 has not joined");
@@ -400,21 +360,14 @@ fn a_removed_member_that_is_wanted_again_gets_a_new_volume() {
 /// keeps the StatefulSet from shrinking.
 #[test]
 fn a_pod_of_a_removed_member_below_others_is_not_waited_for() {
-    let remove = PlanStep::RemoveMember {
-        name: "mail-control-5".to_owned(),
-    };
+    let remove = PlanStep::RemoveMember { name: "mail-control-5".to_owned() };
     let mut o = steady(6);
     o.wanted.replicas = 3;
     member(&mut o, 4).state = MemberState::Removed;
     o.pods[4].ready = false;
     assert_eq!(step(&o), remove);
     member(&mut o, 1).state = MemberState::Spare;
-    assert_eq!(
-        step(&o),
-        PlanStep::AddMember {
-            name: "mail-control-1".to_owned()
-        }
-    );
+    assert_eq!(step(&o), PlanStep::AddMember { name: "mail-control-1".to_owned() });
     member(&mut o, 5).state = MemberState::Spare;
     assert_eq!(step(&o), remove);
     member(&mut o, 5).state = MemberState::Removed;
@@ -426,10 +379,7 @@ fn a_wanted_pod_on_the_volume_of_a_removed_member_gets_a_new_one_below_others_to
     let mut o = steady(5);
     member(&mut o, 3).state = MemberState::Removed;
     o.pods[3].ready = false;
-    let delete = PlanStep::DeleteVolume {
-        name: "data-mail-control-3".to_owned(),
-        uid: "v3".to_owned(),
-    };
+    let delete = PlanStep::DeleteVolume { name: "data-mail-control-3".to_owned(), uid: "v3".to_owned() };
     let p = plan(&o);
     assert_eq!((p.step, p.problems), (Some(delete), vec![]));
     // Kubernetes keeps a deleted volume while a pod uses it, so the pod is restarted.
@@ -452,12 +402,7 @@ fn an_unwanted_spare_is_removed_even_if_unready() {
     member(&mut o, 1).state = MemberState::Spare;
     member(&mut o, 3).state = MemberState::Spare;
     o.pods[3].ready = false;
-    assert_eq!(
-        step(&o),
-        PlanStep::RemoveMember {
-            name: "mail-control-3".to_owned()
-        }
-    );
+    assert_eq!(step(&o), PlanStep::RemoveMember { name: "mail-control-3".to_owned() });
 }
 
 #[test]
@@ -472,10 +417,7 @@ fn a_removed_members_volume_blocks_scaling_up() {
     o.volumes.push(volume(4));
     assert!(matches!(step(&o), PlanStep::DeleteVolume { .. }));
     o.wanted.on_scale_down = OnScaleDown::Retain;
-    let p = waits(
-        &o,
-        "data-mail-control-4 belongs to a removed member, and was kept",
-    );
+    let p = waits(&o, "data-mail-control-4 belongs to a removed member, and was kept");
     assert_eq!(p.problems[0].reason, reason::VOLUME_IN_THE_WAY);
 }
 
@@ -488,15 +430,9 @@ fn no_removal_leaves_fewer_nodes_than_the_replication_factor() {
     // The spare is wanted, so it is added first.
     waits(&o, "adding mail-control-0 is postponed");
     member(&mut o, 0).state = MemberState::Lost;
-    let p = waits(
-        &o,
-        "removing mail-control-3 is postponed: 2 active nodes would be left for a replication factor of 3",
-    );
-    assert!(
-        p.problems[0]
-            .message
-            .contains("mail-control-0 (id 1) was declared lost")
-    );
+    let p =
+        waits(&o, "removing mail-control-3 is postponed: 2 active nodes would be left for a replication factor of 3");
+    assert!(p.problems[0].message.contains("mail-control-0 (id 1) was declared lost"));
 }
 
 #[test]
@@ -549,20 +485,13 @@ fn a_mismatch_in_shards_or_replication_factor_is_reported() {
             (|w| w.shards = 16) as fn(&mut DesiredState),
             "spec.controlPlane.shards is 16, but the cluster on these volumes was bootstrapped with 2",
         ),
-        (
-            |w| w.replication_factor = 1,
-            "spec.controlPlane.copies is 1, but the cluster on these volumes has 3",
-        ),
+        (|w| w.replication_factor = 1, "spec.controlPlane.copies is 1, but the cluster on these volumes has 3"),
     ] {
         let mut o = steady(3);
         change(&mut o.wanted);
         let p = plan(&o);
         assert_eq!(p.problems[0].reason, reason::INVALID);
-        assert!(
-            p.problems[0].message.starts_with(expected),
-            "{:?}",
-            p.problems
-        );
+        assert!(p.problems[0].message.starts_with(expected), "{:?}", p.problems);
     }
 }
 
@@ -601,10 +530,7 @@ fn a_missing_image_is_reported_as_a_problem() {
     o.pods[1].stuck = true;
     let p = plan(&o);
     assert_eq!(p.problems[0].reason, reason::PODS_STUCK);
-    assert_eq!(
-        p.problems[0].message,
-        "mail-control-1 is not running: ImagePullBackOff: no such image"
-    );
+    assert_eq!(p.problems[0].message, "mail-control-1 is not running: ImagePullBackOff: no such image");
 }
 
 #[test]
@@ -638,11 +564,7 @@ fn a_foreign_member_is_reported() {
     m.id = 77;
     m.name = "control-plane-9".to_owned();
     o.cluster.as_mut().unwrap().members.push(m);
-    assert!(
-        plan(&o).problems[0]
-            .message
-            .contains("sealane node remove control-plane-9")
-    );
+    assert!(plan(&o).problems[0].message.contains("sealane node remove control-plane-9"));
 }
 
 #[test]
@@ -653,10 +575,7 @@ fn volumes_are_expanded_before_the_stateful_set_is_recreated() {
     o.pods[0].ready = false;
     let p = plan(&o);
     assert_eq!(p.grow.len(), 3);
-    assert_eq!(
-        (p.grow[2].name.as_str(), p.grow[2].storage.as_str()),
-        ("data-mail-control-2", "20Gi")
-    );
+    assert_eq!((p.grow[2].name.as_str(), p.grow[2].storage.as_str()), ("data-mail-control-2", "20Gi"));
     assert_eq!(p.storage, "10Gi", "a volume template cannot be changed");
     let mut o = steady(3);
     o.wanted.storage = "20Gi".to_owned();
@@ -699,11 +618,7 @@ fn nothing_is_settled_while_the_api_server_refuses_something() {
 fn relays_are_upgraded_after_the_control_plane() {
     let mut o = steady(3);
     o.wanted.image = "v2".to_owned();
-    assert_eq!(
-        plan(&o).relay_image,
-        "v1",
-        "the StatefulSet has not got it yet"
-    );
+    assert_eq!(plan(&o).relay_image, "v1", "the StatefulSet has not got it yet");
     set(&mut o).image = "v2".to_owned();
     set(&mut o).update_revision = Some("r2".to_owned());
     assert_eq!(plan(&o).relay_image, "v1");

@@ -120,10 +120,7 @@ impl Model {
         if let Some(before) = before.filter(|b| *b > p.control_replicas) {
             assert_eq!(p.control_replicas + 1, before, "more than one pod goes");
             let name = self.names.control_pod(p.control_replicas);
-            let alive = self
-                .members
-                .iter()
-                .any(|m| m.name == name && m.state != MemberState::Removed);
+            let alive = self.members.iter().any(|m| m.name == name && m.state != MemberState::Removed);
             assert!(!alive, "{name} goes and is a member");
         }
         if before.is_none() {
@@ -134,9 +131,7 @@ impl Model {
 
     fn act(&mut self, step: &PlanStep) {
         match step {
-            PlanStep::CreateControlPlane { .. }
-            | PlanStep::RaiseReplicas { .. }
-            | PlanStep::LowerReplicas { .. } => {}
+            PlanStep::CreateControlPlane { .. } | PlanStep::RaiseReplicas { .. } | PlanStep::LowerReplicas { .. } => {}
             PlanStep::RestartPod { name, uid, .. } => {
                 let n = self.names.ordinal(name).unwrap();
                 assert_eq!(self.pods[&n].uid, *uid);
@@ -145,32 +140,19 @@ impl Model {
             }
             PlanStep::AddMember { name } => {
                 let leaving = self.leaving();
-                assert!(
-                    leaving.iter().all(|l| l == name),
-                    "{leaving:?} leave while {name} is added"
-                );
+                assert!(leaving.iter().all(|l| l == name), "{leaving:?} leave while {name} is added");
                 self.add_member(name);
             }
             PlanStep::RemoveMember { name } => {
                 let spare = self.state_of(name) == Some(MemberState::Spare);
                 let n = self.names.ordinal(name).unwrap();
-                let highest = self
-                    .members
-                    .iter()
-                    .filter(|m| m.state != MemberState::Removed);
+                let highest = self.members.iter().filter(|m| m.state != MemberState::Removed);
                 let highest = highest.filter_map(|m| self.names.ordinal(&m.name)).max();
                 assert_eq!(highest, Some(n), "not the highest one");
                 assert!(n >= self.wanted.replicas);
                 if !spare {
-                    assert!(
-                        self.leaving().is_empty(),
-                        "{:?} leave while {name} is removed",
-                        self.leaving()
-                    );
-                    assert!(
-                        self.is_settled(),
-                        "copies are moving while {name} is removed"
-                    );
+                    assert!(self.leaving().is_empty(), "{:?} leave while {name} is removed", self.leaving());
+                    assert!(self.is_settled(), "copies are moving while {name} is removed");
                     assert!(self.copies == 1 || self.depends_on(n).is_empty());
                 }
                 self.remove_member(name);
@@ -181,10 +163,7 @@ impl Model {
                 assert!(n >= self.set.as_ref().unwrap().replicas || self.was_removed(n));
                 let pod = self.names.control_pod(n);
                 let mut of = self.members.iter().filter(|m| m.name == pod).peekable();
-                assert!(
-                    of.peek().is_some() && of.all(|m| m.state == MemberState::Removed),
-                    "{pod} is a member"
-                );
+                assert!(of.peek().is_some() && of.all(|m| m.state == MemberState::Removed), "{pod} is a member");
                 self.delete_volume(n);
             }
             PlanStep::RaiseCopies { copies } => {
@@ -200,15 +179,11 @@ impl Model {
 
     fn state_of(&self, name: &str) -> Option<MemberState> {
         let mut of = self.members.iter().rev().filter(|m| m.name == name);
-        of.find(|m| m.state != MemberState::Removed)
-            .map(|m| m.state)
+        of.find(|m| m.state != MemberState::Removed).map(|m| m.state)
     }
 
     fn leaving(&self) -> Vec<String> {
-        let all = self
-            .members
-            .iter()
-            .filter(|m| m.state == MemberState::Leaving);
+        let all = self.members.iter().filter(|m| m.state == MemberState::Leaving);
         all.map(|m| m.name.clone()).collect()
     }
 
@@ -216,17 +191,12 @@ impl Model {
     /// 1, and that a working pod restarts only while all others work.
     fn check_restart(&self, n: u32) {
         let lost = self.depends_on(n);
-        assert!(
-            lost.is_empty() || self.copies == 1 || !self.bootstrapped,
-            "groups {lost:?} lose their quorum"
-        );
+        assert!(lost.is_empty() || self.copies == 1 || !self.bootstrapped, "groups {lost:?} lose their quorum");
         if self.is_ready(n) {
             assert!(self.leaving().is_empty());
             for (other, p) in &self.pods {
                 assert!(
-                    *other == n
-                        || (self.is_ready(*other) && !p.terminating)
-                        || self.was_removed(*other),
+                    *other == n || (self.is_ready(*other) && !p.terminating) || self.was_removed(*other),
                     "{other} and {n} are in motion"
                 );
             }
@@ -256,8 +226,7 @@ impl Model {
             }
             self.moves();
             let p = self.pass(9);
-            if p.step.is_none() && p.waiting.is_none() && p.grow.is_empty() && self.has_converged()
-            {
+            if p.step.is_none() && p.waiting.is_none() && p.grow.is_empty() && self.has_converged() {
                 return p;
             }
             // Simulate an administrator who follows the status message about retained volumes.
@@ -289,11 +258,7 @@ impl Model {
             .collect();
         for n in stuck {
             let pod = self.names.control_pod(n);
-            assert_eq!(
-                self.state_of(&pod),
-                None,
-                "told to delete the volume of a member"
-            );
+            assert_eq!(self.state_of(&pod), None, "told to delete the volume of a member");
             self.pods.remove(&n);
             self.delete_volume(n);
         }
@@ -303,39 +268,20 @@ impl Model {
         assert_eq!(self.copies, self.wanted.replication_factor);
         let wanted = self.wanted.replicas;
         let set = self.set.as_ref().unwrap();
-        assert_eq!(
-            (set.replicas, set.image.as_str()),
-            (wanted, self.wanted.image.as_str())
-        );
+        assert_eq!((set.replicas, set.image.as_str()), (wanted, self.wanted.image.as_str()));
         // Volumes never shrink.
         assert!(!quantity::is_less(&set.storage, &self.wanted.storage));
-        assert_eq!(
-            self.pods.keys().copied().collect::<Vec<_>>(),
-            (0..wanted).collect::<Vec<_>>()
-        );
+        assert_eq!(self.pods.keys().copied().collect::<Vec<_>>(), (0..wanted).collect::<Vec<_>>());
         for (n, p) in &self.pods {
-            assert!(
-                self.is_ready(*n) && p.phase == Phase::Current && p.image == self.wanted.image,
-                "{n}"
-            );
-            assert_eq!(
-                self.state_of(&self.names.control_pod(*n)),
-                Some(MemberState::Active)
-            );
+            assert!(self.is_ready(*n) && p.phase == Phase::Current && p.image == self.wanted.image, "{n}");
+            assert_eq!(self.state_of(&self.names.control_pod(*n)), Some(MemberState::Active));
         }
-        let members = self
-            .members
-            .iter()
-            .filter(|m| m.state != MemberState::Removed);
+        let members = self.members.iter().filter(|m| m.state != MemberState::Removed);
         assert_eq!(u32::try_from(members.count()).unwrap(), wanted);
         if self.wanted.on_scale_down == OnScaleDown::Delete {
             // A volume that never had a node id may be left over, since it can be reused.
             let mut left = self.volumes.range(wanted..);
-            assert!(
-                left.all(|(_, v)| v.identity.is_none()),
-                "a volume is left: {:?}",
-                self.volumes
-            );
+            assert!(left.all(|(_, v)| v.identity.is_none()), "a volume is left: {:?}", self.volumes);
         }
         assert!(self.is_settled());
     }
@@ -411,12 +357,7 @@ fn scaling_up_and_down_never_reuses_a_node_id() {
     m.wanted.replicas = 3;
     m.converge();
     m.check_converged();
-    let removed: Vec<u64> = m
-        .members
-        .iter()
-        .filter(|x| x.state == MemberState::Removed)
-        .map(|x| x.id)
-        .collect();
+    let removed: Vec<u64> = m.members.iter().filter(|x| x.state == MemberState::Removed).map(|x| x.id).collect();
     assert_eq!(removed, [4, 5]);
     m.wanted.replicas = 5;
     m.converge();

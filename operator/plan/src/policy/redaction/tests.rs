@@ -53,10 +53,7 @@ fn with_each_field(root: &Value, node: &Value, path: &[&str]) -> Vec<Value> {
             all.extend(with_each_field(root, form, path));
         }
     }
-    for key in ["then", "items"]
-        .into_iter()
-        .filter(|k| node[k].is_object())
-    {
+    for key in ["then", "items"].into_iter().filter(|k| node[k].is_object()) {
         let inner = with_each_field(root, &node[key], path).into_iter();
         all.extend(inner.map(|v| if key == "items" { json!([v]) } else { v }));
     }
@@ -103,10 +100,7 @@ fn no_field_of_any_kind_repeats_the_value_of_its_secret() {
     fields.push(json!({ "aliases": { "infoSecretRef": reference() } }));
     let fields: BTreeSet<String> = fields.iter().map(Value::to_string).collect();
     let mut kinds_that_quote = BTreeSet::new();
-    for (document, field) in valid
-        .iter()
-        .flat_map(|d| fields.iter().map(move |f| (d, f)))
-    {
+    for (document, field) in valid.iter().flat_map(|d| fields.iter().map(move |f| (d, f))) {
         let mut document = document.clone();
         add(&mut document, &serde_json::from_str(field).unwrap());
         let Some(input) = input(document.clone()) else {
@@ -127,8 +121,7 @@ fn no_field_of_any_kind_repeats_the_value_of_its_secret() {
 
 #[test]
 fn a_hidden_reason_leaves_the_field_and_the_secret_named() {
-    let document =
-        json!({ "kind": "Destination", "name": "*", "tls": { "levelSecretRef": reference() } });
+    let document = json!({ "kind": "Destination", "name": "*", "tls": { "levelSecretRef": reference() } });
     let why = refusal(document, MARK).unwrap();
     let expected = "documents[0]: Destination \"*\": tls.level: is not valid. The reason is not shown, \
         because it could quote key \"entry\" of Secret \"vault\". To see it";
@@ -140,10 +133,7 @@ fn a_fault_that_does_not_depend_on_the_secret_keeps_its_reason() {
     let document = json!({ "kind": "Domain", "name": "a.example",
         "recipientsSecretRef": reference(), "colour": "red" });
     let why = refusal(document.clone(), MARK).unwrap();
-    assert!(
-        why.contains("colour") && !why.contains("not shown"),
-        "{why}"
-    );
+    assert!(why.contains("colour") && !why.contains("not shown"), "{why}");
     let missing = merge(&input(document).unwrap(), &Verifiers::new());
     let why = missing.refusal().unwrap();
     assert!(why.contains("there is no Secret \"vault\""), "{why}");
@@ -179,8 +169,7 @@ fn a_refusal_by_the_control_plane_loses_its_reason_if_the_document_has_a_referen
 
 #[test]
 fn a_refusal_by_the_control_plane_is_a_fault_of_the_policy_that_has_the_document() {
-    let document =
-        json!({ "kind": "Domain", "name": "a.example", "recipientsSecretRef": reference() });
+    let document = json!({ "kind": "Domain", "name": "a.example", "recipientsSecretRef": reference() });
     let input = input(document).unwrap();
     let valid = merge(&input, &values("any"));
     let sent = valid.documents.clone().unwrap();

@@ -65,11 +65,9 @@ fn a_completed_revision_does_not_wait_for_a_deleted_entry_but_for_a_rollback() {
 
 #[test]
 fn an_entry_that_a_rollback_to_an_older_chart_creates_is_not_retired() {
-    for (created, is_retired) in [
-        ("2026-01-01T00:00:00Z", true),
-        ("2026-03-01T00:00:00Z", true),
-        ("2026-03-01T00:00:01Z", false),
-    ] {
+    for (created, is_retired) in
+        [("2026-01-01T00:00:00Z", true), ("2026-03-01T00:00:00Z", true), ("2026-03-01T00:00:01Z", false)]
+    {
         let mut policy = older_entry("sealane-0.3.0", "r");
         policy.metadata.creation_timestamp = Some(Time(created.parse().unwrap()));
         assert_eq!(inventory("a").retires(&policy), is_retired, "{created}");
@@ -83,8 +81,7 @@ fn only_former_entries_of_the_same_release_are_retired() {
     let mut foreign = entry("b", "old");
     foreign.spec.release.as_mut().unwrap().inventory = "other".to_owned();
     let mut hook = older_entry("sealane-0.3.0", "r");
-    hook.annotations_mut()
-        .insert("helm.sh/hook".to_owned(), "test".to_owned());
+    hook.annotations_mut().insert("helm.sh/hook".to_owned(), "test".to_owned());
     for (policy, is_retired) in [
         (entry("b", "old"), true),
         (older_entry("sealane-0.3.0", "r"), true),

@@ -15,10 +15,7 @@ pub(super) fn blocks(mut line: &[u8], begin: &str, end: &str) -> Vec<KeyBlock> {
         && let Some((text, rest)) = split_once(rest, end)
     {
         let packets = decode(text);
-        blocks.push(KeyBlock {
-            is_intact: packets.is_some(),
-            bytes: packets.unwrap_or_default(),
-        });
+        blocks.push(KeyBlock { is_intact: packets.is_some(), bytes: packets.unwrap_or_default() });
         line = rest;
     }
     blocks

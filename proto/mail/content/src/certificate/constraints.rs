@@ -17,10 +17,7 @@ impl NameConstraints {
         if !fields.is_empty() {
             return Err(Malformed);
         }
-        Ok(Self {
-            permitted,
-            excluded,
-        })
+        Ok(Self { permitted, excluded })
     }
 
     /// Returns how many comparisons one name takes at most.

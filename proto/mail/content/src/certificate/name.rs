@@ -102,9 +102,7 @@ impl GeneralName {
     /// Describes the name in a reason.
     pub(super) fn describe(&self) -> String {
         match self {
-            Self::Email(text) | Self::Dns(text) | Self::Uri(text) => {
-                text.chars().take(80).collect()
-            }
+            Self::Email(text) | Self::Dns(text) | Self::Uri(text) => text.chars().take(80).collect(),
             Self::Directory(_) => "the distinguished name".to_owned(),
             Self::Ip(_) => "an IP address".to_owned(),
             Self::Other(..) => "an alternative name".to_owned(),

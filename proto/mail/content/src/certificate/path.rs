@@ -135,11 +135,7 @@ impl<'a> Search<'a> {
         for (issuer, is_trusted) in candidates.collect::<Vec<_>>() {
             self.steps.spend(1)?;
             self.path.push(issuer);
-            let result = if is_trusted {
-                self.check_path()
-            } else {
-                self.extend(issuer)
-            };
+            let result = if is_trusted { self.check_path() } else { self.extend(issuer) };
             self.path.pop();
             match result {
                 Ok(path) => return Ok(path),
@@ -179,10 +175,7 @@ impl<'a> Search<'a> {
 
     fn finish(&mut self) -> Result<ValidPath<'a>, Rejection> {
         let list = self.check_revocation(0)?;
-        Ok(ValidPath {
-            certificates: self.path.clone(),
-            list,
-        })
+        Ok(ValidPath { certificates: self.path.clone(), list })
     }
 
     /// Names the certificate at a position of the path in a reason.
@@ -207,10 +200,9 @@ impl<'a> Search<'a> {
             Err(SignatureError::Algorithm(what)) => {
                 format!("{what}: have it reissued with SHA-256")
             }
-            Err(SignatureError::Key(what)) => format!(
-                "{what}, which is not supported: get one from an issuer with {}",
-                crate::keys::SUPPORTED_KEYS
-            ),
+            Err(SignatureError::Key(what)) => {
+                format!("{what}, which is not supported: get one from an issuer with {}", crate::keys::SUPPORTED_KEYS)
+            }
         };
         let which = self.describe(at);
         // The signature was not verified, so anybody may have made this certificate.
@@ -225,9 +217,7 @@ impl<'a> Search<'a> {
         let cause = match &certificate.extensions.defect {
             Some(Defect::Malformed) => {
                 let which = self.describe(at);
-                return refuse(format!(
-                    "{which} has an extension that is damaged or repeated: have it reissued"
-                ));
+                return refuse(format!("{which} has an extension that is damaged or repeated: have it reissued"));
             }
             _ if self.is_anchor(at) => return Ok(()),
             Some(Defect::UnknownCritical(id)) => format!(
@@ -265,9 +255,7 @@ impl<'a> Search<'a> {
             return Ok(());
         };
         let which = self.describe(at);
-        refuse(format!(
-            "{which} {cause}: the signer needs a certificate from another issuer"
-        ))
+        refuse(format!("{which} {cause}: the signer needs a certificate from another issuer"))
     }
 
     /// Applies the name constraints of an issuer to all certificates below it.
@@ -334,7 +322,8 @@ impl<'a> Search<'a> {
                 format!("is signed with {what}: get one that is signed with SHA-256")
             }
             Status::BadList(SignatureError::Invalid) => {
-                "is not that of the signer's issuer, or its keyUsage lacks cRLSign: get the issuer's current list".to_owned()
+                "is not that of the signer's issuer, or its keyUsage lacks cRLSign: get the issuer's current list"
+                    .to_owned()
             }
         };
         refuse(format!("the list of revoked certificates {cause}"))

@@ -87,9 +87,7 @@ fn scheme(algorithm: Value<'_>, key: &PublicKey) -> Result<(Hash, Padding), Sign
     match Hash::by_oid(digest_id) {
         _ if !fits => Err(SignatureError::Invalid),
         None => Err(unsupported(digest::name(digest_id))),
-        Some(Hash::Refused(name)) => Err(SignatureError::Algorithm(format!(
-            "{name}, which can be forged"
-        ))),
+        Some(Hash::Refused(name)) => Err(SignatureError::Algorithm(format!("{name}, which can be forged"))),
         Some(hash) => Ok((hash, padding)),
     }
 }

@@ -53,10 +53,7 @@ impl Pss {
         if trailer != 1 {
             return Err(Malformed);
         }
-        let parameters = digest::for_mask(mask).map(|mask_digest| Self {
-            mask_digest,
-            salt_bytes,
-        });
+        let parameters = digest::for_mask(mask).map(|mask_digest| Self { mask_digest, salt_bytes });
         let unsupported = || format!("RSA-PSS with {} in MGF1", digest::name(mask));
         Ok((message, parameters.ok_or_else(unsupported)))
     }
@@ -92,13 +89,7 @@ impl Pss {
     }
 
     /// EMSA-PSS-VERIFY (RFC 8017 section 9.1.2). `encoded` is known to have at most `bits` bits.
-    fn verify_encoding(
-        self,
-        encoded: &[u8],
-        bits: usize,
-        hash: &'static Algorithm,
-        message: &[u8],
-    ) -> Option<()> {
+    fn verify_encoding(self, encoded: &[u8], bits: usize, hash: &'static Algorithm, message: &[u8]) -> Option<()> {
         let rest = encoded.strip_suffix(&[0xbc])?;
         let (masked, expected) = rest.split_at(rest.len().checked_sub(hash.output_len())?);
         let mask = (0u32..).flat_map(|counter| {

@@ -8,9 +8,7 @@ pub fn decode(text: &[u8]) -> Vec<u8> {
     while let Some(at) = memchr::memchr(b'=', rest) {
         out.extend_from_slice(&rest[..at]);
         rest = &rest[at + 1..];
-        let hex = rest
-            .get(..2)
-            .and_then(|two| data_encoding::HEXUPPER_PERMISSIVE.decode(two).ok());
+        let hex = rest.get(..2).and_then(|two| data_encoding::HEXUPPER_PERMISSIVE.decode(two).ok());
         let padding = rest.iter().take_while(|b| is_blank(**b)).count();
         if let Some(bytes) = hex {
             out.extend_from_slice(&bytes);

@@ -161,15 +161,10 @@ impl Certificate {
     /// The reason, with the remedy, why self-signatures of this key were ignored.
     pub(crate) fn refusal(&self) -> Option<String> {
         if let Some(algorithm) = self.primary.refused_algorithm() {
-            return Some(format!(
-                "its primary key uses {algorithm}, and {}",
-                super::ACCEPTED_KEYS
-            ));
+            return Some(format!("its primary key uses {algorithm}, and {}", super::ACCEPTED_KEYS));
         }
         let hash = super::signature::hash_name(self.refused_hash?);
-        Some(format!(
-            "it has a self-signature with {hash}, which its owner has to renew with SHA-256"
-        ))
+        Some(format!("it has a self-signature with {hash}, which its owner has to renew with SHA-256"))
     }
 
     /// When its last signing key expires, in seconds since 1970. `None`: one never does, or all
@@ -207,14 +202,8 @@ impl Certificate {
     fn bound_primary(&self) -> BoundKey {
         let description = self.description(Binding::describes_key);
         // Version 6 states its expiry in the direct key signature, which a user ID cannot lift.
-        let direct = self
-            .direct
-            .as_ref()
-            .filter(|_| self.primary.version() == KeyVersion::V6);
-        let lifetime = direct
-            .into_iter()
-            .chain(description)
-            .find_map(|binding| binding.key_lifetime);
+        let direct = self.direct.as_ref().filter(|_| self.primary.version() == KeyVersion::V6);
+        let lifetime = direct.into_iter().chain(description).find_map(|binding| binding.key_lifetime);
         let key_expires = lifetime.map(|n| self.primary.created() + n);
         // The key is valid for as long as one of its user IDs is.
         let ends: Option<Vec<u64>> = self.certifications().map(|b| b.expires).collect();
@@ -240,8 +229,7 @@ impl Certificate {
     /// The newest self-signature over the primary key that has the `wanted` information.
     fn description(&self, wanted: fn(&Binding) -> bool) -> Option<&Binding> {
         let all = self.direct.iter().chain(self.certifications());
-        all.filter(|binding| wanted(binding))
-            .max_by_key(|binding| binding.created)
+        all.filter(|binding| wanted(binding)).max_by_key(|binding| binding.created)
     }
 }
 
@@ -269,9 +257,8 @@ pub(super) fn address(user_id: &[u8]) -> Option<String> {
         (Some(user_id), Some(at)) => user_id.get(at + 1..)?,
         _ => user_id,
     };
-    let is_invalid = |c: char| {
-        c.is_whitespace() || c.is_control() || matches!(c, '<' | '>' | char::REPLACEMENT_CHARACTER)
-    };
+    let is_invalid =
+        |c: char| c.is_whitespace() || c.is_control() || matches!(c, '<' | '>' | char::REPLACEMENT_CHARACTER);
     (address.contains('@') && !address.contains(is_invalid)).then(|| address.to_owned())
 }
 
@@ -285,21 +272,10 @@ mod tests {
         let file = include_bytes!("../tests/openpgp/rfc9580-a3");
         let mut certificate = crate::openpgp::read_keys(file).unwrap().remove(0);
         let direct = certificate.direct.as_mut().unwrap();
-        let binding = Some(Binding {
-            created: direct.created + 1,
-            ..direct.clone()
-        });
+        let binding = Some(Binding { created: direct.created + 1, ..direct.clone() });
         direct.key_lifetime = Some(1000);
-        let user_id = UserId {
-            position: 0,
-            address: None,
-            binding,
-            revoked: None,
-        };
+        let user_id = UserId { position: 0, address: None, binding, revoked: None };
         certificate.user_ids.insert(b"Ann".to_vec(), user_id);
-        assert_eq!(
-            certificate.ends(),
-            Some(certificate.primary.created() + 1000)
-        );
+        assert_eq!(certificate.ends(), Some(certificate.primary.created() + 1000));
     }
 }

@@ -50,9 +50,7 @@ impl Format {
         match self {
             Self::Seipd(SeipdConfig::V1) => None,
             Self::Seipd(SeipdConfig::V2 { sym_alg, .. }) => Some(*sym_alg),
-            Self::Gnupg(config) | Self::LargeChunks(LargeChunks { config, .. }) => {
-                Some(config.sym_alg)
-            }
+            Self::Gnupg(config) | Self::LargeChunks(LargeChunks { config, .. }) => Some(config.sym_alg),
         }
     }
 }
@@ -79,9 +77,7 @@ pub(crate) fn open(message: &[u8], keys: &OpenpgpKey) -> Result<Plaintext, NotDe
     let decrypted = session_key(&session_packets, &format, keys)
         .and_then(|(cipher, key)| decrypt(&format, cipher, key.as_ref(), ciphertext));
     drop(data);
-    decrypted
-        .and_then(|packets| Plaintext::of_decrypted(&packets))
-        .ok_or(NoKeyOrDamaged)
+    decrypted.and_then(|packets| Plaintext::of_decrypted(&packets)).ok_or(NoKeyOrDamaged)
 }
 
 /// The cipher and the session key. If a packet for one of `keys` holds no usable session key, a
@@ -99,9 +95,9 @@ fn session_key(
     let data_cipher = format.cipher();
     let default_cipher = data_cipher.unwrap_or(SymmetricKeyAlgorithm::AES256);
     let mut session = (default_cipher, default_cipher.new_session_key(OsRng));
-    let parsed = packets.iter().filter_map(|packet| {
-        PublicKeyEncryptedSessionKey::try_from_reader(packet.header, packet.bounded_body()?).ok()
-    });
+    let parsed = packets
+        .iter()
+        .filter_map(|packet| PublicKeyEncryptedSessionKey::try_from_reader(packet.header, packet.bounded_body()?).ok());
     let mut attempts = 0;
     for packet in parsed.filter(|packet| packet.version() == version) {
         for private in keys.decrypting(&packet).take(MAX_ATTEMPTS - attempts) {
@@ -121,31 +117,18 @@ fn session_key(
 }
 
 /// Returns the plaintext only after all of it has been authenticated.
-fn decrypt(
-    format: &Format,
-    cipher: SymmetricKeyAlgorithm,
-    key: &[u8],
-    ciphertext: &[u8],
-) -> Option<Vec<u8>> {
+fn decrypt(format: &Format, cipher: SymmetricKeyAlgorithm, key: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {
     let decryptor = match format {
         Format::Seipd(SeipdConfig::V1) => {
-            let mode = Seipdv1ReadMode::CheckFirst {
-                max_message_size: MAX_MESSAGE_BYTES,
-            };
+            let mode = Seipdv1ReadMode::CheckFirst { max_message_size: MAX_MESSAGE_BYTES };
             StreamDecryptor::v1(cipher, mode, key, ciphertext)
         }
-        Format::Seipd(SeipdConfig::V2 {
-            aead,
-            chunk_size,
-            salt,
-            ..
-        }) => StreamDecryptor::v2(cipher, *aead, *chunk_size, salt, key, ciphertext),
-        Format::Gnupg(GnupgAeadDataConfig {
-            aead,
-            chunk_size,
-            iv,
-            ..
-        }) => StreamDecryptor::gnupg_aead(cipher, *aead, *chunk_size, key, iv, ciphertext),
+        Format::Seipd(SeipdConfig::V2 { aead, chunk_size, salt, .. }) => {
+            StreamDecryptor::v2(cipher, *aead, *chunk_size, salt, key, ciphertext)
+        }
+        Format::Gnupg(GnupgAeadDataConfig { aead, chunk_size, iv, .. }) => {
+            StreamDecryptor::gnupg_aead(cipher, *aead, *chunk_size, key, iv, ciphertext)
+        }
         Format::LargeChunks(header) => return header.decrypt(key, ciphertext),
     };
     let mut out = Vec::new();

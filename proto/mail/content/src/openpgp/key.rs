@@ -8,9 +8,8 @@ use pgp::{
     packet::{PacketHeader, PublicKey},
     ser::Serialize,
     types::{
-        EcdhPublicParams, EcdsaPublicParams, EddsaLegacyPublicParams, EncryptionKey, EskType,
-        Fingerprint, KeyDetails, KeyId, KeyVersion, PkeskBytes, PublicParams, SignatureBytes, Tag,
-        Timestamp, VerifyingKey,
+        EcdhPublicParams, EcdsaPublicParams, EddsaLegacyPublicParams, EncryptionKey, EskType, Fingerprint, KeyDetails,
+        KeyId, KeyVersion, PkeskBytes, PublicParams, SignatureBytes, Tag, Timestamp, VerifyingKey,
     },
 };
 use rand_core::{CryptoRng, RngCore};
@@ -126,26 +125,14 @@ fn identify(version: KeyVersion, encoded: &[u8]) -> Option<(Fingerprint, KeyId)>
 /// Converts an EdDSA key that names Ed25519 by the OID of X.509, 1.3.101.112, to the same key under
 /// the OID that rPGP knows. Returns `None` for any other key.
 fn with_legacy_ed25519_oid(key: &PublicKey) -> Option<PublicKey> {
-    let PublicParams::EdDSALegacy(EddsaLegacyPublicParams::Unsupported { curve, opaque }) =
-        key.public_params()
-    else {
+    let PublicParams::EdDSALegacy(EddsaLegacyPublicParams::Unsupported { curve, opaque }) = key.public_params() else {
         return None;
     };
     (curve.oid() == oid::ED25519).then_some(())?;
-    let relabelled = EddsaLegacyPublicParams::Unsupported {
-        curve: ECCCurve::Ed25519Legacy,
-        opaque: opaque.clone(),
-    };
+    let relabelled = EddsaLegacyPublicParams::Unsupported { curve: ECCCurve::Ed25519Legacy, opaque: opaque.clone() };
     let fields = relabelled.to_bytes().ok()?;
     let parameters = PublicParams::try_from_reader(key.algorithm(), None, &*fields).ok()?;
-    PublicKey::new(
-        key.version(),
-        key.algorithm(),
-        key.created_at(),
-        None,
-        parameters,
-    )
-    .ok()
+    PublicKey::new(key.version(), key.algorithm(), key.created_at(), None, parameters).ok()
 }
 
 impl KeyDetails for Key {
@@ -189,12 +176,7 @@ impl Serialize for Key {
 }
 
 impl EncryptionKey for Key {
-    fn encrypt<R: CryptoRng + RngCore>(
-        &self,
-        rng: R,
-        plain: &[u8],
-        esk_type: EskType,
-    ) -> PgpResult<PkeskBytes> {
+    fn encrypt<R: CryptoRng + RngCore>(&self, rng: R, plain: &[u8], esk_type: EskType) -> PgpResult<PkeskBytes> {
         match self.public_params() {
             // The key derivation of ECDH takes the fingerprint (section 11.5).
             PublicParams::ECDH(parameters) if self.fingerprint != self.packet.fingerprint() => {

@@ -27,9 +27,9 @@ const MAX_USER_ID_BYTES: usize = 2048;
 const NO_KEY: &str = "has no OpenPGP key: it needs what gpg --export --armor writes";
 const UNKNOWN_KEY: &str = "has no OpenPGP key that can be read: version 4 or 6 is needed";
 const DSA_KEY: &str = "has only an OpenPGP key with DSA, which is not accepted";
-const ONLY_REVOCATION: &str =
-    "has a revocation but not its OpenPGP key: put both into the same file";
-const TOO_MANY: &str = "has too many keys and self-signatures: export fewer keys, with gpg --export-options export-minimal";
+const ONLY_REVOCATION: &str = "has a revocation but not its OpenPGP key: put both into the same file";
+const TOO_MANY: &str =
+    "has too many keys and self-signatures: export fewer keys, with gpg --export-options export-minimal";
 
 /// Reads the keys of a file that the operator gave, armored or not. `Err` completes a sentence that
 /// begins with the name of the file.
@@ -40,11 +40,7 @@ pub(crate) fn read_keys(file: &[u8]) -> Result<Vec<Certificate>, &'static str> {
 }
 
 /// Merges the keys and revocations of a file into `certificates`.
-pub(crate) fn add_keys(
-    certificates: &mut Vec<Certificate>,
-    file: &[u8],
-    origin: Origin,
-) -> Result<(), &'static str> {
+pub(crate) fn add_keys(certificates: &mut Vec<Certificate>, file: &[u8], origin: Origin) -> Result<(), &'static str> {
     let mut reader = KeyReader::new(certificates, origin);
     for block in armor::key_blocks(file, PUBLIC_KEY) {
         let start = reader.read_public(&block)?;
@@ -69,10 +65,8 @@ pub(crate) fn add_keys(
 pub(crate) fn is_key_data(bytes: &[u8]) -> bool {
     let mut packets = Packets::of_key_file(bytes);
     let has_start = packets.next().is_some_and(|first| {
-        matches!(
-            first.tag(),
-            Tag::PublicKey | Tag::SecretKey | Tag::Signature
-        ) && matches!(*first.body, [3..=6, ..])
+        matches!(first.tag(), Tag::PublicKey | Tag::SecretKey | Tag::Signature)
+            && matches!(*first.body, [3..=6, ..])
             && first.header.packet_length().maybe_len().is_some()
     });
     has_start && {
@@ -133,10 +127,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Reads a block of public keys or revocations. If it is damaged, returns how it begins.
-    pub(super) fn read_public(
-        &mut self,
-        block: &KeyBlock,
-    ) -> Result<Option<BlockStart>, &'static str> {
+    pub(super) fn read_public(&mut self, block: &KeyBlock) -> Result<Option<BlockStart>, &'static str> {
         self.block_has_key = false;
         let mut packets = Packets::of_key_file(&block.bytes);
         for packet in packets.by_ref() {
@@ -159,17 +150,14 @@ impl<'a> KeyReader<'a> {
     /// Reads the next packet. Of a secret key it takes the public fields.
     pub(super) fn read(&mut self, packet: &RawPacket<'_>) -> Result<(), &'static str> {
         // Parsing a DSA key (algorithm 17) takes an exponentiation whose size the key chooses.
-        let is_skipped = self.origin == Origin::Discovered
-            && matches!(*packet.body, [4 | 6, _, _, _, _, 17, ..]);
+        let is_skipped = self.origin == Origin::Discovered && matches!(*packet.body, [4 | 6, _, _, _, _, 17, ..]);
         let key = || Key::read(&mut packet.bounded_body().filter(|_| !is_skipped)?);
         match packet.tag() {
             Tag::Signature => return self.signature(packet),
             Tag::Trust | Tag::Marker | Tag::Padding => {}
             Tag::PublicKey | Tag::SecretKey => {
                 self.count_check()?;
-                self.error = self
-                    .error
-                    .and(Some(if is_skipped { DSA_KEY } else { UNKNOWN_KEY }));
+                self.error = self.error.and(Some(if is_skipped { DSA_KEY } else { UNKNOWN_KEY }));
                 self.block_has_key = true;
                 self.current = key().map(|key| self.primary(key));
                 self.component = Component::Primary;
@@ -195,9 +183,7 @@ impl<'a> KeyReader<'a> {
         }
         let mut revokes_all = false;
         for bytes in &self.unreadable {
-            let mut named = damaged::key_ids(bytes)
-                .filter_map(|id| self.index.get(id))
-                .peekable();
+            let mut named = damaged::key_ids(bytes).filter_map(|id| self.index.get(id)).peekable();
             revokes_all |= named.peek().is_none();
             for at in named {
                 self.certificates[*at].is_revoked = true;
@@ -284,11 +270,7 @@ impl<'a> KeyReader<'a> {
     fn subkey(&mut self, key: Key) -> Option<Component> {
         let fingerprint = key.fingerprint().as_bytes().to_vec();
         let entry = self.certificate()?.subkeys.entry(fingerprint);
-        entry.or_insert_with(|| Subkey {
-            key: key.clone(),
-            binding: None,
-            is_revoked: false,
-        });
+        entry.or_insert_with(|| Subkey { key: key.clone(), binding: None, is_revoked: false });
         Some(Component::Subkey(key))
     }
 
@@ -313,11 +295,7 @@ impl<'a> KeyReader<'a> {
             return Ok(());
         };
         if signature.0.typ() == Some(SignatureType::KeyRevocation) {
-            self.revocations.push(Revocation {
-                signature,
-                follows: self.current,
-                is_alone: !self.block_has_key,
-            });
+            self.revocations.push(Revocation { signature, follows: self.current, is_alone: !self.block_has_key });
             return self.count_check();
         }
         let Some(at) = self.current else {

@@ -28,11 +28,7 @@ impl LargeChunks {
         let config = GnupgAeadDataConfig::try_from_reader(&*header).ok()?;
         let chunk_bytes = 1usize.checked_shl(u32::from(size) + 6)? + TAG_BYTES;
         *body = rest;
-        Some(Self {
-            config,
-            prefix: [Tag::GnupgAeadData.encode(), version, cipher, mode, size],
-            chunk_bytes,
-        })
+        Some(Self { config, prefix: [Tag::GnupgAeadData.encode(), version, cipher, mode, size], chunk_bytes })
     }
 
     /// Returns the plaintext only after all of it has been authenticated.
@@ -50,16 +46,8 @@ impl LargeChunks {
         Some(plaintext)
     }
 
-    fn decrypt_chunk(
-        &self,
-        key: &[u8],
-        index: u64,
-        total: &[u8],
-        chunk: &[u8],
-    ) -> Option<BytesMut> {
-        let GnupgAeadDataConfig {
-            sym_alg, aead, iv, ..
-        } = &self.config;
+    fn decrypt_chunk(&self, key: &[u8], index: u64, total: &[u8], chunk: &[u8]) -> Option<BytesMut> {
+        let GnupgAeadDataConfig { sym_alg, aead, iv, .. } = &self.config;
         let index = index.to_be_bytes();
         let mut nonce = iv.to_vec();
         for (byte, of_index) in nonce.last_chunk_mut::<8>()?.iter_mut().zip(index) {
@@ -67,8 +55,7 @@ impl LargeChunks {
         }
         let associated_data = [&self.prefix[..], &index, total].concat();
         let mut buffer = BytesMut::from(chunk);
-        aead.decrypt_in_place(sym_alg, key, &nonce, &associated_data, &mut buffer)
-            .ok()?;
+        aead.decrypt_in_place(sym_alg, key, &nonce, &associated_data, &mut buffer).ok()?;
         Some(buffer)
     }
 }

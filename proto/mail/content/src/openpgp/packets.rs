@@ -52,19 +52,13 @@ pub(super) struct Packets<'a> {
 
 impl<'a> Packets<'a> {
     pub(super) fn of_message(bytes: &'a [u8]) -> Self {
-        Self {
-            rest: bytes,
-            packets_left: MAX_MESSAGE_PACKETS,
-        }
+        Self { rest: bytes, packets_left: MAX_MESSAGE_PACKETS }
     }
 
     /// A key may carry any number of certifications by others, so the reader of key files limits
     /// the packets that it checks instead.
     pub(super) fn of_key_file(bytes: &'a [u8]) -> Self {
-        Self {
-            rest: bytes,
-            packets_left: usize::MAX,
-        }
+        Self { rest: bytes, packets_left: usize::MAX }
     }
 
     /// Whether all input was read.
@@ -82,9 +76,7 @@ impl<'a> Iterator for Packets<'a> {
         let header = PacketHeader::try_from_reader(&mut rest).ok()?;
         let body = match header.packet_length() {
             // Borrowing spares a copy of a large message, and leaves no copy of a secret key.
-            PacketLength::Fixed(length) => {
-                Cow::Borrowed(rest.split_off(..usize::try_from(length).ok()?)?)
-            }
+            PacketLength::Fixed(length) => Cow::Borrowed(rest.split_off(..usize::try_from(length).ok()?)?),
             PacketLength::Indeterminate => Cow::Borrowed(std::mem::take(&mut rest)),
             PacketLength::Partial(_) => {
                 let mut body = Vec::new();

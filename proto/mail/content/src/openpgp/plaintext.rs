@@ -60,10 +60,7 @@ impl Plaintext {
                 _ => return None,
             }
         }
-        packets.is_finished().then_some(Self {
-            content: content?,
-            signatures,
-        })
+        packets.is_finished().then_some(Self { content: content?, signatures })
     }
 
     /// The `micalg` parameter for `multipart/signed`, if the signatures are as valid over `part` as
@@ -81,11 +78,7 @@ impl Plaintext {
             push_text(&self.content, &mut canonical)?;
             (canonical == part).then_some(())?;
         }
-        let hash = signatures
-            .iter()
-            .flatten()
-            .map(SignaturePacket::hash)
-            .last();
+        let hash = signatures.iter().flatten().map(SignaturePacket::hash).last();
         Some(micalg(hash.unwrap_or_default()))
     }
 }

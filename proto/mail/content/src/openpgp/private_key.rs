@@ -10,16 +10,12 @@ use aws_lc_rs::{
 };
 use pgp::{
     composed::PlainSessionKey,
-    crypto::{
-        checksum, ecdh, hash::HashAlgorithm, public_key::PublicKeyAlgorithm,
-        sym::SymmetricKeyAlgorithm,
-    },
+    crypto::{checksum, ecdh, hash::HashAlgorithm, public_key::PublicKeyAlgorithm, sym::SymmetricKeyAlgorithm},
     errors::Result as PgpResult,
     packet::SecretKey,
     types::{
-        EcdhPublicParams, EcdsaPublicParams, EskType, Fingerprint, KeyDetails, KeyId, KeyVersion,
-        Mpi, Password, PkeskBytes, PlainSecretParams, PublicParams, SecretParams, SignatureBytes,
-        SigningKey, Timestamp,
+        EcdhPublicParams, EcdsaPublicParams, EskType, Fingerprint, KeyDetails, KeyId, KeyVersion, Mpi, Password,
+        PkeskBytes, PlainSecretParams, PublicParams, SecretParams, SignatureBytes, SigningKey, Timestamp,
     },
 };
 use rsa::{BigUint, RsaPrivateKey, pkcs8::EncodePrivateKey, traits::PublicKeyParts};
@@ -58,10 +54,7 @@ impl PrivateKey {
                 let key = RsaPrivateKey::from_components(n, e, d, vec![p, q]).ok()?;
                 let der = key.to_pkcs8_der().ok()?;
                 let decrypting = PrivateDecryptingKey::from_pkcs8(der.as_bytes()).ok()?;
-                Secret::Rsa(
-                    KeyPair::from_pkcs8(der.as_bytes()).ok()?,
-                    Pkcs1PrivateDecryptingKey::new(decrypting).ok()?,
-                )
+                Secret::Rsa(KeyPair::from_pkcs8(der.as_bytes()).ok()?, Pkcs1PrivateDecryptingKey::new(decrypting).ok()?)
             }
             (_, expected) => {
                 // The public half of an ECDH key has parameters that do not follow from the secret.
@@ -85,11 +78,7 @@ impl PrivateKey {
     }
 
     /// Decrypts a session key (RFC 9580 section 5.1).
-    pub(super) fn decrypt(
-        &self,
-        values: &PkeskBytes,
-        esk_type: EskType,
-    ) -> Option<PlainSessionKey> {
+    pub(super) fn decrypt(&self, values: &PkeskBytes, esk_type: EskType) -> Option<PlainSessionKey> {
         let (key, mpi) = match (&self.secret, values) {
             (Secret::Rsa(_, key), PkeskBytes::Rsa { mpi }) => (key, mpi),
             (Secret::Rsa(..), _) => return None,

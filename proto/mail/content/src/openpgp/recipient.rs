@@ -33,11 +33,7 @@ impl RecipientKey {
             .filter(|bound| now.map_or(bound.is_for_encryption, |now| bound.may_encrypt(now)))
             .filter(|bound| can_encrypt(&bound.key))
             .max_by_key(|bound| bound.key.created())?;
-        Some(Self {
-            key: newest.key,
-            primary: newest.primary,
-            reads_seipd_v2: certificate.reads_seipd_v2(),
-        })
+        Some(Self { key: newest.key, primary: newest.primary, reads_seipd_v2: certificate.reads_seipd_v2() })
     }
 
     /// Returns the fingerprint of the primary key.
@@ -75,13 +71,7 @@ pub(crate) fn encrypt(content: Vec<u8>, keys: &[RecipientKey]) -> PgpResult<Vec<
         packets.push(Packet::from(if use_v2 {
             PublicKeyEncryptedSessionKey::from_session_key_v6(OsRng, &session_key, key, false)?
         } else {
-            PublicKeyEncryptedSessionKey::from_session_key_v3(
-                OsRng,
-                &session_key,
-                CIPHER,
-                key,
-                false,
-            )?
+            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, &session_key, CIPHER, key, false)?
         }));
     }
     let literal = Packet::from(LiteralData::from_bytes("", content.into())?).to_bytes()?;

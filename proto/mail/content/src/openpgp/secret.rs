@@ -16,8 +16,7 @@ use crate::{
 use pgp::{
     errors::Result as PgpResult,
     packet::{
-        Packet, PublicKeyEncryptedSessionKey, Signature, SignatureConfig, SignatureType, Subpacket,
-        SubpacketData,
+        Packet, PublicKeyEncryptedSessionKey, Signature, SignatureConfig, SignatureType, Subpacket, SubpacketData,
     },
     types::{KeyDetails, KeyVersion, Password, SigningKey, Tag, Timestamp},
 };
@@ -29,8 +28,7 @@ const UNPROTECTED: u8 = 0;
 /// The S2K type by which GnuPG marks a secret that it left out, or that is on a smart card.
 const GNU_STUB: u8 = 101;
 
-const NO_KEY: &str =
-    "there is no private OpenPGP key: it needs what gpg --export-secret-keys --armor writes";
+const NO_KEY: &str = "there is no private OpenPGP key: it needs what gpg --export-secret-keys --armor writes";
 const DAMAGED: &str = "the OpenPGP key is damaged or cut off";
 const UNKNOWN: &str = "the OpenPGP key is cut off, or of a kind that is not known here";
 
@@ -82,18 +80,14 @@ impl OpenpgpKey {
         }
         if !armor::is_binary(file) {
             // A revocation certificate has one of these labels.
-            for block in [PUBLIC_KEY, SIGNATURE]
-                .iter()
-                .flat_map(|label| armor::key_blocks(file, label))
-            {
+            for block in [PUBLIC_KEY, SIGNATURE].iter().flat_map(|label| armor::key_blocks(file, label)) {
                 reader.read_public(&block).map_err(|_| DAMAGED)?;
             }
         }
         reader.finish().map_err(|_| DAMAGED)?;
         let bound = certificates.iter().flat_map(|known| known.keys());
-        let mut keys: Vec<_> = bound
-            .filter_map(|bound| secrets.remove(&bound.key.name())?.map(|key| (bound, key)))
-            .collect();
+        let mut keys: Vec<_> =
+            bound.filter_map(|bound| secrets.remove(&bound.key.name())?.map(|key| (bound, key))).collect();
         keys.sort_by_key(|(bound, _)| Reverse(bound.key.created()));
         Ok(Self { keys })
     }
@@ -127,25 +121,19 @@ impl OpenpgpKey {
     /// Expired and revoked keys decrypt too: senders may still have an old copy.
     fn decryption_keys(&self) -> impl Iterator<Item = &PrivateKey> {
         let keys = self.keys.iter();
-        keys.filter(|(bound, key)| bound.is_for_encryption && key.can_decrypt())
-            .map(|(_, key)| key)
+        keys.filter(|(bound, key)| bound.is_for_encryption && key.can_decrypt()).map(|(_, key)| key)
     }
 
     /// The keys that a session key packet may be for.
-    pub(super) fn decrypting(
-        &self,
-        packet: &PublicKeyEncryptedSessionKey,
-    ) -> impl Iterator<Item = &PrivateKey> {
-        self.decryption_keys().filter(|key| {
-            packet.match_identity(key) && packet.algorithm().ok() == Some(key.algorithm())
-        })
+    pub(super) fn decrypting(&self, packet: &PublicKeyEncryptedSessionKey) -> impl Iterator<Item = &PrivateKey> {
+        self.decryption_keys()
+            .filter(|key| packet.match_identity(key) && packet.algorithm().ok() == Some(key.algorithm()))
     }
 
     /// A detached signature over `content`, and the `micalg` parameter for it.
     pub(crate) fn sign(&self, content: &[u8], now: u64) -> Result<(Packet, String), ProtectError> {
         let (_, key) = self.signer(now)?;
-        let signature = sign(key, content, now)
-            .map_err(|_| ProtectError::new("the OpenPGP key does not sign"))?;
+        let signature = sign(key, content, now).map_err(|_| ProtectError::new("the OpenPGP key does not sign"))?;
         Ok((signature.into(), micalg(key.hash_alg())))
     }
 }
@@ -167,14 +155,9 @@ fn sign(key: &PrivateKey, content: &[u8], now: u64) -> PgpResult<Signature> {
 fn secret_fields<'a>(packet: &'a RawPacket<'_>) -> Result<Option<(Key, &'a [u8])>, &'static str> {
     let mut rest = packet.bounded_body().ok_or(DAMAGED)?;
     // rPGP cannot parse ECDH (algorithm 18) on some curves, such as secp256k1.
-    let is_ecdh_subkey =
-        packet.tag() == Tag::SecretSubkey && matches!(rest, [4, _, _, _, _, 18, ..]);
+    let is_ecdh_subkey = packet.tag() == Tag::SecretSubkey && matches!(rest, [4, _, _, _, _, 18, ..]);
     let Some(public) = Key::read(&mut rest) else {
-        return if is_ecdh_subkey {
-            Ok(None)
-        } else {
-            Err(UNKNOWN)
-        };
+        return if is_ecdh_subkey { Ok(None) } else { Err(UNKNOWN) };
     };
     if public.version() != KeyVersion::V4 {
         return Err("the OpenPGP key has not version 4, which all programs read");
@@ -183,8 +166,6 @@ fn secret_fields<'a>(packet: &'a RawPacket<'_>) -> Result<Option<(Key, &'a [u8])
         [UNPROTECTED, fields @ .., _, _] => Ok(Some((public, fields))),
         [254 | 255, _, GNU_STUB, ..] => Ok(None),
         [] | [UNPROTECTED, ..] => Err(UNKNOWN),
-        _ => Err(
-            "the OpenPGP key has a passphrase: take it away with gpg --edit-key and passwd before the export",
-        ),
+        _ => Err("the OpenPGP key has a passphrase: take it away with gpg --edit-key and passwd before the export"),
     }
 }

@@ -60,8 +60,7 @@ pub(super) fn apply(
     origin: Origin,
 ) -> Option<()> {
     use SignatureType::{
-        CertCasual, CertGeneric, CertPersona, CertPositive, CertRevocation, SubkeyBinding,
-        SubkeyRevocation,
+        CertCasual, CertGeneric, CertPersona, CertPositive, CertRevocation, SubkeyBinding, SubkeyRevocation,
     };
     let (primary, packet) = (&certificate.primary, &signature.0);
     let mut is_accepted = |signature: &SignaturePacket| {
@@ -71,11 +70,8 @@ pub(super) fn apply(
         }
         accepts_hash && !signature.has_unknown_critical_subpacket()
     };
-    let is_newest = |current: &Option<Binding>| {
-        current
-            .as_ref()
-            .is_none_or(|binding| binding.created <= signature.created())
-    };
+    let is_newest =
+        |current: &Option<Binding>| current.as_ref().is_none_or(|binding| binding.created <= signature.created());
     match (component, packet.typ()?) {
         (_, SignatureType::Key) => {
             (is_accepted(signature) && packet.verify_key(primary).is_ok()).then_some(())?;
@@ -106,9 +102,9 @@ pub(super) fn apply(
             let subkey = certificate.subkeys.get_mut(key.fingerprint().as_bytes())?;
             (is_newest(&subkey.binding) && is_accepted(signature)).then_some(())?;
             packet.verify_subkey_binding(primary, key).ok()?;
-            let back = signature.back_signature().filter(|back| {
-                is_accepted(back) && back.0.verify_primary_key_binding(key, primary).is_ok()
-            });
+            let back = signature
+                .back_signature()
+                .filter(|back| is_accepted(back) && back.0.verify_primary_key_binding(key, primary).is_ok());
             let back_expires = back.as_ref().and_then(SignaturePacket::expires);
             subkey.binding = Some(Binding {
                 expires: signature.expires().into_iter().chain(back_expires).min(),

@@ -21,17 +21,14 @@ impl SignaturePacket {
             return Self::new(embedded.clone());
         }
         let config = self.0.config()?;
-        let mut all = config
-            .hashed_subpackets()
-            .chain(config.unhashed_subpackets());
+        let mut all = config.hashed_subpackets().chain(config.unhashed_subpackets());
         let opaque = all.find_map(|subpacket| match &subpacket.data {
             SubpacketData::Other(id, body) => {
                 (SubpacketType::from_u8(*id).0 == SubpacketType::EmbeddedSignature).then_some(body)
             }
             _ => None,
         })?;
-        Self::new(subpackets::parse_signature(opaque)?)
-            .filter(|back| back.0.typ() == Some(SignatureType::KeyBinding))
+        Self::new(subpackets::parse_signature(opaque)?).filter(|back| back.0.typ() == Some(SignatureType::KeyBinding))
     }
 
     fn new(signature: Signature) -> Option<Self> {
@@ -57,16 +54,13 @@ impl SignaturePacket {
     pub(super) fn issuers(&self) -> impl Iterator<Item = &[u8]> {
         let fingerprints = self.0.issuer_fingerprint().into_iter();
         let ids = self.0.issuer_key_id().into_iter();
-        fingerprints
-            .map(|fingerprint| fingerprint.as_bytes())
-            .chain(ids.map(|id| id.as_ref()))
+        fingerprints.map(|fingerprint| fingerprint.as_bytes()).chain(ids.map(|id| id.as_ref()))
     }
 
     /// Whether the signature has the algorithm of `key`, and names either no key or this one.
     pub(super) fn may_be_by(&self, key: &Key) -> bool {
         self.0.config().map(|config| config.pub_alg) == Some(key.algorithm())
-            && (self.issuers().next().is_none()
-                || self.issuers().any(|id| key.identifiers().contains(&id)))
+            && (self.issuers().next().is_none() || self.issuers().any(|id| key.identifiers().contains(&id)))
     }
 
     /// The subpackets that the signature covers.
@@ -84,9 +78,7 @@ impl SignaturePacket {
             subpacket.is_critical
                 && matches!(
                     subpacket.data,
-                    SubpacketData::Notation(_)
-                        | SubpacketData::Experimental(..)
-                        | SubpacketData::Other(..)
+                    SubpacketData::Notation(_) | SubpacketData::Experimental(..) | SubpacketData::Other(..)
                 )
         })
     }

@@ -52,10 +52,7 @@ fn parse_by_subpacket(body: &[u8]) -> Option<Signature> {
     let (hashed, unhashed) = (area()?, area()?);
     let bare = parse_strictly(&[start, &vec![0; 2 * length_bytes], rest].concat())?;
     let mut config = bare.config()?.clone();
-    config.hashed_subpackets = hashed
-        .iter()
-        .map(RawSubpacket::parse)
-        .collect::<Option<_>>()?;
+    config.hashed_subpackets = hashed.iter().map(RawSubpacket::parse).collect::<Option<_>>()?;
     // Anybody can add an unhashed subpacket, so a bad one must not spoil the signature.
     config.unhashed_subpackets = unhashed.iter().filter_map(RawSubpacket::parse).collect();
     Signature::from_config(config, bare.signed_hash_value()?, bare.signature()?.clone()).ok()
@@ -70,14 +67,8 @@ fn split_area(mut area: &[u8]) -> Option<Vec<RawSubpacket<'_>>> {
             return None;
         };
         let length = start.get(..start.len() - area.len())?;
-        let (id, body) = area
-            .split_off(..usize::try_from(bytes).ok()?)?
-            .split_first()?;
-        subpackets.push(RawSubpacket {
-            length,
-            id: *id,
-            body,
-        });
+        let (id, body) = area.split_off(..usize::try_from(bytes).ok()?)?.split_first()?;
+        subpackets.push(RawSubpacket { length, id: *id, body });
     }
     area.is_empty().then_some(subpackets)
 }
@@ -93,21 +84,16 @@ struct RawSubpacket<'a> {
 impl RawSubpacket<'_> {
     /// Returns `None` for a malformed subpacket that may limit the signature or the key.
     fn parse(&self) -> Option<Subpacket> {
-        use SubpacketType::{
-            KeyExpirationTime, KeyFlags, Notation, SignatureCreationTime, SignatureExpirationTime,
-        };
-        self.parse_as(self.id)
-            .or_else(|| match SubpacketType::from_u8(self.id) {
-                (
-                    SignatureCreationTime | SignatureExpirationTime | KeyExpirationTime | KeyFlags,
-                    _,
-                )
-                | (Notation, true) => None,
-                _ => Some(Subpacket {
-                    data: SubpacketData::Other(self.id, self.body.to_vec().into()),
-                    ..self.parse_as(PRIVATE_TYPE)?
-                }),
-            })
+        use SubpacketType::{KeyExpirationTime, KeyFlags, Notation, SignatureCreationTime, SignatureExpirationTime};
+        self.parse_as(self.id).or_else(|| match SubpacketType::from_u8(self.id) {
+            (SignatureCreationTime | SignatureExpirationTime | KeyExpirationTime | KeyFlags, _) | (Notation, true) => {
+                None
+            }
+            _ => Some(Subpacket {
+                data: SubpacketData::Other(self.id, self.body.to_vec().into()),
+                ..self.parse_as(PRIVATE_TYPE)?
+            }),
+        })
     }
 
     /// rPGP parses subpackets only as part of a signature, so this wraps one in an empty signature.

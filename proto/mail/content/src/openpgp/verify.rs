@@ -29,10 +29,7 @@ pub(super) fn verify(content: &[u8], block: &[u8], context: Context<'_>) -> Sign
             .filter(|s| matches!(s.0.version(), SignatureVersion::V4 | SignatureVersion::V6));
         results.push(match signature {
             Some(signature) => verify_one(content, &signature, context),
-            None => Signature::new(
-                Signed::Neutral,
-                "the signature has a form that is not known",
-            ),
+            None => Signature::new(Signed::Neutral, "the signature has a form that is not known"),
         });
     }
     Signature::all(results)
@@ -104,9 +101,7 @@ fn refusal(signature: &SignaturePacket, key: &Key) -> Option<String> {
     }
     if !matches!(signature.hash(), Sha256 | Sha384 | Sha512) {
         let name = hash_name(signature.hash());
-        return Some(format!(
-            "it is made with {name}, and SHA-256, SHA-384 or SHA-512 is needed"
-        ));
+        return Some(format!("it is made with {name}, and SHA-256, SHA-384 or SHA-512 is needed"));
     }
     let algorithm = key.refused_algorithm()?;
     Some(format!("its key uses {algorithm}, and {ACCEPTED_KEYS}"))
@@ -114,9 +109,7 @@ fn refusal(signature: &SignaturePacket, key: &Key) -> Option<String> {
 
 /// The valid address of the certificate that may sign for the sender, or why there is none.
 fn owner<'a>(certificate: &'a Certificate, context: Context<'_>) -> Result<&'a str, String> {
-    let sender = context
-        .sender
-        .map_err(|why| format!("the signature holds, but {why}"))?;
+    let sender = context.sender.map_err(|why| format!("the signature holds, but {why}"))?;
     let mut why = format!("the key is not that of {sender}, the author of the message");
     if let Some(refusal) = certificate.refusal() {
         why = format!("{why}: {refusal}");
@@ -130,10 +123,7 @@ fn owner<'a>(certificate: &'a Certificate, context: Context<'_>) -> Result<&'a s
             (true, _) => "revoked",
             (false, true) => "expired",
         };
-        why = format!(
-            "the user ID {} of the signer's key is {state}",
-            owner.address
-        );
+        why = format!("the user ID {} of the signer's key is {state}", owner.address);
     }
     Err(why)
 }

@@ -10,9 +10,7 @@ use crate::{
 };
 use aes_kw::{KekAes128, KekAes192, KekAes256};
 use aws_lc_rs::{
-    agreement::{
-        self, ECDH_P256, ECDH_P384, ECDH_P521, EphemeralPrivateKey, PrivateKey, UnparsedPublicKey,
-    },
+    agreement::{self, ECDH_P256, ECDH_P384, ECDH_P521, EphemeralPrivateKey, PrivateKey, UnparsedPublicKey},
     digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA224, SHA256, SHA384, SHA512, digest},
     rand::SystemRandom,
 };
@@ -59,8 +57,7 @@ impl Point {
             Curve::P384 => (oid::P384, 2, &SHA384),
             Curve::P521 => (oid::P521, 3, &SHA512),
         };
-        let own =
-            EphemeralPrivateKey::generate(algorithm(self.curve), &SystemRandom::new()).ok()?;
+        let own = EphemeralPrivateKey::generate(algorithm(self.curve), &SystemRandom::new()).ok()?;
         let public = own.compute_public_key().ok()?;
         let wrap = sequence(&[&id(&[oid::AES, &[45]].concat())]);
         let theirs = UnparsedPublicKey::new(algorithm(self.curve), &self.bytes);
@@ -69,15 +66,11 @@ impl Point {
             let key = KekAes256::try_from(&key[..]).map_err(drop)?;
             key.wrap_vec(session).map_err(drop)
         });
-        let recipient = sequence(&[
-            &issuer_and_serial(certificate).ok()?,
-            &ber::encode(ber::OCTET_STRING, &wrapped.ok()?),
-        ]);
+        let recipient =
+            sequence(&[&issuer_and_serial(certificate).ok()?, &ber::encode(ber::OCTET_STRING, &wrapped.ok()?)]);
         // originatorKey, which is [1] IMPLICIT.
-        let public = [
-            sequence(&[&id(oid::EC), &id(curve)]),
-            ber::encode(ber::BIT_STRING, &[&[0], public.as_ref()].concat()),
-        ];
+        let public =
+            [sequence(&[&id(oid::EC), &id(curve)]), ber::encode(ber::BIT_STRING, &[&[0], public.as_ref()].concat())];
         let originator = ber::encode(ber::context(1), &public.concat());
         let parts = [
             ber::encode(ber::INTEGER, &[3]),
@@ -105,11 +98,7 @@ impl AgreementKey {
 
     /// Returns the content-encryption key from an entry that names `certificate`, or an empty key
     /// if unwrapping fails. `None` means that the entry is for other recipients.
-    pub(super) fn open(
-        &self,
-        recipient: Value<'_>,
-        certificate: &[u8],
-    ) -> Result<Option<Vec<u8>>, Malformed> {
+    pub(super) fn open(&self, recipient: Value<'_>, certificate: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
         let mut parts = recipient.inside();
         parts.expect(ber::INTEGER)?;
         let originator = parts.expect(ber::context(0))?.inside().next()?;

@@ -33,9 +33,7 @@ pub fn author(message: &[u8]) -> Author {
         return Author::Ambiguous("it has several From fields. Send it with one");
     }
     if entity.has_malformed_field() {
-        return Author::Ambiguous(
-            "the header has a line that is not a field. Correct or remove that line",
-        );
+        return Author::Ambiguous("the header has a line that is not a field. Correct or remove that line");
     }
     if !field.value().contains(&b'@') {
         return Author::Missing;
@@ -43,9 +41,7 @@ pub fn author(message: &[u8]) -> Author {
     match only_address(&field.text()).ok() {
         Some(address) => Author::Address(address),
         None => repaired(field).map_or(
-            Author::Ambiguous(
-                "its From field is not exactly one address. Write it as \"Name\" <user@domain>",
-            ),
+            Author::Ambiguous("its From field is not exactly one address. Write it as \"Name\" <user@domain>"),
             |(_, address)| Author::Address(address),
         ),
     }
@@ -129,10 +125,7 @@ mod tests {
             ("Lee, \"Ann\" <a@b>", "\"Lee, \\\"Ann\\\"\" <a@b>"),
             ("a@b <a@b>", "\"a@b\" <a@b>"),
             ("Sales: Ann <a@b>", "\"Sales: Ann\" <a@b>"),
-            (
-                "=?utf-8?q?L=C3=A9e?=, Ann <a@b>",
-                "=?utf-8?q?L=C3=A9e?=\r\n \",\"\r\n \"Ann\" <a@b>",
-            ),
+            ("=?utf-8?q?L=C3=A9e?=, Ann <a@b>", "=?utf-8?q?L=C3=A9e?=\r\n \",\"\r\n \"Ann\" <a@b>"),
             ("=?utf-8?q?Lee,_A?= <a@b>", "=?utf-8?q?Lee=2C_A?= <a@b>"),
         ] {
             let header = format!("To: x, y <c@d>\r\nFrom: {from}\r\n");

@@ -1,7 +1,7 @@
 //! Builds the message that is delivered in place of an encrypted one.
 use super::{
-    DecryptionKey, NotDecrypted, decryption_key, is_body_text, openpgp::with_detached_signatures,
-    push_field, smtp_form::for_smtp, split,
+    DecryptionKey, NotDecrypted, decryption_key, is_body_text, openpgp::with_detached_signatures, push_field,
+    smtp_form::for_smtp, split,
 };
 use crate::{
     ContentFormat,
@@ -54,10 +54,7 @@ pub fn try_decrypt(
             let object = entity.decoded().ok_or(NoKeyOrDamaged)?;
             let plaintext = smime.and_then(|key| decryption_key::open(&object, key));
             let decrypted = plaintext.and_then(|plaintext| with_plaintext(message, &plaintext));
-            return Ok((
-                ContentFormat::Smime,
-                decrypted.ok_or_else(|| decryption_key::public_reason(&object))?,
-            ));
+            return Ok((ContentFormat::Smime, decrypted.ok_or_else(|| decryption_key::public_reason(&object))?));
         }
         "multipart/mixed" => relabelled::openpgp(&entity, &content_type).ok_or(NotMimeEncrypted)?,
         "multipart/encrypted" => two_parts(&entity, &content_type)
@@ -94,28 +91,17 @@ fn unsigned_entity(plaintext: &[u8]) -> Option<Vec<u8>> {
 ///
 /// Returns `None` for binary data in place of a header, which is also what a wrong key yields.
 fn with_header(plaintext: &[u8]) -> Option<Cow<'_, [u8]>> {
-    const EXPECTED: [&str; 6] = [
-        "Content-Type",
-        "Content-Transfer-Encoding",
-        "Content-Disposition",
-        "MIME-Version",
-        "From",
-        "Subject",
-    ];
+    const EXPECTED: [&str; 6] =
+        ["Content-Type", "Content-Transfer-Encoding", "Content-Disposition", "MIME-Version", "From", "Subject"];
     let fields = || Fields::new(plaintext).take_while(|field| !is_body_text(field));
     let has_header = fields().any(|field| EXPECTED.iter().any(|name| field.is(name)));
-    let length = if has_header {
-        fields().map(|field| field.raw().len()).sum()
-    } else {
-        0
-    };
+    let length = if has_header { fields().map(|field| field.raw().len()).sum() } else { 0 };
     let (header, rest) = plaintext.split_at(length);
     if Fields::new(rest).next().is_none() {
         return Some(Cow::Borrowed(plaintext));
     }
     // ISO-2022-JP has the escape character.
-    let is_binary =
-        |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && *byte != 0x1b;
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && *byte != 0x1b;
     (!rest.iter().any(is_binary)).then(|| Cow::Owned([header, b"\r\n", rest].concat()))
 }
 
@@ -175,27 +161,14 @@ mod tests {
 
     #[test]
     fn text_without_a_header_is_delivered_whole() {
-        for text in [
-            "just text\n",
-            "Dear Ann,\nit is 9000.\n\nPia\n",
-            "Offer: 9000\nDeadline: Friday\n",
-        ] {
-            let entity = format!(
-                "Content-Type: text/plain\r\n\r\n{}",
-                text.replace('\n', "\r\n")
-            );
+        for text in ["just text\n", "Dear Ann,\nit is 9000.\n\nPia\n", "Offer: 9000\nDeadline: Friday\n"] {
+            let entity = format!("Content-Type: text/plain\r\n\r\n{}", text.replace('\n', "\r\n"));
             for header in ["", "\n", "Content-Type: text/plain\n\n"] {
-                assert_eq!(
-                    delivered(&format!("{header}{text}")).as_ref(),
-                    Some(&entity)
-                );
+                assert_eq!(delivered(&format!("{header}{text}")).as_ref(), Some(&entity));
             }
         }
         let entity = delivered("Content-Type: text/html\nDear Ann\n");
-        assert_eq!(
-            entity.as_deref(),
-            Some("Content-Type: text/html\r\n\r\nDear Ann\r\n")
-        );
+        assert_eq!(entity.as_deref(), Some("Content-Type: text/html\r\n\r\nDear Ann\r\n"));
     }
 
     #[test]

@@ -13,16 +13,13 @@ use crate::{
 };
 use aws_lc_rs::{
     aead::{self, Aad, LessSafeKey, Nonce, UnboundKey},
-    cipher::{
-        AES_128, AES_192, AES_256, Algorithm, DecryptionContext, PaddedBlockDecryptingKey,
-        UnboundCipherKey,
-    },
+    cipher::{AES_128, AES_192, AES_256, Algorithm, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey},
     encoding::AsDer,
     iv::FixedLength,
     rand,
     rsa::{
-        OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OAEP_SHA384_MGF1SHA384, OAEP_SHA512_MGF1SHA512,
-        OaepAlgorithm, OaepPrivateDecryptingKey, Pkcs1PrivateDecryptingKey, PrivateDecryptingKey,
+        OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OAEP_SHA384_MGF1SHA384, OAEP_SHA512_MGF1SHA512, OaepAlgorithm,
+        OaepPrivateDecryptingKey, Pkcs1PrivateDecryptingKey, PrivateDecryptingKey,
     },
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -100,13 +97,9 @@ impl DecryptionKey {
                 }
                 let algorithm = recipient.expect(ber::SEQUENCE)?;
                 let encrypted_key = recipient.expect(ber::OCTET_STRING)?.octet_string()?;
-                Ok(Some(
-                    decrypt_key(key, algorithm, &encrypted_key).unwrap_or_default(),
-                ))
+                Ok(Some(decrypt_key(key, algorithm, &encrypted_key).unwrap_or_default()))
             }
-            (Key::Ec(key), agreement::KEY_AGREE_RECIPIENT) => {
-                key.open(recipient, &self.certificate)
-            }
+            (Key::Ec(key), agreement::KEY_AGREE_RECIPIENT) => key.open(recipient, &self.certificate),
             // The entry is for another type of key.
             _ => Ok(None),
         }
@@ -127,11 +120,7 @@ fn rsa_key(private: &PrivateKeyDer<'_>) -> Option<(PrivateDecryptingKey, PublicK
 }
 
 /// Decrypts the content-encryption key of a `KeyTransRecipientInfo`.
-fn decrypt_key(
-    private: &PrivateDecryptingKey,
-    algorithm: Value<'_>,
-    encrypted_key: &[u8],
-) -> Option<Vec<u8>> {
+fn decrypt_key(private: &PrivateDecryptingKey, algorithm: Value<'_>, encrypted_key: &[u8]) -> Option<Vec<u8>> {
     let mut out = vec![0; private.key_size_bytes()];
     let mut algorithm = algorithm.inside();
     Some(match algorithm.expect(ber::OBJECT_ID).ok()?.content {
@@ -142,9 +131,7 @@ fn decrypt_key(
         oid::RSA_OAEP => {
             let key = OaepPrivateDecryptingKey::new(private.clone()).ok()?;
             let (with, label) = oaep_parameters(algorithm)?;
-            key.decrypt(with, encrypted_key, &mut out, label)
-                .ok()?
-                .to_vec()
+            key.decrypt(with, encrypted_key, &mut out, label).ok()?.to_vec()
         }
         _ => return None,
     })
@@ -260,22 +247,12 @@ impl<'a> EnvelopedData<'a> {
         let mut content = fields.expect(ber::SEQUENCE)?.inside();
         content.expect(ber::OBJECT_ID)?;
         let algorithm = content.expect(ber::SEQUENCE)?.inside();
-        Ok(Some(Self {
-            recipients,
-            algorithm,
-            content,
-            trailer: fields,
-        }))
+        Ok(Some(Self { recipients, algorithm, content, trailer: fields }))
     }
 }
 
 fn parse(object: &[u8], ours: &DecryptionKey) -> Result<Option<Vec<u8>>, Malformed> {
-    let Some(EnvelopedData {
-        mut recipients,
-        mut algorithm,
-        mut content,
-        mut trailer,
-    }) = EnvelopedData::parse(object)?
+    let Some(EnvelopedData { mut recipients, mut algorithm, mut content, mut trailer }) = EnvelopedData::parse(object)?
     else {
         return Ok(None);
     };
@@ -295,11 +272,7 @@ fn parse(object: &[u8], ours: &DecryptionKey) -> Result<Option<Vec<u8>>, Malform
             // A random key replaces one that does not decrypt, so the work below is always done.
             let mut random = vec![0; length];
             rand::fill(&mut random).map_err(|_| Malformed)?;
-            session = Some(
-                Some(found)
-                    .filter(|key| key.len() == length)
-                    .unwrap_or(random),
-            );
+            session = Some(Some(found).filter(|key| key.len() == length).unwrap_or(random));
             break;
         }
     }
@@ -308,16 +281,11 @@ fn parse(object: &[u8], ours: &DecryptionKey) -> Result<Option<Vec<u8>>, Malform
     };
     match cipher {
         Cipher::Cbc(aes) => {
-            let start: [u8; 16] = algorithm
-                .expect(ber::OCTET_STRING)?
-                .content
-                .try_into()
-                .map_err(|_| Malformed)?;
+            let start: [u8; 16] = algorithm.expect(ber::OCTET_STRING)?.content.try_into().map_err(|_| Malformed)?;
             let key = UnboundCipherKey::new(aes, &session);
             let key = key.and_then(PaddedBlockDecryptingKey::cbc_pkcs7);
             let start = DecryptionContext::Iv128(FixedLength::from(start));
-            let open =
-                key.and_then(|key| key.decrypt(&mut buffer, start).map(|open| open.to_vec()));
+            let open = key.and_then(|key| key.decrypt(&mut buffer, start).map(|open| open.to_vec()));
             Ok(open.ok())
         }
         Cipher::Gcm(aes) => {

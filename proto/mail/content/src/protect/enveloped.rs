@@ -9,14 +9,9 @@ use super::{
 use crate::{ber, oid};
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, RandomizedNonceKey},
-    cipher::{
-        AES_256, AES_256_KEY_LEN, DecryptionContext, PaddedBlockEncryptingKey, UnboundCipherKey,
-    },
+    cipher::{AES_256, AES_256_KEY_LEN, DecryptionContext, PaddedBlockEncryptingKey, UnboundCipherKey},
     rand,
-    rsa::{
-        OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, Pkcs1PublicEncryptingKey,
-        PublicEncryptingKey,
-    },
+    rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, Pkcs1PublicEncryptingKey, PublicEncryptingKey},
 };
 
 fn failed<E>(_: E) -> ProtectError {
@@ -34,12 +29,10 @@ fn key(certificate: &[u8]) -> Result<Key, ProtectError> {
         return Ok(Key::Ec(point));
     }
     let info = public_key_info(certificate).map_err(failed)?;
-    PublicEncryptingKey::from_der(info.whole)
-        .map(Key::Rsa)
-        .map_err(|_| {
-            let why = "mail can be encrypted for RSA keys of 2048 bits or more, P-256, P-384 and P-521 only";
-            ProtectError::new(why)
-        })
+    PublicEncryptingKey::from_der(info.whole).map(Key::Rsa).map_err(|_| {
+        let why = "mail can be encrypted for RSA keys of 2048 bits or more, P-256, P-384 and P-521 only";
+        ProtectError::new(why)
+    })
 }
 
 /// Whether mail can be encrypted for the owner.
@@ -48,11 +41,7 @@ pub(super) fn check(certificate: &[u8]) -> Result<(), ProtectError> {
 }
 
 /// Returns the `RecipientInfo` that gives `secret` to the certificate's owner.
-fn recipient_info(
-    certificate: &[u8],
-    secret: &[u8],
-    format: Format,
-) -> Result<Vec<u8>, ProtectError> {
+fn recipient_info(certificate: &[u8], secret: &[u8], format: Format) -> Result<Vec<u8>, ProtectError> {
     let key = match key(certificate)? {
         Key::Ec(point) => {
             let entry = point.recipient_info(certificate, secret);
@@ -67,10 +56,7 @@ fn recipient_info(
         (with_sha256(oid::RSA_OAEP, &[]), encrypted)
     } else {
         let key = Pkcs1PublicEncryptingKey::new(key).map_err(failed)?;
-        (
-            sequence(&[&object_id(oid::RSA), ber::NULL]),
-            key.encrypt(secret, &mut buffer),
-        )
+        (sequence(&[&object_id(oid::RSA), ber::NULL]), key.encrypt(secret, &mut buffer))
     };
     Ok(sequence(&[
         &ber::encode(ber::INTEGER, &[0]),
@@ -81,53 +67,30 @@ fn recipient_info(
 }
 
 /// Encrypts `bytes` in place. Returns the `AlgorithmIdentifier`, and the encoded tag if there is one.
-fn encipher(
-    bytes: &mut Vec<u8>,
-    secret: &[u8],
-    format: Format,
-) -> Result<(Vec<u8>, Vec<u8>), ProtectError> {
+fn encipher(bytes: &mut Vec<u8>, secret: &[u8], format: Format) -> Result<(Vec<u8>, Vec<u8>), ProtectError> {
     let octets = |bytes: &[u8]| ber::encode(ber::OCTET_STRING, bytes);
     if format.aes_gcm {
         let key = RandomizedNonceKey::new(&AES_256_GCM, secret).map_err(failed)?;
-        let (nonce, tag) = key
-            .seal_in_place_separate_tag(Aad::empty(), bytes)
-            .map_err(failed)?;
+        let (nonce, tag) = key.seal_in_place_separate_tag(Aad::empty(), bytes).map_err(failed)?;
         // The tag has 16 bytes, and the default is 12 (RFC 5084 section 3.2).
         let parameters = sequence(&[&octets(nonce.as_ref()), &ber::encode(ber::INTEGER, &[16])]);
-        return Ok((
-            sequence(&[&object_id(oid::AES_256_GCM), &parameters]),
-            octets(tag.as_ref()),
-        ));
+        return Ok((sequence(&[&object_id(oid::AES_256_GCM), &parameters]), octets(tag.as_ref())));
     }
-    let cipher =
-        UnboundCipherKey::new(&AES_256, secret).and_then(PaddedBlockEncryptingKey::cbc_pkcs7);
-    let context = cipher
-        .and_then(|cipher| cipher.encrypt(bytes))
-        .map_err(failed)?;
+    let cipher = UnboundCipherKey::new(&AES_256, secret).and_then(PaddedBlockEncryptingKey::cbc_pkcs7);
+    let context = cipher.and_then(|cipher| cipher.encrypt(bytes)).map_err(failed)?;
     let DecryptionContext::Iv128(start) = &context else {
         return Err(failed(()));
     };
-    Ok((
-        sequence(&[&object_id(oid::AES_256_CBC), &octets(start.as_ref())]),
-        Vec::new(),
-    ))
+    Ok((sequence(&[&object_id(oid::AES_256_CBC), &octets(start.as_ref())]), Vec::new()))
 }
 
-pub(super) fn encrypt(
-    mut bytes: Vec<u8>,
-    certificates: &[&[u8]],
-    format: Format,
-) -> Result<Vec<u8>, ProtectError> {
+pub(super) fn encrypt(mut bytes: Vec<u8>, certificates: &[&[u8]], format: Format) -> Result<Vec<u8>, ProtectError> {
     let mut secret = [0; AES_256_KEY_LEN];
     rand::fill(&mut secret).map_err(failed)?;
-    let recipients = certificates
-        .iter()
-        .map(|c| recipient_info(c, &secret, format));
+    let recipients = certificates.iter().map(|c| recipient_info(c, &secret, format));
     let mut recipients = recipients.collect::<Result<Vec<_>, _>>()?;
     recipients.sort();
-    let has_agreement = recipients
-        .iter()
-        .any(|r| r.first() == Some(&KEY_AGREE_RECIPIENT));
+    let has_agreement = recipients.iter().any(|r| r.first() == Some(&KEY_AGREE_RECIPIENT));
     // The versions are those of RFC 5083 section 2.1 and RFC 5652 section 6.1.
     let (kind, version) = match format.aes_gcm {
         true => (oid::AUTH_ENVELOPED_DATA, 0),
@@ -135,12 +98,7 @@ pub(super) fn encrypt(
     };
     let (algorithm, tag) = encipher(&mut bytes, &secret, format)?;
     // Each value ends with the next one. The last of them is [0] IMPLICIT OCTET STRING, which the tag follows.
-    let content = [
-        object_id(oid::DATA),
-        algorithm,
-        ber::begin(0x80, &[], bytes.len()),
-    ]
-    .concat();
+    let content = [object_id(oid::DATA), algorithm, ber::begin(0x80, &[], bytes.len())].concat();
     let data = [
         ber::encode(ber::INTEGER, &[version]),
         ber::encode(ber::SET, &recipients.concat()),

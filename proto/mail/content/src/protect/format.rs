@@ -28,10 +28,6 @@ pub(super) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
 pub(super) fn with_sha256(algorithm: &[u8], more: &[u8]) -> Vec<u8> {
     let sha256 = sequence(&[&object_id(oid::SHA256), ber::NULL]);
     let mask = sequence(&[&object_id(oid::MGF1), &sha256]);
-    let parameters = sequence(&[
-        &ber::encode(ber::context(0), &sha256),
-        &ber::encode(ber::context(1), &mask),
-        more,
-    ]);
+    let parameters = sequence(&[&ber::encode(ber::context(0), &sha256), &ber::encode(ber::context(1), &mask), more]);
     sequence(&[&object_id(algorithm), &parameters])
 }

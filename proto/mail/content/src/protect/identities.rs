@@ -15,10 +15,7 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 use zeroize::Zeroizing;
 
 /// The local parts that mark a certificate as the whole domain's (RFC 3183 sections 3.1.1 and 4.1).
-pub const DOMAIN_AUTHORITIES: [&str; 2] = [
-    "domain-signing-authority",
-    "domain-confidentiality-authority",
-];
+pub const DOMAIN_AUTHORITIES: [&str; 2] = ["domain-signing-authority", "domain-confidentiality-authority"];
 
 /// The size of a message times the number of users' keys that are tried on it. Each try decrypts
 /// the whole message.
@@ -36,10 +33,7 @@ impl Identity {
     pub fn from_pem(certificates: &[u8], key: &[u8]) -> Result<Self, ProtectError> {
         let signing = SigningKey::from_pem(certificates, key)?;
         let own = certificate_pem(signing.certificate());
-        Ok(Self {
-            decryption: DecryptionKey::from_pem(own.as_bytes(), key).ok(),
-            signing,
-        })
+        Ok(Self { decryption: DecryptionKey::from_pem(own.as_bytes(), key).ok(), signing })
     }
 
     /// Returns the mail addresses in the key's own certificate, in lower case.
@@ -150,8 +144,7 @@ impl Identities {
             for address in addresses {
                 let keys = self.of(address)?.into_iter().map(|found| &found.signing);
                 let keys = keys.filter(|key| key.own.is_for_signing);
-                let best =
-                    keys.max_by_key(|key| (key.check_signing(now).is_ok(), key.own.validity));
+                let best = keys.max_by_key(|key| (key.check_signing(now).is_ok(), key.own.validity));
                 if best.is_some() {
                     return Ok(best);
                 }
@@ -167,22 +160,15 @@ impl Identities {
 
     /// Returns the newest key of `author` that is valid at `now`, and to which mail can be encrypted.
     pub fn for_encryption(&self, author: &[String], now: u64) -> Option<&SigningKey> {
-        let own = author
-            .iter()
-            .flat_map(|address| self.of(address).unwrap_or_default());
+        let own = author.iter().flat_map(|address| self.of(address).unwrap_or_default());
         let usable = own.filter(|own| own.can_decrypt()).map(|own| &own.signing);
-        let usable =
-            usable.filter(|key| key.own.is_for_encryption && key.check_signing(now).is_ok());
+        let usable = usable.filter(|key| key.own.is_for_encryption && key.check_signing(now).is_ok());
         usable.max_by_key(|key| key.own.validity)
     }
 
     /// Returns the certificates in DER whose keys decrypt for a user with these `addresses`.
-    pub fn decrypting_for_user<'a>(
-        &'a self,
-        addresses: &'a [String],
-    ) -> impl Iterator<Item = &'a [u8]> {
-        self.all_of(addresses)
-            .filter_map(Identity::decrypting_certificate)
+    pub fn decrypting_for_user<'a>(&'a self, addresses: &'a [String]) -> impl Iterator<Item = &'a [u8]> {
+        self.all_of(addresses).filter_map(Identity::decrypting_certificate)
     }
 
     /// Returns the certificates in DER whose keys decrypt for the whole domain.
@@ -195,10 +181,7 @@ impl Identities {
     pub fn decrypt_for_domain(&self, message: &[u8]) -> Option<Vec<u8>> {
         let object = smime_object(message)?;
         let mut of_domain = self.default.iter().chain(self.all_of(&self.authorities));
-        with_plaintext(
-            message,
-            &of_domain.find_map(|identity| identity.open(&object))?,
-        )
+        with_plaintext(message, &of_domain.find_map(|identity| identity.open(&object))?)
     }
 
     /// Decrypts an S/MIME message of which all `recipients` will get the same copy. Returns `None`

@@ -47,17 +47,11 @@ impl Keyring {
     /// user ID does not count, and with `now` neither does an expired one.
     fn of(&self, mailbox: &str, now: Option<u64>) -> impl Iterator<Item = &Certificate> {
         let domain = domain(mailbox);
-        let names = [
-            mailbox.to_owned(),
-            format!("{DOMAIN_AUTHORITY}{domain}"),
-            format!("*@{domain}"),
-        ];
+        let names = [mailbox.to_owned(), format!("{DOMAIN_AUTHORITY}{domain}"), format!("*@{domain}")];
         names.into_iter().flat_map(move |name| {
             self.0.iter().filter(move |certificate| {
                 certificate.owners().iter().any(|owner| {
-                    is_same(owner.address, &name)
-                        && !owner.is_revoked
-                        && !now.is_some_and(|now| owner.is_expired(now))
+                    is_same(owner.address, &name) && !owner.is_revoked && !now.is_some_and(|now| owner.is_expired(now))
                 })
             })
         })
@@ -67,11 +61,7 @@ impl Keyring {
     pub fn list(&self) -> impl Iterator<Item = (String, Vec<u8>, Option<u64>)> {
         self.0.iter().filter_map(|key| {
             let owner = key.owners().first()?.address.to_lowercase();
-            Some((
-                owner,
-                RecipientKey::of(key, None)?.fingerprint().to_vec(),
-                key.ends(),
-            ))
+            Some((owner, RecipientKey::of(key, None)?.fingerprint().to_vec(), key.ends()))
         })
     }
 
@@ -82,7 +72,6 @@ impl Keyring {
 
     /// The key that is valid for a mailbox at `now`, in seconds since 1970.
     pub fn find(&self, mailbox: &str, now: u64) -> Option<RecipientKey> {
-        self.of(mailbox, Some(now))
-            .find_map(|certificate| RecipientKey::of(certificate, Some(now)))
+        self.of(mailbox, Some(now)).find_map(|certificate| RecipientKey::of(certificate, Some(now)))
     }
 }

@@ -39,44 +39,28 @@ pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Option<(String, Certifi
         return None;
     };
     let content = detached.xor(data.content.as_deref())?;
-    let context = Context {
-        trust,
-        sender: Ok(&author),
-        now,
-    };
-    let signer = (data.signers.iter())
-        .find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
+    let context = Context { trust, sender: Ok(&author), now };
+    let signer =
+        (data.signers.iter()).find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
     let certificate = match signer.encryption_certificate(&data.certificates) {
         Some(named) => named?,
         None => signer.certificate(&data.certificates)?,
     };
     let partner = CertifiedPartner::new(&author, certificate, &data.certificates, trust, now)?;
-    let is_checkable =
-        partner.path[0].extensions.distribution_points.is_empty() || partner.crl_source().is_some();
+    let is_checkable = partner.path[0].extensions.distribution_points.is_empty() || partner.crl_source().is_some();
     let is_small = partner.chain().map(<[u8]>::len).sum::<usize>() <= MAX_CHAIN_BYTES;
     (is_checkable && is_small).then_some((author, partner))
 }
 
 impl CertifiedPartner {
     /// Validates the `certificate` of `address` at `now`. Its `issuers` may be in any order.
-    pub fn new(
-        address: &str,
-        certificate: &[u8],
-        issuers: &[&[u8]],
-        trust: &Trust,
-        now: u64,
-    ) -> Option<Self> {
+    pub fn new(address: &str, certificate: &[u8], issuers: &[&[u8]], trust: &Trust, now: u64) -> Option<Self> {
         let local_part = address.rsplit_once('@')?.0;
-        let is_of_domain = local_part == "*"
-            || DOMAIN_AUTHORITIES
-                .iter()
-                .any(|name| name.eq_ignore_ascii_case(local_part));
+        let is_of_domain =
+            local_part == "*" || DOMAIN_AUTHORITIES.iter().any(|name| name.eq_ignore_ascii_case(local_part));
         let path = certificate::valid_path(certificate, issuers, trust, now)?;
         let own = path.first()?;
-        let has_address = own
-            .addresses
-            .iter()
-            .any(|known| address::is_same(known, address));
+        let has_address = own.addresses.iter().any(|known| address::is_same(known, address));
         (has_address && !is_of_domain && is_for_encryption(own)).then_some(Self { path })
     }
 
@@ -99,25 +83,14 @@ impl CertifiedPartner {
     /// Returns where its issuer publishes a CRL, unless the certificate names no HTTP address for one.
     pub fn crl_source(&self) -> Option<CrlSource> {
         let names = self.path[0].extensions.distribution_points.iter();
-        let urls = names
-            .filter_map(|name| str::from_utf8(ber::Reader(name).expect(URI).ok()?.content).ok());
+        let urls = names.filter_map(|name| str::from_utf8(ber::Reader(name).expect(URI).ok()?.content).ok());
         let is_http = |url: &&str| {
             let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
-            url.len() <= MAX_URL_BYTES
-                && ["http", "https"]
-                    .iter()
-                    .any(|known| known.eq_ignore_ascii_case(scheme))
+            url.len() <= MAX_URL_BYTES && ["http", "https"].iter().any(|known| known.eq_ignore_ascii_case(scheme))
         };
-        let urls: Vec<_> = urls
-            .filter(is_http)
-            .take(MAX_URLS)
-            .map(str::to_owned)
-            .collect();
+        let urls: Vec<_> = urls.filter(is_http).take(MAX_URLS).map(str::to_owned).collect();
         let issuer = self.path.get(1).filter(|_| !urls.is_empty())?;
-        Some(CrlSource {
-            urls,
-            issuer: issuer.clone(),
-        })
+        Some(CrlSource { urls, issuer: issuer.clone() })
     }
 }
 
@@ -136,15 +109,13 @@ pub struct FetchedCrl(Arc<Crl>);
 impl CrlSource {
     /// Returns what tells this source from all others.
     pub fn id(&self) -> Vec<u8> {
-        certificate_fingerprint(
-            &[&self.issuer.public_key_info, self.urls.join(" ").as_bytes()].concat(),
-        )
+        certificate_fingerprint(&[&self.issuer.public_key_info, self.urls.join(" ").as_bytes()].concat())
     }
 
     /// Reads a downloaded file in DER or PEM. Its entries are parsed only once its signature holds.
     pub fn read(&self, file: &[u8]) -> Result<FetchedCrl, String> {
-        let pem = (file.first() != Some(&ber::SEQUENCE))
-            .then(|| CertificateRevocationListDer::from_pem_slice(file).ok());
+        let pem =
+            (file.first() != Some(&ber::SEQUENCE)).then(|| CertificateRevocationListDer::from_pem_slice(file).ok());
         let der = pem.as_ref().and_then(Option::as_deref).unwrap_or(file);
         let unsigned = |_| "it is no CRL that the certificate's issuer has signed".to_owned();
         signature::verify(der, &self.issuer.public_key_info).map_err(unsigned)?;

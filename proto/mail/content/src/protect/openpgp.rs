@@ -21,12 +21,7 @@ pub fn encrypt_openpgp(message: &[u8], keys: &[RecipientKey]) -> Result<Vec<u8>,
 impl Format {
     /// Signs a message as `multipart/signed` with OpenPGP (RFC 3156 section 5). It is otherwise like
     /// [`Self::sign`].
-    pub fn sign_openpgp(
-        self,
-        message: &[u8],
-        key: &OpenpgpKey,
-        now: u64,
-    ) -> Result<Vec<u8>, ProtectError> {
+    pub fn sign_openpgp(self, message: &[u8], key: &OpenpgpKey, now: u64) -> Result<Vec<u8>, ProtectError> {
         let mut split = split(message);
         split.protect_header(self);
         let (signature, micalg) = key.sign(&split.content, now)?;
@@ -35,15 +30,8 @@ impl Format {
     }
 
     /// Encrypts a message for these keys (RFC 3156 section 4). The outer header stays readable.
-    pub fn encrypt_openpgp(
-        self,
-        message: &[u8],
-        keys: &[RecipientKey],
-    ) -> Result<Vec<u8>, ProtectError> {
-        let Split {
-            mut message,
-            content,
-        } = self.split_for_encryption(message);
+    pub fn encrypt_openpgp(self, message: &[u8], keys: &[RecipientKey]) -> Result<Vec<u8>, ProtectError> {
+        let Split { mut message, content } = self.split_for_encryption(message);
         let failed = || ProtectError::new("it cannot be encrypted");
         let packets = encrypt(content, keys).map_err(|_| failed())?;
         let mut random = [0; 20];
@@ -67,10 +55,7 @@ impl Format {
 pub(super) fn with_detached_signatures(plaintext: &Plaintext) -> Option<Vec<u8>> {
     let content = for_smtp(&plaintext.content, true)?;
     let micalg = plaintext.micalg_for(&content)?;
-    let split = Split {
-        message: Vec::new(),
-        content,
-    };
+    let split = Split { message: Vec::new(), content };
     multipart_signed(split, &micalg, &Serialized(&plaintext.signatures))
 }
 

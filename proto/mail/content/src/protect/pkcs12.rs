@@ -33,8 +33,7 @@ pub struct ImportedKey {
 impl fmt::Debug for ImportedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("ImportedKey");
-        out.field("addresses", &self.addresses)
-            .finish_non_exhaustive()
+        out.field("addresses", &self.addresses).finish_non_exhaustive()
     }
 }
 
@@ -81,15 +80,11 @@ pub fn read_pkcs12(file: &[u8], password: &str) -> Result<Vec<ImportedKey>, Pkcs
     let file = binary(file)?;
     let mut after_first = Reader(&file);
     if after_first.next().is_ok() && Pfx::parse(after_first.0).is_ok() {
-        return Err(unusable(
-            "it has several PKCS #12 files in one: give each file separately",
-        ));
+        return Err(unusable("it has several PKCS #12 files in one: give each file separately"));
     }
     let archive = open(&Pfx::parse(&file)?, password)?;
     if archive.keys.is_empty() {
-        return Err(unusable(
-            "it has no private key: export the certificate together with its key",
-        ));
+        return Err(unusable("it has no private key: export the certificate together with its key"));
     }
     if archive.keys.len() > MAX_KEYS || archive.certs.len() > MAX_CERTIFICATES {
         return Err(unusable(&format!(
@@ -98,8 +93,7 @@ pub fn read_pkcs12(file: &[u8], password: &str) -> Result<Vec<ImportedKey>, Pkcs
     }
     let certificates: Vec<&Certificate> = archive.certs.iter().map(|bag| &bag.cert).collect();
     let keys = archive.keys.iter();
-    keys.map(|bag| import(bag.key.as_der(), &certificates).map_err(Pkcs12Error::Unusable))
-        .collect()
+    keys.map(|bag| import(bag.key.as_der(), &certificates).map_err(Pkcs12Error::Unusable)).collect()
 }
 
 /// Finds the certificate by the key itself, because the attributes that link them are optional.
@@ -144,9 +138,7 @@ fn binary(file: &[u8]) -> Result<Zeroizing<Vec<u8>>, Pkcs12Error> {
     let text = saved::text(file);
     let text = String::from_utf8_lossy(&text);
     if text.contains("PRIVATE KEY-----") {
-        return Err(unusable(
-            "it is PEM, not PKCS #12: copy the certificate and the key into sign.smime as they are",
-        ));
+        return Err(unusable("it is PEM, not PKCS #12: copy the certificate and the key into sign.smime as they are"));
     }
     let after_begin = text.split_once("-----BEGIN ");
     let after_begin = after_begin.and_then(|(_, rest)| rest.split_once("-----"));
@@ -157,9 +149,7 @@ fn binary(file: &[u8]) -> Result<Zeroizing<Vec<u8>>, Pkcs12Error> {
 }
 
 fn open(pfx: &Pfx, password: &str) -> Result<Pkcs12Archive, Pkcs12Error> {
-    let limits = Pkcs12Limits::default()
-        .max_kdf_cost(MAX_ITERATIONS)
-        .allow_scrypt(false);
+    let limits = Pkcs12Limits::default().max_kdf_cost(MAX_ITERATIONS).allow_scrypt(false);
     let decode = |safes: &[u8], mac_data: &[u8]| {
         Pkcs12Archive::from_pkcs12_with_limits(&pfx_der(safes, mac_data), password, &limits)
     };

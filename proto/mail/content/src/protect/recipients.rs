@@ -61,11 +61,7 @@ impl Recipient {
         } else {
             Some(Suitability::Unrestricted)
         };
-        let recipient = Self {
-            certificate,
-            suitability: suitability.filter(|_| supported.is_ok()),
-            is_revoked: false,
-        };
+        let recipient = Self { certificate, suitability: suitability.filter(|_| supported.is_ok()), is_revoked: false };
         (recipient, supported)
     }
 
@@ -98,10 +94,7 @@ impl Recipients {
 
     /// Returns the fingerprints of the certificates that [`Self::revoke`] has marked.
     pub fn revoked(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.0
-            .iter()
-            .filter(|r| r.is_revoked)
-            .map(|r| certificate_fingerprint(&r.certificate.der))
+        self.0.iter().filter(|r| r.is_revoked).map(|r| certificate_fingerprint(&r.certificate.der))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -194,8 +187,7 @@ impl Recipients {
             let all = self.0.iter();
             let all = all.filter(|r| r.suitability.is_some() == is_for_encryption);
             // An issuer's certificate may have an address, but it is not listed to get mail.
-            let all =
-                all.filter(|r| is_for_encryption || !r.certificate.allows(KeyUsage::KeyCertSign));
+            let all = all.filter(|r| is_for_encryption || !r.certificate.allows(KeyUsage::KeyCertSign));
             let all = all.flat_map(|r| &r.certificate.addresses);
             all.map(|address| address.to_lowercase()).collect()
         };
@@ -204,10 +196,7 @@ impl Recipients {
             let of_domain = format!("{DOMAIN_AUTHORITY}{}", address::domain(mailbox));
             served.contains(mailbox) || served.contains(&of_domain)
         };
-        addresses(false)
-            .into_iter()
-            .filter(|mailbox| !has_key(mailbox))
-            .collect()
+        addresses(false).into_iter().filter(|mailbox| !has_key(mailbox)).collect()
     }
 
     /// Returns the encryption certificate of a mailbox, or else of its domain, that is valid at
@@ -217,17 +206,9 @@ impl Recipients {
         let best = |address: &str| {
             let usable = self.0.iter().filter(|r| {
                 let validity = r.certificate.not_before..=r.certificate.not_after;
-                r.suitability.is_some()
-                    && !r.is_revoked
-                    && validity.contains(&now)
-                    && r.has_address(address)
+                r.suitability.is_some() && !r.is_revoked && validity.contains(&now) && r.has_address(address)
             });
-            usable.min_by_key(|r| {
-                (
-                    r.suitability,
-                    Reverse((r.certificate.not_before, r.certificate.not_after)),
-                )
-            })
+            usable.min_by_key(|r| (r.suitability, Reverse((r.certificate.not_before, r.certificate.not_after))))
         };
         let of_domain = || best(&format!("{DOMAIN_AUTHORITY}{}", address::domain(mailbox)));
         let found = best(mailbox).or_else(of_domain)?;

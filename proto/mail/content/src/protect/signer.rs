@@ -17,8 +17,8 @@ use aws_lc_rs::{
     rand::SystemRandom,
     rsa::KeyPair as RsaKeyPair,
     signature::{
-        ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair,
-        Ed25519KeyPair, RSA_PKCS1_SHA256, RSA_PSS_SHA256,
+        ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PKCS1_SHA256,
+        RSA_PSS_SHA256,
     },
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -56,14 +56,9 @@ impl SigningCertificate {
     /// Finds the certificate without its key: it is the first that has issued none of the others.
     pub fn from_pem(certificates: &[u8]) -> Result<Self, ProtectError> {
         let all = read_certificates(certificates)?;
-        let all: Vec<_> = all
-            .iter()
-            .flat_map(|der| X509Certificate::from_der(der))
-            .map(|(_, parsed)| parsed)
-            .collect();
+        let all: Vec<_> = all.iter().flat_map(|der| X509Certificate::from_der(der)).map(|(_, parsed)| parsed).collect();
         let is_issuer = |one: &X509Certificate<'_>| {
-            (all.iter())
-                .any(|other| other.issuer() == one.subject() && other.subject() != one.subject())
+            (all.iter()).any(|other| other.issuer() == one.subject() && other.subject() != one.subject())
         };
         match all.iter().find(|one| !is_issuer(one)) {
             Some(own) => Ok(Self::of(own)),
@@ -77,13 +72,9 @@ impl SigningCertificate {
         Self {
             owner: printable(&owner.unwrap_or_else(|| parsed.subject().to_string())),
             addresses,
-            validity: (
-                validity.not_before.timestamp(),
-                validity.not_after.timestamp(),
-            ),
+            validity: (validity.not_before.timestamp(), validity.not_after.timestamp()),
             is_for_signing: is_for_signing(parsed),
-            is_for_encryption: Certificate::parse(parsed.as_raw())
-                .is_ok_and(|own| super::is_for_encryption(&own)),
+            is_for_encryption: Certificate::parse(parsed.as_raw()).is_ok_and(|own| super::is_for_encryption(&own)),
             fingerprint: super::certificate_fingerprint(parsed.as_raw()),
         }
     }
@@ -92,10 +83,7 @@ impl SigningCertificate {
     pub fn all(certificates: &[u8]) -> Vec<Self> {
         let all = read_certificates(certificates).unwrap_or_default();
         let parsed = all.iter().flat_map(|der| X509Certificate::from_der(der));
-        parsed
-            .map(|(_, parsed)| Self::of(&parsed))
-            .filter(|own| !own.addresses.is_empty())
-            .collect()
+        parsed.map(|(_, parsed)| Self::of(&parsed)).filter(|own| !own.addresses.is_empty()).collect()
     }
 
     /// Fails if the certificate is not valid at `now`, in seconds since 1970.
@@ -136,25 +124,15 @@ impl SigningKey {
     }
 
     /// Takes a key in PKCS #8, PKCS #1 or SEC 1. Its certificate is the first that matches it.
-    pub(super) fn from_der(
-        mut certificates: Vec<Vec<u8>>,
-        key: &[u8],
-    ) -> Result<Self, ProtectError> {
+    pub(super) fn from_der(mut certificates: Vec<Vec<u8>>, key: &[u8]) -> Result<Self, ProtectError> {
         let key = PrivateKey::from_der(key)?;
         let position = key.find_certificate(&certificates)?;
         certificates[..=position].rotate_right(1);
         let own = &certificates[0];
-        let (Ok((_, parsed)), Ok(issuer_and_serial)) =
-            (X509Certificate::from_der(own), issuer_and_serial(own))
-        else {
+        let (Ok((_, parsed)), Ok(issuer_and_serial)) = (X509Certificate::from_der(own), issuer_and_serial(own)) else {
             return error("the certificate cannot be read");
         };
-        Ok(Self {
-            issuer_and_serial,
-            own: SigningCertificate::of(&parsed),
-            certificates,
-            key,
-        })
+        Ok(Self { issuer_and_serial, own: SigningCertificate::of(&parsed), certificates, key })
     }
 
     /// Returns the key's own certificate in DER.
@@ -191,9 +169,7 @@ impl SigningKey {
         now: u64,
     ) -> Result<Vec<u8>, ProtectError> {
         let hash = self.key.hash();
-        let algorithm = hash
-            .algorithm()
-            .map_err(|name| ProtectError(name.to_owned()))?;
+        let algorithm = hash.algorithm().map_err(|name| ProtectError(name.to_owned()))?;
         let digest_id = id(match hash {
             Hash::Sha384 => oid::SHA384,
             Hash::Sha512 => oid::SHA512,
@@ -215,30 +191,20 @@ impl SigningKey {
         // decrypts an answer, so GCM is offered only to those who get it.
         let gcm = format.aes_gcm.then_some(oid::AES_256_GCM).into_iter();
         let ciphers = gcm.chain([oid::AES_256_CBC, oid::AES_128_CBC]);
-        let ciphers: Vec<u8> = ciphers
-            .flat_map(|cipher| sequence(&[&id(cipher)]))
-            .collect();
+        let ciphers: Vec<u8> = ciphers.flat_map(|cipher| sequence(&[&id(cipher)])).collect();
         let mut attributes = vec![
             attribute(oid::SMIME_CAPABILITIES, &sequence(&[&ciphers])),
             attribute(oid::CONTENT_TYPE, &id(oid::DATA)),
             attribute(oid::SIGNING_TIME, &ber::encode_time(now)),
-            attribute(
-                oid::MESSAGE_DIGEST,
-                &ber::encode(ber::OCTET_STRING, digest(algorithm, content).as_ref()),
-            ),
+            attribute(oid::MESSAGE_DIGEST, &ber::encode(ber::OCTET_STRING, digest(algorithm, content).as_ref())),
         ];
         let mut certificates: Vec<&[u8]> = self.certificates.iter().map(Vec::as_slice).collect();
         if let Some(other) = for_encryption {
             let name = &other.issuer_and_serial;
-            let tagged = ber::Reader(name)
-                .next()
-                .and_then(|name| name.retagged(ber::context(0)));
+            let tagged = ber::Reader(name).next().and_then(|name| name.retagged(ber::context(0)));
             attributes.extend(tagged.map(|name| attribute(oid::ENCRYPTION_KEY_PREFERENCE, &name)));
             attributes.push(attribute(oid::MICROSOFT_ENCRYPTION_CERTIFICATE, name));
-            let new = other
-                .certificates
-                .iter()
-                .filter(|der| !self.certificates.contains(der));
+            let new = other.certificates.iter().filter(|der| !self.certificates.contains(der));
             certificates.extend(new.map(Vec::as_slice));
         }
         // DER requires the members of a set to be sorted (X.690 section 11.6).
@@ -261,10 +227,7 @@ impl SigningKey {
             &ber::encode(ber::context(0), &certificates.concat()),
             &ber::encode(ber::SET, &signer),
         ]);
-        Ok(sequence(&[
-            &id(oid::SIGNED_DATA),
-            &ber::encode(ber::context(0), &data),
-        ]))
+        Ok(sequence(&[&id(oid::SIGNED_DATA), &ber::encode(ber::context(0), &data)]))
     }
 }
 
@@ -297,9 +260,7 @@ impl PrivateKey {
         };
         let position = certificates.iter().position(verifies);
         position.ok_or_else(|| {
-            ProtectError::new(
-                "the key belongs to none of the certificates: add the one that was issued for it",
-            )
+            ProtectError::new("the key belongs to none of the certificates: add the one that was issued for it")
         })
     }
 
@@ -316,17 +277,10 @@ impl PrivateKey {
         let signature = match self {
             Self::Rsa(key) => {
                 let mut signature = vec![0; key.public_modulus_len()];
-                let padding = if format.rsa_pss {
-                    &RSA_PSS_SHA256
-                } else {
-                    &RSA_PKCS1_SHA256
-                };
-                key.sign(padding, &random, bytes, &mut signature)
-                    .map(|()| signature)
+                let padding = if format.rsa_pss { &RSA_PSS_SHA256 } else { &RSA_PKCS1_SHA256 };
+                key.sign(padding, &random, bytes, &mut signature).map(|()| signature)
             }
-            Self::P256(key) | Self::P384(key) => {
-                key.sign(&random, bytes).map(|s| s.as_ref().to_vec())
-            }
+            Self::P256(key) | Self::P384(key) => key.sign(&random, bytes).map(|s| s.as_ref().to_vec()),
             Self::Ed25519(key) => Ok(key.sign(bytes).as_ref().to_vec()),
         };
         signature.map_err(|_| ProtectError::new("the key failed to sign"))

@@ -19,13 +19,7 @@ pub(super) fn for_smtp(entity: &[u8], is_signed: bool) -> Option<Vec<u8>> {
 }
 
 /// Appends one converted entity. `parts` counts the entities of the whole message.
-fn push(
-    entity: &[u8],
-    is_signed: bool,
-    depth: usize,
-    parts: &mut usize,
-    out: &mut Vec<u8>,
-) -> Option<()> {
+fn push(entity: &[u8], is_signed: bool, depth: usize, parts: &mut usize, out: &mut Vec<u8>) -> Option<()> {
     if *parts > MAX_PARTS {
         return None;
     }
@@ -49,27 +43,18 @@ fn push(
         return match boundary {
             Some(boundary) => {
                 let is_signed = is_signed || kind == "multipart/signed";
-                let end: &[u8] = if header.ends_with(b"\r\n") {
-                    b"\r\n"
-                } else {
-                    b"\n"
-                };
+                let end: &[u8] = if header.ends_with(b"\r\n") { b"\r\n" } else { b"\n" };
                 push_parts(body, boundary, end, is_signed, depth - 1, parts, out)
             }
             None => push(body, is_signed, depth - 1, parts, out),
         };
     }
-    let is_text = ["text/", "message/", "multipart/"]
-        .iter()
-        .any(|start| kind.starts_with(start));
+    let is_text = ["text/", "message/", "multipart/"].iter().any(|start| kind.starts_with(start));
     let is_binary = match encoding.as_str() {
         "binary" => true,
         _ if is_encoded => false,
         // Content can be binary although its label says otherwise.
-        _ => {
-            !is_clean(body)
-                && (body.contains(&0) || has_bare_cr(body) || !is_text && !body.is_ascii())
-        }
+        _ => !is_clean(body) && (body.contains(&0) || has_bare_cr(body) || !is_text && !body.is_ascii()),
     };
     if !is_binary {
         out.extend_from_slice(&head);
@@ -114,11 +99,7 @@ fn push_parts(
         // Keep the delimiter's padding and add no line end, because it may be within a signed part.
         push_text(&body[line], out)?;
     }
-    if in_part {
-        push(&body[from..], is_signed, depth, parts, out)
-    } else {
-        push_text(&body[from..], out)
-    }
+    if in_part { push(&body[from..], is_signed, depth, parts, out) } else { push_text(&body[from..], out) }
 }
 
 /// Appends text with CRLF line ends. Returns `None` if it has a bare CR.
@@ -187,10 +168,7 @@ mod tests {
                         --b\r\nContent-Type: message/rfc822\r\nContent-Transfer-Encoding: 8bit\r\n\r\nSubject: x\r\n\r\n\xfcber\r\n\
                         --b\r\nContent-Type: application/x-gzip\r\nContent-Transfer-Encoding: base64\r\n\r\nH4sK\r\n\r\n\
                         --b\r\n--b--\r\nbehind\r\n";
-        assert_eq!(
-            message.escape_ascii().to_string(),
-            expected.escape_ascii().to_string()
-        );
+        assert_eq!(message.escape_ascii().to_string(), expected.escape_ascii().to_string());
         assert_eq!(for_smtp(&message, false).unwrap(), message, "again");
     }
 
@@ -200,16 +178,10 @@ mod tests {
             text(b"Content-Type: text/plain; charset=utf-16\n\n\0a\0\n"),
             "Content-Type: text/plain; charset=utf-16\r\nContent-Transfer-Encoding: base64\r\n\r\nAGEACg==\r\n"
         );
-        assert_eq!(
-            text(b"A: b\n\na\rb"),
-            "A: b\r\nContent-Transfer-Encoding: base64\r\n\r\nYQ1i\r\n"
-        );
+        assert_eq!(text(b"A: b\n\na\rb"), "A: b\r\nContent-Transfer-Encoding: base64\r\n\r\nYQ1i\r\n");
         let json = "Content-Type: application/json\r\n\r\n\"\u{fc}\"\r\n";
         assert_eq!(text(json.as_bytes()), json);
-        assert_eq!(
-            text(b"Content-Type: a/b\n\n{\n}\n"),
-            "Content-Type: a/b\r\n\r\n{\r\n}\r\n"
-        );
+        assert_eq!(text(b"Content-Type: a/b\n\n{\n}\n"), "Content-Type: a/b\r\n\r\n{\r\n}\r\n");
         assert_eq!(for_smtp(b"A: \r b\n\nx", false), None);
     }
 
@@ -226,13 +198,7 @@ mod tests {
         let nested = "Content-Type: multipart/signed; boundary=o\r\n\r\n--o\r\nContent-Type: multipart/mixed; boundary=i\r\n\r\n\
                       --i \r\n\r\na\r\n--i--\r\n--o\r\n\r\nsignature\r\n--o--";
         assert_eq!(text(nested.as_bytes()), nested);
-        assert_eq!(
-            for_smtp(b"Content-Transfer-Encoding: binary\r\n\r\na\n", true),
-            None
-        );
-        assert_eq!(
-            for_smtp(b"A: b\n\na\n", true).unwrap(),
-            b"A: b\r\n\r\na\r\n"
-        );
+        assert_eq!(for_smtp(b"Content-Transfer-Encoding: binary\r\n\r\na\n", true), None);
+        assert_eq!(for_smtp(b"A: b\n\na\n", true).unwrap(), b"A: b\r\n\r\na\r\n");
     }
 }

@@ -65,22 +65,16 @@ fn a_dsn_whose_text_blames_a_full_mailbox_does_not_say_that_the_address_is_unkno
 
 /// Whether a failure puts its recipient on the suppression list.
 fn is_unknown(f: &Failure) -> bool {
-    let facts = Facts {
-        host: &f.remote,
-        code: f.code,
-        status: f.enhanced.parse().ok(),
-        text: &f.text,
-        ..Facts::default()
-    };
+    let facts =
+        Facts { host: &f.remote, code: f.code, status: f.enhanced.parse().ok(), text: &f.text, ..Facts::default() };
     facts.verdict().bounce == Bounce::Suppress
 }
 
 #[test]
 fn a_recipient_who_is_called_quota_is_told_from_a_full_mailbox() {
-    for (explanation, expected) in [
-        ("<quota@b.example>: unknown user: \"quota\"", true),
-        ("<quota@b.example>: over quota", false),
-    ] {
+    for (explanation, expected) in
+        [("<quota@b.example>: unknown user: \"quota\"", true), ("<quota@b.example>: over quota", false)]
+    {
         let dsn = report("delivery-status", &FAILED.replace("Ann@", "quota@"));
         let found = read(&dsn.replace("Sorry.", explanation)).unwrap();
         assert_eq!(is_unknown(&found.failures[0]), expected, "{explanation}");
@@ -180,9 +174,7 @@ fn real_bounces_suppress_only_unknown_and_moved_addresses() {
         reports += usize::from(found.is_some());
         let mut failures = found.unwrap_or_default().failures;
         failures.retain(is_unknown);
-        let is_of = |f: &Failure, row: &Labelled<'_>| {
-            f.recipient.as_given().eq_ignore_ascii_case(row.recipient)
-        };
+        let is_of = |f: &Failure, row: &Labelled<'_>| f.recipient.as_given().eq_ignore_ascii_case(row.recipient);
         // A failure whose address has no label counts for every recipient of its mail.
         let has_unlabelled = failures.iter().any(|f| !rows.iter().any(|r| is_of(f, r)));
         for row in rows {

@@ -8,11 +8,9 @@ const TEXT: &str = "Content-Type: text/plain\r\n\r\nDear court,\r\n-- \r\nAlice 
 
 /// A multipart/signed message around [`TEXT`] or something like it.
 fn message(from: &str, protocol: &str, content: &[u8], signature: &str) -> Vec<u8> {
-    let head = format!(
-        "From: {from}\r\nContent-Type: multipart/signed; protocol=\"{protocol}\"; boundary=b\r\n\r\n--b\r\n"
-    );
-    let tail =
-        format!("\r\n--b\r\nContent-Type: {protocol}\r\n{signature}\r\n--b--\r\n").into_bytes();
+    let head =
+        format!("From: {from}\r\nContent-Type: multipart/signed; protocol=\"{protocol}\"; boundary=b\r\n\r\n--b\r\n");
+    let tail = format!("\r\n--b\r\nContent-Type: {protocol}\r\n{signature}\r\n--b--\r\n").into_bytes();
     [head.as_bytes(), content, &tail].concat()
 }
 
@@ -38,11 +36,7 @@ impl Gpgsm {
         let print = Command::new("openssl").args(print).arg(&root).output();
         let print = String::from_utf8(print.unwrap().stdout).unwrap();
         let (_, digits) = print.trim().split_once('=').unwrap();
-        std::fs::write(
-            home.path().join("trustlist.txt"),
-            format!("{digits} S relax\n"),
-        )
-        .unwrap();
+        std::fs::write(home.path().join("trustlist.txt"), format!("{digits} S relax\n")).unwrap();
         let this = Self(home);
         assert!(this.run(&["--import", root.to_str().unwrap()], Path::new(".")));
         this
@@ -69,19 +63,13 @@ impl Drop for Gpgsm {
 fn openssl_and_gpgsm_agree_about_every_algorithm_and_every_damaged_part() {
     let openssl = Openssl::new();
     let gpgsm = Gpgsm::new(&openssl);
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
-    let verify =
-        "cms -verify -binary -inform DER -in object -content text -CAfile root.pem -out /dev/null";
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
+    let verify = "cms -verify -binary -inform DER -in object -content text -CAfile root.pem -out /dev/null";
     for (key, options) in [
         ("rsa:2048", "-md sha256"),
         ("rsa:2048", "-md sha384"),
         ("rsa:3072", "-md sha512"),
-        (
-            "rsa:2048",
-            "-md sha256 -keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:digest",
-        ),
+        ("rsa:2048", "-md sha256 -keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:digest"),
         ("ec:P-256", "-md sha256"),
         ("ec:P-384", "-md sha384"),
         ("ec:P-521", "-md sha512"),
@@ -89,9 +77,7 @@ fn openssl_and_gpgsm_agree_about_every_algorithm_and_every_damaged_part() {
         openssl.person("alice", key, "mail");
         openssl.write("text", TEXT.as_bytes());
         let sign = "cms -sign -binary -outform DER -in text -out object";
-        openssl.run(&format!(
-            "{sign} -signer alice.pem -inkey alice.key {options}"
-        ));
+        openssl.run(&format!("{sign} -signer alice.pem -inkey alice.key {options}"));
         let object = openssl.read("object");
         // The digest among the signed attributes (RFC 8551 section 2.5): its name, and the head of
         // a set.
@@ -107,16 +93,8 @@ fn openssl_and_gpgsm_agree_about_every_algorithm_and_every_damaged_part() {
         ] {
             openssl.write("text", &text);
             openssl.write("object", &object);
-            let encoded = format!(
-                "Content-Transfer-Encoding: base64\r\n\r\n{}",
-                BASE64.encode(&object)
-            );
-            let sent = message(
-                "alice@law.example",
-                "application/pkcs7-signature",
-                &text,
-                &encoded,
-            );
+            let encoded = format!("Content-Transfer-Encoding: base64\r\n\r\n{}", BASE64.encode(&object));
+            let sent = message("alice@law.example", "application/pkcs7-signature", &text, &encoded);
             let findings = check(&sent, &trust, now());
             let passes = one(&findings).1 == Signed::Pass;
             let what = format!("{key} {options}, changed: {part}: {findings:?}");
@@ -185,11 +163,7 @@ fn verdicts(directory: &Path, key: &Path, signature: &[u8], content: &[u8]) -> [
     let sq = run("sq", &[&sq[..], &["content"]].concat());
     let rnp = ["--homedir", home, "--keyfile", key, "--source", "content"];
     let rnp = run("rnp", &[&rnp[..], &["--verify", "signature"]].concat());
-    [
-        String::from_utf8_lossy(&gpg.stdout).contains("] GOODSIG "),
-        sq.status.success(),
-        rnp.status.success(),
-    ]
+    [String::from_utf8_lossy(&gpg.stdout).contains("] GOODSIG "), sq.status.success(), rnp.status.success()]
 }
 
 /// The files are made by `agreement/make.sh`.
@@ -215,9 +189,7 @@ fn gpg_sq_and_rnp_agree_about_every_algorithm_and_every_damaged_part() {
         let text = std::fs::read(file(name, "sig")).unwrap();
         armor::decode(&text, armor::SIGNATURE).unwrap().remove(0)
     };
-    for name in [
-        "rsa2048", "rsa3072", "rsa4096", "ed25519", "p256", "p384", "p521",
-    ] {
+    for name in ["rsa2048", "rsa3072", "rsa4096", "ed25519", "p256", "p384", "p521"] {
         let good = signature(name);
         let yes = (Signed::Pass, [true; 3]);
         assert_eq!(judge(name, name, &good, TEXT.as_bytes()), yes, "{name}");

@@ -14,14 +14,9 @@ fn scene() -> Scene {
     let openssl = Openssl::new();
     openssl.person("alice", "ec:P-256", "mail");
     openssl.person("eve", "ec:P-256", "mail");
-    let signed = openssl.cms(
-        "Content-Type: text/plain\n\nPay 7\n",
-        "-sign -signer alice.pem -inkey alice.key",
-    );
+    let signed = openssl.cms("Content-Type: text/plain\n\nPay 7\n", "-sign -signer alice.pem -inkey alice.key");
     Scene {
-        trust: Trust::default()
-            .with_roots(&openssl.read("root.pem"))
-            .unwrap(),
+        trust: Trust::default().with_roots(&openssl.read("root.pem")).unwrap(),
         signed: String::from_utf8(signed).unwrap(),
         openssl,
     }
@@ -33,28 +28,17 @@ fn text_next_to_a_signed_part_is_not_signed() {
     let part = signed.replace("MIME-Version: 1.0\n", "");
     let text = "Content-Type: text/plain\n\nPay 7000\n";
     for parts in [[text, &part], [&part, text]] {
-        let message = format!(
-            "Content-Type: multipart/mixed; boundary=b\n\n--b\n{}\n--b\n{}\n--b--\n",
-            parts[0], parts[1]
-        );
+        let message =
+            format!("Content-Type: multipart/mixed; boundary=b\n\n--b\n{}\n--b\n{}\n--b--\n", parts[0], parts[1]);
         let findings = found(FROM_ALICE, message.as_bytes(), &trust);
         assert_eq!(one(&findings).1, Signed::Policy);
         assert!(one(&findings).2.contains("only a part"));
     }
     // A third part in the signed message itself.
-    let boundary = signed
-        .split("boundary=\"")
-        .nth(1)
-        .unwrap()
-        .split('"')
-        .next()
-        .unwrap();
+    let boundary = signed.split("boundary=\"").nth(1).unwrap().split('"').next().unwrap();
     let last = format!("--{boundary}--");
     let message = signed.replace(&last, &format!("--{boundary}\n{text}\n{last}"));
-    assert_eq!(
-        one(&found(FROM_ALICE, message.as_bytes(), &trust)).1,
-        Signed::Permerror
-    );
+    assert_eq!(one(&found(FROM_ALICE, message.as_bytes(), &trust)).1, Signed::Permerror);
 }
 
 #[test]
@@ -62,9 +46,7 @@ fn encryption_between_other_parts_does_not_count() {
     let Scene { openssl, trust, .. } = scene();
     openssl.person("clerk", "rsa:2048", "encipher");
     let encrypted = openssl.cms("secret\n", "-encrypt -aes-256-cbc clerk.pem");
-    let encrypted = String::from_utf8(encrypted)
-        .unwrap()
-        .replace("MIME-Version: 1.0\n", "");
+    let encrypted = String::from_utf8(encrypted).unwrap().replace("MIME-Version: 1.0\n", "");
     let html = |text| format!("--b\nContent-Type: text/html\n\n{text}\n");
     let message = format!(
         "Content-Type: multipart/mixed; boundary=b\n\n{}--b\n{encrypted}\n{}--b--\n",
@@ -138,31 +120,22 @@ fn two_content_type_fields_count_as_none() {
 fn nesting_beyond_the_limit_is_not_followed() {
     let mut message = String::new();
     for n in 0..20_000 {
-        message.push_str(&format!(
-            "Content-Type: multipart/mixed; boundary=b{n}\n\n--b{n}\n"
-        ));
+        message.push_str(&format!("Content-Type: multipart/mixed; boundary=b{n}\n\n--b{n}\n"));
     }
     assert!(found(FROM_ALICE, message.as_bytes(), &Trust::default()).is_empty());
     let many = "--b\n\nx\n".repeat(100_000);
     let message = format!("Content-Type: multipart/mixed; boundary=b\n\n{many}--b--\n");
     assert!(found(FROM_ALICE, message.as_bytes(), &Trust::default()).is_empty());
     let object = data_encoding::BASE64.encode(&[0x30, 0x80].repeat(100_000));
-    let message = format!(
-        "Content-Type: application/pkcs7-mime\nContent-Transfer-Encoding: base64\n\n{object}\n"
-    );
-    assert_eq!(
-        one(&found(FROM_ALICE, message.as_bytes(), &Trust::default())).1,
-        Signed::Permerror
-    );
+    let message = format!("Content-Type: application/pkcs7-mime\nContent-Transfer-Encoding: base64\n\n{object}\n");
+    assert_eq!(one(&found(FROM_ALICE, message.as_bytes(), &Trust::default())).1, Signed::Permerror);
 }
 
 #[test]
 fn a_name_with_a_comma_needs_quotes_in_incoming_mail() {
     let openssl = Openssl::new();
     openssl.person("ann", "ec:P-256", "mail");
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     let text = "Content-Type: text/plain\r\n\r\nDear court\r\n";
     let message = openssl.cms(text, "-sign -signer ann.pem -inkey ann.key");
     for (name, expected) in [("Lee, Ann", Signed::Policy), ("\"Lee, Ann\"", Signed::Pass)] {

@@ -2,8 +2,7 @@
 //! the OCB packet with GnuPG.
 use super::{found, gpg::pgp_mime, one};
 use crate::{
-    Keyring, OpenpgpKey, Signed, Trust, armor, decrypt, encrypt_openpgp, mime::Entity,
-    sign_openpgp, tests::now,
+    Keyring, OpenpgpKey, Signed, Trust, armor, decrypt, encrypt_openpgp, mime::Entity, sign_openpgp, tests::now,
 };
 use std::{
     fs,
@@ -19,10 +18,7 @@ impl Program {
     /// Returns `None` if the program cannot be fetched, with the reason on standard error.
     fn find(name: &str) -> Option<Self> {
         const NOT_TO_BE_HAD: i32 = 77;
-        let unpack = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../../../tests/interop/debian-13/unpack"
-        );
+        let unpack = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/interop/debian-13/unpack");
         let mut unpack = Command::new(unpack);
         let unpacked = unpack.arg(name).stderr(Stdio::inherit()).output().unwrap();
         if unpacked.status.code() == Some(NOT_TO_BE_HAD) {
@@ -41,9 +37,7 @@ impl Program {
     fn run(&self, arguments: &str, input: &str) -> Vec<u8> {
         let mut command = Command::new(&self.0);
         command.args(arguments.split_whitespace());
-        command
-            .current_dir(self.1.path())
-            .env("GNUPGHOME", self.1.path());
+        command.current_dir(self.1.path()).env("GNUPGHOME", self.1.path());
         if !input.is_empty() {
             command.stdin(fs::File::open(self.1.path().join(input)).unwrap());
         }
@@ -74,9 +68,7 @@ fn rfc9580_sequoia_and_we_read_each_other_in_chunks() {
         return;
     };
     let letter = letter();
-    let content = letter
-        .split_at(letter.iter().position(|b| *b == b'\n').unwrap() + 1)
-        .1;
+    let content = letter.split_at(letter.iter().position(|b| *b == b'\n').unwrap() + 1).1;
     let mut all = Vec::new();
     for profile in ["rfc4880", "draft-koch-eddsa-for-openpgp-00", "rfc9580"] {
         let arguments = format!("generate-key --profile={profile} <court@law.example>");
@@ -84,18 +76,12 @@ fn rfc9580_sequoia_and_we_read_each_other_in_chunks() {
         sqop.write(profile, &secret);
         let public = sqop.run("extract-cert", profile);
         sqop.write("public", &public);
-        let key = Keyring::read(&public)
-            .unwrap()
-            .find("court@law.example", now());
+        let key = Keyring::read(&public).unwrap().find("court@law.example", now());
         all.extend(key.clone());
         let encrypted = encrypt_openpgp(&letter, &[key.unwrap()]).unwrap();
         sqop.write("message", &inside(&encrypted));
         let block = &armor::decode(&inside(&encrypted), armor::MESSAGE).unwrap()[0];
-        assert_eq!(
-            block[if block[1] < 192 { 2 } else { 3 }],
-            6,
-            "as the key asks for"
-        );
+        assert_eq!(block[if block[1] < 192 { 2 } else { 3 }], 6, "as the key asks for");
         let open = sqop.run(&format!("decrypt {profile}"), "message");
         assert!(open == content, "{profile}");
 
@@ -147,10 +133,7 @@ fn the_ocb_packet_of_newer_gnupg_is_decrypted() {
     gpg.write("public", &sqop.run("extract-cert", "secret"));
     gpg.write("content", &letter());
     let options = "--batch --quiet --trust-model always --chunk-size 16 --force-ocb --armor";
-    let text = gpg.run(
-        &format!("{options} --recipient-file public --encrypt"),
-        "content",
-    );
+    let text = gpg.run(&format!("{options} --recipient-file public --encrypt"), "content");
     let secret = OpenpgpKey::read(&secret).unwrap();
     let (_, open) = decrypt(&pgp_mime(&text), None, Some(&secret)).unwrap();
     assert!(open.ends_with("Dear court\r\n".repeat(50_001).as_bytes()));

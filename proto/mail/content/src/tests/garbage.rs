@@ -45,13 +45,7 @@ fn corrupted_messages_get_a_result_without_a_panic() {
         "-encrypt -aes-256-gcm alice.pem".to_owned(),
     ]
     .iter()
-    .map(|arguments| {
-        [
-            b"From: alice@law.example\n".to_vec(),
-            openssl.cms(text, arguments),
-        ]
-        .concat()
-    })
+    .map(|arguments| [b"From: alice@law.example\n".to_vec(), openssl.cms(text, arguments)].concat())
     .collect();
     for text in [
         include_str!("openpgp/cleartext.asc"),

@@ -1,8 +1,8 @@
 //! Signing, encryption and decryption, tested against GnuPG in both directions.
 use super::{found, now, one, openssl::Openssl};
 use crate::{
-    ContentFormat, DecryptionKey, Keyring, OpenpgpKey, Signed, Trust, decrypt, encrypt_openpgp,
-    is_encrypted, mime::Entity, sign_openpgp,
+    ContentFormat, DecryptionKey, Keyring, OpenpgpKey, Signed, Trust, decrypt, encrypt_openpgp, is_encrypted,
+    mime::Entity, sign_openpgp,
 };
 use std::{fs, process::Command};
 use tempfile::TempDir;
@@ -40,9 +40,7 @@ impl Gpg {
 
     /// Generates a signing key with an encryption subkey.
     pub(super) fn key(&self, name: &str, sign: &str, encrypt: &str) {
-        self.run(&format!(
-            "--quick-generate-key {name}@law.example {sign} cert,sign 0"
-        ));
+        self.run(&format!("--quick-generate-key {name}@law.example {sign} cert,sign 0"));
         let fingerprint = self.fingerprint(name);
         self.run(&format!("--quick-add-key {fingerprint} {encrypt} encr 0"));
     }
@@ -65,9 +63,8 @@ impl Gpg {
     pub(super) fn signed(&self, name: &str, options: &str) -> Vec<u8> {
         const CONTENT: &str = "Content-Type: text/plain\r\n\r\nDear court\r\n";
         self.write("content", CONTENT.as_bytes());
-        let signature = self.run(&format!(
-            "{options} --local-user {name}@law.example --armor --output - --detach-sign content"
-        ));
+        let signature =
+            self.run(&format!("{options} --local-user {name}@law.example --armor --output - --detach-sign content"));
         let signature = String::from_utf8(signature).unwrap();
         format!(
             "From: {name}@law.example\r\nContent-Type: multipart/signed; boundary=b;\r\n \
@@ -99,10 +96,7 @@ impl Gpg {
 impl Drop for Gpg {
     fn drop(&mut self) {
         let mut command = Command::new("gpgconf");
-        let _ = command
-            .args(["--kill", "all"])
-            .env("GNUPGHOME", self.0.path())
-            .output();
+        let _ = command.args(["--kill", "all"]).env("GNUPGHOME", self.0.path()).output();
     }
 }
 
@@ -132,15 +126,16 @@ fn gnupg_verifies_and_decrypts_our_messages_for_every_key_type() {
         gpg.write("signature", &signature);
         gpg.run("--verify signature content");
         let text = String::from_utf8(content).unwrap();
-        assert!(text.starts_with("From: alice@law.example\r\nSubject: Case 7\r\nContent-Type: text/html;\r\n\thp=\"clear\"\r\n"), "{text}");
+        assert!(
+            text.starts_with(
+                "From: alice@law.example\r\nSubject: Case 7\r\nContent-Type: text/html;\r\n\thp=\"clear\"\r\n"
+            ),
+            "{text}"
+        );
         let trust = Trust::default().with_keys(&gpg.run("--export")).unwrap();
         let from = String::from_utf8(signed.clone()).unwrap();
         let from = from.replace("alice@", &format!("{name}@"));
-        assert_eq!(
-            one(&found("", from.as_bytes(), &trust)).1,
-            Signed::Fail,
-            "changed"
-        );
+        assert_eq!(one(&found("", from.as_bytes(), &trust)).1, Signed::Fail, "changed");
         let mine = MESSAGE.replace("alice@", &format!("{name}@"));
         let mine = sign_openpgp(mine.as_bytes(), &gpg.secret(name), now()).unwrap();
         assert_eq!(one(&found("", &mine, &trust)).1, Signed::Pass, "{name}");
@@ -157,16 +152,11 @@ fn gnupg_verifies_and_decrypts_our_messages_for_every_key_type() {
         assert_eq!((kind, &open), (ContentFormat::Openpgp, &signed), "{name}");
     }
     let keys = Keyring::read(&gpg.run("--export")).unwrap();
-    let all: Vec<_> = KINDS
-        .iter()
-        .map(|(name, ..)| keys.find(&format!("{name}@law.example"), now()).unwrap())
-        .collect();
+    let all: Vec<_> =
+        KINDS.iter().map(|(name, ..)| keys.find(&format!("{name}@law.example"), now()).unwrap()).collect();
     let encrypted = encrypt_openpgp(MESSAGE.as_bytes(), &all).unwrap();
     for (name, ..) in KINDS {
-        assert!(
-            decrypt(&encrypted, None, Some(&gpg.secret(name))).is_some(),
-            "{name}"
-        );
+        assert!(decrypt(&encrypted, None, Some(&gpg.secret(name))).is_some(), "{name}");
     }
     assert!(keys.find("eve@law.example", now()).is_none());
 }
@@ -176,9 +166,7 @@ pub(super) fn pgp_mime(text: &[u8]) -> Vec<u8> {
     let head = "From: bob@x.example\r\nSubject: ...\r\nMIME-Version: 1.0\r\nContent-Type: multipart/encrypted;\r\n \
                 protocol=\"application/pgp-encrypted\"; boundary=b\r\n\r\n--b\r\nContent-Type: application/pgp-encrypted\r\n\r\n\
                 Version: 1\r\n\r\n--b\r\nContent-Type: application/octet-stream\r\n\r\n";
-    let text = String::from_utf8(text.to_vec())
-        .unwrap()
-        .replace('\n', "\r\n");
+    let text = String::from_utf8(text.to_vec()).unwrap().replace('\n', "\r\n");
     format!("{head}{text}\r\n--b--\r\n").into_bytes()
 }
 
@@ -201,18 +189,11 @@ fn texts_that_gnupg_signs_are_verified_in_every_form() {
             let fields = format!("From: {from}@law.example\nContent-Transfer-Encoding: 8bit\n\n");
             let findings = found(&fields, signed, &trust);
             let (kind, signed, reason) = one(&findings);
-            assert!(
-                kind == ContentFormat::Openpgp && reason.starts_with("inline: "),
-                "{reason}"
-            );
+            assert!(kind == ContentFormat::Openpgp && reason.starts_with("inline: "), "{reason}");
             (signed, reason.to_owned())
         };
         let (pass, why) = result("alice", &signed);
-        let expected = if options.contains("bzip2") {
-            Signed::Permerror
-        } else {
-            Signed::Pass
-        };
+        let expected = if options.contains("bzip2") { Signed::Permerror } else { Signed::Pass };
         assert_eq!(pass, expected, "{options}: {why}");
         if expected == Signed::Pass {
             assert_eq!(result("eve", &signed).0, Signed::Policy);
@@ -235,15 +216,10 @@ fn what_gnupg_encrypts_is_decrypted_and_keeps_its_signature() {
     let court = gpg.secret("court");
     for (options, signed) in [
         ("--encrypt", false),
-        (
-            "--encrypt --hidden-recipient bob@law.example --compress-algo zip",
-            false,
-        ),
+        ("--encrypt --hidden-recipient bob@law.example --compress-algo zip", false),
         ("--encrypt --sign --local-user bob@law.example", true),
     ] {
-        let text = gpg.run(&format!(
-            "{options} --armor --recipient court@law.example --output - content"
-        ));
+        let text = gpg.run(&format!("{options} --armor --recipient court@law.example --output - content"));
         let message = pgp_mime(&text);
         let (kind, open) = decrypt(&message, None, Some(&court)).unwrap();
         assert_eq!(kind, ContentFormat::Openpgp);
@@ -284,35 +260,20 @@ fn what_openssl_encrypts_is_decrypted() {
         "-aes-256-cbc -recip other.pem -recip court.pem -keyopt rsa_padding_mode:oaep",
         "-aes-256-cbc -recip court.pem -keyopt rsa_padding_mode:oaep -keyopt rsa_oaep_md:sha256",
     ] {
-        let recipient = if options.contains("-recip") {
-            ""
-        } else {
-            "court.pem"
-        };
-        let message = openssl.cms(
-            text,
-            &format!("-encrypt -binary -subject x {options} {recipient}"),
-        );
+        let recipient = if options.contains("-recip") { "" } else { "court.pem" };
+        let message = openssl.cms(text, &format!("-encrypt -binary -subject x {options} {recipient}"));
         let message = crate::as_sent(&message).into_owned();
         let (kind, open) = decrypt(&message, Some(&key("court")), None).expect(options);
         let open = String::from_utf8(open).unwrap();
-        assert!(
-            kind == ContentFormat::Smime && open.starts_with("Subject: x\r\nMIME-Version: 1.0\r\n")
-        );
+        assert!(kind == ContentFormat::Smime && open.starts_with("Subject: x\r\nMIME-Version: 1.0\r\n"));
         assert!(open.ends_with(text), "{open}");
         let at = message.len() - 40;
         let mut damaged = message.clone();
         damaged[at] = if damaged[at] == b'A' { b'B' } else { b'A' };
         let open = decrypt(&damaged, Some(&key("court")), None);
-        assert!(
-            open.is_none_or(|(_, open)| !open.ends_with(text.as_bytes())),
-            "{options}"
-        );
+        assert!(open.is_none_or(|(_, open)| !open.ends_with(text.as_bytes())), "{options}");
         if !options.contains("other") {
-            assert!(
-                decrypt(&message, Some(&key("other")), None).is_none(),
-                "{options}"
-            );
+            assert!(decrypt(&message, Some(&key("other")), None).is_none(), "{options}");
         }
     }
 }
@@ -368,10 +329,5 @@ fn unusable_openpgp_keys_are_refused_with_the_remedy() {
     assert!(key.can_decrypt() && key.check_signing(now()).is_ok());
     gpg.run("--quick-generate-key signs@law.example ed25519 sign 0");
     let error = Keyring::read(&gpg.run("--export signs@law.example")).unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("OpenPGP key 1, signs@law.example: mail can"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("OpenPGP key 1, signs@law.example: mail can"), "{error}");
 }

@@ -58,13 +58,9 @@ fn a_revocation_counts_with_its_colon_or_with_damaged_armor() {
         assert_eq!(usable(&[&keys, text.as_bytes()]), [false, true], "{text}");
         assert_eq!(usable(&[text.as_bytes(), &keys]), [false, true], "{text}");
         let own = OpenpgpKey::read(&[&secret, text.as_bytes()].concat()).unwrap();
-        assert!(
-            own.check_signing(now()).is_err() && own.can_decrypt(),
-            "{text}"
-        );
+        assert!(own.check_signing(now()).is_err() && own.can_decrypt(), "{text}");
     }
-    let block =
-        |data| format!("-----BEGIN PGP SIGNATURE-----\n\n{data}\n-----END PGP SIGNATURE-----\n");
+    let block = |data| format!("-----BEGIN PGP SIGNATURE-----\n\n{data}\n-----END PGP SIGNATURE-----\n");
     // The start of a signature over a document, and of a revocation that names no key.
     assert_eq!(usable(&[&keys, block("iHUEABYI?").as_bytes()]), [true; 2]);
     assert_eq!(usable(&[&keys, block("iHgEIBYI?").as_bytes()]), [false; 2]);
@@ -87,10 +83,7 @@ fn a_revocation_on_one_line_counts_or_the_file_is_refused() {
     assert_eq!(usable(&[one_line.as_bytes()]), [true, true]);
     let damaged = saved.replace("\n-----END", "?-----END").replace('\n', " ");
     let refusal = Keyring::read(&[&keys, damaged.as_bytes()].concat()).unwrap_err();
-    assert_eq!(
-        refusal.to_string(),
-        "has a block that is damaged or cut off"
-    );
+    assert_eq!(refusal.to_string(), "has a block that is damaged or cut off");
 }
 
 #[test]

@@ -36,9 +36,7 @@ const DIGESTS: [(&str, u32, Option<&str>); 6] = [
 
 fn encrypted_by(gpg: &Gpg, name: &str, options: &str, content: &str) -> Vec<u8> {
     gpg.write("plain", content.as_bytes());
-    pgp_mime(&gpg.run(&format!(
-        "{options} --recipient {name}@law.example --armor --output - --encrypt plain"
-    )))
+    pgp_mime(&gpg.run(&format!("{options} --recipient {name}@law.example --armor --output - --encrypt plain")))
 }
 
 #[test]

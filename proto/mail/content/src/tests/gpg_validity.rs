@@ -27,18 +27,12 @@ fn encrypts(keys: &[u8], at: u64) -> bool {
 
 #[test]
 fn a_revocation_counts_with_any_digest_and_in_any_place() {
-    for (algorithm, digest) in [
-        ("ed25519", "SHA256"),
-        ("ed25519", "SHA1"),
-        ("rsa2048", "SHA1"),
-        ("rsa2048", "RIPEMD160"),
-    ] {
+    for (algorithm, digest) in
+        [("ed25519", "SHA256"), ("ed25519", "SHA1"), ("rsa2048", "SHA1"), ("rsa2048", "RIPEMD160")]
+    {
         let gpg = Gpg::new();
         gpg.key("bob", "ed25519", "cv25519");
-        gpg.write(
-            "gpg.conf",
-            format!("cert-digest-algo {digest}\n").as_bytes(),
-        );
+        gpg.write("gpg.conf", format!("cert-digest-algo {digest}\n").as_bytes());
         gpg.key("ann", algorithm, "cv25519");
         let message = gpg.signed("ann", "--digest-algo SHA256");
         let export = |name| gpg.run(&format!("--armor --export {name}@law.example"));
@@ -83,23 +77,15 @@ fn subkeys_and_user_ids_are_revoked_with_sha1_too() {
     let both = || [&valid[..], &gpg.run("--export")].concat();
     let sha1 = "--cert-digest-algo SHA1";
 
-    gpg.run(&format!(
-        "{sha1} --quick-revoke-uid {fingerprint} old@law.example"
-    ));
-    assert_refused(
-        &by_old,
-        &both(),
-        "old@law.example of the signer's key is revoked",
-    );
+    gpg.run(&format!("{sha1} --quick-revoke-uid {fingerprint} old@law.example"));
+    assert_refused(&by_old, &both(), "old@law.example of the signer's key is revoked");
     assert!(!Keyring::read(&both()).unwrap().names("old@law.example"));
     let trust = Trust::default().with_keys(&both()).unwrap();
     assert_eq!(one(&found("", &by_ann, &trust)).1, Signed::Pass);
     assert!(encrypts(&both(), now()));
 
     gpg.write("commands", b"key 1\nkey 2\nrevkey\ny\n0\n\ny\nsave\n");
-    gpg.run(&format!(
-        "{sha1} --command-file commands --edit-key {fingerprint}"
-    ));
+    gpg.run(&format!("{sha1} --command-file commands --edit-key {fingerprint}"));
     assert!(!gpg.verifies(&by_ann));
     assert_refused(&by_ann, &both(), "key is revoked");
     assert!(!encrypts(&both(), now()));
@@ -109,10 +95,7 @@ fn subkeys_and_user_ids_are_revoked_with_sha1_too() {
 fn config(key: &SignedSecretKey, typ: SignatureType, more: Vec<SubpacketData>) -> SignatureConfig {
     let mut config = SignatureConfig::v4(typ, key.algorithm(), HashAlgorithm::Sha256);
     let created = Timestamp::from_secs(u32::try_from(now()).unwrap() + 10);
-    let usual = [
-        SubpacketData::SignatureCreationTime(created),
-        SubpacketData::IssuerFingerprint(key.fingerprint()),
-    ];
+    let usual = [SubpacketData::SignatureCreationTime(created), SubpacketData::IssuerFingerprint(key.fingerprint())];
     let all = usual.into_iter().chain(more);
     config.hashed_subpackets = all.map(|data| Subpacket::regular(data).unwrap()).collect();
     config
@@ -127,9 +110,7 @@ fn secret_key(gpg: &Gpg, name: &str) -> SignedSecretKey {
 fn update(key: &SignedSecretKey, component: Option<Packet>, signature: Signature) -> Vec<u8> {
     let primary = Packet::from(key.primary_key.public_key().clone());
     let packets = [Some(primary), component, Some(signature.into())];
-    Vec::from_iter(packets.into_iter().flatten())
-        .to_bytes()
-        .unwrap()
+    Vec::from_iter(packets.into_iter().flatten()).to_bytes().unwrap()
 }
 
 #[test]
@@ -142,11 +123,7 @@ fn an_expired_self_signature_ends_what_it_binds() {
     let (signer, primary) = (&key.primary_key, key.primary_key.public_key());
     let expiring = |typ| {
         let lifetime = ExpirationDuration::from_secs(NonZero::new(LIFETIME).unwrap());
-        config(
-            &key,
-            typ,
-            vec![SubpacketData::SignatureExpirationTime(lifetime)],
-        )
+        config(&key, typ, vec![SubpacketData::SignatureExpirationTime(lifetime)])
     };
     let later = now() + 2 * u64::from(LIFETIME);
     let result = |keys: &[u8], at| {
@@ -158,11 +135,7 @@ fn an_expired_self_signature_ends_what_it_binds() {
     let binding = expiring(SignatureType::SubkeyBinding)
         .sign_subkey_binding(signer, primary, &Password::empty(), subkey)
         .unwrap();
-    let keys = [
-        public.clone(),
-        update(&key, Some(subkey.clone().into()), binding),
-    ]
-    .concat();
+    let keys = [public.clone(), update(&key, Some(subkey.clone().into()), binding)].concat();
     assert!(encrypts(&keys, now()) && !encrypts(&keys, later));
     assert_eq!(result(&keys, later), (Signed::Pass, false));
 
@@ -184,11 +157,7 @@ fn only_a_designated_key_can_revoke_another() {
     let message = gpg.signed("ann", "");
     let (ann, bob) = (secret_key(&gpg, "ann"), secret_key(&gpg, "bob"));
     let revocation = config(&bob, SignatureType::KeyRevocation, Vec::new())
-        .sign_key(
-            &bob.primary_key,
-            &Password::empty(),
-            ann.primary_key.public_key(),
-        )
+        .sign_key(&bob.primary_key, &Password::empty(), ann.primary_key.public_key())
         .unwrap();
     let keys = || [update(&ann, None, revocation.clone()), gpg.run("--export")].concat();
     let trust = Trust::default().with_keys(&keys()).unwrap();

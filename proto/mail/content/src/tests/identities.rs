@@ -112,8 +112,7 @@ fn mail_with_an_unquoted_comma_in_from_passes_once_it_is_signed() {
 fn is_decrypted(all: &Identities, message: &[u8], recipients: &[&str]) -> bool {
     let recipients: Vec<_> = recipients.iter().map(|name| addresses(&[name])).collect();
     let message = as_sent(message);
-    let decrypted =
-        (all.decrypt_for_domain(&message)).or_else(|| all.decrypt_for_users(&message, &recipients));
+    let decrypted = (all.decrypt_for_domain(&message)).or_else(|| all.decrypt_for_users(&message, &recipients));
     decrypted.is_some_and(|decrypted| decrypted.ends_with(b"The verdict\r\n"))
 }
 
@@ -199,8 +198,7 @@ fn valid_padding_under_two_content_keys_is_not_the_same_plaintext() {
     object[of_eve.unwrap() + 4..][..384].copy_from_slice(&openssl.read("wrapped"));
 
     let message = enveloped(&object);
-    let decrypt =
-        |recipients: &[Vec<String>]| all.decrypt_for_users(message.as_bytes(), recipients);
+    let decrypt = |recipients: &[Vec<String>]| all.decrypt_for_users(message.as_bytes(), recipients);
     let both = [addresses(&["ann"]), addresses(&["eve"])];
     assert!(decrypt(&both[..1]).is_some() && decrypt(&both[1..]).is_some());
     assert_eq!(decrypt(&both), None);

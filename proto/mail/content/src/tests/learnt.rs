@@ -13,26 +13,15 @@ impl Openssl {
     fn partner(&self, name: &str, extensions: &str) {
         let user = name.split('-').next().unwrap();
         self.run("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out new.key");
-        self.issue(
-            name,
-            "new",
-            "root",
-            &format!("{extensions}\nsubjectAltName = email:{user}@lab.example"),
-            "",
-        );
+        self.issue(name, "new", "root", &format!("{extensions}\nsubjectAltName = email:{user}@lab.example"), "");
     }
 
     fn der(&self, name: &str) -> Vec<u8> {
-        CertificateDer::from_pem_slice(&self.read(&format!("{name}.pem")))
-            .unwrap()
-            .to_vec()
+        CertificateDer::from_pem_slice(&self.read(&format!("{name}.pem"))).unwrap().to_vec()
     }
 
     fn signed(&self, from: &str, signer: &str, options: &str) -> Vec<u8> {
-        let entity = self.cms(
-            TEXT,
-            &format!("-sign -signer {signer}.pem -inkey {signer}.key {options}"),
-        );
+        let entity = self.cms(TEXT, &format!("-sign -signer {signer}.pem -inkey {signer}.key {options}"));
         as_sent(&[format!("From: {from}@lab.example\n").as_bytes(), &entity].concat()).to_vec()
     }
 
@@ -45,13 +34,9 @@ impl Openssl {
 #[test]
 fn a_certificate_that_only_travels_with_a_signature_is_not_learnt() {
     let (ours, foreign) = (Openssl::new(), Openssl::new());
-    for (name, extensions) in [
-        ("pat", BOTH),
-        ("pat-sign", SIGNS),
-        ("pat-other", ENCRYPTS),
-        ("eve", BOTH),
-        ("domain", BOTH),
-    ] {
+    for (name, extensions) in
+        [("pat", BOTH), ("pat-sign", SIGNS), ("pat-other", ENCRYPTS), ("eve", BOTH), ("domain", BOTH)]
+    {
         ours.partner(name, extensions);
     }
     foreign.partner("pat", BOTH);
@@ -75,23 +60,14 @@ fn a_certificate_that_only_travels_with_a_signature_is_not_learnt() {
         );
     }
     let whole = String::from_utf8(ours.signed("pat", "pat", "")).unwrap();
-    assert!(
-        ours.learnt(whole.replace("Dear", "Deer").as_bytes())
-            .is_none()
-    );
+    assert!(ours.learnt(whole.replace("Dear", "Deer").as_bytes()).is_none());
     let wrapped = format!(
         "From: pat@lab.example\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n--x\r\n{whole}\r\n--x\r\n\r\nmore\r\n--x--\r\n"
     );
     assert!(ours.learnt(wrapped.as_bytes()).is_none());
 
     let authority = "domain-confidentiality-authority";
-    ours.issue(
-        "domain",
-        "domain",
-        "root",
-        &format!("{BOTH}\nsubjectAltName = email:{authority}@lab.example"),
-        "",
-    );
+    ours.issue("domain", "domain", "root", &format!("{BOTH}\nsubjectAltName = email:{authority}@lab.example"), "");
     assert!(ours.learnt(&ours.signed(authority, "domain", "")).is_none());
 }
 
@@ -103,11 +79,7 @@ fn the_certificate_that_a_signature_names_needs_the_address_and_a_path_of_its_ow
     }
     foreign.partner("pat", ENCRYPTS);
     let key = |ca: &Openssl, name: &str| {
-        SigningKey::from_pem(
-            &ca.read(&format!("{name}.pem")),
-            &ca.read(&format!("{name}.key")),
-        )
-        .unwrap()
+        SigningKey::from_pem(&ca.read(&format!("{name}.pem")), &ca.read(&format!("{name}.key"))).unwrap()
     };
     let message = as_sent(format!("From: pat@lab.example\n{TEXT}").as_bytes()).to_vec();
     for (named, expected) in [
@@ -115,27 +87,22 @@ fn the_certificate_that_a_signature_names_needs_the_address_and_a_path_of_its_ow
         (key(&ours, "eve"), None),
         (key(&foreign, "pat"), None),
     ] {
-        let signed = Format::default()
-            .sign(&message, &key(&ours, "pat"), Some(&named), now())
-            .unwrap();
+        let signed = Format::default().sign(&message, &key(&ours, "pat"), Some(&named), now()).unwrap();
         ours.write("signed", &signed);
         ours.run("cms -verify -in signed -CAfile root.pem");
-        assert_eq!(
-            ours.learnt(&signed).map(|key| key.certificate().to_vec()),
-            expected
-        );
+        assert_eq!(ours.learnt(&signed).map(|key| key.certificate().to_vec()), expected);
     }
 }
 
 #[test]
 fn only_a_list_that_the_issuer_has_signed_is_read() {
     let (ours, foreign) = (Openssl::new(), Openssl::new());
+    ours.partner("pat", &format!("{BOTH}\ncrlDistributionPoints = URI:ldap://ca.example/x"));
+    assert!(ours.learnt(&ours.signed("pat", "pat", "")).is_none());
     ours.partner(
         "pat",
-        &format!("{BOTH}\ncrlDistributionPoints = URI:ldap://ca.example/x"),
+        &format!("{BOTH}\ncrlDistributionPoints = URI:ldap://ca.example/x, URI:http://ca.example/root.crl"),
     );
-    assert!(ours.learnt(&ours.signed("pat", "pat", "")).is_none());
-    ours.partner("pat", &format!("{BOTH}\ncrlDistributionPoints = URI:ldap://ca.example/x, URI:http://ca.example/root.crl"));
     let partner = ours.learnt(&ours.signed("pat", "pat", "")).unwrap();
     let source = partner.crl_source().unwrap();
     assert_eq!(source.urls, ["http://ca.example/root.crl"]);
@@ -143,10 +110,7 @@ fn only_a_list_that_the_issuer_has_signed_is_read() {
         let pem = ours.list(30, revoked);
         ours.run("crl -in list.pem -outform DER -out list.der");
         for file in [pem, ours.read("list.der")] {
-            assert_eq!(
-                source.read(&file).unwrap().revokes(&partner),
-                Some(revoked.is_some())
-            );
+            assert_eq!(source.read(&file).unwrap().revokes(&partner), Some(revoked.is_some()));
         }
     }
     assert!(source.read(&foreign.list(30, None)).is_err() && source.read(b"<html>").is_err());
@@ -164,18 +128,8 @@ fn the_newest_certificate_that_is_not_revoked_is_chosen_and_ends_the_warning_abo
     for both in [[&old[..], &new].concat(), [&new[..], &old].concat()] {
         assert_eq!(expiring(&both, soon), [""; 0]);
         let mut recipients = Recipients::from_pem(&both).unwrap();
-        assert_eq!(
-            recipients.find("pat@lab.example", now()).unwrap(),
-            ca.der("pat-new")
-        );
-        recipients.revoke(
-            &Trust::default()
-                .with_revocations(&ca.list(30, Some("pat-new")))
-                .unwrap(),
-        );
-        assert_eq!(
-            recipients.find("pat@lab.example", now()).unwrap(),
-            ca.der("pat-old")
-        );
+        assert_eq!(recipients.find("pat@lab.example", now()).unwrap(), ca.der("pat-new"));
+        recipients.revoke(&Trust::default().with_revocations(&ca.list(30, Some("pat-new"))).unwrap());
+        assert_eq!(recipients.find("pat@lab.example", now()).unwrap(), ca.der("pat-old"));
     }
 }

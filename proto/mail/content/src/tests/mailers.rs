@@ -95,30 +95,20 @@ fn base64(bytes: &[u8]) -> String {
 fn what_mail_programs_sign_passes_and_changes_are_noticed() {
     let openssl = Openssl::new();
     openssl.person("alice", "rsa:2048", "mail");
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     for mailer in SIGNED {
         // The line end before the boundary is not signed.
         let content = mailer.content.strip_suffix('\n').unwrap();
         openssl.write("text", content.replace('\n', "\r\n").as_bytes());
-        let sign =
-            "cms -sign -binary -outform DER -signer alice.pem -inkey alice.key -certfile root.pem";
+        let sign = "cms -sign -binary -outform DER -signer alice.pem -inkey alice.key -certfile root.pem";
         openssl.run(&format!("{sign} -in text -out object"));
         let object = base64(&without_lengths(&openssl.read("object")));
         let message = mailer.message.replace("CONTENT", content);
         let message = message.replace("OBJECT", &object);
         let findings = found("", message.as_bytes(), &trust);
         let (kind, signed, reason) = one(&findings);
-        assert_eq!(
-            (kind, signed),
-            (ContentFormat::Smime, Signed::Pass),
-            "{}: {reason}",
-            mailer.name
-        );
-        let changed = message
-            .replace("ear court", "ear count")
-            .replace("RGVhci", "RGVhcm");
+        assert_eq!((kind, signed), (ContentFormat::Smime, Signed::Pass), "{}: {reason}", mailer.name);
+        let changed = message.replace("ear court", "ear count").replace("RGVhci", "RGVhcm");
         let findings = found("", changed.as_bytes(), &trust);
         assert_eq!(one(&findings).1, Signed::Fail, "{}", mailer.name);
     }
@@ -129,9 +119,7 @@ fn encrypted_and_opaque_signed_messages_of_mail_programs_are_recognised() {
     let openssl = Openssl::new();
     openssl.person("alice", "rsa:2048", "mail");
     openssl.person("clerk", "rsa:2048", "encipher");
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     openssl.write("text", b"Content-Type: text/plain\r\n\r\nDear court\r\n");
     let encrypt = "cms -encrypt -binary -stream -aes-256-cbc -outform DER";
     openssl.run(&format!("{encrypt} -in text -out encrypted clerk.pem"));
@@ -173,14 +161,8 @@ fn encrypted_and_opaque_signed_messages_of_mail_programs_are_recognised() {
     ] {
         let text = format!("{fields}\n{}\n", base64(&openssl.read(object)));
         let findings = found("From: alice@law.example\n", text.as_bytes(), &trust);
-        let expected = if object == signed {
-            (Signed::Pass, Encrypted::No)
-        } else {
-            (Signed::None, Encrypted::Yes)
-        };
-        let [finding] = &findings[..] else {
-            panic!("{name}: {findings:?}")
-        };
+        let expected = if object == signed { (Signed::Pass, Encrypted::No) } else { (Signed::None, Encrypted::Yes) };
+        let [finding] = &findings[..] else { panic!("{name}: {findings:?}") };
         assert_eq!((finding.signed, finding.encrypted), expected, "{name}");
     }
 }
@@ -196,8 +178,5 @@ fn openpgp_messages_of_thunderbird_are_recognised() {
     assert_eq!(one(&found("", changed.as_bytes(), &trust)).1, Signed::Fail);
     let encrypted = include_bytes!("mailers/thunderbird-encrypted.eml");
     let findings = found("", encrypted, &trust);
-    assert_eq!(
-        (findings[0].kind, findings[0].encrypted),
-        (ContentFormat::Openpgp, Encrypted::Yes)
-    );
+    assert_eq!((findings[0].kind, findings[0].encrypted), (ContentFormat::Openpgp, Encrypted::Yes));
 }

@@ -48,10 +48,7 @@ fn every_key_signs_with_every_digest_and_in_every_form() {
         check_signature(&openssl, "-md sha1", Some("SHA-1, which can be forged"));
         check_signature(&openssl, "-md sha224", Some("SHA-224, which is not"));
     }
-    for (key, words) in [
-        ("rsa:1024", "1024 bits"),
-        ("ec:brainpoolP256r1", "brainpool"),
-    ] {
+    for (key, words) in [("rsa:1024", "1024 bits"), ("ec:brainpoolP256r1", "brainpool")] {
         openssl.person("alice", key, "mail");
         check_signature(&openssl, "", Some(words));
     }
@@ -132,10 +129,7 @@ fn mail_is_encrypted_for_the_encryption_certificate_in_any_order() {
     for (key, usage) in [("rsa:2048", "encipher"), ("ec:P-256", "agree")] {
         openssl.person("clerk-sign", key, "mail");
         openssl.person("clerk", key, usage);
-        for order in [
-            ["clerk-sign", "clerk", "root"],
-            ["root", "clerk", "clerk-sign"],
-        ] {
+        for order in [["clerk-sign", "clerk", "root"], ["root", "clerk", "clerk-sign"]] {
             let pem = order.map(|name| openssl.read(&format!("{name}.pem")));
             let recipients = Recipients::from_pem(&pem.concat()).unwrap();
             let chosen = recipients.find("clerk@law.example", now()).unwrap();
@@ -161,28 +155,16 @@ fn mailboxes_with_only_a_signing_certificate_are_named() {
         ("encrypt", "clerk", "keyEncipherment"),
         ("other", "judge", "keyEncipherment"),
         ("issuer", "ca", "digitalSignature, keyCertSign"),
-        (
-            "domain",
-            "domain-confidentiality-authority",
-            "keyEncipherment",
-        ),
+        ("domain", "domain-confidentiality-authority", "keyEncipherment"),
     ] {
-        let extensions =
-            format!("subjectAltName = email:{address}@law.example\nkeyUsage = {usage}");
+        let extensions = format!("subjectAltName = email:{address}@law.example\nkeyUsage = {usage}");
         openssl.issue(name, "key", "root", &extensions, "");
     }
     let named = |names: &[&str]| {
-        let pem = names
-            .iter()
-            .flat_map(|name| openssl.read(&format!("{name}.pem")));
-        Recipients::from_pem(&pem.collect::<Vec<_>>())
-            .unwrap()
-            .signing_only()
+        let pem = names.iter().flat_map(|name| openssl.read(&format!("{name}.pem")));
+        Recipients::from_pem(&pem.collect::<Vec<_>>()).unwrap().signing_only()
     };
-    assert_eq!(
-        named(&["sign", "sign", "other", "issuer"]),
-        ["clerk@law.example"]
-    );
+    assert_eq!(named(&["sign", "sign", "other", "issuer"]), ["clerk@law.example"]);
     assert!(named(&["sign", "encrypt"]).is_empty());
     assert!(named(&["sign", "domain"]).is_empty());
 }

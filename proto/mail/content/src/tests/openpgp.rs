@@ -22,84 +22,26 @@ fn signed(content: &str, signature: &str) -> Vec<u8> {
 #[test]
 fn signatures_of_gnupg_get_the_same_result_as_in_gnupg() {
     for (owner, signature, result, word) in [
-        (
-            "rsa",
-            include_str!("openpgp/rsa.asc"),
-            Signed::Pass,
-            "holds",
-        ),
-        (
-            "rsa",
-            include_str!("openpgp/rsa-text.asc"),
-            Signed::Pass,
-            "holds",
-        ),
-        (
-            "ed25519",
-            include_str!("openpgp/ed25519.asc"),
-            Signed::Pass,
-            "holds",
-        ),
-        (
-            "p256",
-            include_str!("openpgp/p256.asc"),
-            Signed::Pass,
-            "holds",
-        ),
-        (
-            "subkey",
-            include_str!("openpgp/subkey.asc"),
-            Signed::Pass,
-            "holds",
-        ),
-        (
-            "p256",
-            include_str!("openpgp/rsa.asc"),
-            Signed::Policy,
-            "not that of p256@law.example",
-        ),
-        (
-            "rsa",
-            include_str!("openpgp/rsa-sha1.asc"),
-            Signed::Policy,
-            "SHA-1",
-        ),
-        (
-            "short",
-            include_str!("openpgp/short.asc"),
-            Signed::Policy,
-            "1024 bits",
-        ),
-        (
-            "expired",
-            include_str!("openpgp/expired.asc"),
-            Signed::Policy,
-            "expired",
-        ),
-        (
-            "revoked",
-            include_str!("openpgp/revoked.asc"),
-            Signed::Policy,
-            "revoked",
-        ),
+        ("rsa", include_str!("openpgp/rsa.asc"), Signed::Pass, "holds"),
+        ("rsa", include_str!("openpgp/rsa-text.asc"), Signed::Pass, "holds"),
+        ("ed25519", include_str!("openpgp/ed25519.asc"), Signed::Pass, "holds"),
+        ("p256", include_str!("openpgp/p256.asc"), Signed::Pass, "holds"),
+        ("subkey", include_str!("openpgp/subkey.asc"), Signed::Pass, "holds"),
+        ("p256", include_str!("openpgp/rsa.asc"), Signed::Policy, "not that of p256@law.example"),
+        ("rsa", include_str!("openpgp/rsa-sha1.asc"), Signed::Policy, "SHA-1"),
+        ("short", include_str!("openpgp/short.asc"), Signed::Policy, "1024 bits"),
+        ("expired", include_str!("openpgp/expired.asc"), Signed::Policy, "expired"),
+        ("revoked", include_str!("openpgp/revoked.asc"), Signed::Policy, "revoked"),
     ] {
         let from = format!("From: <{owner}@law.example>\n");
         let findings = found(&from, &signed(CONTENT, signature), &trust());
         let (kind, signed_as, reason) = one(&findings);
-        assert_eq!(
-            (kind, signed_as),
-            (ContentFormat::Openpgp, result),
-            "{owner}: {reason}"
-        );
+        assert_eq!((kind, signed_as), (ContentFormat::Openpgp, result), "{owner}: {reason}");
         assert!(reason.contains(word), "{owner}: {reason}");
         let unknown = found(&from, &signed(CONTENT, signature), &Trust::default());
         assert_eq!(one(&unknown).1, Signed::Neutral);
         if result == Signed::Pass {
-            let changed = found(
-                &from,
-                &signed(&CONTENT.replace("court", "count"), signature),
-                &trust(),
-            );
+            let changed = found(&from, &signed(&CONTENT.replace("court", "count"), signature), &trust());
             assert_eq!(one(&changed).1, Signed::Fail, "{owner}");
         }
     }
@@ -113,16 +55,9 @@ fn rfc9580_version_6_keys_and_signatures_are_read() {
     let findings = found("From: a@b.example\n\n", message.as_bytes(), &known);
     // The key of the example has no name.
     assert_eq!(one(&findings).1, Signed::Policy);
-    assert!(
-        one(&findings)
-            .2
-            .contains("the key is not that of a@b.example")
-    );
+    assert!(one(&findings).2.contains("the key is not that of a@b.example"));
     let changed = message.replace("tofu", "tofi");
-    assert_eq!(
-        one(&found("From: a@b.example\n\n", changed.as_bytes(), &known)).1,
-        Signed::Fail
-    );
+    assert_eq!(one(&found("From: a@b.example\n\n", changed.as_bytes(), &known)).1, Signed::Fail);
 }
 
 #[test]
@@ -134,10 +69,7 @@ fn a_signed_text_has_to_be_all_of_the_text() {
     assert_eq!(result(&text.replace("Dear", "dear")), Signed::Fail);
     assert_eq!(result(&format!("Pay 7\n{text}")), Signed::Policy);
     assert_eq!(result(&format!("{text}Pay 7\n")), Signed::Policy);
-    assert_eq!(
-        result(&text.replace("Hash: ", "Pay: 7\nHash: ")),
-        Signed::Permerror
-    );
+    assert_eq!(result(&text.replace("Hash: ", "Pay: 7\nHash: ")), Signed::Permerror);
 }
 
 #[test]
@@ -149,10 +81,7 @@ fn encryption_without_integrity_protection_is_weak() {
         (include_str!("openpgp/packed.asc"), Encrypted::No),
     ] {
         let findings = found("From: a@b.example\n\n", text.as_bytes(), &trust());
-        assert_eq!(
-            (findings[0].kind, findings[0].encrypted),
-            (ContentFormat::Openpgp, encrypted)
-        );
+        assert_eq!((findings[0].kind, findings[0].encrypted), (ContentFormat::Openpgp, encrypted));
         let mime = format!(
             "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\"; boundary=b\n\n\
              --b\nContent-Type: application/pgp-encrypted\n\nVersion: 1\n\n--b\nContent-Type: application/octet-stream\n\n{text}\n--b--\n"
@@ -168,20 +97,9 @@ fn a_file_without_a_key_is_refused_with_the_remedy() {
         let error = Trust::default().with_keys(file.as_bytes()).unwrap_err();
         assert!(error.to_string().contains(word), "{error}");
     }
-    let utf16: Vec<u8> = [0xfeff]
-        .into_iter()
-        .chain(text.encode_utf16())
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    assert!(
-        Trust::default().with_keys(&utf16).is_ok(),
-        "saved by PowerShell"
-    );
-    assert!(
-        Trust::default()
-            .with_keys(text.replace('\n', "\r\n").as_bytes())
-            .is_ok()
-    );
+    let utf16: Vec<u8> = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    assert!(Trust::default().with_keys(&utf16).is_ok(), "saved by PowerShell");
+    assert!(Trust::default().with_keys(text.replace('\n', "\r\n").as_bytes()).is_ok());
 }
 
 #[test]

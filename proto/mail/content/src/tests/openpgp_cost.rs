@@ -64,10 +64,7 @@ fn compression_is_limited_in_depth_and_in_growth() {
         let wrap = |inner: Vec<u8>, _| packet(Tag::CompressedData, &[&[0], &inner[..]].concat());
         checking(&(0..depth).fold(literal(), wrap)).0
     };
-    assert_eq!(
-        [1, 2, 1000].map(nested),
-        [Signed::None, Signed::Permerror, Signed::Permerror]
-    );
+    assert_eq!([1, 2, 1000].map(nested), [Signed::None, Signed::Permerror, Signed::Permerror]);
     let gpg = Gpg::new();
     let [small, large] = [2 << 20, 20 << 20].map(|n| {
         gpg.write("zeros", &vec![0; n]);
@@ -117,12 +114,7 @@ fn a_discovered_key_beyond_the_limit_is_refused() {
 fn a_large_discovered_key_gets_fewer_signature_checks() {
     let is_refused = |bits: u16, revocations| {
         let modulus = vec![0xff; usize::from(bits / 8)];
-        let key = [
-            &[4, 0, 0, 0, 1, 1][..],
-            &bits.to_be_bytes(),
-            &modulus,
-            &[0, 17, 1, 0, 1],
-        ];
+        let key = [&[4, 0, 0, 0, 1, 1][..], &bits.to_be_bytes(), &modulus, &[0, 17, 1, 0, 1]];
         let revocation = [4, 0x20, 1, 8, 0, 6, 5, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 2, 2];
         let revocations = packet(Tag::Signature, &revocation).repeat(revocations);
         let file = [packet(Tag::PublicKey, &key.concat()), revocations].concat();

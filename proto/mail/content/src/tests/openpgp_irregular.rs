@@ -64,9 +64,7 @@ fn hashed_key(key: &[u8]) -> Vec<u8> {
 }
 
 fn fingerprint(key: &[u8]) -> Vec<u8> {
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, &hashed_key(key))
-        .as_ref()
-        .to_vec()
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &hashed_key(key)).as_ref().to_vec()
 }
 
 impl TestKey {
@@ -78,10 +76,7 @@ impl TestKey {
         };
         let point = ecdh_secret().compute_public_key().unwrap();
         let subkey = key(18, &ECCCurve::Curve25519Legacy.oid(), point.as_ref());
-        Self {
-            primary: key(22, curve, signer().public_key().as_ref()),
-            subkey: [subkey, vec![3, 1, 8, 7]].concat(),
-        }
+        Self { primary: key(22, curve, signer().public_key().as_ref()), subkey: [subkey, vec![3, 1, 8, 7]].concat() }
     }
 
     fn regular() -> Self {
@@ -97,45 +92,24 @@ impl TestKey {
         let hash = digest(&SHA256, &[data, &start, &[4, 0xff], &length].concat());
         let value = signer().sign(hash.as_ref());
         let (r, s) = value.as_ref().split_at(32);
-        [
-            start,
-            with_length(unhashed),
-            hash.as_ref()[..2].to_vec(),
-            mpi(r),
-            mpi(s),
-        ]
-        .concat()
+        [start, with_length(unhashed), hash.as_ref()[..2].to_vec(), mpi(r), mpi(s)].concat()
     }
 
     /// The user ID and the subkey's binding, with `more` subpackets in both self-signatures.
     fn self_signatures(&self, more: &[u8]) -> [Vec<u8>; 2] {
         let primary = hashed_key(&self.primary);
-        let user_id = [
-            &primary[..],
-            &[0xb4, 0, 0],
-            &with_length(ADDRESS.as_bytes()),
-        ]
-        .concat();
+        let user_id = [&primary[..], &[0xb4, 0, 0], &with_length(ADDRESS.as_bytes())].concat();
         let certification = self.sign(0x13, &user_id, &[&[2, 27, 3], more].concat(), &[]);
         let both = [primary, hashed_key(&self.subkey)].concat();
         let binding = self.sign(0x18, &both, &[&[2, 27, 12], more].concat(), &[]);
         let user_id = packet(Tag::UserId, ADDRESS.as_bytes());
-        [
-            [user_id, packet(Tag::Signature, &certification)].concat(),
-            packet(Tag::Signature, &binding),
-        ]
+        [[user_id, packet(Tag::Signature, &certification)].concat(), packet(Tag::Signature, &binding)]
     }
 
     fn public(&self, more: &[u8]) -> Vec<u8> {
         let [user_id, binding] = self.self_signatures(more);
         let subkey = packet(Tag::PublicSubkey, &self.subkey);
-        [
-            packet(Tag::PublicKey, &self.primary),
-            user_id,
-            subkey,
-            binding,
-        ]
-        .concat()
+        [packet(Tag::PublicKey, &self.primary), user_id, subkey, binding].concat()
     }
 
     fn secret(&self) -> OpenpgpKey {
@@ -149,14 +123,7 @@ impl TestKey {
     /// The result for a message whose signature has these subpackets.
     fn check(&self, keys: &[u8], hashed: &[u8], unhashed: &[u8]) -> Signed {
         let signature = self.sign(0, CONTENT.as_bytes(), hashed, unhashed);
-        check(
-            &[
-                literal(CONTENT.as_bytes()),
-                packet(Tag::Signature, &signature),
-            ]
-            .concat(),
-            keys,
-        )
+        check(&[literal(CONTENT.as_bytes()), packet(Tag::Signature, &signature)].concat(), keys)
     }
 
     /// A packet with [`SESSION_KEY`] for the subkey (RFC 9580 section 11.5).
@@ -167,15 +134,7 @@ impl TestKey {
         let shared = agreement::agree(&ecdh_secret(), peer, (), |s| Ok(s.to_vec())).unwrap();
         let (curve, name) = (ECCCurve::Curve25519Legacy.oid(), fingerprint(&self.subkey));
         let sender = b"Anonymous Sender    ";
-        let input = [
-            &[0, 0, 0, 1][..],
-            &shared,
-            &[10],
-            &curve,
-            &[18, 3, 1, 8, 7],
-            sender,
-            &name,
-        ];
+        let input = [&[0, 0, 0, 1][..], &shared, &[10], &curve, &[18, 3, 1, 8, 7], sender, &name];
         let wrapping = digest(&SHA256, &input.concat());
         let wrapping = aes_kw::KekAes128::try_from(&wrapping.as_ref()[..16]).unwrap();
         let padded = [&[7][..], &SESSION_KEY, &[0, 9 * 16], &[5; 5]].concat();
@@ -186,11 +145,7 @@ impl TestKey {
     }
 
     fn open(&self, ocb_body: &[u8]) -> Option<Vec<u8>> {
-        let message = [
-            self.session_key_packet(),
-            packet(Tag::GnupgAeadData, ocb_body),
-        ]
-        .concat();
+        let message = [self.session_key_packet(), packet(Tag::GnupgAeadData, ocb_body)].concat();
         Some(openpgp::open(&message, &self.secret()).ok()?.content)
     }
 }
@@ -217,9 +172,7 @@ fn ocb_body(packets: &[u8], exponent: u8) -> Vec<u8> {
         nonce[14] ^= index;
         let associated = [&[0xd4][..], &header, &[0; 7], &[index], total].concat();
         let mut buffer = BytesMut::from(chunk);
-        AeadAlgorithm::Ocb
-            .encrypt_in_place(&AES128, &SESSION_KEY, &nonce, &associated, &mut buffer)
-            .unwrap();
+        AeadAlgorithm::Ocb.encrypt_in_place(&AES128, &SESSION_KEY, &nonce, &associated, &mut buffer).unwrap();
         body.extend_from_slice(&buffer);
     }
     body
@@ -228,13 +181,7 @@ fn ocb_body(packets: &[u8], exponent: u8) -> Vec<u8> {
 #[test]
 fn keys_with_a_wrong_bit_count_or_the_x509_oid_work() {
     let usual = ECCCurve::Ed25519Legacy.oid();
-    for (curve, bits) in [
-        (&*usual, 263),
-        (&usual, 264),
-        (&usual, 257),
-        (oid::ED25519, 263),
-        (oid::ED25519, 264),
-    ] {
+    for (curve, bits) in [(&*usual, 263), (&usual, 264), (&usual, 257), (oid::ED25519, 263), (oid::ED25519, 264)] {
         let key = TestKey::new(curve, bits);
         let (public, secret) = (key.public(&[]), key.secret());
         assert_eq!(key.check(&public, &[], &[]), Signed::Pass, "{bits}");
@@ -261,38 +208,17 @@ fn a_malformed_subpacket_that_limits_nothing_is_ignored_but_covered() {
     let key = TestKey::regular();
     for subpacket in IRREGULAR_SUBPACKETS {
         let public = key.public(subpacket);
-        assert!(
-            Keyring::read(&public)
-                .unwrap()
-                .find(ADDRESS, now())
-                .is_some()
-        );
-        assert_eq!(
-            key.check(&public, subpacket, &[]),
-            Signed::Pass,
-            "{subpacket:?}"
-        );
-        assert_eq!(
-            key.check(&public, &[], subpacket),
-            Signed::Pass,
-            "{subpacket:?}"
-        );
+        assert!(Keyring::read(&public).unwrap().find(ADDRESS, now()).is_some());
+        assert_eq!(key.check(&public, subpacket, &[]), Signed::Pass, "{subpacket:?}");
+        assert_eq!(key.check(&public, &[], subpacket), Signed::Pass, "{subpacket:?}");
         let expired = key.public(&[subpacket, &[5, 9, 0, 0, 0, 9]].concat());
-        assert_eq!(
-            key.check(&expired, &[], &[]),
-            Signed::Policy,
-            "{subpacket:?}"
-        );
+        assert_eq!(key.check(&expired, &[], &[]), Signed::Policy, "{subpacket:?}");
 
         let mut changed = key.sign(0, CONTENT.as_bytes(), subpacket, &[]);
         // The last byte of the hashed area.
         let last = 5 + usize::from(changed[5]);
         changed[last] ^= 4;
-        let message = [
-            literal(CONTENT.as_bytes()),
-            packet(Tag::Signature, &changed),
-        ]
-        .concat();
+        let message = [literal(CONTENT.as_bytes()), packet(Tag::Signature, &changed)].concat();
         assert_eq!(check(&message, &public), Signed::Fail, "{subpacket:?}");
     }
     let short_expiry = [3, 3, 0, 1];
@@ -312,10 +238,7 @@ fn a_back_signature_may_have_a_malformed_subpacket() {
         let back = subkey.sign(signature_type, &both, IRREGULAR_SUBPACKETS[0], &[]);
         let embedded = [vec![u8::try_from(back.len() + 1).unwrap(), 32], back].concat();
         let binding = key.sign(0x18, &both, &[2, 27, 2], &embedded);
-        let added = [
-            packet(Tag::PublicSubkey, &subkey.primary),
-            packet(Tag::Signature, &binding),
-        ];
+        let added = [packet(Tag::PublicSubkey, &subkey.primary), packet(Tag::Signature, &binding)];
         let public = [key.public(&[]), added.concat()].concat();
         assert_eq!(subkey.check(&public, &[], &[]), expected);
     }

@@ -62,22 +62,12 @@ impl Openssl {
     /// Runs openssl in the directory, and returns whether it succeeded.
     pub(super) fn try_run(&self, address: &str, arguments: &str) -> bool {
         let mut command = Command::new("openssl");
-        command
-            .args(arguments.split_whitespace())
-            .current_dir(self.path());
-        command
-            .env("ADDRESS", address)
-            .output()
-            .unwrap()
-            .status
-            .success()
+        command.args(arguments.split_whitespace()).current_dir(self.path());
+        command.env("ADDRESS", address).output().unwrap().status.success()
     }
 
     pub(super) fn run(&self, arguments: &str) {
-        assert!(
-            self.try_run("x@x.example", arguments),
-            "openssl {arguments}"
-        );
+        assert!(self.try_run("x@x.example", arguments), "openssl {arguments}");
     }
 
     /// Writes `name.key` and `name.pem`.
@@ -87,9 +77,7 @@ impl Openssl {
             Some(("rsa", bits)) => ("RSA", format!("-pkeyopt rsa_keygen_bits:{bits}")),
             _ => ("ED25519", String::new()),
         };
-        self.run(&format!(
-            "genpkey -algorithm {kind} {option} -out {name}.key"
-        ));
+        self.run(&format!("genpkey -algorithm {kind} {option} -out {name}.key"));
         let request = format!(
             "req -x509 -new -config config -extensions {extensions} -key {name}.key -out {name}.pem -days 3650 -subj /CN={name} {}",
             more.join(" ")
@@ -108,11 +96,7 @@ impl Openssl {
         let config = format!("[req]\ndistinguished_name = none\n[none]\n[it]\n{extensions}\n");
         self.write("issue", config.as_bytes());
         self.write(&format!("{name}.key"), &self.read(&format!("{key}.key")));
-        let by = if issuer == name {
-            String::new()
-        } else {
-            format!("-CA {issuer}.pem -CAkey {issuer}.key")
-        };
+        let by = if issuer == name { String::new() } else { format!("-CA {issuer}.pem -CAkey {issuer}.key") };
         self.run(&format!(
             "req -x509 -new -config issue -extensions it -key {name}.key -out {name}.pem -days 365 -subj /O=Law/CN={name} {by} {more}"
         ));

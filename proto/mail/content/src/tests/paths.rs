@@ -46,10 +46,7 @@ fn name_constraints_permit_and_exclude_as_in_openssl() {
     for (constraint, is_permitted) in [
         ("permitted;email:law.example", true),
         ("permitted;email:alice@law.example", true),
-        (
-            "permitted;email:other.example, permitted;email:LAW.example",
-            true,
-        ),
+        ("permitted;email:other.example, permitted;email:LAW.example", true),
         ("permitted;email:.example", true),
         ("permitted;email:.law.example", false),
         ("permitted;email:aw.example", false),
@@ -59,10 +56,7 @@ fn name_constraints_permit_and_exclude_as_in_openssl() {
         ("permitted;dirName:dir\n[dir]\nO = LAW", true),
         ("permitted;dirName:dir\n[dir]\nO = Other", false),
         ("excluded;dirName:dir\n[dir]\nO = law", false),
-        (
-            "permitted;DNS:law.example, permitted;URI:.law.example",
-            true,
-        ),
+        ("permitted;DNS:law.example, permitted;URI:.law.example", true),
         ("permitted;DNS:aw.example", false),
         ("permitted;IP:192.0.2.0/255.255.255.0", true),
         ("excluded;IP:0.0.0.0/0.0.0.0", false),
@@ -100,10 +94,7 @@ fn only_a_ca_for_mail_can_issue_even_if_it_is_trusted() {
         ("basicConstraints = CA:FALSE".to_owned(), "not that of a CA"),
         (ALICE.replace("alice", "eve"), "not that of a CA"),
         (format!("{CA}\nkeyUsage = digitalSignature"), "keyCertSign"),
-        (
-            format!("{CA}\nextendedKeyUsage = serverAuth"),
-            "not for mail",
-        ),
+        (format!("{CA}\nextendedKeyUsage = serverAuth"), "not for mail"),
     ] {
         agree(&openssl, &issuer, ALICE, Some(words));
     }
@@ -120,16 +111,8 @@ fn an_issuer_may_sign_with_every_algorithm_that_is_allowed_and_others_are_named(
         ("rsa:2048", "-sha384", None),
         ("ec:P-521", "-sha256", None),
         ("ed25519", "", None),
-        (
-            "ec:P-256",
-            "-sha1",
-            Some("SHA-1, which can be forged: have it"),
-        ),
-        (
-            "ec:brainpoolP256r1",
-            "",
-            Some("brainpool curve, which is not"),
-        ),
+        ("ec:P-256", "-sha1", Some("SHA-1, which can be forged: have it")),
+        ("ec:brainpoolP256r1", "", Some("brainpool curve, which is not")),
         ("rsa:1024", "", Some("an RSA key of 1024 bits")),
     ] {
         openssl.person("ca", key, "root");
@@ -144,29 +127,18 @@ fn an_issuer_may_sign_with_every_algorithm_that_is_allowed_and_others_are_named(
 fn version_1_is_refused_with_the_remedy() {
     let openssl = scene();
     let subject = "-subj /emailAddress=alice@law.example";
-    openssl.run(&format!(
-        "req -new -config config -key alice.key {subject} -out request"
-    ));
+    openssl.run(&format!("req -new -config config -key alice.key {subject} -out request"));
     openssl.run("x509 -req -in request -CA ca.pem -CAkey ca.key -out alice.pem");
     // OpenSSL 3.2 and later write version 3 unless they are asked for version 1.
     let request = format!("req -x509v1 -config config -key alice.key {subject}");
-    openssl.try_run(
-        "",
-        &format!("{request} -CA ca.pem -CAkey ca.key -out alice.pem"),
-    );
+    openssl.try_run("", &format!("{request} -CA ca.pem -CAkey ca.key -out alice.pem"));
     check_path(&openssl, "root", Some("have it reissued as version 3"));
     openssl.write("index", b"");
-    openssl.write(
-        "old",
-        b"[ca]\ndefault_ca = ca\ndatabase = index\ndefault_md = sha256\n",
-    );
+    openssl.write("old", b"[ca]\ndefault_ca = ca\ndatabase = index\ndefault_md = sha256\n");
     openssl.run("ca -config old -cert ca.pem -keyfile ca.key -gencrl -crldays 1 -out list");
     let error = Trust::default().with_revocations(&openssl.read("list"));
     let error = error.unwrap_err().to_string();
-    assert!(
-        error.contains("version 1") && error.contains("crlnumber"),
-        "{error}"
-    );
+    assert!(error.contains("version 1") && error.contains("crlnumber"), "{error}");
 }
 
 #[test]

@@ -12,33 +12,21 @@ const FROM_ALICE: &str = "From: alice@law.example\n\n";
 fn the_examples_of_rfc_1421_are_read_and_never_pass() {
     for figure in [FIGURE_2, FIGURE_3] {
         let findings = found(FROM_ALICE, figure.as_bytes(), &Trust::default());
-        assert_eq!(
-            (findings[0].kind, findings[0].encrypted),
-            (ContentFormat::Pem, Encrypted::Weak)
-        );
+        assert_eq!((findings[0].kind, findings[0].encrypted), (ContentFormat::Pem, Encrypted::Weak));
     }
     let findings = found(FROM_ALICE, FIGURE_4.as_bytes(), &Trust::default());
     assert_eq!(one(&findings).1, Signed::Policy);
-    assert!(
-        one(&findings)
-            .2
-            .contains("the signature holds, but RSA-MD5")
-    );
+    assert!(one(&findings).2.contains("the signature holds, but RSA-MD5"));
     // "- A message", "- B message".
     let changed = FIGURE_4.replace("LSBBIG1l", "LSBCIG1l");
     assert_ne!(changed, FIGURE_4);
-    assert_eq!(
-        one(&found(FROM_ALICE, changed.as_bytes(), &Trust::default())).1,
-        Signed::Fail
-    );
+    assert_eq!(one(&found(FROM_ALICE, changed.as_bytes(), &Trust::default())).1, Signed::Fail);
 }
 
 #[test]
 fn a_message_with_the_algorithms_of_today_passes() {
     let openssl = Openssl::new();
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     for (name, key, mic) in [
         ("alice-rsa", "rsa:2048", "SHA256,RSA"),
         ("alice-ec", "ec:P-256", "SHA256,ECDSA-P256"),
@@ -69,9 +57,6 @@ fn a_message_with_the_algorithms_of_today_passes() {
             assert_eq!(one(&findings).1, result, "{name}: {}", one(&findings).2);
         }
         let behind = message("Dear court,\n- -- \nAlice") + "and more\n";
-        assert_eq!(
-            one(&found(FROM_ALICE, behind.as_bytes(), &trust)).1,
-            Signed::Policy
-        );
+        assert_eq!(one(&found(FROM_ALICE, behind.as_bytes(), &trust)).1, Signed::Policy);
     }
 }

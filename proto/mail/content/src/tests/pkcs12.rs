@@ -14,9 +14,7 @@ fn with_alice(key_type: &str) -> Openssl {
 }
 
 fn export(openssl: &Openssl, password: &str, options: &str) -> Vec<u8> {
-    openssl.run(&format!(
-        "pkcs12 -export -in alice.pem -inkey alice.key -passout pass:{password} -out p12 {options}"
-    ));
+    openssl.run(&format!("pkcs12 -export -in alice.pem -inkey alice.key -passout pass:{password} -out p12 {options}"));
     openssl.read("p12")
 }
 
@@ -113,18 +111,9 @@ fn a_file_that_cannot_be_used_is_refused_with_its_cause() {
         (vec![ber::SEQUENCE; 257 << 10], "larger than 256 KiB"),
         (export(&openssl, "", "-nokeys"), "no private key"),
         (export(&openssl, "", "-nocerts"), "none of the certificates"),
-        (
-            export(&openssl, "", "-legacy -keypbe PBE-SHA1-RC4-128"),
-            "not supported",
-        ),
-        (
-            export(&openssl, "", "-iter 1000001 -keypbe NONE -certpbe NONE"),
-            "too many iterations",
-        ),
-        (
-            export(&openssl, "", "").repeat(2),
-            "give each file separately",
-        ),
+        (export(&openssl, "", "-legacy -keypbe PBE-SHA1-RC4-128"), "not supported"),
+        (export(&openssl, "", "-iter 1000001 -keypbe NONE -certpbe NONE"), "too many iterations"),
+        (export(&openssl, "", "").repeat(2), "give each file separately"),
         (export(&with_alice("rsa:1024"), "", ""), "2048 to 8192 bits"),
     ] {
         let why = refusal(&file, "");

@@ -12,37 +12,17 @@ fn key(openssl: &Openssl, name: &str) -> SigningKey {
 #[test]
 fn openssl_takes_what_we_sign_with_every_kind_of_key() {
     let openssl = Openssl::new();
-    let trust = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
-    for (name, kind) in [
-        ("alice-rsa", "rsa:2048"),
-        ("alice-p256", "ec:P-256"),
-        ("alice-p384", "ec:P-384"),
-        ("alice-ed", "ed25519"),
-    ] {
+    let trust = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
+    for (name, kind) in
+        [("alice-rsa", "rsa:2048"), ("alice-p256", "ec:P-256"), ("alice-p384", "ec:P-384"), ("alice-ed", "ed25519")]
+    {
         openssl.person(name, kind, "mail");
         let signed = sign(MESSAGE.as_bytes(), &key(&openssl, name), now()).unwrap();
-        assert!(
-            signed.starts_with(
-                b"From: alice@law.example\r\nSubject: Case 7\r\nMIME-Version: 1.0\r\n"
-            )
-        );
+        assert!(signed.starts_with(b"From: alice@law.example\r\nSubject: Case 7\r\nMIME-Version: 1.0\r\n"));
         let findings = found("", &signed, &trust);
-        assert_eq!(
-            one(&findings).1,
-            Signed::Pass,
-            "{name}: {}",
-            one(&findings).2
-        );
-        let other = String::from_utf8(signed.clone())
-            .unwrap()
-            .replacen("Case 7", "Case 8", 1);
-        assert_eq!(
-            one(&found("", other.as_bytes(), &trust)).1,
-            Signed::Policy,
-            "the header is signed, too"
-        );
+        assert_eq!(one(&findings).1, Signed::Pass, "{name}: {}", one(&findings).2);
+        let other = String::from_utf8(signed.clone()).unwrap().replacen("Case 7", "Case 8", 1);
+        assert_eq!(one(&found("", other.as_bytes(), &trust)).1, Signed::Policy, "the header is signed, too");
         // OpenSSL 3.0 knows no Ed25519 in CMS.
         if name != "alice-ed" {
             openssl.write("signed", &signed);
@@ -66,76 +46,42 @@ fn openssl_decrypts_what_we_encrypt_for_each_recipient() {
     let names = ["clerk", "judge", "usher", "scribe", "guard"];
     let all = names.map(|name| openssl.read(&format!("{name}.pem")));
     let recipients = Recipients::from_pem(&all.concat()).unwrap();
-    let certificates: Vec<&[u8]> = names
-        .iter()
-        .map(|name| {
-            recipients
-                .find(&format!("{name}@LAW.example"), now())
-                .unwrap()
-        })
-        .collect();
+    let certificates: Vec<&[u8]> =
+        names.iter().map(|name| recipients.find(&format!("{name}@LAW.example"), now()).unwrap()).collect();
     assert!(recipients.find("eve@law.example", now()).is_none());
-    assert!(
-        recipients
-            .find("clerk@law.example", now() + 20 * 366 * 86_400)
-            .is_none(),
-        "expired"
-    );
+    assert!(recipients.find("clerk@law.example", now() + 20 * 366 * 86_400).is_none(), "expired");
     let encrypted = encrypt(MESSAGE.as_bytes(), &certificates).unwrap();
     assert!(!String::from_utf8_lossy(&encrypted).contains("court"));
-    assert_eq!(
-        found("", &encrypted, &Trust::default())[0].encrypted,
-        Encrypted::Yes
-    );
+    assert_eq!(found("", &encrypted, &Trust::default())[0].encrypted, Encrypted::Yes);
     openssl.write("encrypted", &encrypted);
     for name in names {
-        openssl.run(&format!(
-            "cms -decrypt -in encrypted -recip {name}.pem -inkey {name}.key -out content"
-        ));
+        openssl.run(&format!("cms -decrypt -in encrypted -recip {name}.pem -inkey {name}.key -out content"));
         let content = openssl.read("content");
-        assert!(
-            content.ends_with(b"\r\n\r\n<p>Dear court</p>\r\n.\r\n"),
-            "{}",
-            content.escape_ascii()
-        );
+        assert!(content.ends_with(b"\r\n\r\n<p>Dear court</p>\r\n.\r\n"), "{}", content.escape_ascii());
     }
 }
 
 #[test]
 fn keys_and_certificates_that_do_not_fit_are_refused_and_not_repeated() {
     let openssl = Openssl::new();
-    for (name, kind) in [
-        ("alice", "rsa:2048"),
-        ("alice-other", "rsa:2048"),
-        ("alice-ec", "ec:P-256"),
-        ("alice-ed", "ed25519"),
-    ] {
+    for (name, kind) in
+        [("alice", "rsa:2048"), ("alice-other", "rsa:2048"), ("alice-ec", "ec:P-256"), ("alice-ed", "ed25519")]
+    {
         openssl.person(name, kind, "mail");
     }
     let read = |file: &str| openssl.read(file);
     for (certificate, key, word) in [
-        (
-            "alice.pem",
-            "alice-other.key",
-            "belongs to none of the certificates",
-        ),
-        (
-            "alice.pem",
-            "alice-ec.key",
-            "belongs to none of the certificates",
-        ),
+        ("alice.pem", "alice-other.key", "belongs to none of the certificates"),
+        ("alice.pem", "alice-ec.key", "belongs to none of the certificates"),
         ("alice.key", "alice.key", "certificate is missing"),
         ("alice.pem", "alice.pem", "key is missing"),
     ] {
-        let error = SigningKey::from_pem(&read(certificate), &read(key))
-            .unwrap_err()
-            .to_string();
+        let error = SigningKey::from_pem(&read(certificate), &read(key)).unwrap_err().to_string();
         assert!(error.contains(word), "{certificate} {key}: {error}");
     }
-    for (name, word) in [
-        ("alice-ed.pem", "mail can be encrypted for RSA keys"),
-        ("alice-ec.pem", "its keyUsage lacks keyAgreement"),
-    ] {
+    for (name, word) in
+        [("alice-ed.pem", "mail can be encrypted for RSA keys"), ("alice-ec.pem", "its keyUsage lacks keyAgreement")]
+    {
         let error = Recipients::from_pem(&read(name)).unwrap_err().to_string();
         let expected = format!("certificate 1, alice@law.example: {word}");
         assert!(error.contains(&expected), "{error}");

@@ -1,8 +1,8 @@
 //! Protected messages with the labels that mail programs and gateways give them.
 use super::{found, now, one, openssl::Openssl};
 use crate::{
-    DecryptionKey, Keyring, OpenpgpKey, Signed, Trust, as_sent, decrypt, encrypt_openpgp,
-    is_encrypted, is_protected, may_be_encrypted,
+    DecryptionKey, Keyring, OpenpgpKey, Signed, Trust, as_sent, decrypt, encrypt_openpgp, is_encrypted, is_protected,
+    may_be_encrypted,
 };
 use data_encoding::BASE64;
 
@@ -48,11 +48,7 @@ fn an_encrypted_file_is_smime_by_its_name_and_content() {
     let object = BASE64.encode(&openssl.cms(TEXT, "-encrypt -aes256 -outform DER clerk.pem"));
     for (label, body, expected) in [
         ("; name=smime.p7m", &*object, true),
-        (
-            "\r\nContent-Disposition: attachment; filename=SMIME.P7M",
-            &object,
-            true,
-        ),
+        ("\r\nContent-Disposition: attachment; filename=SMIME.P7M", &object, true),
         ("; name=smime.bin", &object, false),
         ("; name=invoice.pdf.p7m", &object, false),
         ("; name=smime.p7m", "AAAA", false),
@@ -193,9 +189,8 @@ fn a_signed_file_is_smime_only_if_smime_p7m_is_its_only_name() {
         &format!("{plain}\nContent-Disposition: attachment; filename=invoice.zip"),
     ];
     let passed = names.into_iter().filter(|names| {
-        let message = format!(
-            "Content-Type: application/octet-stream; {names}\nContent-Transfer-Encoding: base64\n\n{object}\n"
-        );
+        let message =
+            format!("Content-Type: application/octet-stream; {names}\nContent-Transfer-Encoding: base64\n\n{object}\n");
         let findings = found(FROM, message.as_bytes(), &trust);
         let passes = findings.iter().any(|found| found.signed == Signed::Pass);
         assert_eq!(is_protected(&as_sent(message.as_bytes())), passes);

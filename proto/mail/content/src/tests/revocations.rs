@@ -66,12 +66,7 @@ fn a_revoked_certificate_does_not_pass_and_the_reason_has_the_date_of_the_crl() 
 fn the_root_revokes_certificates_of_its_other_key_and_trusted_issuers() {
     let openssl = Openssl::new();
     let by_root = ["-CA root.pem", "-CAkey root.key"];
-    openssl.certify(
-        "next",
-        "ec:P-256",
-        "root",
-        &[&by_root.join(" "), "-subj /CN=root"],
-    );
+    openssl.certify("next", "ec:P-256", "root", &[&by_root.join(" "), "-subj /CN=root"]);
     openssl.certify("ca", "ec:P-256", "root", &by_root);
     for (issuer, trusted, revoked, expected) in [
         ("next", "root", None, Signed::Pass),
@@ -112,10 +107,7 @@ fn a_request_for_lists_is_answered_with_those_of_the_issuers_that_it_names() {
         let end = rest.find(['-', ':']).unwrap();
         rest[..end].to_owned()
     };
-    for (field, pem) in [
-        ("Originator-Certificate:", &roots),
-        ("CRL:", &openssl.read("list.pem")),
-    ] {
+    for (field, pem) in [("Originator-Certificate:", &roots), ("CRL:", &openssl.read("list.pem"))] {
         let (_, pem) = parse_x509_pem(pem).unwrap();
         let base64 = data_encoding::BASE64.encode(&pem.contents);
         assert!(after(field).starts_with(&base64), "{answer}");
@@ -158,30 +150,17 @@ fn certificates_and_keys_that_expire_soon_are_reported() {
 fn a_crl_counts_however_it_was_appended_to_another() {
     let (openssl, other) = (Openssl::new(), Openssl::new());
     openssl.person("alice", "ec:P-256", "mail");
-    let known = Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap();
+    let known = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     let signer = "-sign -signer alice.pem -inkey alice.key";
     let message = openssl.cms("Content-Type: text/plain\n\nDear court\n", signer);
     let first = other.list(30, None);
     let second = String::from_utf8(openssl.list(30, Some("alice"))).unwrap();
     let with_mark = format!("\u{feff}{second}");
-    let utf16: Vec<u8> = with_mark
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
+    let utf16: Vec<u8> = with_mark.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let indented = format!("  {}", second.replace('\n', "\n  "));
     for first in [&first[..], first.trim_ascii_end()] {
-        for second in [
-            second.as_bytes(),
-            with_mark.as_bytes(),
-            indented.as_bytes(),
-            &utf16,
-        ] {
-            let trust = known
-                .clone()
-                .with_revocations(&[first, second].concat())
-                .unwrap();
+        for second in [second.as_bytes(), with_mark.as_bytes(), indented.as_bytes(), &utf16] {
+            let trust = known.clone().with_revocations(&[first, second].concat()).unwrap();
             let findings = found(FROM_ALICE, &message, &trust);
             assert!(one(&findings).2.contains("is revoked"), "{findings:?}");
         }

@@ -8,25 +8,19 @@ use crate::{
     oid,
 };
 
-const FROM_ALICE: &str =
-    "From: Alice <alice@law.example>\nTo: clerk@court.example\nSubject: Case 7\n";
+const FROM_ALICE: &str = "From: Alice <alice@law.example>\nTo: clerk@court.example\nSubject: Case 7\n";
 const TEXT: &str = "Content-Type: text/plain\n\nDear court,\n-- \nAlice  \n";
 
 fn trust(openssl: &Openssl) -> Trust {
-    Trust::default()
-        .with_roots(&openssl.read("root.pem"))
-        .unwrap()
+    Trust::default().with_roots(&openssl.read("root.pem")).unwrap()
 }
 
 #[test]
 fn signatures_of_openssl_pass_with_every_allowed_algorithm() {
     let openssl = Openssl::new();
-    for (name, key) in [
-        ("alice-p256", "ec:P-256"),
-        ("alice-p384", "ec:P-384"),
-        ("alice-rsa", "rsa:2048"),
-        ("alice-short", "rsa:1024"),
-    ] {
+    for (name, key) in
+        [("alice-p256", "ec:P-256"), ("alice-p384", "ec:P-384"), ("alice-rsa", "rsa:2048"), ("alice-short", "rsa:1024")]
+    {
         openssl.person(name, key, "mail");
     }
     let trust = trust(&openssl);
@@ -39,27 +33,15 @@ fn signatures_of_openssl_pass_with_every_allowed_algorithm() {
         ("alice-p256", "-nocerts", Signed::Neutral),
         ("alice-p384", "-md sha384", Signed::Pass),
         ("alice-rsa", "-md sha256", Signed::Pass),
-        (
-            "alice-rsa",
-            "-keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:digest",
-            Signed::Pass,
-        ),
-        (
-            "alice-rsa",
-            "-keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:max",
-            Signed::Pass,
-        ),
+        ("alice-rsa", "-keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:digest", Signed::Pass),
+        ("alice-rsa", "-keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:max", Signed::Pass),
         ("alice-short", "", Signed::Policy),
     ] {
         let inkey = format!("-signer {signer}.pem -inkey {signer}.key");
         let message = openssl.cms(TEXT, &format!("-sign {inkey} {options}"));
         let findings = found(FROM_ALICE, &message, &trust);
         let (kind, signed, reason) = one(&findings);
-        assert_eq!(
-            (kind, signed),
-            (ContentFormat::Smime, result),
-            "{signer} {options}: {reason}"
-        );
+        assert_eq!((kind, signed), (ContentFormat::Smime, result), "{signer} {options}: {reason}");
     }
 }
 
@@ -73,13 +55,7 @@ fn an_ed25519_signature_passes() {
     openssl.run("pkeyutl -sign -rawin -inkey alice.key -in text -out signature");
     openssl.run("x509 -in alice.pem -outform DER -out der");
     let certificate = openssl.read("der");
-    let mut body = Reader(&certificate)
-        .next()
-        .unwrap()
-        .inside()
-        .next()
-        .unwrap()
-        .inside();
+    let mut body = Reader(&certificate).next().unwrap().inside().next().unwrap().inside();
     let serial = (body.next().unwrap(), body.next().unwrap()).1.whole;
     let issuer = (body.next().unwrap(), body.next().unwrap()).1.whole;
     let id = |bytes| encode(ber::OBJECT_ID, bytes);
@@ -101,23 +77,14 @@ fn an_ed25519_signature_passes() {
         &[
             &version,
             &of(ber::SET, &[&digest]),
-            &of(
-                ber::SEQUENCE,
-                &[&id(b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01")],
-            ),
+            &of(ber::SEQUENCE, &[&id(b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01")]),
             &encode(ber::context(0), &certificate),
             &encode(ber::SET, &signer),
         ],
     );
-    let object = of(
-        ber::SEQUENCE,
-        &[&id(oid::SIGNED_DATA), &encode(ber::context(0), &data)],
-    );
+    let object = of(ber::SEQUENCE, &[&id(oid::SIGNED_DATA), &encode(ber::context(0), &data)]);
     let object = data_encoding::BASE64.encode(&object);
-    for (text, result) in [
-        (text.to_owned(), Signed::Pass),
-        (text.replace("Dear", "dear"), Signed::Fail),
-    ] {
+    for (text, result) in [(text.to_owned(), Signed::Pass), (text.replace("Dear", "dear"), Signed::Fail)] {
         let message = format!(
             "Content-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; boundary=b\n\n--b\n{text}\n--b\n\
              Content-Type: application/pkcs7-signature\nContent-Transfer-Encoding: base64\n\n{object}\n--b--\n"
@@ -130,19 +97,14 @@ fn an_ed25519_signature_passes() {
 #[test]
 fn a_signature_of_gpgsm_passes() {
     let armored = include_str!("gpgsm/signature.pem");
-    let lines: Vec<&str> = armored
-        .lines()
-        .filter(|line| !line.starts_with('-'))
-        .collect();
+    let lines: Vec<&str> = armored.lines().filter(|line| !line.starts_with('-')).collect();
     let message = format!(
         "Content-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; boundary=b\n\n--b\n\
          Content-Type: text/plain\n\nDear court,\n-- \nAlice  \n--b\nContent-Type: application/pkcs7-signature\n\
          Content-Transfer-Encoding: base64\n\n{}\n--b--\n",
         lines.join("\n")
     );
-    let trust = Trust::default()
-        .with_roots(include_bytes!("gpgsm/root.pem"))
-        .unwrap();
+    let trust = Trust::default().with_roots(include_bytes!("gpgsm/root.pem")).unwrap();
     let findings = found(FROM_ALICE, message.as_bytes(), &trust);
     assert_eq!(one(&findings).1, Signed::Pass, "{}", one(&findings).2);
 }
@@ -150,22 +112,13 @@ fn a_signature_of_gpgsm_passes() {
 #[test]
 fn a_signature_is_the_senders_only_with_a_matching_certificate() {
     let openssl = Openssl::new();
-    for (name, extensions) in [
-        ("alice", "mail"),
-        ("alice-web", "web"),
-        ("alice-encipher", "encipher"),
-        ("bob", "mail"),
-    ] {
+    for (name, extensions) in [("alice", "mail"), ("alice-web", "web"), ("alice-encipher", "encipher"), ("bob", "mail")]
+    {
         openssl.person(name, "ec:P-256", extensions);
     }
     let other_ca = Openssl::new();
     let known = trust(&openssl);
-    let by = |signer: &str| {
-        openssl.cms(
-            TEXT,
-            &format!("-sign -signer {signer}.pem -inkey {signer}.key"),
-        )
-    };
+    let by = |signer: &str| openssl.cms(TEXT, &format!("-sign -signer {signer}.pem -inkey {signer}.key"));
     for (signer, result, word) in [
         ("alice", Signed::Pass, "holds"),
         ("alice-web", Signed::Policy, "not for mail"),
@@ -178,32 +131,15 @@ fn a_signature_is_the_senders_only_with_a_matching_certificate() {
         assert!(reason.contains(word), "{signer}: {reason}");
     }
     let message = by("bob");
-    let findings = found(
-        FROM_ALICE,
-        &message,
-        &Trust {
-            signer: SignerRule::Domain,
-            ..known.clone()
-        },
-    );
-    assert_eq!(
-        one(&findings).1,
-        Signed::Pass,
-        "anybody of the domain signs for it"
-    );
+    let findings = found(FROM_ALICE, &message, &Trust { signer: SignerRule::Domain, ..known.clone() });
+    assert_eq!(one(&findings).1, Signed::Pass, "anybody of the domain signs for it");
     assert_eq!(findings[0].signer.as_deref(), Some("bob@law.example"));
     let message = by("alice");
     for other in [Trust::default(), trust(&other_ca)] {
         assert_eq!(one(&found(FROM_ALICE, &message, &other)).1, Signed::Neutral);
     }
-    let itself = Trust::default()
-        .with_roots(&openssl.read("alice.pem"))
-        .unwrap();
-    assert_eq!(
-        one(&found(FROM_ALICE, &message, &itself)).1,
-        Signed::Pass,
-        "trusted without an issuer"
-    );
+    let itself = Trust::default().with_roots(&openssl.read("alice.pem")).unwrap();
+    assert_eq!(one(&found(FROM_ALICE, &message, &itself)).1, Signed::Pass, "trusted without an issuer");
     let sent = [FROM_ALICE.as_bytes(), &message].concat();
     for trust in [&known, &itself] {
         let later = check(&as_sent(&sent), trust, now() + 20 * 366 * 86_400);
@@ -241,11 +177,7 @@ fn changed_content_never_passes_and_nothing_fails_that_openssl_accepts() {
             let findings = found(FROM_ALICE, &changed, &trust);
             let result = findings.first().map_or(Signed::None, |f| f.signed);
             if result == Signed::Pass {
-                assert_eq!(
-                    content(&as_sent(&changed)).unwrap(),
-                    original,
-                    "byte {at} of {options:?}"
-                );
+                assert_eq!(content(&as_sent(&changed)).unwrap(), original, "byte {at} of {options:?}");
             }
             if result == Signed::Fail {
                 failed += 1;
@@ -253,10 +185,7 @@ fn changed_content_never_passes_and_nothing_fails_that_openssl_accepts() {
                 if failed % 16 == 0 {
                     openssl.write("changed", &changed);
                     let verify = "cms -verify -in changed -CAfile root.pem -out /dev/null";
-                    assert!(
-                        !openssl.try_run("", verify),
-                        "byte {at} of {options:?}: {findings:?}"
-                    );
+                    assert!(!openssl.try_run("", verify), "byte {at} of {options:?}: {findings:?}");
                 }
             }
         }
@@ -281,21 +210,14 @@ fn encryption_is_recognised_by_the_cms_object_not_by_its_label() {
         let findings = found(FROM_ALICE, &message, &Trust::default());
         assert_eq!(findings[0].encrypted, encrypted, "{options}");
         assert_eq!(findings[0].signed, Signed::None);
-        assert!(
-            findings[0].reason.contains(word),
-            "{options}: {}",
-            findings[0].reason
-        );
+        assert!(findings[0].reason.contains(word), "{options}: {}", findings[0].reason);
     }
     let inner = openssl.cms(TEXT, "-encrypt -aes-128-cbc clerk.pem");
     let inner = String::from_utf8(inner).unwrap();
     let message = openssl.cms(&inner, "-sign -signer alice.pem -inkey alice.key");
     let findings = found(FROM_ALICE, &message, &trust(&openssl));
     assert_eq!(findings.len(), 1);
-    assert_eq!(
-        (findings[0].signed, findings[0].encrypted),
-        (Signed::Pass, Encrypted::Yes)
-    );
+    assert_eq!((findings[0].signed, findings[0].encrypted), (Signed::Pass, Encrypted::Yes));
 }
 
 #[test]
@@ -304,14 +226,9 @@ fn certificates_alone_and_compression_protect_nothing() {
     openssl.write("text", TEXT.as_bytes());
     openssl.run("crl2pkcs7 -nocrl -certfile root.pem -outform DER -out certificates");
     let object = data_encoding::BASE64.encode(&openssl.read("certificates"));
-    let message = format!(
-        "Content-Type: application/pkcs7-mime\nContent-Transfer-Encoding: base64\n\n{object}\n"
-    );
+    let message = format!("Content-Type: application/pkcs7-mime\nContent-Transfer-Encoding: base64\n\n{object}\n");
     let findings = found(FROM_ALICE, message.as_bytes(), &trust(&openssl));
-    assert_eq!(
-        (findings[0].signed, findings[0].encrypted),
-        (Signed::None, Encrypted::No)
-    );
+    assert_eq!((findings[0].signed, findings[0].encrypted), (Signed::None, Encrypted::No));
 }
 
 #[test]
@@ -324,14 +241,8 @@ fn protected_header_fields_must_match_the_outer_ones() {
     let findings = found(FROM_ALICE, &message, &trust);
     assert_eq!(one(&findings).1, Signed::Pass);
     assert!(one(&findings).2.contains("header"));
-    for (field, other) in [
-        ("Subject", "Subject: Case 8\n"),
-        ("To", "To: eve@evil.example\n"),
-    ] {
-        let own = FROM_ALICE
-            .lines()
-            .find(|line| line.starts_with(field))
-            .unwrap();
+    for (field, other) in [("Subject", "Subject: Case 8\n"), ("To", "To: eve@evil.example\n")] {
+        let own = FROM_ALICE.lines().find(|line| line.starts_with(field)).unwrap();
         let changed = FROM_ALICE.replace(&format!("{own}\n"), other);
         let findings = found(&changed, &message, &trust);
         assert_eq!(one(&findings).1, Signed::Policy, "{field}");

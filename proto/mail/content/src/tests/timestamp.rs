@@ -92,15 +92,10 @@ fn an_issuer_for_mail_cannot_vouch_for_an_authority() {
 #[test]
 fn a_refusal_and_a_weak_signature_are_explained() {
     let ca = authority("ec:P-256", "");
-    for (settings, expected) in [
-        ("digests = sha512", "refused with status 2"),
-        ("signer_digest = sha1", "over SHA-1"),
-    ] {
+    for (settings, expected) in [("digests = sha512", "refused with status 2"), ("signer_digest = sha1", "over SHA-1")]
+    {
         let why = token(&respond(&ca, settings), DATA, NONCE).unwrap_err();
         assert!(why.to_string().contains(expected), "{why}");
     }
-    assert_eq!(
-        token(b"<html>", DATA, NONCE),
-        Err(TimestampError::Malformed)
-    );
+    assert_eq!(token(b"<html>", DATA, NONCE), Err(TimestampError::Malformed));
 }

@@ -1,8 +1,6 @@
 //! Answers to a certified-delivery offer, from a domain or from a person.
 use crate::{Hash, hex, plain, sha256, statement};
-use aws_lc_rs::signature::{
-    ED25519, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm,
-};
+use aws_lc_rs::signature::{ED25519, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm};
 use data_encoding::{BASE64, HEXLOWER};
 use std::collections::BTreeMap;
 
@@ -29,9 +27,7 @@ impl DomainAnswer {
         let (offer, key) = (hex(&self.offer), BASE64.encode(&self.key));
         let names = [&self.domain, &self.selector].map(|name| plain(name, &[]));
         let [domain, selector] = names;
-        format!(
-            "{HEAD}\noffer: {offer}\nanswer: accept\ndomain: {domain}\nselector: {selector}\nkey: {key}\n"
-        )
+        format!("{HEAD}\noffer: {offer}\nanswer: accept\ndomain: {domain}\nselector: {selector}\nkey: {key}\n")
     }
 
     /// Returns the complete answer: the signing input followed by the signature line.
@@ -54,8 +50,7 @@ impl DomainAnswer {
         };
         let (signature, signed) = (base64("signature")?, answer.unsigned());
         let hash = sha256(signed.as_bytes());
-        let (algorithm, bytes): (&'static dyn VerificationAlgorithm, &[u8]) = match answer.key.len()
-        {
+        let (algorithm, bytes): (&'static dyn VerificationAlgorithm, &[u8]) = match answer.key.len() {
             32 => (&ED25519, &hash),
             _ => (&RSA_PKCS1_2048_8192_SHA256, signed.as_bytes()),
         };
@@ -68,10 +63,7 @@ impl DomainAnswer {
     /// subdomains.
     pub fn speaks_for(&self, address: &str) -> bool {
         let domain = address.rsplit_once('@').map_or("", |(_, domain)| domain);
-        let (domain, own) = (
-            domain.to_ascii_lowercase(),
-            self.domain.to_ascii_lowercase(),
-        );
+        let (domain, own) = (domain.to_ascii_lowercase(), self.domain.to_ascii_lowercase());
         let above = domain.strip_suffix(&own);
         !own.is_empty() && above.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     }
@@ -86,10 +78,7 @@ pub fn word(text: &str, offer: &Hash) -> Option<bool> {
 /// Whether `text` contains the offer's id. White space and `>` are ignored, because the id is
 /// usually in the quoted part of a reply.
 pub fn has_offer_id(text: &str, offer: &Hash) -> bool {
-    let solid: String = text
-        .chars()
-        .filter(|c| !c.is_whitespace() && *c != '>')
-        .collect();
+    let solid: String = text.chars().filter(|c| !c.is_whitespace() && *c != '>').collect();
     solid.to_ascii_lowercase().contains(&hex(offer))
 }
 

@@ -55,9 +55,7 @@ impl OfferDsn {
             let start = format!("\n{}", start.to_ascii_lowercase());
             mail.get(find(&lower, start.as_bytes())? + 1..)
         };
-        let token = Fields::new(from_line(&format!("{TOKEN_FIELD}:"))?)
-            .next()?
-            .text();
+        let token = Fields::new(from_line(&format!("{TOKEN_FIELD}:"))?).next()?.text();
         let status = Header::parse(from_line("Content-Type: message/delivery-status")?).body();
         let mut rest = status.get(..=find(status, b"\n--")?)?;
         let mut failed = Vec::new();
@@ -69,11 +67,7 @@ impl OfferDsn {
             }
             rest = group.body();
         }
-        Some(Self {
-            delivery: parse_tx(token.split_once('.')?.0)?,
-            token,
-            failed,
-        })
+        Some(Self { delivery: parse_tx(token.split_once('.')?.0)?, token, failed })
     }
 
     /// Returns the failure of the offer's recipient, if this DSN provably concerns `offer`. The
@@ -98,9 +92,7 @@ fn failed_recipient(group: &Header<'_>) -> Option<FailedRecipient> {
     let diagnostic = typed("Diagnostic-Code").unwrap_or_default();
     let diagnostic = diagnostic.split_whitespace().collect::<Vec<_>>().join(" ");
     Some(FailedRecipient {
-        address: typed("Final-Recipient")?
-            .trim_matches(['<', '>'])
-            .to_owned(),
+        address: typed("Final-Recipient")?.trim_matches(['<', '>']).to_owned(),
         status: first_word("Status").and_then(|status| status.parse().ok()),
         diagnostic: sanitize(diagnostic.as_bytes(), MAX_DIAGNOSTIC_BYTES),
     })

@@ -34,9 +34,7 @@ pub fn attachment(mail: &[u8], name: &str) -> Option<Vec<u8>> {
     let at = begins.iter().filter_map(|mark| find(rest, mark)).min()?;
     let body = rest.get(at..)?;
     let end = find(body, b"\n--").unwrap_or(body.len());
-    BASE64_MIME_PERMISSIVE
-        .decode(body.get(..end)?.trim_ascii())
-        .ok()
+    BASE64_MIME_PERMISSIVE.decode(body.get(..end)?.trim_ascii()).ok()
 }
 
 /// Returns the message id and recipient index of the offer that `mail` replies to.

@@ -28,9 +28,7 @@ impl MailboxAnswer {
         let (offer, mailbox) = (hex(&self.offer), plain(&self.mailbox, &[]));
         let answer = if self.accepts { "accept" } else { "refuse" };
         let sent = self.code_sent;
-        format!(
-            "{HEAD}\noffer: {offer}\nanswer: {answer}\nmailbox: {mailbox}\ncode-sent: {sent}\nmeaning: {MEANING}\n"
-        )
+        format!("{HEAD}\noffer: {offer}\nanswer: {answer}\nmailbox: {mailbox}\ncode-sent: {sent}\nmeaning: {MEANING}\n")
     }
 
     /// Parses an answer. Returns `None` unless `text` is exactly in canonical form.

@@ -83,8 +83,7 @@ impl Secret {
     pub fn seal(&self, message: &[u8]) -> Option<Vec<u8>> {
         let (key, nonce) = self.cipher()?;
         let mut sealed = message.to_vec();
-        key.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed)
-            .ok()?;
+        key.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed).ok()?;
         Some(sealed)
     }
 
@@ -92,10 +91,7 @@ impl Secret {
     pub fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         let (key, nonce) = self.cipher()?;
         let mut message = sealed.to_vec();
-        let length = key
-            .open_in_place(nonce, Aad::empty(), &mut message)
-            .ok()?
-            .len();
+        let length = key.open_in_place(nonce, Aad::empty(), &mut message).ok()?.len();
         message.truncate(length);
         Some(message)
     }
@@ -110,8 +106,7 @@ impl Secret {
 }
 
 const HEAD: &str = "sealane-offer/v1";
-const MEANING: &str =
-    "whoever accepts this offer has received the message, if its key is in the log by release-by";
+const MEANING: &str = "whoever accepts this offer has received the message, if its key is in the log by release-by";
 
 /// The offer of one message to one recipient. Times are in seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -188,9 +188,7 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, ProofError> {
 /// Returns the kinds of the steps, without verifying them.
 fn kinds(log: &[Logged]) -> impl Iterator<Item = StepKind> {
     let lines = log.iter().flat_map(|step| statement::lines(&step.entry));
-    lines
-        .filter(|(name, _)| *name == "step")
-        .map(|(_, value)| StepKind::parse(value))
+    lines.filter(|(name, _)| *name == "step").map(|(_, value)| StepKind::parse(value))
 }
 
 /// Returns the format of a proof with this answer and these steps.
@@ -206,21 +204,8 @@ fn format_for(answer: &str, log: &[Logged]) -> &'static str {
 
 impl Proof {
     /// Assembles a proof from its parts, without verifying them.
-    pub fn new(
-        offer: String,
-        answer: String,
-        log: Vec<Logged>,
-        checkpoint: String,
-        key: String,
-    ) -> Self {
-        Self {
-            format: format_for(&answer, &log).to_owned(),
-            offer,
-            answer,
-            log,
-            checkpoint,
-            key,
-        }
+    pub fn new(offer: String, answer: String, log: Vec<Logged>, checkpoint: String, key: String) -> Self {
+        Self { format: format_for(&answer, &log).to_owned(), offer, answer, log, checkpoint, key }
     }
 
     /// Serialises the proof. The same parts always give the same bytes.
@@ -239,23 +224,17 @@ impl Proof {
             .and_then(|file| Some(file.get("format")?.as_str()?.to_owned()));
         match format {
             None => {
-                let why =
-                    "is no proof of a certified delivery: sealane certified evidence writes one";
+                let why = "is no proof of a certified delivery: sealane certified evidence writes one";
                 return Err(ProofError::Unsupported(why.to_owned()));
             }
-            Some(format)
-                if ![FORMAT, MAILBOX_FORMAT, RESTORED_FORMAT, ENDED_FORMAT].contains(&&*format) =>
-            {
-                let why =
-                    "its format is not known here: a newer version wrote it, or it was changed";
+            Some(format) if ![FORMAT, MAILBOX_FORMAT, RESTORED_FORMAT, ENDED_FORMAT].contains(&&*format) => {
+                let why = "its format is not known here: a newer version wrote it, or it was changed";
                 return Err(ProofError::Unsupported(why.to_owned()));
             }
             Some(_) => {}
         }
         match serde_json::from_str::<Self>(&text) {
-            Ok(proof) if proof.write().trim_end_matches('\n') == text.trim_end_matches('\n') => {
-                Ok(proof)
-            }
+            Ok(proof) if proof.write().trim_end_matches('\n') == text.trim_end_matches('\n') => Ok(proof),
             Ok(_) => invalid("it was changed: it is not written as sealane writes it"),
             Err(e) => invalid(format!("it was changed: {e}")),
         }
@@ -324,9 +303,7 @@ fn steps(proof: &Proof, tx: &str, head: &str) -> Result<Vec<LoggedStep>, ProofEr
     let mut found = Vec::new();
     let mut next = 0;
     for logged in &proof.log {
-        let hash = |text: &String| -> Option<Hash> {
-            HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
-        };
+        let hash = |text: &String| -> Option<Hash> { HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok() };
         let path: Option<Vec<Hash>> = logged.path.iter().map(hash).collect();
         let leaf = merkle::leaf(logged.entry.as_bytes());
         let top = path.and_then(|path| merkle::root_from_path(leaf, logged.index, size, &path));
@@ -423,9 +400,7 @@ pub fn verify(
         keys: keys.clone(),
     };
     let offer = &finding.offer;
-    let answered = kinds
-        .get(1)
-        .filter(|kind| matches!(kind, StepKind::Accept | StepKind::Refuse));
+    let answered = kinds.get(1).filter(|kind| matches!(kind, StepKind::Accept | StepKind::Refuse));
     let Some(answered) = answered else {
         if !proof.answer.is_empty() {
             return invalid("the log does not have the answer");

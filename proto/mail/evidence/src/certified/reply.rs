@@ -71,10 +71,7 @@ impl ReplyText {
     /// Takes the first plain text part, and the HTML part if no plain text precedes it. If the reply
     /// is signed, both must come from the signed content.
     pub fn new(plain: Option<String>, html: Option<String>) -> Self {
-        Self {
-            plain: plain.unwrap_or_default(),
-            from_html: html.as_deref().map(html::to_text),
-        }
+        Self { plain: plain.unwrap_or_default(), from_html: html.as_deref().map(html::to_text) }
     }
 
     fn body(&self) -> &str {
@@ -122,8 +119,7 @@ fn intent(text: &str) -> Option<bool> {
     let mut numbered = lines.iter().enumerate();
     let (at, accepts) = numbered.find_map(|(at, line)| Some((at, statement(line)?)))?;
     let (before, after) = (lines.get(..at)?, lines.get(at + 1..)?);
-    let is_wrapped =
-        |line: &String| line.len() >= WRAPPED_LINE_BYTES && !line.ends_with(['.', ',', '!', ':']);
+    let is_wrapped = |line: &String| line.len() >= WRAPPED_LINE_BYTES && !line.ends_with(['.', ',', '!', ':']);
     if before.last().is_some_and(is_wrapped) || before.iter().any(|line| raises_doubt(line)) {
         return None;
     }
@@ -151,17 +147,9 @@ fn own_lines(text: &str) -> Vec<String> {
     let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim().to_lowercase());
     let begins_quote = |line: &str| QUOTE_STARTS.iter().any(|start| line.starts_with(start));
     // With inline OpenPGP, the text still has its armor.
-    let lines =
-        lines.skip_while(|line| line.is_empty() || line == "-----begin pgp signed message-----");
+    let lines = lines.skip_while(|line| line.is_empty() || line == "-----begin pgp signed message-----");
     let own = lines.take_while(|line| !begins_quote(line));
-    own.map(|line| {
-        if line.starts_with('>') {
-            String::new()
-        } else {
-            line
-        }
-    })
-    .collect()
+    own.map(|line| if line.starts_with('>') { String::new() } else { line }).collect()
 }
 
 fn words(line: &str) -> impl Iterator<Item = &str> {
@@ -184,9 +172,7 @@ fn statement(line: &str) -> Option<bool> {
         return None;
     }
     let line = line.replace("thank you", "thanks");
-    let kept: Vec<&str> = words(&line)
-        .filter(|word| !is_among(word, FILLERS))
-        .collect();
+    let kept: Vec<&str> = words(&line).filter(|word| !is_among(word, FILLERS)).collect();
     let kept = kept.join(" ");
     let found = STATEMENTS.iter().find(|(text, _)| *text == kept);
     found.map(|(_, accepts)| *accepts)
@@ -201,10 +187,7 @@ fn raises_doubt(line: &str) -> bool {
 fn takes_back(line: &str, accepts: bool) -> bool {
     match statement(line) {
         Some(other) => other != accepts,
-        None => {
-            words(line).any(|word| word == "i" || word == "ich")
-                && words(line).any(is_about_answering)
-        }
+        None => words(line).any(|word| word == "i" || word == "ich") && words(line).any(is_about_answering),
     }
 }
 

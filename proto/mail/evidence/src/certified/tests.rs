@@ -4,8 +4,7 @@ use crate::{Keys, SigningKey, hex, merkle::Batch, merkle::leaf, note, sha256};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use data_encoding::BASE64;
 
-const MESSAGE: &[u8] =
-    b"Received: from a by b\r\nFrom: alice@a.example\r\nSubject: Contract\r\n\r\nI agree.\r\n";
+const MESSAGE: &[u8] = b"Received: from a by b\r\nFrom: alice@a.example\r\nSubject: Contract\r\n\r\nI agree.\r\n";
 const SENT: u64 = 1_795_435_200;
 
 fn cluster() -> SigningKey {
@@ -63,27 +62,11 @@ fn proof(offer: &Offer, answer: &str, steps: &[(&str, &[u8], u64)]) -> Proof {
     let logged = |n: usize| Logged {
         entry: entries[n].clone(),
         index: n as u64,
-        path: tree
-            .inclusion(n as u64)
-            .unwrap()
-            .iter()
-            .map(|h| hex(h))
-            .collect(),
+        path: tree.inclusion(n as u64).unwrap().iter().map(|h| hex(h)).collect(),
     };
     let log = (0..steps.len()).map(|n| logged(2 * n + 1)).collect();
-    let head = format!(
-        "{}\n{}\n{}\n",
-        key.public().name(),
-        tree.size(),
-        BASE64.encode(&tree.root())
-    );
-    Proof::new(
-        note::sign(&offer.text(), &key),
-        answer.to_owned(),
-        log,
-        note::sign(&head, &key),
-        key.public().line(),
-    )
+    let head = format!("{}\n{}\n{}\n", key.public().name(), tree.size(), BASE64.encode(&tree.root()));
+    Proof::new(note::sign(&offer.text(), &key), answer.to_owned(), log, note::sign(&head, &key), key.public().line())
 }
 
 /// Returns a valid proof of a received message.
@@ -91,11 +74,8 @@ fn received() -> Proof {
     let (offer, secret) = (offer(), secret());
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
-    let steps = [
-        ("offer", &offer.id()[..], SENT + 1),
-        ("accept", &hash, SENT + 100),
-        ("release", secret.bytes(), SENT + 100),
-    ];
+    let steps =
+        [("offer", &offer.id()[..], SENT + 1), ("accept", &hash, SENT + 100), ("release", secret.bytes(), SENT + 100)];
     proof(&offer, &answer, &steps)
 }
 
@@ -114,25 +94,13 @@ fn why(proof: &Proof) -> String {
 #[test]
 fn a_receipt_names_its_signer_and_decrypts_the_message() {
     let found = check(&received()).unwrap();
-    assert_eq!(
-        (found.outcome, found.assurance),
-        (Outcome::Received, Some(Assurance::Domain))
-    );
-    assert_eq!(
-        found.signer,
-        "domain b.example, by the key of s1._domainkey.b.example"
-    );
+    assert_eq!((found.outcome, found.assurance), (Outcome::Received, Some(Assurance::Domain)));
+    assert_eq!(found.signer, "domain b.example, by the key of s1._domainkey.b.example");
     // The recipient's copy has additional Received fields on top.
     let saved = [b"Received: from x by y\r\n", MESSAGE].concat();
     assert_eq!(found.is_about(&saved), Some(true));
-    assert_eq!(
-        found.is_about(b"Subject: Contract\r\n\r\nI do not agree.\r\n"),
-        Some(false)
-    );
-    assert_eq!(
-        found.open(&secret().seal(MESSAGE).unwrap()).unwrap(),
-        MESSAGE
-    );
+    assert_eq!(found.is_about(b"Subject: Contract\r\n\r\nI do not agree.\r\n"), Some(false));
+    assert_eq!(found.open(&secret().seal(MESSAGE).unwrap()).unwrap(), MESSAGE);
 }
 
 #[test]
@@ -165,23 +133,14 @@ fn there_is_no_receipt_until_the_key_is_in_the_log() {
     let offered = ("offer", &offer.id()[..], SENT);
     let unreleased = check(&proof(&offer, &answer, &[offered, ("accept", &hash, SENT)]));
     let unreleased = unreleased.unwrap();
-    assert_eq!(
-        (unreleased.outcome, unreleased.is_about(MESSAGE)),
-        (Outcome::Open, None)
-    );
+    assert_eq!((unreleased.outcome, unreleased.is_about(MESSAGE)), (Outcome::Open, None));
     let silent = [offered, ("expire", &offer.id(), SENT + 101)];
-    assert_eq!(
-        check(&proof(&offer, "", &silent)).unwrap().outcome,
-        Outcome::Silent
-    );
+    assert_eq!(check(&proof(&offer, "", &silent)).unwrap().outcome, Outcome::Silent);
     let refused = |offer: &Offer, _: &[u8], _| Ok((offer.to.clone(), false));
     let words = sha256(b"refuse");
     let steps = [offered, ("refuse", &words, SENT)];
     let found = verify(&proof(&offer, "refuse", &steps), &trusted(), refused).unwrap();
-    assert_eq!(
-        (found.outcome, found.assurance),
-        (Outcome::Refused, Some(Assurance::Person))
-    );
+    assert_eq!((found.outcome, found.assurance), (Outcome::Refused, Some(Assurance::Person)));
 }
 
 #[test]
@@ -190,11 +149,8 @@ fn a_late_answer_or_key_invalidates_the_receipt() {
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
     let at = |answered, released| {
-        let steps = [
-            ("offer", &offer.id()[..], SENT),
-            ("accept", &hash[..], answered),
-            ("release", secret.bytes(), released),
-        ];
+        let steps =
+            [("offer", &offer.id()[..], SENT), ("accept", &hash[..], answered), ("release", secret.bytes(), released)];
         proof(&offer, &answer, &steps)
     };
     assert!(check(&at(offer.answer_by, offer.release_by)).is_ok());
@@ -223,11 +179,7 @@ fn a_forked_checkpoint_or_untrusted_key_is_rejected() {
     forked.checkpoint = other.checkpoint;
     assert!(why(&forked).contains("not in the log"));
     let untrusted = SigningKey::new("mail.example/trace", &[7; 32]).unwrap();
-    let theirs = verify(
-        &good,
-        &Keys::from(untrusted.public().clone()),
-        no_personal_signature,
-    );
+    let theirs = verify(&good, &Keys::from(untrusted.public().clone()), no_personal_signature);
     assert!(theirs.unwrap_err().to_string().contains("none of the keys"));
 }
 
@@ -252,10 +204,7 @@ fn every_changed_byte_of_a_proof_is_detected() {
     let windows = String::from_utf8(file).unwrap().replace('\n', "\r\n");
     assert!(judge(format!("\u{feff}{windows}").as_bytes()).is_ok());
     for none in ["", "{}", "{\"format\": \"sealane-certified/v2\"}"] {
-        assert!(
-            matches!(judge(none.as_bytes()), Err(ProofError::Unsupported(_))),
-            "{none}"
-        );
+        assert!(matches!(judge(none.as_bytes()), Err(ProofError::Unsupported(_))), "{none}");
     }
 }
 
@@ -288,14 +237,8 @@ fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
     );
     let quoted: String = letter.lines().map(|line| format!("> {line}\r\n")).collect();
     for (text, expected) in [
-        (
-            format!("Accept.\r\n\r\nAlice wrote:\r\n{quoted}"),
-            Some(true),
-        ),
-        (
-            format!("On Monday Alice wrote:\r\n{quoted}\r\n REFUSE\r\n"),
-            Some(false),
-        ),
+        (format!("Accept.\r\n\r\nAlice wrote:\r\n{quoted}"), Some(true)),
+        (format!("On Monday Alice wrote:\r\n{quoted}\r\n REFUSE\r\n"), Some(false)),
         // Some programs quote without `>`. Our own instructions must not be read as an answer.
         (letter.clone(), None),
         (format!("refuse\n\nFrom: Alice\n{letter}"), Some(false)),
@@ -312,10 +255,7 @@ fn a_reply_of_a_person_is_one_word_above_the_number_of_the_offer() {
 #[test]
 fn a_dsn_ends_an_offer_only_with_its_token_and_the_failure_of_its_recipient() {
     let id = MessageId::from_slice(&[1; 16]).unwrap();
-    let offer = Offer {
-        tx: tx(id, 1),
-        ..offer()
-    };
+    let offer = Offer { tx: tx(id, 1), ..offer() };
     let token = bounce_token(&offer);
     let dsn = format!(
         "Content-Type: Multipart/Report; report-type=delivery-status;\r\n\tboundary=b\r\n\r\n\
@@ -340,10 +280,7 @@ fn a_dsn_ends_an_offer_only_with_its_token_and_the_failure_of_its_recipient() {
         (TOKEN_FIELD, "X-Other"),
     ] {
         let changed = OfferDsn::parse(dsn.replace(old, new).as_bytes());
-        assert!(
-            changed.is_none_or(|dsn| dsn.failure_of(&offer).is_none()),
-            "{new}"
-        );
+        assert!(changed.is_none_or(|dsn| dsn.failure_of(&offer).is_none()), "{new}");
     }
 }
 
@@ -354,22 +291,13 @@ fn an_offer_comes_out_of_its_mail_however_it_was_saved() {
                   --b\r\nContent-Type: x/y; name=message.sealed\r\n\r\nAAEC\r\nAwQF\r\n--b--\r\n";
     let expected = Some(("a note\n".to_owned(), vec![0, 1, 2, 3, 4, 5]));
     assert_eq!(read_offer(letter.as_bytes()), expected);
-    assert_eq!(
-        read_offer(letter.replace("\r\n", "\n").as_bytes()),
-        expected
-    );
+    assert_eq!(read_offer(letter.replace("\r\n", "\n").as_bytes()), expected);
     assert_eq!(read_offer(b"Subject: x\r\n\r\nx"), None);
     let id = MessageId::from_slice(&[1; 16]).unwrap();
-    let reply = format!(
-        "To: a\r\nIn-Reply-To:\r\n <{OFFER_ID_PREFIX}{}@mx.example>\r\n\r\n",
-        tx(id, 1)
-    );
+    let reply = format!("To: a\r\nIn-Reply-To:\r\n <{OFFER_ID_PREFIX}{}@mx.example>\r\n\r\n", tx(id, 1));
     assert_eq!(answered(reply.as_bytes()), Some((id, 1)));
     for other in ["<x@y>", "<certified.x@y>", "certified"] {
-        assert_eq!(
-            answered(format!("In-Reply-To: {other}\r\n\r\n").as_bytes()),
-            None
-        );
+        assert_eq!(answered(format!("In-Reply-To: {other}\r\n\r\n").as_bytes()), None);
     }
 }
 
@@ -392,10 +320,7 @@ fn an_independent_receipt_verifier_agrees() {
     let keys = save("keys", cluster().public().line().as_bytes());
     let agrees = |receipt: &[u8], message: &[u8]| {
         let files = [save("receipt", receipt), keys.clone(), save("m", message)];
-        let python = std::process::Command::new("python3")
-            .arg(script)
-            .args(files)
-            .output();
+        let python = std::process::Command::new("python3").arg(script).args(files).output();
         let output = python.expect("python3 and openssl are installed");
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.success(), printed)
@@ -426,23 +351,15 @@ fn an_independent_receipt_verifier_agrees() {
 
 /// Returns the answer of Bob on the pick-up page.
 fn on_the_page(accepts: bool) -> MailboxAnswer {
-    MailboxAnswer {
-        offer: offer().id(),
-        accepts,
-        mailbox: "bob@b.example".into(),
-        code_sent: SENT + 2,
-    }
+    MailboxAnswer { offer: offer().id(), accepts, mailbox: "bob@b.example".into(), code_sent: SENT + 2 }
 }
 
 /// Returns a proof whose log has `answer` as an acceptance.
 fn picked_up(answer: &MailboxAnswer) -> Proof {
     let (offer, secret, answer) = (offer(), secret(), answer.text());
     let hash = sha256(answer.as_bytes());
-    let steps = [
-        ("offer", &offer.id()[..], SENT + 1),
-        ("accept", &hash, SENT + 3),
-        ("release", secret.bytes(), SENT + 3),
-    ];
+    let steps =
+        [("offer", &offer.id()[..], SENT + 1), ("accept", &hash, SENT + 3), ("release", secret.bytes(), SENT + 3)];
     proof(&offer, &answer, &steps)
 }
 
@@ -450,30 +367,18 @@ fn picked_up(answer: &MailboxAnswer) -> Proof {
 fn an_answer_on_the_page_has_the_weakest_assurance() {
     let file = picked_up(&on_the_page(true)).write();
     let found = check(&Proof::read(file.as_bytes()).unwrap()).unwrap();
-    assert_eq!(
-        (found.outcome, found.assurance),
-        (Outcome::Received, Some(Assurance::Mailbox))
-    );
+    assert_eq!((found.outcome, found.assurance), (Outcome::Received, Some(Assurance::Mailbox)));
     assert!(Assurance::Mailbox < Assurance::Domain);
     assert_eq!(found.is_about(MESSAGE), Some(true));
     assert!(why(&picked_up(&on_the_page(false))).contains("answered otherwise"));
-    let of_eve = MailboxAnswer {
-        mailbox: "eve@b.example".into(),
-        ..on_the_page(true)
-    };
+    let of_eve = MailboxAnswer { mailbox: "eve@b.example".into(), ..on_the_page(true) };
     assert!(why(&picked_up(&of_eve)).contains("of another mailbox"));
 }
 
 #[test]
 fn an_answer_on_the_page_cannot_pass_in_the_format_of_signed_answers() {
-    let (signed, by_code) = (
-        "\"sealane-certified/v1\"",
-        "\"sealane-certified-mailbox/v1\"",
-    );
-    for (proof, from, to) in [
-        (picked_up(&on_the_page(true)), by_code, signed),
-        (received(), signed, by_code),
-    ] {
+    let (signed, by_code) = ("\"sealane-certified/v1\"", "\"sealane-certified-mailbox/v1\"");
+    for (proof, from, to) in [(picked_up(&on_the_page(true)), by_code, signed), (received(), signed, by_code)] {
         let file = proof.write();
         assert!(file.contains(from), "{file}");
         let relabelled = Proof::read(file.replace(from, to).as_bytes()).unwrap();
@@ -483,10 +388,7 @@ fn an_answer_on_the_page_cannot_pass_in_the_format_of_signed_answers() {
 
 #[test]
 fn an_answer_on_the_page_has_the_same_bytes_in_every_version() {
-    let answer = MailboxAnswer {
-        offer: [0xab; 32],
-        ..on_the_page(false)
-    };
+    let answer = MailboxAnswer { offer: [0xab; 32], ..on_the_page(false) };
     let expected = format!(
         "sealane-mailbox-answer/v1\noffer: {}\nanswer: refuse\nmailbox: bob@b.example\n\
          code-sent: 1795435202\nmeaning: the signer of the offer states that this answer was given \
@@ -495,10 +397,7 @@ fn an_answer_on_the_page_has_the_same_bytes_in_every_version() {
     );
     assert_eq!(answer.text(), expected);
     assert_eq!(MailboxAnswer::parse(&expected), Some(answer));
-    assert_eq!(
-        MailboxAnswer::parse(&expected.replace("refuse", "no")),
-        None
-    );
+    assert_eq!(MailboxAnswer::parse(&expected.replace("refuse", "no")), None);
 }
 
 #[test]
@@ -508,11 +407,7 @@ fn an_independent_verifier_names_the_assurance_of_an_answer_on_the_page() {
         let mut python = std::process::Command::new("python3");
         python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certified.py"));
         let keys = cluster().public().line();
-        let files = [
-            ("receipt", receipt.as_bytes()),
-            ("keys", keys.as_bytes()),
-            ("m", MESSAGE),
-        ];
+        let files = [("receipt", receipt.as_bytes()), ("keys", keys.as_bytes()), ("m", MESSAGE)];
         for (name, bytes) in files {
             std::fs::write(folder.path().join(name), bytes).unwrap();
             python.arg(folder.path().join(name));

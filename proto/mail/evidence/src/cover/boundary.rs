@@ -50,8 +50,7 @@ impl BoundarySpacing {
     }
 
     fn push_space(&mut self, byte: u8) {
-        let is_before_value =
-            self.position == Position::Unquoted && self.recent == (PARAMETER, b'=');
+        let is_before_value = self.position == Position::Unquoted && self.recent == (PARAMETER, b'=');
         if !is_before_value && !matches!(self.position, Position::Before | Position::After) {
             self.gaps.push(byte);
             self.gap = match (self.gap, byte) {
@@ -73,9 +72,7 @@ impl BoundarySpacing {
         self.position = match (self.position, byte) {
             (Before, _) if is_parameter => Unquoted,
             // Many boundaries contain the word. Only with `=` or `*` could it be another parameter.
-            (_, b'=' | b'*') if self.recent.0 == PARAMETER && self.position != Unquoted => {
-                Ambiguous
-            }
+            (_, b'=' | b'*') if self.recent.0 == PARAMETER && self.position != Unquoted => Ambiguous,
             (Unquoted, b'(' | b'\\') | (Quoted, b'\\') => Ambiguous,
             (Unquoted, b'"') => Quoted,
             (Quoted, b'"') => Unquoted,

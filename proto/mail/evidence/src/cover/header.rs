@@ -69,11 +69,8 @@ enum Group {
 impl Group {
     /// Returns the group of a field, if it is covered. `name` must be in lower case.
     fn of(name: &[u8]) -> Option<Self> {
-        let groups: [(Self, &[&str]); 3] = [
-            (Self::TraceFields, &TRACE_FIELDS),
-            (Self::Content, &CONTENT),
-            (Self::Extra, &EXTRA),
-        ];
+        let groups: [(Self, &[&str]); 3] =
+            [(Self::TraceFields, &TRACE_FIELDS), (Self::Content, &CONTENT), (Self::Extra, &EXTRA)];
         let has_name = |names: &[&str]| names.iter().any(|n| n.as_bytes() == name);
         let found = groups.into_iter().find(|(_, names)| has_name(names));
         found.map(|(group, _)| group)

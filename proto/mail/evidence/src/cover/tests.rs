@@ -35,10 +35,7 @@ fn reference(message: &[u8]) -> (Vec<u8>, &[u8]) {
 #[test]
 fn the_canonical_form_is_the_same_for_any_header_in_any_pieces() {
     let long = "word ".repeat(1000);
-    let tokens = [
-        "From", "tO", "\r\nTo:", ":", " ", "\t", "\x0c", "\r\n", "\r\n", "\n", "\r", "x", "ü",
-        &long,
-    ];
+    let tokens = ["From", "tO", "\r\nTo:", ":", " ", "\t", "\x0c", "\r\n", "\r\n", "\n", "\r", "x", "ü", &long];
     let mut seed = 1u64;
     let mut random = |below: usize| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -53,8 +53,7 @@ impl Path {
 
 /// Returns the hash to which `path` leads from `start`, or `None` if a line is malformed.
 pub(super) fn follow(start: Hash, path: &str) -> Option<Hash> {
-    let sibling =
-        |text: &str| -> Option<Hash> { BASE64.decode(text.as_bytes()).ok()?.try_into().ok() };
+    let sibling = |text: &str| -> Option<Hash> { BASE64.decode(text.as_bytes()).ok()?.try_into().ok() };
     path.lines().try_fold(start, |hash, line| {
         let words: Vec<&str> = line.splitn(4, ' ').collect();
         Some(match words[..] {

@@ -4,8 +4,7 @@ use jiff::SignedDuration;
 use sealane_records::{
     LetterObstacle,
     v1::{
-        self, Letter, LetterMailKind as Mail, LetterState, LetterStep, LetterStepKind as Kind,
-        recipient_record::State,
+        self, Letter, LetterMailKind as Mail, LetterState, LetterStep, LetterStepKind as Kind, recipient_record::State,
     },
 };
 use sealane_types::MessageId;
@@ -13,25 +12,14 @@ use sealane_types::MessageId;
 /// Whether an attempt with this result only looked at the state of a letter.
 pub(super) fn is_wait(reply: &v1::Reply) -> bool {
     let is_due = |letter: Letter| letter.accepted_at_ms > 0 && !letter.is_open() && !letter.is_kept;
-    reply.remote.is_empty()
-        && (reply.to_letter()).is_some_and(|letter| reply.enhanced == "4.7.0" || !is_due(letter))
+    reply.remote.is_empty() && (reply.to_letter()).is_some_and(|letter| reply.enhanced == "4.7.0" || !is_due(letter))
 }
 
 impl Statement {
     /// Writes the letter of a recipient whose state in the queue is `state`. Steps are listed until the
     /// text exceeds `end` bytes.
-    pub(super) fn letter(
-        &mut self,
-        letter: &Letter,
-        m: &v1::MessageHistory,
-        state: State,
-        end: usize,
-    ) {
-        let kind = if letter.is_certified {
-            "certified"
-        } else {
-            "pick-up"
-        };
+    pub(super) fn letter(&mut self, letter: &Letter, m: &v1::MessageHistory, state: State, end: usize) {
+        let kind = if letter.is_certified { "certified" } else { "pick-up" };
         self.line("letter", outcome(letter, m, state));
         self.line("letter-kind", kind);
         self.line("letter-state", letter.state().name());
@@ -46,16 +34,9 @@ impl Statement {
         if letter.is_open() && letter.obstacle().is_none() {
             self.line("letter-deadline", &date(letter.ends_at_ms()));
         }
-        if matches!(
-            letter.state(),
-            LetterState::Expired | LetterState::Undeliverable
-        ) && !letter.is_partial
-        {
+        if matches!(letter.state(), LetterState::Expired | LetterState::Undeliverable) && !letter.is_partial {
             let seconds = i64::try_from(letter.elapsed_ms / 1000).unwrap_or_default();
-            self.line(
-                "letter-time",
-                &format!("{:#}", SignedDuration::from_secs(seconds)),
-            );
+            self.line("letter-time", &format!("{:#}", SignedDuration::from_secs(seconds)));
         }
         let mut omitted = letter.omitted_steps;
         for step in &letter.steps {
@@ -70,10 +51,7 @@ impl Statement {
             self.hop("step-", step.reply.as_ref(), step.tls.as_ref());
         }
         if letter.is_partial {
-            self.line(
-                "steps-missing",
-                "those that an earlier release did not record",
-            );
+            self.line("steps-missing", "those that an earlier release did not record");
         } else if omitted > 0 {
             self.line("steps-missing", &omitted.to_string());
         }
@@ -111,9 +89,7 @@ fn obstacle(letter: &Letter) -> &'static str {
         _ if letter.last_step(Kind::Restored).is_some() => "",
         _ if letter.is_withdrawn || letter.state() == LetterState::Refused => "",
         None => "",
-        Some(LetterObstacle::Offer) if letter.awaited_mail() == Mail::Notice => {
-            "the notice was not delivered"
-        }
+        Some(LetterObstacle::Offer) if letter.awaited_mail() == Mail::Notice => "the notice was not delivered",
         Some(LetterObstacle::Offer) => "the offer was not delivered",
         Some(LetterObstacle::Code) => "the last code that was asked for was not delivered in time",
         Some(LetterObstacle::Hold) => "the server held the message back",
@@ -146,10 +122,7 @@ pub fn describe_step(step: &LetterStep) -> String {
         Kind::Ended => "ended".into(),
         Kind::Restored => {
             let (from_ms, until_ms) = (step.backup_at_ms, step.at_ms);
-            format!(
-                "restored {}",
-                restore_caveat(v1::UnknownPeriod { from_ms, until_ms })
-            )
+            format!("restored {}", restore_caveat(v1::UnknownPeriod { from_ms, until_ms }))
         }
         Kind::Unspecified => "a step that a newer release recorded".into(),
     };
@@ -163,17 +136,8 @@ mod tests {
     #[test]
     fn the_expiry_of_a_kept_letter_is_no_attempt_to_deliver_it() {
         for is_kept in [true, false] {
-            let letter = Letter {
-                accepted_at_ms: 1,
-                ended_at_ms: 2,
-                is_kept,
-                ..Letter::default()
-            };
-            let reply = v1::Reply {
-                enhanced: "5.4.7".into(),
-                letter: Some(letter.into()),
-                ..v1::Reply::default()
-            };
+            let letter = Letter { accepted_at_ms: 1, ended_at_ms: 2, is_kept, ..Letter::default() };
+            let reply = v1::Reply { enhanced: "5.4.7".into(), letter: Some(letter.into()), ..v1::Reply::default() };
             assert_eq!(is_wait(&reply), is_kept);
         }
     }

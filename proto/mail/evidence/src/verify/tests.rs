@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 const CONTENT: &str = "Received: from laptop (198.51.100.7) by elsewhere.example; Tue, 14 Nov 2023 22:13:00 +0000\r\n\
     From: Ann <ann@a.example>\r\nTo: bob@b.example\r\nSubject: The\r\n contract\r\n\r\nI agree.\r\n";
-const OURS: &str =
-    "Received: from a (192.0.2.1) by mx.b.example; Tue, 14 Nov 2023 22:13:20 +0000\r\n";
+const OURS: &str = "Received: from a (192.0.2.1) by mx.b.example; Tue, 14 Nov 2023 22:13:20 +0000\r\n";
 
 fn key(n: u8) -> Arc<SigningKey> {
     Arc::new(SigningKey::new(&format!("cluster{n}.example/trace"), &[n; 32]).unwrap())
@@ -47,22 +46,14 @@ fn statuses(message: &str, known: &[u8]) -> Vec<Status> {
 #[test]
 fn each_byte_below_a_field_is_covered() {
     let message = passed(1, CONTENT);
-    assert_eq!(
-        statuses(&message, &[1]),
-        [Status::Verified, Status::Claimed]
-    );
+    assert_eq!(statuses(&message, &[1]), [Status::Verified, Status::Claimed]);
     let from = message.len() - CONTENT.len();
     for at in from..message.len() {
         let mut changed = message.clone().into_bytes();
         changed[at] ^= 1;
         let verdict = verify(&changed, &keys(&[1]));
         let hop = &verdict.hops[0];
-        assert_eq!(
-            hop.status,
-            Status::Broken,
-            "{}",
-            String::from_utf8_lossy(&changed)
-        );
+        assert_eq!(hop.status, Status::Broken, "{}", String::from_utf8_lossy(&changed));
         assert!(!hop.received.is_empty(), "and this is the hop");
     }
 }
@@ -74,12 +65,7 @@ fn a_modified_field_is_never_verified() {
         let mut changed = message.clone().into_bytes();
         changed[at] ^= 1;
         let verdict = verify(&changed, &keys(&[1]));
-        assert_ne!(
-            verdict.status(),
-            Status::Verified,
-            "{}",
-            String::from_utf8_lossy(&changed)
-        );
+        assert_ne!(verdict.status(), Status::Verified, "{}", String::from_utf8_lossy(&changed));
     }
 }
 
@@ -87,19 +73,12 @@ fn a_modified_field_is_never_verified() {
 fn hops_already_present_on_arrival_are_only_claimed() {
     let forged = format!("Relay-Trace: v=1; k=bank.example/trace+00000000; s=AAAA\r\n{CONTENT}");
     let verdict = verify(passed(1, &forged).as_bytes(), &keys(&[1]));
-    let statuses: Vec<_> = verdict
-        .hops
-        .iter()
-        .map(|hop| (hop.status, hop.why.as_str()))
-        .collect();
+    let statuses: Vec<_> = verdict.hops.iter().map(|hop| (hop.status, hop.why.as_str())).collect();
     assert_eq!(
         statuses,
         [
             (Status::Verified, ""),
-            (
-                Status::Claimed,
-                "no key of bank.example/trace+00000000 is given"
-            ),
+            (Status::Claimed, "no key of bank.example/trace+00000000 is given"),
             (Status::Claimed, "nobody signed it"),
         ]
     );
@@ -127,18 +106,13 @@ fn two_clusters_make_a_chain_with_two_keys() {
     let first = message.rfind("Relay-Trace").unwrap();
     let (above, below) = message.split_at(first);
     let rest = below.split_once("==\r\n").unwrap().1;
-    assert_eq!(
-        statuses(&format!("{above}{rest}"), &[1, 2]),
-        [Broken, Claimed, Claimed]
-    );
+    assert_eq!(statuses(&format!("{above}{rest}"), &[1, 2]), [Broken, Claimed, Claimed]);
 }
 
 #[test]
 fn refolding_or_a_missing_last_line_end_breaks_nothing() {
     let message = passed(1, CONTENT);
-    let folded = message
-        .replace(";\r\n\t", "; ")
-        .replace("The\r\n contract", "The contract");
+    let folded = message.replace(";\r\n\t", "; ").replace("The\r\n contract", "The contract");
     assert_ne!(folded, message);
     assert_eq!(statuses(folded.trim_end(), &[1])[0], Status::Verified);
 }
@@ -151,10 +125,7 @@ fn a_provisional_field_verifies_as_partial() {
     let verdict = verify(format!("{field}{begun}{rest}").as_bytes(), &keys(&[1]));
     assert_eq!(verdict.status(), Status::Partial);
     assert_eq!(verdict.hops[0].tags["c"], "6");
-    let cut = verify(
-        format!("{field}{}", &begun[..begun.len() - 1]).as_bytes(),
-        &keys(&[1]),
-    );
+    let cut = verify(format!("{field}{}", &begun[..begun.len() - 1]).as_bytes(), &keys(&[1]));
     assert_eq!(cut.status(), Status::Broken);
 }
 
@@ -163,10 +134,7 @@ fn the_field_does_not_reveal_the_submitter() {
     let message = passed(1, "From: x@a.example\r\n\r\n");
     let verdict = verify(message.as_bytes(), &keys(&[1]));
     let tags = &verdict.hops[0].tags;
-    assert_eq!(
-        (tags["rule"].as_str(), tags["in"].as_str()),
-        ("Submitter@12", "submission")
-    );
+    assert_eq!((tags["rule"].as_str(), tags["in"].as_str()), ("Submitter@12", "submission"));
     assert_eq!(tags["who"].len(), 16);
     assert!(!message.contains("ann"), "{message}");
 }
@@ -223,8 +191,7 @@ fn what_later_hops_add_breaks_nothing() {
 
 #[test]
 fn rarer_fields_and_malformed_lines_below_the_field_are_covered_too() {
-    let with =
-        |message: &str, line: &str| message.replace("To: bob", &format!("{line}\r\nTo: bob"));
+    let with = |message: &str, line: &str| message.replace("To: bob", &format!("{line}\r\nTo: bob"));
     for line in [
         "Content-Disposition: attachment; filename=old",
         "Resent-From: old@a.example",
@@ -235,10 +202,7 @@ fn rarer_fields_and_malformed_lines_below_the_field_are_covered_too() {
         assert_eq!(status(&added), Status::Partial, "{line}");
         let signed = passed(1, &with(CONTENT, line));
         assert_eq!(status(&signed), Status::Verified, "{line}");
-        for changed in [
-            signed.replace("old", "new"),
-            signed.replace(&format!("{line}\r\n"), ""),
-        ] {
+        for changed in [signed.replace("old", "new"), signed.replace(&format!("{line}\r\n"), "")] {
             assert_eq!(status(&changed), Status::Broken, "{line}");
         }
     }

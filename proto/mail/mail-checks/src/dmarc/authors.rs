@@ -89,7 +89,5 @@ fn as_displayed(text: &str) -> String {
         }
         follows_encoded_word = is_encoded;
     }
-    decoded
-        .replace(['"', '\\', '[', ']'], "")
-        .replace(['\u{ff20}', '\u{fe6b}'], "@")
+    decoded.replace(['"', '\\', '[', ']'], "").replace(['\u{ff20}', '\u{fe6b}'], "@")
 }

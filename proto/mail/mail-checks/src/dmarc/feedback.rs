@@ -75,10 +75,7 @@ fn name(given: &str) -> String {
 /// Returns the results of SPF or DKIM that name a domain.
 fn results<'a>(report: &'a Report, method: &'a str) -> impl Iterator<Item = v1::DmarcAuthResult> {
     let result = |finding: &Finding| {
-        let selector = finding
-            .properties
-            .iter()
-            .find(|(property, _)| *property == "header.s");
+        let selector = finding.properties.iter().find(|(property, _)| *property == "header.s");
         v1::DmarcAuthResult {
             domain: name(finding.about()),
             selector: selector.map(|(_, value)| name(value)).unwrap_or_default(),
@@ -86,9 +83,7 @@ fn results<'a>(report: &'a Report, method: &'a str) -> impl Iterator<Item = v1::
         }
     };
     let findings = report.findings.iter();
-    findings
-        .filter(move |f| f.method == method && !f.about().is_empty())
-        .map(result)
+    findings.filter(move |f| f.method == method && !f.about().is_empty()).map(result)
 }
 
 fn published(record: &Record) -> Option<v1::DmarcPolicy> {
@@ -108,11 +103,7 @@ fn published(record: &Record) -> Option<v1::DmarcPolicy> {
 /// Returns those addresses in `rua` that may get the reports about `domain`. An address of another
 /// organization must have agreed to that in DNS (RFC 9990 section 4). Returns `None` if no address is
 /// left because DNS has failed.
-pub async fn report_addresses(
-    resolver: &Resolver,
-    domain: &str,
-    rua: &[String],
-) -> Option<Vec<Mailbox>> {
+pub async fn report_addresses(resolver: &Resolver, domain: &str, rua: &[String]) -> Option<Vec<Mailbox>> {
     let (mut verified, mut has_failed) = (Vec::new(), false);
     for address in addresses(rua) {
         match verify(resolver, domain, address).await {
@@ -130,18 +121,12 @@ pub async fn report_addresses(
 }
 
 /// Returns `address`, the addresses by which its host replaces it, or none.
-async fn verify(
-    resolver: &Resolver,
-    domain: &str,
-    address: Mailbox,
-) -> Result<Vec<Mailbox>, DnsFailure> {
+async fn verify(resolver: &Resolver, domain: &str, address: Mailbox) -> Result<Vec<Mailbox>, DnsFailure> {
     let host = address.domain().map_or("", DomainName::as_str);
     if host.starts_with('[') {
         return Ok(Vec::new());
     }
-    if host == domain
-        || organizational_domain(resolver, host).await?
-            == organizational_domain(resolver, domain).await?
+    if host == domain || organizational_domain(resolver, host).await? == organizational_domain(resolver, domain).await?
     {
         return Ok(vec![address]);
     }

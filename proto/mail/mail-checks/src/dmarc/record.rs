@@ -125,13 +125,11 @@ impl Record {
         }
         record.request = match request(p, sp, np) {
             // Section 4.10.1: a domain that asks for reports is checked as if it had "p=none".
-            RequestedPolicy::Absent | RequestedPolicy::Invalid if wants_reports => {
-                RequestedPolicy::Valid(Policies {
-                    domain: Policy::None,
-                    subdomain: Policy::None,
-                    nonexistent: Policy::None,
-                })
-            }
+            RequestedPolicy::Absent | RequestedPolicy::Invalid if wants_reports => RequestedPolicy::Valid(Policies {
+                domain: Policy::None,
+                subdomain: Policy::None,
+                nonexistent: Policy::None,
+            }),
             request => request,
         };
         Some(record)
@@ -143,11 +141,7 @@ impl Record {
             return Policy::None;
         };
         let policy = all.domain.max(all.subdomain).max(all.nonexistent);
-        if self.is_testing || self.percent < 100 {
-            policy.milder()
-        } else {
-            policy
-        }
+        if self.is_testing || self.percent < 100 { policy.milder() } else { policy }
     }
 }
 
@@ -185,11 +179,7 @@ fn request(p: PolicyTag, sp: PolicyTag, np: PolicyTag) -> RequestedPolicy {
         return RequestedPolicy::Absent;
     };
     let subdomain = sp.or(domain);
-    RequestedPolicy::Valid(Policies {
-        domain,
-        subdomain,
-        nonexistent: np.or(subdomain),
-    })
+    RequestedPolicy::Valid(Policies { domain, subdomain, nonexistent: np.or(subdomain) })
 }
 
 /// Returns a `mailto:` URI of `rua` without its size limit.
@@ -217,8 +207,7 @@ mod tests {
 
     #[test]
     fn damaged_records_are_parsed_without_a_panic() {
-        let good =
-            b"v=DMARC1; p=reject; sp=none; np=none; pct=25; t=y; psd=n; rua=mailto:a@b.example";
+        let good = b"v=DMARC1; p=reject; sp=none; np=none; pct=25; t=y; psd=n; rua=mailto:a@b.example";
         for at in 0..good.len() {
             for byte in 0..=u8::MAX {
                 let mut damaged = *good;

@@ -46,10 +46,7 @@ impl PublishedRecords {
 
 /// Returns the record of the author domain, or else of its organizational domain, or else of its
 /// public suffix (section 4.10.1).
-pub(super) async fn policy_record(
-    resolver: &Resolver,
-    author: &str,
-) -> Result<Option<PolicyRecord>, DnsFailure> {
+pub(super) async fn policy_record(resolver: &Resolver, author: &str) -> Result<Option<PolicyRecord>, DnsFailure> {
     if !author.contains('.') {
         return Ok(None);
     }
@@ -80,10 +77,7 @@ pub(super) async fn policy_record(
 }
 
 /// Returns the organizational domain, which is `domain` or one of its ancestors.
-pub(super) async fn organizational_domain<'a>(
-    resolver: &Resolver,
-    domain: &'a str,
-) -> Result<&'a str, DnsFailure> {
+pub(super) async fn organizational_domain<'a>(resolver: &Resolver, domain: &'a str) -> Result<&'a str, DnsFailure> {
     let own = published(resolver, domain).await?;
     let found = walk(resolver, domain, own).await?;
     Ok(select_organization(domain, &found))
@@ -126,10 +120,7 @@ fn ancestors(domain: &str) -> impl Iterator<Item = &str> {
     dots.filter_map(|(dot, _)| domain.get(dot + 1..))
 }
 
-async fn published(
-    resolver: &Resolver,
-    domain: &str,
-) -> Result<Option<PublishedRecords>, DnsFailure> {
+async fn published(resolver: &Resolver, domain: &str) -> Result<Option<PublishedRecords>, DnsFailure> {
     let mut records = records_at(resolver, &format!("_dmarc.{domain}")).await?;
     if records.len() > 1 {
         let strictest = records.iter().map(Record::strictest_policy).max();

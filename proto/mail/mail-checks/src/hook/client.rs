@@ -43,10 +43,7 @@ fn connection_error(e: impl Display) -> HookError {
 
 impl Client {
     pub(super) fn new(url: &str, tls: Arc<ClientConfig>) -> Result<Self, String> {
-        Ok(Self {
-            url: ServiceUrl::confidential(url)?,
-            https: https::Client::new(tls),
-        })
+        Ok(Self { url: ServiceUrl::confidential(url)?, https: https::Client::new(tls) })
     }
 
     pub(super) async fn post(&self, hook_request: Request) -> Result<Bytes, HookError> {
@@ -54,9 +51,7 @@ impl Client {
         for (name, value) in hook_request.fields {
             request = request.header(name, value);
         }
-        let request = request
-            .body(Full::new(hook_request.body))
-            .map_err(connection_error)?;
+        let request = request.body(Full::new(hook_request.body)).map_err(connection_error)?;
         let server = Server::from(&self.url);
         let answer = self.https.send(server, request, MAX_RESPONSE_BYTES).await;
         let (head, body) = answer.map_err(connection_error)?.into_parts();

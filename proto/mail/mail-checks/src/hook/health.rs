@@ -25,10 +25,7 @@ impl LastFailure {
 
     /// Returns the cause as a text for operators, which may quote the hook.
     pub fn cause(&self) -> Option<String> {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -42,9 +39,7 @@ pub async fn probe(hook: &HookConfig) -> io::Result<()> {
         Protocol::Policy => hook.url.parse().map_err(invalid)?,
         Protocol::Rspamd | Protocol::Json => {
             let url = ServiceUrl::parse(&hook.url).map_err(invalid)?;
-            return TcpStream::connect((url.host.trim_matches(['[', ']']), url.port))
-                .await
-                .map(drop);
+            return TcpStream::connect((url.host.trim_matches(['[', ']']), url.port)).await.map(drop);
         }
     };
     match address {

@@ -72,10 +72,7 @@ fn fields(content: &[u8]) -> Vec<(String, String)> {
     let pairs = fields.map(|field| {
         let name = String::from_utf8_lossy(field.name()).into_owned();
         let value = unfold(field.value());
-        (
-            name,
-            String::from_utf8_lossy(&value).trim_start().to_owned(),
-        )
+        (name, String::from_utf8_lossy(&value).trim_start().to_owned())
     });
     pairs.collect()
 }
@@ -94,12 +91,8 @@ pub(super) fn request(mail: &Mail, sent: Sent) -> Result<Request, HookError> {
         header: (sent != Sent::Envelope).then(|| fields(content)),
         content: (sent == Sent::Content).then(|| BASE64.encode(content)),
     };
-    let body =
-        serde_json::to_vec(&json_request).map_err(|e| HookError::Connection(e.to_string()))?;
-    let mut request = Request {
-        body: body.into(),
-        ..Request::default()
-    };
+    let body = serde_json::to_vec(&json_request).map_err(|e| HookError::Connection(e.to_string()))?;
+    let mut request = Request { body: body.into(), ..Request::default() };
     request.field("content-type", "application/json");
     Ok(request)
 }
@@ -120,10 +113,5 @@ pub(super) fn answer(body: &[u8], edits: bool) -> Result<Answer, HookError> {
         Some(Err(e)) if matches!(action, Action::Accept | Action::Tag) => return Err(invalid(e)),
         Some(Err(_)) | None => Changes::default(),
     };
-    Ok(Answer {
-        action,
-        text: response.text,
-        score: None,
-        changes,
-    })
+    Ok(Answer { action, text: response.text, score: None, changes })
 }

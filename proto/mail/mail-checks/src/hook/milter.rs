@@ -93,12 +93,7 @@ impl Milter {
                 SessionState::Unconnected => match self.connect(exchange.deadline).await {
                     Ok(mut new) => {
                         // A connection that has missed a recipient is of no use for the content.
-                        new.slot = self
-                            .slots
-                            .clone()
-                            .try_acquire_owned()
-                            .ok()
-                            .filter(|_| is_first);
+                        new.slot = self.slots.clone().try_acquire_owned().ok().filter(|_| is_first);
                         break new.recipient(to, &mut exchange, state).await;
                     }
                     Err(e) => break Err(e),
@@ -132,21 +127,12 @@ impl Milter {
                 Err(reply) => return Ok(Answer::refusal(reply)),
             };
             let is_replay = kept.is_none();
-            let Connection {
-                stream,
-                mut conversation,
-                ..
-            } = match kept.take() {
+            let Connection { stream, mut conversation, .. } = match kept.take() {
                 Some(connection) => *connection,
-                None => *self
-                    .connect(exchange.deadline)
-                    .await
-                    .map_err(|e| self.located(e))?,
+                None => *self.connect(exchange.deadline).await.map_err(|e| self.located(e))?,
             };
             if is_replay {
-                mail.original_to
-                    .iter()
-                    .for_each(|to| conversation.add_recipient(to));
+                mail.original_to.iter().for_each(|to| conversation.add_recipient(to));
             }
             conversation.add_content(steps);
             match exchange.finish(stream, conversation).await {
@@ -158,18 +144,12 @@ impl Milter {
 
     async fn connect(&self, deadline: Deadline) -> Result<Box<Connection>, HookError> {
         let stream = deadline.limit(socket::connect(&self.address)).await?;
-        Ok(Box::new(Connection {
-            stream: BufReader::new(stream),
-            conversation: Conversation::new(),
-            slot: None,
-        }))
+        Ok(Box::new(Connection { stream: BufReader::new(stream), conversation: Conversation::new(), slot: None }))
     }
 
     fn located(&self, error: HookError) -> HookError {
         match error {
-            HookError::Connection(cause) => {
-                HookError::Connection(format!("{}: {cause}", self.address))
-            }
+            HookError::Connection(cause) => HookError::Connection(format!("{}: {cause}", self.address)),
             other => other,
         }
     }
@@ -184,10 +164,7 @@ impl Connection {
         state: &mut SessionState,
     ) -> Result<Option<Reply>, HookError> {
         self.conversation.add_recipient(to);
-        if let Some(answer) = exchange
-            .run(&mut self.stream, &mut self.conversation)
-            .await?
-        {
+        if let Some(answer) = exchange.run(&mut self.stream, &mut self.conversation).await? {
             return Ok(state.decide(answer));
         }
         let refusal = self.conversation.take_refusal();

@@ -38,12 +38,7 @@ impl PolicyService {
     /// Creates a client. `tls` checks the certificate of a `tls:` address. Fails if the address is invalid.
     pub fn new(settings: Settings, tls: Arc<ClientConfig>) -> Result<Self, &'static str> {
         let address = settings.url.parse()?;
-        Ok(Self {
-            settings,
-            address,
-            tls,
-            last_failure: super::LastFailure::default(),
-        })
+        Ok(Self { settings, address, tls, last_failure: super::LastFailure::default() })
     }
 
     pub fn settings(&self) -> &Settings {
@@ -54,12 +49,7 @@ impl PolicyService {
     ///
     /// # Cancel safety
     /// Cancelling closes the connection.
-    pub async fn ask(
-        &self,
-        mail: &Mail,
-        to: &str,
-        instance: u64,
-    ) -> Result<PolicyAction, HookError> {
+    pub async fn ask(&self, mail: &Mail, to: &str, instance: u64) -> Result<PolicyAction, HookError> {
         let request = request(mail, &self.settings, to, instance);
         let action = match timeout(self.settings.timeout, self.exchange(&request)).await {
             Ok(Ok(reply)) => PolicyAction::parse(&reply),

@@ -12,11 +12,7 @@ pub(super) fn parse(text: &[u8]) -> Option<Reply> {
     };
     let (class, digits) = (class - b'0', str::from_utf8(digits).ok()?);
     let (mut status, mut lines) = (None, Vec::new());
-    for line in text
-        .trim_ascii()
-        .split(|b| *b == b'\n')
-        .take(MAX_REPLY_LINES)
-    {
+    for line in text.trim_ascii().split(|b| *b == b'\n').take(MAX_REPLY_LINES) {
         let line = sanitize(line.trim_ascii(), MAX_TEXT_BYTES);
         let line = line.strip_prefix(digits).unwrap_or(&line);
         let mut line = line.strip_prefix([' ', '-']).unwrap_or(line);

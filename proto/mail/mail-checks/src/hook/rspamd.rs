@@ -12,10 +12,7 @@ use serde_json::Value;
 
 /// Builds the request as `rspamd_milter_to_http` does.
 pub(super) fn request(mail: &Mail, settings: &Settings) -> Request {
-    let mut request = Request {
-        body: mail.content.clone().unwrap_or_default(),
-        ..Request::default()
-    };
+    let mut request = Request { body: mail.content.clone().unwrap_or_default(), ..Request::default() };
     let client = mail.client.map(|ip| ip.to_string()).unwrap_or_default();
     request.field("ip", &client);
     request.field("hostname", &mail.client_name);
@@ -73,11 +70,7 @@ impl RspamdResponse {
             "quarantine" => Action::Hold,
             _ => return Action::Neutral,
         };
-        if self.milter["no_action"] == true {
-            Action::Tag
-        } else {
-            action
-        }
+        if self.milter["no_action"] == true { Action::Tag } else { action }
     }
 }
 
@@ -95,10 +88,5 @@ pub(super) fn answer(body: &[u8]) -> Result<Answer, HookError> {
         Action::Accept => &response.action,
         Action::Neutral | Action::Tag | Action::Hold => message.unwrap_or(&response.action),
     };
-    Ok(Answer {
-        action,
-        text: text.to_owned(),
-        score: response.score,
-        changes: edits::requested(&response),
-    })
+    Ok(Answer { action, text: text.to_owned(), score: response.score, changes: edits::requested(&response) })
 }

@@ -36,13 +36,7 @@ impl From<SyntaxError> for Error {
 /// # Cancel safety
 /// Cancelling only abandons the pending DNS query.
 pub(crate) async fn check_host(resolver: &Resolver, sender: Sender<'_>) -> SpfResult {
-    let mut evaluation = Evaluation {
-        resolver,
-        sender,
-        dns_terms: 0,
-        void_lookups: 0,
-        has_counted_client_name: false,
-    };
+    let mut evaluation = Evaluation { resolver, sender, dns_terms: 0, void_lookups: 0, has_counted_client_name: false };
     match evaluation.check(sender.domain).await {
         Ok(result) => result,
         Err(Error::Temporary) => SpfResult::TempError,
@@ -84,11 +78,7 @@ impl Evaluation<'_> {
 
     /// Evaluates the target of `include` or `redirect`, which must have a record (sections 5.2 and
     /// 6.1).
-    async fn check_referenced(
-        &mut self,
-        spec: &DomainSpec<'_>,
-        domain: &str,
-    ) -> Result<SpfResult, Error> {
+    async fn check_referenced(&mut self, spec: &DomainSpec<'_>, domain: &str) -> Result<SpfResult, Error> {
         let target = self.target(Some(spec), domain).await?;
         match Box::pin(self.check(&target)).await? {
             SpfResult::None => Err(Error::Permanent),
@@ -99,12 +89,8 @@ impl Evaluation<'_> {
     async fn matches(&mut self, mechanism: &Mechanism<'_>, domain: &str) -> Result<bool, Error> {
         match mechanism {
             Mechanism::All => Ok(true),
-            Mechanism::Network(network, lengths) => {
-                Ok(lengths.same_network(*network, self.sender.ip))
-            }
-            Mechanism::Include(spec) => {
-                Ok(self.check_referenced(spec, domain).await? == SpfResult::Pass)
-            }
+            Mechanism::Network(network, lengths) => Ok(lengths.same_network(*network, self.sender.ip)),
+            Mechanism::Include(spec) => Ok(self.check_referenced(spec, domain).await? == SpfResult::Pass),
             Mechanism::A(spec, lengths) => {
                 let target = self.target(spec.as_ref(), domain).await?;
                 let addresses = self.term_lookup(&target, self.address_type()).await?;
@@ -189,11 +175,7 @@ impl Evaluation<'_> {
     }
 
     /// Counts a term that queries DNS, and returns its target name in lower case (section 4.8).
-    async fn target(
-        &mut self,
-        spec: Option<&DomainSpec<'_>>,
-        domain: &str,
-    ) -> Result<String, Error> {
+    async fn target(&mut self, spec: Option<&DomainSpec<'_>>, domain: &str) -> Result<String, Error> {
         self.count_dns_term()?;
         let Some(spec) = spec else {
             return Ok(domain.to_owned());
@@ -205,11 +187,7 @@ impl Evaluation<'_> {
             }
             client_name = self.client_name(domain).await;
         }
-        let variables = Variables {
-            sender: self.sender,
-            domain,
-            client_name: client_name.as_deref(),
-        };
+        let variables = Variables { sender: self.sender, domain, client_name: client_name.as_deref() };
         Ok(spec.expand(&variables).to_ascii_lowercase())
     }
 

@@ -55,9 +55,7 @@ impl<'a> DomainSpec<'a> {
         // Section 7.3: a trailing dot must be accepted.
         let pieces = pieces(text.strip_suffix('.').unwrap_or(text), DOMAIN_LETTERS)?;
         let has_domain_end = match pieces.last() {
-            Some(Piece::Literal(end)) => end
-                .rsplit_once('.')
-                .is_some_and(|(_, label)| is_top_label(label)),
+            Some(Piece::Literal(end)) => end.rsplit_once('.').is_some_and(|(_, label)| is_top_label(label)),
             Some(Piece::Escape(_) | Piece::Macro(_)) => true,
             None => false,
         };
@@ -141,11 +139,7 @@ impl<'a> Macro<'a> {
             is_url_escaped: letter.is_ascii_uppercase(),
             max_parts,
             is_reversed: after_r.is_some(),
-            delimiters: if delimiters.is_empty() {
-                "."
-            } else {
-                delimiters
-            },
+            delimiters: if delimiters.is_empty() { "." } else { delimiters },
         })
     }
 
@@ -157,11 +151,7 @@ impl<'a> Macro<'a> {
         }
         parts.drain(..parts.len().saturating_sub(self.max_parts));
         let text = parts.join(".");
-        if self.is_url_escaped {
-            url_escape(&text)
-        } else {
-            text
-        }
+        if self.is_url_escaped { url_escape(&text) } else { text }
     }
 }
 
@@ -187,10 +177,7 @@ impl Variables<'_> {
 fn dotted(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => ip.to_string(),
-        IpAddr::V6(ip) => ip
-            .octets()
-            .map(|byte| format!("{:x}.{:x}", byte >> 4, byte & 0xf))
-            .join("."),
+        IpAddr::V6(ip) => ip.octets().map(|byte| format!("{:x}.{:x}", byte >> 4, byte & 0xf)).join("."),
     }
 }
 
@@ -247,10 +234,7 @@ mod tests {
             assert_eq!(expand(spec, "192.0.2.9"), expected, "{spec}");
         }
         let zeros = "0.".repeat(22);
-        assert_eq!(
-            expand("%{ir}.%{v}", "2001:db8::a1"),
-            format!("1.a.{zeros}8.b.d.0.1.0.0.2.ip6")
-        );
+        assert_eq!(expand("%{ir}.%{v}", "2001:db8::a1"), format!("1.a.{zeros}8.b.d.0.1.0.0.2.ip6"));
     }
 
     #[test]

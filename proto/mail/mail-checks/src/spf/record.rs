@@ -50,12 +50,8 @@ impl PrefixLengths {
     /// Whether the addresses are of one family and have the same prefix.
     pub(super) fn same_network(self, a: IpAddr, b: IpAddr) -> bool {
         match (a, b) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => {
-                (a.to_bits() ^ b.to_bits()).leading_zeros() >= self.v4
-            }
-            (IpAddr::V6(a), IpAddr::V6(b)) => {
-                (a.to_bits() ^ b.to_bits()).leading_zeros() >= self.v6
-            }
+            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= self.v4,
+            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros() >= self.v6,
             _ => false,
         }
     }
@@ -116,10 +112,7 @@ impl<'a> Directive<'a> {
             Some(("?", rest)) => (SpfResult::Neutral, rest),
             _ => (SpfResult::Pass, term),
         };
-        Ok(Self {
-            qualifier,
-            mechanism: Mechanism::parse(mechanism)?,
-        })
+        Ok(Self { qualifier, mechanism: Mechanism::parse(mechanism)? })
     }
 }
 
@@ -179,11 +172,7 @@ fn dual_prefix_lengths(text: &str) -> Result<(&str, PrefixLengths), SyntaxError>
 
 /// If `text` ends in `separator` and a number, lowers `length` to that number and returns what
 /// precedes them. A greater number, or one with a leading zero, is an error (section 5.6).
-fn strip_prefix_length<'a>(
-    text: &'a str,
-    separator: &str,
-    length: &mut u32,
-) -> Result<&'a str, SyntaxError> {
+fn strip_prefix_length<'a>(text: &'a str, separator: &str, length: &mut u32) -> Result<&'a str, SyntaxError> {
     let is_number = |digits: &str| digits.bytes().all(|b| b.is_ascii_digit());
     match text.rsplit_once(separator) {
         Some((rest, digits)) if is_number(digits) => {
@@ -220,14 +209,7 @@ mod tests {
         for txt in ["v=spf1", "v=spf1 ", "V=SPF1 -all"] {
             assert!(terms(txt.as_bytes()).is_some(), "{txt}");
         }
-        for txt in [
-            "",
-            "v=spf",
-            "v=spf11",
-            " v=spf1",
-            "v=spf1\t-all",
-            "spf2.0/pra",
-        ] {
+        for txt in ["", "v=spf", "v=spf11", " v=spf1", "v=spf1\t-all", "spf2.0/pra"] {
             assert_eq!(terms(txt.as_bytes()), None, "{txt}");
         }
     }
@@ -279,9 +261,7 @@ mod tests {
                     damaged[at] = byte;
                     let records = [&damaged[..], &damaged[..=at]].map(Record::parse);
                     for directive in records.into_iter().flatten().flat_map(|r| r.directives) {
-                        if let Mechanism::Include(spec) | Mechanism::Exists(spec) =
-                            directive.mechanism
-                        {
+                        if let Mechanism::Include(spec) | Mechanism::Exists(spec) = directive.mechanism {
                             assert!(spec.expand(&variables).len() <= 253);
                         }
                     }
@@ -293,14 +273,7 @@ mod tests {
     /// The debug form counts every directive and every piece of a macro string that is kept.
     #[test]
     fn a_parsed_record_is_linear_in_its_text() {
-        for shape in [
-            "a ",
-            "ip4:192.0.2.1 ",
-            "exists:%{ir}.%{d} ",
-            "x=%{s}%{d} ",
-            "%%",
-            " ",
-        ] {
+        for shape in ["a ", "ip4:192.0.2.1 ", "exists:%{ir}.%{d} ", "x=%{s}%{d} ", "%%", " "] {
             let [small, large] = [400, 4000].map(|n| {
                 let terms = format!("-all x=y{} ", shape.repeat(n));
                 format!("{:?}", Record::parse(terms.as_bytes()).unwrap()).len()

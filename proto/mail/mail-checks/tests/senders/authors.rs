@@ -48,10 +48,7 @@ async fn no_form_of_from_hides_an_author_who_wants_rejection() {
     ] {
         let (result, reply) = outcome(&world, header).await;
         assert_eq!(result, "fail", "{header}");
-        assert!(
-            reply.starts_with("550 5.7.26 bank.example "),
-            "{header}: {reply}"
-        );
+        assert!(reply.starts_with("550 5.7.26 bank.example "), "{header}: {reply}");
     }
 }
 
@@ -67,11 +64,7 @@ async fn without_such_an_author_the_worst_result_is_reported_and_nothing_is_refu
         ("From: x@other.example, b@broken.example", "temperror"),
         ("From: b@broken.example, a@careful.example", "fail"),
     ] {
-        assert_eq!(
-            outcome(&world, header).await,
-            (expected, String::new()),
-            "{header}"
-        );
+        assert_eq!(outcome(&world, header).await, (expected, String::new()), "{header}");
     }
 }
 
@@ -86,11 +79,7 @@ async fn a_message_passes_only_if_all_its_authors_do() {
     ] {
         let message = format!("From: {from}\r\n\r\n");
         let report = world.check(OWN, "a@bank.example", &message).await;
-        assert_eq!(
-            (report.facts.dmarc, report.refusal()),
-            (expected, None),
-            "{from}"
-        );
+        assert_eq!((report.facts.dmarc, report.refusal()), (expected, None), "{from}");
     }
 }
 
@@ -104,8 +93,5 @@ async fn more_author_domains_than_are_checked_are_refused() {
     assert_eq!(outcome(&world, &from(10)).await, ("none", String::new()));
     let (result, reply) = outcome(&world, &from(11)).await;
     assert_eq!(result, "permerror");
-    assert!(
-        reply.starts_with("550 5.7.26 From names more than 10 "),
-        "{reply}"
-    );
+    assert!(reply.starts_with("550 5.7.26 From names more than 10 "), "{reply}");
 }

@@ -12,8 +12,7 @@ const NONE: &str = "v=DMARC1; p=none";
 
 /// Publishes DMARC records, each for a domain.
 fn zone(records: &[(&str, &str)]) -> Zone {
-    let add =
-        |zone: Zone, (domain, text): &(&str, &str)| zone.txt(&format!("_dmarc.{domain}"), text);
+    let add = |zone: Zone, (domain, text): &(&str, &str)| zone.txt(&format!("_dmarc.{domain}"), text);
     records.iter().fold(Zone::default(), add)
 }
 
@@ -41,9 +40,7 @@ async fn forged(zone: Zone, author: &str) -> String {
 /// The outcome of mail for which `domain` passes SPF, and of mail that `domain` signed.
 async fn authenticated(zone: Zone, author: &str, domain: &str) -> [String; 2] {
     let signer = signer(domain);
-    let zone = zone
-        .txt(domain, "v=spf1 +all")
-        .txt(&format!("e1._domainkey.{domain}"), &record(&signer.key));
+    let zone = zone.txt(domain, "v=spf1 +all").txt(&format!("e1._domainkey.{domain}"), &record(&signer.key));
     let (checker, message) = (zone.checker().await, message(author));
     [
         outcome(&checker, &format!("ann@{domain}"), &message).await,
@@ -147,10 +144,7 @@ async fn a_record_without_a_valid_version_or_policy_refuses_nothing() {
         ("v=DMARC1; p=none; p=reject", "permerror"),
         ("v=DMARC1; p=reject; sp=x; rua=a@b.example", "permerror"),
         // Section 4.10.1: with a reporting URI, the record counts as "p=none".
-        (
-            "v=DMARC1; p=reject; np=x; rua=mailto:a@b.example",
-            "fail none",
-        ),
+        ("v=DMARC1; p=reject; np=x; rua=mailto:a@b.example", "fail none"),
         ("v=DMARC1; rua=x, mailto:a@b.example", "fail none"),
     ];
     assert_outcomes("bank.example", &cases).await;
@@ -182,11 +176,7 @@ async fn the_policy_is_the_authors_or_the_organizations_or_the_public_suffixes()
         ([(top, suffix), (unit, NONE)], "fail reject"),
         ([(org, "v=DMARC1; p=x"), (author, REJECT)], "fail reject"),
     ] {
-        assert_eq!(
-            forged(zone(&records), author).await,
-            expected,
-            "{records:?}"
-        );
+        assert_eq!(forged(zone(&records), author).await, expected, "{records:?}");
     }
 }
 
@@ -222,10 +212,8 @@ async fn alignment_is_by_organizational_domain_unless_it_is_strict() {
         ("aspf=s; adkim=s", "News.bank.example", [pass, pass]),
         ("psd=y", "mail.bank.example", [fail, fail]),
     ] {
-        let zone = zone(&[
-            ("bank.example", &format!("{REJECT}; {tags}")),
-            ("own.bank.example", "v=DMARC1; p=none; psd=n"),
-        ]);
+        let zone =
+            zone(&[("bank.example", &format!("{REJECT}; {tags}")), ("own.bank.example", "v=DMARC1; p=none; psd=n")]);
         let found = authenticated(zone, "news.bank.example", domain).await;
         assert_eq!(found, expected, "{tags} {domain}");
     }
@@ -246,9 +234,7 @@ async fn a_dns_failure_counts_only_where_the_result_depends_on_it() {
     ] {
         let allow = |zone: Zone, domain| zone.txt(domain, "v=spf1 +all");
         let zone = zone(&[(org, "v=DMARC1; p=reject; np=none")]);
-        let zone = [org, news, mail, "eve.example"]
-            .into_iter()
-            .fold(zone, allow);
+        let zone = [org, news, mail, "eve.example"].into_iter().fold(zone, allow);
         let server = dns_server(move |name, kind| {
             if name == failing {
                 return Err(ResponseCode::ServFail);

@@ -28,8 +28,7 @@ use zone::Zone;
 const OWN: &str = "192.0.2.1";
 const ELSEWHERE: &str = "198.51.100.9";
 
-const MESSAGE: &str =
-    "From: Ann <ann@bank.example>\r\nTo: bob@served.example\r\nSubject: x\r\n\r\nDear Bob\r\n";
+const MESSAGE: &str = "From: Ann <ann@bank.example>\r\nTo: bob@served.example\r\nSubject: x\r\n\r\nDear Bob\r\n";
 
 struct World {
     checker: Checker,
@@ -38,11 +37,7 @@ struct World {
 }
 
 fn signer(domain: &str) -> Signer {
-    Signer {
-        domain: domain.into(),
-        selector: "e1".into(),
-        key: Key::generate(Algorithm::Ed25519).unwrap(),
-    }
+    Signer { domain: domain.into(), selector: "e1".into(), key: Key::generate(Algorithm::Ed25519).unwrap() }
 }
 
 fn record(key: &Key) -> String {
@@ -51,10 +46,7 @@ fn record(key: &Key) -> String {
 
 impl World {
     async fn new() -> Self {
-        let (bank, list) = (
-            signer("bank.example"),
-            Key::generate(Algorithm::Rsa).unwrap(),
-        );
+        let (bank, list) = (signer("bank.example"), Key::generate(Algorithm::Rsa).unwrap());
         let zone = Zone::default()
             .txt("bank.example", &format!("v=spf1 ip4:{OWN} -all"))
             .txt("_dmarc.bank.example", "v=DMARC1; p=reject")
@@ -65,35 +57,21 @@ impl World {
             .txt("s1._domainkey.list.example", &record(&list))
             .txt("s1._domainkey.alumni.example", &record(&list))
             .txt("_dmarc.careful.example", "v=DMARC1; p=quarantine");
-        Self {
-            checker: zone.checker().await,
-            bank,
-            list,
-        }
+        Self { checker: zone.checker().await, bank, list }
     }
 
     async fn check(&self, client: &str, from: &str, message: &str) -> Report {
         self.check_for(client, from, message, &[]).await
     }
 
-    async fn check_for(
-        &self,
-        client: &str,
-        from: &str,
-        message: &str,
-        sealers: &[String],
-    ) -> Report {
+    async fn check_for(&self, client: &str, from: &str, message: &str, sealers: &[String]) -> Report {
         let session = session(client, from);
         check(&self.checker, &session, message, sealers).await
     }
 }
 
 fn session(client: &str, from: &str) -> Session {
-    Session {
-        client: client.parse().ok(),
-        helo: "other.example".into(),
-        reverse_path: from.into(),
-    }
+    Session { client: client.parse().ok(), helo: "other.example".into(), reverse_path: from.into() }
 }
 
 async fn check(checker: &Checker, session: &Session, message: &str, sealers: &[String]) -> Report {
@@ -107,19 +85,13 @@ async fn check(checker: &Checker, session: &Session, message: &str, sealers: &[S
 fn signed(signer: &Signer, message: &str) -> String {
     let mut reader = Reader::default();
     reader.push(message.as_bytes());
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let field = signer.sign(&reader.finish().unwrap(), now).unwrap();
     field + message
 }
 
 fn words(report: &Report) -> String {
-    let words = report
-        .facts
-        .named()
-        .map(|(name, word)| format!("{name}={word}"));
+    let words = report.facts.named().map(|(name, word)| format!("{name}={word}"));
     words.join(" ")
 }
 
@@ -131,71 +103,17 @@ async fn mail_is_rejected_if_neither_spf_nor_dkim_aligns_with_its_author() {
     let twice = format!("From: eve@other.example\r\n{MESSAGE}");
     let careful = MESSAGE.replace("bank.example", "careful.example");
     for (client, from, message, expected, is_refused) in [
-        (
-            OWN,
-            "ann@bank.example",
-            MESSAGE,
-            "spf=pass dkim=none dmarc=pass arc=none",
-            false,
-        ),
-        (
-            ELSEWHERE,
-            "ann@bank.example",
-            MESSAGE,
-            "spf=fail dkim=none dmarc=fail arc=none",
-            true,
-        ),
+        (OWN, "ann@bank.example", MESSAGE, "spf=pass dkim=none dmarc=pass arc=none", false),
+        (ELSEWHERE, "ann@bank.example", MESSAGE, "spf=fail dkim=none dmarc=fail arc=none", true),
         // SPF passes, but for a domain other than the author's.
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            MESSAGE,
-            "spf=pass dkim=none dmarc=fail arc=none",
-            true,
-        ),
-        (
-            ELSEWHERE,
-            "",
-            MESSAGE,
-            "spf=pass dkim=none dmarc=fail arc=none",
-            true,
-        ),
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            &good,
-            "spf=pass dkim=pass dmarc=pass arc=none",
-            false,
-        ),
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            &changed,
-            "spf=pass dkim=fail dmarc=fail arc=none",
-            true,
-        ),
+        (ELSEWHERE, "eve@other.example", MESSAGE, "spf=pass dkim=none dmarc=fail arc=none", true),
+        (ELSEWHERE, "", MESSAGE, "spf=pass dkim=none dmarc=fail arc=none", true),
+        (ELSEWHERE, "eve@other.example", &good, "spf=pass dkim=pass dmarc=pass arc=none", false),
+        (ELSEWHERE, "eve@other.example", &changed, "spf=pass dkim=fail dmarc=fail arc=none", true),
         // With two From fields, a mail client may show either.
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            &twice,
-            "spf=pass dkim=none dmarc=fail arc=none",
-            true,
-        ),
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            &careful,
-            "spf=pass dkim=none dmarc=fail arc=none",
-            false,
-        ),
-        (
-            ELSEWHERE,
-            "eve@other.example",
-            "\r\nno field\r\n",
-            "spf=pass dkim=none dmarc=none arc=none",
-            false,
-        ),
+        (ELSEWHERE, "eve@other.example", &twice, "spf=pass dkim=none dmarc=fail arc=none", true),
+        (ELSEWHERE, "eve@other.example", &careful, "spf=pass dkim=none dmarc=fail arc=none", false),
+        (ELSEWHERE, "eve@other.example", "\r\nno field\r\n", "spf=pass dkim=none dmarc=none arc=none", false),
     ] {
         let report = world.check(client, from, message).await;
         assert_eq!(words(&report), expected, "{from} {message}");
@@ -217,10 +135,7 @@ async fn a_dns_failure_neither_causes_nor_prevents_a_rejection() {
     let world = World::new().await;
     let broken = MESSAGE.replace("bank.example", "broken.example");
     let report = world.check(ELSEWHERE, "ann@broken.example", &broken).await;
-    assert_eq!(
-        words(&report),
-        "spf=temperror dkim=none dmarc=temperror arc=none"
-    );
+    assert_eq!(words(&report), "spf=temperror dkim=none dmarc=temperror arc=none");
     assert_eq!(report.refusal(), None);
     // The client's address is unknown.
     let report = world.check("", "ann@bank.example", MESSAGE).await;
@@ -228,10 +143,7 @@ async fn a_dns_failure_neither_causes_nor_prevents_a_rejection() {
     // A signature from an unrelated domain whose DNS times out must not save a forged message.
     let forged = signed(&signer("slow.example"), MESSAGE);
     let report = world.check(ELSEWHERE, "eve@other.example", &forged).await;
-    assert_eq!(
-        words(&report),
-        "spf=pass dkim=temperror dmarc=fail arc=none"
-    );
+    assert_eq!(words(&report), "spf=pass dkim=temperror dmarc=fail arc=none");
     assert!(report.refusal().is_some());
 }
 
@@ -239,10 +151,7 @@ async fn a_dns_failure_neither_causes_nor_prevents_a_rejection() {
 async fn a_signature_with_an_impossible_selector_is_a_permerror() {
     let world = World::new().await;
     for selector in ["missing", "a..b", "a+b", &"x".repeat(300)] {
-        let forger = Signer {
-            selector: selector.into(),
-            ..signer("bank.example")
-        };
+        let forger = Signer { selector: selector.into(), ..signer("bank.example") };
         let forged = signed(&forger, MESSAGE);
         let report = world.check(ELSEWHERE, "eve@other.example", &forged).await;
         let expected = "spf=pass dkim=permerror dmarc=fail arc=none";
@@ -255,23 +164,17 @@ async fn a_trusted_arc_sealer_overrides_a_dmarc_rejection() {
     let world = World::new().await;
     let key = rustls_pki_types::PrivatePkcs8KeyDer::from(world.list.to_der().unwrap());
     let key = RsaKey::<Sha256>::from_key_der(key.into()).unwrap();
-    let changed =
-        signed(&world.bank, MESSAGE).replace("Dear Bob\r\n", "Dear Bob\r\n-- \r\nThe list\r\n");
+    let changed = signed(&world.bank, MESSAGE).replace("Dear Bob\r\n", "Dear Bob\r\n-- \r\nThe list\r\n");
     let message = AuthenticatedMessage::parse(changed.as_bytes()).unwrap();
     let before = world.check(OWN, "ann@bank.example", MESSAGE).await;
     let results: String = before.findings.iter().map(ToString::to_string).collect();
     let results = results.replace("\r\n\t", " ");
-    let sealer = ArcSealer::from_key(key)
-        .domain("list.example")
-        .selector("s1")
-        .headers(["From", "To", "Subject"]);
+    let sealer = ArcSealer::from_key(key).domain("list.example").selector("s1").headers(["From", "To", "Subject"]);
     let seal = |results: &str| {
         // mail-auth can seal only results that it generated, so pass ours as part of the host name.
         let name = format!("list.example{results}");
         let results = AuthenticationResults::new(&name);
-        let set = sealer
-            .seal(&message, &results, &ArcOutput::default())
-            .unwrap();
+        let set = sealer.seal(&message, &results, &ArcOutput::default()).unwrap();
         set.to_header() + &changed
     };
     let trusted: &[String] = &["list.example".to_owned()];
@@ -281,11 +184,7 @@ async fn a_trusted_arc_sealer_overrides_a_dmarc_rejection() {
         (&sealed, trusted, false),
         (&sealed, nobody, true),
         (&sealed.replace("The list", "the list"), trusted, true),
-        (
-            &seal(&results.replace("dmarc=pass", "dmarc=fail")),
-            trusted,
-            true,
-        ),
+        (&seal(&results.replace("dmarc=pass", "dmarc=fail")), trusted, true),
     ] {
         let from = "list-bounces@list.example";
         let report = world.check_for(ELSEWHERE, from, message, sealers).await;

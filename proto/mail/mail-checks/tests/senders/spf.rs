@@ -269,10 +269,11 @@ async fn only_ten_ptr_names_are_validated() {
 
 #[tokio::test]
 async fn a_dns_failure_before_a_match_is_a_temperror() {
-    let zone = providers()
-        .mx("backup.example", 20, "broken.example")
-        .mx("backup.example", 10, "host.example")
-        .mx("primary.example", 10, "broken.example");
+    let zone = providers().mx("backup.example", 20, "broken.example").mx("backup.example", 10, "host.example").mx(
+        "primary.example",
+        10,
+        "broken.example",
+    );
     let cases = [
         ("a:broken.example +all", "temperror"),
         ("mx:broken.example +all", "temperror"),

@@ -72,10 +72,7 @@ pub(crate) fn checker(nameservers: Vec<SocketAddr>) -> Checker {
 }
 
 pub(crate) fn resolver(nameservers: Vec<SocketAddr>) -> Resolver {
-    let options = ResolverOptions {
-        nameservers,
-        ..ResolverOptions::default()
-    };
+    let options = ResolverOptions { nameservers, ..ResolverOptions::default() };
     Resolver::new(options).unwrap()
 }
 

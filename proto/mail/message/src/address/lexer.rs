@@ -24,18 +24,12 @@ pub(super) struct Lexer<'a> {
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Self {
-            rest: text,
-            has_pairs: true,
-        }
+        Self { rest: text, has_pairs: true }
     }
 
     /// Creates a lexer that treats quotes and parentheses as ordinary special characters.
     pub(super) fn without_pairs(text: &'a str) -> Self {
-        Self {
-            rest: text,
-            has_pairs: false,
-        }
+        Self { rest: text, has_pairs: false }
     }
 
     pub(super) fn rest(&self) -> &'a str {

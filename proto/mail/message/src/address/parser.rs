@@ -6,15 +6,9 @@ use super::{AddressList, MAX_MAILBOXES, MAX_PART_BYTES, Mailbox, Unreadable};
 pub fn parse(value: &str) -> Result<AddressList, Unreadable> {
     // Reject control characters: other programs truncate a value at NUL, or break the line at CR.
     require(!value.bytes().any(|b| b.is_ascii_control() && b != b'\t'))?;
-    let mut parser = Parser {
-        tokens: Lexer::new(value),
-        is_plain: true,
-    };
+    let mut parser = Parser { tokens: Lexer::new(value), is_plain: true };
     let mailboxes = parser.list()?;
-    Ok(AddressList {
-        mailboxes,
-        is_plain: parser.is_plain,
-    })
+    Ok(AddressList { mailboxes, is_plain: parser.is_plain })
 }
 
 struct Parser<'a> {
@@ -91,19 +85,12 @@ impl<'a> Parser<'a> {
                 }
                 // Allow `DOMAIN\user`. A backslash before a special is refused, since some read it
                 // as an escape.
-                Some(Token::Special('\\'))
-                    if self.tokens.rest().starts_with(char::is_alphanumeric) =>
-                {
+                Some(Token::Special('\\')) if self.tokens.rest().starts_with(char::is_alphanumeric) => {
                     continue;
                 }
                 Some(Token::Special(_) | Token::Unclosed(_)) => return Err(Unreadable::Malformed),
             };
-            return Ok(Run {
-                text,
-                is_blank,
-                has_at_sign,
-                delimiter,
-            });
+            return Ok(Run { text, is_blank, has_at_sign, delimiter });
         }
     }
 
@@ -178,9 +165,7 @@ impl<'a> Parser<'a> {
 /// any atom as a label, because a person would take `bank.example!` for `bank.example`.
 fn is_domain(text: &str) -> bool {
     if let Some(literal) = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')) {
-        return literal
-            .chars()
-            .all(|c| is_label_char(c) || ".:".contains(c));
+        return literal.chars().all(|c| is_label_char(c) || ".:".contains(c));
     }
     let is_label = |label: &str| !label.is_empty() && label.chars().all(is_label_char);
     text.split('.').all(is_label)

@@ -44,10 +44,7 @@ fn the_scanner_keeps_one_name_and_reports_at_most_two_events_for_a_byte() {
 
 #[test]
 fn a_buffer_stops_growing_at_its_limit() {
-    let limits = Limits {
-        max_bytes: 500,
-        ..Limits::DEFAULT
-    };
+    let limits = Limits { max_bytes: 500, ..Limits::DEFAULT };
     for shape in HEADER_SHAPES {
         let [small, large] = [N, 10 * N].map(|n| {
             let message = shape.repeat(n);
@@ -70,10 +67,7 @@ fn a_long_replacement_is_written_once() {
 
 #[test]
 fn address_lists_take_linear_memory_and_no_stack() {
-    for shape in [
-        "a@b,", "<a@b>,", "(", "(a)", "\"", "\\", "<", "[", "a,", "a.", "@a,", "g:;", "=?a?q?",
-        "(<",
-    ] {
+    for shape in ["a@b,", "<a@b>,", "(", "(a)", "\"", "\\", "<", "[", "a,", "a.", "@a,", "g:;", "=?a?q?", "(<"] {
         let [small, large] = [N, 10 * N].map(|n| {
             let value = format!("{} <a@b>", shape.repeat(n));
             allocated(|| {

@@ -109,19 +109,7 @@ fn a_prepended_field_cannot_be_continued_by_the_message() {
 
 #[test]
 fn a_new_field_is_exactly_one_field() {
-    for text in [
-        "",
-        "A",
-        " A: 1",
-        "A: 1\r\nB: 2",
-        "A: 1\r\n\r\n",
-        "A: 1\n 2",
-        "A: \r",
-        "A: \0",
-    ] {
-        assert!(
-            Edits::default().prepend(text.as_bytes()).is_err(),
-            "{text:?}"
-        );
+    for text in ["", "A", " A: 1", "A: 1\r\nB: 2", "A: 1\r\n\r\n", "A: 1\n 2", "A: \r", "A: \0"] {
+        assert!(Edits::default().prepend(text.as_bytes()).is_err(), "{text:?}");
     }
 }

@@ -66,15 +66,8 @@ struct Reader {
 }
 
 impl Reader {
-    fn read_all<'a>(
-        contents: impl IntoIterator<Item = &'a [u8]>,
-        exceeded: Option<Limit>,
-    ) -> Results {
-        let mut reader = Self {
-            results: Vec::new(),
-            files: 0,
-            room: MAX_XML_BYTES,
-        };
+    fn read_all<'a>(contents: impl IntoIterator<Item = &'a [u8]>, exceeded: Option<Limit>) -> Results {
+        let mut reader = Self { results: Vec::new(), files: 0, room: MAX_XML_BYTES };
         // A file that fails to unpack has used an unknown part of the room, so it ends the reading.
         let mut contents = contents.into_iter();
         let unpacked = contents.try_for_each(|content| reader.file(content));
@@ -100,9 +93,7 @@ impl Reader {
             } else if method == CompressionMethod::STORE {
                 unpack(entry.verifying_reader(data), self.room)
             } else {
-                Err(ReadError::Decompression(
-                    "its zip method is not Deflate".into(),
-                ))
+                Err(ReadError::Decompression("its zip method is not Deflate".into()))
             };
             self.document(&document?)?;
         }

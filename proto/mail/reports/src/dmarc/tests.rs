@@ -30,9 +30,7 @@ fn zip(files: &[&str]) -> Vec<u8> {
     let mut archive = ZipArchiveWriter::new(&mut bytes);
     for (number, file) in files.iter().enumerate() {
         let name = format!("{number}.xml");
-        let builder = archive
-            .new_file(name.as_str())
-            .compression_method(CompressionMethod::DEFLATE);
+        let builder = archive.new_file(name.as_str()).compression_method(CompressionMethod::DEFLATE);
         let (mut entry, config) = builder.start().unwrap();
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::fast()));
         writer.write_all(file.as_bytes()).unwrap();
@@ -44,9 +42,7 @@ fn zip(files: &[&str]) -> Vec<u8> {
     bytes
 }
 
-fn only(
-    mut results: Vec<Result<ReceivedDmarcReport, ReadError>>,
-) -> Result<ReceivedDmarcReport, ReadError> {
+fn only(mut results: Vec<Result<ReceivedDmarcReport, ReadError>>) -> Result<ReceivedDmarcReport, ReadError> {
     assert_eq!(results.len(), 1, "{results:?}");
     results.remove(0)
 }
@@ -58,29 +54,13 @@ fn clean() -> ReceivedDmarcReport {
 #[test]
 fn the_content_decides_what_a_part_is_and_not_its_media_type() {
     let (xml, expected) = (document(RECORD), clean());
-    assert_eq!(
-        (&*expected.organization, expected.day()),
-        ("B & Co", 20_000)
-    );
+    assert_eq!((&*expected.organization, expected.day()), ("B & Co", 20_000));
     assert!(expected.rows[0].is_dkim_aligned && expected.rows[0].messages == 3);
     let trailing = [gzip(&xml).unwrap(), b"\r\n".to_vec()].concat();
-    let utf16 = format!("\u{feff}{xml}")
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    for content in [
-        xml.clone().into_bytes(),
-        trailing,
-        zip(&["notes", &xml]),
-        utf16,
-    ] {
+    let utf16 = format!("\u{feff}{xml}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for content in [xml.clone().into_bytes(), trailing, zip(&["notes", &xml]), utf16] {
         assert_eq!(only(read_file(&content)).unwrap(), expected);
-        for media_type in [
-            "application/gzip",
-            "application/zip",
-            "text/plain",
-            "image/png",
-        ] {
+        for media_type in ["application/gzip", "application/zip", "text/plain", "image/png"] {
             let alone = part(media_type, &content);
             let nested = format!(
                 "Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n{}--b\r\n{alone}--b--\r\n",
@@ -97,10 +77,7 @@ fn the_slips_of_real_reporters_change_nothing() {
     let extension = "<x:row xmlns:x='urn:x'><x:more><count>9</count></x:more></x:row></record>";
     let helo = "<spf><domain>mx.example</domain><scope>helo</scope><result>pass</result></spf></auth_results>";
     for (clean_text, slip) in [
-        (
-            "<feedback>",
-            "<feedback xmlns=\"urn:ietf:params:xml:ns:dmarc-2.0\"><version>1.0</version>",
-        ),
+        ("<feedback>", "<feedback xmlns=\"urn:ietf:params:xml:ns:dmarc-2.0\"><version>1.0</version>"),
         ("<feedback>", "<xs:schema><!-- a > b --><feedback>"),
         ("feedback>", "d:feedback>"),
         ("<?xml", "\u{feff}\r\n <?xml"),
@@ -114,14 +91,8 @@ fn the_slips_of_real_reporters_change_nothing() {
         ("1728000000", "1728000000000"),
         ("1728000000", "2024-10-04T00:00:00Z"),
         ("</record>", extension),
-        (
-            "</record>",
-            "</record><record><row><source_ip/><count/></row></record>",
-        ),
-        (
-            "</policy_evaluated>",
-            "<reason><type></type></reason></policy_evaluated>",
-        ),
+        ("</record>", "</record><record><row><source_ip/><count/></row></record>"),
+        ("</policy_evaluated>", "<reason><type></type></reason></policy_evaluated>"),
         ("</auth_results>", helo),
         ("</feedback>", "</feedback>\0\0"),
     ] {
@@ -136,10 +107,7 @@ fn an_entity_is_not_expanded() {
                         <!ENTITY c SYSTEM \"file:///etc/hostname\">]><feedback>";
     let text = document(RECORD).replace("<feedback>", declarations);
     let text = text.replace("B &amp; Co", "&b;&c;&#27;");
-    assert_eq!(
-        only(read_file(text.as_bytes())).unwrap().organization,
-        "&b;&c;?"
-    );
+    assert_eq!(only(read_file(text.as_bytes())).unwrap().organization, "&b;&c;?");
 }
 
 #[test]
@@ -155,19 +123,10 @@ fn what_cannot_be_read_has_a_cause() {
         (zip(&[&xml])[..100].to_vec(), Cause::Damaged),
         (replaced("</feedback>", ""), Cause::Invalid),
         (replaced("<count>3", "<count>-3"), Cause::Invalid),
-        (
-            replaced("<domain>a.example</domain><p>", "<p>"),
-            Cause::Invalid,
-        ),
+        (replaced("<domain>a.example</domain><p>", "<p>"), Cause::Invalid),
         (replaced("1728086399", "5"), Cause::Invalid),
-        (
-            document(&"<a>".repeat(100_000)).into_bytes(),
-            Cause::Invalid,
-        ),
-        (
-            document(&"<record/>".repeat(MAX_RECORDS + 1)).into_bytes(),
-            Cause::TooLarge,
-        ),
+        (document(&"<a>".repeat(100_000)).into_bytes(), Cause::Invalid),
+        (document(&"<record/>".repeat(MAX_RECORDS + 1)).into_bytes(), Cause::TooLarge),
         (zip(&[""; MAX_REPORTS + 1]), Cause::TooLarge),
         (bomb, Cause::TooLarge),
     ] {
@@ -179,10 +138,7 @@ fn what_cannot_be_read_has_a_cause() {
 #[test]
 fn one_bad_report_in_an_archive_does_not_cost_the_others() {
     let results = read_file(&zip(&["<feedback></feedback>", &document(RECORD)]));
-    assert!(
-        results[0].is_err() && results[1] == Ok(clean()),
-        "{results:?}"
-    );
+    assert!(results[0].is_err() && results[1] == Ok(clean()), "{results:?}");
 }
 
 #[test]
@@ -202,20 +158,12 @@ fn our_report_reads_back_and_keeps_text_as_text() {
         rows: vec![row.clone(), row.clone().without_source()],
         ..Default::default()
     };
-    let report = Report {
-        counts: &counts,
-        day: 20_000,
-        id: "abc",
-        submitter: "b.example",
-    };
+    let report = Report { counts: &counts, day: 20_000, id: "abc", submitter: "b.example" };
     let text = message(&report, &[], 0).unwrap();
     assert!(text.contains("filename=\"b.example!a.example!1728000000!1728086399!abc.xml.gz\""));
     let subject = text.split_once("Subject:").unwrap().1;
     assert!(is_report_subject(subject.as_bytes()));
     let read = only(read(text.as_bytes())).unwrap();
-    assert_eq!(
-        (&*read.report_id, read.day(), read.rows),
-        ("abc@b.example", 20_000, vec![row])
-    );
+    assert_eq!((&*read.report_id, read.day(), read.rows), ("abc@b.example", 20_000, vec![row]));
     assert!(write::text(&report).contains("<error>3 messages from further sources"));
 }

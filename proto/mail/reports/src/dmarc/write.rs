@@ -67,31 +67,15 @@ fn record(row: &v1::DmarcRow) -> String {
     if !row.reason.is_empty() {
         evaluated.push(element("reason", [value("type", &row.reason)]));
     }
-    let counted = [
-        value("source_ip", &row.source_ip),
-        value("count", row.messages),
-        element("policy_evaluated", evaluated),
-    ];
-    let identifiers = [
-        value("header_from", &row.header_from),
-        value("envelope_from", &row.envelope_from),
-    ];
+    let counted =
+        [value("source_ip", &row.source_ip), value("count", row.messages), element("policy_evaluated", evaluated)];
+    let identifiers = [value("header_from", &row.header_from), value("envelope_from", &row.envelope_from)];
     let result = |name, of: &v1::DmarcAuthResult, detail| {
-        element(
-            name,
-            [
-                value("domain", &of.domain),
-                detail,
-                value("result", &of.result),
-            ],
-        )
+        element(name, [value("domain", &of.domain), detail, value("result", &of.result)])
     };
     let dkim = (row.dkim.iter()).map(|of| result("dkim", of, value("selector", &of.selector)));
     let spf = (row.spf.iter()).map(|of| result("spf", of, value("scope", "mfrom")));
-    let children = [
-        element("row", counted),
-        element("identifiers", identifiers),
-        element("auth_results", dkim.chain(spf)),
-    ];
+    let children =
+        [element("row", counted), element("identifiers", identifiers), element("auth_results", dkim.chain(spf))];
     element("record", children)
 }

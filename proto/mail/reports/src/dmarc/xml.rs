@@ -29,25 +29,9 @@ const MAX_VALUE_BYTES: usize = 1 << 10;
 const FIRST_MILLISECONDS: u64 = 100_000_000_000;
 
 const DISPOSITIONS: [&str; 4] = ["none", "pass", "quarantine", "reject"];
-const RESULTS: [&str; 8] = [
-    "none",
-    "pass",
-    "fail",
-    "softfail",
-    "neutral",
-    "policy",
-    "temperror",
-    "permerror",
-];
-const REASONS: [&str; 7] = [
-    "forwarded",
-    "sampled_out",
-    "trusted_forwarder",
-    "mailing_list",
-    "local_policy",
-    "policy_test_mode",
-    "other",
-];
+const RESULTS: [&str; 8] = ["none", "pass", "fail", "softfail", "neutral", "policy", "temperror", "permerror"];
+const REASONS: [&str; 7] =
+    ["forwarded", "sampled_out", "trusted_forwarder", "mailing_list", "local_policy", "policy_test_mode", "other"];
 
 /// Returns text that is in UTF-16 with a byte order mark, or else in UTF-8, without the mark.
 pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
@@ -109,11 +93,7 @@ fn invalid(why: &str) -> ReadError {
 }
 
 fn append(value: &mut String, more: &str) {
-    let more = if value.is_empty() {
-        more.trim_start()
-    } else {
-        more
-    };
+    let more = if value.is_empty() { more.trim_start() } else { more };
     let room = MAX_VALUE_BYTES.saturating_sub(value.len());
     value.extend(more.chars().take(room));
 }
@@ -147,18 +127,14 @@ impl Draft {
             ["report_metadata", "report_id"] => report.report_id = text(),
             ["report_metadata", "date_range", "begin"] => report.begin_s = seconds(value)?,
             ["report_metadata", "date_range", "end"] => report.end_s = seconds(value)?,
-            ["policy_published", "domain"] => {
-                report.domain = domain_name(value).unwrap_or_default()
-            }
+            ["policy_published", "domain"] => report.domain = domain_name(value).unwrap_or_default(),
             ["record"] => {
                 self.records += 1;
                 if self.records > MAX_RECORDS {
                     return Err(Limit::Records.into());
                 }
                 // Some reporters write an empty record for a day without mail.
-                report
-                    .rows
-                    .extend(Some(take(&mut self.row)).filter(|row| row.messages > 0));
+                report.rows.extend(Some(take(&mut self.row)).filter(|row| row.messages > 0));
             }
             ["record", "row", rest @ ..] => self.close_in_row(rest, value)?,
             ["record", "identifiers", "header_from"] => self.row.header_from = name(value),
@@ -174,9 +150,7 @@ impl Draft {
         match path {
             ["source_ip"] => {
                 let address = value.parse::<IpAddr>();
-                row.source_ip = address
-                    .map(|a| a.to_canonical().to_string())
-                    .unwrap_or_default();
+                row.source_ip = address.map(|a| a.to_canonical().to_string()).unwrap_or_default();
             }
             ["count"] if !value.is_empty() => {
                 row.messages = (value.parse()).map_err(|_| invalid("a count is not a number"))?;
@@ -224,9 +198,7 @@ impl Draft {
             return Err(invalid("it names no domain in policy_published"));
         }
         if report.begin_s == 0 || report.end_s < report.begin_s {
-            return Err(invalid(
-                "its date_range is missing, or ends before it begins",
-            ));
+            return Err(invalid("its date_range is missing, or ends before it begins"));
         }
         Ok(report)
     }

@@ -96,11 +96,7 @@ impl Attachment {
     fn domain(&self) -> Option<String> {
         let subject = self.message.subject.split_once("Report Domain:");
         let in_subject = subject.and_then(|(_, rest)| rest.split_whitespace().next());
-        let sources = [
-            Some(&*self.message.report_domain),
-            self.name_field(1),
-            in_subject,
-        ];
+        let sources = [Some(&*self.message.report_domain), self.name_field(1), in_subject];
         sources.into_iter().flatten().find_map(domain_name)
     }
 
@@ -116,15 +112,10 @@ impl Attachment {
     }
 }
 
-fn reports(
-    document: &Value,
-    attachment: &Attachment,
-) -> Result<Vec<v1::ReceivedTlsReport>, ReadError> {
+fn reports(document: &Value, attachment: &Attachment) -> Result<Vec<v1::ReceivedTlsReport>, ReadError> {
     let range = &document["date-range"];
     if range.is_null() && document["policies"].is_null() {
-        return Err(ReadError::Invalid(
-            "it has no date-range and no policies".into(),
-        ));
+        return Err(ReadError::Invalid("it has no date-range and no policies".into()));
     }
     let begin = seconds(&range["start-datetime"]).or_else(|| attachment.begin());
     // The range may end at the first second of the next day.
@@ -145,10 +136,7 @@ fn reports(
             PolicyType::Tlsa => recipient_domain.clone().or(named),
             _ => named.or_else(|| recipient_domain.clone()),
         };
-        add_policy(
-            domains.entry(domain.unwrap_or_default()).or_default(),
-            sessions(entry),
-        );
+        add_policy(domains.entry(domain.unwrap_or_default()).or_default(), sessions(entry));
         if domains.len() > MAX_DOMAINS {
             return Err(Limit::Domains.into());
         }
@@ -157,20 +145,14 @@ fn reports(
         organization: organization.clone().unwrap_or_default(),
         report_id: report_id.clone().unwrap_or_default(),
         day: u32::try_from(begin / crate::DAY_SECONDS).unwrap_or_default(),
-        sessions: Some(v1::TlsSessions {
-            domain,
-            rua: Vec::new(),
-            policies,
-        }),
+        sessions: Some(v1::TlsSessions { domain, rua: Vec::new(), policies }),
     };
     Ok(domains.into_iter().map(report).collect())
 }
 
 /// Returns the domain on which all entries agree that name one, apart from those for DANE.
 fn only_domain(entries: &[Value]) -> Option<String> {
-    let entries = entries
-        .iter()
-        .filter(|e| policy_type(e) != PolicyType::Tlsa);
+    let entries = entries.iter().filter(|e| policy_type(e) != PolicyType::Tlsa);
     let mut domains = entries.filter_map(|entry| domain(&entry["policy"]["policy-domain"]));
     let first = domains.next()?;
     domains.all(|other| other == first).then_some(first)
@@ -188,10 +170,7 @@ fn sessions(entry: &Value) -> v1::TlsPolicySessions {
     let summary = &entry["summary"];
     let total = count(&summary["total-failure-session-count"]);
     let mut failures = Vec::new();
-    for detail in list(&entry["failure-details"])
-        .iter()
-        .filter(|d| d.is_object())
-    {
+    for detail in list(&entry["failure-details"]).iter().filter(|d| d.is_object()) {
         let field = |name: &str| text(&detail[name]);
         let failure = v1::TlsFailures {
             result: field("result-type").unwrap_or_else(|| UNKNOWN_RESULT.to_owned()),
@@ -223,11 +202,7 @@ fn sessions(entry: &Value) -> v1::TlsPolicySessions {
 }
 
 fn unknown_failure(sessions: u64) -> v1::TlsFailures {
-    v1::TlsFailures {
-        result: UNKNOWN_RESULT.to_owned(),
-        sessions,
-        ..Default::default()
-    }
+    v1::TlsFailures { result: UNKNOWN_RESULT.to_owned(), sessions, ..Default::default() }
 }
 
 /// Adds a failure detail, to an earlier one if they differ in their count only. Beyond
@@ -237,11 +212,7 @@ fn add_failure(failures: &mut Vec<v1::TlsFailures>, new: v1::TlsFailures) {
         [&f.result, &f.sending_ip, &f.mx_host, &f.receiving_ip]
     }
     let is_kept = failures.len() < MAX_FAILURES || failures.iter().any(|f| key(f) == key(&new));
-    let new = if is_kept {
-        new
-    } else {
-        unknown_failure(new.sessions)
-    };
+    let new = if is_kept { new } else { unknown_failure(new.sessions) };
     match failures.iter_mut().find(|f| key(f) == key(&new)) {
         Some(same) => same.sessions = same.sessions.saturating_add(new.sessions),
         None => failures.push(new),

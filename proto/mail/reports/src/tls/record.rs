@@ -20,10 +20,7 @@ pub fn destinations(records: &[String]) -> Vec<String> {
     let rua = fields.filter(|(name, _)| name.trim() == "rua");
     rua.flat_map(|(_, uris)| uris.split(','))
         .map(str::trim)
-        .filter(|uri| {
-            uri.len() <= MAX_URI_BYTES
-                && (has_scheme(uri, "mailto:") || has_scheme(uri, "https://"))
-        })
+        .filter(|uri| uri.len() <= MAX_URI_BYTES && (has_scheme(uri, "mailto:") || has_scheme(uri, "https://")))
         .take(MAX_DESTINATIONS)
         .map(str::to_owned)
         .collect()

@@ -57,8 +57,7 @@ impl Capabilities {
                     // Further options may follow the minimum time after a comma (RFC 2852 section
                     // 2).
                     let min_seconds = words.next().and_then(|word| word.split(',').next());
-                    c.deliver_by =
-                        min_seconds.map_or(Some(0), |min_seconds| min_seconds.parse().ok());
+                    c.deliver_by = min_seconds.map_or(Some(0), |min_seconds| min_seconds.parse().ok());
                 }
                 "SIZE" => {
                     c.size = Some(words.next().and_then(|n| n.parse().ok()).unwrap_or(0));

@@ -65,23 +65,15 @@ impl Failure {
     /// Creates an authentication failure. It is temporary whatever the reply code, because an
     /// operator can fix the credentials and the message is not at fault.
     pub(super) fn authentication(reply: Reply) -> Self {
-        Self {
-            permanent: false,
-            login_caused: true,
-            ..Self::from_reply(reply)
-        }
+        Self { permanent: false, login_caused: true, ..Self::from_reply(reply) }
     }
 
     /// Creates a failure from a reply to RCPT. Some servers reply 552 for "too many recipients", so
     /// 552 is temporary (RFC 5321 section 4.5.3.1.10) unless its enhanced status code names another
     /// reason.
     pub(super) fn from_rcpt_reply(reply: Reply) -> Self {
-        let too_many_recipients =
-            reply.code == 552 && reply.enhanced.is_none_or(|e| (e.1, e.2) == (5, 3));
-        Self {
-            permanent: reply.is_permanent() && !too_many_recipients,
-            ..Self::from_reply(reply)
-        }
+        let too_many_recipients = reply.code == 552 && reply.enhanced.is_none_or(|e| (e.1, e.2) == (5, 3));
+        Self { permanent: reply.is_permanent() && !too_many_recipients, ..Self::from_reply(reply) }
     }
 }
 

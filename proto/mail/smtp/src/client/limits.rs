@@ -42,21 +42,12 @@ mod tests {
     fn rfc9422_3_limits_are_read_one_by_one() {
         for (line, messages, recipients, domains) in [
             ("", None, None, None),
-            (
-                "MAILMAX=5 rcptmax=100 RCPTDOMAINMAX=1",
-                Some(5),
-                Some(100),
-                Some(1),
-            ),
+            ("MAILMAX=5 rcptmax=100 RCPTDOMAINMAX=1", Some(5), Some(100), Some(1)),
             ("RCPTMAX=999999 OTHER=1 OTHER", None, Some(999_999), None),
             ("RCPTMAX=0 MAILMAX=05 RCPTDOMAINMAX=-1", None, None, None),
             ("RCPTMAX MAILMAX= RCPTDOMAINMAX=1000000", None, None, None),
         ] {
-            let limits = Limits {
-                messages,
-                recipients,
-                domains,
-            };
+            let limits = Limits { messages, recipients, domains };
             assert_eq!(Limits::read(line.split(' ')), limits, "{line}");
         }
     }

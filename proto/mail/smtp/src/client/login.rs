@@ -39,9 +39,7 @@ impl fmt::Debug for Secret {
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Login")
-            .field("username", &self.username)
-            .finish_non_exhaustive()
+        f.debug_struct("Login").field("username", &self.username).finish_non_exhaustive()
     }
 }
 
@@ -94,18 +92,12 @@ impl Login {
         let mut lines = match &self.secret {
             Secret::Password(password) if offered.plain => opening("PLAIN", self.plain(password)),
             Secret::Password(password) if offered.login => {
-                vec![
-                    "AUTH LOGIN".to_owned(),
-                    base64(&self.username),
-                    base64(password),
-                ]
+                vec!["AUTH LOGIN".to_owned(), base64(&self.username), base64(password)]
             }
             Secret::Password(_) => return Err("it offers neither AUTH PLAIN nor AUTH LOGIN"),
-            Secret::BearerToken(token) if offered.oauthbearer => [
-                opening("OAUTHBEARER", self.oauthbearer(token)),
-                vec![base64("\x01")],
-            ]
-            .concat(),
+            Secret::BearerToken(token) if offered.oauthbearer => {
+                [opening("OAUTHBEARER", self.oauthbearer(token)), vec![base64("\x01")]].concat()
+            }
             Secret::BearerToken(token) if offered.xoauth2 => {
                 [opening("XOAUTH2", self.xoauth2(token)), vec![String::new()]].concat()
             }
@@ -141,14 +133,10 @@ impl Login {
     pub(super) fn redact_secrets(&self, reply: Reply) -> Reply {
         let reply_text = without_white_space(&reply.text);
         let secrets = match &self.secret {
-            Secret::Password(password) => [
-                self.plain(password),
-                base64(password),
-                sanitize(password.as_bytes(), usize::MAX),
-            ],
-            Secret::BearerToken(token) => {
-                [self.oauthbearer(token), self.xoauth2(token), token.clone()]
+            Secret::Password(password) => {
+                [self.plain(password), base64(password), sanitize(password.as_bytes(), usize::MAX)]
             }
+            Secret::BearerToken(token) => [self.oauthbearer(token), self.xoauth2(token), token.clone()],
         };
         let repeated = secrets.iter().any(|secret| {
             let secret = without_white_space(secret);
@@ -156,11 +144,7 @@ impl Login {
             let mut parts = secret.windows(part);
             parts.any(|part| memchr::memmem::find(&reply_text, part).is_some())
         });
-        let text = if repeated {
-            "(its words are not shown: they repeat the login)".to_owned()
-        } else {
-            reply.text
-        };
+        let text = if repeated { "(its words are not shown: they repeat the login)".to_owned() } else { reply.text };
         Reply { text, ..reply }
     }
 }
@@ -174,11 +158,7 @@ fn base64(text: &str) -> String {
 /// 4954 section 4).
 fn opening(mechanism: &str, response: String) -> Vec<String> {
     let command = format!("AUTH {mechanism} {response}");
-    if command.len() <= MAX_COMMAND_BYTES {
-        vec![command]
-    } else {
-        vec![format!("AUTH {mechanism}"), response]
-    }
+    if command.len() <= MAX_COMMAND_BYTES { vec![command] } else { vec![format!("AUTH {mechanism}"), response] }
 }
 
 /// Removes all white space, so that a secret is found even if the server wrapped it across lines.
@@ -192,10 +172,7 @@ mod tests {
     use super::*;
 
     fn login() -> Login {
-        Login {
-            username: "app".to_owned(),
-            secret: Secret::Password("correct horse".to_owned()),
-        }
+        Login { username: "app".to_owned(), secret: Secret::Password("correct horse".to_owned()) }
     }
 
     fn auth_lines(login: &Login, offered: &str) -> Option<Vec<String>> {
@@ -206,36 +183,21 @@ mod tests {
     #[test]
     fn plain_is_preferred_to_login_and_no_other_mechanism_is_used() {
         let plain = ["AUTH PLAIN AGFwcABjb3JyZWN0IGhvcnNl"];
-        assert_eq!(
-            auth_lines(&login(), "CRAM-MD5 login plain").as_deref(),
-            Some(&plain.map(str::to_owned)[..])
-        );
+        assert_eq!(auth_lines(&login(), "CRAM-MD5 login plain").as_deref(), Some(&plain.map(str::to_owned)[..]));
         let lines = ["AUTH LOGIN", "YXBw", "Y29ycmVjdCBob3JzZQ=="];
-        assert_eq!(
-            auth_lines(&login(), "NTLM LOGIN").as_deref(),
-            Some(&lines.map(str::to_owned)[..])
-        );
+        assert_eq!(auth_lines(&login(), "NTLM LOGIN").as_deref(), Some(&lines.map(str::to_owned)[..]));
         assert_eq!(auth_lines(&login(), "CRAM-MD5 XOAUTH2"), None);
     }
 
     #[test]
     fn a_response_that_is_too_long_for_a_command_waits_for_its_challenge() {
-        let long = Login {
-            secret: Secret::Password("x".repeat(400)),
-            ..login()
-        };
+        let long = Login { secret: Secret::Password("x".repeat(400)), ..login() };
         let lines = auth_lines(&long, "PLAIN").expect("it is offered");
-        assert_eq!(
-            lines,
-            ["AUTH PLAIN".to_owned(), long.plain(&"x".repeat(400))]
-        );
+        assert_eq!(lines, ["AUTH PLAIN".to_owned(), long.plain(&"x".repeat(400))]);
     }
 
     fn bearer(username: &str, token: &str) -> Login {
-        Login {
-            username: username.to_owned(),
-            secret: Secret::BearerToken(token.to_owned()),
-        }
+        Login { username: username.to_owned(), secret: Secret::BearerToken(token.to_owned()) }
     }
 
     #[test]

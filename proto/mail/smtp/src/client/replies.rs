@@ -43,9 +43,7 @@ impl ReplyReader {
             }
             let line = line.strip_suffix(b"\n").unwrap_or(&line);
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let (code, rest) = line
-                .split_at_checked(3)
-                .ok_or(MalformedReply("reply without code"))?;
+            let (code, rest) = line.split_at_checked(3).ok_or(MalformedReply("reply without code"))?;
             let code: u16 = std::str::from_utf8(code)
                 .ok()
                 .and_then(|c| c.parse().ok())
@@ -58,8 +56,7 @@ impl ReplyReader {
                 Some(b'-') => false,
                 Some(_) => return Err(MalformedReply("malformed reply line")),
             };
-            self.lines
-                .push(sanitize(rest.get(1..).unwrap_or_default(), 512));
+            self.lines.push(sanitize(rest.get(1..).unwrap_or_default(), 512));
             if last {
                 return Ok(Some(finish(code, &std::mem::take(&mut self.lines))));
             }
@@ -90,9 +87,5 @@ fn finish(code: u16, lines: &[String]) -> Reply {
     if code != 250 && text.len() > MAX_TEXT_BYTES {
         text = sanitize(text.replace('\n', " ").as_bytes(), MAX_TEXT_BYTES);
     }
-    Reply {
-        code,
-        enhanced,
-        text,
-    }
+    Reply { code, enhanced, text }
 }

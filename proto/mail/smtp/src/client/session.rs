@@ -165,8 +165,7 @@ impl ClientSession {
     /// Returns the next action for the driver, if there is one.
     pub fn poll_action(&mut self) -> Option<Action> {
         if self.actions.is_empty() && !self.out.is_empty() {
-            self.actions
-                .push_back(Action::Send(self.out.split().freeze()));
+            self.actions.push_back(Action::Send(self.out.split().freeze()));
         }
         self.actions.pop_front()
     }
@@ -212,11 +211,7 @@ impl ClientSession {
                 }
                 Ok(None) => return,
                 Err(g) => {
-                    return self.fail(Failure::temporary(
-                        (4, 5, 0),
-                        format!("protocol error: {}", g.0),
-                        false,
-                    ));
+                    return self.fail(Failure::temporary((4, 5, 0), format!("protocol error: {}", g.0), false));
                 }
             }
         }
@@ -249,10 +244,7 @@ impl ClientSession {
 
     /// Begins a transaction. The session must be ready (see [`Self::is_ready`]).
     pub fn begin(&mut self, mut transaction: Transaction) {
-        debug_assert!(
-            self.is_ready() && self.secure,
-            "a transaction begins only on a ready session"
-        );
+        debug_assert!(self.is_ready() && self.secure, "a transaction begins only on a ready session");
         let verdict = transaction.needs.obstacle(self.capabilities);
         self.outcomes = vec![None; transaction.recipients.len()];
         self.answered = 0;
@@ -306,8 +298,7 @@ impl ClientSession {
 
     fn push(&mut self, action: Action) {
         if !self.out.is_empty() {
-            self.actions
-                .push_back(Action::Send(self.out.split().freeze()));
+            self.actions.push_back(Action::Send(self.out.split().freeze()));
         }
         self.actions.push_back(action);
     }
@@ -352,10 +343,7 @@ impl ClientSession {
             _ => Stage::Connect,
         };
         let mut undecided = self.outcomes.iter().filter(|outcome| outcome.is_none());
-        Failure {
-            is_shared: undecided.nth(1).is_some(),
-            ..why.at(stage)
-        }
+        Failure { is_shared: undecided.nth(1).is_some(), ..why.at(stage) }
     }
 
     fn finish_with(&mut self, why: &Failure) {
@@ -399,28 +387,19 @@ impl ClientSession {
             State::Ehlo if r.code == 250 => self.ehlo_reply(&r),
             // The server may object to our host name, which the operator can fix, so the failure is
             // temporary.
-            State::Ehlo => self.quit_with_failure(Failure {
-                permanent: false,
-                ..Failure::from_reply(r)
-            }),
+            State::Ehlo => self.quit_with_failure(Failure { permanent: false, ..Failure::from_reply(r) }),
             State::StartTls if r.code == 220 => {
                 if !self.reader.input.is_empty() {
                     // Plaintext after the 220 reply would later be read as if it had come over TLS
                     // (response injection).
-                    return self.fail(Failure::temporary(
-                        (4, 7, 5),
-                        "bytes after the reply to STARTTLS",
-                        true,
-                    ));
+                    return self.fail(Failure::temporary((4, 7, 5), "bytes after the reply to STARTTLS", true));
                 }
                 self.push(Action::StartTls);
                 self.state = State::Handshake;
             }
-            State::StartTls => self.quit_with_failure(Failure::temporary(
-                (4, 7, 4),
-                format!("STARTTLS refused: {r}"),
-                true,
-            )),
+            State::StartTls => {
+                self.quit_with_failure(Failure::temporary((4, 7, 4), format!("STARTTLS refused: {r}"), true))
+            }
             State::Auth => self.auth_reply(r),
             State::Mail => self.mail_reply(r),
             State::Rcpt => self.rcpt_reply(r),
@@ -437,11 +416,7 @@ impl ClientSession {
                 let why = self.quit_after.take();
                 self.close(why);
             }
-            State::Ready => self.fail(Failure::temporary(
-                (4, 5, 0),
-                "reply without command",
-                false,
-            )),
+            State::Ready => self.fail(Failure::temporary((4, 5, 0), "reply without command", false)),
             State::Handshake | State::Closed => {}
         }
     }
@@ -452,10 +427,7 @@ impl ClientSession {
     }
 
     fn ehlo_reply(&mut self, r: &Reply) {
-        let c = Capabilities {
-            lmtp: self.is_lmtp(),
-            ..Capabilities::read(&r.text)
-        };
+        let c = Capabilities { lmtp: self.is_lmtp(), ..Capabilities::read(&r.text) };
         self.capabilities = c;
         let name = r.text.split([' ', '\n']).next();
         self.peer = name.unwrap_or_default().to_owned();
@@ -521,11 +493,7 @@ impl ClientSession {
     }
 
     fn refusal(&self, r: Reply) -> Failure {
-        if self.requires_auth(&r) {
-            Failure::authentication(r)
-        } else {
-            Failure::from_reply(r)
-        }
+        if self.requires_auth(&r) { Failure::authentication(r) } else { Failure::from_reply(r) }
     }
 
     fn mail_reply(&mut self, r: Reply) {
@@ -548,11 +516,8 @@ impl ClientSession {
         if self.capabilities.pipelining {
             return;
         }
-        let next = self
-            .transaction
-            .as_ref()
-            .and_then(|t| t.recipients.get(self.answered))
-            .map(|r| r.rcpt(self.capabilities));
+        let next =
+            self.transaction.as_ref().and_then(|t| t.recipients.get(self.answered)).map(|r| r.rcpt(self.capabilities));
         if let Some(line) = next {
             self.command(&line);
         }
@@ -615,11 +580,7 @@ impl ClientSession {
             }
             400.. => self.fail_transaction(&self.refusal(r)),
             // Any other reply, such as 250, is a protocol error: no content has been sent yet.
-            _ => self.fail_transaction(&Failure::temporary(
-                (4, 5, 0),
-                "unexpected reply to DATA",
-                false,
-            )),
+            _ => self.fail_transaction(&Failure::temporary((4, 5, 0), "unexpected reply to DATA", false)),
         }
     }
 

@@ -15,10 +15,7 @@ pub struct DotStuffer {
 
 impl Default for DotStuffer {
     fn default() -> Self {
-        Self {
-            line_start: true,
-            after_cr: false,
-        }
+        Self { line_start: true, after_cr: false }
     }
 }
 
@@ -34,10 +31,7 @@ impl DotStuffer {
             _ => None,
         };
         let mut copied = 0;
-        for dot in first
-            .into_iter()
-            .chain(memmem::find_iter(piece, b"\r\n.").map(|at| at + 2))
-        {
+        for dot in first.into_iter().chain(memmem::find_iter(piece, b"\r\n.").map(|at| at + 2)) {
             out.put_slice(&piece[copied..dot]);
             out.put_u8(b'.');
             copied = dot;
@@ -53,11 +47,7 @@ impl DotStuffer {
 
     /// Appends the final dot, preceded by CRLF if the message does not end with one.
     pub fn finish(&mut self, out: &mut BytesMut) {
-        out.put_slice(if self.line_start {
-            b".\r\n"
-        } else {
-            b"\r\n.\r\n"
-        });
+        out.put_slice(if self.line_start { b".\r\n" } else { b"\r\n.\r\n" });
     }
 }
 

@@ -21,10 +21,7 @@ fn session_with(peer: PeerKind, login: Option<Login>) -> ClientSession {
 }
 
 fn login() -> Login {
-    Login {
-        username: "app".into(),
-        secret: Secret::Password("correct horse".into()),
-    }
+    Login { username: "app".into(), secret: Secret::Password("correct horse".into()) }
 }
 
 /// Takes a session through STARTTLS, and answers its EHLO inside TLS with `ehlo`.
@@ -61,14 +58,7 @@ fn ready() -> ClientSession {
     assert_eq!(receive(&mut s, "220 go\r\n").1, [Action::StartTls]);
     s.tls_established();
     drain(&mut s);
-    assert_eq!(
-        receive(
-            &mut s,
-            "250-mx\r\n250-PIPELINING\r\n250-8BITMIME\r\n250 SIZE 1000\r\n"
-        )
-        .1,
-        [Action::Ready]
-    );
+    assert_eq!(receive(&mut s, "250-mx\r\n250-PIPELINING\r\n250-8BITMIME\r\n250 SIZE 1000\r\n").1, [Action::Ready]);
     s
 }
 
@@ -76,38 +66,22 @@ fn mail(recipients: &[&str]) -> Transaction {
     Transaction {
         reverse_path: "a@us.example".into(),
         recipients: recipients.iter().map(|r| to(r)).collect(),
-        needs: Needs {
-            size: 10,
-            eight_bit: true,
-            ..Default::default()
-        },
+        needs: Needs { size: 10, eight_bit: true, ..Default::default() },
         ..Default::default()
     }
 }
 
 /// Returns a transaction for a 7-bit message to `recipients`.
 fn plain_mail(recipients: &[&str]) -> Transaction {
-    Transaction {
-        needs: Needs::default(),
-        ..mail(recipients)
-    }
+    Transaction { needs: Needs::default(), ..mail(recipients) }
 }
 
 fn to(address: &str) -> Recipient {
-    Recipient {
-        address: address.to_owned(),
-        ..Default::default()
-    }
+    Recipient { address: address.to_owned(), ..Default::default() }
 }
 
 fn classes(actions: &[Action]) -> Vec<&'static str> {
-    let done = actions.iter().find_map(|a| {
-        if let Action::Done(o) = a {
-            Some(o)
-        } else {
-            None
-        }
-    });
+    let done = actions.iter().find_map(|a| if let Action::Done(o) = a { Some(o) } else { None });
     done.into_iter()
         .flatten()
         .map(|o| match o {
@@ -120,17 +94,12 @@ fn classes(actions: &[Action]) -> Vec<&'static str> {
 
 #[test]
 fn without_starttls_only_ehlo_and_quit_are_sent() {
-    for ehlo in [
-        "250-mx\r\n250-AUTH PLAIN\r\n250 PIPELINING\r\n",
-        "250-mx\r\n250 XXXXXXXA\r\n",
-    ] {
+    for ehlo in ["250-mx\r\n250-AUTH PLAIN\r\n250 PIPELINING\r\n", "250-mx\r\n250 XXXXXXXA\r\n"] {
         let mut s = session();
         assert_eq!(receive(&mut s, "220 hi\r\n").0, "EHLO us.example\r\n");
         assert_eq!(receive(&mut s, ehlo).0, "QUIT\r\n");
         let (output, actions) = receive(&mut s, "221 bye\r\n");
-        let [Action::Close(Some(f))] = actions.as_slice() else {
-            panic!("{actions:?}")
-        };
+        let [Action::Close(Some(f))] = actions.as_slice() else { panic!("{actions:?}") };
         assert!(output.is_empty() && f.tls_caused && !f.permanent);
         assert_eq!(f.reply.enhanced.unwrap().to_string(), "4.7.4");
     }
@@ -151,20 +120,14 @@ fn plaintext_after_the_220_to_starttls_aborts_the_session() {
     receive(&mut s, "250-mx\r\n250 STARTTLS\r\n");
     let (output, actions) = receive(&mut s, "220 go\r\n250-FAKE\r\n");
     assert!(output.is_empty());
-    assert!(
-        matches!(actions.as_slice(), [Action::Close(Some(f))] if f.tls_caused),
-        "{actions:?}"
-    );
+    assert!(matches!(actions.as_slice(), [Action::Close(Some(f))] if f.tls_caused), "{actions:?}");
 }
 
 #[test]
 fn capabilities_from_before_tls_are_discarded() {
     let mut s = session();
     receive(&mut s, "220 hi\r\n");
-    receive(
-        &mut s,
-        "250-mx\r\n250-PIPELINING\r\n250-SIZE 5\r\n250 STARTTLS\r\n",
-    );
+    receive(&mut s, "250-mx\r\n250-PIPELINING\r\n250-SIZE 5\r\n250 STARTTLS\r\n");
     receive(&mut s, "220 go\r\n");
     s.tls_established();
     drain(&mut s);
@@ -183,10 +146,7 @@ fn recipients_have_their_own_outcomes() {
         "MAIL FROM:<a@us.example> SIZE=10 BODY=8BITMIME\r\nRCPT TO:<a@x.example>\r\n\
          RCPT TO:<b@x.example>\r\nRCPT TO:<c@x.example>\r\nDATA\r\n"
     );
-    let (output, _) = receive(
-        &mut s,
-        "250 ok\r\n250 ok\r\n550 5.1.1 no\r\n451 4.2.0 later\r\n",
-    );
+    let (output, _) = receive(&mut s, "250 ok\r\n250 ok\r\n550 5.1.1 no\r\n451 4.2.0 later\r\n");
     assert_eq!(output, "");
     assert_eq!(receive(&mut s, "354 go\r\n").1, [Action::SendBody]);
     s.body_sent();
@@ -235,10 +195,7 @@ fn a_rejected_mail_command_fails_all_recipients_and_keeps_the_session() {
     let (output, actions) = receive(&mut s, "550 5.7.1 no\r\n503 5.5.1 order\r\n");
     assert_eq!((output.as_str(), classes(&actions)), ("", vec![]));
     let (output, actions) = receive(&mut s, "503 5.5.1 order\r\n");
-    assert_eq!(
-        (output.as_str(), classes(&actions)),
-        ("RSET\r\n", vec!["failed"])
-    );
+    assert_eq!((output.as_str(), classes(&actions)), ("RSET\r\n", vec!["failed"]));
     receive(&mut s, "250 ok\r\n");
     assert!(s.is_ready());
 }
@@ -261,10 +218,9 @@ fn a_rejected_mail_command_fails_all_recipients_even_if_the_peer_disconnects() {
 
 #[test]
 fn without_accepted_recipients_a_354_gets_only_the_final_dot() {
-    for (replies, class) in [
-        ("550 5.7.1 no\r\n503 5.5.1 order\r\n", "failed"),
-        ("250 ok\r\n451 4.2.0 later\r\n", "deferred"),
-    ] {
+    for (replies, class) in
+        [("550 5.7.1 no\r\n503 5.5.1 order\r\n", "failed"), ("250 ok\r\n451 4.2.0 later\r\n", "deferred")]
+    {
         for last in ["554 5.5.1 nobody\r\n", "250 2.0.0 well\r\n"] {
             let mut s = ready();
             s.begin(mail(&["a@x.example"]));
@@ -273,10 +229,7 @@ fn without_accepted_recipients_a_354_gets_only_the_final_dot() {
             assert_eq!(s.awaits(), Awaited::Data);
             assert_eq!(receive(&mut s, "354 go\r\n"), (".\r\n".into(), vec![]));
             let (output, actions) = receive(&mut s, last);
-            assert_eq!(
-                (output.as_str(), classes(&actions)),
-                ("RSET\r\n", vec![class])
-            );
+            assert_eq!((output.as_str(), classes(&actions)), ("RSET\r\n", vec![class]));
             receive(&mut s, "250 ok\r\n");
             assert!(s.is_ready());
         }
@@ -293,10 +246,7 @@ fn without_pipelining_each_command_waits_for_its_reply() {
     drain(&mut s);
     receive(&mut s, "250-mx\r\n250 8BITMIME\r\n");
     s.begin(mail(&["a@x.example", "b@x.example"]));
-    assert_eq!(
-        drain(&mut s).0,
-        "MAIL FROM:<a@us.example> BODY=8BITMIME\r\n"
-    );
+    assert_eq!(drain(&mut s).0, "MAIL FROM:<a@us.example> BODY=8BITMIME\r\n");
     assert_eq!(receive(&mut s, "250 ok\r\n").0, "RCPT TO:<a@x.example>\r\n");
     assert_eq!(receive(&mut s, "550 no\r\n").0, "RCPT TO:<b@x.example>\r\n");
     assert_eq!(receive(&mut s, "250 ok\r\n").0, "DATA\r\n");
@@ -318,13 +268,7 @@ fn a_connection_lost_after_the_dot_is_an_unknown_outcome() {
 
 #[test]
 fn malformed_replies_are_temporary_failures() {
-    for garbage in [
-        "999 x\r\n",
-        "25\r\n",
-        "abc def\r\n",
-        &"250-x\r\n".repeat(200),
-        &"2".repeat(9000),
-    ] {
+    for garbage in ["999 x\r\n", "25\r\n", "abc def\r\n", &"250-x\r\n".repeat(200), &"2".repeat(9000)] {
         let mut s = ready();
         s.begin(mail(&["a@x.example"]));
         drain(&mut s);
@@ -337,40 +281,20 @@ fn malformed_replies_are_temporary_failures() {
 #[test]
 fn a_multiline_reply_has_the_last_code_and_the_text_of_all_lines() {
     for (reply, code, enhanced, words) in [
-        (
-            "220-wait\r\n521 no mail here\r\n",
-            521,
-            None,
-            "wait\nno mail here",
-        ),
-        (
-            "550-5.1.1 nobody\r\n554 5.7.1 and never\r\n",
-            554,
-            Some("5.7.1"),
-            "5.1.1 nobody\nand never",
-        ),
-        (
-            "250-2.0.0 well\r\n451 4.3.0 or not\r\n",
-            451,
-            Some("4.3.0"),
-            "2.0.0 well\nor not",
-        ),
+        ("220-wait\r\n521 no mail here\r\n", 521, None, "wait\nno mail here"),
+        ("550-5.1.1 nobody\r\n554 5.7.1 and never\r\n", 554, Some("5.7.1"), "5.1.1 nobody\nand never"),
+        ("250-2.0.0 well\r\n451 4.3.0 or not\r\n", 451, Some("4.3.0"), "2.0.0 well\nor not"),
     ] {
         let mut s = session();
         assert_eq!(receive(&mut s, reply).0, "QUIT\r\n", "{reply}");
         let (_, actions) = receive(&mut s, "221 bye\r\n");
-        let [Action::Close(Some(f))] = actions.as_slice() else {
-            panic!("{actions:?}")
-        };
+        let [Action::Close(Some(f))] = actions.as_slice() else { panic!("{actions:?}") };
         let status = f.reply.enhanced.map(|e| e.to_string());
         assert_eq!((f.reply.code, status.as_deref()), (code, enhanced));
         assert_eq!(f.reply.text, words);
     }
     let mut s = session();
-    assert_eq!(
-        receive(&mut s, "554-no\r\n220 yes\r\n").0,
-        "EHLO us.example\r\n"
-    );
+    assert_eq!(receive(&mut s, "554-no\r\n220 yes\r\n").0, "EHLO us.example\r\n");
 }
 
 #[test]
@@ -402,10 +326,7 @@ fn auth_runs_inside_tls_with_an_offered_mechanism() {
     let (mut s, output, _) = after_starttls(smarthost(), "250-mx\r\n250 AUTH LOGIN\r\n");
     assert_eq!(output, "AUTH LOGIN\r\n");
     assert_eq!(receive(&mut s, "334 VXNlcm5hbWU6\r\n").0, "YXBw\r\n");
-    assert_eq!(
-        receive(&mut s, "334 UGFzc3dvcmQ6\r\n").0,
-        "Y29ycmVjdCBob3JzZQ==\r\n"
-    );
+    assert_eq!(receive(&mut s, "334 UGFzc3dvcmQ6\r\n").0, "Y29ycmVjdCBob3JzZQ==\r\n");
     assert_eq!(receive(&mut s, "235 2.7.0 welcome\r\n").1, [Action::Ready]);
 }
 
@@ -436,10 +357,7 @@ fn auth_is_recognised_in_every_spelling_that_servers_use() {
 #[test]
 fn an_equals_sign_may_follow_any_ehlo_keyword() {
     let offers = Capabilities::read("mx\nSIZE=1000\nLIMITS RCPTMAX=5");
-    assert_eq!(
-        (offers.size, offers.limits.recipients),
-        (Some(1000), Some(5))
-    );
+    assert_eq!((offers.size, offers.limits.recipients), (Some(1000), Some(5)));
 }
 
 #[test]
@@ -460,9 +378,7 @@ fn failed_authentication_is_never_permanent() {
         };
         assert_eq!(quit, "QUIT\r\n", "{ehlo} {reply}");
         let (_, actions) = receive(&mut s, "221 bye\r\n");
-        let [Action::Close(Some(f))] = actions.as_slice() else {
-            panic!("{actions:?}")
-        };
+        let [Action::Close(Some(f))] = actions.as_slice() else { panic!("{actions:?}") };
         let got = (f.reply.code, f.permanent, f.login_caused);
         assert_eq!(got, (code, false, login_caused), "{ehlo} {reply}");
     }
@@ -476,11 +392,7 @@ fn a_smart_host_that_demands_authentication_defers_the_message() {
         (Exchange, wanted, "failed"),
         (Smarthost, wanted, "deferred"),
         (Submission, wanted, "deferred"),
-        (
-            Submission,
-            "554 5.7.1 Client host rejected: Access denied\r\n",
-            "deferred",
-        ),
+        (Submission, "554 5.7.1 Client host rejected: Access denied\r\n", "deferred"),
         (Submission, "503 5.5.1 AUTH first\r\n", "deferred"),
         (Submission, "550 relay not permitted\r\n", "deferred"),
         (Submission, "550 5.1.1 no such author\r\n", "failed"),
@@ -529,10 +441,7 @@ fn dsn_parameters_are_sent_only_to_servers_that_offer_dsn() {
                 orcpt: "rfc822;Ann+2Bx@Alias.example".into(),
                 ..to("ann@x.example")
             },
-            Recipient {
-                notify: Notify::UNSPECIFIED,
-                ..to("bob@x.example")
-            },
+            Recipient { notify: Notify::UNSPECIFIED, ..to("bob@x.example") },
         ],
         ..plain_mail(&[])
     };
@@ -544,30 +453,20 @@ fn dsn_parameters_are_sent_only_to_servers_that_offer_dsn() {
          RCPT TO:<bob@x.example>\r\nDATA\r\n"
     );
     let (output, _) = envelope_commands("", message);
-    assert!(
-        output.starts_with("MAIL FROM:<a@us.example>\r\nRCPT TO:<ann@x.example>\r\n"),
-        "{output}"
-    );
+    assert!(output.starts_with("MAIL FROM:<a@us.example>\r\nRCPT TO:<ann@x.example>\r\n"), "{output}");
 }
 
 #[test]
 fn a_requiretls_message_bounces_at_a_host_without_it_unless_it_is_a_dsn() {
     let message = |reverse_path: &str| Transaction {
         reverse_path: reverse_path.into(),
-        needs: Needs {
-            require_tls: true,
-            report: reverse_path.is_empty(),
-            ..Default::default()
-        },
+        needs: Needs { require_tls: true, report: reverse_path.is_empty(), ..Default::default() },
         ..mail(&["b@x.example"])
     };
     let (output, status) = envelope_commands("", message("a@us.example"));
     assert_eq!((output.as_str(), status.as_deref()), ("", Some("5.7.30")));
     let (output, _) = envelope_commands("250-REQUIRETLS\r\n", message("a@us.example"));
-    assert!(
-        output.starts_with("MAIL FROM:<a@us.example> REQUIRETLS\r\n"),
-        "{output}"
-    );
+    assert!(output.starts_with("MAIL FROM:<a@us.example> REQUIRETLS\r\n"), "{output}");
     let (output, _) = envelope_commands("", message(""));
     assert!(output.starts_with("MAIL FROM:<>\r\n"), "{output}");
 }
@@ -575,20 +474,14 @@ fn a_requiretls_message_bounces_at_a_host_without_it_unless_it_is_a_dsn() {
 #[test]
 fn a_message_that_needs_smtputf8_bounces_where_it_is_not_offered() {
     let message = Transaction {
-        needs: Needs {
-            smtputf8: true,
-            eight_bit: true,
-            ..Default::default()
-        },
+        needs: Needs { smtputf8: true, eight_bit: true, ..Default::default() },
         ..mail(&["j\u{fc}rgen@x.example"])
     };
     let (output, status) = envelope_commands("", message.clone());
     assert_eq!((output.as_str(), status.as_deref()), ("", Some("5.6.7")));
     let (output, _) = envelope_commands("250-SMTPUTF8\r\n", message);
     assert!(
-        output.starts_with(
-            "MAIL FROM:<a@us.example> BODY=8BITMIME SMTPUTF8\r\nRCPT TO:<j\u{fc}rgen@x.example>\r\n"
-        ),
+        output.starts_with("MAIL FROM:<a@us.example> BODY=8BITMIME SMTPUTF8\r\nRCPT TO:<j\u{fc}rgen@x.example>\r\n"),
         "{output}"
     );
 }

@@ -72,10 +72,7 @@ impl Needs {
         let (status, text) = if self.require_tls && !keeps_tls && !self.report {
             ((5, 7, 30), "REQUIRETLS support required")
         } else if self.smtputf8 && !offers.smtputf8 {
-            (
-                (5, 6, 7),
-                "next hop does not offer SMTPUTF8, which the addresses or the header need",
-            )
+            ((5, 6, 7), "next hop does not offer SMTPUTF8, which the addresses or the header need")
         } else if self.binary && !(offers.binary && offers.chunking) {
             ((5, 6, 3), "next hop does not offer BINARYMIME")
         } else if self.eight_bit && !offers.eight_bit && !self.binary {

@@ -47,27 +47,12 @@ fn client(address: &str) -> Result<ProxySource, Malformed> {
 
 #[test]
 fn version_1_headers_are_parsed_strictly() {
-    assert_eq!(
-        line("TCP4 192.0.2.1 198.51.100.2 40000 25\r\n"),
-        client("192.0.2.1:40000")
-    );
-    assert_eq!(
-        line("TCP4 0.0.0.0 0.0.0.0 0 65535\r\n"),
-        client("0.0.0.0:0")
-    );
-    assert_eq!(
-        line("TCP6 2001:db8::1 2001:db8::2 65535 465\r\n"),
-        client("[2001:db8::1]:65535")
-    );
-    assert_eq!(
-        line("TCP6 ::ffff:192.0.2.1 ::1 1 2\r\n"),
-        client("[::ffff:192.0.2.1]:1")
-    );
+    assert_eq!(line("TCP4 192.0.2.1 198.51.100.2 40000 25\r\n"), client("192.0.2.1:40000"));
+    assert_eq!(line("TCP4 0.0.0.0 0.0.0.0 0 65535\r\n"), client("0.0.0.0:0"));
+    assert_eq!(line("TCP6 2001:db8::1 2001:db8::2 65535 465\r\n"), client("[2001:db8::1]:65535"));
+    assert_eq!(line("TCP6 ::ffff:192.0.2.1 ::1 1 2\r\n"), client("[::ffff:192.0.2.1]:1"));
     assert_eq!(line("UNKNOWN\r\n"), Ok(ProxySource::Own));
-    assert_eq!(
-        line("UNKNOWN ffff::1 \x7f anything 1 2 3\r\n"),
-        Ok(ProxySource::Own)
-    );
+    assert_eq!(line("UNKNOWN ffff::1 \x7f anything 1 2 3\r\n"), Ok(ProxySource::Own));
     let long = "f".repeat(MAX_V1_BYTES - "PROXY UNKNOWN \r\n".len());
     assert_eq!(line(&format!("UNKNOWN {long}\r\n")), Ok(ProxySource::Own));
     for bad in [
@@ -94,10 +79,7 @@ fn version_1_headers_are_parsed_strictly() {
     }
     let longer = format!("UNKNOWN {long}f\r\n");
     assert_eq!(line(&longer), Err(Malformed::TooLong(MAX_V1_BYTES)));
-    assert_eq!(
-        line(&"x".repeat(1000)),
-        Err(Malformed::TooLong(MAX_V1_BYTES))
-    );
+    assert_eq!(line(&"x".repeat(1000)), Err(Malformed::TooLong(MAX_V1_BYTES)));
 }
 
 #[test]
@@ -118,10 +100,7 @@ fn version_2_headers_are_parsed_strictly() {
     let room = vec![0; MAX_V2_BYTES - FIXED_V2_BYTES];
     assert_eq!(whole(&binary(0x20, 0, &room)), Ok(ProxySource::Own));
     let more = vec![0; MAX_V2_BYTES - FIXED_V2_BYTES + 1];
-    assert_eq!(
-        whole(&binary(0x20, 0, &more)),
-        Err(Malformed::TooLong(MAX_V2_BYTES))
-    );
+    assert_eq!(whole(&binary(0x20, 0, &more)), Err(Malformed::TooLong(MAX_V2_BYTES)));
     for command in [0x22, 0x2f, 0x11, 0x31, 0x00] {
         assert_eq!(whole(&binary(command, 0x11, &v4)), Err(Malformed::Command));
     }
@@ -136,19 +115,11 @@ fn version_2_headers_are_parsed_strictly() {
 #[test]
 fn a_missing_header_is_detected_from_the_first_bytes() {
     let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0, 0, 0];
-    for stream in [
-        &b"EHLO client.example\r\n"[..],
-        b"PROXYTCP4 1.1.1.1",
-        &hello,
-        b"\r\n\r\n\0\r\nQUIT\r",
-        b"proxy TCP4 x",
-    ] {
+    for stream in
+        [&b"EHLO client.example\r\n"[..], b"PROXYTCP4 1.1.1.1", &hello, b"\r\n\r\n\0\r\nQUIT\r", b"proxy TCP4 x"]
+    {
         let (announced, taken) = read(stream, usize::MAX).unwrap();
-        assert_eq!(
-            (announced, taken),
-            (Err(Malformed::Missing), 12),
-            "{stream:?}"
-        );
+        assert_eq!((announced, taken), (Err(Malformed::Missing), 12), "{stream:?}");
     }
     assert_eq!(parse_header(b"X"), Err(Malformed::Missing));
 }

@@ -36,11 +36,7 @@ impl Chunk {
         };
         let digits = length.bytes().all(|b| b.is_ascii_digit());
         let length = length.parse().ok().filter(|_| digits)?;
-        words.next().is_none().then_some(Self {
-            length,
-            left: length,
-            last,
-        })
+        words.next().is_none().then_some(Self { length, left: length, last })
     }
 }
 
@@ -55,10 +51,7 @@ pub(super) struct Piece {
 
 impl From<Bytes> for Piece {
     fn from(content: Bytes) -> Self {
-        Self {
-            content,
-            received: None,
-        }
+        Self { content, received: None }
     }
 }
 
@@ -83,15 +76,7 @@ pub(super) struct ChunkScanner {
 impl ChunkScanner {
     /// Creates a scanner. `binary` is true if MAIL had BODY=BINARYMIME (RFC 3030 section 3).
     pub(super) fn new(binary: bool) -> Self {
-        Self {
-            lenient: binary,
-            body: false,
-            binary: false,
-            line: 0,
-            after_cr: false,
-            held: None,
-            fault: None,
-        }
+        Self { lenient: binary, body: false, binary: false, line: 0, after_cr: false, held: None, fault: None }
     }
 
     fn record_fault(&mut self, fault: ContentFault) {
@@ -116,9 +101,7 @@ impl ChunkScanner {
             let is_text = !(self.lenient && self.body);
             match input.get(at) {
                 // If this CR ends the piece and an LF follows, that LF is converted like a bare one.
-                Some(b'\r')
-                    if self.held.is_some() && is_text && input.get(scanned) != Some(&b'\n') =>
-                {
+                Some(b'\r') if self.held.is_some() && is_text && input.get(scanned) != Some(&b'\n') => {
                     converted.extend_from_slice(&input[copied..at]);
                     copied = scanned;
                     self.held.iter_mut().for_each(HeldCrs::add);
@@ -181,11 +164,7 @@ impl ChunkScanner {
         if self.after_cr {
             self.record_fault(ContentFault::Byte);
         }
-        if self.line > 0 && !self.lenient {
-            b"\r\n"
-        } else {
-            b""
-        }
+        if self.line > 0 && !self.lenient { b"\r\n" } else { b"" }
     }
 }
 
@@ -196,10 +175,7 @@ mod tests {
     #[test]
     fn a_cr_is_repaired_in_text_and_never_in_a_binary_body() {
         let text = "A: b\rc\r\r\n\r\n0%\r\r50%\r\n";
-        for (is_binary, expected) in [
-            (false, "A: b c\r\n\r\n0%  50%\r\n"),
-            (true, "A: b c\r\n\r\n0%\r\r50%\r\n"),
-        ] {
+        for (is_binary, expected) in [(false, "A: b c\r\n\r\n0%  50%\r\n"), (true, "A: b c\r\n\r\n0%\r\r50%\r\n")] {
             for cut in 0..text.len() {
                 let (mut scanner, mut content) = (ChunkScanner::new(is_binary), Vec::new());
                 scanner.held = Some(HeldCrs::default());
@@ -208,11 +184,7 @@ mod tests {
                         content.extend(scanner.scan(&mut input).content);
                     }
                 }
-                assert_eq!(
-                    (&content[..], scanner.fault),
-                    (expected.as_bytes(), None),
-                    "cut at {cut}"
-                );
+                assert_eq!((&content[..], scanner.fault), (expected.as_bytes(), None), "cut at {cut}");
             }
         }
     }
@@ -284,10 +256,7 @@ mod tests {
         let content = b"A: b\n c\r\nD: e\n\nf\ng\r\n\n";
         for cut in 1..=content.len() {
             let (_, _, verified) = scan(false, content, cut);
-            assert_eq!(
-                verified, b"A: b\r\n c\r\nD: e\r\n\r\nf\ng\r\n\n",
-                "cut {cut}"
-            );
+            assert_eq!(verified, b"A: b\r\n c\r\nD: e\r\n\r\nf\ng\r\n\n", "cut {cut}");
         }
     }
 

@@ -30,23 +30,14 @@ impl Listener {
 
     /// Returns the listener that [`Self::as_str`] calls `name`.
     pub fn from_name(name: &str) -> Option<Self> {
-        let all = [
-            Self::Mx,
-            Self::Submission,
-            Self::Submissions,
-            Self::SmtpsRelay,
-            Self::Https,
-        ];
+        let all = [Self::Mx, Self::Submission, Self::Submissions, Self::SmtpsRelay, Self::Https];
         all.into_iter().find(|listener| listener.as_str() == name)
     }
 
     /// Returns whether this is a submission listener. Its clients are applications and devices, not
     /// mail servers, and their common protocol mistakes are tolerated.
     pub fn is_submission(self) -> bool {
-        matches!(
-            self,
-            Listener::Submission | Listener::Submissions | Listener::Https
-        )
+        matches!(self, Listener::Submission | Listener::Submissions | Listener::Https)
     }
     /// Returns whether the TLS handshake precedes the SMTP greeting.
     pub fn is_implicit_tls(self) -> bool {

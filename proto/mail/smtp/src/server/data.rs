@@ -53,11 +53,9 @@ impl ContentFault {
     /// Returns the rejection that is sent after the end of the data.
     pub(super) fn reply(self) -> Reply {
         match self {
-            ContentFault::Byte => Reply::new(
-                550,
-                (5, 5, 2),
-                "Bare CR, bare LF or NUL in message: end every line with CRLF, commands too",
-            ),
+            ContentFault::Byte => {
+                Reply::new(550, (5, 5, 2), "Bare CR, bare LF or NUL in message: end every line with CRLF, commands too")
+            }
             ContentFault::LongLine => Reply::new(
                 554,
                 (5, 6, 0),
@@ -132,14 +130,7 @@ pub(super) struct DataScanner {
 
 impl DataScanner {
     pub(super) fn new(line_end: LineEnd) -> Self {
-        Self {
-            line_end,
-            position: LinePosition::LineStart,
-            clean: true,
-            line: 0,
-            held: None,
-            fault: None,
-        }
+        Self { line_end, position: LinePosition::LineStart, clean: true, line: 0, held: None, fault: None }
     }
 
     fn record_fault(&mut self, fault: ContentFault) {
@@ -245,12 +236,7 @@ impl DataScanner {
             }
             i += 1;
         }
-        Scanned {
-            consumed: i,
-            content: out.freeze(),
-            fault: self.fault,
-            end,
-        }
+        Scanned { consumed: i, content: out.freeze(), fault: self.fault, end }
     }
 }
 
@@ -302,19 +288,13 @@ mod tests {
     fn dot_stuffing_is_undone() {
         let text = "..a\r\n.b\r\n...\r\nx\r\n.\r\n";
         let content = b".a\r\nb\r\n..\r\nx\r\n".to_vec();
-        for (line_end, text) in [
-            (LineEnd::CrLf, text.to_owned()),
-            (LineEnd::Lf, text.replace('\r', "")),
-        ] {
+        for (line_end, text) in [(LineEnd::CrLf, text.to_owned()), (LineEnd::Lf, text.replace('\r', ""))] {
             let end = Some((Terminator::Unambiguous, text.len()));
             let found = run(line_end, &[text.as_bytes()]);
             assert_eq!(found, (content.clone(), end, None));
         }
         let empty = run(LineEnd::CrLf, &[b".\r\n"]);
-        assert_eq!(
-            empty,
-            (Vec::new(), Some((Terminator::Unambiguous, 3)), None)
-        );
+        assert_eq!(empty, (Vec::new(), Some((Terminator::Unambiguous, 3)), None));
     }
 
     #[test]
@@ -329,18 +309,9 @@ mod tests {
             for cut in 0..text.len() {
                 let mut scanner = DataScanner::new(LineEnd::CrLf);
                 scanner.held = Some(HeldCrs::default());
-                let [first, last] =
-                    [&text[..cut], &text[cut..]].map(|piece| scanner.scan(piece.as_bytes()));
-                assert_eq!(
-                    (first.end, last.end, last.fault),
-                    (None, Some(Terminator::Unambiguous), None),
-                    "{text:?}"
-                );
-                assert_eq!(
-                    [first.content, last.content].concat(),
-                    expected.as_bytes(),
-                    "{text:?} cut at {cut}"
-                );
+                let [first, last] = [&text[..cut], &text[cut..]].map(|piece| scanner.scan(piece.as_bytes()));
+                assert_eq!((first.end, last.end, last.fault), (None, Some(Terminator::Unambiguous), None), "{text:?}");
+                assert_eq!([first.content, last.content].concat(), expected.as_bytes(), "{text:?} cut at {cut}");
             }
         }
     }
@@ -363,11 +334,8 @@ mod tests {
         ] {
             let front = format!("body{fake}");
             let text = format!("{front}MAIL FROM:<x@y.example>\r\n.\r\n");
-            let end = if ambiguous {
-                (Terminator::Ambiguous, front.len())
-            } else {
-                (Terminator::Unambiguous, text.len())
-            };
+            let end =
+                if ambiguous { (Terminator::Ambiguous, front.len()) } else { (Terminator::Unambiguous, text.len()) };
             let (_, found, fault) = run(LineEnd::CrLf, &[text.as_bytes()]);
             assert_eq!(found, Some(end), "{fake:?}");
             assert_eq!(fault, Some(ContentFault::Byte), "{fake:?}");
@@ -378,15 +346,7 @@ mod tests {
     /// with CRLF.
     #[test]
     fn in_an_lf_session_any_cr_makes_the_terminator_ambiguous() {
-        for text in [
-            "a\n.\r\n",
-            "a\r\n.\r\n",
-            "a\r\n.\n",
-            "a\r.\n",
-            ".\r\n",
-            "\r\n.\n",
-            "a\r\nb\nc\n.\n",
-        ] {
+        for text in ["a\n.\r\n", "a\r\n.\r\n", "a\r\n.\n", "a\r.\n", ".\r\n", "\r\n.\n", "a\r\nb\nc\n.\n"] {
             let (_, end, fault) = run(LineEnd::Lf, &[text.as_bytes(), b"MAIL\n"]);
             assert_eq!(end, Some((Terminator::Ambiguous, text.len())), "{text:?}");
             assert_eq!(fault, Some(ContentFault::Byte), "{text:?}");
@@ -410,10 +370,7 @@ mod tests {
                 assert_eq!(s.scan(&piece).content.len(), piece.len());
             }
             s.scan(more);
-            assert_eq!(
-                s.scan(b"\r\nshort\r\n.\r\n").end,
-                Some(Terminator::Unambiguous)
-            );
+            assert_eq!(s.scan(b"\r\nshort\r\n.\r\n").end, Some(Terminator::Unambiguous));
             assert_eq!(s.fault, fault);
         }
         assert!(ContentFault::LongLine.reply().text.contains("16 MiB"));

@@ -40,13 +40,8 @@ pub enum Mechanism {
 
 impl Mechanism {
     /// All mechanisms that the driver can offer.
-    pub const ALL: [Self; 5] = [
-        Self::ScramSha256,
-        Self::ScramSha256Plus,
-        Self::External,
-        Self::OauthBearer,
-        Self::Xoauth2,
-    ];
+    pub const ALL: [Self; 5] =
+        [Self::ScramSha256, Self::ScramSha256Plus, Self::External, Self::OauthBearer, Self::Xoauth2];
 
     /// Returns the SASL name that EHLO and AUTH use.
     pub fn name(self) -> &'static str {

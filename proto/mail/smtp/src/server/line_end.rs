@@ -12,11 +12,7 @@ pub(super) enum LineEnd {
 impl LineEnd {
     /// Returns the line ending of `line`, whose last byte must be LF.
     pub(super) fn of(line: &[u8]) -> Self {
-        if line.ends_with(b"\r\n") {
-            LineEnd::CrLf
-        } else {
-            LineEnd::Lf
-        }
+        if line.ends_with(b"\r\n") { LineEnd::CrLf } else { LineEnd::Lf }
     }
 
     /// Returns `line` without this line ending, or `None` if it has a different ending or contains

@@ -101,8 +101,7 @@ pub struct ServerSession {
 const MAX_IDLE_COMMANDS: u32 = 100;
 /// The bytes of unsent replies beyond which the session stops processing pipelined commands.
 const MAX_UNSENT_REPLY_BYTES: usize = 16 << 10;
-const STARTTLS_REQUIRED: (u16, (u8, u16, u16), &str) =
-    (530, (5, 7, 0), "Must issue a STARTTLS command first");
+const STARTTLS_REQUIRED: (u16, (u8, u16, u16), &str) = (530, (5, 7, 0), "Must issue a STARTTLS command first");
 
 impl ServerSession {
     /// Creates a session. It sends its greeting on [`Event::Connected`].
@@ -170,9 +169,7 @@ impl ServerSession {
     }
     /// Returns the authenticated user, or else the submitter name of the client's trusted network.
     pub fn submitter(&self) -> Option<&str> {
-        self.submitter
-            .as_deref()
-            .or(self.network_submitter.as_deref())
+        self.submitter.as_deref().or(self.network_submitter.as_deref())
     }
     /// Returns whether the submitter is identified only by its trusted network, without AUTH.
     pub fn is_by_network(&self) -> bool {
@@ -243,8 +240,7 @@ impl ServerSession {
             self.advance();
         }
         if self.actions.is_empty() && !self.out.is_empty() {
-            self.actions
-                .push_back(Action::Send(self.out.split().freeze()));
+            self.actions.push_back(Action::Send(self.out.split().freeze()));
         }
         self.actions.pop_front()
     }
@@ -330,8 +326,7 @@ impl ServerSession {
 
     fn push(&mut self, action: Action) {
         if !self.out.is_empty() {
-            self.actions
-                .push_back(Action::Send(self.out.split().freeze()));
+            self.actions.push_back(Action::Send(self.out.split().freeze()));
         }
         self.actions.push_back(action);
     }
@@ -392,10 +387,7 @@ impl ServerSession {
         loop {
             match &mut self.state {
                 State::Command | State::AuthResponse(_) => {
-                    if self.draining
-                        && matches!(self.state, State::Command)
-                        && self.sender.is_none()
-                    {
+                    if self.draining && matches!(self.state, State::Command) && self.sender.is_none() {
                         self.send_reply(421, (4, 3, 2), "Service shutting down, closing");
                         self.close();
                         return;
@@ -437,9 +429,7 @@ impl ServerSession {
                     if chunk.left > 0 && self.input.is_empty() {
                         return;
                     }
-                    let bytes = self
-                        .input
-                        .split_to(chunk_bytes(chunk.left, self.input.len()));
+                    let bytes = self.input.split_to(chunk_bytes(chunk.left, self.input.len()));
                     chunk.left -= bytes.len() as u64;
                     let chunk = *chunk;
                     self.chunk_data(chunk, bytes.freeze());
@@ -462,15 +452,8 @@ impl ServerSession {
 
     fn next_line(&mut self) -> Option<Line> {
         let exchange = matches!(self.state, State::AuthResponse(_))
-            || self
-                .input
-                .get(..5)
-                .is_some_and(|verb| verb.eq_ignore_ascii_case(b"AUTH "));
-        let limit = if exchange {
-            auth::MAX_LINE_BYTES + 2
-        } else {
-            self.config.max_line
-        };
+            || self.input.get(..5).is_some_and(|verb| verb.eq_ignore_ascii_case(b"AUTH "));
+        let limit = if exchange { auth::MAX_LINE_BYTES + 2 } else { self.config.max_line };
         let Some(end) = memchr::memchr(b'\n', &self.input) else {
             if self.input.len() > limit {
                 self.input.clear();
@@ -553,8 +536,9 @@ impl ServerSession {
             }
             "VRFY" if argument.is_empty() => self.error(501, (5, 5, 4), "Syntax: VRFY address"),
             "VRFY" => self.send_reply(252, (2, 5, 2), "Cannot verify, try to send"),
-            "EXPN" | "HELP" | "TURN" | "ETRN" | "ATRN" | "BURL" | "SEND" | "SOML" | "SAML"
-            | "XCLIENT" | "XFORWARD" => self.error(502, (5, 5, 1), "Command not implemented"),
+            "EXPN" | "HELP" | "TURN" | "ETRN" | "ATRN" | "BURL" | "SEND" | "SOML" | "SAML" | "XCLIENT" | "XFORWARD" => {
+                self.error(502, (5, 5, 1), "Command not implemented")
+            }
             _ => self.error(500, (5, 5, 2), "Unknown command"),
         }
     }
@@ -576,13 +560,7 @@ impl ServerSession {
         let clean: String = argument
             .chars()
             .take(255)
-            .map(|c| {
-                if c.is_ascii_alphanumeric() || "-._:[]".contains(c) {
-                    c
-                } else {
-                    '?'
-                }
-            })
+            .map(|c| if c.is_ascii_alphanumeric() || "-._:[]".contains(c) { c } else { '?' })
             .collect();
         self.helo = Some(clean);
         self.is_plain_smtp = !extended;
@@ -655,8 +633,8 @@ fn command(line: &[u8]) -> Option<Cow<'_, str>> {
 fn for_log(verb: &str, text: &str) -> String {
     match verb {
         "MAIL" | "RCPT" | "EHLO" | "HELO" => sanitize(text.as_bytes(), 400),
-        "STARTTLS" | "AUTH" | "DATA" | "BDAT" | "RSET" | "NOOP" | "QUIT" | "VRFY" | "EXPN"
-        | "HELP" | "ETRN" | "XCLIENT" | "XFORWARD" => verb.to_owned(),
+        "STARTTLS" | "AUTH" | "DATA" | "BDAT" | "RSET" | "NOOP" | "QUIT" | "VRFY" | "EXPN" | "HELP" | "ETRN"
+        | "XCLIENT" | "XFORWARD" => verb.to_owned(),
         _ => String::new(),
     }
 }

@@ -35,16 +35,10 @@ fn rejected_commands_are_recorded_without_secrets() {
         refused.collect::<Vec<_>>()
     };
     let in_clear = |command: &str| (command.to_owned(), 530, true);
-    assert_eq!(
-        take_refusals(&mut p),
-        [in_clear("MAIL FROM:<a@b.example>"), in_clear("AUTH")]
-    );
+    assert_eq!(take_refusals(&mut p), [in_clear("MAIL FROM:<a@b.example>"), in_clear("AUTH")]);
     let mut p = Peer::authenticated();
     p.send("RCPT TO:<a@b.example>\r\nc2VjcmV0\r\nNOOP\r\nRCPT\r\nbare\n\r\n");
-    let inside: Vec<_> = take_refusals(&mut p)
-        .into_iter()
-        .map(|r| (r.0, r.2))
-        .collect();
+    let inside: Vec<_> = take_refusals(&mut p).into_iter().map(|r| (r.0, r.2)).collect();
     let expected = ["RCPT TO:<a@b.example>", "", "RCPT", "", ""];
     assert_eq!(inside, expected.map(|c| (c.to_owned(), false)));
     assert!(take_refusals(&mut p).is_empty());
@@ -73,9 +67,7 @@ impl Peer {
     fn with(config: Arc<ServerConfig>) -> Self {
         let listener = config.listener;
         let mut session = ServerSession::new(config);
-        session.handle(Event::Connected(
-            listener.is_implicit_tls().then(TlsFacts::default),
-        ));
+        session.handle(Event::Connected(listener.is_implicit_tls().then(TlsFacts::default)));
         let mut peer = Self {
             session,
             output: String::new(),
@@ -104,10 +96,7 @@ impl Peer {
 
     fn authenticated() -> Self {
         let mut p = Self::secure(Listener::Submission);
-        assert_eq!(
-            p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n"),
-            "235 2.7.0 Authentication successful\r\n"
-        );
+        assert_eq!(p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n"), "235 2.7.0 Authentication successful\r\n");
         p
     }
 
@@ -118,18 +107,12 @@ impl Peer {
                 Action::StartTls => self.start_tls = true,
                 Action::Authenticate { name, password } => {
                     let good = name == "demo" && password.0 == b"secret";
-                    let outcome = if good {
-                        AuthOutcome::Accepted(name)
-                    } else {
-                        AuthOutcome::Rejected
-                    };
+                    let outcome = if good { AuthOutcome::Accepted(name) } else { AuthOutcome::Rejected };
                     self.session.handle(Event::Auth(outcome));
                 }
                 // A fake mechanism: the message "good" authenticates as demo, and "more" gets
                 // another challenge.
-                Action::Respond {
-                    begins, message, ..
-                } => {
+                Action::Respond { begins, message, .. } => {
                     let outcome = match (&message.0[..], begins) {
                         (b"good", _) => AuthOutcome::Accepted("demo".into()),
                         (b"more", _) => AuthOutcome::Challenge(b"what?".to_vec()),
@@ -138,32 +121,22 @@ impl Peer {
                     };
                     self.session.handle(Event::Auth(outcome));
                 }
-                Action::CheckMail {
-                    reverse_path,
-                    parameters,
-                } => {
+                Action::CheckMail { reverse_path, parameters } => {
                     self.asked.push(format!("MAIL {reverse_path}"));
                     self.mail = parameters;
                     self.session.handle(Event::Verdict(Verdict::Accept));
                 }
-                Action::CheckRcpt {
-                    mailbox,
-                    parameters,
-                } => {
+                Action::CheckRcpt { mailbox, parameters } => {
                     self.asked.push(format!("RCPT {mailbox}"));
                     self.rcpt = parameters;
                     self.session.handle(Event::Verdict(Verdict::Accept));
                 }
                 Action::BeginData => self.session.handle(Event::Verdict(Verdict::Accept)),
-                Action::BodyData(b) | Action::ConvertedBodyData { converted: b, .. } => {
-                    self.body.extend_from_slice(&b)
-                }
+                Action::BodyData(b) | Action::ConvertedBodyData { converted: b, .. } => self.body.extend_from_slice(&b),
                 Action::BodyEnd => {
                     self.stored.push(std::mem::take(&mut self.body));
                     let id = MessageId::new(ShardId::new(1).unwrap(), 0, [0; 9]);
-                    self.session.handle(Event::Body(BodyOutcome::Durable(
-                        crate::Durable::acknowledged(id),
-                    )));
+                    self.session.handle(Event::Body(BodyOutcome::Durable(crate::Durable::acknowledged(id))));
                 }
                 Action::BodyAborted | Action::Reset => self.body.clear(),
                 Action::Close => self.closed = true,
@@ -199,10 +172,7 @@ fn everything_but_ehlo_noop_starttls_quit_is_530_before_tls() {
             "BDAT 1 LAST",
         ] {
             let output = p.send(format!("{verb}\r\n"));
-            assert_eq!(
-                output, "530 5.7.0 Must issue a STARTTLS command first\r\n",
-                "{verb}"
-            );
+            assert_eq!(output, "530 5.7.0 Must issue a STARTTLS command first\r\n", "{verb}");
         }
         assert!(p.asked.is_empty());
         assert_eq!(p.send("NOOP\r\n"), "250 2.0.0 Ok\r\n");
@@ -214,10 +184,7 @@ fn starttls_with_a_parameter_is_501_and_tls_stays_required() {
     for listener in [Listener::Mx, Listener::Submission] {
         let mut p = Peer::new(listener);
         p.send("EHLO x\r\n");
-        assert_eq!(
-            p.send("STARTTLS now\r\n"),
-            "501 5.5.4 STARTTLS takes no parameter\r\n"
-        );
+        assert_eq!(p.send("STARTTLS now\r\n"), "501 5.5.4 STARTTLS takes no parameter\r\n");
         assert!(p.send("MAIL FROM:<a@b.example>\r\n").starts_with("530 "));
         assert!(!p.start_tls);
         assert!(p.send("STARTTLS\r\n").starts_with("220 2.0.0 "));
@@ -229,10 +196,7 @@ fn starttls_with_a_parameter_is_501_and_tls_stays_required() {
 fn plaintext_after_starttls_closes_the_connection_and_is_not_executed() {
     let mut p = Peer::new(Listener::Mx);
     let output = p.send("EHLO x\r\nSTARTTLS\r\nMAIL FROM:<a@b.example>\r\n");
-    assert!(
-        output.ends_with("554 5.5.0 Bytes after STARTTLS, closing\r\n"),
-        "{output}"
-    );
+    assert!(output.ends_with("554 5.5.0 Bytes after STARTTLS, closing\r\n"), "{output}");
     assert!(p.closed && !p.start_tls && p.asked.is_empty());
 }
 
@@ -241,14 +205,8 @@ fn the_tls_handshake_resets_the_session() {
     let mut p = Peer::new(Listener::Mx);
     p.send("EHLO x\r\nSTARTTLS\r\n");
     p.session.handle(Event::TlsEstablished(TlsFacts::default()));
-    assert_eq!(
-        p.send("MAIL FROM:<a@b.example>\r\n"),
-        "503 5.5.1 Send EHLO first\r\n"
-    );
-    assert_eq!(
-        p.send("STARTTLS\r\n"),
-        "503 5.5.1 TLS is active already\r\n"
-    );
+    assert_eq!(p.send("MAIL FROM:<a@b.example>\r\n"), "503 5.5.1 Send EHLO first\r\n");
+    assert_eq!(p.send("STARTTLS\r\n"), "503 5.5.1 TLS is active already\r\n");
 }
 
 #[test]
@@ -262,10 +220,7 @@ fn a_pipelined_transaction_is_answered_in_order() {
         "250 2.1.0 Sender ok\r\n250 2.1.5 Recipient ok\r\n250 2.1.5 Recipient ok\r\n354 End data with <CR><LF>.<CR><LF>\r\n"
     );
     let output = p.send("Subject: x\r\n\r\n..dot\r\n.\r\nQUIT\r\n");
-    assert!(
-        output.starts_with("250 2.0.0 Accepted ") && output.ends_with("221 2.0.0 Bye\r\n"),
-        "{output}"
-    );
+    assert!(output.starts_with("250 2.0.0 Accepted ") && output.ends_with("221 2.0.0 Bye\r\n"), "{output}");
     assert_eq!(p.stored, [b"Subject: x\r\n\r\n.dot\r\n".to_vec()]);
     assert!(p.closed);
 }
@@ -275,13 +230,8 @@ fn smuggled_messages_are_refused_whole() {
     for fake in ["\n.\n", "\n.\r\n", "\r\n.\n", "\r.\r", "\r\n\0.\r\n"] {
         let mut p = Peer::authenticated();
         p.send("MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\nDATA\r\n");
-        let output = p.send(format!(
-            "x{fake}MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\ny\r\n.\r\n"
-        ));
-        assert!(
-            output.starts_with("550 5.5.2 ") && output.lines().count() == 1,
-            "{fake:?}: {output}"
-        );
+        let output = p.send(format!("x{fake}MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\ny\r\n.\r\n"));
+        assert!(output.starts_with("550 5.5.2 ") && output.lines().count() == 1, "{fake:?}: {output}");
         assert!(p.stored.is_empty());
         assert_eq!(p.asked.len(), 2);
         let after = if p.closed { "" } else { "250 2.0.0 Ok\r\n" };
@@ -292,20 +242,11 @@ fn smuggled_messages_are_refused_whole() {
 #[test]
 fn too_large_is_552_declared_or_not() {
     let mut p = Peer::authenticated();
-    assert!(
-        p.send("MAIL FROM:<a@b.example> SIZE=1001\r\n")
-            .starts_with("552 5.3.4")
-    );
-    assert!(
-        p.send("MAIL FROM:<a@b.example> SIZE=999999999999999999999\r\n")
-            .starts_with("501")
-    );
+    assert!(p.send("MAIL FROM:<a@b.example> SIZE=1001\r\n").starts_with("552 5.3.4"));
+    assert!(p.send("MAIL FROM:<a@b.example> SIZE=999999999999999999999\r\n").starts_with("501"));
     p.send("MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\nDATA\r\n");
     let output = p.send(format!("{}\r\n.\r\nNOOP\r\n", "x".repeat(2000)));
-    assert_eq!(
-        output,
-        "552 5.3.4 Message size exceeds the limit\r\n250 2.0.0 Ok\r\n"
-    );
+    assert_eq!(output, "552 5.3.4 Message size exceeds the limit\r\n250 2.0.0 Ok\r\n");
     assert!(p.stored.is_empty());
 }
 
@@ -362,23 +303,14 @@ fn vrfy_reveals_nothing_and_expn_and_etrn_are_502() {
 #[test]
 fn only_rcpt_may_be_a_bare_postmaster() {
     let mut p = Peer::secure(Listener::Mx);
-    assert!(
-        p.send("MAIL FROM:<postmaster>\r\n")
-            .starts_with("501 5.1.7 ")
-    );
-    assert!(
-        p.send("MAIL FROM:<>\r\nRCPT TO:<postmaster>\r\n")
-            .ends_with("250 2.1.5 Recipient ok\r\n")
-    );
+    assert!(p.send("MAIL FROM:<postmaster>\r\n").starts_with("501 5.1.7 "));
+    assert!(p.send("MAIL FROM:<>\r\nRCPT TO:<postmaster>\r\n").ends_with("250 2.1.5 Recipient ok\r\n"));
 }
 
 #[test]
 fn white_space_around_arguments_is_tolerated() {
     let mut p = Peer::secure(Listener::Submission);
-    assert!(
-        p.send("EHLO  client.example \t\r\n")
-            .starts_with("250-mx.example\r\n")
-    );
+    assert!(p.send("EHLO  client.example \t\r\n").starts_with("250-mx.example\r\n"));
     assert_eq!(p.session.helo(), "client.example");
     assert_eq!(p.send("AUTH PLAIN \r\n"), "334 \r\n");
     assert!(p.send("AGRlbW8Ac2VjcmV0 \r\n").starts_with("235 "));
@@ -410,9 +342,7 @@ fn unsent_replies_pause_pipelined_commands() {
     p.session.input(&b"EHLO a.example\r\nVRFY a\r\n".repeat(49));
     let mut count = 0;
     while let Some(action) = p.session.poll_action() {
-        let Action::Send(bytes) = action else {
-            panic!("{action:?}")
-        };
+        let Action::Send(bytes) = action else { panic!("{action:?}") };
         assert!(bytes.len() < 32 << 10);
         count += String::from_utf8_lossy(&bytes).matches("252 ").count();
     }
@@ -425,10 +355,7 @@ fn an_endless_command_line_is_not_buffered() {
     for _ in 0..1000 {
         assert_eq!(p.send(vec![b'a'; 10_000]), "");
     }
-    assert_eq!(
-        p.send("\r\nNOOP\r\n"),
-        "500 5.5.2 Line too long\r\n250 2.0.0 Ok\r\n"
-    );
+    assert_eq!(p.send("\r\nNOOP\r\n"), "500 5.5.2 Line too long\r\n250 2.0.0 Ok\r\n");
 }
 
 #[test]
@@ -456,14 +383,7 @@ fn an_unknown_outcome_closes_without_a_reply() {
     s.input(b"x\r\n.\r\n");
     s.handle(Event::Body(BodyOutcome::Unknown));
     let actions: Vec<Action> = std::iter::from_fn(|| s.poll_action()).collect();
-    assert_eq!(
-        actions,
-        [
-            Action::BodyData(Bytes::from_static(b"x\r\n")),
-            Action::BodyEnd,
-            Action::Close
-        ]
-    );
+    assert_eq!(actions, [Action::BodyData(Bytes::from_static(b"x\r\n")), Action::BodyEnd, Action::Close]);
 }
 
 proptest! {

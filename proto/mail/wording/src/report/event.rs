@@ -40,30 +40,21 @@ pub enum Event {
 impl Event {
     pub(super) fn is_delay(self) -> bool {
         use LetterEvent::{OfferDelayed, OfferOpen};
-        matches!(
-            self,
-            Self::Delayed { .. } | Self::Letter(OfferDelayed | OfferOpen(_))
-        )
+        matches!(self, Self::Delayed { .. } | Self::Letter(OfferDelayed | OfferOpen(_)))
     }
 
     pub(super) fn is_failure(self) -> bool {
         !self.is_delay()
-            && !matches!(
-                self,
-                Self::Relayed | Self::RelayedInTime | Self::Letter(LetterEvent::PickedUp(_))
-            )
+            && !matches!(self, Self::Relayed | Self::RelayedInTime | Self::Letter(LetterEvent::PickedUp(_)))
     }
 
     pub(super) fn subject(self, language: Language) -> &'static str {
         let (english, german) = match self {
-            Self::Relayed | Self::RelayedInTime => {
-                ("Mail Relayed Successfully", "Nachricht weitergeleitet")
-            }
+            Self::Relayed | Self::RelayedInTime => ("Mail Relayed Successfully", "Nachricht weitergeleitet"),
             Self::Delayed { .. } => ("Delayed Mail (still being retried)", "Zustellung verzögert"),
-            Self::Failed(_) | Self::Expired { .. } | Self::Returned(_) => (
-                "Undelivered Mail Returned to Sender",
-                "Nachricht nicht zustellbar",
-            ),
+            Self::Failed(_) | Self::Expired { .. } | Self::Returned(_) => {
+                ("Undelivered Mail Returned to Sender", "Nachricht nicht zustellbar")
+            }
             Self::Letter(event) => event.subject(),
         };
         language.pick(english, german)
@@ -120,21 +111,13 @@ impl Wording<'_> {
                 let (what, until) = (problem.description(language), date(until));
                 language.pick(
                     format!("{what}\nYou need not send it again: it is tried until\n{until}."),
-                    format!("{what} Sie müssen die Nachricht nicht erneut senden: Die Zustellung wird bis {until} versucht."),
+                    format!(
+                        "{what} Sie müssen die Nachricht nicht erneut senden: Die Zustellung wird bis {until} versucht."
+                    ),
                 )
             }
-            Event::Failed(problem) => format!(
-                "{}\n{}",
-                problem.description(language),
-                problem.advice(language)
-            ),
-            Event::Expired {
-                problem,
-                attempts,
-                since,
-                waited,
-                deliver_by,
-            } => {
+            Event::Failed(problem) => format!("{}\n{}", problem.description(language), problem.advice(language)),
+            Event::Expired { problem, attempts, since, waited, deliver_by } => {
                 let (what, advice) = (problem.description(language), problem.advice(language));
                 let tried = self.attempts(attempts, waited, since);
                 let late = deliver_by.map(date).map_or_else(String::new, |by| {
@@ -153,23 +136,12 @@ impl Wording<'_> {
     fn attempts(&self, attempts: u32, waited: u64, since: u64) -> String {
         let (time, since) = (self.span(waited), (self.date)(since));
         let (english, german) = match attempts {
-            0 => (
-                "The message waited for".to_owned(),
-                "keinen Zustellversuch".to_owned(),
-            ),
-            1 => (
-                "We tried once in".to_owned(),
-                "einen Zustellversuch".to_owned(),
-            ),
-            n => (
-                format!("We tried {n} times in"),
-                format!("{n} Zustellversuche"),
-            ),
+            0 => ("The message waited for".to_owned(), "keinen Zustellversuch".to_owned()),
+            1 => ("We tried once in".to_owned(), "einen Zustellversuch".to_owned()),
+            n => (format!("We tried {n} times in"), format!("{n} Zustellversuche")),
         };
-        self.language.pick(
-            format!("{english} {time}, since {since}."),
-            format!("Seit {since} gab es {german} in {time}."),
-        )
+        self.language
+            .pick(format!("{english} {time}, since {since}."), format!("Seit {since} gab es {german} in {time}."))
     }
 
     /// Formats a duration, such as "5 days".

@@ -4,14 +4,9 @@ use crate::PickupCause;
 
 /// The subjects of sentences, in English and German.
 pub(super) const MESSAGE: (&str, &str) = ("Your message", "Ihre Nachricht");
-const CERTIFIED: (&str, &str) = (
-    "Your certified message",
-    "Ihre Nachricht mit Empfangsbestätigung",
-);
-pub(super) const OFFER: (&str, &str) = (
-    "The offer of your certified message",
-    "Die Ankündigung Ihrer Nachricht mit Empfangsbestätigung",
-);
+const CERTIFIED: (&str, &str) = ("Your certified message", "Ihre Nachricht mit Empfangsbestätigung");
+pub(super) const OFFER: (&str, &str) =
+    ("The offer of your certified message", "Die Ankündigung Ihrer Nachricht mit Empfangsbestätigung");
 
 /// What became of a letter for one recipient. Times are in seconds since 1970, and an `Option` is
 /// `None` if its value is not known.
@@ -58,52 +53,34 @@ impl LetterEvent {
     /// Returns the Subject in English and German.
     pub(super) fn subject(self) -> (&'static str, &'static str) {
         match self {
-            Self::OfferDelayed | Self::OfferOpen(_) => (
-                "Certified message not accepted yet",
-                "Nachricht noch nicht angenommen",
-            ),
-            Self::OfferRefused => (
-                "Certified message refused",
-                "Annahme der Nachricht abgelehnt",
-            ),
-            Self::OfferUnanswered => (
-                "Certified message not accepted in time",
-                "Nachricht nicht rechtzeitig angenommen",
-            ),
+            Self::OfferDelayed | Self::OfferOpen(_) => {
+                ("Certified message not accepted yet", "Nachricht noch nicht angenommen")
+            }
+            Self::OfferRefused => ("Certified message refused", "Annahme der Nachricht abgelehnt"),
+            Self::OfferUnanswered => {
+                ("Certified message not accepted in time", "Nachricht nicht rechtzeitig angenommen")
+            }
             Self::OfferWithdrawn => ("Certified message withdrawn", "Nachricht zurückgezogen"),
-            Self::NotOffered(Obstacle::Announcement(_)) => (
-                "Certified message could not be offered",
-                "Ankündigung der Nachricht nicht zustellbar",
-            ),
-            Self::NotOffered(_) => (
-                "Certified message could not be offered",
-                "Nachricht konnte nicht angeboten werden",
-            ),
-            Self::AcceptedNotDelivered(_) | Self::AcceptedNotPickedUp(_) => (
-                "Certified message accepted, but not delivered",
-                "Nachricht angenommen, aber nicht zugestellt",
-            ),
+            Self::NotOffered(Obstacle::Announcement(_)) => {
+                ("Certified message could not be offered", "Ankündigung der Nachricht nicht zustellbar")
+            }
+            Self::NotOffered(_) => {
+                ("Certified message could not be offered", "Nachricht konnte nicht angeboten werden")
+            }
+            Self::AcceptedNotDelivered(_) | Self::AcceptedNotPickedUp(_) => {
+                ("Certified message accepted, but not delivered", "Nachricht angenommen, aber nicht zugestellt")
+            }
             Self::PickedUp(_) => ("Protected message opened", "Geschützte Nachricht abgerufen"),
-            Self::NotPickedUp => (
-                "Protected message not opened in time",
-                "Geschützte Nachricht nicht abgerufen",
-            ),
-            Self::NotOfferedForPickup(_) => (
-                "Protected message could not be offered",
-                "Geschützte Nachricht konnte nicht angeboten werden",
-            ),
-            Self::PickupWithdrawn => (
-                "Protected message withdrawn",
-                "Geschützte Nachricht zurückgezogen",
-            ),
+            Self::NotPickedUp => ("Protected message not opened in time", "Geschützte Nachricht nicht abgerufen"),
+            Self::NotOfferedForPickup(_) => {
+                ("Protected message could not be offered", "Geschützte Nachricht konnte nicht angeboten werden")
+            }
+            Self::PickupWithdrawn => ("Protected message withdrawn", "Geschützte Nachricht zurückgezogen"),
             Self::OpenedBeforeReturn(_) => (
                 "Protected message opened before it was returned",
                 "Geschützte Nachricht vor der Rücksendung abgerufen",
             ),
-            Self::Unknown => (
-                "Outcome of your message unknown",
-                "Verbleib der Nachricht unbekannt",
-            ),
+            Self::Unknown => ("Outcome of your message unknown", "Verbleib der Nachricht unbekannt"),
         }
     }
 
@@ -129,10 +106,7 @@ impl LetterEvent {
                 format!("{mail} has not been accepted yet by {to}."),
                 format!("{post} wurde von {to} noch nicht angenommen."),
             ),
-            Self::OfferRefused => (
-                format!("{mail} was refused by {to}."),
-                format!("{post} wurde von {to} abgelehnt."),
-            ),
+            Self::OfferRefused => (format!("{mail} was refused by {to}."), format!("{post} wurde von {to} abgelehnt.")),
             Self::OfferUnanswered => (
                 format!("{mail} was not accepted in time by {to}."),
                 format!("{post} wurde von {to} nicht rechtzeitig angenommen."),
@@ -145,18 +119,14 @@ impl LetterEvent {
                 format!("{mail} could not be delivered to {to}."),
                 format!("{post} konnte nicht an {to} zugestellt werden."),
             ),
-            Self::NotOffered(_) | Self::NotOfferedForPickup(_) => (
-                format!("{mail} could not be offered to {to}."),
-                format!("{post} konnte {to} nicht angeboten werden."),
-            ),
+            Self::NotOffered(_) | Self::NotOfferedForPickup(_) => {
+                (format!("{mail} could not be offered to {to}."), format!("{post} konnte {to} nicht angeboten werden."))
+            }
             Self::AcceptedNotDelivered(_) | Self::AcceptedNotPickedUp(_) => (
                 format!("{mail} was accepted by {to}, but it was not delivered."),
                 format!("{post} wurde von {to} angenommen, aber nicht zugestellt."),
             ),
-            Self::PickedUp(_) => (
-                format!("{mail} was opened by {to}."),
-                format!("{post} wurde von {to} abgerufen."),
-            ),
+            Self::PickedUp(_) => (format!("{mail} was opened by {to}."), format!("{post} wurde von {to} abgerufen.")),
             Self::NotPickedUp => (
                 format!("{mail} was not opened in time by {to}."),
                 format!("{post} wurde von {to} nicht rechtzeitig abgerufen."),
@@ -185,10 +155,8 @@ impl Wording<'_> {
             "Send the message again, or reach the recipient in another way.",
             "Senden Sie die Nachricht erneut, oder kontaktieren Sie den Empfänger auf anderem Weg.",
         );
-        let receipt = pick(
-            "Your receipt proves only the acceptance.",
-            "Ihre Empfangsbestätigung belegt nur die Annahme.",
-        );
+        let receipt =
+            pick("Your receipt proves only the acceptance.", "Ihre Empfangsbestätigung belegt nur die Annahme.");
         let no_key = self.pickup(PickupCause::NoKey);
         match event {
             LetterEvent::OfferDelayed => self.open(None),
@@ -200,10 +168,7 @@ impl Wording<'_> {
                 format!("{} {receipt}", self.cause(problem))
             }
             LetterEvent::AcceptedNotPickedUp(cause) => {
-                let unopened = pick(
-                    "No opening is recorded.",
-                    "Ein Abruf ist nicht verzeichnet.",
-                );
+                let unopened = pick("No opening is recorded.", "Ein Abruf ist nicht verzeichnet.");
                 format!("{} {unopened} {receipt} {resend}", self.pickup(cause))
             }
             LetterEvent::PickedUp(cause) => self.pickup(cause).to_owned(),
@@ -263,10 +228,9 @@ impl Wording<'_> {
                 "This mail system held the message back until its time ran out.",
                 "Dieses Mailsystem hat die Nachricht bis zum Ablauf der Frist angehalten.",
             ),
-            Obstacle::TooLittleTime => (
-                "The recipient was left too little time.",
-                "Dem Empfänger blieb zu wenig Zeit.",
-            ),
+            Obstacle::TooLittleTime => {
+                ("The recipient was left too little time.", "Dem Empfänger blieb zu wenig Zeit.")
+            }
         };
         self.language.pick(english, german).to_owned()
     }

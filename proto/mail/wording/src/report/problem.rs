@@ -38,22 +38,17 @@ impl Problem {
                 "There is no mail server for the part of the address behind the @.",
                 "Für den Teil der Adresse hinter dem @ gibt es keinen Mailserver.",
             ),
-            Self::MailboxDisabled => (
-                "The recipient's mailbox takes no mail.",
-                "Das Postfach des Empfängers nimmt keine E-Mails an.",
-            ),
-            Self::MailboxFull => (
-                "The recipient's mailbox is full.",
-                "Das Postfach des Empfängers ist voll.",
-            ),
+            Self::MailboxDisabled => {
+                ("The recipient's mailbox takes no mail.", "Das Postfach des Empfängers nimmt keine E-Mails an.")
+            }
+            Self::MailboxFull => ("The recipient's mailbox is full.", "Das Postfach des Empfängers ist voll."),
             Self::TooLarge => (
                 "The message is larger than the receiving mail server takes.",
                 "Die Nachricht ist für den empfangenden Mailserver zu groß.",
             ),
-            Self::Unreachable => (
-                "The receiving mail server could not be reached.",
-                "Der empfangende Mailserver war nicht erreichbar.",
-            ),
+            Self::Unreachable => {
+                ("The receiving mail server could not be reached.", "Der empfangende Mailserver war nicht erreichbar.")
+            }
             Self::NoTls => (
                 "There was no secure connection to the receiving mail server,\n\
                  and this mail system sends nothing without one.",
@@ -88,10 +83,9 @@ impl Problem {
                 "Prüfen Sie die Adresse auf Tippfehler, oder fragen Sie den Empfänger nach der \
                  richtigen.",
             ),
-            Self::MailboxDisabled => (
-                "Reach the recipient in another way.",
-                "Bitte kontaktieren Sie den Empfänger auf anderem Weg.",
-            ),
+            Self::MailboxDisabled => {
+                ("Reach the recipient in another way.", "Bitte kontaktieren Sie den Empfänger auf anderem Weg.")
+            }
             Self::TooLarge => (
                 "Send a smaller one, for example with a link in the place of an attachment.",
                 "Senden Sie eine kleinere, zum Beispiel mit einem Link statt eines Anhangs.",

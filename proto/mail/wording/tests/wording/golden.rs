@@ -2,9 +2,8 @@
 //! rewrites them. English has the default style, and German a style with every field.
 
 use sealane_wording::{
-    AcceptedBy, AnswerFault, Code, ComposedMail, DomainAcceptance, Event, Heading, InvalidAnswer,
-    Language, LetterEvent, Obstacle, Offer, PickupCause, PickupNotice, Problem, Receipt, Report,
-    Style, Texts, TimeZone,
+    AcceptedBy, AnswerFault, Code, ComposedMail, DomainAcceptance, Event, Heading, InvalidAnswer, Language,
+    LetterEvent, Obstacle, Offer, PickupCause, PickupNotice, Problem, Receipt, Report, Style, Texts, TimeZone,
 };
 use std::{env, fs, path::Path};
 
@@ -39,10 +38,7 @@ fn compare(file: &str, actual: &str) {
         fs::write(folder.join(file), actual).unwrap();
     }
     let expected = fs::read_to_string(folder.join(file)).unwrap_or_default();
-    assert_eq!(
-        actual, expected,
-        "{file}: if this is intended, run the test with SEALANE_UPDATE=1"
-    );
+    assert_eq!(actual, expected, "{file}: if this is intended, run the test with SEALANE_UPDATE=1");
 }
 
 /// Compares the plain text of all variants of a mail, and the HTML of the first.
@@ -51,10 +47,7 @@ fn golden(name: &str, variants: impl Fn(&Style) -> Vec<ComposedMail>) {
         let (letters, language) = (variants(&style), style.language.tag());
         let text = |mail: &ComposedMail| format!("Subject: {}\n\n{}", mail.subject(), mail.text());
         let texts: Vec<String> = letters.iter().map(text).collect();
-        compare(
-            &format!("{name}.{language}.txt"),
-            &texts.join("\n========\n\n"),
-        );
+        compare(&format!("{name}.{language}.txt"), &texts.join("\n========\n\n"));
         compare(&format!("{name}.{language}.html"), &letters[0].html());
     }
 }
@@ -76,11 +69,7 @@ fn offer(style: &Style, link: Option<&str>, trusts_signatures: bool) -> Composed
 #[test]
 fn offers_match_their_golden_files() {
     let variants = [(Some(LINK), true), (Some(LINK), false), (None, true)];
-    golden("offer", |style| {
-        variants
-            .map(|(link, trusts)| offer(style, link, trusts))
-            .into()
-    });
+    golden("offer", |style| variants.map(|(link, trusts)| offer(style, link, trusts)).into());
     for style in styles() {
         let mut mail = offer(&style, Some(LINK), true);
         mail.attach("offer.txt", b"a signed note\n".to_vec());
@@ -99,11 +88,7 @@ fn offers_match_their_golden_files() {
 
 #[test]
 fn codes_notices_and_acceptances_match_their_golden_files() {
-    let code = Code {
-        sender: SENDER,
-        code: "492817",
-        valid_until: SENT + 900,
-    };
+    let code = Code { sender: SENDER, code: "492817", valid_until: SENT + 900 };
     golden("code", |style| vec![code.compose(style)]);
     let notices = [PickupCause::NoKey, PickupCause::Undelivered].map(|cause| PickupNotice {
         cause,
@@ -113,13 +98,8 @@ fn codes_notices_and_acceptances_match_their_golden_files() {
         available_until: DEADLINE,
         link: LINK,
     });
-    golden("pickup-notice", |style| {
-        notices.map(|notice| notice.compose(style)).into()
-    });
-    let acceptance = DomainAcceptance {
-        domain: "home.example",
-        recipient: RECIPIENT,
-    };
+    golden("pickup-notice", |style| notices.map(|notice| notice.compose(style)).into());
+    let acceptance = DomainAcceptance { domain: "home.example", recipient: RECIPIENT };
     golden("domain-acceptance", |style| vec![acceptance.compose(style)]);
 }
 
@@ -128,9 +108,7 @@ fn receipts_match_their_golden_files() {
     let signers = [
         AcceptedBy::Smime { roots: "" },
         AcceptedBy::Openpgp { keys: "" },
-        AcceptedBy::Domain {
-            name: "home.example",
-        },
+        AcceptedBy::Domain { name: "home.example" },
         AcceptedBy::Mailbox,
     ];
     let receipts = signers.map(|accepted_by| Receipt {
@@ -143,9 +121,7 @@ fn receipts_match_their_golden_files() {
         tx: "0c3dq2v7k5m1x8n4b6t9w0y2ra-1",
         proof: "{}",
     });
-    golden("receipt", |style| {
-        receipts.map(|receipt| receipt.compose(style)).into()
-    });
+    golden("receipt", |style| receipts.map(|receipt| receipt.compose(style)).into());
 }
 
 #[test]
@@ -159,19 +135,12 @@ fn explanations_match_their_golden_files() {
         (AnswerFault::Unreadable, None),
         (AnswerFault::OtherAuthor, None),
         (AnswerFault::Unsigned, None),
-        (
-            AnswerFault::BadSignature("the certificate is revoked".into()),
-            None,
-        ),
+        (AnswerFault::BadSignature("the certificate is revoked".into()), None),
         (AnswerFault::TooLate, Some(LINK)),
     ];
     golden("invalid-answer", |style| {
-        let facts = cases.iter().map(|(fault, link)| InvalidAnswer {
-            sender: SENDER,
-            fault,
-            answer_by: DEADLINE,
-            link: *link,
-        });
+        let facts =
+            cases.iter().map(|(fault, link)| InvalidAnswer { sender: SENDER, fault, answer_by: DEADLINE, link: *link });
         facts.map(|facts| facts.compose(style)).collect()
     });
 }
@@ -179,15 +148,12 @@ fn explanations_match_their_golden_files() {
 /// Writes a report that has one recipient for each event.
 fn report(style: &Style, events: &[Event], is_about_offer: bool) -> ComposedMail {
     let numbered = events.iter().zip(1..);
-    let recipients: Vec<_> = numbered
-        .map(|(event, n)| (format!("bob{n}@home.example"), *event))
-        .collect();
+    let recipients: Vec<_> = numbered.map(|(event, n)| (format!("bob{n}@home.example"), *event)).collect();
     let report = Report {
         host: "mail.bank.example",
         recipients: &recipients,
         is_about_offer,
-        diagnostics: &["message 0c3d", "<bob1@home.example>", "    the diagnostic"]
-            .map(str::to_owned),
+        diagnostics: &["message 0c3d", "<bob1@home.example>", "    the diagnostic"].map(str::to_owned),
     };
     report.compose(style)
 }
@@ -225,23 +191,9 @@ fn reports_match_their_golden_files() {
         let reports = [&failed[..1], &failed[1..], &ended[..], &[failed[0]; 21][..]];
         reports.map(|events| report(style, events, false)).into()
     });
-    let delayed = [Event::Delayed {
-        problem: Problem::NoTls,
-        until: DEADLINE,
-    }];
-    golden("delay", |style| {
-        vec![
-            report(style, &delayed, false),
-            report(style, &delayed, true),
-        ]
-    });
-    golden("relayed", |style| {
-        vec![report(
-            style,
-            &[Event::Relayed, Event::RelayedInTime],
-            false,
-        )]
-    });
+    let delayed = [Event::Delayed { problem: Problem::NoTls, until: DEADLINE }];
+    golden("delay", |style| vec![report(style, &delayed, false), report(style, &delayed, true)]);
+    golden("relayed", |style| vec![report(style, &[Event::Relayed, Event::RelayedInTime], false)]);
 }
 
 #[test]
@@ -269,10 +221,7 @@ fn reports_about_letters_match_their_golden_files() {
         LetterEvent::AcceptedNotDelivered(Some(Problem::TooLarge)),
         LetterEvent::AcceptedNotPickedUp(PickupCause::Undelivered),
     ];
-    for (name, events) in [
-        ("pickup-report", &pickup[..]),
-        ("certified-report", &certified[..]),
-    ] {
+    for (name, events) in [("pickup-report", &pickup[..]), ("certified-report", &certified[..])] {
         golden(name, |style| {
             let alone = |event: &LetterEvent| report(style, &[Event::Letter(*event)], false);
             events.iter().map(alone).collect()

@@ -9,11 +9,7 @@ const HOSTILE: &str = "Grüße\r\nBcc: eve@x.example\r\n\r\n--=_sealane\r\n<scri
 fn foreign_text_adds_no_field_no_part_and_no_markup() {
     let style = Style {
         organisation: Some(HOSTILE.into()),
-        texts: Texts {
-            receipt: HOSTILE.into(),
-            footer: "x".repeat(2000),
-            ..Texts::default()
-        },
+        texts: Texts { receipt: HOSTILE.into(), footer: "x".repeat(2000), ..Texts::default() },
         ..Style::default()
     };
     let receipt = Receipt {
@@ -32,10 +28,7 @@ fn foreign_text_adds_no_field_no_part_and_no_markup() {
         to: "ann@a.example\r\nBcc: eve@x.example",
         message_id: "1@a.example",
         date: 0,
-        fields: &[(
-            "In-Reply-To",
-            "<2@a.example>\nBcc: eve@x.example".to_owned(),
-        )],
+        fields: &[("In-Reply-To", "<2@a.example>\nBcc: eve@x.example".to_owned())],
     });
     assert!(mail.is_ascii());
     for line in str::from_utf8(&mail).unwrap().split_inclusive('\n') {
@@ -47,19 +40,10 @@ fn foreign_text_adds_no_field_no_part_and_no_markup() {
     assert_eq!(parsed.subject(), Some(composed.subject()));
     let from = parsed.from().unwrap();
     assert_eq!(from.iter().count(), 1);
-    assert_eq!(
-        from.first().unwrap().address(),
-        Some("MAILER-DAEMON@a.example")
-    );
+    assert_eq!(from.first().unwrap().address(), Some("MAILER-DAEMON@a.example"));
     let (text, html) = (parsed.body_text(0).unwrap(), parsed.body_html(0).unwrap());
-    assert_eq!(
-        text.replace("\r\n", "\n").trim_end(),
-        composed.text().trim_end()
-    );
-    assert_eq!(
-        html.replace("\r\n", "\n").trim_end(),
-        composed.html().trim_end()
-    );
+    assert_eq!(text.replace("\r\n", "\n").trim_end(), composed.text().trim_end());
+    assert_eq!(html.replace("\r\n", "\n").trim_end(), composed.html().trim_end());
     assert!(!html.contains("<script") && !html.contains('\u{202e}') && !text.contains('\u{202e}'));
     let files: Vec<&[u8]> = parsed.attachments().map(|part| part.contents()).collect();
     assert_eq!(files, [&b"proof\n"[..], &b"roots\n"[..]]);

@@ -41,9 +41,7 @@ fn is_refused(conditions: &str, listener: Listener, client: &str, to: &str) -> b
         user: None,
         listener: Some(listener),
     };
-    explain(&PolicySnapshot::new(1, documents).unwrap(), &question)
-        .refused
-        .is_some()
+    explain(&PolicySnapshot::new(1, documents).unwrap(), &question).refused.is_some()
 }
 
 #[test]
@@ -94,8 +92,7 @@ fn a_refused_member_refuses_its_list_unless_the_rule_does_not_follow_aliases() {
     for bob in ["to: bob@a.example", "if: to == 'bob@a.example'"] {
         for (setting, follows) in [("", true), (", followAliases: false", false)] {
             let conditions = format!("{bob}{setting}");
-            let refused = ["bob", "Bob+x", "ann", "staff"]
-                .map(|to| is_refused(&conditions, Listener::Mx, OUTSIDE, to));
+            let refused = ["bob", "Bob+x", "ann", "staff"].map(|to| is_refused(&conditions, Listener::Mx, OUTSIDE, to));
             assert_eq!(refused, [true, true, false, follows], "{conditions}");
         }
     }
@@ -108,14 +105,7 @@ fn a_narrower_rule_does_not_shadow_a_wider_one() {
         ["via: submission", "listener: submission"],
         ["to: b@a.example, followAliases: false", "to: b@a.example"],
     ] {
-        let shadows = |rules: [&str; 2]| {
-            hints(&rejecting(&rules).unwrap())
-                .concat()
-                .contains("never decides")
-        };
-        assert!(
-            !shadows([narrow, wide]) && shadows([wide, narrow]),
-            "{wide}"
-        );
+        let shadows = |rules: [&str; 2]| hints(&rejecting(&rules).unwrap()).concat().contains("never decides");
+        assert!(!shadows([narrow, wide]) && shadows([wide, narrow]), "{wide}");
     }
 }

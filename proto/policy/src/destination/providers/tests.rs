@@ -58,9 +58,7 @@ fn all_hosts_must_belong_to_one_provider_and_the_longest_pattern_wins() {
         ("a.mx.xn--bcher-kva.example", None),
         ("", None),
     ] {
-        let found = policy
-            .destinations()
-            .provider_of_hosts(hosts.split_whitespace());
+        let found = policy.destinations().provider_of_hosts(hosts.split_whitespace());
         assert_eq!(found, provider, "{hosts}");
     }
     let connections = ["big", "small"].map(|name| policy.limits(name).connections);
@@ -91,18 +89,9 @@ fn mistakes_are_refused_with_the_way_out() {
         ("name: p\nmx: 'a b'", "mx: \"a b\""),
         ("name: p\nmx: '.'", "mx: \"\""),
         ("name: '*'\nmx: a.example", "such as microsoft"),
-        (
-            "name: p\nmx: a.example\nroute: b.example",
-            "route: a Destination with mx",
-        ),
-        (
-            "name: p\nmx: a.example\ntls: { level: encrypt }",
-            "tls: a Destination with mx",
-        ),
-        (
-            "name: p\nmx: a.example\nretry: { lifetime: 1m }",
-            "retry: a Destination with mx",
-        ),
+        ("name: p\nmx: a.example\nroute: b.example", "route: a Destination with mx"),
+        ("name: p\nmx: a.example\ntls: { level: encrypt }", "tls: a Destination with mx"),
+        ("name: p\nmx: a.example\nretry: { lifetime: 1m }", "retry: a Destination with mx"),
     ] {
         let yaml = format!("kind: Destination\n{lines}\n");
         let error = parse_with_passwords(&yaml, "t").err().unwrap().to_string();
@@ -144,8 +133,5 @@ fn the_explanation_names_the_priority_and_the_providers_that_may_apply() {
         assert!(text.contains(line), "{text}");
     }
     let text = ask("10.0.0.2", "b@routed.example");
-    assert!(
-        !text.contains("priority") && !text.contains("providers"),
-        "{text}"
-    );
+    assert!(!text.contains("priority") && !text.contains("providers"), "{text}");
 }

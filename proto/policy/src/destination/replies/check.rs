@@ -1,9 +1,7 @@
 //! Validation of the `replies` of a Destination.
 use crate::document::{FieldError, err};
 use sealane_records::v1;
-use sealane_types::classifier::{
-    Bounce, Cause, Scope, Stage, is_code_pattern, is_phrase, is_status_pattern,
-};
+use sealane_types::classifier::{Bounce, Cause, Scope, Stage, is_code_pattern, is_phrase, is_status_pattern};
 use sealane_yaml::closest_name;
 
 /// Maximum number of rules in one document.
@@ -17,8 +15,7 @@ pub(crate) fn check(rules: &[v1::ReplyRule]) -> Result<(), FieldError> {
         return err("replies", format!("has more than {MAX_RULES} rules"));
     }
     for (n, rule) in (1..).zip(rules) {
-        check_rule(rule)
-            .or_else(|(field, why)| err("replies", format!("rule {n}: {field}: {why}")))?;
+        check_rule(rule).or_else(|(field, why)| err("replies", format!("rule {n}: {field}: {why}")))?;
     }
     Ok(())
 }
@@ -54,11 +51,7 @@ fn check_rule(rule: &v1::ReplyRule) -> Result<(), Fault> {
     require(fits, &rule.bounce, why).map_err(|why| ("bounce", why))
 }
 
-fn each(
-    field: &'static str,
-    entries: &[String],
-    check: impl Fn(&str) -> Result<(), String>,
-) -> Result<(), Fault> {
+fn each(field: &'static str, entries: &[String], check: impl Fn(&str) -> Result<(), String>) -> Result<(), Fault> {
     if entries.len() > MAX_ENTRIES {
         return Err((field, format!("has more than {MAX_ENTRIES} entries")));
     }
@@ -77,8 +70,8 @@ fn one_of(name: &str, names: &'static [&'static str]) -> Result<(), String> {
     if names.contains(&name) {
         return Ok(());
     }
-    let suggestion = closest_name(name, names.iter().copied())
-        .map_or_else(|| format!("one of {}", names.join(", ")), str::to_owned);
+    let suggestion =
+        closest_name(name, names.iter().copied()).map_or_else(|| format!("one of {}", names.join(", ")), str::to_owned);
     Err(format!("{name:?} is unknown: write {suggestion}"))
 }
 

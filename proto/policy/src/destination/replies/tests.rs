@@ -57,11 +57,7 @@ fn with(mut r: v1::RecipientReport, change: impl Fn(&mut v1::Reply)) -> v1::Reci
 }
 
 fn classified(policy: &str, domain: &str, all: Vec<v1::RecipientReport>) -> Vec<v1::Reply> {
-    let mut report = v1::Report {
-        destination: domain.into(),
-        recipients: all,
-        ..Default::default()
-    };
+    let mut report = v1::Report { destination: domain.into(), recipients: all, ..Default::default() };
     snapshot(policy).destinations().classify(&mut report);
     let recipients = report.recipients.into_iter();
     recipients.map(|r| r.reply.unwrap()).collect()
@@ -89,19 +85,12 @@ fn the_rules_of_the_most_specific_document_come_first() {
 
 #[test]
 fn a_bare_user_unknown_suppresses_only_by_an_operators_rule() {
-    for (domain, expected) in [
-        ("b.example", Bounce::Suppress),
-        ("c.example", Bounce::Permanent),
-    ] {
+    for (domain, expected) in [("b.example", Bounce::Suppress), ("c.example", Bounce::Permanent)] {
         let bare = refused(Stage::Rcpt, 550, "User unknown");
         assert_eq!(classified(POLICY, domain, vec![bare])[0].bounce(), expected);
     }
-    let mut late = refused(Stage::Unspecified, 550, "User unknown")
-        .reply
-        .unwrap();
-    snapshot(POLICY)
-        .destinations()
-        .classify_late_bounce("b.example", &mut late);
+    let mut late = refused(Stage::Unspecified, 550, "User unknown").reply.unwrap();
+    snapshot(POLICY).destinations().classify_late_bounce("b.example", &mut late);
     assert_eq!(late.bounce(), Bounce::Suppress);
 }
 
@@ -167,34 +156,19 @@ fn a_wrong_rule_is_refused_with_its_field() {
     let long = format!("words: {}, cause: spam", "a".repeat(101));
     let many = format!("words: [{}], cause: spam", ["a"; 11].join(", "));
     for (rule, expected) in [
-        (
-            "stage: rcpts, code: 550, cause: spam",
-            "replies: rule 1: stage",
-        ),
+        ("stage: rcpts, code: 550, cause: spam", "replies: rule 1: stage"),
         ("code: 250, cause: spam", "replies: rule 1: code"),
         ("status: 5.1.1.1, cause: spam", "replies: rule 1: status"),
         ("words: 'a*b', cause: spam", "replies: rule 1: words"),
         ("words: zen.example, cause: spam", "replies: rule 1: words"),
-        (
-            "code: 550, unless: '', cause: spam",
-            "replies: rule 1: unless",
-        ),
+        ("code: 550, unless: '', cause: spam", "replies: rule 1: unless"),
         ("stage: rcpt, cause: spam", "would match every reply"),
         ("code: 550, cause: mailbox-ful", "write mailbox-full"),
-        (
-            "code: 550, cause: spam, scope: all",
-            "replies: rule 1: scope",
-        ),
-        (
-            "code: 550, cause: spam, scope: host, bounce: suppress",
-            "replies: rule 1: bounce",
-        ),
+        ("code: 550, cause: spam, scope: all", "replies: rule 1: scope"),
+        ("code: 550, cause: spam, scope: host, bounce: suppress", "replies: rule 1: bounce"),
         (&long, "more than 100 bytes"),
         (&many, "more than 10 entries"),
-        (
-            &["code: 550, cause: spam"; 51].join("}, {"),
-            "more than 50 rules",
-        ),
+        (&["code: 550, cause: spam"; 51].join("}, {"), "more than 50 rules"),
     ] {
         let yaml = format!("kind: Destination\nname: b.example\nreplies: [{{{rule}}}]\n");
         let error = parse_with_passwords(&yaml, "t").err().unwrap().to_string();

@@ -57,10 +57,7 @@ fn bounces(_: &mut SchemaGenerator) -> Schema {
 
 /// One code or a list of codes. Unlike [`Words`], a single value may be a number.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(
-    untagged,
-    expecting = "a reply code such as 550 or 4xx, or a list of them"
-)]
+#[serde(untagged, expecting = "a reply code such as 550 or 4xx, or a list of them")]
 enum Codes {
     One(Code),
     List(Vec<Code>),

@@ -27,21 +27,13 @@ fn answer(address: &str) -> DirectoryAnswer {
 }
 
 /// Returns the mailboxes or the reply, the paths, and the number of look-ups.
-fn expand(
-    policy: &PolicySnapshot,
-    role: ListenerRole,
-    to: &str,
-) -> (String, DirectoryPaths, usize) {
+fn expand(policy: &PolicySnapshot, role: ListenerRole, to: &str) -> (String, DirectoryPaths, usize) {
     let taken = policy.admit_recipient(role, &mailbox(to), 0).unwrap();
     let mut answers = DirectoryAnswers::new();
     let (text, paths) = loop {
         match policy.expand_recipient(role, &taken, &answers) {
             Ok(Expansion::Needs(questions)) => {
-                answers.extend(
-                    questions
-                        .into_iter()
-                        .map(|q| (q.clone(), answer(&q.address))),
-                );
+                answers.extend(questions.into_iter().map(|q| (q.clone(), answer(&q.address))));
             }
             Ok(Expansion::Done { mailboxes, paths }) => {
                 let names: Vec<_> = mailboxes.iter().map(ToString::to_string).collect();
@@ -74,10 +66,7 @@ fn other_addresses_and_groups_expand_as_aliases_do() {
         let (text, _, count) = expand(&policy, ListenerRole::Mx, to);
         assert_eq!((text.as_str(), count), (expected, lookups), "{to}");
     }
-    assert_eq!(
-        expand(&policy, ListenerRole::Submission, "nobody").0,
-        "nobody"
-    );
+    assert_eq!(expand(&policy, ListenerRole::Submission, "nobody").0, "nobody");
 }
 
 #[test]
@@ -113,9 +102,7 @@ fn a_catch_all_gets_only_what_the_directory_does_not_know() {
         ("b.jones", "nobody", "bob"),
         ("lost", "nobody", "lost"),
     ] {
-        let policy = policy(&format!(
-            "{DOMAIN}aliases: {{ '*': {members}@clinic.example }}\n"
-        ));
+        let policy = policy(&format!("{DOMAIN}aliases: {{ '*': {members}@clinic.example }}\n"));
         assert_eq!(expand(&policy, ListenerRole::Mx, to).0, expected, "{to}");
     }
 }
@@ -145,13 +132,11 @@ fn a_rule_covers_the_groups_and_other_addresses_that_expand_to_its_recipient() {
         ("pong", "ping", true),
         ("staff", "ann", false),
     ] {
-        let rule =
-            format!("kind: Content\nname: c\nto: {rule_for}@clinic.example\nencrypted: smime\n");
+        let rule = format!("kind: Content\nname: c\nto: {rule_for}@clinic.example\nencrypted: smime\n");
         let policy = policy(&format!("{rule}{DOMAIN}"));
         let (_, paths, _) = expand(&policy, ListenerRole::Mx, to);
         let from = ReversePath::parse("").unwrap();
-        let rules =
-            policy.content_rules_along(&from, paths.addresses_behind(&policy, &mailbox(to)));
+        let rules = policy.content_rules_along(&from, paths.addresses_behind(&policy, &mailbox(to)));
         assert_eq!(rules.count() == 1, applies, "{rule_for} behind {to}");
     }
 }

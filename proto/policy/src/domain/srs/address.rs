@@ -85,11 +85,7 @@ fn parse(local: &str) -> Option<Fields<'_>> {
             (hash, day, original)
         }
     };
-    Some(Fields {
-        hash,
-        day,
-        original,
-    })
+    Some(Fields { hash, day, original })
 }
 
 /// Returns the address that an SRS address leads back to, without verifying it.
@@ -113,12 +109,7 @@ fn hash(secret: &str, day: u64, original: &Mailbox) -> String {
 }
 
 /// Returns the SRS address for `sender` in `domain`, or `None` if there can be none.
-pub(super) fn rewrite(
-    sender: &Mailbox,
-    domain: &str,
-    secret: &str,
-    now_ms: u64,
-) -> Option<Mailbox> {
+pub(super) fn rewrite(sender: &Mailbox, domain: &str, secret: &str, now_ms: u64) -> Option<Mailbox> {
     let given = sender.local_part_unquoted();
     let original = match split_srs1(&given) {
         Some((_, first)) => first,
@@ -146,6 +137,5 @@ pub(super) fn verify(address: &Mailbox, secret: &str, now_ms: u64) -> Result<(),
     let day = valid_days.find(|day| timestamp(*day).eq_ignore_ascii_case(fields.day));
     let expected = hash(secret, day.ok_or(Invalid::Expired)?, &fields.original);
     let given = fields.hash.to_ascii_uppercase();
-    constant_time::verify_slices_are_equal(expected.as_bytes(), given.as_bytes())
-        .map_err(|_| Invalid::Forged)
+    constant_time::verify_slices_are_equal(expected.as_bytes(), given.as_bytes()).map_err(|_| Invalid::Forged)
 }

@@ -25,9 +25,7 @@ fn with_secret(byte: u8) -> PolicySnapshot {
 }
 
 fn rewritten(policy: &PolicySnapshot, sender: &str) -> String {
-    let address = policy
-        .domains()
-        .srs_sender("a.example", &mailbox(sender), NOW);
+    let address = policy.domains().srs_sender("a.example", &mailbox(sender), NOW);
     address.unwrap().to_string()
 }
 
@@ -128,14 +126,8 @@ fn an_srs1_sender_cannot_choose_an_internal_host_or_an_unknown_local_mailbox() {
     let policy = with_secret(1);
     for (sender, expected) in [
         ("SRS1=h=plain.example==x%y@evil.example", "5.1.1"),
-        (
-            "SRS1=h=a.example==h=TT=victim.example=x@evil.example",
-            "5.1.1",
-        ),
-        (
-            "SRS1=h=localhost==x@evil.example",
-            "SRS1=h=localhost==x@evil.example",
-        ),
+        ("SRS1=h=a.example==h=TT=victim.example=x@evil.example", "5.1.1"),
+        ("SRS1=h=localhost==x@evil.example", "SRS1=h=localhost==x@evil.example"),
     ] {
         let address = rewritten(&policy, sender);
         assert_eq!(inbound_at(&policy, &address, NOW), expected, "{address}");
@@ -160,9 +152,7 @@ fn a_sender_that_does_not_fit_is_not_rewritten() {
     let long = |bytes| format!("{}@origin.example", "x".repeat(bytes));
     assert_eq!(rewritten(&policy, &long(212)).len(), 254);
     for sender in [long(213), "a@[192.0.2.1]".into(), "a@localhost".into()] {
-        let result = policy
-            .domains()
-            .srs_sender("a.example", &mailbox(&sender), NOW);
+        let result = policy.domains().srs_sender("a.example", &mailbox(&sender), NOW);
         assert_eq!(result, Err(NotRewritten::UnfitSender), "{sender}");
     }
 }
@@ -178,10 +168,7 @@ fn without_its_secret_a_domain_neither_makes_nor_accepts_addresses() {
     // `policy explain` has no secret either, and says what it leaves open.
     let output = explained(&policy, "", "", guessed.as_given());
     assert_eq!(output.decided_by.to_string(), "Domain/a.example: srs");
-    assert_eq!(
-        output.not_asked,
-        ["the hash and the age of the SRS address"]
-    );
+    assert_eq!(output.not_asked, ["the hash and the age of the SRS address"]);
     assert_eq!(output.deliveries[0].mailbox, "eve@origin.example");
 }
 

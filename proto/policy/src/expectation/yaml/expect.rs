@@ -96,23 +96,12 @@ impl YamlExpect {
             }
         };
         if outcome.mailboxes.0.as_ref().is_some_and(Words::is_empty) {
-            return wrong(
-                "expect.mailboxes",
-                "is empty: accepted mail has a mailbox. For none, write expect: refused",
-            );
+            return wrong("expect.mailboxes", "is empty: accepted mail has a mailbox. For none, write expect: refused");
         }
         let addresses = |field, given: Words| {
-            given
-                .into_texts()
-                .iter()
-                .map(|text| address(field, text))
-                .collect::<Result<Vec<_>, _>>()
+            given.into_texts().iter().map(|text| address(field, text)).collect::<Result<Vec<_>, _>>()
         };
-        let copies = outcome
-            .copies
-            .0
-            .map(|given| addresses("expect.copies", given))
-            .transpose()?;
+        let copies = outcome.copies.0.map(|given| addresses("expect.copies", given)).transpose()?;
         Ok(ExpectedOutcome {
             is_refused: false,
             mailboxes: addresses("expect.mailboxes", outcome.mailboxes.0.unwrap_or_default())?,

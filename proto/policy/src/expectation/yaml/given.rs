@@ -57,10 +57,7 @@ pub(super) struct YamlGiven {
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(
-    untagged,
-    expecting = "write true, false, or a list of the members of a group"
-)]
+#[serde(untagged, expecting = "write true, false, or a list of the members of a group")]
 enum YamlAnswer {
     Exists(bool),
     Members(Vec<String>),
@@ -68,19 +65,15 @@ enum YamlAnswer {
 
 impl YamlGiven {
     pub(super) fn into_wire(self) -> Result<StatedFacts, ConversionError> {
-        let name = |field, text: &str| {
-            stored_domain(&text.trim_matches('.').to_lowercase()).or_else(|why| wrong(field, why))
-        };
+        let name =
+            |field, text: &str| stored_domain(&text.trim_matches('.').to_lowercase()).or_else(|why| wrong(field, why));
         let listing = |(Word(zone), Word(answer)): (Word, Word)| {
             let answer = match answer.as_str() {
                 "true" => LISTED.to_owned(),
                 "false" => String::new(),
                 _ => answer,
             };
-            Ok(StatedListing {
-                zone: name("given.lists", &zone)?,
-                answer,
-            })
+            Ok(StatedListing { zone: name("given.lists", &zone)?, answer })
         };
         let recipient = |(Word(text), answer): (Word, YamlAnswer)| {
             let (exists, members) = match answer {
@@ -90,43 +83,24 @@ impl YamlGiven {
                 }
                 YamlAnswer::Members(members) => (true, members),
             };
-            let members = members
-                .iter()
-                .map(|member| address("given.recipients", member));
+            let members = members.iter().map(|member| address("given.recipients", member));
             Ok(StatedRecipient {
                 address: address("given.recipients", &text)?,
                 exists,
                 members: members.collect::<Result<_, _>>()?,
             })
         };
-        let results = RESULTS
-            .into_iter()
-            .zip([self.spf, self.dkim, self.dmarc, self.arc]);
-        let results = results.filter_map(|(method, result)| {
-            Some(StatedResult {
-                method: method.to_owned(),
-                result: result?.0,
-            })
-        });
+        let results = RESULTS.into_iter().zip([self.spf, self.dkim, self.dmarc, self.arc]);
+        let results =
+            results.filter_map(|(method, result)| Some(StatedResult { method: method.to_owned(), result: result?.0 }));
         Ok(StatedFacts {
-            client_name: self
-                .client_name
-                .map(|text| name("given.clientName", &text))
-                .transpose()?,
+            client_name: self.client_name.map(|text| name("given.clientName", &text)).transpose()?,
             from_domain: text(self.from_domain),
-            lists: self
-                .lists
-                .into_iter()
-                .map(listing)
-                .collect::<Result<_, ConversionError>>()?,
+            lists: self.lists.into_iter().map(listing).collect::<Result<_, ConversionError>>()?,
             results: results.collect(),
             dmarc_policy: text(self.dmarc_policy),
             sealer: text(self.sealer),
-            recipients: self
-                .recipients
-                .into_iter()
-                .map(recipient)
-                .collect::<Result<_, _>>()?,
+            recipients: self.recipients.into_iter().map(recipient).collect::<Result<_, _>>()?,
             has_published_key: self.published_key,
             owns_addresses: self.own_addresses,
             meets_content_rules: self.meets_content_rules,
@@ -134,19 +108,11 @@ impl YamlGiven {
     }
 
     pub(super) fn readable(x: &StatedFacts) -> Self {
-        let result = |method| {
-            x.results
-                .iter()
-                .find(|stated| stated.method == method)
-                .and_then(|stated| word(&stated.result))
-        };
+        let result =
+            |method| x.results.iter().find(|stated| stated.method == method).and_then(|stated| word(&stated.result));
         let [spf, dkim, dmarc, arc] = RESULTS.map(result);
-        let listing = |list: &StatedListing| {
-            (
-                Word(list.zone.clone()),
-                word(&list.answer).unwrap_or(Word("false".to_owned())),
-            )
-        };
+        let listing =
+            |list: &StatedListing| (Word(list.zone.clone()), word(&list.answer).unwrap_or(Word("false".to_owned())));
         let recipient = |stated: &StatedRecipient| {
             let answer = match stated.members.is_empty() {
                 true => YamlAnswer::Exists(stated.exists),

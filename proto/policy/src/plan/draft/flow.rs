@@ -37,34 +37,23 @@ impl Rewrite {
 
 impl Draft {
     /// Returns what `rewriteFrom: target` makes of a message from `author`.
-    pub fn rewrite(
-        &self,
-        policy: &PolicySnapshot,
-        target: &str,
-        author: Option<&Mailbox>,
-    ) -> Rewrite {
+    pub fn rewrite(&self, policy: &PolicySnapshot, target: &str, author: Option<&Mailbox>) -> Rewrite {
         let sender = self.sender.mailbox();
         if !target.starts_with('@') {
             // The null sender stays, so that a bounce never causes another (RFC 5321 section 4.5.5).
-            return Rewrite {
-                sender: sender.map(|_| target.to_owned()),
-                author: Some(target.to_owned()),
-            };
+            return Rewrite { sender: sender.map(|_| target.to_owned()), author: Some(target.to_owned()) };
         }
         // An outsider must not choose a local part of ours.
         if self.submitter.is_none() || self.may_be_forwarded(policy) {
             return Rewrite::default();
         }
         let below = target.replacen('@', ".", 1).to_ascii_lowercase();
-        let is_meant = |domain: &DomainName| {
-            domain.as_str().ends_with(&below) || Some(domain) == sender.and_then(Mailbox::domain)
-        };
+        let is_meant =
+            |domain: &DomainName| domain.as_str().ends_with(&below) || Some(domain) == sender.and_then(Mailbox::domain);
         let moved = |old: &Mailbox| format!("{}{target}", old.local_part());
         Rewrite {
             sender: sender.map(moved),
-            author: author
-                .filter(|author| author.domain().is_some_and(is_meant))
-                .map(moved),
+            author: author.filter(|author| author.domain().is_some_and(is_meant)).map(moved),
         }
     }
 
@@ -77,10 +66,7 @@ impl Draft {
         size: u64,
         envelope: &mut v1::Envelope,
     ) -> Result<FlowPlan<'a>, FlowRefusal<'a>> {
-        if let Some((rule, text)) = matches
-            .iter()
-            .find_map(|found| Some((&*found.rule, found.rule.rejection()?)))
-        {
+        if let Some((rule, text)) = matches.iter().find_map(|found| Some((&*found.rule, found.rule.rejection()?))) {
             let (cause, reply) = (FlowRefusalCause::Reject, Reply::new(550, (5, 7, 1), text));
             return Err(FlowRefusal { rule, cause, reply });
         }
@@ -120,10 +106,7 @@ impl Draft {
 }
 
 /// Adds the copies to the envelope, and returns their numbers.
-fn add_copies<'a>(
-    plan: &FlowPlan<'a>,
-    envelope: &mut v1::Envelope,
-) -> Result<Vec<u32>, FlowRefusal<'a>> {
+fn add_copies<'a>(plan: &FlowPlan<'a>, envelope: &mut v1::Envelope) -> Result<Vec<u32>, FlowRefusal<'a>> {
     let first = envelope.recipients.len();
     if let Some(&(_, rule)) = plan.copies.get(MAX_RECIPIENTS.saturating_sub(first)) {
         return Err(FlowRefusal {

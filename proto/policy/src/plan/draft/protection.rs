@@ -1,10 +1,7 @@
 //! Stores with an envelope the content protection that its recipients are owed. `authors` are the domains
 //! in the From field: after all edits, and then before them.
 use super::Draft;
-use crate::{
-    ContentRule, Entitlements, FinalRecipient, Mail, PolicySnapshot, ProtectionPlan,
-    plan::AddressGraph,
-};
+use crate::{ContentRule, Entitlements, FinalRecipient, Mail, PolicySnapshot, ProtectionPlan, plan::AddressGraph};
 use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 use std::slice;
@@ -19,12 +16,7 @@ impl Draft {
     }
 
     /// Whether the relay protects the message, but might not if a rule made `new` its sender and author.
-    pub fn would_lose_protection(
-        &self,
-        policy: &PolicySnapshot,
-        mut authors: Vec<DomainName>,
-        new: &str,
-    ) -> bool {
+    pub fn would_lose_protection(&self, policy: &PolicySnapshot, mut authors: Vec<DomainName>, new: &str) -> bool {
         let new = Mailbox::parse(new).ok();
         let is_other = |old: &DomainName| Some(old) != new.as_ref().and_then(Mailbox::domain);
         let sender = self.sender.mailbox().and_then(Mailbox::domain);
@@ -39,13 +31,8 @@ impl Draft {
         authors: &[DomainName],
         envelope: &v1::Envelope,
     ) -> Result<(), Reply> {
-        let is_required =
-            |plan: &v1::DeliveryPlan| plan.asked_encryption() == v1::AskedEncryption::Required;
-        let Some(plan) = envelope
-            .plan
-            .as_deref()
-            .filter(|plan| is_required(plan) || plan.asked_signature)
-        else {
+        let is_required = |plan: &v1::DeliveryPlan| plan.asked_encryption() == v1::AskedEncryption::Required;
+        let Some(plan) = envelope.plan.as_deref().filter(|plan| is_required(plan) || plan.asked_signature) else {
             return Ok(());
         };
         let sender = self.final_sender(envelope);
@@ -61,17 +48,9 @@ impl Draft {
     }
 
     /// Stores the paths to the recipients, which resolving a copy then continues.
-    pub fn store_paths(
-        &self,
-        policy: &PolicySnapshot,
-        authors: &[DomainName],
-        envelope: &mut v1::Envelope,
-    ) {
+    pub fn store_paths(&self, policy: &PolicySnapshot, authors: &[DomainName], envelope: &mut v1::Envelope) {
         if self.may_be_protected(policy) {
-            let (sender, mut record) = (
-                self.final_sender(envelope),
-                envelope.plan.clone().unwrap_or_default(),
-            );
+            let (sender, mut record) = (self.final_sender(envelope), envelope.plan.clone().unwrap_or_default());
             policy.store_paths(&self.mail(&sender, authors, envelope), &mut record);
             if sender != self.sender {
                 record.given_sender = self.sender.to_string();
@@ -91,10 +70,7 @@ impl Draft {
         if !self.may_be_protected(policy) {
             return None;
         }
-        let (sender, mut record) = (
-            self.final_sender(envelope),
-            envelope.plan.clone().unwrap_or_default(),
-        );
+        let (sender, mut record) = (self.final_sender(envelope), envelope.plan.clone().unwrap_or_default());
         let mail = self.mail(&sender, authors, envelope);
         if !record.unresolved.is_empty() {
             record.pending = policy.pending_protection(&mail);
@@ -116,9 +92,7 @@ impl Draft {
         envelope: &v1::Envelope,
     ) -> Vec<v1::CoveredRecipients> {
         let rules = (self.content_rules.iter()).filter_map(|name| policy.contents().get(name));
-        let mut rules = rules
-            .filter(|rule| rule.document().signed_inside)
-            .peekable();
+        let mut rules = rules.filter(|rule| rule.document().signed_inside).peekable();
         if rules.peek().is_none() {
             return Vec::new();
         }
@@ -128,15 +102,10 @@ impl Draft {
         let covered = |rule: &ContentRule| {
             let is_covered = graph.covered(|to| rule.applies(sender.as_ref(), slice::from_ref(to)));
             let all = mail.recipients.iter().zip(is_covered);
-            let covered =
-                all.filter(|(to, is_covered)| *is_covered && !envelope.is_copy(to.number));
+            let covered = all.filter(|(to, is_covered)| *is_covered && !envelope.is_copy(to.number));
             let covered = Mail {
                 stored: mail.stored,
-                ..Mail::new(
-                    "",
-                    &self.sender,
-                    covered.map(|(to, _)| to.clone()).collect(),
-                )
+                ..Mail::new("", &self.sender, covered.map(|(to, _)| to.clone()).collect())
             };
             let is_decrypted = !Entitlements::new(policy, &covered, false, &[]).is_empty();
             is_decrypted.then(|| v1::CoveredRecipients {
@@ -157,12 +126,7 @@ impl Draft {
         ReversePath::parse(&envelope.reverse_path).unwrap_or_else(|_| self.sender.clone())
     }
 
-    fn mail<'a>(
-        &'a self,
-        sender: &'a ReversePath,
-        authors: &'a [DomainName],
-        envelope: &'a v1::Envelope,
-    ) -> Mail<'a> {
+    fn mail<'a>(&'a self, sender: &'a ReversePath, authors: &'a [DomainName], envelope: &'a v1::Envelope) -> Mail<'a> {
         Mail {
             submitter: self.submitter.as_deref().unwrap_or_default(),
             sender,

@@ -8,11 +8,7 @@ use std::collections::HashMap;
 
 impl AddressGraph {
     /// Reads the `stored` paths to the recipients of `mail`, which may be only some of them.
-    pub(in crate::plan) fn from_record(
-        policy: &PolicySnapshot,
-        mail: &Mail<'_>,
-        stored: &[v1::PathNode],
-    ) -> Self {
+    pub(in crate::plan) fn from_record(policy: &PolicySnapshot, mail: &Mail<'_>, stored: &[v1::PathNode]) -> Self {
         let mut graph = Self::default();
         for node in stored {
             let index = graph.add(policy, Mailbox::parse(&node.address).ok().as_ref());
@@ -25,15 +21,8 @@ impl AddressGraph {
             by_number.insert(recipient.number, index);
         }
         for (from, node) in stored.iter().enumerate() {
-            let next = node
-                .next
-                .iter()
-                .map(|n| *n as usize)
-                .filter(|n| *n < stored.len());
-            let recipients = node
-                .recipients
-                .iter()
-                .filter_map(|n| by_number.get(n).copied());
+            let next = node.next.iter().map(|n| *n as usize).filter(|n| *n < stored.len());
+            let recipients = node.recipients.iter().filter_map(|n| by_number.get(n).copied());
             next.chain(recipients).for_each(|to| graph.link(from, to));
         }
         graph
@@ -51,26 +40,16 @@ impl AddressGraph {
             [only] if numbers[index].is_empty() && self.is_same_end(index, only) => Some(only),
             _ => None,
         };
-        let kept: Vec<usize> = (0..self.nodes.len())
-            .filter(|n| end(*n).is_none())
-            .collect();
+        let kept: Vec<usize> = (0..self.nodes.len()).filter(|n| end(*n).is_none()).collect();
         let positions: HashMap<usize, u32> = kept.iter().copied().zip(0..).collect();
         let record = |index: &usize| {
             let node = &self.nodes[*index];
             let ends = node.next.iter().filter_map(|next| end(*next));
             v1::PathNode {
-                address: (node.address.iter())
-                    .map(|(address, _)| address.as_given())
-                    .collect(),
+                address: (node.address.iter()).map(|(address, _)| address.as_given()).collect(),
                 is_named: node.is_named,
-                next: (node.next.iter())
-                    .filter_map(|n| positions.get(n).copied())
-                    .collect(),
-                recipients: ends
-                    .chain([*index])
-                    .flat_map(|n| &numbers[n])
-                    .copied()
-                    .collect(),
+                next: (node.next.iter()).filter_map(|n| positions.get(n).copied()).collect(),
+                recipients: ends.chain([*index]).flat_map(|n| &numbers[n]).copied().collect(),
             }
         };
         kept.iter().map(record).collect()

@@ -20,17 +20,12 @@ impl Random {
 
     /// Returns one to `max` addresses.
     fn addresses(&mut self, max: usize) -> Vec<usize> {
-        (0..=self.below(max))
-            .map(|_| self.below(ADDRESSES))
-            .collect()
+        (0..=self.below(max)).map(|_| self.below(ADDRESSES)).collect()
     }
 }
 
 fn text(address: usize) -> String {
-    format!(
-        "u{address}@{}.example",
-        if address < OWN { "law" } else { "b" }
-    )
+    format!("u{address}@{}.example", if address < OWN { "law" } else { "b" })
 }
 
 #[derive(Debug)]
@@ -43,32 +38,19 @@ struct Model {
 impl Model {
     fn new(random: &mut Random) -> Self {
         let aliases = (0..=random.below(OWN)).map(|_| (random.below(OWN), random.addresses(3)));
-        Self {
-            aliases: aliases.collect(),
-            require: random.addresses(2),
-            prefer: random.addresses(2),
-        }
+        Self { aliases: aliases.collect(), require: random.addresses(2), prefer: random.addresses(2) }
     }
 
     fn policy(&self) -> PolicySnapshot {
         let list = |all: &[usize]| all.iter().map(|a| text(*a)).collect::<Vec<_>>().join(", ");
-        let aliases = self
-            .aliases
-            .iter()
-            .map(|(a, to)| format!("u{a}: [{}]", list(to)));
+        let aliases = self.aliases.iter().map(|(a, to)| format!("u{a}: [{}]", list(to)));
         let aliases = format!("aliases: {{ {} }}", aliases.collect::<Vec<_>>().join(", "));
         let (require, prefer) = (list(&self.require), list(&self.prefer));
-        law(
-            &aliases,
-            &format!("require: [{require}], prefer: [{prefer}]"),
-        )
+        law(&aliases, &format!("require: [{require}], prefer: [{prefer}]"))
     }
 
     fn setting(&self, address: usize) -> Encryption {
-        match (
-            self.require.contains(&address),
-            self.prefer.contains(&address),
-        ) {
+        match (self.require.contains(&address), self.prefer.contains(&address)) {
             (true, _) => Encryption::Required,
             (_, true) => Encryption::Preferred,
             _ => Encryption::Never,
@@ -77,9 +59,7 @@ impl Model {
 
     /// Returns the strictest setting of any address that lies between one of `named` and `mailbox`.
     fn owed(&self, named: &[usize], mailbox: usize) -> Encryption {
-        let is_between = |a: &usize| {
-            named.iter().any(|n| self.leads(*n, *a, OWN)) && self.leads(*a, mailbox, OWN)
-        };
+        let is_between = |a: &usize| named.iter().any(|n| self.leads(*n, *a, OWN)) && self.leads(*a, mailbox, OWN);
         let between = (0..ADDRESSES).filter(is_between).chain([mailbox]);
         between.map(|address| self.setting(address)).max().unwrap()
     }
@@ -96,21 +76,14 @@ fn generated_mail_is_owed_what_any_path_and_either_policy_asks_for() {
         let random = &mut Random(seed);
         let (before, after) = (Model::new(random), Model::new(random));
         let (policy, named) = (before.policy(), random.addresses(3));
-        let expanded = named
-            .iter()
-            .flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap());
+        let expanded = named.iter().flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap());
         let expanded: Vec<_> = expanded.collect();
         let mailboxes = (0..ADDRESSES).filter(|a| expanded.contains(&mailbox(&text(*a))));
         let mailboxes: Vec<_> = mailboxes.collect();
         // An earlier hop has sent an ORCPT that says nothing.
-        let recipient = |(n, a): (u32, &usize)| {
-            FinalRecipient::new(n, mailbox(&text(*a)), "rfc822;x@c.example")
-        };
+        let recipient = |(n, a): (u32, &usize)| FinalRecipient::new(n, mailbox(&text(*a)), "rfc822;x@c.example");
         let recipients: Vec<_> = (0..).zip(&mailboxes).map(recipient).collect();
-        let base = v1::DeliveryPlan {
-            named: named.iter().map(|a| text(*a)).collect(),
-            ..Default::default()
-        };
+        let base = v1::DeliveryPlan { named: named.iter().map(|a| text(*a)).collect(), ..Default::default() };
         let sender = path("ann@law.example");
         let mut mail = Mail::new("app", &sender, recipients.clone());
         mail.stored = Some(&base);

@@ -77,11 +77,7 @@ fn limits_are_printed_and_checked() {
     let zero = with_route("[a, { host: h, limits: { connections: 0 } }]");
     let error = crate::parse_yaml(zero, "t", &mut || [9; 16]).unwrap_err();
     assert!(error.to_string().contains("route.limits.connections: "));
-    let mx = v1::Route {
-        mx: true,
-        limits: Some(v1::Limits::default()),
-        ..Default::default()
-    };
+    let mx = v1::Route { mx: true, limits: Some(v1::Limits::default()), ..Default::default() };
     assert_eq!(crate::route::check(&mx).unwrap_err().field, "route");
 }
 

@@ -15,10 +15,7 @@ pub struct ApiKey {
 impl fmt::Debug for ApiKey {
     /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ApiKey")
-            .field("id", &self.id)
-            .field("submitter", &self.submitter)
-            .finish_non_exhaustive()
+        f.debug_struct("ApiKey").field("id", &self.id).field("submitter", &self.submitter).finish_non_exhaustive()
     }
 }
 
@@ -48,11 +45,8 @@ impl ApiKeyIndex {
         };
         self.is_used = true;
         for key in api_keys.keys.iter().filter(|key| !key.secret.is_empty()) {
-            let key = Arc::new(ApiKey {
-                id: key.id.clone(),
-                secret: key.secret.clone(),
-                submitter: submitter.name.clone(),
-            });
+            let key =
+                Arc::new(ApiKey { id: key.id.clone(), secret: key.secret.clone(), submitter: submitter.name.clone() });
             let hash = digest(&SHA256, key.secret.as_bytes());
             self.by_secret.insert(hash.as_ref().to_vec(), key.clone());
             self.by_id.insert(key.id.clone(), key);

@@ -19,9 +19,7 @@ fn fingerprint(key: &v1::ApiKey) -> Vec<u8> {
 }
 
 /// Iterates over the keys in `documents`, each with the name of its submitter.
-fn listed(
-    documents: impl IntoIterator<Item = v1::Document>,
-) -> impl Iterator<Item = (String, v1::ApiKey)> {
+fn listed(documents: impl IntoIterator<Item = v1::Document>) -> impl Iterator<Item = (String, v1::ApiKey)> {
     documents.into_iter().flat_map(|document| {
         let named = |s: &v1::SubmitterDocument| {
             let pair = |key: &v1::ApiKey| (s.name.clone(), key.clone());
@@ -41,10 +39,7 @@ fn keys_mut(document: &mut v1::Document) -> Option<&mut Vec<v1::ApiKey>> {
 impl RevokedApiKeys {
     pub fn new(record: v1::RevokedApiKeys) -> Self {
         let fingerprints = record.keys.iter().map(|key| key.fingerprint.to_vec());
-        Self {
-            fingerprints: fingerprints.collect(),
-            keys: record.keys,
-        }
+        Self { fingerprints: fingerprints.collect(), keys: record.keys }
     }
 
     fn contains(&self, key: &v1::ApiKey) -> bool {
@@ -54,8 +49,7 @@ impl RevokedApiKeys {
     /// Empties the revoked secrets of a document. No relay accepts a key without a secret.
     pub fn withhold(&self, document: &mut v1::Document) {
         let keys = keys_mut(document).into_iter().flatten();
-        keys.filter(|key| self.contains(key))
-            .for_each(|key| key.secret.clear());
+        keys.filter(|key| self.contains(key)).for_each(|key| key.secret.clear());
     }
 
     /// Removes the revoked keys whose secrets were erased from a document of the history, so that they
@@ -83,17 +77,11 @@ impl RevokedApiKeys {
     }
 
     /// Returns the record without its fingerprints, and the revoked keys that `policy` lists.
-    pub fn list(
-        &self,
-        policy: impl IntoIterator<Item = v1::Document>,
-    ) -> v1::ListRevokedApiKeysReply {
+    pub fn list(&self, policy: impl IntoIterator<Item = v1::Document>) -> v1::ListRevokedApiKeysReply {
         let mut keys = self.keys.clone();
         keys.iter_mut().for_each(|key| key.fingerprint.clear());
         let out_of_force = listed(policy).filter(|(_, key)| self.contains(key));
-        v1::ListRevokedApiKeysReply {
-            keys,
-            out_of_force: out_of_force.map(|(_, key)| key.id).collect(),
-        }
+        v1::ListRevokedApiKeysReply { keys, out_of_force: out_of_force.map(|(_, key)| key.id).collect() }
     }
 
     /// Returns the change that revokes the key `id` of `policy`, or `None` if a restore has left its
@@ -105,31 +93,20 @@ impl RevokedApiKeys {
         let Some((submitter, key)) = listed(policy).find(|(_, key)| key.id == id) else {
             return err("revoke_api_key", "no API key has this id");
         };
-        let revoke = Some(v1::RevokedApiKey {
-            fingerprint: fingerprint(&key).into(),
-            id: id.to_owned(),
-            submitter,
-            at_ms: 0,
-        });
+        let revoke =
+            Some(v1::RevokedApiKey { fingerprint: fingerprint(&key).into(), id: id.to_owned(), submitter, at_ms: 0 });
         let unrevoke = Vec::new();
         Ok((!key.secret.is_empty()).then_some(v1::ApiKeyRevocation { revoke, unrevoke }))
     }
 
     /// Returns the change that undoes the revocation of the key that has the id `id` in `policy`, or
     /// else of the last one that had it. Returns `None` if there is no such key.
-    pub fn unrevoke(
-        &self,
-        id: &str,
-        policy: impl IntoIterator<Item = v1::Document>,
-    ) -> Option<v1::ApiKeyRevocation> {
+    pub fn unrevoke(&self, id: &str, policy: impl IntoIterator<Item = v1::Document>) -> Option<v1::ApiKeyRevocation> {
         let found = match listed(policy).find(|(_, key)| key.id == id && self.contains(key)) {
             Some((_, key)) => fingerprint(&key).into(),
             None => (self.keys.iter().rfind(|key| key.id == id)?.fingerprint).clone(),
         };
-        Some(v1::ApiKeyRevocation {
-            revoke: None,
-            unrevoke: vec![found],
-        })
+        Some(v1::ApiKeyRevocation { revoke: None, unrevoke: vec![found] })
     }
 }
 
@@ -153,11 +130,9 @@ mod tests {
 
     #[test]
     fn a_revoked_secret_is_out_of_force_under_any_name_and_its_id_is_free() {
-        for (name, id, secret, is_revoked) in [
-            ("web", "old", 'a', true),
-            ("app", "new", 'a', true),
-            ("web", "old", 'b', false),
-        ] {
+        for (name, id, secret, is_revoked) in
+            [("web", "old", 'a', true), ("app", "new", 'a', true), ("web", "old", 'b', false)]
+        {
             let (record, mut policy) = (record(), policy(name, id, secret));
             assert_eq!(record.warnings(&policy).len(), usize::from(is_revoked));
             let list = record.list(policy.clone());

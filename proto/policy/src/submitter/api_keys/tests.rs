@@ -1,8 +1,5 @@
 use super::*;
-use crate::{
-    PolicySnapshot, compare, describe_change, hide_private_keys, keep_passwords, parse_yaml,
-    to_yaml,
-};
+use crate::{PolicySnapshot, compare, describe_change, hide_private_keys, keep_passwords, parse_yaml, to_yaml};
 
 const ONE: &str = "1111111111111111111111111111111111111111";
 const TWO: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCY222222222=";
@@ -28,15 +25,9 @@ fn a_key_is_found_by_its_id_and_by_its_secret() {
     assert_eq!(policy.submitters().api_key("one").unwrap().submitter, "web");
     let by_secret = policy.submitters().api_key_with_secret(TWO.as_bytes());
     assert_eq!(by_secret.unwrap().submitter, "app");
-    assert!(
-        policy.submitters().api_key("ONE").is_none() && policy.submitters().api_key(ONE).is_none()
-    );
+    assert!(policy.submitters().api_key("ONE").is_none() && policy.submitters().api_key(ONE).is_none());
     assert!(policy.submitters().api_key_with_secret(b"one").is_none());
-    assert_eq!(
-        policy.submitters().verifiers("web").next(),
-        None,
-        "a key is no SMTP password"
-    );
+    assert_eq!(policy.submitters().verifiers("web").next(), None, "a key is no SMTP password");
     assert!(!format!("{policy:?}").contains(ONE));
     assert!(!PolicySnapshot::default().submitters().has_api_keys());
 }
@@ -57,10 +48,7 @@ fn a_key_without_its_secret_authenticates_nobody_and_blocks_no_change() {
     keep_passwords(&mut again, &restored).unwrap();
     assert_eq!(again, restored);
     let policy = PolicySnapshot::new(1, restored).unwrap();
-    assert!(
-        policy.submitters().api_key("one").is_none()
-            && policy.submitters().api_key_with_secret(b"").is_none()
-    );
+    assert!(policy.submitters().api_key("one").is_none() && policy.submitters().api_key_with_secret(b"").is_none());
 }
 
 #[test]
@@ -76,21 +64,12 @@ fn a_printed_submitter_has_no_secret_and_is_applied_as_it_was() {
 #[test]
 fn keys_are_kept_without_the_field_and_revoked_by_an_empty_list() {
     let stored = with_key("web", "one", ONE);
-    let device =
-        |name: &str| format!("kind: Submitter\nname: {name}\nsenders: ['*']\nnetworks: 10.0.0.1\n");
-    for (text, is_kept) in [
-        (device("web"), true),
-        (device("app"), false),
-        (yaml("web", "[]"), false),
-    ] {
+    let device = |name: &str| format!("kind: Submitter\nname: {name}\nsenders: ['*']\nnetworks: 10.0.0.1\n");
+    for (text, is_kept) in [(device("web"), true), (device("app"), false), (yaml("web", "[]"), false)] {
         let mut applied = parse(&text).unwrap();
         keep_api_keys(&mut applied, &stored);
         let policy = PolicySnapshot::new(1, applied).unwrap();
-        assert_eq!(
-            policy.submitters().api_key("one").is_some(),
-            is_kept,
-            "{text}"
-        );
+        assert_eq!(policy.submitters().api_key("one").is_some(), is_kept, "{text}");
     }
 }
 
@@ -107,9 +86,7 @@ fn a_secret_is_kept_for_no_other_key_and_no_other_submitter() {
 
 #[test]
 fn an_invalid_key_is_refused_without_quoting_a_secret() {
-    let many: Vec<String> = (0..=MAX_API_KEYS)
-        .map(|n| format!("{{ id: key{n} }}"))
-        .collect();
+    let many: Vec<String> = (0..=MAX_API_KEYS).map(|n| format!("{{ id: key{n} }}")).collect();
     for (api_keys, reason) in [
         (format!("[{{ id: {TWO} }}]"), "apiKeys.id: needs 3 to 128"),
         ("[{ id: one }, { id: one }]".into(), "apiKeys.id: one is"),
@@ -136,10 +113,7 @@ fn no_two_keys_share_an_id_or_a_secret() {
         check_unique_api_keys(documents.concat()).map_err(|e| e.to_string())
     };
     assert_eq!(beside_one("two", TWO), Ok(()));
-    assert_eq!(
-        beside_one("one", TWO).unwrap_err(),
-        "Submitter/app: apiKeys.id: one is already a key of Submitter/web"
-    );
+    assert_eq!(beside_one("one", TWO).unwrap_err(), "Submitter/app: apiKeys.id: one is already a key of Submitter/web");
     assert_eq!(
         beside_one("two", ONE).unwrap_err(),
         "Submitter/app: apiKeys.secret: two has the secret of one: each key needs its own"
@@ -169,9 +143,5 @@ fn a_new_key_has_the_lengths_of_one_from_aws_and_needs_no_quoting() {
     assert_eq!((key.id.len(), key.secret.len()), (20, 40));
     let both = format!("{}{}", key.id, key.secret);
     assert!(both.bytes().all(|b| b.is_ascii_alphanumeric()), "{both}");
-    assert!(
-        with_key("web", &key.id, &key.secret)
-            .iter()
-            .all(lists_api_keys)
-    );
+    assert!(with_key("web", &key.id, &key.secret).iter().all(lists_api_keys));
 }

@@ -36,9 +36,7 @@ impl UniqueApiKeys {
 }
 
 /// Refuses the first document with an API key whose id or secret an earlier key has.
-pub fn check_unique_api_keys(
-    documents: impl IntoIterator<Item = v1::Document>,
-) -> Result<(), FieldError> {
+pub fn check_unique_api_keys(documents: impl IntoIterator<Item = v1::Document>) -> Result<(), FieldError> {
     let mut unique = UniqueApiKeys::default();
     documents.into_iter().try_for_each(|document| {
         unique.add(&document).map_err(|error| FieldError {

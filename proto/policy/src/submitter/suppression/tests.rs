@@ -12,9 +12,7 @@ const SUBMITTERS: [&str; 2] = [
 fn only_a_submitter_that_asks_for_it_has_a_list() {
     let both = policy(&SUBMITTERS);
     assert!(both.submitters().suppresses("shop") && !both.submitters().suppresses("bank"));
-    assert!(
-        both.submitters().skips_suppressed("shop") && !both.submitters().skips_suppressed("bank")
-    );
+    assert!(both.submitters().skips_suppressed("shop") && !both.submitters().skips_suppressed("bank"));
     assert!(both.reads_reports());
     assert!(!policy(&SUBMITTERS[..1]).reads_reports());
 }

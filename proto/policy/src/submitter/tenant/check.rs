@@ -15,9 +15,7 @@ fn is_hex(text: &str, digits: usize) -> bool {
 
 fn is_guid(text: &str) -> bool {
     let mut groups = text.split('-');
-    [8, 4, 4, 4, 12]
-        .iter()
-        .all(|digits| groups.next().is_some_and(|group| is_hex(group, *digits)))
+    [8, 4, 4, 4, 12].iter().all(|digits| groups.next().is_some_and(|group| is_hex(group, *digits)))
         && groups.next().is_none()
 }
 
@@ -25,29 +23,17 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
     let Some(x) = &submitter.tenant else {
         return Ok(());
     };
-    for (field, entries) in [
-        ("certificates", &submitter.certificates),
-        ("networks", &submitter.networks),
-    ] {
+    for (field, entries) in [("certificates", &submitter.certificates), ("networks", &submitter.networks)] {
         if !entries.is_empty() {
-            return err(
-                field,
-                "would admit the mail of every tenant: move the field into `tenant`",
-            );
+            return err(field, "would admit the mail of every tenant: move the field into `tenant`");
         }
     }
     if !(submitter.password_verifier.is_empty()
         && submitter.token_subjects.is_empty()
         && submitter.directory.is_empty())
-        || submitter
-            .api_keys
-            .as_ref()
-            .is_some_and(|all| !all.keys.is_empty())
+        || submitter.api_keys.as_ref().is_some_and(|all| !all.keys.is_empty())
     {
-        return err(
-            "tenant",
-            "takes no login: write a second Submitter for clients that log in",
-        );
+        return err("tenant", "takes no login: write a second Submitter for clients that log in");
     }
     if Provider::of(x).is_none() {
         return err("tenant.provider", "is unknown");
@@ -58,16 +44,10 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
         }
         (tenant::Provider::GoogleWorkspace, _, true) => return err("tenant.secret", "is missing"),
         (_, true, true) => {
-            return err(
-                "tenant.id",
-                "is missing: give id or secret, or the mail of every tenant would count",
-            );
+            return err("tenant.id", "is missing: give id or secret, or the mail of every tenant would count");
         }
         (_, false, _) if !is_guid(&x.id) => {
-            return err(
-                "tenant.id",
-                "is no tenant id: copy it from the overview of the Microsoft Entra admin center",
-            );
+            return err("tenant.id", "is no tenant id: copy it from the overview of the Microsoft Entra admin center");
         }
         _ => {}
     }
@@ -78,21 +58,13 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
         );
     }
     if x.secret_hashes.len() > 2 || !x.secret_hashes.iter().all(|hash| is_hex(hash, 64)) {
-        return err(
-            "tenant.secretHashes",
-            "needs one or two hashes of 64 hex digits",
-        );
+        return err("tenant.secretHashes", "needs one or two hashes of 64 hex digits");
     }
     if x.certificates.len().max(x.networks.len()) > MAX_ENTRIES {
-        return err(
-            "tenant",
-            format!("has a list with more than {MAX_ENTRIES} entries"),
-        );
+        return err("tenant", format!("has a list with more than {MAX_ENTRIES} entries"));
     }
     for network in &x.networks {
         networks::check(network).or_else(|why| err("tenant.networks", why))?;
     }
-    x.certificates
-        .iter()
-        .try_for_each(|name| name_is_domain("tenant.certificates", name))
+    x.certificates.iter().try_for_each(|name| name_is_domain("tenant.certificates", name))
 }

@@ -11,14 +11,8 @@ const MICROSOFT_HOSTS: [&str; 2] = [".mail.protection.outlook.com", ".mx.microso
 pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
     for provider in &provider::ALL {
-        let certificate = submitter
-            .certificates
-            .iter()
-            .find(|name| name.ends_with(provider.certificate));
-        let network = submitter
-            .networks
-            .iter()
-            .find(|network| overlaps(network, provider));
+        let certificate = submitter.certificates.iter().find(|name| name.ends_with(provider.certificate));
+        let network = submitter.networks.iter().find(|network| overlaps(network, provider));
         for (field, shared) in [("certificates", certificate), ("networks", network)] {
             out.extend(shared.map(|shared| {
                 format!(
@@ -33,12 +27,13 @@ pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) 
         return out;
     };
     if submitter.senders.iter().any(|sender| sender == "*") {
-        out.push(
-            "senders: a tenant may forward the mail of others anyway: name your domains".to_owned(),
-        );
+        out.push("senders: a tenant may forward the mail of others anyway: name your domains".to_owned());
     }
     if tenant.secret_hashes.len() > 1 {
-        out.push("tenant.previousSecret: the old secret still works: remove it once the provider sends the new one".to_owned());
+        out.push(
+            "tenant.previousSecret: the old secret still works: remove it once the provider sends the new one"
+                .to_owned(),
+        );
     }
     if policy.domains().iter().next().is_some() && !policy.has_tenant_routes() {
         out.push(
@@ -51,36 +46,29 @@ pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) 
 }
 
 fn overlaps(network: &str, provider: &Provider) -> bool {
-    let mut shared = provider
-        .networks
-        .split_whitespace()
-        .flat_map(str::parse::<Network>);
-    (network.parse::<Network>()).is_ok_and(|own| {
-        shared.any(|other| other.contains(own.base()) || own.contains(other.base()))
-    })
+    let mut shared = provider.networks.split_whitespace().flat_map(str::parse::<Network>);
+    (network.parse::<Network>())
+        .is_ok_and(|own| shared.any(|other| other.contains(own.base()) || own.contains(other.base())))
 }
 
 /// Returns the warnings about one entry of a route.
 pub(crate) fn route_hints(entry: &v1::Route, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
-    let is_microsoft = MICROSOFT_HOSTS
-        .iter()
-        .any(|ending| entry.host.to_ascii_lowercase().ends_with(ending));
+    let is_microsoft = MICROSOFT_HOSTS.iter().any(|ending| entry.host.to_ascii_lowercase().ends_with(ending));
     if entry.to_tenant && is_microsoft && entry.client_certificate.is_none() {
-        out.push("route: a connector can recognise the relays only by their addresses: write clientCertificate: true".to_owned());
+        out.push(
+            "route: a connector can recognise the relays only by their addresses: write clientCertificate: true"
+                .to_owned(),
+        );
     }
     // A file without any Submitter is only a part of the policy.
     if !entry.seal.is_empty() && policy.submitters().any() {
-        let keys = policy
-            .dkim_keys()
-            .of(&entry.seal)
-            .map_or(&[][..], |document| &document.keys);
-        if !keys
-            .iter()
-            .any(|key| crate::in_use(key) && key.algorithm() != Algorithm::Ed25519)
-        {
+        let keys = policy.dkim_keys().of(&entry.seal).map_or(&[][..], |document| &document.keys);
+        if !keys.iter().any(|key| crate::in_use(key) && key.algorithm() != Algorithm::Ed25519) {
             let domain = &entry.seal;
-            out.push(format!("route.seal: {domain} has no active RSA key, so nothing is sealed: run sealane dkim rotate {domain}"));
+            out.push(format!(
+                "route.seal: {domain} has no active RSA key, so nothing is sealed: run sealane dkim rotate {domain}"
+            ));
         }
     }
     out

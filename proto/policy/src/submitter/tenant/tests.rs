@@ -9,9 +9,7 @@ const OLD_SECRET: &str = "7d793037a0760186574b0282f2f435e7bb";
 fn documents(fields: &str) -> Result<Vec<v1::Document>, String> {
     let yaml = format!("kind: Submitter\nname: t\nsenders: '@a.example'\n{fields}\n");
     let parsed = parse_with_passwords(&yaml, "f");
-    parsed
-        .map(|(documents, _)| documents)
-        .map_err(|e| e.to_string())
+    parsed.map(|(documents, _)| documents).map_err(|e| e.to_string())
 }
 
 fn policy(tenant: &str) -> PolicySnapshot {
@@ -27,85 +25,32 @@ fn fields(all: &[(&'static str, &str)]) -> TenantFields {
 #[test]
 fn mail_must_prove_both_the_provider_and_the_tenant() {
     let by_id = policy(&format!("provider: microsoft-365, id: {ID}"));
-    let secrets =
-        format!("secret: {SECRET}, previousSecret: {OLD_SECRET}, networks: 40.107.0.0/16");
+    let secrets = format!("secret: {SECRET}, previousSecret: {OLD_SECRET}, networks: 40.107.0.0/16");
     let by_secret = policy(&format!("provider: microsoft-365, {secrets}"));
-    let by_both = policy(&format!(
-        "provider: microsoft-365, id: {ID}, secret: {SECRET}"
-    ));
-    let (microsoft, google) = (
-        ["Mail.Protection.Outlook.com".to_owned()],
-        ["smtp.gmail.com".to_owned()],
-    );
-    let (id, secret, upper) = (
-        (ID_FIELD, ID),
-        (TENANT_SECRET_FIELD, SECRET),
-        ID.to_uppercase(),
-    );
+    let by_both = policy(&format!("provider: microsoft-365, id: {ID}, secret: {SECRET}"));
+    let (microsoft, google) = (["Mail.Protection.Outlook.com".to_owned()], ["smtp.gmail.com".to_owned()]);
+    let (id, secret, upper) = ((ID_FIELD, ID), (TENANT_SECRET_FIELD, SECRET), ID.to_uppercase());
     for (policy, names, address, header, expected) in [
         (&by_id, &microsoft[..], "192.0.2.1", &[id][..], true),
         (&by_id, &microsoft, "192.0.2.1", &[(ID_FIELD, &upper)], true),
-        (
-            &by_id,
-            &microsoft,
-            "192.0.2.1",
-            &[(ID_FIELD, OTHER_ID)],
-            false,
-        ),
-        (
-            &by_id,
-            &microsoft,
-            "192.0.2.1",
-            &[id, (ID_FIELD, OTHER_ID)],
-            false,
-        ),
+        (&by_id, &microsoft, "192.0.2.1", &[(ID_FIELD, OTHER_ID)], false),
+        (&by_id, &microsoft, "192.0.2.1", &[id, (ID_FIELD, OTHER_ID)], false),
         (&by_id, &microsoft, "192.0.2.1", &[id, id], false),
         (&by_id, &microsoft, "192.0.2.1", &[], false),
         (&by_id, &google, "192.0.2.1", &[id], false),
         (&by_id, &[], "40.107.0.1", &[id], false),
         (&by_secret, &[], "40.107.0.1", &[secret], true),
         (&by_secret, &[], "::ffff:40.107.0.1", &[secret], true),
-        (
-            &by_secret,
-            &microsoft,
-            "192.0.2.1",
-            &[(TENANT_SECRET_FIELD, OLD_SECRET)],
-            true,
-        ),
-        (
-            &by_secret,
-            &microsoft,
-            "40.107.0.1",
-            &[(TENANT_SECRET_FIELD, &hash(SECRET))],
-            false,
-        ),
-        (
-            &by_secret,
-            &microsoft,
-            "40.107.0.1",
-            &[secret, secret],
-            false,
-        ),
+        (&by_secret, &microsoft, "192.0.2.1", &[(TENANT_SECRET_FIELD, OLD_SECRET)], true),
+        (&by_secret, &microsoft, "40.107.0.1", &[(TENANT_SECRET_FIELD, &hash(SECRET))], false),
+        (&by_secret, &microsoft, "40.107.0.1", &[secret, secret], false),
         (&by_secret, &[], "192.0.2.1", &[secret], false),
         (&by_both, &microsoft, "192.0.2.1", &[id, secret], true),
-        (
-            &by_both,
-            &microsoft,
-            "192.0.2.1",
-            &[(ID_FIELD, OTHER_ID), secret],
-            false,
-        ),
+        (&by_both, &microsoft, "192.0.2.1", &[(ID_FIELD, OTHER_ID), secret], false),
     ] {
-        let client = ProviderClient {
-            names,
-            address: address.parse().ok(),
-        };
+        let client = ProviderClient { names, address: address.parse().ok() };
         let found = policy.tenants().identify(client, &fields(header));
-        assert_eq!(
-            found,
-            expected.then_some("t"),
-            "{names:?} {address} {header:?}"
-        );
+        assert_eq!(found, expected.then_some("t"), "{names:?} {address} {header:?}");
     }
 }
 
@@ -113,9 +58,7 @@ fn mail_must_prove_both_the_provider_and_the_tenant() {
 fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
     let microsoft = policy(&format!("provider: microsoft-365, id: {ID}"));
     let google = policy(&format!("provider: google-workspace, secret: {SECRET}"));
-    let [(auth, _), (entity, _)] = *provider::MICROSOFT.written_there else {
-        unreachable!()
-    };
+    let [(auth, _), (entity, _)] = *provider::MICROSOFT.written_there else { unreachable!() };
     let own = [(auth, "Internal"), (entity, "Hosted")];
     for (policy, sender, header, expected) in [
         (&microsoft, "ann", &own[..], false),
@@ -124,12 +67,7 @@ fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
         (&microsoft, "ann", &[(auth, "Anonymous"), own[1]], true),
         (&microsoft, "ann", &[own[0], (entity, "HybridOnPrem")], true),
         (&microsoft, "ann", &[own[0], own[0], own[1]], true),
-        (
-            &microsoft,
-            "ann",
-            &[own[0], own[1], ("X-MS-Exchange-Inbox-Rules-Loop", "")],
-            true,
-        ),
+        (&microsoft, "ann", &[own[0], own[1], ("X-MS-Exchange-Inbox-Rules-Loop", "")], true),
         (&microsoft, "ann+SRS=44ldt=IX=b.example=bob", &own, true),
         (&microsoft, "bounces+srs=44ldt=IX", &own, true),
         (&microsoft, "SRS0=HH=TT=b.example=bob", &own, true),
@@ -138,11 +76,7 @@ fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
         (&google, "ann+caf_=bob=b.example", &[], true),
     ] {
         let sender = ReversePath::parse(&format!("{sender}@a.example")).unwrap();
-        assert_eq!(
-            policy.tenants().is_forwarded("t", &sender, &fields(header)),
-            expected,
-            "{sender} {header:?}"
-        );
+        assert_eq!(policy.tenants().is_forwarded("t", &sender, &fields(header)), expected, "{sender} {header:?}");
     }
 }
 
@@ -150,37 +84,13 @@ fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
 fn a_tenant_that_others_could_pose_as_is_refused() {
     for (tenant, more, expected) in [
         ("microsoft-365".to_owned(), "", "tenant.id: is missing"),
-        (
-            "microsoft-365, id: a.onmicrosoft.com".to_owned(),
-            "",
-            "is no tenant id",
-        ),
-        (
-            format!("microsoft-365, id: {ID}, networks: 40.107.0.0/16"),
-            "",
-            "the id is public",
-        ),
-        (
-            format!("microsoft-365, id: {ID}"),
-            "networks: 40.107.0.0/16",
-            "move the field",
-        ),
-        (
-            format!("microsoft-365, id: {ID}"),
-            "password: p",
-            "takes no login",
-        ),
+        ("microsoft-365, id: a.onmicrosoft.com".to_owned(), "", "is no tenant id"),
+        (format!("microsoft-365, id: {ID}, networks: 40.107.0.0/16"), "", "the id is public"),
+        (format!("microsoft-365, id: {ID}"), "networks: 40.107.0.0/16", "move the field"),
+        (format!("microsoft-365, id: {ID}"), "password: p", "takes no login"),
         (format!("microsoft365, id: {ID}"), "", "write microsoft-365"),
-        (
-            format!("google-workspace, id: {ID}"),
-            "",
-            "Google stamps no id",
-        ),
-        (
-            "google-workspace, secret: short".to_owned(),
-            "",
-            "openssl rand",
-        ),
+        (format!("google-workspace, id: {ID}"), "", "Google stamps no id"),
+        ("google-workspace, secret: short".to_owned(), "", "openssl rand"),
     ] {
         let error = documents(&format!("tenant: {{ provider: {tenant} }}\n{more}")).unwrap_err();
         assert!(error.contains(expected), "{tenant}: {error}");
@@ -189,10 +99,7 @@ fn a_tenant_that_others_could_pose_as_is_refused() {
 
 #[test]
 fn a_secret_is_written_back_only_as_its_hash() {
-    let stored = documents(&format!(
-        "tenant: {{ provider: google-workspace, secret: {SECRET} }}"
-    ))
-    .unwrap();
+    let stored = documents(&format!("tenant: {{ provider: google-workspace, secret: {SECRET} }}")).unwrap();
     let text = to_yaml(&stored);
     assert!(!text.contains(SECRET) && !format!("{stored:?}").contains(SECRET));
     assert_eq!(parse_with_passwords(&text, "f").unwrap().0, stored);
@@ -208,12 +115,6 @@ fn lint_warns_of_what_all_tenants_share() {
         ("networks: 10.0.0.0/8", 0),
     ] {
         let all = hints(&documents(&format!("listener: mx\n{fields}")).unwrap());
-        assert_eq!(
-            all.iter()
-                .filter(|hint| hint.contains("write tenant:"))
-                .count(),
-            expected,
-            "{fields}"
-        );
+        assert_eq!(all.iter().filter(|hint| hint.contains("write tenant:")).count(), expected, "{fields}");
     }
 }

@@ -51,9 +51,7 @@ pub(crate) struct YamlTenant {
 impl fmt::Debug for YamlTenant {
     /// Omits the secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("YamlTenant")
-            .field("id", &self.id)
-            .finish_non_exhaustive()
+        f.debug_struct("YamlTenant").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
@@ -71,16 +69,8 @@ fn stored_secret(field: &str, Word(secret): Word) -> Result<String, ConversionEr
 
 impl YamlTenant {
     pub(crate) fn into_wire(self) -> Result<v1::Tenant, ConversionError> {
-        let names = provider::ALL
-            .each_ref()
-            .map(|provider| (provider.name, provider.stored));
-        let lower_case = |words: Words| {
-            words
-                .into_texts()
-                .iter()
-                .map(|text| text.to_ascii_lowercase())
-                .collect()
-        };
+        let names = provider::ALL.each_ref().map(|provider| (provider.name, provider.stored));
+        let lower_case = |words: Words| words.into_texts().iter().map(|text| text.to_ascii_lowercase()).collect();
         let secret_hashes = match (self.secret, self.previous_secret) {
             (None, None) => lower_case(self.secret_hashes),
             (None, Some(_)) => return wrong("tenant.previousSecret", "needs secret"),
@@ -88,17 +78,11 @@ impl YamlTenant {
                 return wrong("tenant.secret", "give either secret or secretHashes");
             }
             (Some(secret), previous) => {
-                let previous =
-                    previous.map(|previous| stored_secret("tenant.previousSecret", previous));
-                [stored_secret("tenant.secret", secret)]
-                    .into_iter()
-                    .chain(previous)
-                    .collect::<Result<_, _>>()?
+                let previous = previous.map(|previous| stored_secret("tenant.previousSecret", previous));
+                [stored_secret("tenant.secret", secret)].into_iter().chain(previous).collect::<Result<_, _>>()?
             }
         };
-        let id = self
-            .id
-            .map(|Word(id)| id.trim().trim_matches(['{', '}']).to_ascii_lowercase());
+        let id = self.id.map(|Word(id)| id.trim().trim_matches(['{', '}']).to_ascii_lowercase());
         if id.as_deref() == Some("") {
             return wrong("tenant.id", "is empty");
         }
@@ -107,22 +91,13 @@ impl YamlTenant {
             id: id.unwrap_or_default(),
             secret_hashes,
             certificates: lower_case(self.certificates),
-            networks: self
-                .networks
-                .into_texts()
-                .iter()
-                .map(|text| with_prefix(text))
-                .collect(),
+            networks: self.networks.into_texts().iter().map(|text| with_prefix(text)).collect(),
         })
     }
 
     pub(crate) fn readable(x: &v1::Tenant) -> Self {
         Self {
-            provider: Word(
-                Provider::of(x)
-                    .map_or("", |provider| provider.name)
-                    .to_owned(),
-            ),
+            provider: Word(Provider::of(x).map_or("", |provider| provider.name).to_owned()),
             id: (!x.id.is_empty()).then(|| Word(x.id.clone())),
             secret: None,
             previous_secret: None,

@@ -14,11 +14,7 @@ fn made() -> Made {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["mx.example".to_owned()]).unwrap();
     let certificate = params.self_signed(&key).unwrap();
-    Made {
-        pem: certificate.pem(),
-        der: certificate.der().clone(),
-        key,
-    }
+    Made { pem: certificate.pem(), der: certificate.der().clone(), key }
 }
 
 fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -48,41 +44,17 @@ fn all_certificates_are_read_whatever_is_around_them() {
         ("CR", lines.replace('\n', "\r").into()),
         ("one line", lines.replace('\n', " ").into()),
         ("indented", lines.replace('\n', "\n\t  ").into()),
-        (
-            "byte order marks",
-            format!("{bom}{first}\n{bom}{second}").into(),
-        ),
+        ("byte order marks", format!("{bom}{first}\n{bom}{second}").into()),
         ("UTF-16 of Windows", utf_16(&lines, u16::to_le_bytes)),
         ("UTF-16 of others", utf_16(&lines, u16::to_be_bytes)),
-        (
-            "UTF-16 behind ASCII",
-            [first.as_bytes(), &utf_16(second, u16::to_le_bytes)].concat(),
-        ),
+        ("UTF-16 behind ASCII", [first.as_bytes(), &utf_16(second, u16::to_le_bytes)].concat()),
         ("s_client", s_client.into()),
-        (
-            "PKCS #12 to PEM",
-            format!("{bag}{first}\n{bag}{second}\n").into(),
-        ),
-        (
-            "a key between them",
-            format!("{first}\n{key}{second}").into(),
-        ),
-        (
-            "a line without an end before",
-            format!("intermediates:{lines}").into(),
-        ),
-        (
-            "a comment",
-            format!("{}{lines}", commented(&made().pem)).into(),
-        ),
-        (
-            "old label",
-            lines.replace("CERTIFICATE", "X509 CERTIFICATE").into(),
-        ),
-        (
-            "a dash was lost",
-            lines.replace("-----BEGIN", "----BEGIN").into(),
-        ),
+        ("PKCS #12 to PEM", format!("{bag}{first}\n{bag}{second}\n").into()),
+        ("a key between them", format!("{first}\n{key}{second}").into()),
+        ("a line without an end before", format!("intermediates:{lines}").into()),
+        ("a comment", format!("{}{lines}", commented(&made().pem)).into()),
+        ("old label", lines.replace("CERTIFICATE", "X509 CERTIFICATE").into()),
+        ("a dash was lost", lines.replace("-----BEGIN", "----BEGIN").into()),
     ];
     for (what, text) in &texts {
         let found = certificates(text);
@@ -95,9 +67,7 @@ fn all_certificates_are_read_whatever_is_around_them() {
 fn remarks_of_openssl_are_no_part_of_a_trusted_certificate() {
     let plain = certificates(OPENSSL.as_bytes()).unwrap();
     // Append the trust settings that `openssl x509 -trustout -addtrust serverAuth` adds.
-    let trusted = OPENSSL
-        .replace("uw==", "uzAMMAoGCCsGAQUFBwMB")
-        .replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+    let trusted = OPENSSL.replace("uw==", "uzAMMAoGCCsGAQUFBwMB").replace("CERTIFICATE", "TRUSTED CERTIFICATE");
     assert_ne!(trusted.len(), OPENSSL.len());
     assert_eq!(certificates(trusted.as_bytes()), Ok(plain));
 }
@@ -115,18 +85,9 @@ fn a_certificate_that_cannot_be_read_is_refused_with_its_line() {
     let second = lines + 1;
     for (bad, fault) in [
         (without(lines - 1), PemError::Open { line: second, what }),
-        (
-            format!("{}{good}", without(lines - 1)),
-            PemError::Open { line: second, what },
-        ),
+        (format!("{}{good}", without(lines - 1)), PemError::Open { line: second, what }),
         (without(2), PemError::Damaged { line: second, what }),
-        (
-            without(99).replacen("\r\nM", "\r\n*M", 1),
-            PemError::Foreign {
-                line: second + 1,
-                what,
-            },
-        ),
+        (without(99).replacen("\r\nM", "\r\n*M", 1), PemError::Foreign { line: second + 1, what }),
     ] {
         let text = format!("{good}{bad}");
         assert_eq!(certificates(text.as_bytes()), Err(fault.clone()), "{text}");
@@ -139,14 +100,10 @@ fn a_certificate_that_cannot_be_read_is_refused_with_its_line() {
 fn a_key_is_read_from_any_form_that_has_no_password() {
     let a = made();
     let (pem, der) = (a.key.serialize_pem(), a.key.serialize_der());
-    let parameters =
-        "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
+    let parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
     let texts: [(&str, Vec<u8>); 6] = [
         ("as it should be", pem.clone().into()),
-        (
-            "behind its certificate",
-            format!("{}{pem}", a.pem.trim_end()).into(),
-        ),
+        ("behind its certificate", format!("{}{pem}", a.pem.trim_end()).into()),
         ("byte order mark", format!("\u{feff}{pem}").into()),
         ("UTF-16", utf_16(&pem, u16::to_le_bytes)),
         (
@@ -168,17 +125,10 @@ fn a_key_is_read_from_any_form_that_has_no_password() {
 fn a_wrong_kind_of_file_is_named_with_a_suggestion() {
     let a = made();
     let key = a.key.serialize_pem();
-    let old = key.replacen(
-        '\n',
-        "\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,EA3D\n\n",
-        1,
-    );
+    let old = key.replacen('\n', "\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,EA3D\n\n", 1);
     let new = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
     for text in [old, new] {
-        assert_eq!(
-            private_key(text.as_bytes()).unwrap_err(),
-            PemError::Encrypted
-        );
+        assert_eq!(private_key(text.as_bytes()).unwrap_err(), PemError::Encrypted);
     }
     let pkcs7 = a.pem.replace("CERTIFICATE", "PKCS7");
     let request = a.pem.replace("CERTIFICATE", "CERTIFICATE REQUEST");
@@ -196,19 +146,10 @@ fn a_wrong_kind_of_file_is_named_with_a_suggestion() {
     ];
     for (text, expected) in texts {
         let e = certificates(text).unwrap_err().to_string();
-        assert!(
-            e.contains("no certificate in it") && e.contains(expected),
-            "{e}"
-        );
+        assert!(e.contains("no certificate in it") && e.contains(expected), "{e}");
         let e = private_key(text).unwrap_err().to_string();
-        assert!(
-            e.contains("no private key in it") && e.contains(expected),
-            "{e}"
-        );
+        assert!(e.contains("no private key in it") && e.contains(expected), "{e}");
     }
     let swapped = certificates(key.as_bytes()).unwrap_err().to_string();
-    assert!(
-        swapped.contains("begins with a PRIVATE KEY; is it the right file?"),
-        "{swapped}"
-    );
+    assert!(swapped.contains("begins with a PRIVATE KEY; is it the right file?"), "{swapped}");
 }

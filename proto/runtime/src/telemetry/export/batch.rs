@@ -15,10 +15,7 @@ use opentelemetry_sdk::{
 pub(super) enum Batch {
     Spans(Vec<SpanData>),
     Logs(Vec<SdkLogRecord>),
-    Metrics {
-        points: usize,
-        metrics: ResourceMetrics,
-    },
+    Metrics { points: usize, metrics: ResourceMetrics },
 }
 
 impl Batch {

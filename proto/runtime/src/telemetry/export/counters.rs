@@ -32,10 +32,7 @@ impl ExportMetrics {
 
     pub(super) fn of(&self, signal: Signal) -> Counters {
         let signal = ("signal", signal.as_str());
-        let dropped = |reason| {
-            self.dropped
-                .get_or_create_owned(&[signal, ("reason", reason)])
-        };
+        let dropped = |reason| self.dropped.get_or_create_owned(&[signal, ("reason", reason)]);
         Counters {
             exported: self.exported.get_or_create_owned(&[signal]),
             queue_full: dropped("queue_full"),

@@ -28,18 +28,11 @@ impl Credentials {
             Headers::Fixed(_) => None,
         };
         let client = match &target.client {
-            Some(files) => Some((
-                PemFile::read(&files.certificate)?,
-                PemFile::read(&files.key)?,
-            )),
+            Some(files) => Some((PemFile::read(&files.certificate)?, PemFile::read(&files.key)?)),
             None => None,
         };
         let ca = target.ca.as_deref().map(PemFile::read).transpose()?;
-        Ok(Self {
-            headers,
-            ca,
-            client,
-        })
+        Ok(Self { headers, ca, client })
     }
 
     /// Whether two snapshots of the same target have the same content.
@@ -48,10 +41,7 @@ impl Credentials {
     }
 
     fn contents(&self) -> impl Iterator<Item = &[u8]> {
-        let client = self
-            .client
-            .iter()
-            .flat_map(|(certificate, key)| [certificate, key]);
+        let client = self.client.iter().flat_map(|(certificate, key)| [certificate, key]);
         let files = self.headers.iter().chain(&self.ca).chain(client);
         files.map(PemFile::bytes)
     }
@@ -71,8 +61,9 @@ impl Credentials {
 
     pub(super) fn tls(&self) -> anyhow::Result<ClientConfig> {
         let roots = match &self.ca {
-            Some(file) => (Roots::default().with(file.certificates()?))
-                .with_context(|| file.path().display().to_string())?,
+            Some(file) => {
+                (Roots::default().with(file.certificates()?)).with_context(|| file.path().display().to_string())?
+            }
             None => Roots::public(),
         };
         let builder = ServerTrust::from(roots).builder(rustls::DEFAULT_VERSIONS);

@@ -15,18 +15,8 @@ pub(in crate::telemetry) fn new<T>(
 ) -> (Queue<T>, Batches<T>) {
     let (sender, receiver) = mpsc::channel(batching.max_queued);
     let has_batch = Arc::new(Notify::new());
-    let queue = Queue {
-        sender,
-        max_batch: batching.max_batch,
-        has_batch: has_batch.clone(),
-        overflows,
-    };
-    let batches = Batches {
-        receiver,
-        batching,
-        has_batch,
-        stop,
-    };
+    let queue = Queue { sender, max_batch: batching.max_batch, has_batch: has_batch.clone(), overflows };
+    let batches = Batches { receiver, batching, has_batch, stop };
     (queue, batches)
 }
 
@@ -70,11 +60,7 @@ impl<T> Batches<T> {
     /// # Cancel safety
     /// Cancel safe.
     pub(in crate::telemetry) async fn next(&mut self) -> Option<Vec<T>> {
-        let Batching {
-            interval,
-            max_batch,
-            ..
-        } = self.batching;
+        let Batching { interval, max_batch, .. } = self.batching;
         let mut deadline = Instant::now() + interval;
         while self.receiver.len() < max_batch {
             tokio::select! {
@@ -99,11 +85,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    const BATCHING: Batching = Batching {
-        interval: Duration::from_secs(5),
-        max_queued: 3,
-        max_batch: 2,
-    };
+    const BATCHING: Batching = Batching { interval: Duration::from_secs(5), max_queued: 3, max_batch: 2 };
 
     #[tokio::test(start_paused = true)]
     async fn a_full_batch_leaves_at_once_and_a_smaller_one_after_the_interval() {
@@ -126,9 +108,6 @@ mod tests {
         let began = Instant::now();
         assert_eq!(batches.next().await, Some(vec![1, 2]));
         assert_eq!(batches.next().await, Some(vec![3]));
-        assert_eq!(
-            (batches.next().await, began.elapsed()),
-            (None, Duration::ZERO)
-        );
+        assert_eq!((batches.next().await, began.elapsed()), (None, Duration::ZERO));
     }
 }

@@ -58,12 +58,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(
-        target: Target,
-        resource: Resource,
-        counters: Counters,
-        stop: CancellationToken,
-    ) -> Self {
+    pub(super) fn new(target: Target, resource: Resource, counters: Counters, stop: CancellationToken) -> Self {
         Self {
             target: Arc::new(target),
             resource,
@@ -88,9 +83,7 @@ impl Sender {
         for retry in 0..=MAX_RETRIES {
             match self.export(&batch).await {
                 Ok(rejected) => return self.count_success(batch.items(), rejected),
-                Err(Failure::Temporary(reason))
-                    if retry < MAX_RETRIES && !self.stop.is_cancelled() =>
-                {
+                Err(Failure::Temporary(reason)) if retry < MAX_RETRIES && !self.stop.is_cancelled() => {
                     self.warn(&reason);
                     let _stopped_or_due = timeout(self.pause(retry), self.stop.cancelled()).await;
                 }
@@ -150,9 +143,7 @@ impl Sender {
         self.counters.exported.inc_by(items - rejected);
         self.counters.rejected.inc_by(rejected);
         if rejected > 0 {
-            self.warn(&format!(
-                "the collector rejected {rejected} of {items} items"
-            ));
+            self.warn(&format!("the collector rejected {rejected} of {items} items"));
         } else if std::mem::take(&mut self.is_reported_failing) {
             let signal = self.target.signal.as_str();
             tracing::info!(signal, "telemetry export works again");
@@ -160,10 +151,7 @@ impl Sender {
     }
 
     fn warn(&mut self, error: &str) {
-        if self
-            .warned_at
-            .is_some_and(|at| at.elapsed() < WARNING_INTERVAL)
-        {
+        if self.warned_at.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
             return;
         }
         self.warned_at = Some(Instant::now());

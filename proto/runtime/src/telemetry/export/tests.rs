@@ -2,25 +2,19 @@ mod collector;
 
 use super::{counters::Counters, sender::Failure, *};
 use crate::{
-    telemetry::{
-        Compression, TelemetryConfig, attach, child, link, logs, spans, trace_ids::WithTraceIds,
-    },
+    telemetry::{Compression, TelemetryConfig, attach, child, link, logs, spans, trace_ids::WithTraceIds},
     testing::Files,
 };
 use collector::{Collector, Refusal};
 use http::StatusCode;
-use opentelemetry_proto::tonic::{
-    collector::trace::v1::ExportTraceServiceRequest, logs::v1::LogRecord,
-};
+use opentelemetry_proto::tonic::{collector::trace::v1::ExportTraceServiceRequest, logs::v1::LogRecord};
 use opentelemetry_sdk::trace::Sampler;
 use prometheus_client::metrics::counter::Counter;
 use prost::Message;
 use std::time::Instant;
 use tokio::{io::AsyncReadExt, net::TcpListener};
 use tonic::Code;
-use tracing_subscriber::{
-    Layer, filter::LevelFilter, layer::SubscriberExt, util::SubscriberInitExt,
-};
+use tracing_subscriber::{Layer, filter::LevelFilter, layer::SubscriberExt, util::SubscriberInitExt};
 
 const PROTOCOLS: [&str; 2] = ["grpc", "http/protobuf"];
 
@@ -98,10 +92,7 @@ async fn spans_reach_a_collector_over_mutual_tls_by_both_protocols() {
             let span = tracing::info_span!("attempt", message_id = "01AB", outcome = "failed");
             drop(child(|| tracing::info_span!("housekeeping")));
             drop(span.in_scope(|| child(|| tracing::info_span!("commit"))));
-            link(
-                &span,
-                &format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8)),
-            );
+            link(&span, &format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8)));
         });
         pipelines.stop.cancel();
         join_all(pipelines.tasks).await;
@@ -114,10 +105,7 @@ async fn spans_reach_a_collector_over_mutual_tls_by_both_protocols() {
         assert_eq!(commit.parent_span_id, attempt.span_id);
         assert_eq!(attempt.links[0].trace_id, [0xab; 16]);
         assert!(attempt.attributes.iter().any(|a| a.key == "message.id"));
-        assert_eq!(
-            attempt.status.as_ref().unwrap().code().as_str_name(),
-            "STATUS_CODE_ERROR"
-        );
+        assert_eq!(attempt.status.as_ref().unwrap().code().as_str_name(), "STATUS_CODE_ERROR");
     }
 }
 
@@ -145,19 +133,13 @@ async fn a_changed_file_is_used_at_once_and_no_error_shows_its_content() {
         let (mut sender, _) = sender(&config(protocol, port, &files));
         for (content, expected) in [
             ("authorization=Bearer secret-2", "final: "),
-            (
-                "Authorization: Bearer secret-2",
-                "headers: entry 1 is invalid",
-            ),
+            ("Authorization: Bearer secret-2", "headers: entry 1 is invalid"),
         ] {
             std::fs::write(files.at("headers"), "authorization=Bearer%20secret-1").unwrap();
             sender.export(&Batch::Spans(Vec::new())).await.unwrap();
             std::fs::write(files.at("headers"), content).unwrap();
             let reason = failure(&mut sender).await;
-            assert!(
-                reason.contains(expected) && !reason.contains("secret"),
-                "{reason}"
-            );
+            assert!(reason.contains(expected) && !reason.contains("secret"), "{reason}");
         }
     }
 }
@@ -165,9 +147,7 @@ async fn a_changed_file_is_used_at_once_and_no_error_shows_its_content() {
 /// Sends a compressed batch of each signal by each protocol to a collector that refuses it once.
 /// `expected` has the numbers of exported, rejected and failed items.
 async fn send_after(refusal: Refusal, expected: [u64; 3]) {
-    let _log = tracing_subscriber::registry()
-        .with(rejections())
-        .set_default();
+    let _log = tracing_subscriber::registry().with(rejections()).set_default();
     let send = async |protocol, signal| {
         let case = format!("{protocol} {signal:?} {refusal:?}");
         let collector = Collector::default();
@@ -185,25 +165,18 @@ async fn send_after(refusal: Refusal, expected: [u64; 3]) {
         let counters = [counters.exported, counters.rejected, counters.failed];
         assert_eq!(counters.map(|counter| counter.get()), expected, "{case}");
         for (headers, _) in collector.received.lock().unwrap().iter() {
-            let encoding = headers
-                .get("grpc-encoding")
-                .or(headers.get("content-encoding"));
+            let encoding = headers.get("grpc-encoding").or(headers.get("content-encoding"));
             assert_eq!(encoding.unwrap(), "gzip", "{case}");
         }
     };
-    let cases =
-        PROTOCOLS.map(|protocol| Signal::ALL.map(|signal| Box::pin(send(protocol, signal))));
+    let cases = PROTOCOLS.map(|protocol| Signal::ALL.map(|signal| Box::pin(send(protocol, signal))));
     join_all(cases.into_iter().flatten()).await;
 }
 
 #[tokio::test]
 async fn a_batch_is_sent_again_after_the_pause_that_the_collector_asks_for() {
     for refusal in [
-        (
-            StatusCode::TOO_MANY_REQUESTS,
-            Code::ResourceExhausted,
-            Some(1),
-        ),
+        (StatusCode::TOO_MANY_REQUESTS, Code::ResourceExhausted, Some(1)),
         (StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable, Some(1)),
         (StatusCode::TOO_MANY_REQUESTS, Code::Unavailable, None),
     ] {
@@ -254,11 +227,8 @@ async fn a_batch_for_a_silent_collector_is_dropped_and_counted() {
 }
 
 fn new_queue<T>(stop: &CancellationToken) -> (Queue<T>, queue::Batches<T>) {
-    let batching = crate::telemetry::settings::Batching {
-        interval: Duration::from_secs(1),
-        max_queued: 8,
-        max_batch: 8,
-    };
+    let batching =
+        crate::telemetry::settings::Batching { interval: Duration::from_secs(1), max_queued: 8, max_batch: 8 };
     queue::new(batching, Counter::default(), stop.clone())
 }
 
@@ -268,11 +238,7 @@ async fn log_lines_and_records_carry_the_trace_id_even_if_it_is_not_sampled() {
     let ((span_queue, mut spans), (log_queue, mut records)) = (new_queue(&stop), new_queue(&stop));
     let file = tempfile::NamedTempFile::new().unwrap();
     let out = Arc::new(file.reopen().unwrap());
-    let format = || {
-        tracing_subscriber::fmt::layer()
-            .with_ansi(false)
-            .with_writer(out.clone())
-    };
+    let format = || tracing_subscriber::fmt::layer().with_ansi(false).with_writer(out.clone());
     let text = format().map_event_format(WithTraceIds::text);
     let json = format().json().map_event_format(WithTraceIds::json);
     let subscriber = tracing_subscriber::registry()
@@ -296,21 +262,12 @@ async fn log_lines_and_records_carry_the_trace_id_even_if_it_is_not_sampled() {
     let [inside, outside] = &records[..] else {
         panic!("{records:?}");
     };
-    assert_eq!(
-        (inside.attributes[0].key.as_str(), inside.severity_number),
-        ("size", 9)
-    );
+    assert_eq!((inside.attributes[0].key.as_str(), inside.severity_number), ("size", 9));
     assert!(outside.trace_id.is_empty());
-    let trace = format!(
-        "{:032x}",
-        u128::from_be_bytes(inside.trace_id[..].try_into().unwrap())
-    );
+    let trace = format!("{:032x}", u128::from_be_bytes(inside.trace_id[..].try_into().unwrap()));
     let log = std::fs::read_to_string(file.path()).unwrap();
     let lines: Vec<&str> = log.lines().collect();
-    assert!(
-        lines[0].contains(&format!("received size=5 trace_id={trace} span_id=")),
-        "{log}"
-    );
+    assert!(lines[0].contains(&format!("received size=5 trace_id={trace} span_id=")), "{log}");
     let json: serde_json::Value = serde_json::from_str(lines[1]).unwrap();
     assert_eq!(json["trace_id"], trace);
     assert_eq!(log.matches("trace_id").count(), 2, "{log}");

@@ -17,9 +17,7 @@ use http::{
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
 use opentelemetry_http::{HttpClient, HttpError};
-use opentelemetry_otlp::{
-    self as otlp, RetryPolicy, WithExportConfig, WithHttpConfig, WithTonicConfig,
-};
+use opentelemetry_otlp::{self as otlp, RetryPolicy, WithExportConfig, WithHttpConfig, WithTonicConfig};
 use rustls::{ClientConfig, pki_types::ServerName};
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -43,16 +41,10 @@ impl Transport {
     pub(super) fn new(target: &Arc<Target>, credentials: &Credentials) -> anyhow::Result<Self> {
         let (headers, tls) = (credentials.headers(target)?, credentials.tls()?);
         Ok(match target.protocol {
-            Protocol::Grpc => Self::Grpc(Grpc {
-                channel: channel(target, tls)?,
-                target: target.clone(),
-                headers,
-            }),
-            Protocol::HttpProtobuf => Self::Http(Http {
-                client: https::Client::new(Arc::new(tls)),
-                target: target.clone(),
-                headers,
-            }),
+            Protocol::Grpc => Self::Grpc(Grpc { channel: channel(target, tls)?, target: target.clone(), headers }),
+            Protocol::HttpProtobuf => {
+                Self::Http(Http { client: https::Client::new(Arc::new(tls)), target: target.clone(), headers })
+            }
         })
     }
 }
@@ -153,11 +145,7 @@ impl Http {
         }
         *request.headers_mut() = headers;
         *request.uri_mut() = endpoint.path.parse()?;
-        let route = if endpoint.is_tls {
-            Route::Configured
-        } else {
-            Route::ConfiguredPlain
-        };
+        let route = if endpoint.is_tls { Route::Configured } else { Route::ConfiguredPlain };
         let (host, port) = (endpoint.host(), endpoint.port());
         let (server, request) = (Server { host, port, route }, request.map(Full::new));
         let sent = timeout(limit, self.client.send(server, request, MAX_RESPONSE_BYTES)).await;

@@ -3,9 +3,7 @@ use opentelemetry_proto::tonic::{
     collector::metrics::v1::ExportMetricsServiceRequest,
     metrics::v1::{metric::Data, number_data_point::Value},
 };
-use prometheus_client::metrics::{
-    counter::Counter, family::Family, gauge::Gauge, histogram::Histogram,
-};
+use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram};
 
 type Counters = Family<[(&'static str, u64); 1], Counter>;
 
@@ -41,8 +39,7 @@ fn counters_and_gauges_keep_their_names_labels_and_values() {
         depth.dec_by(3);
         let (points, metrics) = collect();
         assert_eq!((points, metrics.len()), (series + 1, 2));
-        let (Data::Sum(sum), Data::Gauge(gauge)) = (&metrics["messages_total"], &metrics["depth"])
-        else {
+        let (Data::Sum(sum), Data::Gauge(gauge)) = (&metrics["messages_total"], &metrics["depth"]) else {
             panic!("{metrics:?}");
         };
         assert_eq!((sum.is_monotonic, sum.data_points.len()), (true, series));

@@ -17,10 +17,7 @@ pub(super) struct Variables<'a> {
 
 impl<'a> Variables<'a> {
     pub(super) fn new(environment: Environment<'a>) -> Self {
-        Self {
-            environment,
-            warnings: Vec::new(),
-        }
+        Self { environment, warnings: Vec::new() }
     }
 
     pub(super) fn warn(&mut self, warning: String) {
@@ -34,14 +31,8 @@ impl<'a> Variables<'a> {
         Some(value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn parse<T, E: Display>(
-        &mut self,
-        name: &str,
-        parse: impl FnOnce(&str) -> Result<T, E>,
-    ) -> Option<T> {
-        parse(&self.text(name)?)
-            .inspect_err(|e| self.warn(format!("{name} is ignored: {e}")))
-            .ok()
+    pub(super) fn parse<T, E: Display>(&mut self, name: &str, parse: impl FnOnce(&str) -> Result<T, E>) -> Option<T> {
+        parse(&self.text(name)?).inspect_err(|e| self.warn(format!("{name} is ignored: {e}"))).ok()
     }
 
     /// Returns the value that belongs to the variable's word, in upper or lower case.

@@ -60,8 +60,7 @@ pub fn anchors(file: Option<&str>) -> Result<TrustAnchors, String> {
         if let Entry::DNSKEY(record) = entry {
             let (mut zone, key) = (record.name().clone(), record.data().clone());
             zone.set_fqdn(true);
-            key.key()
-                .map_err(|e| format!("has a DNSKEY record that cannot be used: {e}"))?;
+            key.key().map_err(|e| format!("has a DNSKEY record that cannot be used: {e}"))?;
             keys.push((zone, key));
         }
     }
@@ -79,16 +78,14 @@ pub fn anchors(file: Option<&str>) -> Result<TrustAnchors, String> {
 mod tests {
     use super::*;
 
-    const KEY: &str = "DNSKEY 257 3 13 mdsswUyr3DPW132mOi8V9xESWE8jTo0dxCjjnopKl+GqJxpVXckHAeF+KkxLbxILfDLUT0rAK9iUzy1L53eKGQ==";
+    const KEY: &str =
+        "DNSKEY 257 3 13 mdsswUyr3DPW132mOi8V9xESWE8jTo0dxCjjnopKl+GqJxpVXckHAeF+KkxLbxILfDLUT0rAK9iUzy1L53eKGQ==";
 
     #[test]
     fn a_file_of_keys_replaces_the_root_only_if_it_has_one() {
         let count = |text: &str| anchors(Some(text)).map(|a| a.lines().len());
         assert_eq!(count(&format!(". 3600 IN {KEY}\n")), Ok(1));
-        assert_eq!(
-            count(&format!("\u{feff}corp.example. 3600 IN {KEY}\r\n")),
-            Ok(3)
-        );
+        assert_eq!(count(&format!("\u{feff}corp.example. 3600 IN {KEY}\r\n")), Ok(3));
         for bad in ["", "; nothing\n", "corp.example. IN DS 1 13 2 aa\n"] {
             let why = count(bad).err();
             assert!(why.is_some_and(|w| w.contains("DNSKEY")), "{bad:?}");

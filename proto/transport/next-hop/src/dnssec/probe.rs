@@ -50,10 +50,7 @@ pub(super) struct Probe {
 impl Probe {
     /// With `is_on`, validation needs no probe, and [`Self::run`] is not called.
     pub(super) fn new(is_on: bool) -> Self {
-        Self {
-            state: watch::Sender::new(if is_on { State::On } else { State::Undecided }),
-            requested: Notify::new(),
-        }
+        Self { state: watch::Sender::new(if is_on { State::On } else { State::Undecided }), requested: Notify::new() }
     }
 
     pub(super) fn is_on(&self) -> bool {
@@ -74,8 +71,7 @@ impl Probe {
     /// have come back, and the probe is repeated at once.
     pub(super) fn server_answered(&self) {
         self.state.send_if_modified(|state| {
-            let is_due =
-                matches!(state, State::Off { next_request: Some(at), .. } if *at <= Instant::now());
+            let is_due = matches!(state, State::Off { next_request: Some(at), .. } if *at <= Instant::now());
             if is_due {
                 *state = State::Undecided;
                 self.requested.notify_one();

@@ -69,20 +69,12 @@ pub(super) struct Unbound {
 }
 
 impl Unbound {
-    pub(super) fn start(
-        pool: Pool,
-        anchors: &TrustAnchors,
-        insecure_zones: &[Name],
-    ) -> Result<Self, Error> {
+    pub(super) fn start(pool: Pool, anchors: &TrustAnchors, insecure_zones: &[Name]) -> Result<Self, Error> {
         let (forwarder, address) = Forwarder::bind(pool)?;
         let mut options = Vec::from(OPTIONS.map(|(name, value)| (name, value.to_owned())));
         options.push(("outgoing-range", MAX_QUERIES.to_string()));
         // Tell libunbound about the insecure zones too, because a public CNAME may lead into them.
-        options.extend(
-            insecure_zones
-                .iter()
-                .map(|z| ("domain-insecure", z.to_ascii())),
-        );
+        options.extend(insecure_zones.iter().map(|z| ("domain-insecure", z.to_ascii())));
         let context = Arc::new(Context::new(&Config {
             forwarder: address,
             trust_anchors: anchors.lines(),
@@ -96,14 +88,8 @@ impl Unbound {
             let Err(error) = dispatcher.dispatch().await;
             tracing::error!(%error, "DNSSEC validation stopped: restart this process");
         });
-        let cache = Cache::builder()
-            .max_capacity(CACHE_BYTES)
-            .weigher(|_, cached: &Cached| cached.size);
-        Ok(Self {
-            context,
-            cache: cache.build(),
-            _tasks: tasks,
-        })
+        let cache = Cache::builder().max_capacity(CACHE_BYTES).weigher(|_, cached: &Cached| cached.size);
+        Ok(Self { context, cache: cache.build(), _tasks: tasks })
     }
 
     /// Looks up an absolute name. All records get the security status of the whole response.

@@ -20,11 +20,7 @@ pub(super) enum Validator {
 }
 
 impl Validator {
-    pub(super) fn start(
-        options: &ResolverOptions,
-        pool: Pool,
-        insecure_zones: &[Name],
-    ) -> Result<Self, NetError> {
+    pub(super) fn start(options: &ResolverOptions, pool: Pool, insecure_zones: &[Name]) -> Result<Self, NetError> {
         match Unbound::start(pool, &options.anchors, insecure_zones) {
             Ok(unbound) => Ok(Self::Unbound(Box::new(unbound))),
             Err(error) => {

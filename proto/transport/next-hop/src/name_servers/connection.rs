@@ -82,12 +82,7 @@ impl ConnectionProvider for Connector {
         Ok(Box::pin(async move {
             let exchange = time::timeout(timeout, connecting).await;
             let exchange = exchange.map_err(|_| NetError::Timeout)??;
-            Ok(Connection {
-                exchange,
-                timeout,
-                trusts_ad_bit,
-                liveness,
-            })
+            Ok(Connection { exchange, timeout, trusts_ad_bit, liveness })
         }))
     }
 
@@ -126,10 +121,7 @@ impl Connection {
         };
         if !is_definitive(&response) {
             let code = response.response_code;
-            return Err(io::Error::other(format!(
-                "the name server gave no usable response: {code}"
-            ))
-            .into());
+            return Err(io::Error::other(format!("the name server gave no usable response: {code}")).into());
         }
         if self.trusts_ad_bit {
             let secure = response.metadata.authentic_data;
@@ -141,11 +133,7 @@ impl Connection {
 
 /// Gives each record the security status of the whole response.
 pub(crate) fn set_security_status(response: &mut Message, secure: bool) {
-    let proof = if secure {
-        Proof::Secure
-    } else {
-        Proof::Insecure
-    };
+    let proof = if secure { Proof::Secure } else { Proof::Insecure };
     for record in response.answers.iter_mut().chain(&mut response.authorities) {
         record.proof = proof;
     }

@@ -29,11 +29,7 @@ impl Liveness {
     /// Completes if the server is down, and otherwise never. It runs alongside a query with this
     /// `timeout`, and probes with `localhost`, which a server can answer or refuse at once.
     pub(super) async fn found_down(&self, server: &impl DnsHandle, timeout: Duration) {
-        let down_until = || {
-            self.down_until
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let down_until = || self.down_until.lock().unwrap_or_else(PoisonError::into_inner);
         let was_down = down_until().is_some_and(|until| Instant::now() < until);
         let check_timeout = if was_down {
             timeout / 20
@@ -44,10 +40,7 @@ impl Liveness {
         let localhost = Name::from_ascii("localhost.").expect("a valid name");
         let query = Query::query(localhost, RecordType::A);
         let check = server.lookup(query, DnsRequestOptions::default());
-        if time::timeout(check_timeout, check.first_answer())
-            .await
-            .is_ok()
-        {
+        if time::timeout(check_timeout, check.first_answer()).await.is_ok() {
             *down_until() = None;
             return std::future::pending().await;
         }

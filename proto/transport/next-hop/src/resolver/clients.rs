@@ -62,24 +62,17 @@ impl Resolver {
         let client = client.to_canonical();
         let zone = if client.is_ipv4() { "in-addr" } else { "ip6" };
         let name = format!("{}.{zone}.arpa.", reversed(client));
-        let claimed = dns::lookup(
-            &self.dns,
-            &name,
-            RecordType::PTR,
-            Validate::No,
-            |data| match data {
-                RData::PTR(name) => Some(dns::name_to_string(&name.0)),
-                _ => None,
-            },
-        );
+        let claimed = dns::lookup(&self.dns, &name, RecordType::PTR, Validate::No, |data| match data {
+            RData::PTR(name) => Some(dns::name_to_string(&name.0)),
+            _ => None,
+        });
         let Some((claimed, _)) = optional(with_deadline(until, claimed).await)? else {
             return Ok(Vec::new());
         };
         let claimed = claimed.value.into_iter().take(MAX_PTR_NAMES);
         let checked = join_all(claimed.map(|name| async move {
             let absolute = format!("{name}.");
-            let found =
-                with_deadline(until, dns::addresses(&self.dns, &absolute, Validate::No)).await;
+            let found = with_deadline(until, dns::addresses(&self.dns, &absolute, Validate::No)).await;
             let mut all = optional(found)?.into_iter().flat_map(|f| f.value.all);
             let is_confirmed = all.any(|a| a.to_canonical() == client);
             Ok::<_, ResolveError>(is_confirmed.then_some(name))
@@ -111,8 +104,7 @@ impl Resolver {
             failed => drop(optional(failed)?),
         }
         let name = format!("{domain}.");
-        let found =
-            optional(with_deadline(until, dns::addresses(&self.dns, &name, Validate::No)).await)?;
+        let found = optional(with_deadline(until, dns::addresses(&self.dns, &name, Validate::No)).await)?;
         Ok(match found {
             Some(_) => SenderDomain::Exists,
             None => SenderDomain::Missing,
@@ -123,16 +115,10 @@ impl Resolver {
     pub async fn listed(&self, zone: &str, client: IpAddr) -> Result<Vec<Ipv4Addr>, ResolveError> {
         let until = Instant::now() + CHECK_TIMEOUT;
         let name = format!("{}.{zone}.", reversed(client));
-        let answers = dns::lookup(
-            &self.dns,
-            &name,
-            RecordType::A,
-            Validate::No,
-            |data| match data {
-                RData::A(a) => Some(a.0),
-                _ => None,
-            },
-        );
+        let answers = dns::lookup(&self.dns, &name, RecordType::A, Validate::No, |data| match data {
+            RData::A(a) => Some(a.0),
+            _ => None,
+        });
         let found = optional(with_deadline(until, answers).await)?;
         Ok(found.map_or_else(Vec::new, |(found, _)| found.value))
     }
@@ -155,11 +141,7 @@ mod tests {
         let ptr = |host: &str| RData::PTR(PTR(Name::from_ascii(host).unwrap()));
         Ok(match (name, kind) {
             ("7.2.0.192.in-addr.arpa", RecordType::PTR) => {
-                vec![
-                    ptr("Mail.a.example."),
-                    ptr("bank.example."),
-                    ptr("gone.example."),
-                ]
+                vec![ptr("Mail.a.example."), ptr("bank.example."), ptr("gone.example.")]
             }
             ("mail.a.example", RecordType::A) => vec![ip("192.0.2.7")],
             ("bank.example", RecordType::A) => vec![ip("192.0.2.1")],
@@ -181,10 +163,7 @@ mod tests {
     }
 
     async fn resolver() -> Resolver {
-        let options = ResolverOptions {
-            nameservers: vec![dns_server(zone).await],
-            ..ResolverOptions::default()
-        };
+        let options = ResolverOptions { nameservers: vec![dns_server(zone).await], ..ResolverOptions::default() };
         Resolver::new(options).unwrap()
     }
 
@@ -210,23 +189,14 @@ mod tests {
             ("empty.example", Some(SenderDomain::Missing)),
             ("broken.example", None),
         ] {
-            assert_eq!(
-                resolver.sender_domain(domain).await.ok(),
-                expected,
-                "{domain}"
-            );
+            assert_eq!(resolver.sender_domain(domain).await.ok(), expected, "{domain}");
         }
     }
 
     #[tokio::test]
     async fn blocklists_are_queried_for_ipv4_and_ipv6_clients() {
         let resolver = resolver().await;
-        for (client, answers) in [
-            ("192.0.2.7", 2),
-            ("::ffff:192.0.2.7", 2),
-            ("192.0.2.1", 0),
-            ("2001:db8::1", 1),
-        ] {
+        for (client, answers) in [("192.0.2.7", 2), ("::ffff:192.0.2.7", 2), ("192.0.2.1", 0), ("2001:db8::1", 1)] {
             let found = resolver.listed("bl.example", client.parse().unwrap()).await;
             assert_eq!(found.unwrap().len(), answers, "{client}");
         }

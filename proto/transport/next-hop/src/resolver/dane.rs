@@ -11,11 +11,7 @@ use std::{net::IpAddr, slice};
 use tokio::time::Instant;
 
 fn secure_host(tlsa: Tlsa, base: &str) -> HostEvidence {
-    HostEvidence {
-        security: HostSecurity::Secure(tlsa),
-        base: base.to_owned(),
-        records: Vec::new(),
-    }
+    HostEvidence { security: HostSecurity::Secure(tlsa), base: base.to_owned(), records: Vec::new() }
 }
 
 impl Resolver {
@@ -23,12 +19,7 @@ impl Resolver {
     ///
     /// TLSA records are looked up only at names in signed zones, because some name servers of
     /// unsigned zones fail such queries (RFC 7672 section 2.2.2).
-    pub(super) async fn evidence(
-        &self,
-        host: &Answer<Addresses>,
-        port: u16,
-        until: Instant,
-    ) -> HostEvidence {
+    pub(super) async fn evidence(&self, host: &Answer<Addresses>, port: u16, until: Instant) -> HostEvidence {
         match host.value.names.as_slice() {
             // Try the final CNAME target first, then the original name (RFC 7672 section 2.2.3).
             names if host.secure => self.first_tlsa(names, port, until).await,
@@ -36,9 +27,7 @@ impl Resolver {
             [_, alias] if self.dns.is_validating() => {
                 match with_deadline(until, dns::is_secure_alias(&self.dns, alias)).await {
                     Ok(true) => self.first_tlsa(slice::from_ref(alias), port, until).await,
-                    Ok(false) | Err(Missing::NoData { .. } | Missing::NoDomain) => {
-                        HostEvidence::INSECURE
-                    }
+                    Ok(false) | Err(Missing::NoData { .. } | Missing::NoDomain) => HostEvidence::INSECURE,
                     Err(Missing::Bogus | Missing::Temporary(_)) => secure_host(Tlsa::Error, alias),
                 }
             }
@@ -82,15 +71,8 @@ impl Resolver {
             match with_deadline(until, dns::tlsa(&self.dns, base, port)).await {
                 Ok(found) if found.secure => {
                     let records = tlsa::usable(found.value);
-                    let tlsa = if records.is_empty() {
-                        Tlsa::Unusable
-                    } else {
-                        Tlsa::Usable
-                    };
-                    return HostEvidence {
-                        records,
-                        ..secure_host(tlsa, base)
-                    };
+                    let tlsa = if records.is_empty() { Tlsa::Unusable } else { Tlsa::Usable };
+                    return HostEvidence { records, ..secure_host(tlsa, base) };
                 }
                 Ok(_) => last = secure_host(Tlsa::Insecure, ""),
                 Err(Missing::NoData { .. } | Missing::NoDomain) => {}

@@ -27,9 +27,7 @@ const FULL_END_ENTITY_CERTIFICATE: (u8, u8, u8) = (3, 0, 0);
 
 static ZBASE32: LazyLock<Encoding> = LazyLock::new(|| {
     let mut alphabet = Specification::new();
-    alphabet
-        .symbols
-        .push_str("ybndrfg8ejkmcpqxot1uwisza345h769");
+    alphabet.symbols.push_str("ybndrfg8ejkmcpqxot1uwisza345h769");
     alphabet.encoding().expect("32 different symbols")
 });
 
@@ -74,11 +72,7 @@ impl Resolver {
         let openpgpkey = format!("{label}._openpgpkey.{domain}.");
         let certificate = |data: &RData| match data {
             RData::SMIMEA(record) => {
-                let kind: (u8, u8, u8) = (
-                    record.cert_usage.into(),
-                    record.selector.into(),
-                    record.matching.into(),
-                );
+                let kind: (u8, u8, u8) = (record.cert_usage.into(), record.selector.into(), record.matching.into());
                 (kind == FULL_END_ENTITY_CERTIFICATE).then(|| record.cert_data.clone())
             }
             _ => None,
@@ -88,20 +82,8 @@ impl Resolver {
             _ => None,
         };
         let (certificates, openpgp) = tokio::join!(
-            dns::lookup(
-                &self.dns,
-                &smimea,
-                RecordType::SMIMEA,
-                Validate::Yes,
-                certificate
-            ),
-            dns::lookup(
-                &self.dns,
-                &openpgpkey,
-                RecordType::OPENPGPKEY,
-                Validate::Yes,
-                key
-            )
+            dns::lookup(&self.dns, &smimea, RecordType::SMIMEA, Validate::Yes, certificate),
+            dns::lookup(&self.dns, &openpgpkey, RecordType::OPENPGPKEY, Validate::Yes, key)
         );
         Ok(PublishedKeys {
             certificates: secure_records(certificates.map(|(found, _)| found))?,
@@ -113,11 +95,7 @@ impl Resolver {
     ///
     /// # Cancel safety
     /// Cancel safe: only the fetch is lost.
-    pub async fn key_from_wkd(
-        &self,
-        web: &WebClient,
-        mailbox: &Mailbox,
-    ) -> Result<Option<Vec<u8>>, String> {
+    pub async fn key_from_wkd(&self, web: &WebClient, mailbox: &Mailbox) -> Result<Option<Vec<u8>>, String> {
         let Some(domain) = mailbox.domain().filter(|d| d.literal().is_none()) else {
             return Ok(None);
         };

@@ -1,8 +1,6 @@
 //! Discovers a domain's implicit-TLS relay ports through signed SRV records. They are authenticated
 //! with DANE.
-use super::{
-    Hop, HopSource, HostEvidence, MAX_ADDRESSES, MAX_EXCHANGES, Resolved, Resolver, with_deadline,
-};
+use super::{Hop, HopSource, HostEvidence, MAX_ADDRESSES, MAX_EXCHANGES, Resolved, Resolver, with_deadline};
 use crate::{ResolveError, dns, dnssec::Validate, srv};
 use futures_util::future::join_all;
 use sealane_tls_policy::{HostSecurity, MxSecurity, Tlsa};
@@ -24,16 +22,11 @@ impl Resolver {
         let all = srv::order(found, own, MAX_EXCHANGES, &mut rand::rng());
         let each = all.iter().map(|one| async move {
             let name = format!("{}.", one.host);
-            let found = with_deadline(until, dns::addresses(&self.dns, &name, Validate::Yes))
-                .await
-                .ok()?;
+            let found = with_deadline(until, dns::addresses(&self.dns, &name, Validate::Yes)).await.ok()?;
             let evidence = self.evidence(&found, one.port, until).await;
             // A failed TLSA lookup may be an attack, so keep the host: delivery to it is then
             // deferred.
-            let is_proven = matches!(
-                evidence.security,
-                HostSecurity::Secure(Tlsa::Usable | Tlsa::Error)
-            );
+            let is_proven = matches!(evidence.security, HostSecurity::Secure(Tlsa::Usable | Tlsa::Error));
             if !is_proven {
                 tracing::info!(
                     domain,
@@ -48,11 +41,7 @@ impl Resolver {
             let hops = addresses.map(|ip| Hop {
                 implicit_tls: true,
                 smtps_relay: true,
-                ..Hop::new(
-                    one.host.clone(),
-                    SocketAddr::new(ip, one.port),
-                    HopSource::Exchange,
-                )
+                ..Hop::new(one.host.clone(), SocketAddr::new(ip, one.port), HopSource::Exchange)
             });
             Some((hops.collect::<Vec<Hop>>(), evidence)).filter(|(hops, _)| !hops.is_empty())
         });
@@ -81,9 +70,5 @@ pub(super) fn put_first(
     }
     hops.extend(exchanges);
     hops.truncate(MAX_ADDRESSES);
-    Resolved {
-        worse_mx_failure,
-        hosts: evidence,
-        ..Resolved::new(hops, MxSecurity::Secure)
-    }
+    Resolved { worse_mx_failure, hosts: evidence, ..Resolved::new(hops, MxSecurity::Secure) }
 }

@@ -43,22 +43,16 @@ fn zone(name: &str, kind: RecordType) -> Result<Vec<RData>, ResponseCode> {
         ("half.example", RecordType::MX) => {
             vec![mx(10, "broken.example."), mx(20, "b.two.example.")]
         }
-        ("worse.example", RecordType::MX) => vec![
-            mx(10, "gone.dead.example."),
-            mx(20, "b.two.example."),
-            mx(30, "broken.example."),
-        ],
+        ("worse.example", RecordType::MX) => {
+            vec![mx(10, "gone.dead.example."), mx(20, "b.two.example."), mx(30, "broken.example.")]
+        }
         ("stuck.example", RecordType::MX) => vec![mx(10, "broken.example.")],
         ("broken.example", _) => return Err(ResponseCode::ServFail),
         ("refused.example", _) => return Err(ResponseCode::Refused),
         ("odd_name.example", RecordType::MX) => vec![mx(10, "mx_1.odd_name.example.")],
         ("mx_1.odd_name.example", RecordType::A) => vec![ip("192.0.2.4")],
-        ("many.example", RecordType::MX) => (0..30)
-            .map(|i| mx(i, &format!("m{i}.many.example.")))
-            .collect(),
-        (m, _) if a && m.ends_with(".many.example") => {
-            (1..=5).map(|i| ip(&format!("192.0.2.{i}"))).collect()
-        }
+        ("many.example", RecordType::MX) => (0..30).map(|i| mx(i, &format!("m{i}.many.example."))).collect(),
+        (m, _) if a && m.ends_with(".many.example") => (1..=5).map(|i| ip(&format!("192.0.2.{i}"))).collect(),
         ("nothing.example" | "null.example" | "two.example" | "dead.example", _) => vec![],
         (other, _) if other.ends_with("nx.example") => return Err(ResponseCode::NXDomain),
         _ => vec![],
@@ -78,35 +72,20 @@ async fn resolver(allow_private: bool) -> Resolver {
 }
 
 async fn resolve(resolver: &Resolver, domain: &str) -> Result<Vec<String>, ResolveError> {
-    let resolved = resolver
-        .resolve(&DomainName::parse(domain).unwrap(), None)
-        .await?;
-    Ok(resolved
-        .hops
-        .into_iter()
-        .map(|h| format!("{} {}", h.host, h.address))
-        .collect())
+    let resolved = resolver.resolve(&DomainName::parse(domain).unwrap(), None).await?;
+    Ok(resolved.hops.into_iter().map(|h| format!("{} {}", h.host, h.address)).collect())
 }
 
 #[tokio::test]
 async fn exchanges_come_in_order_of_preference_with_all_addresses() {
     let r = resolver(false).await;
-    let expected = [
-        "a.two.example [2001:db8::1]:25",
-        "a.two.example 192.0.2.1:25",
-        "b.two.example 192.0.2.2:25",
-    ];
+    let expected = ["a.two.example [2001:db8::1]:25", "a.two.example 192.0.2.1:25", "b.two.example 192.0.2.2:25"];
     assert_eq!(resolve(&r, "two.example").await.unwrap(), expected);
 }
 
 #[tokio::test]
 async fn a_domain_without_mx_is_its_own_exchange() {
-    assert_eq!(
-        resolve(&resolver(false).await, "implicit.example")
-            .await
-            .unwrap(),
-        ["implicit.example 192.0.2.3:25"]
-    );
+    assert_eq!(resolve(&resolver(false).await, "implicit.example").await.unwrap(), ["implicit.example 192.0.2.3:25"]);
 }
 
 #[tokio::test]
@@ -126,11 +105,7 @@ async fn permanent_and_temporary_failures_are_told_apart() {
         ("[127.0.0.1]", (5, 4, 4)),
         ("[IPv6:::1]", (5, 4, 4)),
     ] {
-        assert_eq!(
-            resolve(&r, domain).await.unwrap_err().status(),
-            status,
-            "{domain}"
-        );
+        assert_eq!(resolve(&r, domain).await.unwrap_err().status(), status, "{domain}");
     }
 }
 
@@ -143,10 +118,7 @@ async fn a_silent_server_is_temporary() {
         ..ResolverOptions::default()
     })
     .unwrap();
-    assert_eq!(
-        resolve(&r, "two.example").await.unwrap_err().status(),
-        (4, 4, 3)
-    );
+    assert_eq!(resolve(&r, "two.example").await.unwrap_err().status(), (4, 4, 3));
 }
 
 #[tokio::test]
@@ -158,11 +130,7 @@ async fn names_that_are_not_answered_in_time_hide_no_others() {
         ..ResolverOptions::default()
     })
     .unwrap();
-    let expected = [
-        "a.two.example [2001:db8::1]:25",
-        "a.two.example 192.0.2.1:25",
-        "b.two.example 192.0.2.2:25",
-    ];
+    let expected = ["a.two.example [2001:db8::1]:25", "a.two.example 192.0.2.1:25", "b.two.example 192.0.2.2:25"];
     assert_eq!(resolve(&r, "slow.example").await.unwrap(), expected);
     let mute = resolve(&r, "mute.example").await.unwrap_err();
     assert_eq!(mute.status(), (4, 4, 3));
@@ -170,29 +138,13 @@ async fn names_that_are_not_answered_in_time_hide_no_others() {
 
 #[tokio::test]
 async fn private_addresses_are_skipped_and_the_rest_is_used() {
-    assert_eq!(
-        resolve(&resolver(false).await, "mixed.example")
-            .await
-            .unwrap(),
-        ["b.two.example 192.0.2.2:25"]
-    );
-    assert_eq!(
-        resolve(&resolver(true).await, "inner.example")
-            .await
-            .unwrap()
-            .len(),
-        2
-    );
+    assert_eq!(resolve(&resolver(false).await, "mixed.example").await.unwrap(), ["b.two.example 192.0.2.2:25"]);
+    assert_eq!(resolve(&resolver(true).await, "inner.example").await.unwrap().len(), 2);
 }
 
 #[tokio::test]
 async fn one_broken_exchange_does_not_stop_the_others() {
-    assert_eq!(
-        resolve(&resolver(false).await, "half.example")
-            .await
-            .unwrap(),
-        ["b.two.example 192.0.2.2:25"]
-    );
+    assert_eq!(resolve(&resolver(false).await, "half.example").await.unwrap(), ["b.two.example 192.0.2.2:25"]);
 }
 
 #[tokio::test]
@@ -257,10 +209,7 @@ async fn after_a_definitive_answer_the_next_name_server_is_not_queried() {
     let expected = vec!["implicit.example 192.0.2.3:25".to_owned()];
     let nobody = |_: &str, _| Err(ResponseCode::NXDomain);
     for _ in 0..5 {
-        assert_eq!(
-            with_a_second_server(zone, nobody).await,
-            (0, Ok(expected.clone()))
-        );
+        assert_eq!(with_a_second_server(zone, nobody).await, (0, Ok(expected.clone())));
     }
     let no_domain = Err(ResolveError::NoDomain);
     assert_eq!(with_a_second_server(nobody, zone).await, (0, no_domain));
@@ -269,13 +218,7 @@ async fn after_a_definitive_answer_the_next_name_server_is_not_queried() {
 #[tokio::test]
 async fn a_failing_name_server_fails_over_to_the_next() {
     let expected = vec!["implicit.example 192.0.2.3:25".to_owned()];
-    for code in [
-        ResponseCode::ServFail,
-        ResponseCode::Refused,
-        ResponseCode::FormErr,
-        ResponseCode::NotImp,
-        SILENCE,
-    ] {
+    for code in [ResponseCode::ServFail, ResponseCode::Refused, ResponseCode::FormErr, ResponseCode::NotImp, SILENCE] {
         let (_, found) = with_a_second_server(move |_, _| Err(code), zone).await;
         assert_eq!(found, Ok(expected.clone()), "{code}");
     }
@@ -283,13 +226,7 @@ async fn a_failing_name_server_fails_over_to_the_next() {
 
 #[tokio::test]
 async fn work_is_bounded() {
-    assert_eq!(
-        resolve(&resolver(false).await, "many.example")
-            .await
-            .unwrap()
-            .len(),
-        MAX_ADDRESSES
-    );
+    assert_eq!(resolve(&resolver(false).await, "many.example").await.unwrap().len(), MAX_ADDRESSES);
 }
 
 #[tokio::test]
@@ -306,22 +243,11 @@ async fn a_route_may_name_private_addresses_and_fails_only_temporarily() {
     };
     let found = r.resolve(&domain, Some(&route("127.0.0.1"))).await;
     let hops = found.unwrap().hops;
-    assert_eq!(
-        (hops[0].address.to_string().as_str(), hops[0].implicit_tls),
-        ("127.0.0.1:2600", true)
-    );
-    let found = r
-        .resolve(&domain, Some(&route("meta.inner.example.")))
-        .await;
+    assert_eq!((hops[0].address.to_string().as_str(), hops[0].implicit_tls), ("127.0.0.1:2600", true));
+    let found = r.resolve(&domain, Some(&route("meta.inner.example."))).await;
     let hops = found.unwrap().hops;
     assert_eq!(hops[0].address.to_string(), "169.254.169.254:2600");
-    assert_eq!(
-        r.resolve(&domain, Some(&route("nx.example.")))
-            .await
-            .unwrap_err()
-            .status(),
-        (4, 4, 3)
-    );
+    assert_eq!(r.resolve(&domain, Some(&route("nx.example."))).await.unwrap_err().status(), (4, 4, 3));
 }
 
 mod differential;

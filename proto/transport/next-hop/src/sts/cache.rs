@@ -27,10 +27,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A persistent store of enforced policies, which outlives this process.
 pub trait StsPolicyStore: Debug + Send + Sync {
     /// Returns the stored policy of a domain. An error means that the store is unavailable.
-    fn stored_policy<'a>(
-        &'a self,
-        domain: &'a str,
-    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>>;
+    fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>>;
     /// Stores a fetched policy. A policy that is not enforced removes the stored one.
     fn save_policy<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()>;
 }
@@ -111,12 +108,7 @@ impl StsPolicies {
             let builder = Cache::builder().max_capacity(MAX_DOMAINS);
             builder.eviction_policy(EvictionPolicy::lru()).build()
         };
-        Self {
-            web,
-            store,
-            domains: cache(),
-            enforcing: cache(),
-        }
+        Self { web, store, domains: cache(), enforcing: cache() }
     }
 
     fn entry(&self, domain: &str) -> Arc<AsyncMutex<DomainEntry>> {
@@ -130,11 +122,7 @@ impl StsPolicies {
     }
 
     /// Returns the current policy of a lower-case domain, and fetches it if necessary.
-    pub(crate) async fn of(
-        &self,
-        dns: &Dns,
-        domain: &str,
-    ) -> (Option<Arc<StsPolicy>>, StsProblems) {
+    pub(crate) async fn of(&self, dns: &Dns, domain: &str) -> (Option<Arc<StsPolicy>>, StsProblems) {
         let started = Instant::now();
         let entry = self.entry(domain);
         // The lock lets one delivery per domain do the fetch, while the others wait for its result.
@@ -152,10 +140,7 @@ impl StsPolicies {
         {
             fetch = self.fetch(dns, domain, &id, &mut state).await.err();
         }
-        let enforces = state
-            .policy
-            .as_ref()
-            .is_some_and(|p| p.mode == Mode::Enforce);
+        let enforces = state.policy.as_ref().is_some_and(|p| p.mode == Mode::Enforce);
         match (enforces, self.enforcing.contains_key(domain)) {
             (true, false) => self.enforcing.insert(domain.to_owned(), entry.clone()),
             (false, true) => self.enforcing.invalidate(domain),
@@ -172,9 +157,7 @@ impl StsPolicies {
         state.store_unavailable = stored.is_err();
         match stored {
             Ok(policy) => {
-                state.policy = policy
-                    .filter(|p| world::now_ms() < p.expires_at())
-                    .map(Arc::new);
+                state.policy = policy.filter(|p| world::now_ms() < p.expires_at()).map(Arc::new);
                 state.next_load = Some(Instant::now() + RETRY_DELAY);
             }
             Err(why) => {
@@ -186,13 +169,7 @@ impl StsPolicies {
         }
     }
 
-    async fn fetch(
-        &self,
-        dns: &Dns,
-        domain: &str,
-        id: &str,
-        state: &mut DomainEntry,
-    ) -> Result<(), FetchFailure> {
+    async fn fetch(&self, dns: &Dns, domain: &str, id: &str, state: &mut DomainEntry) -> Result<(), FetchFailure> {
         let host = format!("mta-sts.{domain}.");
         let fetched = match dns::addresses(dns, &host, Validate::No).await {
             Ok(found) => {

@@ -66,30 +66,16 @@ impl WebClient {
     }
 
     /// Fetches and parses the policy of `domain` from one of its policy host's `addresses`.
-    pub(super) async fn fetch(
-        &self,
-        domain: &str,
-        addresses: &[IpAddr],
-        id: &str,
-    ) -> Result<StsPolicy, FetchError> {
+    pub(super) async fn fetch(&self, domain: &str, addresses: &[IpAddr], id: &str) -> Result<StsPolicy, FetchError> {
         let host = format!("mta-sts.{domain}");
         let path = "/.well-known/mta-sts.txt";
-        let file = timeout(
-            FETCH_TIMEOUT,
-            self.get(&host, addresses, path, Some("text/plain")),
-        )
-        .await;
+        let file = timeout(FETCH_TIMEOUT, self.get(&host, addresses, path, Some("text/plain"))).await;
         let file = file.map_err(|_| FetchError::TimedOut)??;
         Ok(StsPolicy::parse(&file, id, world::now_ms())?)
     }
 
     /// Fetches a file of any media type, with the same limits as a policy.
-    pub(crate) async fn file(
-        &self,
-        host: &str,
-        addresses: &[IpAddr],
-        path: &str,
-    ) -> Result<Bytes, FetchError> {
+    pub(crate) async fn file(&self, host: &str, addresses: &[IpAddr], path: &str) -> Result<Bytes, FetchError> {
         let file = timeout(FETCH_TIMEOUT, self.get(host, addresses, path, None)).await;
         file.map_err(|_| FetchError::TimedOut)?
     }
@@ -101,15 +87,9 @@ impl WebClient {
         path: &str,
         wanted: Option<&str>,
     ) -> Result<Bytes, FetchError> {
-        let connection_error =
-            |e: &dyn std::fmt::Display| FetchError::Connection(format!("{host}: {e}"));
-        let request = Request::get(path)
-            .header(HOST, host)
-            .body(Full::default())
-            .map_err(|e| connection_error(&e))?;
-        let response = self
-            .send(host, self.port, addresses, request, MAX_FILE_BYTES)
-            .await?;
+        let connection_error = |e: &dyn std::fmt::Display| FetchError::Connection(format!("{host}: {e}"));
+        let request = Request::get(path).header(HOST, host).body(Full::default()).map_err(|e| connection_error(&e))?;
+        let response = self.send(host, self.port, addresses, request, MAX_FILE_BYTES).await?;
         let (head, body) = response.into_parts();
         if head.status != StatusCode::OK {
             return Err(FetchError::Status(head.status));
@@ -118,9 +98,7 @@ impl WebClient {
         let content_type = content_type.map_or("", |k| k.to_str().unwrap_or("?"));
         let media = content_type.split(';').next().unwrap_or_default().trim();
         if wanted.is_some_and(|wanted| !media.eq_ignore_ascii_case(wanted)) {
-            return Err(FetchError::MediaType(
-                content_type.chars().take(80).collect(),
-            ));
+            return Err(FetchError::MediaType(content_type.chars().take(80).collect()));
         }
         body.map_err(|_| FetchError::Body)
     }
@@ -134,18 +112,14 @@ impl WebClient {
         request: Request<Full<Bytes>>,
         max_body: usize,
     ) -> Result<Response<https::Body>, FetchError> {
-        let route = Route::Published {
-            addresses,
-            allow_private: self.guard.allow_private,
-        };
+        let route = Route::Published { addresses, allow_private: self.guard.allow_private };
         let server = Server { host, port, route };
         let response = self.https.send(server, request, max_body).await;
         response.map_err(|error| match error {
             https::Error::NoAddress => FetchError::Address(host.to_owned()),
-            https::Error::Connect {
-                address: Some(ip),
-                cause,
-            } => FetchError::Connection(format!("{host} [{ip}]: {cause}")),
+            https::Error::Connect { address: Some(ip), cause } => {
+                FetchError::Connection(format!("{host} [{ip}]: {cause}"))
+            }
             https::Error::Tls(cause) => FetchError::Certificate(format!("{host}: {cause}")),
             other => FetchError::Connection(format!("{host}: {other}")),
         })

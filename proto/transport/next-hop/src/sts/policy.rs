@@ -66,11 +66,7 @@ pub enum PolicyError {
 
 fn invalid_value(field: &'static str, value: &str, reason: &'static str) -> PolicyError {
     let value = value.chars().take(80).collect();
-    PolicyError::Value {
-        field,
-        value,
-        reason,
-    }
+    PolicyError::Value { field, value, reason }
 }
 
 impl StsPolicy {
@@ -108,11 +104,7 @@ impl StsPolicy {
             "testing" => Mode::Testing,
             "none" => Mode::None,
             other => {
-                return Err(invalid_value(
-                    "mode",
-                    other,
-                    "is not enforce, testing or none",
-                ));
+                return Err(invalid_value("mode", other, "is not enforce, testing or none"));
             }
         };
         let max_age = max_age.ok_or(PolicyError::Missing("max_age"))?;
@@ -122,13 +114,7 @@ impl StsPolicy {
         if mx.is_empty() && mode != Mode::None {
             return Err(PolicyError::Missing("mx"));
         }
-        Ok(Self {
-            id: id.to_owned(),
-            mode,
-            mx,
-            max_age,
-            fetched_at,
-        })
+        Ok(Self { id: id.to_owned(), mode, mx, max_age, fetched_at })
     }
 
     /// Whether a host is one of those that the policy names (RFC 8461 section 4.1).
@@ -157,7 +143,8 @@ fn pattern(text: &str) -> Result<String, PolicyError> {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "version: STSv1\nmode: enforce\nmx: mx1.dest.example\nmx: *.Pool.dest.example\nmax_age: 604800\n";
+    const GOOD: &str =
+        "version: STSv1\nmode: enforce\nmx: mx1.dest.example\nmx: *.Pool.dest.example\nmax_age: 604800\n";
 
     fn error(file: &str) -> String {
         let error = StsPolicy::parse(file.as_bytes(), "1", 0).unwrap_err();
@@ -188,10 +175,7 @@ mod tests {
             ("", "version is missing"),
             ("<html>", "line 1: needs \"name: value\""),
             (&GOOD.replace("STSv1", "STSv2"), "version: \"STSv2\" is not"),
-            (
-                &GOOD.replace("enforce", "strict"),
-                "mode: \"strict\" is not",
-            ),
+            (&GOOD.replace("enforce", "strict"), "mode: \"strict\" is not"),
             (&GOOD.replace("604800", "31557601"), "max_age: \"31557601\""),
             (&GOOD.replace("604800", "-1"), "max_age: \"-1\""),
             (&GOOD.replace("max_age", "maxage"), "max_age is missing"),

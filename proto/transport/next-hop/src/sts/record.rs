@@ -29,10 +29,7 @@ mod tests {
             let records: Vec<_> = records.iter().map(|r| r.as_bytes().to_vec()).collect();
             id(&records)
         };
-        assert_eq!(
-            id(&["v=STSv1; id=20160831085700Z;"]).as_deref(),
-            Some("20160831085700Z")
-        );
+        assert_eq!(id(&["v=STSv1; id=20160831085700Z;"]).as_deref(), Some("20160831085700Z"));
         assert_eq!(id(&["other", "v=STSv1;id=1"]).as_deref(), Some("1"));
         for none in [
             &[][..],

@@ -14,34 +14,17 @@ const OPT_OUT: Signed = Signed::With(P256, Denial::OptOut);
 const TOP_LEVEL: [(&str, Signed); 3] = [("nsec", NSEC), ("nsec3", NSEC3), ("optout", OPT_OUT)];
 
 /// Each of these is below each top-level domain, both directly and below an empty non-terminal.
-const COMMON_ZONES: [(&str, Signed); 5] = [
-    ("nsec", NSEC),
-    ("nsec3", NSEC3),
-    ("optout", OPT_OUT),
-    ("unsigned", Signed::Not),
-    ("expired", Signed::Expired),
-];
+const COMMON_ZONES: [(&str, Signed); 5] =
+    [("nsec", NSEC), ("nsec3", NSEC3), ("optout", OPT_OUT), ("unsigned", Signed::Not), ("expired", Signed::Expired)];
 
 const RARE_ZONES: [(&str, Signed); 12] = [
     ("rsa-sha1.nsec", Signed::With("RSASHA1", Denial::Nsec)),
-    (
-        "rsa-sha256.optout",
-        Signed::With("RSASHA256", Denial::Nsec3(10)),
-    ),
+    ("rsa-sha256.optout", Signed::With("RSASHA256", Denial::Nsec3(10))),
     ("rsa-sha512.nsec3", Signed::With("RSASHA512", Denial::Nsec)),
-    (
-        "p384.optout",
-        Signed::With("ECDSAP384SHA384", Denial::Nsec3(1)),
-    ),
+    ("p384.optout", Signed::With("ECDSAP384SHA384", Denial::Nsec3(1))),
     ("ed25519.optout", Signed::With("ED25519", Denial::Nsec)),
-    (
-        "iterations-150.nsec",
-        Signed::With(P256, Denial::Nsec3(150)),
-    ),
-    (
-        "iterations-600.nsec",
-        Signed::With(P256, Denial::Nsec3(600)),
-    ),
+    ("iterations-150.nsec", Signed::With(P256, Denial::Nsec3(150))),
+    ("iterations-600.nsec", Signed::With(P256, Denial::Nsec3(600))),
     ("unsigned.iterations-600.nsec", Signed::Not),
     ("wrong-key.optout", Signed::WrongKey),
     ("no-signatures.nsec3", Signed::Stripped),
@@ -53,10 +36,7 @@ const RARE_ZONES: [(&str, Signed); 12] = [
 /// `_T` for the labels of a TLSA name, and `RIGHT` and `WRONG` for TLSA data.
 const DOMAINS: [(&str, &str); 28] = [
     ("Z", "Z MX mx.Z; mx.Z A; _T.mx.Z TLSA RIGHT"),
-    (
-        "wrong.Z",
-        "wrong.Z MX mx.wrong.Z; mx.wrong.Z A; _T.mx.wrong.Z TLSA WRONG",
-    ),
+    ("wrong.Z", "wrong.Z MX mx.wrong.Z; mx.wrong.Z A; _T.mx.wrong.Z TLSA WRONG"),
     ("no-tlsa.Z", "no-tlsa.Z MX host.Z; host.Z A"),
     ("host.Z", ""),
     ("missing.Z", ""),
@@ -68,50 +48,23 @@ const DOMAINS: [(&str, &str); 28] = [
     ("a.b.star-mx.Z", ""),
     ("a.star-a.Z", "*.star-a.Z A"),
     ("a.star-cname.Z", "*.star-cname.Z CNAME wrong.Z"),
-    (
-        "star-tlsa.Z",
-        "star-tlsa.Z A; *._tcp.star-tlsa.Z TLSA RIGHT",
-    ),
-    (
-        "star-wrong.Z",
-        "star-wrong.Z A; *._tcp.star-wrong.Z TLSA WRONG",
-    ),
+    ("star-tlsa.Z", "star-tlsa.Z A; *._tcp.star-tlsa.Z TLSA RIGHT"),
+    ("star-wrong.Z", "star-wrong.Z A; *._tcp.star-wrong.Z TLSA WRONG"),
     // Aliases within the zone
     ("alias.Z", "alias.Z CNAME Z"),
     ("dangling.Z", "dangling.Z CNAME missing.Z"),
     ("wrong.dname.Z", "dname.Z DNAME nsec.nsec"),
-    (
-        "to-alias.Z",
-        "to-alias.Z MX mx-alias.Z; mx-alias.Z CNAME mx.wrong.Z",
-    ),
-    (
-        "shared.Z",
-        "shared.Z A; _T.shared.Z CNAME _dane.Z; _dane.Z TLSA RIGHT",
-    ),
+    ("to-alias.Z", "to-alias.Z MX mx-alias.Z; mx-alias.Z CNAME mx.wrong.Z"),
+    ("shared.Z", "shared.Z A; _T.shared.Z CNAME _dane.Z; _dane.Z TLSA RIGHT"),
     // Aliases into other zones
     ("to-signed.Z", "to-signed.Z CNAME mx.nsec3.optout"),
-    (
-        "to-bogus.Z",
-        "to-bogus.Z MX h.to-bogus.Z; h.to-bogus.Z CNAME mx.expired.nsec",
-    ),
-    (
-        "pinned.Z",
-        "pinned.Z MX h.pinned.Z; h.pinned.Z CNAME host.unsigned.nsec; _T.h.pinned.Z TLSA RIGHT",
-    ),
-    (
-        "moved.Z",
-        "moved.Z MX h.moved.Z; h.moved.Z CNAME host.unsigned.optout; _T.h.moved.Z TLSA WRONG",
-    ),
-    (
-        "tlsa-away.Z",
-        "tlsa-away.Z A; _T.tlsa-away.Z CNAME _T.mx.wrong.unsigned.nsec3",
-    ),
+    ("to-bogus.Z", "to-bogus.Z MX h.to-bogus.Z; h.to-bogus.Z CNAME mx.expired.nsec"),
+    ("pinned.Z", "pinned.Z MX h.pinned.Z; h.pinned.Z CNAME host.unsigned.nsec; _T.h.pinned.Z TLSA RIGHT"),
+    ("moved.Z", "moved.Z MX h.moved.Z; h.moved.Z CNAME host.unsigned.optout; _T.h.moved.Z TLSA WRONG"),
+    ("tlsa-away.Z", "tlsa-away.Z A; _T.tlsa-away.Z CNAME _T.mx.wrong.unsigned.nsec3"),
     // Damaged signatures
     ("forged.Z", "forged.Z MX host.Z"),
-    (
-        "to-forged.Z",
-        "to-forged.Z MX h.forged.Z; h.forged.Z A; _T.h.forged.Z TLSA RIGHT",
-    ),
+    ("to-forged.Z", "to-forged.Z MX h.forged.Z; h.forged.Z A; _T.h.forged.Z TLSA RIGHT"),
     ("h.stripped.Z", "h.stripped.Z A; _T.h.stripped.Z TLSA WRONG"),
     // `start` adds so many TLSA records that the answer needs TCP.
     ("large.Z", "large.Z A; _T.large.Z TLSA RIGHT"),
@@ -176,13 +129,7 @@ impl Internet {
             domains.extend(DOMAINS.iter().map(|(name, _)| name.replace('Z', zone)));
         }
         let tree = SignedTree::start(&all);
-        Self {
-            unbound: Unbound::start(&tree),
-            tree,
-            domains,
-            port,
-            key_digest,
-        }
+        Self { unbound: Unbound::start(&tree), tree, domains, port, key_digest }
     }
 
     /// Follows RFC 7672 section 2.2 with Unbound's verdicts. Returns what should become of mail for
@@ -199,11 +146,7 @@ impl Internet {
         (outcome, queries)
     }
 
-    async fn decide(
-        &self,
-        domain: Name,
-        mut ask: impl AsyncFnMut(&Name, RecordType) -> (Verdict, Name),
-    ) -> Outcome {
+    async fn decide(&self, domain: Name, mut ask: impl AsyncFnMut(&Name, RecordType) -> (Verdict, Name)) -> Outcome {
         let host = match ask(&domain, RecordType::MX).await.0 {
             Verdict::Records { data, .. } => match &data[0] {
                 RData::MX(mx) => mx.exchange.clone(),
@@ -224,8 +167,7 @@ impl Internet {
             (Verdict::NoData { .. } | Verdict::NoDomain, _) => return Outcome::Bounced,
             (Verdict::Bogus, _) => return Outcome::Deferred,
         };
-        let matches =
-            |data: &RData| matches!(data, RData::TLSA(t) if t.cert_data == self.key_digest);
+        let matches = |data: &RData| matches!(data, RData::TLSA(t) if t.cert_data == self.key_digest);
         for base in base_domains {
             let name = Name::from_ascii(format!("_{}._tcp.{base}", self.port)).unwrap();
             match ask(&name, RecordType::TLSA).await.0 {

@@ -72,11 +72,7 @@ impl Server {
         let path = folder.path().join("server.conf");
         loop {
             let port = free_port();
-            fs::write(
-                &path,
-                format!("server:\n  interface: 127.0.0.1\n  port: {port}\n{config}"),
-            )
-            .unwrap();
+            fs::write(&path, format!("server:\n  interface: 127.0.0.1\n  port: {port}\n{config}")).unwrap();
             let mut process = Command::new(program)
                 .args(["-d", "-c"])
                 .arg(&path)
@@ -91,19 +87,12 @@ impl Server {
             if last.contains(ready) {
                 // Keep draining the log, so that the server never blocks on a full pipe.
                 std::thread::spawn(move || log.for_each(drop));
-                return Self {
-                    address: SocketAddr::from(([127, 0, 0, 1], port)),
-                    process,
-                    _folder: folder,
-                };
+                return Self { address: SocketAddr::from(([127, 0, 0, 1], port)), process, _folder: folder };
             }
             let _ = process.kill();
             let _ = process.wait();
             // Another test may have taken the port in the meantime.
-            assert!(
-                last.contains("already in use"),
-                "{program} does not start: {last}"
-            );
+            assert!(last.contains("already in use"), "{program} does not start: {last}");
         }
     }
 }
@@ -123,17 +112,9 @@ impl Drop for Server {
 
 /// Standard output of a program in a folder.
 fn run(folder: &Path, program: &str, arguments: &[&str]) -> String {
-    let output = Command::new(program)
-        .args(arguments)
-        .current_dir(folder)
-        .output();
-    let output =
-        output.unwrap_or_else(|e| panic!("{program}: {e}. `make packages-test` installs it"));
-    assert!(
-        output.status.success(),
-        "{program} {arguments:?}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output = Command::new(program).args(arguments).current_dir(folder).output();
+    let output = output.unwrap_or_else(|e| panic!("{program}: {e}. `make packages-test` installs it"));
+    assert!(output.status.success(), "{program} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -153,8 +134,7 @@ impl SignedTree {
     /// records at or below a label `forged` get a wrong signature, and below `stripped` none.
     pub fn start(zones: &[(&str, Signed, String)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let mut records: BTreeMap<&str, String> =
-            zones.iter().map(|(n, _, r)| (*n, r.clone())).collect();
+        let mut records: BTreeMap<&str, String> = zones.iter().map(|(n, _, r)| (*n, r.clone())).collect();
         records.insert("", String::new());
         let mut all: Vec<_> = zones.iter().map(|(n, s, _)| (*n, *s)).collect();
         all.push(("", Signed::Well));
@@ -174,31 +154,20 @@ impl SignedTree {
             if name.is_empty() {
                 root_key = key;
             } else {
-                let parents = records.keys().filter(|p| {
-                    p.is_empty()
-                        || name
-                            .strip_suffix(**p)
-                            .is_some_and(|rest| rest.ends_with('.'))
-                });
+                let parents = records
+                    .keys()
+                    .filter(|p| p.is_empty() || name.strip_suffix(**p).is_some_and(|rest| rest.ends_with('.')));
                 let parent = *parents.max_by_key(|p| p.len()).unwrap();
                 let parent = if ds.is_empty() {
                     unsigned_delegations.entry(parent).or_default()
                 } else {
                     records.get_mut(parent).unwrap()
                 };
-                write!(
-                    parent,
-                    "{name}. 60 IN NS ns.{name}.\nns.{name}. 60 IN A 127.0.0.1\n{ds}"
-                )
-                .unwrap();
+                write!(parent, "{name}. 60 IN NS ns.{name}.\nns.{name}. 60 IN A 127.0.0.1\n{ds}").unwrap();
             }
             if signed != Signed::Lost {
                 served.push(format!("{name}."));
-                write!(
-                    config,
-                    "zone:\n  name: \"{name}.\"\n  zonefile: \"zone.{name}.signed\"\n"
-                )
-                .unwrap();
+                write!(config, "zone:\n  name: \"{name}.\"\n  zonefile: \"zone.{name}.signed\"\n").unwrap();
             }
         }
         let server = Server::start("nsd", folder, &config, "nsd started");
@@ -213,13 +182,7 @@ impl SignedTree {
 }
 
 /// Writes the file of a zone, and returns its DS record and its key.
-fn sign(
-    folder: &Path,
-    name: &str,
-    signed: Signed,
-    records: &str,
-    unsigned_delegations: &str,
-) -> (String, String) {
+fn sign(folder: &Path, name: &str, signed: Signed, records: &str, unsigned_delegations: &str) -> (String, String) {
     let (algorithm, denial) = match signed {
         Signed::With(algorithm, denial) => (algorithm, denial),
         _ => (P256, Denial::Nsec),
@@ -259,14 +222,7 @@ fn sign(
         }
         let signer = (signed == Signed::WrongKey).then(new_key);
         let mut arguments: Vec<&str> = options.split_whitespace().collect();
-        arguments.extend([
-            "-o",
-            &origin,
-            "-f",
-            &done,
-            &plain,
-            signer.as_ref().unwrap_or(&key),
-        ]);
+        arguments.extend(["-o", &origin, "-f", &done, &plain, signer.as_ref().unwrap_or(&key)]);
         run(folder, "ldns-signzone", &arguments);
         let zone: String = read(&done).lines().map(tamper).collect();
         fs::write(folder.join(&done), zone + opted_out).unwrap();

@@ -52,17 +52,10 @@ impl Unbound {
         // A delegation cannot name a port, so each zone is a stub.
         let (ip, nsd) = (tree.address.ip(), tree.address.port());
         for zone in &tree.zones {
-            write!(
-                config,
-                "stub-zone:\n  name: \"{zone}\"\n  stub-addr: {ip}@{nsd}\n"
-            )
-            .unwrap();
+            write!(config, "stub-zone:\n  name: \"{zone}\"\n  stub-addr: {ip}@{nsd}\n").unwrap();
         }
         let server = Server::start("unbound", folder, &config, "start of service");
-        Self {
-            address: server.address,
-            _server: server,
-        }
+        Self { address: server.address, _server: server }
     }
 
     /// Returns Unbound's verdict on an absolute name, and the name that its aliases lead to.

@@ -32,10 +32,7 @@ pub(crate) fn tls(names: &[&str]) -> (TlsAcceptor, RootCertStore) {
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(
-            vec![made.der().clone()],
-            PrivateKeyDer::Pkcs8(key.serialize_der().into()),
-        )
+        .with_single_cert(vec![made.der().clone()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))
         .unwrap();
     (TlsAcceptor::from(Arc::new(config)), roots)
 }
@@ -59,11 +56,7 @@ pub async fn web_server(name: &str, status: &'static str) -> WebServer {
             let _ = stream.shutdown().await;
         }
     });
-    WebServer {
-        address,
-        roots,
-        requests,
-    }
+    WebServer { address, roots, requests }
 }
 
 /// Reads one request, with as much body as its Content-Length gives.
@@ -77,9 +70,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Vec<u8> {
             continue;
         };
         let head = String::from_utf8_lossy(&request[..end]).to_ascii_lowercase();
-        let length = head
-            .lines()
-            .find_map(|l| l.strip_prefix("content-length: "));
+        let length = head.lines().find_map(|l| l.strip_prefix("content-length: "));
         let length: usize = length.map_or(0, |l| l.parse().unwrap());
         if request.len() >= end + 4 + length {
             return request;

@@ -18,9 +18,7 @@ pub(crate) fn decide(
     requiretls: bool,
     mut tls_no: bool,
 ) -> Answer {
-    let answer = |row: &str, checks: &BTreeSet<&'static str>, failure| {
-        (row.to_owned(), checks.clone(), failure)
-    };
+    let answer = |row: &str, checks: &BTreeSet<&'static str>, failure| (row.to_owned(), checks.clone(), failure);
     let none = BTreeSet::new();
     if !route.is_empty() {
         return answer("D19", &BTreeSet::from([route]), "defer 4.7.5 > 5.7.5");
@@ -53,11 +51,7 @@ pub(crate) fn decide(
     let overridden = tlsa == "usable" && mx == "secure" && ["match", "nomatch"].contains(&sts);
     let sts = if overridden { "none" } else { sts };
     if sts == "nomatch" {
-        return answer(
-            "D22",
-            &none,
-            "next host; refetch policy; defer 4.7.5 > 5.7.5",
-        );
+        return answer("D22", &none, "next host; refetch policy; defer 4.7.5 > 5.7.5");
     }
     if tlsa == "error" {
         return answer("D8", &none, "next host; defer 4.7.5 > 5.7.5");
@@ -109,9 +103,5 @@ pub(crate) fn decide(
     if requiretls {
         row = format!("D16:{row}");
     }
-    (
-        row,
-        checks,
-        "next host; defer 4.7.4 (no STARTTLS) / 4.7.5 > 5.7.x",
-    )
+    (row, checks, "next host; defer 4.7.4 (no STARTTLS) / 4.7.5 > 5.7.x")
 }

@@ -1,7 +1,5 @@
 //! Returns credits to the nodes, so that each grants as many leases as this relay has room for.
-use super::{
-    CREDIT_BATCH, CREDIT_RESET_INTERVAL, HeldLease, Key, LONG_RUNNING_PER_CREDIT, Link, Tables,
-};
+use super::{CREDIT_BATCH, CREDIT_RESET_INTERVAL, HeldLease, Key, LONG_RUNNING_PER_CREDIT, Link, Tables};
 use sealane_types::NodeId;
 use sealane_wire::v1::{self, deliver_request::Frame};
 use tokio::time::Instant;
@@ -34,18 +32,12 @@ impl Tables {
 
     /// Counts the leases from one stream that are long-running (if `long_running`), or that are not.
     pub(super) fn count(&self, node: NodeId, generation: u64, long_running: bool) -> u32 {
-        let such = |h: &&HeldLease| {
-            h.from == node && h.generation == generation && h.is_long_running == long_running
-        };
+        let such = |h: &&HeldLease| h.from == node && h.generation == generation && h.is_long_running == long_running;
         u32::try_from(self.held.values().filter(such).count()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn credit(&mut self, node: NodeId, generation: u64, leases: u32) {
-        if let Some(link) = self
-            .links
-            .get_mut(&node)
-            .filter(|l| l.generation == generation)
-        {
+        if let Some(link) = self.links.get_mut(&node).filter(|l| l.generation == generation) {
             link.credit += leases;
             // Batch credits, because one frame per lease would double the number of frames. The
             // next scan sends any remainder.
@@ -91,11 +83,8 @@ impl Tables {
 
     /// Sends the pending credits. If the stream is full, the next scan tries again.
     pub(super) fn send_credit(&mut self, node: NodeId) {
-        let Some(leases) = self
-            .links
-            .get(&node)
-            .map(|l| l.credit)
-            .filter(|n| *n > 0 && !self.paused && !self.suspended)
+        let Some(leases) =
+            self.links.get(&node).map(|l| l.credit).filter(|n| *n > 0 && !self.paused && !self.suspended)
         else {
             return;
         };

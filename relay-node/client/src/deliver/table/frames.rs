@@ -11,9 +11,7 @@ impl Tables {
     /// Returns the stream to the shard's leader, or else the stream to the node that granted the
     /// lease.
     pub(super) fn link_for(&self, key: Key, submit: &SubmitClient) -> Option<&Link> {
-        let leader = submit
-            .leader(key.0.shard())
-            .and_then(|node| self.links.get(&node));
+        let leader = submit.leader(key.0.shard()).and_then(|node| self.links.get(&node));
         leader.or_else(|| self.held.get(&key).and_then(|h| self.links.get(&h.from)))
     }
 
@@ -22,10 +20,7 @@ impl Tables {
     pub(super) fn send(&mut self, node: NodeId, frame: Frame) -> bool {
         let now = Instant::now();
         let sent_ms = u64::try_from(now.duration_since(self.zero).as_millis()).unwrap_or(0) + 1;
-        let request = v1::DeliverRequest {
-            frame: Some(frame),
-            sent_ms,
-        };
+        let request = v1::DeliverRequest { frame: Some(frame), sent_ms };
         self.links.get_mut(&node).is_some_and(|l| {
             let sent = l.frames.try_send(request).is_ok();
             if sent {
@@ -86,17 +81,11 @@ impl Tables {
         let recipients = match held.sent.take() {
             Some(s) => s.report,
             None => {
-                let later = held
-                    .queued
-                    .split_off(held.queued.len().min(MAX_RECIPIENTS_PER_FRAME));
+                let later = held.queued.split_off(held.queued.len().min(MAX_RECIPIENTS_PER_FRAME));
                 std::mem::replace(&mut held.queued, later)
             }
         };
-        held.sent = Some(Sent {
-            report: recipients.clone(),
-            at: Instant::now(),
-            over,
-        });
+        held.sent = Some(Sent { report: recipients.clone(), at: Instant::now(), over });
         let report = v1::Report {
             id: Bytes::copy_from_slice(key.0.as_bytes()),
             epoch: key.1,

@@ -43,17 +43,8 @@ fn id() -> Bytes {
 }
 
 fn lease(recipients: u32) -> v1::Lease {
-    let recipients = (0..recipients).map(|recipient| v1::LeasedRecipient {
-        recipient,
-        ..Default::default()
-    });
-    v1::Lease {
-        id: id(),
-        epoch: EPOCH,
-        lease_ms: 600_000,
-        recipients: recipients.collect(),
-        ..Default::default()
-    }
+    let recipients = (0..recipients).map(|recipient| v1::LeasedRecipient { recipient, ..Default::default() });
+    v1::Lease { id: id(), epoch: EPOCH, lease_ms: 600_000, recipients: recipients.collect(), ..Default::default() }
 }
 
 /// Drains the frames sent so far, and returns those that `interest` selects.
@@ -101,26 +92,14 @@ async fn a_long_running_lease_returns_its_credit_early_unless_there_are_too_many
         let now = Instant::now();
         table.leased(&lease, NODE, generation, now).unwrap();
         for _ in 0..2 {
-            table.renewed(&v1::RenewAck {
-                id: id(),
-                epoch,
-                lease_ms: 600_000,
-                since_ms: 0,
-            });
+            table.renewed(&v1::RenewAck { id: id(), epoch, lease_ms: 600_000, since_ms: 0 });
         }
         table.scan();
         let given = if epoch < max { vec![1] } else { vec![] };
         assert_eq!(credits(&mut sent), given, "lease {epoch}");
     }
     for (epoch, given) in [(0, vec![]), (max, vec![1])] {
-        table.give_back(
-            vec![v1::LeaseRef {
-                id: id(),
-                epoch,
-                until_ms: 0,
-            }],
-            None,
-        );
+        table.give_back(vec![v1::LeaseRef { id: id(), epoch, until_ms: 0 }], None);
         table.scan();
         assert_eq!(credits(&mut sent), given, "end of lease {epoch}");
     }
@@ -189,21 +168,9 @@ async fn a_report_that_is_too_long_for_a_frame_goes_in_parts_one_after_the_other
     let all = u32::try_from(MAX_RECIPIENTS_PER_FRAME).unwrap() + 1;
     let now = Instant::now();
     table.leased(&lease(all), NODE, generation, now).unwrap();
-    let recipients = (0..all).map(|recipient| v1::RecipientReport {
-        recipient,
-        ..Default::default()
-    });
-    table.report(v1::Report {
-        id: id(),
-        epoch: EPOCH,
-        recipients: recipients.collect(),
-        ..Default::default()
-    });
-    let ack = v1::ReportAck {
-        id: id(),
-        epoch: EPOCH,
-        accepted: true,
-    };
+    let recipients = (0..all).map(|recipient| v1::RecipientReport { recipient, ..Default::default() });
+    table.report(v1::Report { id: id(), epoch: EPOCH, recipients: recipients.collect(), ..Default::default() });
+    let ack = v1::ReportAck { id: id(), epoch: EPOCH, accepted: true };
     assert_eq!(reported(&mut sent), [MAX_RECIPIENTS_PER_FRAME]);
     table.acknowledged(&ack);
     assert_eq!(reported(&mut sent), [1]);
@@ -229,18 +196,10 @@ async fn a_lease_is_returned_only_after_its_earlier_results_are_acknowledged() {
         recipients: vec![v1::RecipientReport::default()],
         ..Default::default()
     });
-    let reference = v1::LeaseRef {
-        id: id(),
-        epoch: EPOCH,
-        until_ms: 0,
-    };
+    let reference = v1::LeaseRef { id: id(), epoch: EPOCH, until_ms: 0 };
     table.correct_provider(reference, "big".to_owned());
     assert!(returned(&mut sent).is_empty());
-    table.acknowledged(&v1::ReportAck {
-        id: id(),
-        epoch: EPOCH,
-        accepted: true,
-    });
+    table.acknowledged(&v1::ReportAck { id: id(), epoch: EPOCH, accepted: true });
     assert_eq!(returned(&mut sent), [(1, "big".to_owned())]);
     table.scan();
     assert_eq!(credits(&mut sent), [1]);
@@ -298,10 +257,6 @@ async fn a_lease_waits_while_too_many_outcomes_of_its_node_are_not_recorded() {
     assert!(of_another_node.now_or_never().is_some());
     let mut third = std::pin::pin!(table.until_recorded((message, 3), 2));
     assert!(third.as_mut().now_or_never().is_none());
-    table.acknowledged(&v1::ReportAck {
-        id: id(),
-        epoch: 1,
-        accepted: true,
-    });
+    table.acknowledged(&v1::ReportAck { id: id(), epoch: 1, accepted: true });
     assert!(third.now_or_never().is_some());
 }

@@ -11,16 +11,11 @@ impl HeldLease {
 impl LeaseTable {
     pub(in crate::deliver) fn unacknowledged(&self) -> usize {
         let tables = self.lock();
-        tables
-            .held
-            .values()
-            .filter(|h| h.is_unacknowledged())
-            .count()
+        tables.held.values().filter(|h| h.is_unacknowledged()).count()
     }
 
     pub(in crate::deliver) async fn settled(&self) {
-        self.until(|t| !t.held.values().any(HeldLease::is_unacknowledged))
-            .await;
+        self.until(|t| !t.held.values().any(HeldLease::is_unacknowledged)).await;
     }
 
     /// Waits until the node that granted `key` has fewer than `limit` leases with unacknowledged
@@ -29,9 +24,7 @@ impl LeaseTable {
     pub(in crate::deliver) async fn until_recorded(&self, key: Key, limit: usize) {
         self.until(|t| {
             let from = t.held.get(&key).map(|h| h.from);
-            let counts = |h: &&HeldLease| {
-                Some(h.from) == from && !h.is_long_running && h.is_unacknowledged()
-            };
+            let counts = |h: &&HeldLease| Some(h.from) == from && !h.is_long_running && h.is_unacknowledged();
             t.held.len() < limit || t.held.values().filter(counts).count() < limit
         })
         .await;

@@ -36,10 +36,7 @@ pub(in crate::submit) async fn recall(
         if !link.takes_idempotency_keys {
             return Some(KeyStatus::Unused);
         }
-        let frame = Frame::Recall(v1::Recall {
-            id: Bytes::copy_from_slice(id.as_bytes()),
-            key: Some(key.clone()),
-        });
+        let frame = Frame::Recall(v1::Recall { id: Bytes::copy_from_slice(id.as_bytes()), key: Some(key.clone()) });
         if send(&link, frame, deadline).await {
             match settlement.answer(&link, deadline, false).await {
                 Wake::Reply(Kind::KeyUnused, _) => return Some(KeyStatus::Unused),

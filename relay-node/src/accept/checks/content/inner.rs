@@ -32,9 +32,7 @@ pub(in crate::accept::checks) async fn inner_signatures(
     let mut out = InnerVerdicts::default();
     for name in lease.inner_signature_rules() {
         let Some(rule) = policy.contents().get(name).map(|rule| rule.document()) else {
-            out.holds.push(format!(
-                "rule {name}: it asked for the inner signature, and is gone"
-            ));
+            out.holds.push(format!("rule {name}: it asked for the inner signature, and is gone"));
             continue;
         };
         let hold = match decrypted {
@@ -51,14 +49,11 @@ pub(in crate::accept::checks) async fn inner_signatures(
                 }
                 out.checks.extend(verdict::checks(rule, &findings));
                 out.results.extend(verdict::results(rule, &findings));
-                verdict::evaluate_signature(rule, &findings)
-                    .err()
-                    .map(|violation| violation.hold)
+                verdict::evaluate_signature(rule, &findings).err().map(|violation| violation.hold)
             }
             Err(why) => Some(format!("rule {name}: not decrypted, because {why}")),
         };
-        out.holds
-            .extend(hold.filter(|_| rule.otherwise() != Otherwise::Tag));
+        out.holds.extend(hold.filter(|_| rule.otherwise() != Otherwise::Tag));
     }
     out.checks.truncate(MAX_CHECKS);
     out.results.retain(|clause| clause != verdict::NO_RESULT);

@@ -4,8 +4,7 @@ use crate::{
     accept::Refused,
     metrics::Refusal,
     protection::{
-        DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, Plan, ProtectionFailure, Protector,
-        RecipientKeys,
+        DiscoveredKeys, Lookup, MessageFacts, OutboundMessage, Plan, ProtectionFailure, Protector, RecipientKeys,
     },
 };
 use sealane_content::{ContentFormat, Encrypted, Finding, Signed};
@@ -62,18 +61,11 @@ impl Promises {
 
 fn refused(failure: ProtectionFailure) -> Refused {
     let code = if failure.is_permanent { 550 } else { 451 };
-    Refused {
-        reply: Reply::new(code, failure.status(), failure.text),
-        why: Refusal::Content,
-    }
+    Refused { reply: Reply::new(code, failure.status(), failure.text), why: Refusal::Content }
 }
 
 impl Protection {
-    pub(super) fn new(
-        protector: &Arc<Protector>,
-        mut outbound: OutboundMessage,
-        envelope: &v1::Envelope,
-    ) -> Self {
+    pub(super) fn new(protector: &Arc<Protector>, mut outbound: OutboundMessage, envelope: &v1::Envelope) -> Self {
         Self {
             protector: protector.clone(),
             copies: outbound.split_off(|number| envelope.is_copy(number)),
@@ -83,19 +75,9 @@ impl Protection {
 
     /// Looks up the recipients' keys. `has_rules` is true if Content rules apply to the message, in
     /// which case keys for optional encryption matter too.
-    pub(super) async fn look_up(
-        &mut self,
-        policy: &PolicySnapshot,
-        has_rules: bool,
-    ) -> DiscoveredKeys {
-        let lookup = if has_rules {
-            Lookup::All
-        } else {
-            Lookup::Required
-        };
-        self.protector
-            .look_up(policy, &mut self.messages, lookup)
-            .await
+    pub(super) async fn look_up(&mut self, policy: &PolicySnapshot, has_rules: bool) -> DiscoveredKeys {
+        let lookup = if has_rules { Lookup::All } else { Lookup::Required };
+        self.protector.look_up(policy, &mut self.messages, lookup).await
     }
 
     /// Refuses a message that delivery could not protect as required. If Content rules apply, also
@@ -121,12 +103,7 @@ impl Protection {
             outbound.without(&pickups)
         };
         let parts = |outbound| (self.protector).parts(policy, outbound, &facts, discovered, now);
-        let messages: Vec<_> = self
-            .messages
-            .iter()
-            .flat_map(parts)
-            .filter_map(sent)
-            .collect();
+        let messages: Vec<_> = self.messages.iter().flat_map(parts).filter_map(sent).collect();
         let plan = |outbound| (self.protector).plan(policy, outbound, &facts, discovered, now);
         let plans: Result<Vec<_>, _> = messages.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
@@ -134,13 +111,8 @@ impl Protection {
             let signed = outbound.recipients.iter().filter(|_| plan.sign.is_some());
             out.promises.signature.extend(signed.map(|r| r.number));
             out.promises.encryption.extend(&plan.encrypted_for_rules);
-            if plan.encryption.is_some()
-                && (outbound.requires_encryption() || !plan.encrypted_for_rules.is_empty())
-            {
-                let checked = outbound
-                    .recipients
-                    .iter()
-                    .filter(|r| !r.relies_on_learning());
+            if plan.encryption.is_some() && (outbound.requires_encryption() || !plan.encrypted_for_rules.is_empty()) {
+                let checked = outbound.recipients.iter().filter(|r| !r.relies_on_learning());
                 (out.promises.keys).extend(checked.map(|r| r.number));
             }
         }

@@ -21,10 +21,7 @@ pub(crate) struct TrustCache {
 
 impl TrustCache {
     pub(crate) fn new() -> Self {
-        Self {
-            trusts: Mutex::default(),
-            permits: Semaphore::new(MAX_CONCURRENT),
-        }
+        Self { trusts: Mutex::default(), permits: Semaphore::new(MAX_CONCURRENT) }
     }
 
     /// Waits for a permit to evaluate a message.
@@ -60,10 +57,7 @@ pub(crate) fn trust(rule: &ContentDocument) -> Trust {
         }
     }
     if !rule.revocations_pem.is_empty() {
-        match trust
-            .clone()
-            .with_revocations(rule.revocations_pem.as_bytes())
-        {
+        match trust.clone().with_revocations(rule.revocations_pem.as_bytes()) {
             Ok(more) => trust = more,
             Err(e) => unusable("trust.revocationsPem", &e),
         }

@@ -51,27 +51,16 @@ pub(super) fn refuse_inline(finding: &mut Finding) {
 
 /// Checks that the `findings` about a message meet `rule`.
 pub(super) fn evaluate(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Violation> {
-    compare(
-        rule,
-        findings,
-        kinds(rule.signed()),
-        kinds(rule.encrypted()),
-    )
+    compare(rule, findings, kinds(rule.signed()), kinds(rule.encrypted()))
 }
 
 /// Like [`evaluate`], for `signed` alone.
-pub(super) fn evaluate_signature(
-    rule: &ContentDocument,
-    findings: &[Finding],
-) -> Result<(), Violation> {
+pub(super) fn evaluate_signature(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Violation> {
     compare(rule, findings, kinds(rule.signed()), Vec::new())
 }
 
 /// Like [`evaluate`], for `encrypted` alone.
-pub(super) fn evaluate_encryption(
-    rule: &ContentDocument,
-    findings: &[Finding],
-) -> Result<(), Violation> {
+pub(super) fn evaluate_encryption(rule: &ContentDocument, findings: &[Finding]) -> Result<(), Violation> {
     compare(rule, findings, Vec::new(), kinds(rule.encrypted()))
 }
 
@@ -92,29 +81,13 @@ fn compare(
     let is_encrypted = has(&encrypted, |f| f.encrypted == Encrypted::Yes);
     let (verb, kinds, remedy) = match (is_signed, is_encrypted) {
         (true, true) => return Ok(()),
-        (false, _) => (
-            "signed",
-            signed,
-            "Switch on signatures in your mail program, and send it again",
-        ),
-        (true, false) => (
-            "encrypted",
-            encrypted,
-            "Encrypt it for its recipients, and send it again",
-        ),
+        (false, _) => ("signed", signed, "Switch on signatures in your mail program, and send it again"),
+        (true, false) => ("encrypted", encrypted, "Encrypt it for its recipients, and send it again"),
     };
     let names: Vec<&str> = kinds.iter().map(|kind| title(*kind)).collect();
-    let mut text = format!(
-        "Content rule {}: this mail has to be {verb} with {}",
-        rule.name,
-        names.join(" or ")
-    );
+    let mut text = format!("Content rule {}: this mail has to be {verb} with {}", rule.name, names.join(" or "));
     let mut detail = 1;
-    match findings
-        .iter()
-        .find(|f| kinds.contains(&f.kind))
-        .or(findings.first())
-    {
+    match findings.iter().find(|f| kinds.contains(&f.kind)).or(findings.first()) {
         Some(found) => {
             let _ = write!(text, "\n{}: {}", title(found.kind), found.reason);
             // X.7.7 is "message integrity failure" (RFC 3463 section 3.8).
@@ -136,10 +109,7 @@ fn compare(
         Some(found) => format!("{}: {}", title(found.kind), found.reason),
         None => format!("not {verb} with {}", names.join(" or ")),
     };
-    Err(Violation {
-        reply: Reply::new(550, (5, 7, detail), text),
-        hold: format!("rule {}: {why}", rule.name),
-    })
+    Err(Violation { reply: Reply::new(550, (5, 7, detail), text), hold: format!("rule {}: {why}", rule.name) })
 }
 
 /// The clause for a message without any result. It must be the only clause of its field (RFC 8601
@@ -231,33 +201,15 @@ mod tests {
         };
         assert_eq!(evaluate(&rule, &[finding(Signed::Pass)]), Ok(()));
         for (findings, status, word, hold) in [
-            (
-                vec![],
-                "5.7.1",
-                "Switch on signatures",
-                "not signed with S/MIME or PEM",
-            ),
-            (
-                vec![finding(Signed::Policy)],
-                "5.7.1",
-                "S/MIME: why",
-                "S/MIME: why",
-            ),
-            (
-                vec![finding(Signed::Fail)],
-                "5.7.7",
-                "S/MIME: why",
-                "S/MIME: why",
-            ),
+            (vec![], "5.7.1", "Switch on signatures", "not signed with S/MIME or PEM"),
+            (vec![finding(Signed::Policy)], "5.7.1", "S/MIME: why", "S/MIME: why"),
+            (vec![finding(Signed::Fail)], "5.7.7", "S/MIME: why", "S/MIME: why"),
         ] {
             let unmet = evaluate(&rule, &findings).unwrap_err();
             assert_eq!(unmet.hold, format!("rule court: {hold}"));
             let reply = unmet.reply.to_string();
             assert!(reply.starts_with(&format!("550 {status} ")), "{reply}");
-            assert!(
-                reply.contains("rule court") && reply.contains(word),
-                "{reply}"
-            );
+            assert!(reply.contains("rule court") && reply.contains(word), "{reply}");
         }
         rule.encrypted = vec![Protection::Openpgp.into()];
         let unmet = evaluate(&rule, &[finding(Signed::Pass)]).unwrap_err();
@@ -267,10 +219,7 @@ mod tests {
 
     #[test]
     fn the_entry_record_lists_each_finding_or_their_absence() {
-        let rule = ContentDocument {
-            name: "court".to_owned(),
-            ..Default::default()
-        };
+        let rule = ContentDocument { name: "court".to_owned(), ..Default::default() };
         let text = |findings: &[Finding]| {
             let all = checks(&rule, findings).into_iter();
             let all = all.map(|c| {
@@ -281,19 +230,13 @@ mod tests {
         };
         assert_eq!(text(&[]), [" none  neither signed nor encrypted"]);
         let found = [finding(Signed::Pass), finding(Signed::Neutral)];
-        let expected = [
-            "smime pass a\"b??@x.example why",
-            "smime unknown a\"b??@x.example why",
-        ];
+        let expected = ["smime pass a\"b??@x.example why", "smime unknown a\"b??@x.example why"];
         assert_eq!(text(&found), expected);
     }
 
     #[test]
     fn a_mime_only_rule_does_not_count_inline_signatures() {
-        let rule = ContentDocument {
-            signed: vec![Protection::Smime.into()],
-            ..Default::default()
-        };
+        let rule = ContentDocument { signed: vec![Protection::Smime.into()], ..Default::default() };
         for (inline, well) in [(false, true), (true, false)] {
             let mut found = finding(Signed::Pass);
             found.inline = inline;
@@ -304,16 +247,10 @@ mod tests {
 
     #[test]
     fn an_untrusted_signer_name_cannot_inject_header_fields() {
-        let rule = ContentDocument {
-            signed: vec![Protection::Openpgp.into()],
-            ..Default::default()
-        };
+        let rule = ContentDocument { signed: vec![Protection::Openpgp.into()], ..Default::default() };
         assert_eq!(
             results(&rule, &[finding(Signed::Fail)]),
-            [
-                ";\r\n\tsmime=fail reason=\"why\"\r\n\tbody.smime-identifier=\"a?b??@x.example\"",
-                ";\r\n\topenpgp=none"
-            ]
+            [";\r\n\tsmime=fail reason=\"why\"\r\n\tbody.smime-identifier=\"a?b??@x.example\"", ";\r\n\topenpgp=none"]
         );
     }
 }

@@ -25,11 +25,8 @@ pub(super) fn field(old: &[u8], author: &str) -> Vec<u8> {
 
 /// Returns a Reply-To field for the first address in the `old` From value, unless it has none, or is the `new` one.
 pub(super) fn reply_to(old: &[u8], new: &str) -> Option<Vec<u8>> {
-    let first = address::recover(&String::from_utf8_lossy(&unfold(old)))
-        .first()?
-        .to_string();
-    let is_usable = Mailbox::parse(&first).is_ok_and(|mailbox| mailbox.is_plain())
-        && !first.eq_ignore_ascii_case(new);
+    let first = address::recover(&String::from_utf8_lossy(&unfold(old))).first()?.to_string();
+    let is_usable = Mailbox::parse(&first).is_ok_and(|mailbox| mailbox.is_plain()) && !first.eq_ignore_ascii_case(new);
     is_usable.then(|| format!("Reply-To: {}\r\n", value(old, &first)).into_bytes())
 }
 
@@ -49,12 +46,9 @@ fn value(old: &[u8], author: &str) -> String {
 }
 
 fn names_only(value: &str, author: &str) -> bool {
-    let is_author = |list: address::AddressList| {
-        list.is_plain && matches!(&list.mailboxes[..], [one] if one.to_string() == author)
-    };
-    value.len() <= MAX_VALUE_BYTES
-        && !value.contains(char::is_control)
-        && address::parse(value).is_ok_and(is_author)
+    let is_author =
+        |list: address::AddressList| list.is_plain && matches!(&list.mailboxes[..], [one] if one.to_string() == author);
+    value.len() <= MAX_VALUE_BYTES && !value.contains(char::is_control) && address::parse(value).is_ok_and(is_author)
 }
 
 #[cfg(test)]
@@ -66,10 +60,7 @@ mod tests {
         for (old, expected) in [
             (" Cron\r\n Daemon <root@h>", "Cron Daemon <it@a.example>"),
             (" \"Lee, Ann\" <ann@h>", "\"Lee, Ann\" <it@a.example>"),
-            (
-                "=?utf-8?q?J=C3=BC?= <j@h>",
-                "=?utf-8?q?J=C3=BC?= <it@a.example>",
-            ),
+            ("=?utf-8?q?J=C3=BC?= <j@h>", "=?utf-8?q?J=C3=BC?= <it@a.example>"),
             (" root (Cron Daemon)", "it@a.example (Cron Daemon)"),
             (" root@h", "it@a.example"),
             ("", "it@a.example"),

@@ -50,13 +50,12 @@ impl FlowRules {
         }
 
         let rules = cx.envelope.policy.all_flow_rules();
-        let rules =
-            rules.filter(|rule| has_acted(rule) || repeated.iter().any(|key| key == rule.key()));
+        let rules = rules.filter(|rule| has_acted(rule) || repeated.iter().any(|key| key == rule.key()));
         let mut edits = HeaderEdits::new(rules.flat_map(FlowRule::actions));
         edits.keep_only_inner_fields();
         if !edits.is_empty() {
-            *content = blocking::if_large(content.len(), || edits.apply(content))
-                .map_or_else(|| content.clone(), Bytes::from);
+            *content =
+                blocking::if_large(content.len(), || edits.apply(content)).map_or_else(|| content.clone(), Bytes::from);
         }
         if let Some(run) = &mut run
             && let Some(edited) = run.edit(cx, &new, content).await?

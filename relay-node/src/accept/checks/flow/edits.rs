@@ -52,10 +52,7 @@ impl<'a> HeaderEdits<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.removed.is_empty()
-            && self.added.is_empty()
-            && self.prefixes.is_empty()
-            && self.author.is_none()
+        self.removed.is_empty() && self.added.is_empty() && self.prefixes.is_empty() && self.author.is_none()
     }
 
     /// Returns the target of the last `rewriteFrom`.
@@ -88,8 +85,7 @@ impl<'a> HeaderEdits<'a> {
     /// Drops all edits but those of the fields that decryption takes from the encrypted content.
     pub(super) fn keep_only_inner_fields(&mut self) {
         let is_added = |name: &str| self.added.iter().any(|f| f.name.eq_ignore_ascii_case(name));
-        self.removed
-            .retain(|name| name == "subject" || (name.starts_with("content-") && !is_added(name)));
+        self.removed.retain(|name| name == "subject" || (name.starts_with("content-") && !is_added(name)));
         self.added.clear();
         self.author = None;
     }
@@ -113,10 +109,7 @@ impl<'a> HeaderEdits<'a> {
     pub(super) fn apply(&self, message: &[u8]) -> Option<Vec<u8>> {
         let (mut kept, mut fields) = (Vec::new(), Fields::new(message));
         let (mut has_subject, mut has_author) = (false, false);
-        let mut has_reply_to = self
-            .added
-            .iter()
-            .any(|field| field.name.eq_ignore_ascii_case("Reply-To"));
+        let mut has_reply_to = self.added.iter().any(|field| field.name.eq_ignore_ascii_case("Reply-To"));
         let mut old_author = None;
         for field in fields.by_ref().filter(|field| !self.removes(field)) {
             let from = field.value_if_resembles("From");
@@ -125,9 +118,7 @@ impl<'a> HeaderEdits<'a> {
                 // A second From field is dropped, because it would name the old author.
                 (Some(_), _) if has_author => Some(Vec::new()),
                 (Some((old, address)), _) => Some(author::field(old, address)),
-                (None, Some(old)) if !self.prefixes.is_empty() => {
-                    subject::prefixed(old, &self.prefixes)
-                }
+                (None, Some(old)) if !self.prefixes.is_empty() => subject::prefixed(old, &self.prefixes),
                 (None, _) => None,
             };
             old_author = old_author.or(from);
@@ -144,11 +135,7 @@ impl<'a> HeaderEdits<'a> {
         if let Some(address) = self.author.filter(|_| !has_author) {
             edited.extend(author::field(b"", address));
         }
-        if let (Some(old), Some(new), true) = (
-            old_author,
-            self.author,
-            self.keeps_reply_to && !has_reply_to,
-        ) {
+        if let (Some(old), Some(new), true) = (old_author, self.author, self.keeps_reply_to && !has_reply_to) {
             edited.extend(author::reply_to(old, new).unwrap_or_default());
         }
         if !has_subject {
@@ -171,10 +158,7 @@ mod tests {
 
     #[test]
     fn missing_fields_are_added_and_repeated_ones_are_all_edited() {
-        let actions = [
-            Action::SubjectPrefix("[X] "),
-            Action::RewriteFrom("it@a.example"),
-        ];
+        let actions = [Action::SubjectPrefix("[X] "), Action::RewriteFrom("it@a.example")];
         let added = "From: it@a.example\r\nSubject: [X]\r\n";
         for rest in ["", "\r\nSubject: text\r\n", "no field\r\n"] {
             assert_eq!(edited(&actions, rest), Some(format!("{added}{rest}")));
@@ -189,42 +173,24 @@ mod tests {
     fn the_old_author_becomes_reply_to_if_it_is_an_address_and_there_is_no_such_field() {
         let actions = [Action::RewriteFrom("it@a.example"), Action::KeepReplyTo];
         for (header, expected) in [
-            (
-                "From: Ann <ann@b.example>",
-                "Reply-To: Ann <ann@b.example>\r\nFrom: Ann <it@a.example>",
-            ),
-            (
-                "From: ann@b.example\r\nReply-To: x@b.example",
-                "From: it@a.example\r\nReply-To: x@b.example",
-            ),
-            (
-                "From: A\rBcc: x <ann@b.example>",
-                "Reply-To: ann@b.example\r\nFrom: it@a.example",
-            ),
+            ("From: Ann <ann@b.example>", "Reply-To: Ann <ann@b.example>\r\nFrom: Ann <it@a.example>"),
+            ("From: ann@b.example\r\nReply-To: x@b.example", "From: it@a.example\r\nReply-To: x@b.example"),
+            ("From: A\rBcc: x <ann@b.example>", "Reply-To: ann@b.example\r\nFrom: it@a.example"),
             ("From: root", "From: it@a.example"),
             ("From: IT@a.example", "From: it@a.example"),
         ] {
-            assert_eq!(
-                edited(&actions, &format!("{header}\r\n")),
-                Some(format!("{expected}\r\n"))
-            );
+            assert_eq!(edited(&actions, &format!("{header}\r\n")), Some(format!("{expected}\r\n")));
         }
     }
 
     #[test]
     fn actions_take_effect_in_their_order() {
         let names = ["x-a".to_owned()];
-        let fields = [HeaderField {
-            name: "X-A".into(),
-            value: "new".into(),
-        }];
+        let fields = [HeaderField { name: "X-A".into(), value: "new".into() }];
         let (remove, add) = (Action::RemoveHeaders(&names), Action::AddHeaders(&fields));
         let message = "X-A: 1\r\n 2\r\nX-Ab: 3\r\nx-a : 4\r\n\r\nX-A: 5\r\n";
         let rest = "X-Ab: 3\r\n\r\nX-A: 5\r\n";
         assert_eq!(edited(&[add, remove], message).as_deref(), Some(rest));
-        assert_eq!(
-            edited(&[remove, add], message),
-            Some(format!("X-A: new\r\n{rest}"))
-        );
+        assert_eq!(edited(&[remove, add], message), Some(format!("X-A: new\r\n{rest}")));
     }
 }

@@ -13,11 +13,7 @@ const MAX_FIELD_BYTES: usize = 64 << 10;
 /// Records the fields called `names` in `message`, and returns their size in bytes. `staged` begins
 /// with the whole header. One that exceeds the default [`Limits`] is refused, which also bounds the
 /// cost of editing it.
-pub(super) fn read(
-    staged: &[u8],
-    names: &BTreeSet<&str>,
-    message: &mut ReceivedMessage,
-) -> Result<usize, Refused> {
+pub(super) fn read(staged: &[u8], names: &BTreeSet<&str>, message: &mut ReceivedMessage) -> Result<usize, Refused> {
     let refused = |text: String| Refused::new(Refusal::Size, 552, (5, 3, 4), &text);
     blocking::if_large(staged.len(), || {
         let header = Header::parse_within(staged, Limits::DEFAULT)
@@ -28,9 +24,7 @@ pub(super) fn read(
             for value in header.fields().filter_map(|f| f.value_if_resembles(name)) {
                 bytes += value.len();
                 if bytes > MAX_FIELD_BYTES {
-                    return Err(refused(format!(
-                        "The {name} field is too long to be checked"
-                    )));
+                    return Err(refused(format!("The {name} field is too long to be checked")));
                 }
                 message.add_field(name, &text::decode(value));
             }

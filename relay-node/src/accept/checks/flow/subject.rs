@@ -39,10 +39,7 @@ fn has_prefix(subject: &str, prefix: &str, others: &[&str]) -> bool {
             return true;
         }
         let other = others.iter().find_map(|p| rest.strip_prefix(p.trim()));
-        match other
-            .or_else(|| behind_tag(rest))
-            .or_else(|| behind_mark(rest))
-        {
+        match other.or_else(|| behind_tag(rest)).or_else(|| behind_mark(rest)) {
             Some(shorter) => rest = shorter.trim_start(),
             None => break,
         }
@@ -70,11 +67,7 @@ fn field(prefix: &str, value: &[u8]) -> Vec<u8> {
         false => text::encode(words),
     };
     let is_encoded = ends_encoded || begins_encoded;
-    let max = if is_encoded {
-        MAX_ENCODED_LINE
-    } else {
-        MAX_LINE
-    };
+    let max = if is_encoded { MAX_ENCODED_LINE } else { MAX_LINE };
     let last_line = field.rsplit('\n').next().map_or(0, str::len);
     let first_line = memchr::memchr(b'\r', value).unwrap_or(value.len());
     field += match value {
@@ -97,22 +90,11 @@ mod tests {
         let long = format!("=?utf-8?q?{}?=", "x".repeat(55));
         let longest = "x".repeat(989);
         for prefix in ["[EXTERN] ", "[\u{c4}USSERE] ", "\u{26a0} extern: "] {
-            for value in [
-                "Hi",
-                "f\u{fc}r",
-                "=?utf-8?q?f=C3=BCr?=",
-                "a\r\n b",
-                &long,
-                &longest,
-            ] {
+            for value in ["Hi", "f\u{fc}r", "=?utf-8?q?f=C3=BCr?=", "a\r\n b", &long, &longest] {
                 let field = prefixed(format!("\r\n {value}").as_bytes(), &[prefix]).unwrap();
                 let field = String::from_utf8(field).unwrap();
                 assert!(field.ends_with(&format!(" {value}\r\n")), "{field}");
-                let max = if value == longest {
-                    MAX_LINE
-                } else {
-                    MAX_ENCODED_LINE
-                };
+                let max = if value == longest { MAX_LINE } else { MAX_ENCODED_LINE };
                 assert!(field.lines().all(|line| line.len() <= max), "{field}");
                 let new = field.strip_prefix("Subject: ").unwrap().as_bytes();
                 let old = text::decode(value.as_bytes());

@@ -21,9 +21,7 @@ pub(in crate::accept::checks) fn encode(text: &str) -> String {
         return text.to_owned();
     };
     let encoded = encode_all(&words[first..=last].join(" "));
-    [&words[..first], &[encoded.as_str()], &words[last + 1..]]
-        .concat()
-        .join(" ")
+    [&words[..first], &[encoded.as_str()], &words[last + 1..]].concat().join(" ")
 }
 
 /// Writes all of `text` as encoded-words, each on a line of its own.

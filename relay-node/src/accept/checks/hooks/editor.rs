@@ -58,8 +58,7 @@ impl<'a> Editor<'a> {
             }
             Operation::RemoveAll => remove(self.entries.iter_mut().filter(|entry| {
                 let resembles = |field: Field<'_>| field.value_if_resembles(name).is_some();
-                entry.name.eq_ignore_ascii_case(name.as_bytes())
-                    || entry.malformed.is_some_and(resembles)
+                entry.name.eq_ignore_ascii_case(name.as_bytes()) || entry.malformed.is_some_and(resembles)
             })),
         }
     }
@@ -68,11 +67,7 @@ impl<'a> Editor<'a> {
     fn insert(&mut self, index: usize, name: &'a str, value: &Value) {
         let above = self.entries.iter().take(index);
         let index = above.take_while(|e| e.malformed.is_none()).count();
-        let entry = Entry {
-            name: name.as_bytes(),
-            text: field(name, value, self.is_ascii).into(),
-            malformed: None,
-        };
+        let entry = Entry { name: name.as_bytes(), text: field(name, value, self.is_ascii).into(), malformed: None };
         self.entries.insert(index, entry);
     }
 
@@ -123,17 +118,10 @@ fn field(name: &str, value: &Value, must_be_ascii: bool) -> Vec<u8> {
         Value::Raw(bytes) => bytes.clone(),
     };
     let mut out = Vec::new();
-    for line in [name.as_bytes(), b":", &value]
-        .concat()
-        .split(|b| *b == b'\n')
-    {
+    for line in [name.as_bytes(), b":", &value].concat().split(|b| *b == b'\n') {
         let line = line.strip_suffix(b"\r").unwrap_or(line).iter();
         let clean = |byte: &u8| {
-            if matches!(byte, b'\r' | 0) {
-                b' '
-            } else {
-                *byte
-            }
+            if matches!(byte, b'\r' | 0) { b' ' } else { *byte }
         };
         push_line(&line.map(clean).collect::<Vec<_>>(), &mut out);
     }
@@ -174,10 +162,7 @@ mod tests {
 
     /// Applies `operations` to the fields called X.
     fn edited(header: &str, operations: &[Operation]) -> String {
-        let change = |operation: &Operation| Change {
-            name: "X".into(),
-            operation: operation.clone(),
-        };
+        let change = |operation: &Operation| Change { name: "X".into(), operation: operation.clone() };
         let changes: Vec<_> = operations.iter().map(change).collect();
         let mut editor = Editor::new(&Header::parse(header.as_bytes()));
         changes.iter().for_each(|change| editor.apply(change));
@@ -210,15 +195,9 @@ mod tests {
     #[test]
     fn a_malformed_header_neither_hides_a_new_field_nor_saves_an_old_one() {
         let append = [Append(raw(" n"))];
-        assert_eq!(
-            edited("A: a\r\n?\r\nB: b\r\n", &append),
-            "A: a|X: n|?|B: b|"
-        );
+        assert_eq!(edited("A: a\r\n?\r\nB: b\r\n", &append), "A: a|X: n|?|B: b|");
         assert_eq!(edited("A: a", &append), "A: a|X: n|");
-        assert_eq!(
-            edited("X\x0b: 1\r\nx : 2\r\nA: a\r\n", &[RemoveAll]),
-            "A: a|"
-        );
+        assert_eq!(edited("X\x0b: 1\r\nx : 2\r\nA: a\r\n", &[RemoveAll]), "A: a|");
     }
 
     #[test]
@@ -239,19 +218,11 @@ mod tests {
 
     #[test]
     fn a_long_line_is_folded_without_losing_text() {
-        for value in [
-            "x".repeat(5000),
-            "word ".repeat(900),
-            " ".repeat(3000) + "x",
-        ] {
+        for value in ["x".repeat(5000), "word ".repeat(900), " ".repeat(3000) + "x"] {
             let field = field("X", &raw(&value), true);
             assert!(Edits::default().prepend(&field).is_ok(), "one valid field");
             let field = String::from_utf8_lossy(&field);
-            assert!(
-                field
-                    .lines()
-                    .all(|l| l.len() <= 998 && !l.trim().is_empty())
-            );
+            assert!(field.lines().all(|l| l.len() <= 998 && !l.trim().is_empty()));
             let visible = |text: &str| text.split_whitespace().collect::<String>();
             assert_eq!(visible(&field), format!("X:{}", visible(&value)));
         }

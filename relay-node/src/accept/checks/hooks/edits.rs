@@ -30,12 +30,7 @@ const FIXED_FIELDS: [&str; 5] = [
 
 /// The fields that say how to read the body. Changing them without it would damage it, and any
 /// signature.
-const MIME_FIELDS: [&str; 4] = [
-    "MIME-Version",
-    "Content-Type",
-    "Content-Transfer-Encoding",
-    "Content-Disposition",
-];
+const MIME_FIELDS: [&str; 4] = ["MIME-Version", "Content-Type", "Content-Transfer-Encoding", "Content-Disposition"];
 
 /// The result of a hook's changes.
 #[derive(Debug)]
@@ -57,8 +52,7 @@ pub(super) async fn apply<'c>(
     let is_header_signed = changes.iter().any(|change| is_signed_field(&change.name))
         && demanded_signature(cx, content).await? == DemandedSignature::OverHeader;
     let (allowed, withheld): (Vec<_>, Vec<_>) = changes.iter().partition(|change| {
-        is_allowed(change, protocol, mail, has_new_body)
-            && !(is_header_signed && is_signed_field(&change.name))
+        is_allowed(change, protocol, mail, has_new_body) && !(is_header_signed && is_signed_field(&change.name))
     });
     Ok(Edited {
         content: blocking::if_large(content.len(), || edit(content, &allowed))?,
@@ -70,15 +64,14 @@ fn is_allowed(change: &Change, protocol: Protocol, mail: &Mail, has_new_body: bo
     let name = change.name.as_str();
     let is = |other: &str| name.eq_ignore_ascii_case(other);
     // RFC 5322 section 3.6.8.
-    let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
-        && name.bytes().all(|b| b.is_ascii_graphic() && b != b':');
+    let is_valid =
+        (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic() && b != b':');
     let is_ours = Fields::new(mail.supplied_fields.as_bytes()).any(|field| field.is(name));
     // Reporting results is the job of milters such as OpenDKIM, and of rspamd. A JSON hook has its
     // clause in our own field.
     let is_forgery = change.operation.value().is_some()
         && (is("Received") || (is("Authentication-Results") && protocol == Protocol::Json));
-    let is_fixed =
-        FIXED_FIELDS.into_iter().any(is) || (!has_new_body && MIME_FIELDS.into_iter().any(is));
+    let is_fixed = FIXED_FIELDS.into_iter().any(is) || (!has_new_body && MIME_FIELDS.into_iter().any(is));
     is_valid && !is_ours && !is_forgery && !is_fixed
 }
 
@@ -92,9 +85,5 @@ fn edit(content: &Bytes, changes: &[&Change]) -> Result<Bytes, Refused> {
     changes.iter().for_each(|change| editor.apply(change));
     let edited = editor.finish();
     let (original, rest) = content.split_at(header.as_bytes().len());
-    Ok(if edited == original {
-        content.clone()
-    } else {
-        [&edited, rest].concat().into()
-    })
+    Ok(if edited == original { content.clone() } else { [&edited, rest].concat().into() })
 }

@@ -35,18 +35,10 @@ impl<const AFTER_FLOW: bool> Check for Filters<AFTER_FLOW> {
             return Needs::Envelope;
         }
         self.id = Some(id);
-        if hooks.iter().any(|(hook, _)| hook.needs_every_message()) {
-            Needs::WholeBody
-        } else {
-            Needs::BodyIfItFits
-        }
+        if hooks.iter().any(|(hook, _)| hook.needs_every_message()) { Needs::WholeBody } else { Needs::BodyIfItFits }
     }
 
-    async fn finish(
-        &mut self,
-        cx: Context<'_>,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         match self.id {
             // Erasing the type keeps the transports' futures within the compiler's recursion limit.
             Some(id) => self.ask_all(cx, id, message).boxed().await,
@@ -62,15 +54,10 @@ impl<const AFTER_FLOW: bool> Filters<AFTER_FLOW> {
         hooks
     }
 
-    async fn ask_recipient(
-        &mut self,
-        cx: Context<'_>,
-        recipient: &mut Recipient,
-    ) -> Result<(), Refused> {
+    async fn ask_recipient(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let (hooks, mail) = (Self::hooks(cx), describe_with_name(cx).await);
         let is_first = cx.envelope.draft.named().is_empty();
-        self.sessions
-            .resize_with(hooks.len(), MilterSession::default);
+        self.sessions.resize_with(hooks.len(), MilterSession::default);
         for ((hook, config), session) in hooks.into_iter().zip(&mut self.sessions) {
             if !config.at_rcpt {
                 continue;
@@ -87,24 +74,15 @@ impl<const AFTER_FLOW: bool> Filters<AFTER_FLOW> {
         Ok(())
     }
 
-    async fn ask_all(
-        &mut self,
-        cx: Context<'_>,
-        id: MessageId,
-        message: &mut Message<'_>,
-    ) -> Result<Verdict, Refused> {
+    async fn ask_all(&mut self, cx: Context<'_>, id: MessageId, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let content = message.staged.as_ref().map(|staged| staged.bytes.clone());
         let mut round = Round::new(cx, id, message.results.sender.unwrap_or_default(), content);
         round.mail.supplied_fields = message.prefix.supplied_fields(&message.summary.fields);
         let (mut sessions, mut holds) = (mem::take(&mut self.sessions).into_iter(), Vec::new());
         for (hook, config) in Self::hooks(cx) {
-            cx.acceptor
-                .inspector
-                .warn_of_forgeries(config, &cx.envelope.client);
+            cx.acceptor.inspector.warn_of_forgeries(config, &cx.envelope.client);
             let session = sessions.next().unwrap_or_default();
-            let asked = round
-                .ask(hook, session, &mut message.results.findings)
-                .await;
+            let asked = round.ask(hook, session, &mut message.results.findings).await;
             if asked.as_ref().is_err_and(|refusal| refusal.is_by_hook) {
                 message.results.refusing_rule = format!("hook {}", config.name);
             }

@@ -22,13 +22,7 @@ pub(super) fn replace(content: &[u8], body: &[u8], is_binary: bool) -> Bytes {
     for line in body.split_inclusive(|byte| *byte == b'\n') {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let line = line.strip_suffix(b"\r").unwrap_or(line).iter();
-        message.extend(line.map(|&byte| {
-            if matches!(byte, b'\r' | 0) {
-                b' '
-            } else {
-                byte
-            }
-        }));
+        message.extend(line.map(|&byte| if matches!(byte, b'\r' | 0) { b' ' } else { byte }));
         message.extend_from_slice(b"\r\n");
     }
     message.shrink_to_fit();
@@ -56,18 +50,10 @@ mod tests {
         for (content, body, is_binary, expected) in [
             ("A: a\r\n\r\nold\r\n", "", false, "A: a\r\n\r\n"),
             ("A: a", "B: b", false, "A: a\r\n\r\nB: b\r\n"),
-            (
-                "\r\nold",
-                "a\n.\r\n\n\r.\0\r",
-                false,
-                "\r\na\r\n.\r\n\r\n . \r\n",
-            ),
+            ("\r\nold", "a\n.\r\n\n\r.\0\r", false, "\r\na\r\n.\r\n\r\n . \r\n"),
             ("A: a\r\n", "\0\n\r", true, "A: a\r\n\r\n\0\n\r"),
         ] {
-            assert_eq!(
-                replace(content.as_bytes(), body.as_bytes(), is_binary),
-                expected
-            );
+            assert_eq!(replace(content.as_bytes(), body.as_bytes(), is_binary), expected);
         }
     }
 }

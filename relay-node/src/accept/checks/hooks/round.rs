@@ -27,32 +27,18 @@ pub(in crate::accept::checks) struct HookRefusal {
 }
 
 impl<'a> Round<'a> {
-    pub(in crate::accept::checks) fn new(
-        cx: Context<'a>,
-        id: MessageId,
-        facts: Facts,
-        content: Option<Bytes>,
-    ) -> Self {
+    pub(in crate::accept::checks) fn new(cx: Context<'a>, id: MessageId, facts: Facts, content: Option<Bytes>) -> Self {
         let (acceptor, draft) = (cx.acceptor, &cx.envelope.draft);
         let mail = Mail {
             queue_id: id.to_string(),
-            to: draft
-                .recipients()
-                .iter()
-                .map(|r| r.mailbox.clone())
-                .collect(),
+            to: draft.recipients().iter().map(|r| r.mailbox.clone()).collect(),
             original_to: draft.named().to_vec(),
             facts,
             content,
             ..describe(cx)
         };
         let memory = ReplacementMemory::new(&acceptor.budget, acceptor.inspector.max_message_bytes);
-        Self {
-            cx,
-            mail,
-            memory,
-            has_new_body: false,
-        }
+        Self { cx, mail, memory, has_new_body: false }
     }
 
     /// Asks one hook, and makes its edits. Returns its reason to hold the message, if it has one.
@@ -74,17 +60,9 @@ impl<'a> Round<'a> {
             tracing::warn!(hook = name, error = %e, "no verdict on a message");
         }
         match verdict {
-            Verdict::Accept {
-                mut finding,
-                hold,
-                changes,
-                body,
-            } => {
+            Verdict::Accept { mut finding, hold, changes, body } => {
                 let edited = self.edit(hook, &changes, body, &mut finding).await;
-                edited.map_err(|refused| HookRefusal {
-                    refused,
-                    is_by_hook: false,
-                })?;
+                edited.map_err(|refused| HookRefusal { refused, is_by_hook: false })?;
                 let result = hold.as_ref().map_or(finding.result, |_| "held");
                 metrics.checked(&finding.method, result);
                 findings.push(finding);
@@ -93,10 +71,7 @@ impl<'a> Round<'a> {
             Verdict::Refuse(reply) => {
                 metrics.checked(&format!("x-{name}"), "refused");
                 let why = Refusal::Hook;
-                Err(HookRefusal {
-                    refused: Refused { reply, why },
-                    is_by_hook: true,
-                })
+                Err(HookRefusal { refused: Refused { reply, why }, is_by_hook: true })
             }
         }
     }
@@ -114,8 +89,7 @@ impl<'a> Round<'a> {
         };
         if !changes.is_empty() {
             let protocol = hook.settings().protocol;
-            let edited =
-                edits::apply(self.cx, &self.mail, protocol, changes, body.is_some()).await?;
+            let edited = edits::apply(self.cx, &self.mail, protocol, changes, body.is_some()).await?;
             content = edited.content;
             if !edited.withheld.is_empty() {
                 let names = Vec::from_iter(edited.withheld).join(", ");

@@ -2,9 +2,7 @@
 use super::{super::check::Context, describe_with_name, edits, refuse_recipient};
 use crate::accept::{Refused, envelope::Recipient};
 use bytes::Bytes;
-use sealane_mail_checks::{
-    Change, HookError, Mail, Operation, PolicyAction, PolicyService, Protocol,
-};
+use sealane_mail_checks::{Change, HookError, Mail, Operation, PolicyAction, PolicyService, Protocol};
 use sealane_types::Reply;
 
 /// The maximum number of fields that policy services add to one message. Further ones are left out.
@@ -23,21 +21,14 @@ pub(super) struct Services {
 }
 
 impl Services {
-    pub(super) async fn ask_all(
-        &mut self,
-        cx: Context<'_>,
-        recipient: &mut Recipient,
-    ) -> Result<(), Refused> {
+    pub(super) async fn ask_all(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let mut mail = describe_with_name(cx).await;
         // A service signs nothing, and its quota for a login must cover forwarded mail too.
         mail.is_trusted = cx.envelope.client.is_trusted();
         let (mut refusal, mut instead_of_rejection) = (None, None);
         for (service, config) in cx.acceptor.inspector.services(&cx.envelope.client) {
             let name = config.name.as_str();
-            match self
-                .ask(cx, service, &mail, recipient.named.as_given())
-                .await
-            {
+            match self.ask(cx, service, &mail, recipient.named.as_given()).await {
                 PolicyAction::Permit => break,
                 PolicyAction::Refuse(reply) => {
                     let deferral = instead_of_rejection.filter(|_| reply.is_permanent());
@@ -48,9 +39,7 @@ impl Services {
                 PolicyAction::DeferIfReject(reply) => {
                     instead_of_rejection.get_or_insert((name, reply));
                 }
-                PolicyAction::Prepend(name, value)
-                    if config.edits() && self.fields.len() < MAX_FIELDS =>
-                {
+                PolicyAction::Prepend(name, value) if config.edits() && self.fields.len() < MAX_FIELDS => {
                     let operation = Operation::Insert(self.fields.len(), value);
                     self.fields.push(Change { name, operation });
                 }
@@ -68,13 +57,7 @@ impl Services {
     }
 
     /// Returns the action of one service, or that which `onFailure` selects.
-    async fn ask(
-        &mut self,
-        cx: Context<'_>,
-        service: &PolicyService,
-        mail: &Mail,
-        to: &str,
-    ) -> PolicyAction {
+    async fn ask(&mut self, cx: Context<'_>, service: &PolicyService, mail: &Mail, to: &str) -> PolicyAction {
         let name = &service.settings().name;
         if !self.timed_out.contains(name) {
             let instance = *self.instance.get_or_insert_with(rand::random);
@@ -88,9 +71,7 @@ impl Services {
             }
         }
         if service.settings().fails_open {
-            cx.acceptor
-                .metrics
-                .checked(&format!("x-{name}"), "temperror");
+            cx.acceptor.metrics.checked(&format!("x-{name}"), "temperror");
             return PolicyAction::Dunno;
         }
         let text = "The recipient cannot be checked now, try again later";
@@ -103,10 +84,7 @@ impl Services {
 
     /// Returns `staged` below the fields that services have asked for.
     pub(super) async fn prepend(&self, cx: Context<'_>, staged: Bytes) -> Result<Bytes, Refused> {
-        let mail = Mail {
-            content: Some(staged),
-            ..Mail::default()
-        };
+        let mail = Mail { content: Some(staged), ..Mail::default() };
         let edited = edits::apply(cx, &mail, Protocol::Policy, &self.fields, false).await?;
         Ok(edited.content)
     }

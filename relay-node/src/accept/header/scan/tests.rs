@@ -33,10 +33,7 @@ fn the_traceparent_is_the_first_one_of_the_header() {
 #[test]
 fn the_message_id_is_the_first_one_however_it_is_folded() {
     for (text, expected) in [
-        (
-            &b"A: b\r\nMessage-ID: <a@b>\r\nMessage-ID: <c@d>\r\n\r\n"[..],
-            "a@b",
-        ),
+        (&b"A: b\r\nMessage-ID: <a@b>\r\nMessage-ID: <c@d>\r\n\r\n"[..], "a@b"),
         (b"Message-ID:\r\n <a@\r\n\tb>\r\nX: <c@d>\r\n\r\n", "a@b"),
         (b"message-id:\r\nX: <c@d>\r\n <e@f>\r\n\r\n", ""),
         (b"X: y\r\n\r\nMessage-ID: <a@b>\r\n", ""),
@@ -54,7 +51,8 @@ fn the_message_id_is_the_first_one_however_it_is_folded() {
 
 #[test]
 fn fields_are_known_by_their_names_however_they_are_written() {
-    let text = b"DATE: x\r\nDates: x\r\nno field\r\nMessage-Id : <x>\r\n Date: folded\r\nDKIM-Signature: x\r\n\r\nDate: x\r\n";
+    let text =
+        b"DATE: x\r\nDates: x\r\nno field\r\nMessage-Id : <x>\r\n Date: folded\r\nDKIM-Signature: x\r\n\r\nDate: x\r\n";
     for cut in 0..text.len() {
         let s = scan(&[&text[..cut], &text[cut..]]);
         for field in [Field::Date, Field::MessageId, Field::DkimSignature] {
@@ -115,22 +113,10 @@ fn tls_required_no_is_recognised_in_the_header() {
 #[test]
 fn offers_and_their_answers_are_known_by_their_header() {
     for (text, expected) in [
-        (
-            "To: a\r\nCertified-Offer: 0c3d-1\r\n\r\n",
-            CertifiedMail::Offer,
-        ),
-        (
-            "In-Reply-To:\r\n <certified.0c3d-1@a>\r\n\r\n",
-            CertifiedMail::Answer,
-        ),
-        (
-            "In-Reply-To: <0c3d-1@a>\r\n\r\n",
-            CertifiedMail::Unspecified,
-        ),
-        (
-            "To: a\r\n\r\nCertified-Offer: 0c3d-1\r\n\r\n",
-            CertifiedMail::Unspecified,
-        ),
+        ("To: a\r\nCertified-Offer: 0c3d-1\r\n\r\n", CertifiedMail::Offer),
+        ("In-Reply-To:\r\n <certified.0c3d-1@a>\r\n\r\n", CertifiedMail::Answer),
+        ("In-Reply-To: <0c3d-1@a>\r\n\r\n", CertifiedMail::Unspecified),
+        ("To: a\r\n\r\nCertified-Offer: 0c3d-1\r\n\r\n", CertifiedMail::Unspecified),
     ] {
         let mut marks = HeaderScan::new();
         marks.feed(text.as_bytes());

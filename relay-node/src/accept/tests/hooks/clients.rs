@@ -17,10 +17,7 @@ async fn a_hook_is_chosen_by_the_listener_and_by_the_kind_of_client() {
         (trusted_client(), "x-25"),
         (on(Listener::Submission, trusted_client()), "x-587"),
         (submitter(), "x-587 x-untrusted"),
-        (
-            on(Listener::Submissions, submitter()),
-            "x-other x-untrusted",
-        ),
+        (on(Listener::Submissions, submitter()), "x-other x-untrusted"),
         (on(Listener::Https, submitter()), "x-other x-untrusted"),
         (on(Listener::SmtpsRelay, mx_client()), "x-untrusted"),
     ] {
@@ -45,10 +42,7 @@ async fn rspamd_can_be_told_only_of_real_logins() {
     let forwarder = document(
         "kind: Submitter\nname: exchange\nnetworks: [192.0.2.2]\nforwards: true\nsenders: ['@served.example']",
     );
-    let logged_in = Arc::new(Client {
-        submitter: Some("exchange".into()),
-        ..Arc::into_inner(submitter()).unwrap()
-    });
+    let logged_in = Arc::new(Client { submitter: Some("exchange".into()), ..Arc::into_inner(submitter()).unwrap() });
     let fixture = fixture_of(vec![hook, strict], vec![gateway(), forwarder]).await;
     for (client, from, expected) in [
         (trusted_client(), "alice@served.example", ["gateway", ""]),

@@ -44,10 +44,7 @@ async fn the_envelope_the_manifest_and_content_rules_see_the_new_body() {
 
     let (demand, signed) = signed_over_header();
     let site = fixture(hook, vec![demand]).await;
-    assert_eq!(
-        finish(written(&site, mx_client(), &signed).await).await,
-        550
-    );
+    assert_eq!(finish(written(&site, mx_client(), &signed).await).await, 550);
 }
 
 #[tokio::test]

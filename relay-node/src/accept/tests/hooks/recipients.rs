@@ -37,11 +37,7 @@ async fn a_milter_refuses_single_recipients_and_none_after_its_250() {
         ("", [Err(451); 3], 0),
     ] {
         let packets: Vec<_> = responses.as_bytes().chunks(1).collect();
-        let hook = with(
-            milter_omitting(0x373, &packets).await,
-            "atRcpt",
-            true.into(),
-        );
+        let hook = with(milter_omitting(0x373, &packets).await, "atRcpt", true.into());
         let fixture = fixture(hook, Vec::new()).await;
         let mut transaction = fixture.mail(mx_client()).await;
         for (n, expected) in replies.into_iter().enumerate() {
@@ -72,11 +68,7 @@ async fn policy_services_decide_together_as_a_list_of_restrictions() {
         (["nonsense", "OK"], Err(451)),
         ([endless.as_str(), "OK"], Err(451)),
     ] {
-        assert_eq!(
-            reply_to_rcpt(services(&actions).await).await,
-            expected,
-            "{actions:?}"
-        );
+        assert_eq!(reply_to_rcpt(services(&actions).await).await, expected, "{actions:?}");
     }
     let mut hooks = services(&["nonsense", "REJECT"]).await;
     hooks[0]["onFailure"] = "accept".into();
@@ -86,31 +78,16 @@ async fn policy_services_decide_together_as_a_list_of_restrictions() {
 #[tokio::test]
 async fn a_policy_service_learns_only_of_real_logins_and_of_recipients_that_we_would_take() {
     let (address, mut requests) = recording_server("action=OK\n\n".into()).await;
-    let hook = with(
-        service_at(format!("inet:{address}")),
-        "submissions",
-        true.into(),
-    );
+    let hook = with(service_at(format!("inet:{address}")), "submissions", true.into());
     let fixture = fixture(hook, vec![gateway()]).await;
     let mut transaction = fixture.mail(mx_client()).await;
-    assert_eq!(
-        rcpt(&mut transaction, "eve@elsewhere.example").await,
-        Err(550)
-    );
-    let forger = Arc::new(Client {
-        helo: "a\nsasl_username=alice".into(),
-        ..Arc::into_inner(mx_client()).unwrap()
-    });
+    assert_eq!(rcpt(&mut transaction, "eve@elsewhere.example").await, Err(550));
+    let forger = Arc::new(Client { helo: "a\nsasl_username=alice".into(), ..Arc::into_inner(mx_client()).unwrap() });
     for (client, login) in [(forger, ""), (trusted_client(), ""), (submitter(), "alice")] {
         assert_eq!(rcpt(&mut fixture.mail(client).await, BOB).await, Ok(()));
         let request = requests.recv().await.unwrap();
-        assert!(
-            request.contains(&format!("\nrecipient={BOB}\n")),
-            "{request}"
-        );
-        let logins = request
-            .lines()
-            .filter_map(|line| line.strip_prefix("sasl_username="));
+        assert!(request.contains(&format!("\nrecipient={BOB}\n")), "{request}");
+        let logins = request.lines().filter_map(|line| line.strip_prefix("sasl_username="));
         assert!(logins.eq([login]), "{request}");
     }
 }
@@ -119,21 +96,12 @@ async fn a_policy_service_learns_only_of_real_logins_and_of_recipients_that_we_w
 async fn policy_services_add_fields_and_hold_a_message_of_any_size() {
     let results = "Authentication-Results: relay.example; spf=fail";
     let prepend = format!("PREPEND {results}");
-    let hooks = services(&[
-        "PREPEND X-A: a",
-        &prepend,
-        "PREPEND From: eve@h",
-        "HOLD look",
-    ])
-    .await;
+    let hooks = services(&["PREPEND X-A: a", &prepend, "PREPEND From: eve@h", "HOLD look"]).await;
     let fixture = fixture_of(hooks, Vec::new()).await;
     // The body is larger than what can be staged.
     let message = format!("{MESSAGE}{}", lines(2 << 20));
     let forged = format!("{}\r\n{message}", results.replace("fail", "pass"));
-    assert_eq!(
-        finish(written(&fixture, mx_client(), &forged).await).await,
-        250
-    );
+    assert_eq!(finish(written(&fixture, mx_client(), &forged).await).await, 250);
     let (enqueue, stored) = fixture.kept.lock().unwrap().pop().unwrap();
     assert!(stored.ends_with(format!("\r\nX-A: a\r\n{results}\r\n{message}").as_bytes()));
     assert_eq!(enqueue.entry.unwrap().hold, "hook p: look");

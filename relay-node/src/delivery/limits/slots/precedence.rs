@@ -44,11 +44,7 @@ pub(super) struct TurnQueue<T> {
 
 impl<T> Default for TurnQueue<T> {
     fn default() -> Self {
-        Self {
-            normal: VecDeque::new(),
-            bulk: VecDeque::new(),
-            overtakes: Overtakes::default(),
-        }
+        Self { normal: VecDeque::new(), bulk: VecDeque::new(), overtakes: Overtakes::default() }
     }
 }
 
@@ -61,20 +57,14 @@ impl<T> TurnQueue<T> {
         self.len() == 0
     }
 
-    pub(super) fn push(
-        &mut self,
-        priority: Priority,
-        source: SourceKey,
-        waiter: oneshot::Sender<T>,
-    ) {
+    pub(super) fn push(&mut self, priority: Priority, source: SourceKey, waiter: oneshot::Sender<T>) {
         self.of(priority).push_back((source, waiter));
     }
 
     /// Returns the source of each attempt that is still waiting.
     pub(super) fn sources(&self) -> impl Iterator<Item = SourceKey> {
         let all = self.normal.iter().chain(&self.bulk);
-        all.filter(|(_, waiter)| !waiter.is_closed())
-            .map(|(source, _)| *source)
+        all.filter(|(_, waiter)| !waiter.is_closed()).map(|(source, _)| *source)
     }
 
     pub(super) fn remove_cancelled(&mut self) {
@@ -83,10 +73,7 @@ impl<T> TurnQueue<T> {
     }
 
     /// Removes the next attempt that is still waiting, provided that `admit` then returns true.
-    pub(super) fn pop_if(
-        &mut self,
-        admit: impl FnOnce() -> bool,
-    ) -> Option<(Priority, SourceKey, oneshot::Sender<T>)> {
+    pub(super) fn pop_if(&mut self, admit: impl FnOnce() -> bool) -> Option<(Priority, SourceKey, oneshot::Sender<T>)> {
         for queue in [&mut self.normal, &mut self.bulk] {
             while queue.front().is_some_and(|(_, waiter)| waiter.is_closed()) {
                 queue.pop_front();

@@ -5,10 +5,7 @@ use sealane_quota::{Coordinator, Limit, QuotaRequest, Timing};
 const A: &str = "a.example";
 
 fn limits(connections: u32) -> Limits {
-    Limits {
-        connections,
-        ..Limits::default()
-    }
+    Limits { connections, ..Limits::default() }
 }
 
 /// An in-process quota coordinator whose start-up period is already over.
@@ -48,23 +45,15 @@ impl Table {
         let request = slots.request(scope);
         let asked = Instant::now();
         self.sequence += 1;
-        let asks = request.0.iter().map(|(destination, need)| QuotaRequest {
-            destination,
-            need: *need,
-        });
+        let asks = request.0.iter().map(|(destination, need)| QuotaRequest { destination, need: *need });
         let limit = |_: &str| Limit {
             connections: self.connections,
             connections_per_minute: self.rate,
             messages_per_minute: None,
         };
-        let answer = self
-            .coordinator
-            .answer(relay, self.sequence, asks, self.ms, limit);
-        let granted = GrantedQuotas {
-            asked,
-            valid: self.valid,
-            shares: answer.unwrap().into_iter().map(Into::into).collect(),
-        };
+        let answer = self.coordinator.answer(relay, self.sequence, asks, self.ms, limit);
+        let granted =
+            GrantedQuotas { asked, valid: self.valid, shares: answer.unwrap().into_iter().map(Into::into).collect() };
         slots.answered(&request, &granted)
     }
 }
@@ -93,18 +82,12 @@ async fn a_destination_has_so_many_turns_and_no_more() {
     let _ = slots.asked().now_or_never();
     let mut third = Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default()));
     assert!(third.as_mut().now_or_never().is_none());
-    assert!(
-        slots.asked().now_or_never().is_none(),
-        "there is no more to have"
-    );
+    assert!(slots.asked().now_or_never().is_none(), "there is no more to have");
     let mut fourth = Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default()));
     assert!(fourth.as_mut().now_or_never().is_none());
     drop(third);
     drop(first);
-    assert!(
-        fourth.as_mut().now_or_never().is_some(),
-        "the one before it is gone"
-    );
+    assert!(fourth.as_mut().now_or_never().is_some(), "the one before it is gone");
 }
 
 #[tokio::test]
@@ -114,12 +97,7 @@ async fn without_a_coordinator_nothing_begins_and_what_runs_may_finish() {
     let _place = turn.open().unwrap();
     table.valid = Duration::ZERO;
     table.renew(&slots, "r");
-    assert!(
-        slots
-            .enter(A, &limits, Priority::Normal, SourceKey::default())
-            .now_or_never()
-            .is_none()
-    );
+    assert!(slots.enter(A, &limits, Priority::Normal, SourceKey::default()).now_or_never().is_none());
     assert!(turn.open().is_none());
     assert!(slots.exceeds(A), "it is to be closed when it is idle");
     assert_eq!(slots.excess()[0].1, 1);
@@ -154,9 +132,8 @@ async fn a_slot_goes_to_another_relay_once_its_connection_is_closed() {
 async fn relays_whose_mail_comes_in_bursts_keep_their_slots() {
     let (mut table, limits) = (Table::of(20, None), limits(20));
     let burst = async |slots: &SlotTable| {
-        let mut attempts: Vec<_> = (0..40)
-            .map(|_| Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default())))
-            .collect();
+        let mut attempts: Vec<_> =
+            (0..40).map(|_| Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default()))).collect();
         let turns = attempts.iter_mut().filter_map(|a| a.now_or_never());
         turns.collect::<Vec<Turn>>()
     };
@@ -223,18 +200,14 @@ async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
     let mut waits = Box::pin(other.enter(A, &limits, Priority::Normal, SourceKey::default()));
     assert!(waits.as_mut().now_or_never().is_none());
     table.round(&other, "other");
-    assert!(
-        waits.now_or_never().is_none(),
-        "an unnamed place stays held"
-    );
+    assert!(waits.now_or_never().is_none(), "an unnamed place stays held");
 }
 
 #[tokio::test]
 async fn other_mail_gets_the_next_turn_and_the_next_token_before_bulk_mail() {
     let (slots, mut table, limits) = (relay(), Table::of(2, Some(60)), limits(2));
-    let mut bulk: Vec<_> = (0..5)
-        .map(|_| Box::pin(slots.enter(A, &limits, Priority::Bulk, SourceKey::default())))
-        .collect();
+    let mut bulk: Vec<_> =
+        (0..5).map(|_| Box::pin(slots.enter(A, &limits, Priority::Bulk, SourceKey::default()))).collect();
     assert!(bulk.iter_mut().all(|turn| turn.now_or_never().is_none()));
     table.round(&slots, "r");
     let first = bulk.remove(0).now_or_never().expect("its turn");
@@ -260,32 +233,20 @@ fn connecting(slots: &SlotTable, table: &mut Table, n: usize) -> Vec<(Turn, Slot
         let slot = turn.open().unwrap();
         (turn, slot)
     };
-    waiting
-        .into_iter()
-        .map(|turn| open(turn.now_or_never().unwrap()))
-        .collect()
+    waiting.into_iter().map(|turn| open(turn.now_or_never().unwrap())).collect()
 }
 
 #[tokio::test]
 async fn the_youngest_stalled_connection_yields_to_another_source_and_not_to_its_own() {
     for connections in [1, 3] {
-        let (slots, mut table, limits) =
-            (relay(), Table::of(connections, None), limits(connections));
+        let (slots, mut table, limits) = (relay(), Table::of(connections, None), limits(connections));
         let held = connecting(&slots, &mut table, connections as usize);
-        let mut stalled: Vec<_> = held
-            .iter()
-            .map(|(turn, _)| Box::pin(turn.until_displaced()))
-            .collect();
-        let mut displaced = || {
-            stalled
-                .iter_mut()
-                .position(|stall| stall.now_or_never().is_some())
-        };
+        let mut stalled: Vec<_> = held.iter().map(|(turn, _)| Box::pin(turn.until_displaced())).collect();
+        let mut displaced = || stalled.iter_mut().position(|stall| stall.now_or_never().is_some());
         assert_eq!(displaced(), None);
         let mut waiters = Vec::new();
         for (source, expected) in [("ignored", None), ("other", Some(held.len() - 1))] {
-            let mut waiter =
-                Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::of(source)));
+            let mut waiter = Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::of(source)));
             assert!((&mut waiter).now_or_never().is_none());
             waiters.push(waiter);
             table.renew(&slots, "r1");
@@ -298,15 +259,8 @@ async fn the_youngest_stalled_connection_yields_to_another_source_and_not_to_its
 async fn a_stalled_connection_yields_to_another_relay() {
     let (one, two, mut table, limits) = (relay(), relay(), Table::of(2, None), limits(2));
     let held = connecting(&one, &mut table, 2);
-    let mut stalled: Vec<_> = held
-        .iter()
-        .map(|(turn, _)| Box::pin(turn.until_displaced()))
-        .collect();
-    let mut displaced = || {
-        stalled
-            .iter_mut()
-            .position(|stall| stall.now_or_never().is_some())
-    };
+    let mut stalled: Vec<_> = held.iter().map(|(turn, _)| Box::pin(turn.until_displaced())).collect();
+    let mut displaced = || stalled.iter_mut().position(|stall| stall.now_or_never().is_some());
     assert_eq!(displaced(), None);
     let mut waiter = Box::pin(two.enter(A, &limits, Priority::Normal, SourceKey::default()));
     assert!((&mut waiter).now_or_never().is_none());

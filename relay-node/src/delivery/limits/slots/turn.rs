@@ -42,10 +42,10 @@ impl Turn {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination)?;
-        entry.quota.open(now).then(|| Slot {
-            inner: Arc::clone(self.inner()),
-            destination: Arc::clone(&self.destination),
-        })
+        entry
+            .quota
+            .open(now)
+            .then(|| Slot { inner: Arc::clone(self.inner()), destination: Arc::clone(&self.destination) })
     }
 
     /// Spends a rate token of `kind`. Returns false if none is available, or if the next one belongs
@@ -54,11 +54,7 @@ impl Turn {
         let now = self.inner().now_ms();
         let mut table = self.inner().lock();
         let entry = table.get_mut(&self.destination);
-        entry.is_some_and(|Entry { quota, wanted, .. }| {
-            wanted
-                .of(kind)
-                .spend(self.priority, || quota.spend(kind, now))
-        })
+        entry.is_some_and(|Entry { quota, wanted, .. }| wanted.of(kind).spend(self.priority, || quota.spend(kind, now)))
     }
 
     /// Registers demand for a rate token with the quota task, until the returned guard is dropped.
@@ -84,22 +80,15 @@ impl Turn {
             // The renewal of the quota wakes this every second, so a new waiter need not.
             let notified = changed.notified();
             let now = self.inner().now_ms();
-            let must_yield = self.with_entry(
-                |Entry {
-                     quota,
-                     queue,
-                     stalls,
-                     ..
-                 }| {
-                    stalls.mark_slow(self.source, now);
-                    let pressure = Pressure {
-                        has_waiter: queue.sources().any(|source| !stalls.is_slow(source)),
-                        has_excess: quota.excess(now) > 0,
-                        allowed: quota.allowed(now),
-                    };
-                    stalls.must_yield(number, pressure)
-                },
-            );
+            let must_yield = self.with_entry(|Entry { quota, queue, stalls, .. }| {
+                stalls.mark_slow(self.source, now);
+                let pressure = Pressure {
+                    has_waiter: queue.sources().any(|source| !stalls.is_slow(source)),
+                    has_excess: quota.excess(now) > 0,
+                    allowed: quota.allowed(now),
+                };
+                stalls.must_yield(number, pressure)
+            });
             if must_yield {
                 return;
             }

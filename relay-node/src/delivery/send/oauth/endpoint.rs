@@ -102,8 +102,7 @@ fn form(client: &OauthClient, refresh_token: &str) -> String {
         ("refresh_token", refresh_token),
     ];
     let given = fields.iter().filter(|(_, value)| !value.is_empty());
-    let pairs =
-        given.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ENCODED)));
+    let pairs = given.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, ENCODED)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
@@ -112,19 +111,15 @@ fn parse(status: StatusCode, body: &[u8], secrets: [&str; 2]) -> Result<IssuedTo
     let text = |name: &str| json.get(name)?.as_str().filter(|text| !text.is_empty());
     if let Some(code) = text("error") {
         let description = text("error_description").unwrap_or("no description");
-        return Err(TokenError::Refused {
-            code: quoted(code, secrets),
-            description: quoted(description, secrets),
-        });
+        return Err(TokenError::Refused { code: quoted(code, secrets), description: quoted(description, secrets) });
     }
     if status != StatusCode::OK {
         return Err(TokenError::Status(status.as_u16()));
     }
     let is_bearer = text("token_type").is_none_or(|kind| kind.eq_ignore_ascii_case("bearer"));
     // A control character would end the token's field in the SASL message.
-    let is_usable = |token: &&str| {
-        is_bearer && token.len() <= MAX_TOKEN_BYTES && token.bytes().all(|b| b.is_ascii_graphic())
-    };
+    let is_usable =
+        |token: &&str| is_bearer && token.len() <= MAX_TOKEN_BYTES && token.bytes().all(|b| b.is_ascii_graphic());
     let token = text("access_token").filter(is_usable);
     // Some endpoints send the number as a string.
     let seconds = json.get("expires_in").and_then(Value::as_u64);
@@ -142,9 +137,7 @@ fn quoted(text: &str, secrets: [&str; 2]) -> String {
     let line = text.lines().next().unwrap_or_default();
     let line = sanitize(line.as_bytes(), MAX_QUOTED_BYTES);
     let is_repeated = |secret: &str| {
-        let mut parts = secret
-            .as_bytes()
-            .windows(secret.len().clamp(1, MIN_ECHO_BYTES));
+        let mut parts = secret.as_bytes().windows(secret.len().clamp(1, MIN_ECHO_BYTES));
         parts.any(|part| memchr::memmem::find(line.as_bytes(), part).is_some())
     };
     match secrets.into_iter().any(is_repeated) {
@@ -160,9 +153,7 @@ mod tests {
     fn parsed(status: u16, body: &str) -> Result<u64, String> {
         let status = StatusCode::from_u16(status).expect("a status");
         let issued = parse(status, body.as_bytes(), ["correct horse", ""]);
-        issued
-            .map(|t| t.lifetime.as_secs())
-            .map_err(|e| e.to_string())
+        issued.map(|t| t.lifetime.as_secs()).map_err(|e| e.to_string())
     }
 
     #[test]
@@ -181,28 +172,15 @@ mod tests {
     #[test]
     fn a_response_without_a_usable_token_gives_a_reason_without_secrets() {
         let long = format!(r#"{{"access_token":"{}"}}"#, "x".repeat(8193));
-        let refusal =
-            |text| format!(r#"{{"error":"invalid_client","error_description":"{text}"}}"#);
+        let refusal = |text| format!(r#"{{"error":"invalid_client","error_description":"{text}"}}"#);
         for (status, body, expected) in [
             (200, "<html>", "no usable bearer token"),
             (200, &"[".repeat(60_000), "no usable bearer token"),
             (200, &long, "no usable bearer token"),
-            (
-                200,
-                r#"{"access_token":"a\u0001b"}"#,
-                "no usable bearer token",
-            ),
-            (
-                200,
-                r#"{"access_token":"a","token_type":"mac"}"#,
-                "no usable bearer token",
-            ),
+            (200, r#"{"access_token":"a\u0001b"}"#, "no usable bearer token"),
+            (200, r#"{"access_token":"a","token_type":"mac"}"#, "no usable bearer token"),
             (302, r#"{"access_token":"a"}"#, "HTTP status 302"),
-            (
-                401,
-                &refusal(r"expired\r\nTrace ID: 1"),
-                "invalid_client (expired)",
-            ),
+            (401, &refusal(r"expired\r\nTrace ID: 1"), "invalid_client (expired)"),
             (401, &refusal("not correct hor..."), "repeats a secret)"),
         ] {
             let why = parsed(status, body).expect_err("no token");

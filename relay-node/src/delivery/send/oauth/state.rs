@@ -79,11 +79,7 @@ impl TokenState {
         }
         let doubled = self.failure.as_ref().map(|f| MAX_BACKOFF.min(2 * f.pause));
         let (reason, pause) = (error.to_string(), doubled.unwrap_or(MIN_BACKOFF));
-        self.failure = Some(Backoff {
-            reason: reason.clone(),
-            pause,
-            until: now + pause,
-        });
+        self.failure = Some(Backoff { reason: reason.clone(), pause, until: now + pause });
         self.unexpired(now).ok_or(reason)
     }
 
@@ -141,10 +137,7 @@ mod tests {
     #[test]
     fn a_rotated_refresh_token_is_used_until_the_endpoint_refuses_it() {
         let (mut state, now) = (TokenState::default(), Instant::now());
-        let refused = TokenError::Refused {
-            code: "invalid_grant".to_owned(),
-            description: String::new(),
-        };
+        let refused = TokenError::Refused { code: "invalid_grant".to_owned(), description: String::new() };
         for (response, expected) in [
             (issued(60, Some("second")), Some("second")),
             (issued(60, None), Some("second")),

@@ -93,12 +93,7 @@ impl Daemon {
             dns.port()
         );
         let records = format!("s._domainkey.own.example {record}\n");
-        Self::start(
-            "opendkim -x DIR/config",
-            &config,
-            &[("key", key), ("records", &records)],
-        )
-        .await
+        Self::start("opendkim -x DIR/config", &config, &[("key", key), ("records", &records)]).await
     }
 
     /// Starts postgrey, which defers all recipients but bob.

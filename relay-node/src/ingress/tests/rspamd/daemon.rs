@@ -33,10 +33,7 @@ fn copy_config(from: &Path, to: &Path) {
         let (source, target) = (entry.path(), to.join(entry.file_name()));
         if source.is_dir() {
             copy_config(&source, &target);
-        } else if source
-            .extension()
-            .is_some_and(|e| e == "conf" || e == "inc")
-        {
+        } else if source.extension().is_some_and(|e| e == "conf" || e == "inc") {
             let text = fs::read_to_string(&source).unwrap();
             let is_remote = |line: &str| line.contains("http://") || line.contains("https://");
             let lines = text.split_inclusive('\n');
@@ -54,14 +51,10 @@ impl Rspamd {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("config");
         copy_config(Path::new(DEBIAN_CONFIG), &config);
-        let address = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let worker = format!("bind_socket = \"{address}\"; count = 1;");
         // Hyperscan only makes rules faster, and compiling its database takes long.
-        let options =
-            format!("disable_hyperscan = true; dns {{ nameserver = [\"{nameserver}\"]; }}");
+        let options = format!("disable_hyperscan = true; dns {{ nameserver = [\"{nameserver}\"]; }}");
         let disabled = "enabled = false;";
         let isolation = [
             ("local.d/options.inc", options.as_str()),
@@ -73,10 +66,7 @@ impl Rspamd {
             // Disable multimap, because all its default rules read remote maps.
             ("override.d/multimap.conf", disabled),
             // Replaces the file that names rspamd.com's fuzzy servers.
-            (
-                "modules.d/fuzzy_check.conf",
-                "fuzzy_check { enabled = false; }",
-            ),
+            ("modules.d/fuzzy_check.conf", "fuzzy_check { enabled = false; }"),
         ];
         for (name, text) in isolation.iter().chain(files) {
             fs::write(config.join(name), format!("{text}\n")).unwrap();
@@ -92,15 +82,8 @@ impl Rspamd {
         for name in ["DBDIR", "RUNDIR", "LOGDIR"] {
             command.arg(format!("--var={name}={}", folder.path().display()));
         }
-        command
-            .process_group(0)
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped());
-        let mut rspamd = Self {
-            address,
-            process: command.spawn().unwrap(),
-            _folder: folder,
-        };
+        command.process_group(0).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut rspamd = Self { address, process: command.spawn().unwrap(), _folder: folder };
         rspamd.wait_for_worker();
         rspamd
     }

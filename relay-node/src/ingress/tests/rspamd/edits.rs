@@ -45,29 +45,14 @@ pub(super) async fn edits_are_those_of_its_milter(rspamd: &Rspamd, proxy: &Path,
     for (fields, expected) in [
         ("X-Points: 0", "text/plain\r\nheld: false"),
         ("X-Spam: No\r\nX-Points: 8", "plain\r\nX-Spam: Yes\r\nheld"),
-        (
-            "X-Action: rewrite subject",
-            "Subject: *** SPAM *** Lunch\r\n",
-        ),
+        ("X-Action: rewrite subject", "Subject: *** SPAM *** Lunch\r\n"),
         ("X-Action: quarantine", "held: true"),
         ("X-Action: soft reject", "451 4.7.1"),
         ("X-Action: discard", "550 5.7.1"),
-        (
-            &lists.replace("\n  ", ""),
-            "X-End: 1\r\nX-End: 2\r\n\tfolded",
-        ),
-        (
-            "X-Points: 8\r\nX-Milter: {\"spam_header\": {\"X-Junk\": \"yes\"}}",
-            "plain\r\nX-Junk: yes\r\nheld",
-        ),
-        (
-            "X-Points: 20\r\nX-Milter: {\"no_action\": true}",
-            "X-Rspamd-Action: reject\r\n",
-        ),
-        (
-            "X-Milter: {\"change_from\": \"x@client.example\"}",
-            "held: true",
-        ),
+        (&lists.replace("\n  ", ""), "X-End: 1\r\nX-End: 2\r\n\tfolded"),
+        ("X-Points: 8\r\nX-Milter: {\"spam_header\": {\"X-Junk\": \"yes\"}}", "plain\r\nX-Junk: yes\r\nheld"),
+        ("X-Points: 20\r\nX-Milter: {\"no_action\": true}", "X-Rspamd-Action: reject\r\n"),
+        ("X-Milter: {\"change_from\": \"x@client.example\"}", "held: true"),
     ] {
         let message = message(fields, to);
         let ours = outcome(&http, &message).await;

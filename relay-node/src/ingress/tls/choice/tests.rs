@@ -3,8 +3,8 @@ use super::*;
 use crate::tls::failed_with_client;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use rustls::{
-    CipherSuite, ClientConfig, ClientConnection, Error, PeerIncompatible, RootCertStore,
-    ServerConfig, ServerConnection, SupportedProtocolVersion,
+    CipherSuite, ClientConfig, ClientConnection, Error, PeerIncompatible, RootCertStore, ServerConfig,
+    ServerConnection, SupportedProtocolVersion,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
     server::Acceptor,
@@ -75,9 +75,7 @@ fn everything() -> CryptoProvider {
 fn suites_for(kind: &str) -> CryptoProvider {
     let mut provider = everything();
     let name = |suite: CipherSuite| format!("{suite:?}");
-    provider
-        .cipher_suites
-        .retain(|s| name(s.suite()).contains(&format!("_ECDHE_{kind}_")));
+    provider.cipher_suites.retain(|s| name(s.suite()).contains(&format!("_ECDHE_{kind}_")));
     assert!(!provider.cipher_suites.is_empty());
     provider
 }
@@ -86,10 +84,7 @@ fn suites_for(kind: &str) -> CryptoProvider {
 fn signatures_of(kind: &str) -> CryptoProvider {
     let mut provider = everything();
     let all = provider.signature_verification_algorithms.mapping.iter();
-    let known: Vec<_> = all
-        .filter(|(scheme, _)| format!("{scheme:?}").starts_with(kind))
-        .copied()
-        .collect();
+    let known: Vec<_> = all.filter(|(scheme, _)| format!("{scheme:?}").starts_with(kind)).copied().collect();
     assert!(!known.is_empty());
     provider.signature_verification_algorithms.mapping = known.leak();
     provider

@@ -61,19 +61,11 @@ impl Site {
     }
 
     /// Returns the author of a message, and the addresses that stand for the visitor, if the author takes answers.
-    pub(super) fn addresses(
-        &self,
-        conversation: &Conversation,
-        visit: &Visit,
-    ) -> Option<(Mailbox, ReplyAddress)> {
+    pub(super) fn addresses(&self, conversation: &Conversation, visit: &Visit) -> Option<(Mailbox, ReplyAddress)> {
         let author = Mailbox::parse(conversation.author.as_ref()?).ok()?;
         let link = (visit.reply.registration.as_ref()).filter(|link| !link.is_forwarded)?;
         let recipient = Mailbox::parse(&link.mailbox).ok()?;
-        let address = self
-            .policy
-            .borrow()
-            .as_ref()?
-            .reply_address(&author, &recipient)?;
+        let address = self.policy.borrow().as_ref()?.reply_address(&author, &recipient)?;
         Some((author, address))
     }
 
@@ -85,35 +77,17 @@ impl Site {
         fields: &HeaderMap,
     ) -> Result<Answering, Box<Response>> {
         let session = headers::session(fields);
-        let (link, visit, screens) = self
-            .visit(link, Action::Look(session.clone()), fields)
-            .await?;
-        let refuse = |problem| {
-            Box::new(
-                screens
-                    .answer_failed(problem, String::new(), None)
-                    .response(),
-            )
-        };
-        let is_ours = given_token == token(&session)
-            && fields
-                .get("sec-fetch-site")
-                .is_none_or(|site| site == "same-origin");
-        let size = readable_size(&visit)
-            .filter(|_| is_ours)
-            .ok_or_else(|| refuse(AnswerProblem::NoSession))?;
-        let read = self.pickups.contents.read(link.subject, size, |message| {
-            (Conversation::of(&message), Vec::new())
-        });
+        let (link, visit, screens) = self.visit(link, Action::Look(session.clone()), fields).await?;
+        let refuse = |problem| Box::new(screens.answer_failed(problem, String::new(), None).response());
+        let is_ours =
+            given_token == token(&session) && fields.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
+        let size = readable_size(&visit).filter(|_| is_ours).ok_or_else(|| refuse(AnswerProblem::NoSession))?;
+        let read = self.pickups.contents.read(link.subject, size, |message| (Conversation::of(&message), Vec::new()));
         let (conversation, _) = read.await.map_err(|e| Box::new(failure(&screens, &e)))?;
-        let (author, address) = self
-            .addresses(&conversation, &visit)
-            .ok_or_else(|| refuse(AnswerProblem::NotOffered))?;
-        let style = self
-            .policy
-            .borrow()
-            .as_ref()
-            .map(|policy| policy.domains().wording_style(author.as_given()).clone());
+        let (author, address) =
+            self.addresses(&conversation, &visit).ok_or_else(|| refuse(AnswerProblem::NotOffered))?;
+        let style =
+            self.policy.borrow().as_ref().map(|policy| policy.domains().wording_style(author.as_given()).clone());
         Ok(Answering {
             site: self.clone(),
             recipient: visit.reply.registration.unwrap_or_default().mailbox,
@@ -131,17 +105,8 @@ impl Site {
 impl Answering {
     /// Counts the answer against the limit of its link.
     pub(crate) async fn count(&self) -> Result<(), AnswerProblem> {
-        let policy = self
-            .site
-            .policy
-            .borrow()
-            .clone()
-            .ok_or(AnswerProblem::Deferred)?;
-        let visit = self
-            .site
-            .pickups
-            .visit(&self.link, Action::Reply(self.session.clone()), policy)
-            .await;
+        let policy = self.site.policy.borrow().clone().ok_or(AnswerProblem::Deferred)?;
+        let visit = self.site.pickups.visit(&self.link, Action::Reply(self.session.clone()), policy).await;
         match visit.map_err(|_| AnswerProblem::Deferred)?.reply.verdict() {
             PickupVerdict::Granted => Ok(()),
             PickupVerdict::Locked => Err(AnswerProblem::TooMany),
@@ -161,13 +126,8 @@ impl Answering {
 
     /// Writes the mail. Also returns a digest that is the same if the form is sent twice.
     pub(crate) fn write(&self, form: &AnswerForm) -> (Vec<u8>, [u8; 32]) {
-        let files = form
-            .files
-            .iter()
-            .flat_map(|file| [file.name.as_bytes(), &file.content]);
-        let parts = [&self.link.secret, form.text.as_bytes()]
-            .into_iter()
-            .chain(files);
+        let files = form.files.iter().flat_map(|file| [file.name.as_bytes(), &file.content]);
+        let parts = [&self.link.secret, form.text.as_bytes()].into_iter().chain(files);
         let digest = sha256(&parts.flat_map(sha256).collect::<Vec<_>>());
         let attachments = form.files.iter().map(|file| AnswerAttachment {
             name: &file.name,
@@ -182,11 +142,7 @@ impl Answering {
             subject: &self.conversation.subject,
             references: &self.conversation.references,
             in_reply_to: &self.conversation.message_id,
-            message_id: &format!(
-                "answer-{}@{}",
-                hex(&digest[..16]),
-                self.site.pickups.context.outbox.hostname
-            ),
+            message_id: &format!("answer-{}@{}", hex(&digest[..16]), self.site.pickups.context.outbox.hostname),
             date: world::now_ms() / 1000,
             text: &form.text,
             attachments: &attachments.collect::<Vec<_>>(),
@@ -201,13 +157,8 @@ impl Answering {
 
     /// Returns the page that names a problem, and gives the visitor's `text` back.
     pub(crate) fn failed(&self, problem: AnswerProblem, text: String) -> Response {
-        let form = self.screens.answer_form(
-            self.author.as_given(),
-            &token(&self.session),
-            self.site.max_answer_bytes(),
-        );
-        self.screens
-            .answer_failed(problem, text, Some(form))
-            .response()
+        let form =
+            self.screens.answer_form(self.author.as_given(), &token(&self.session), self.site.max_answer_bytes());
+        self.screens.answer_failed(problem, text, Some(form)).response()
     }
 }

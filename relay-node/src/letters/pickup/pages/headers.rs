@@ -36,14 +36,8 @@ const SANDBOX: &str = "sandbox allow-popups allow-popups-to-escape-sandbox; defa
 pub(super) fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
-    for (name, value) in PROTECTION
-        .into_iter()
-        .chain([("content-type", content_type)])
-    {
-        let (name, value) = (
-            HeaderName::from_static(name),
-            HeaderValue::from_static(value),
-        );
+    for (name, value) in PROTECTION.into_iter().chain([("content-type", content_type)]) {
+        let (name, value) = (HeaderName::from_static(name), HeaderValue::from_static(value));
         response.headers_mut().insert(name, value);
     }
     response
@@ -96,9 +90,7 @@ pub(super) fn with_session(response: Response, path: &str, session: &[u8]) -> Re
 /// Returns the session token of a request, which is empty if it has none.
 pub(super) fn session(fields: &HeaderMap) -> Bytes {
     let values = fields.get_all(header::COOKIE).iter();
-    let mut cookies = values
-        .filter_map(|v| v.to_str().ok())
-        .flat_map(|v| v.split(';'));
+    let mut cookies = values.filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(';'));
     let token = cookies.find_map(|c| c.trim().strip_prefix(COOKIE)?.strip_prefix('='));
     let token = token.and_then(|token| HEXLOWER.decode(token.as_bytes()).ok());
     token.unwrap_or_default().into()
@@ -110,11 +102,7 @@ pub(super) fn language(fields: &HeaderMap) -> Option<Language> {
     let mut best = (None, 0.0);
     for range in wanted.to_ascii_lowercase().split(',') {
         let (tag, weight) = range.split_once(';').unwrap_or((range, "q=1"));
-        let weight = weight
-            .trim()
-            .trim_start_matches("q=")
-            .parse::<f32>()
-            .unwrap_or(0.0);
+        let weight = weight.trim().trim_start_matches("q=").parse::<f32>().unwrap_or(0.0);
         let language = match tag.trim().split('-').next() {
             Some("en") => Language::English,
             Some("de") => Language::German,

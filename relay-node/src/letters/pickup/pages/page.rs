@@ -106,17 +106,8 @@ impl Page {
 
     /// Returns the document of the page's frame, if it has one.
     pub(super) fn into_document(mut self, placement: Placement) -> Option<String> {
-        let Frame {
-            mut document,
-            needs_quirks,
-            ..
-        } = self.frame.take()?;
-        let start = DocumentStart {
-            page: &self,
-            needs_quirks,
-            placement,
-        }
-        .to_string();
+        let Frame { mut document, needs_quirks, .. } = self.frame.take()?;
+        let start = DocumentStart { page: &self, needs_quirks, placement }.to_string();
         document.reserve_exact(start.len());
         document.insert_str(0, &start);
         Some(document)

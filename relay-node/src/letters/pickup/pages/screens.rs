@@ -33,10 +33,7 @@ impl Screens {
     /// `language` is the browser's. Without one, the pages are in the language of `style`.
     pub(super) fn new(style: &Style, language: Option<Language>, link: Option<&Link>) -> Self {
         Self {
-            style: Style {
-                language: language.unwrap_or(style.language),
-                ..style.clone()
-            },
+            style: Style { language: language.unwrap_or(style.language), ..style.clone() },
             path: link.map(Link::path).unwrap_or_default(),
             purpose: match link.map(|link| link.subject.kind) {
                 Some(PickupKind::Offer) => LinkPurpose::Answer,
@@ -101,9 +98,7 @@ impl Screens {
         Page {
             further: Some(Anchor {
                 path: self.path.clone(),
-                label: self
-                    .pick("Open the page again", "Seite erneut öffnen")
-                    .to_owned(),
+                label: self.pick("Open the page again", "Seite erneut öffnen").to_owned(),
                 size: String::new(),
             }),
             ..self.page(StatusCode::SERVICE_UNAVAILABLE, title, text)
@@ -112,10 +107,7 @@ impl Screens {
 
     /// Returns the page of a message that an administrator has removed or held.
     pub(super) fn withdrawn(&self) -> Page {
-        let title = self.pick(
-            "The message is not available",
-            "Die Nachricht ist nicht abrufbar",
-        );
+        let title = self.pick("The message is not available", "Die Nachricht ist nicht abrufbar");
         let text = self.pick(
             "It has been withdrawn or held back. Please contact the sender.",
             "Sie wurde zurückgezogen oder angehalten. Bitte wenden Sie sich an den Absender.",
@@ -181,20 +173,14 @@ impl Screens {
             ),
             PickupState::Closed | PickupState::Expired => (
                 StatusCode::GONE,
-                self.pick(
-                    "The message is no longer available",
-                    "Die Nachricht liegt nicht mehr bereit",
-                ),
+                self.pick("The message is no longer available", "Die Nachricht liegt nicht mehr bereit"),
                 self.pick(
                     "If you still need it, ask the sender to send it again.",
                     "Wenn Sie sie noch brauchen, bitten Sie den Absender, sie noch einmal zu senden.",
                 ),
             ),
         };
-        Page {
-            facts,
-            ..self.page(status, title, text)
-        }
+        Page { facts, ..self.page(status, title, text) }
     }
 
     /// Returns the page that follows a request for a code.
@@ -208,13 +194,8 @@ impl Screens {
     }
 
     fn parties(&self, registration: &v1::PickupRegistration) -> Vec<Fact> {
-        let fact = |label, address: &str| Fact {
-            label,
-            value: address.to_owned(),
-        };
-        let sender = Some(&registration.domain)
-            .filter(|domain| !domain.is_empty())
-            .unwrap_or(&registration.sender);
+        let fact = |label, address: &str| Fact { label, value: address.to_owned() };
+        let sender = Some(&registration.domain).filter(|domain| !domain.is_empty()).unwrap_or(&registration.sender);
         vec![
             fact(self.pick("Sender", "Absender"), sender),
             fact(self.pick("Recipient", "Empfänger"), &registration.mailbox),

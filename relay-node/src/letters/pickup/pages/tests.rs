@@ -9,11 +9,7 @@ const OFFER: &str = "aeaqcaibaeaqcaibaeaqcaibaeaaaaiha4dqobyha4dqobyha4dqobyh";
 const MESSAGE: &str = "aeaqcaibaeaqcaibaeaqcaibaeaaaaqha4dqobyha4dqobyha4dqobyh";
 
 fn screens_of(token: &str, language: Option<Language>) -> Screens {
-    let style = Style {
-        organisation: Some("Lee & <Partner>".into()),
-        language: Language::German,
-        ..Style::default()
-    };
+    let style = Style { organisation: Some("Lee & <Partner>".into()), language: Language::German, ..Style::default() };
     Screens::new(&style, language, Some(&Link::parse(token).unwrap()))
 }
 
@@ -29,10 +25,7 @@ fn visit(state: PickupState, tries_left: u32) -> Visit {
         }),
         ..Default::default()
     };
-    Visit {
-        reply,
-        size: Some(1),
-    }
+    Visit { reply, size: Some(1) }
 }
 
 fn fields(name: header::HeaderName, value: &'static str) -> HeaderMap {
@@ -54,25 +47,13 @@ fn a_page_offers_only_the_actions_that_its_state_allows() {
         let html = page.html();
         let buttons = html.split("name=\"action\" value=\"").skip(1);
         let buttons: Vec<_> = buttons.filter_map(|rest| rest.split('"').next()).collect();
-        assert_eq!(
-            (page.status.as_u16(), buttons.join(" ")),
-            (status, expected.to_owned())
-        );
+        assert_eq!((page.status.as_u16(), buttons.join(" ")), (status, expected.to_owned()));
         assert!(html.contains("ann@law.example") && html.contains("<html lang=\"de\">"));
-        assert!(
-            !html.contains("<b>") && !html.contains("<Partner>"),
-            "{html}"
-        );
+        assert!(!html.contains("<b>") && !html.contains("<Partner>"), "{html}");
     }
-    let withdrawn = Visit {
-        size: None,
-        ..visit(PickupState::Waiting, 5)
-    };
+    let withdrawn = Visit { size: None, ..visit(PickupState::Waiting, 5) };
     let page = screens_of(MESSAGE, None).state(&withdrawn, None);
-    assert_eq!(
-        (page.status, page.code_buttons.len()),
-        (StatusCode::GONE, 0)
-    );
+    assert_eq!((page.status, page.code_buttons.len()), (StatusCode::GONE, 0));
 }
 
 #[test]
@@ -82,18 +63,9 @@ fn nothing_from_a_message_becomes_markup() {
         --b\r\nContent-Type: text/html\r\n\r\n<img src=x><p>Hello &lt;script&gt;\r\n\
         --b\r\nContent-Type: text/html; name=\"a&b.html\"\r\n\r\n<script>\r\n--b--\r\n";
     let screens = screens_of(MESSAGE, Some(Language::English));
-    let html = screens
-        .message(MessageView::of(message), 1_234_567, 0)
-        .html();
+    let html = screens.message(MessageView::of(message), 1_234_567, 0).html();
     assert!(!html.contains("<script") && !html.contains("<img") && !html.contains("a&b"));
-    for expected in [
-        "/body\"",
-        "Some images",
-        "/files/0\"",
-        "/files/message\"",
-        "1 kB",
-        "1.3 MB",
-    ] {
+    for expected in ["/body\"", "Some images", "/files/0\"", "/files/message\"", "1 kB", "1.3 MB"] {
         assert!(html.contains(expected), "{expected}: {html}");
     }
 }
@@ -152,13 +124,7 @@ fn a_form_needs_an_action_and_a_well_formed_code() {
     assert!(matches!(action(b"action=code"), Some(Action::SendCode)));
     let refusal = action(b"code=1234+5678&action=refuse");
     assert!(matches!(refusal, Some(Action::Refuse(code)) if code == "12345678"));
-    for bad in [
-        "",
-        "code=12345678",
-        "action=accept",
-        "action=accept&code=1",
-        "action=x",
-    ] {
+    for bad in ["", "code=12345678", "action=accept", "action=accept&code=1", "action=x"] {
         assert!(action(bad.as_bytes()).is_none(), "{bad}");
     }
 }

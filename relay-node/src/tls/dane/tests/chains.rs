@@ -1,8 +1,8 @@
 //! DANE-TA(2) with anchors that the server does not send, and with common names.
 use super::{checked, record};
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
+    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
 };
 use rustls::pki_types::CertificateDer;
 
@@ -26,10 +26,7 @@ fn make(name: &str, parent: Option<&Made>, change: impl Fn(&mut CertificateParam
         Some(parent) => params.signed_by(&key, &parent.issuer),
         None => params.self_signed(&key),
     };
-    Made {
-        der: certificate.unwrap().der().clone(),
-        issuer: Issuer::new(params, key),
-    }
+    Made { der: certificate.unwrap().der().clone(), issuer: Issuer::new(params, key) }
 }
 
 fn ca(params: &mut CertificateParams) {
@@ -45,10 +42,8 @@ fn constrain(params: &mut CertificateParams, permitted: &[&str], excluded: &[&st
         let subtree = |name: &&str| GeneralSubtree::DnsName((*name).to_owned());
         names.iter().map(subtree).collect()
     };
-    params.name_constraints = Some(NameConstraints {
-        permitted_subtrees: subtrees(permitted),
-        excluded_subtrees: subtrees(excluded),
-    });
+    params.name_constraints =
+        Some(NameConstraints { permitted_subtrees: subtrees(permitted), excluded_subtrees: subtrees(excluded) });
 }
 
 fn verdict(sent: &[&Made], selector: u8, matching: u8, anchor: &Made) -> Result<(), String> {
@@ -92,11 +87,7 @@ fn the_common_name_counts_only_without_a_dns_name() {
         ("dest.example", |_| {}, true),
         ("*.dest.example", |_| {}, true),
         (HOST, ca, true),
-        (
-            HOST,
-            |p| p.subject_alt_names = vec![rcgen::SanType::IpAddress([192, 0, 2, 1].into())],
-            true,
-        ),
+        (HOST, |p| p.subject_alt_names = vec![rcgen::SanType::IpAddress([192, 0, 2, 1].into())], true),
         (HOST, |p| dns_name(p, "other.example"), false),
         ("other.example", |_| {}, false),
         ("*.example", |_| {}, false),

@@ -98,17 +98,12 @@ impl fmt::Display for Counts {
 /// Lists the lost messages and the contradictions.
 pub(super) fn judge(observations: &Observations) -> Result<Counts> {
     let (mut wrong, mut counts) = (Vec::new(), Counts::default());
-    let by_recipient: BTreeMap<&str, &Delivery> = observations
-        .deliveries
-        .iter()
-        .map(|d| (d.to.as_str(), d))
-        .collect();
+    let by_recipient: BTreeMap<&str, &Delivery> = observations.deliveries.iter().map(|d| (d.to.as_str(), d)).collect();
     let mails = &observations.mails;
     for offered in &observations.offered {
         let Some(delivery) = by_recipient.get(offered.to.as_str()) else {
             // A message for a silent recipient may expire and bounce before its offer is made.
-            let bounced =
-                offered.behaviour == Behaviour::Silent && mails.bounced.contains(&offered.to);
+            let bounced = offered.behaviour == Behaviour::Silent && mails.bounced.contains(&offered.to);
             if offered.accepted && !bounced {
                 wrong.push(format!("lost: {offered:?}"));
             }
@@ -135,10 +130,7 @@ pub(super) fn judge(observations: &Observations) -> Result<Counts> {
                 wrong.push(format!("{has} {what} of {delivery:?}"));
             }
         }
-        let steps = observations
-            .log
-            .iter()
-            .filter(|step| step.tx == delivery.tx);
+        let steps = observations.log.iter().filter(|step| step.tx == delivery.tx);
         let mut steps: Vec<&str> = steps.map(|step| step.step.as_str()).collect();
         // An offer can be replaced until it is sent, so the log may have several in a row.
         steps.dedup();
@@ -154,10 +146,7 @@ pub(super) fn judge(observations: &Observations) -> Result<Counts> {
         }
     }
     let known: BTreeSet<&String> = observations.deliveries.iter().map(|d| &d.tx).collect();
-    let strange = observations
-        .log
-        .iter()
-        .filter(|step| !known.contains(&step.tx));
+    let strange = observations.log.iter().filter(|step| !known.contains(&step.tx));
     wrong.extend(strange.map(|step| format!("nobody knows {step:?}")));
     ensure!(wrong.is_empty(), "{counts}:\n{}", wrong.join("\n"));
     Ok(counts)
@@ -170,22 +159,11 @@ mod tests {
     fn observations(behaviour: Behaviour, state: &str, steps: &[&str]) -> Observations {
         let (to, tx) = ("a@b.example".to_owned(), "0-1".to_owned());
         let mut observations = Observations {
-            offered: vec![Offered {
-                to: to.clone(),
-                behaviour,
-                accepted: true,
-            }],
-            deliveries: vec![Delivery {
-                tx: tx.clone(),
-                to: to.clone(),
-                state: state.to_owned(),
-            }],
+            offered: vec![Offered { to: to.clone(), behaviour, accepted: true }],
+            deliveries: vec![Delivery { tx: tx.clone(), to: to.clone(), state: state.to_owned() }],
             ..Observations::default()
         };
-        let step = |step: &&str| LogEntry {
-            tx: tx.clone(),
-            step: (*step).to_owned(),
-        };
+        let step = |step: &&str| LogEntry { tx: tx.clone(), step: (*step).to_owned() };
         observations.log = steps.iter().map(step).collect();
         let mails = &mut observations.mails;
         if state == "accepted" {
@@ -203,18 +181,11 @@ mod tests {
     fn consistent_evidence_passes() {
         for (behaviour, state, steps) in [
             (Behaviour::Served, "accepted", &ACCEPTED[..]),
-            (
-                Behaviour::Wavers,
-                "accepted",
-                &["offer", "offer", "accept", "release"],
-            ),
+            (Behaviour::Wavers, "accepted", &["offer", "offer", "accept", "release"]),
             (Behaviour::Wavers, "refused", &["offer", "refuse"]),
             (Behaviour::Silent, "not answered", &["offer", "expire"]),
         ] {
-            assert!(
-                judge(&observations(behaviour, state, steps)).is_ok(),
-                "{behaviour:?}"
-            );
+            assert!(judge(&observations(behaviour, state, steps)).is_ok(), "{behaviour:?}");
         }
     }
 
@@ -235,10 +206,7 @@ mod tests {
             let mut observations = observations(Behaviour::Accepts, "accepted", &ACCEPTED);
             change(&mut observations);
             let message = judge(&observations).err().map(|e| e.to_string());
-            assert!(
-                message.as_ref().is_some_and(|s| s.contains(why)),
-                "{why}: {message:?}"
-            );
+            assert!(message.as_ref().is_some_and(|s| s.contains(why)), "{why}: {message:?}");
         }
     }
 }

@@ -44,11 +44,7 @@ impl People {
         fs::create_dir_all(&folder)?;
         let authority = Authority::new();
         fs::write(folder.join("root.pem"), &authority.pem)?;
-        Ok(Self {
-            folder,
-            sealane: cluster.layout.sealane(),
-            authority,
-        })
+        Ok(Self { folder, sealane: cluster.layout.sealane(), authority })
     }
 
     /// Returns the demo policy, extended by the test's domains and the CA that is trusted for
@@ -71,9 +67,7 @@ impl People {
     /// The signed mail with which `to` answers an offer.
     fn answer(&self, to: &str, verb: &str, offer: &Path) -> Result<Vec<u8>> {
         let name = rcgen::SanType::Rfc822Name(to.try_into()?);
-        let own = self
-            .authority
-            .issue_with(&[], |p| p.subject_alt_names.push(name));
+        let own = self.authority.issue_with(&[], |p| p.subject_alt_names.push(name));
         let file = self.folder.join(format!("{to}.{verb}.pem"));
         fs::write(&file, own.certificate + &own.key)?;
         let mut command = Command::new(&self.sealane);
@@ -90,10 +84,7 @@ impl People {
         tools::run(cluster.layout.admin().args(evidence))?;
         let mut verify = Command::new(&self.sealane);
         verify.args(["certified", "verify", "--roots"]);
-        let output = verify
-            .arg(self.folder.join("root.pem"))
-            .arg(file)
-            .output()?;
+        let output = verify.arg(self.folder.join("root.pem")).arg(file).output()?;
         let (status, word) = match delivery.state.as_str() {
             "accepted" => (0, "received"),
             other => (2, other),
@@ -126,17 +117,10 @@ pub(super) fn start(people: &Arc<People>, cluster: &Cluster) -> Traffic {
     };
     for _ in 0..SENDERS {
         let targets = cluster.targets(ListenerKind::Submission);
-        let sending = offer(
-            targets,
-            Arc::clone(&traffic.offered),
-            traffic.no_more.clone(),
-        );
+        let sending = offer(targets, Arc::clone(&traffic.offered), traffic.no_more.clone());
         traffic.senders.spawn(sending);
     }
-    let (messages, targets) = (
-        cluster.sink.store().messages(),
-        cluster.targets(ListenerKind::Mx),
-    );
+    let (messages, targets) = (cluster.sink.store().messages(), cluster.targets(ListenerKind::Mx));
     let reading = answer(Arc::clone(people), messages.to_owned(), targets);
     let stop = traffic.stop.clone();
     traffic.readers.spawn(async move {
@@ -162,11 +146,7 @@ impl Traffic {
 
 /// Submits certified messages until cancelled. Each attempt has a unique recipient, so that its
 /// result can be traced whatever reply the client got.
-async fn offer(
-    targets: Vec<Target>,
-    offered: Arc<Mutex<Vec<Offered>>>,
-    no_more: CancellationToken,
-) {
+async fn offer(targets: Vec<Target>, offered: Arc<Mutex<Vec<Offered>>>, no_more: CancellationToken) {
     let behaviours = [
         (Behaviour::Served, PARTNER),
         (Behaviour::Accepts, PEOPLE),
@@ -188,11 +168,7 @@ async fn offer(
         if !matches!(code, Ok(400..)) {
             let accepted = code.is_ok();
             let mut all = offered.lock().unwrap_or_else(PoisonError::into_inner);
-            all.push(Offered {
-                to,
-                behaviour,
-                accepted,
-            });
+            all.push(Offered { to, behaviour, accepted });
         }
         sleep(PAUSE).await;
     }
@@ -223,10 +199,7 @@ async fn answer(people: Arc<People>, messages: PathBuf, targets: Vec<Target>) {
             if !seen.insert(file.path()) || !mail.contains("\r\nCertified-Offer: ") {
                 continue;
             }
-            let to = mail
-                .split("\r\nTo: ")
-                .nth(1)
-                .and_then(|rest| rest.split("\r\n").next());
+            let to = mail.split("\r\nTo: ").nth(1).and_then(|rest| rest.split("\r\n").next());
             let to = to.unwrap_or_default().to_owned();
             let verbs: &[&str] = match to.split('-').next() {
                 Some("accepts") => &["accept"],
@@ -236,13 +209,7 @@ async fn answer(people: Arc<People>, messages: PathBuf, targets: Vec<Target>) {
             };
             for verb in verbs {
                 let (people, offer, targets) = (Arc::clone(&people), file.path(), targets.clone());
-                answers.spawn(answer_with_retries(
-                    people,
-                    to.clone(),
-                    verb,
-                    offer,
-                    targets,
-                ));
+                answers.spawn(answer_with_retries(people, to.clone(), verb, offer, targets));
             }
         }
         sleep(PAUSE).await;
@@ -294,9 +261,7 @@ fn note(mails: &mut Mails, mail: &Received) -> Result<()> {
         mails.receipts.extend(after("\r\nSubject: Receipt: "));
         mails.bounced.extend(after("\r\nFinal-Recipient: rfc822; "));
     } else if text.contains(TEXT) {
-        mails
-            .readers
-            .extend(mail.envelope.recipients.iter().cloned());
+        mails.readers.extend(mail.envelope.recipients.iter().cloned());
     }
     Ok(())
 }

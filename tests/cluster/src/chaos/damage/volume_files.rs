@@ -25,11 +25,7 @@ pub(super) fn files(folder: &Path, ending: &str) -> Result<Vec<VolumeFile>> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.path().extension().is_some_and(|one| one == ending) {
-            all.push(VolumeFile {
-                path: entry.path(),
-                size: entry.metadata()?.len(),
-                text_at: 0,
-            });
+            all.push(VolumeFile { path: entry.path(), size: entry.metadata()?.len(), text_at: 0 });
         }
     }
     Ok(all)
@@ -53,11 +49,7 @@ pub(super) fn largest(folder: &Path, ending: &str, text: &str) -> Result<VolumeF
 pub(super) fn manifest(db: &Path) -> Result<VolumeFile> {
     let path = db.join(fs::read_to_string(db.join("CURRENT"))?.trim_end());
     let size = fs::metadata(&path)?.len();
-    Ok(VolumeFile {
-        path,
-        size,
-        text_at: 0,
-    })
+    Ok(VolumeFile { path, size, text_at: 0 })
 }
 
 /// Returns the offset of the last record of a manifest. A record consists of checksum, length, type
@@ -87,9 +79,7 @@ pub(super) fn synced_positions(volume: &Path) -> Result<Vec<u8>> {
     let mark = fs::read(volume.join("high-water"))?;
     let parts = mark.chunks(PART).filter(|part| part.starts_with(b"SLHW"));
     let newest = parts.max_by_key(|part| part.get(4..12).map(<[u8]>::to_vec));
-    let (head, rest) = newest
-        .and_then(|part| part.split_at_checked(16))
-        .context("no part of the high-water mark")?;
+    let (head, rest) = newest.and_then(|part| part.split_at_checked(16)).context("no part of the high-water mark")?;
     let length = usize::try_from(u32::from_be_bytes([head[12], head[13], head[14], head[15]]))?;
     let groups = rest.get(..length - length % GROUP);
     Ok(groups.context("half a high-water mark")?.to_vec())

@@ -81,12 +81,7 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<()> {
     println!("SEED={} {plan:?}", plan.seed);
     let faults = chosen(FAULTS, |fault| format!("{fault:?}"), &plan.only)?;
-    let builder = Cluster::builder()
-        .default_shards()
-        .alone()
-        .api()
-        .delays(DELAYS)
-        .short_logs();
+    let builder = Cluster::builder().default_shards().alone().api().delays(DELAYS).short_logs();
     let cluster = builder.disks().links().namespaces().start().await?;
     let (first_day, peers) = (observe::today(), Peers::start(&cluster).await?);
     let ledger = Arc::new(Ledger::pruning());
@@ -144,21 +139,12 @@ impl Peers {
         let file = file.to_str().context("the path of the policy")?;
         let apply = ["policy", "apply", "--wait", "-f", file];
         cluster.admin_json(&apply).await?;
-        Ok(Self {
-            next_hop,
-            endpoint,
-            follower: Follower::start(cluster.layout.clone()),
-        })
+        Ok(Self { next_hop, endpoint, follower: Follower::start(cluster.layout.clone()) })
     }
 
     /// Judges a cluster whose queue is empty. Events may still be on their way, so it fails only if
     /// a finding persists.
-    async fn judge(
-        &self,
-        cluster: &Cluster,
-        first_day: jiff::civil::Date,
-        requests: &[Request],
-    ) -> Result<()> {
+    async fn judge(&self, cluster: &Cluster, first_day: jiff::civil::Date, requests: &[Request]) -> Result<()> {
         let arrivals = observe::arrivals(self.next_hop.store())?;
         wait::until("a verdict without findings", SETTLE_TIMEOUT, || async {
             let statements = observe::statements(cluster, first_day).await?;

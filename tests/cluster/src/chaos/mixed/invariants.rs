@@ -27,17 +27,12 @@ impl Run {
             return Ok("the machine stopped meanwhile: who heard 250 was not judged".to_owned());
         }
         let accepted = self.ledger.accepted_since(from);
-        ensure!(
-            accepted == 0,
-            "{accepted} messages heard 250 without a quorum"
-        );
+        ensure!(accepted == 0, "{accepted} messages heard 250 without a quorum");
         // Relays must report that they are not ready, so that load balancers send mail elsewhere.
         for relay in &self.cluster.layout.relays {
             self.wait_until_not_ready(&relay.name).await?;
         }
-        Ok(format!(
-            "no 250 for {milliseconds} ms without a quorum, and no relay node is ready"
-        ))
+        Ok(format!("no 250 for {milliseconds} ms without a quorum, and no relay node is ready"))
     }
 
     /// Waits until a process without a quorum reports that it is not ready (INV-10 in
@@ -81,10 +76,7 @@ impl Run {
                     let of = format!("{} {}", message["id"], recipient["mailbox"]);
                     let (before, now) = (self.epochs.get(&of), number(recipient, "epoch"));
                     // This is retried, because the node that answers may lag.
-                    ensure!(
-                        before.is_none_or(|before| *before <= now),
-                        "{of}: from epoch {before:?} to {now}"
-                    );
+                    ensure!(before.is_none_or(|before| *before <= now), "{of}: from epoch {before:?} to {now}");
                     seen.push((of, now));
                 }
             }
@@ -98,19 +90,12 @@ impl Run {
     pub(super) async fn check_no_plaintext(&mut self) -> Result<()> {
         let layout = &self.cluster.layout;
         let namespaces = self.cluster.namespaces.as_ref().context("namespaces")?;
-        let mut ports = vec![
-            self.cluster.sink.address().port(),
-            self.hole.address().port(),
-        ];
+        let mut ports = vec![self.cluster.sink.address().port(), self.hole.address().port()];
         for node in &layout.control_planes {
             ports.extend([node.listen.port(), node.reached_at().port()]);
         }
         for relay in &layout.relays {
-            ports.extend([
-                relay.mx.port(),
-                relay.submission.port(),
-                relay.submissions.port(),
-            ]);
+            ports.extend([relay.mx.port(), relay.submission.port(), relay.submissions.port()]);
         }
         let secrets = ["MAIL FROM", "X-Ledger", "quick brown", "@served.", PASSWORD];
         let auth = BASE64.encode(format!("\0{SUBMITTER}\0{PASSWORD}").as_bytes());
@@ -121,10 +106,7 @@ impl Run {
             let bytes = capture.stop().await?;
             let accepted = self.ledger.accepted_since(now);
             let sessions = occurrences(&bytes, "STARTTLS");
-            ensure!(
-                accepted > 0 && sessions > 0,
-                "{accepted} accepted, {sessions} sessions"
-            );
+            ensure!(accepted > 0 && sessions > 0, "{accepted} accepted, {sessions} sessions");
             Ok((bytes, sessions))
         })
         .await?;
@@ -132,10 +114,7 @@ impl Run {
             let times = occurrences(&bytes, secret);
             ensure!(times == 0, "{secret} is in clear, {times} times");
         }
-        println!(
-            "       heard {} bytes, {sessions} times STARTTLS, nothing in clear",
-            bytes.len()
-        );
+        println!("       heard {} bytes, {sessions} times STARTTLS, nothing in clear", bytes.len());
         self.stats.captured_bytes += bytes.len();
         Ok(())
     }

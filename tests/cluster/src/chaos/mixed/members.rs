@@ -54,12 +54,7 @@ impl Run {
 
     /// Requests a membership change until the nodes have the `wanted` states. Meanwhile the node
     /// `disturbed` is killed and restarted.
-    async fn change(
-        &mut self,
-        args: &[&str],
-        disturbed: &str,
-        wanted: &[(&str, &str)],
-    ) -> Result<()> {
+    async fn change(&mut self, args: &[&str], disturbed: &str, wanted: &[(&str, &str)]) -> Result<()> {
         let mut asked = self.cluster.layout.admin();
         asked.args(args).args(["--no-wait", "-o", "json"]);
         let first = tokio::task::spawn_blocking(move || asked.output());
@@ -91,11 +86,7 @@ impl Run {
         let members = self.members().await?;
         let mut spare = members.spare.first().context("a spare")?;
         let count = self.minority() + 1;
-        let picked: Vec<String> = members
-            .active
-            .choose_multiple(&mut self.rng, count)
-            .cloned()
-            .collect();
+        let picked: Vec<String> = members.active.choose_multiple(&mut self.rng, count).cloned().collect();
         let (disturbed, victims) = picked.split_last().context("active nodes")?;
         let dead = self.minority() > 1 || self.rng.random_bool(0.5);
         if dead {
@@ -113,24 +104,15 @@ impl Run {
             replaced.push(format!("{spare} for {victim}"));
             spare = victim;
         }
-        Ok(format!(
-            "{} ({}), {disturbed} ended meanwhile",
-            replaced.join(", "),
-            if dead { "dead" } else { "alive" }
-        ))
+        Ok(format!("{} ({}), {disturbed} ended meanwhile", replaced.join(", "), if dead { "dead" } else { "alive" }))
     }
 
     pub(super) async fn grow_and_shrink(&mut self) -> Result<String> {
         let members = self.members().await?;
         let spare = members.spare.first().context("a spare")?.clone();
-        let one = members
-            .active
-            .choose(&mut self.rng)
-            .context("a node")?
-            .clone();
+        let one = members.active.choose(&mut self.rng).context("a node")?.clone();
         let args = ["node", "add", spare.as_str()];
-        self.change(&args, &one, &[(spare.as_str(), "active")])
-            .await?;
+        self.change(&args, &one, &[(spare.as_str(), "active")]).await?;
         self.settled().await?;
         let picked: Vec<String> = {
             let active = self.members().await?.active;
@@ -142,13 +124,10 @@ impl Run {
             anyhow::bail!("two nodes of {picked:?}");
         };
         let args = ["node", "remove", victim.as_str()];
-        self.change(&args, disturbed, &[(victim.as_str(), "removed")])
-            .await?;
+        self.change(&args, disturbed, &[(victim.as_str(), "removed")]).await?;
         self.settled().await?;
         self.rejoin_as_spare(victim, false).await?;
-        Ok(format!(
-            "{spare} added while {one} ended, {victim} removed while {disturbed} ended"
-        ))
+        Ok(format!("{spare} added while {one} ended, {victim} removed while {disturbed} ended"))
     }
 
     /// Empties the volume of a removed node, and lets it rejoin as a new spare.

@@ -17,11 +17,8 @@ impl Run {
     }
 
     pub(super) async fn links(&mut self, fault: Fault) -> Result<String> {
-        let names = if fault == Fault::CutOff {
-            self.pick_minority().await?
-        } else {
-            vec![self.leader_or_any().await?]
-        };
+        let names =
+            if fault == Fault::CutOff { self.pick_minority().await? } else { vec![self.leader_or_any().await?] };
         let late = LinkFault::Late(Duration::from_millis(self.rng.random_range(50..400)));
         // Between 0.5 and 2 Mbit/s.
         let narrow = LinkFault::Narrow(self.rng.random_range(64_000..250_000));
@@ -88,9 +85,7 @@ impl Run {
         let affected_reads = links.affected_reads() - before;
         links.heal();
         ensure!(affected_reads > 0, NoEffect("the network was not touched"));
-        Ok(format!(
-            "{affected_reads} pieces held, {silent}, and no node"
-        ))
+        Ok(format!("{affected_reads} pieces held, {silent}, and no node"))
     }
 
     pub(super) async fn bridge(&mut self) -> Result<String> {
@@ -108,9 +103,7 @@ impl Run {
         let affected_reads = links.affected_reads() - before;
         links.heal();
         ensure!(affected_reads > 0, NoEffect("the network was not touched"));
-        Ok(format!(
-            "{one} and {other}, {time:.1?}, {affected_reads} pieces held"
-        ))
+        Ok(format!("{one} and {other}, {time:.1?}, {affected_reads} pieces held"))
     }
 
     /// Blocks calls so that a majority and the first relay still reach each other. Mail must flow.
@@ -121,10 +114,7 @@ impl Run {
         }
         let (nodes, mut others) = (self.cluster.disk_names(), self.cluster.layout.names());
         others.retain(|other| *other != victim);
-        let mut calls: Vec<_> = others
-            .iter()
-            .map(|other| (other.clone(), victim.clone()))
-            .collect();
+        let mut calls: Vec<_> = others.iter().map(|other| (other.clone(), victim.clone())).collect();
         if fault == Fault::LinksMissing {
             let second = &self.cluster.layout.relays.last().context("a relay")?.name;
             for node in nodes.into_iter().filter(|node| *node != victim) {
@@ -134,12 +124,8 @@ impl Run {
         }
         ensure!(!calls.is_empty(), NoEffect("no call was chosen"));
         let links = self.proxies()?;
-        calls
-            .iter()
-            .for_each(|(caller, called)| links.block_calls(caller, called));
-        doctor::compare(&self.cluster, &self.ledger, true)
-            .await
-            .with_context(|| format!("{calls:?}"))?;
+        calls.iter().for_each(|(caller, called)| links.block_calls(caller, called));
+        doctor::compare(&self.cluster, &self.ledger, true).await.with_context(|| format!("{calls:?}"))?;
         links.heal();
         Ok(format!("{calls:?}, mail flows and doctor agrees"))
     }
@@ -158,13 +144,9 @@ impl Run {
             }
         }
         let names = names.join(", ");
-        doctor::compare(&self.cluster, &self.ledger, should_flow)
-            .await
-            .context(names.clone())?;
+        doctor::compare(&self.cluster, &self.ledger, should_flow).await.context(names.clone())?;
         links.heal();
-        Ok(format!(
-            "{names}, mail flows: {should_flow}, and doctor agrees"
-        ))
+        Ok(format!("{names}, mail flows: {should_flow}, and doctor agrees"))
     }
 
     pub(super) async fn flapping(&mut self) -> Result<String> {
@@ -184,17 +166,11 @@ impl Run {
         }
         let affected_reads = self.proxies()?.affected_reads() - before;
         ensure!(affected_reads > 0, NoEffect("the network was not touched"));
-        Ok(format!(
-            "{name}, {times} times, {affected_reads} pieces held"
-        ))
+        Ok(format!("{name}, {times} times, {affected_reads} pieces held"))
     }
 
     pub(super) async fn packets(&mut self, fault: Fault) -> Result<String> {
-        let name = if self.rng.random_bool(0.6) {
-            self.leader_or_any().await?
-        } else {
-            self.relay()?
-        };
+        let name = if self.rng.random_bool(0.6) { self.leader_or_any().await? } else { self.relay()? };
         let (loss, time) = match fault {
             Fault::PacketsDropped => {
                 let all = [Loss::In, Loss::Out, Loss::Both];
@@ -213,13 +189,7 @@ impl Run {
         let lost = namespaces.heal(&name)?;
         ensure!(lost > 0, NoEffect("no packet was lost"));
         self.stats.packets += lost;
-        if self
-            .cluster
-            .layout
-            .relays
-            .iter()
-            .any(|one| one.name == name)
-        {
+        if self.cluster.layout.relays.iter().any(|one| one.name == name) {
             // TCP may retransmit a lost 250 as long after the fault as the fault lasted. Wait for
             // that, so that the reply is not attributed to the next fault.
             tokio::time::sleep(Duration::from_millis(time)).await;

@@ -83,9 +83,8 @@ impl Run {
         tokio::time::sleep(MEASUREMENT_PERIOD).await;
         let (closed, held) = ((Instant::now(), now_ms()), self.hole.held());
         self.hole.close();
-        let swallowed = Load::new(self.cluster.targets(ListenerKind::Submission), 4)
-            .to_domain(HOLE)
-            .messages(BLACK_HOLE_MESSAGES);
+        let swallowed =
+            Load::new(self.cluster.targets(ListenerKind::Submission), 4).to_domain(HOLE).messages(BLACK_HOLE_MESSAGES);
         load::run(swallowed, &self.ledger).await;
         let full = now_ms();
         tokio::time::sleep(MEASUREMENT_PERIOD).await;
@@ -103,24 +102,20 @@ impl Run {
         let during = self.ledger.delays(full, end, ordinary);
         self.hole.open();
         ensure!(held > 0, NoEffect("the hole held no connection"));
-        wait::until(
-            "what the hole held is delivered",
-            RECOVERY_TIMEOUT,
-            || async {
-                // Poll slowly, because checking the ledger takes CPU time from the deliveries.
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                self.ledger.judge(self.cluster.sink.store())?;
-                let open = |offer: &Offer| {
-                    let to = offer.recipients.first();
-                    to.is_some_and(|one| one.ends_with(HOLE))
-                };
-                let far = u64::MAX;
-                let waiting = self.ledger.delays(closed.1, far, open);
-                let missing = waiting.iter().filter(|time| **time > far / 2).count();
-                ensure!(missing == 0, "{missing} are missing");
-                Ok(())
-            },
-        )
+        wait::until("what the hole held is delivered", RECOVERY_TIMEOUT, || async {
+            // Poll slowly, because checking the ledger takes CPU time from the deliveries.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.ledger.judge(self.cluster.sink.store())?;
+            let open = |offer: &Offer| {
+                let to = offer.recipients.first();
+                to.is_some_and(|one| one.ends_with(HOLE))
+            };
+            let far = u64::MAX;
+            let waiting = self.ledger.delays(closed.1, far, open);
+            let missing = waiting.iter().filter(|time| **time > far / 2).count();
+            ensure!(missing == 0, "{missing} are missing");
+            Ok(())
+        })
         .await?;
         let (p99, p99_during) = (percentile(&before), percentile(&during));
         let numbers = format!(
@@ -129,14 +124,8 @@ impl Run {
             during.len()
         );
         if awake::frozen(quiet.0, Instant::now()).is_zero() {
-            ensure!(
-                before.len() > 50 && during.len() > 50,
-                "hardly any mail: {numbers}"
-            );
-            ensure!(
-                p99_during <= MAX_P99_MS,
-                "a black hole slows others: {numbers}"
-            );
+            ensure!(before.len() > 50 && during.len() > 50, "hardly any mail: {numbers}");
+            ensure!(p99_during <= MAX_P99_MS, "a black hole slows others: {numbers}");
         }
         Ok(numbers)
     }

@@ -14,10 +14,7 @@ impl Run {
     /// Restarts a process, and checks that its pid has changed.
     pub(super) fn start(&mut self, name: &str, before: u32) -> Result<()> {
         self.cluster.start(name)?;
-        ensure!(
-            self.cluster.pid(name)? != before,
-            "{name} is the same process"
-        );
+        ensure!(self.cluster.pid(name)? != before, "{name} is the same process");
         Ok(())
     }
 
@@ -77,11 +74,7 @@ impl Run {
 
     pub(super) async fn clock_jumps(&mut self) -> Result<String> {
         const HOUR: i64 = 3600;
-        let name = if self.rng.random_bool(0.6) {
-            self.leader_or_any().await?
-        } else {
-            self.any_process()?
-        };
+        let name = if self.rng.random_bool(0.6) { self.leader_or_any().await? } else { self.any_process()? };
         let jumps = [20, -20, 300, -300, HOUR, -HOUR, 10 * 365 * 24 * HOUR];
         let jump = *jumps.choose(&mut self.rng).context("a jump")?;
         let file = self.cluster.layout.clock(&name);
@@ -100,11 +93,7 @@ impl Run {
         clocks::set(&file, 0)?;
         let skewed_readings = clocks::skewed_readings(&file)? - before;
         ensure!(skewed_readings > 0, "{name} never asked for the time");
-        let how = if creeps {
-            "slowly off".to_owned()
-        } else {
-            format!("{jump} s off")
-        };
+        let how = if creeps { "slowly off".to_owned() } else { format!("{jump} s off") };
         Ok(format!("{name}, {how}, told so {skewed_readings} times"))
     }
 }

@@ -46,10 +46,7 @@ impl Run {
         self.cluster.lose_power(&names, how)?;
         self.cluster.slow_syncs(&names, 0)?;
         let after = self.cluster.disk_statistics()?;
-        ensure!(
-            after.power_losses == before.power_losses + names.len() as u64,
-            "no power loss"
-        );
+        ensure!(after.power_losses == before.power_losses + names.len() as u64, "no power loss");
         let gone = active.iter().filter(|name| names.contains(name)).count();
         let mut silent = String::new();
         if gone * 2 > active.len() {
@@ -68,32 +65,22 @@ impl Run {
         let bytes = after.discarded - before.discarded;
         let gone = after.discarded_names - before.discarded_names;
         ensure!(bytes + gone > 0, NoEffect("everything was synced"));
-        Ok(format!(
-            "{how:?} of {}, {bytes} bytes and {gone} names gone{silent}",
-            names.join(", "),
-        ))
+        Ok(format!("{how:?} of {}, {bytes} bytes and {gone} names gone{silent}", names.join(", "),))
     }
 
     async fn noticed_to_be_full(&self, names: &[String], from: &[u64]) -> Result<()> {
-        wait::until(
-            "the disk is noticed to be full",
-            RECOVERY_TIMEOUT,
-            || async {
-                for (name, from) in names.iter().zip(from) {
-                    let new = self.cluster.log_since(name, *from);
-                    ensure!(new.contains("crossed the reserve"), "{name}");
-                }
-                Ok(())
-            },
-        )
+        wait::until("the disk is noticed to be full", RECOVERY_TIMEOUT, || async {
+            for (name, from) in names.iter().zip(from) {
+                let new = self.cluster.log_since(name, *from);
+                ensure!(new.contains("crossed the reserve"), "{name}");
+            }
+            Ok(())
+        })
         .await
     }
 
     fn log_lengths(&self, names: &[String]) -> Vec<u64> {
-        names
-            .iter()
-            .map(|name| self.cluster.log_length(name))
-            .collect()
+        names.iter().map(|name| self.cluster.log_length(name)).collect()
     }
 
     /// Lifts the space limit, and restarts the nodes that exited because their database ran out of
@@ -160,10 +147,7 @@ impl Run {
         for name in &names {
             self.cluster.has_ballast(name, RECOVERY_TIMEOUT).await?;
         }
-        Ok(format!(
-            "{}, {refused} writes found no space; ended, and started again while full",
-            names.join(", ")
-        ))
+        Ok(format!("{}, {refused} writes found no space; ended, and started again while full", names.join(", ")))
     }
 
     pub(super) async fn disk_slow(&mut self) -> Result<String> {
@@ -191,18 +175,12 @@ impl Run {
             let statistics = run.cluster.disk(&name)?.statistics()?;
             Ok(statistics.failed_syncs + statistics.failed_writes)
         };
-        let what = if self.rng.random_bool(0.5) {
-            "sync"
-        } else {
-            "write"
-        };
+        let what = if self.rng.random_bool(0.5) { "sync" } else { "write" };
         let before = failed(self)?;
         let from = self.cluster.log_length(&name);
         // Retry, because the failed write may hit the database's diagnostic log, which is harmless.
         for more in (0..3).rev() {
-            self.cluster
-                .disk(&name)?
-                .command(&format!("eio {what} 1"))?;
+            self.cluster.disk(&name)?.command(&format!("eio {what} 1"))?;
             let ended = self.cluster.ended(&name, from, RECOVERY_TIMEOUT / 6).await;
             if ended.is_ok() || more == 0 {
                 ended?;
@@ -308,8 +286,7 @@ impl Run {
                 let name = node.get("name")?.as_str()?;
                 (name != gone).then(|| (number(group, "group"), name.to_owned()))
             };
-            let leaders: Option<BTreeMap<_, _>> =
-                groups.context("groups")?.iter().map(leader).collect();
+            let leaders: Option<BTreeMap<_, _>> = groups.context("groups")?.iter().map(leader).collect();
             leaders.with_context(|| format!("not yet: {status}"))
         })
         .await
@@ -341,16 +318,10 @@ impl Run {
         }
         let wanted = self.rng.random_range(1..=3);
         let (mut halves, mut losses, mut gone) = (0, 0, 0);
-        while halves < wanted
-            && losses < MAX_POWER_LOSSES
-            && self.receives_a_snapshot(&name, old).await?.is_some()
-        {
+        while halves < wanted && losses < MAX_POWER_LOSSES && self.receives_a_snapshot(&name, old).await?.is_some() {
             self.pause(0..60).await;
-            let how = if self.rng.random_bool(0.5) {
-                PowerLoss::Reordered(self.rng.random())
-            } else {
-                PowerLoss::Clean
-            };
+            let how =
+                if self.rng.random_bool(0.5) { PowerLoss::Reordered(self.rng.random()) } else { PowerLoss::Clean };
             let before = self.cluster.disk_statistics()?.discarded;
             // Look again, because the snapshot may have been installed meanwhile.
             let newest = self.staged(&name)?.into_iter().map(|(file, _)| file).max();
@@ -364,9 +335,7 @@ impl Run {
         self.cluster.slow_syncs(names, 0)?;
         self.joined(&name, from).await?;
         let new = self.cluster.log_since(&name, from);
-        let finished = new
-            .matches("finishing an interrupted snapshot install")
-            .count();
+        let finished = new.matches("finishing an interrupted snapshot install").count();
         let sender = sender.filter(|_| halves > 0);
         let sender = sender.ok_or(NoEffect("no snapshot was on its way"))?;
         Ok(format!(

@@ -8,10 +8,7 @@ const POLICY: &str = "kind: Flow\nname: certified\nrules:\n  \
 /// Returns the number of mails at the sink that contain `words`.
 fn count(cluster: &Cluster, words: &str) -> Result<usize> {
     let all = cluster.sink.store().list()?.into_iter();
-    let has_words = |one: &Received| {
-        one.bytes()
-            .is_ok_and(|b| String::from_utf8_lossy(&b).contains(words))
-    };
+    let has_words = |one: &Received| one.bytes().is_ok_and(|b| String::from_utf8_lossy(&b).contains(words));
     Ok(all.filter(has_words).count())
 }
 
@@ -32,12 +29,7 @@ pub(crate) fn dsn(offer: &str, recipient: &str, subject: &str) -> Result<String>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> Result<()> {
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1s]")
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1s]").start().await?;
     cluster.apply_policy(POLICY).await?;
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
@@ -45,13 +37,8 @@ async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> R
         act: Action::Reply("550 5.1.1 no such user".to_owned()),
         times: None,
     });
-    let (alice, bob, nobody) = (
-        format!("alice@{SERVED}"),
-        "bob@home.example",
-        "nobody@home.example",
-    );
-    let content =
-        format!("From: {alice}\r\nSubject: [certified] Notice\r\n\r\nThe secret text.\r\n");
+    let (alice, bob, nobody) = (format!("alice@{SERVED}"), "bob@home.example", "nobody@home.example");
+    let content = format!("From: {alice}\r\nSubject: [certified] Notice\r\n\r\nThe secret text.\r\n");
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let to = [bob, nobody].map(str::to_owned);
@@ -62,15 +49,13 @@ async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> R
     // The next hop refuses one offer at once.
     let bounce = mail(&cluster, &alice, &format!("the offer bounced for {nobody}")).await?;
     ensure!(
-        bounce.contains("\r\nStatus: 5.1.1\r\n")
-            && bounce.contains("\r\nSubject: [certified] Notice\r\n"),
+        bounce.contains("\r\nStatus: 5.1.1\r\n") && bounce.contains("\r\nSubject: [certified] Notice\r\n"),
         "{bounce}"
     );
 
     let offer = mail(&cluster, bob, "\r\nCertified-Offer: ").await?;
     let answered = field(&offer, "Message-ID").context("Message-ID")?;
-    let reply =
-        format!("From: {bob}\r\nSubject: Re: Offer\r\nIn-Reply-To: {answered}\r\n\r\nI accept\r\n");
+    let reply = format!("From: {bob}\r\nSubject: Re: Offer\r\nIn-Reply-To: {answered}\r\n\r\nI accept\r\n");
     for sent in 1..=4 {
         send(&cluster, bob, &alice, &reply).await?;
         // An explanation is queued before the reply is passed on.
@@ -80,16 +65,9 @@ async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> R
         })
         .await?;
     }
-    let doctor = cluster
-        .layout
-        .admin()
-        .args(["doctor", "--no-dns", "-o", "json"])
-        .output()?;
+    let doctor = cluster.layout.admin().args(["doctor", "--no-dns", "-o", "json"]).output()?;
     let findings = String::from_utf8(doctor.stdout)?;
-    ensure!(
-        findings.contains("bob@home.example cannot accept the offer"),
-        "{findings}"
-    );
+    ensure!(findings.contains("bob@home.example cannot accept the offer"), "{findings}");
 
     // A DSN with another token is ordinary mail. The real one ends the offer.
     let token = field(&offer, "Certified-Offer-Token").context("a token")?;

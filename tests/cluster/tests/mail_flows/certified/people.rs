@@ -18,21 +18,17 @@ pub(super) struct KeyFolder(tempfile::TempDir);
 impl KeyFolder {
     pub(super) fn new() -> Result<Self> {
         let folder = Self(tempfile::tempdir()?);
-        folder.run("openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -days 9 -subj /CN=Issuer")?;
+        folder
+            .run("openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -days 9 -subj /CN=Issuer")?;
         for name in ["ann", "ben", "cid"] {
             folder.run(&format!(
                 "openssl req -x509 -CA root.pem -CAkey root.key -newkey rsa:2048 -nodes -keyout {name}.key -out {name}.crt \
                  -days 9 -subj /CN={name} -addext subjectAltName=email:{name}@{PEOPLE} -addext basicConstraints=CA:FALSE"
             ))?;
-            let both = [
-                folder.read(&format!("{name}.key"))?,
-                folder.read(&format!("{name}.crt"))?,
-            ];
+            let both = [folder.read(&format!("{name}.key"))?, folder.read(&format!("{name}.crt"))?];
             folder.write(&format!("{name}.pem"), &both.concat())?;
         }
-        folder.gpg(&format!(
-            "--quick-generate-key dora@{PEOPLE} ed25519 sign 0"
-        ))?;
+        folder.gpg(&format!("--quick-generate-key dora@{PEOPLE} ed25519 sign 0"))?;
         let keys = folder.gpg("--armor --export")?;
         folder.write("dora.asc", &keys)?;
         Ok(folder)
@@ -78,14 +74,10 @@ impl KeyFolder {
     /// Verifies a receipt without any Sealane program. The script prints the recipient's signed
     /// answer, which openssl or GnuPG then checks.
     fn verify_independently(&self, openpgp: bool, receipt: &str) -> Result<()> {
-        let answer = self.run(&format!(
-            "python3 {VERIFIER_SCRIPT} {receipt} KEYS letter.eml"
-        ))?;
+        let answer = self.run(&format!("python3 {VERIFIER_SCRIPT} {receipt} KEYS letter.eml"))?;
         self.write("answer.eml", &answer)?;
         if !openpgp {
-            return self
-                .run("openssl cms -verify -in answer.eml -CAfile root.pem")
-                .map(drop);
+            return self.run("openssl cms -verify -in answer.eml -CAfile root.pem").map(drop);
         }
         let answer = String::from_utf8(answer)?;
         let mut parts = answer.split("--b\r\n").skip(1);
@@ -101,9 +93,7 @@ impl KeyFolder {
     /// Writes and returns the MIME part that a mail client would sign: a reply above the quoted
     /// offer. Cid's client writes only HTML.
     fn reply(&self, name: &str, offer: &str) -> Result<String> {
-        let (_, text) = offer
-            .split_once("charset=utf-8\r\n\r\n")
-            .context("no text")?;
+        let (_, text) = offer.split_once("charset=utf-8\r\n\r\n").context("no text")?;
         let text = text.split("\r\n--").next().unwrap_or_default();
         let quoted = text.replace("\r\n", "\r\n> ");
         let part = if name == "cid" {
@@ -124,20 +114,15 @@ impl KeyFolder {
     /// Signs a reply with S/MIME, as Thunderbird or Outlook would.
     pub(super) fn smime(&self, name: &str, offer: &str) -> Result<String> {
         self.reply(name, offer)?;
-        let signed = self.run(&format!(
-            "openssl cms -sign -binary -in {name}.part -signer {name}.crt -inkey {name}.key"
-        ))?;
-        Ok(String::from_utf8(signed)?
-            .replace("\r\n", "\n")
-            .replace('\n', "\r\n"))
+        let signed =
+            self.run(&format!("openssl cms -sign -binary -in {name}.part -signer {name}.crt -inkey {name}.key"))?;
+        Ok(String::from_utf8(signed)?.replace("\r\n", "\n").replace('\n', "\r\n"))
     }
 
     /// Signs a reply with PGP/MIME (RFC 3156 section 5).
     fn openpgp(&self, name: &str, offer: &str) -> Result<String> {
         let part = self.reply(name, offer)?;
-        let signature = self.gpg(&format!(
-            "--armor --digest-algo SHA512 --detach-sign --output - {name}.part"
-        ))?;
+        let signature = self.gpg(&format!("--armor --digest-algo SHA512 --detach-sign --output - {name}.part"))?;
         let signature = String::from_utf8(signature)?.replace('\n', "\r\n");
         Ok(format!(
             "MIME-Version: 1.0\r\nContent-Type: multipart/signed; micalg=pgp-sha512;\r\n\tprotocol=\"application/pgp-signature\"; \
@@ -154,10 +139,7 @@ impl Drop for KeyFolder {
 
 pub(super) fn field<'a>(mail: &'a str, name: &str) -> Option<&'a str> {
     let named = mail.split("\r\n\r\n").next()?.split("\r\n");
-    named
-        .filter_map(|line| line.split_once(": "))
-        .find(|(n, _)| *n == name)
-        .map(|(_, value)| value)
+    named.filter_map(|line| line.split_once(": ")).find(|(n, _)| *n == name).map(|(_, value)| value)
 }
 
 /// Waits for a message to `to` that contains `words`, and returns the newest one.
@@ -176,18 +158,15 @@ pub(crate) async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<Str
 
 pub(crate) async fn send(cluster: &Cluster, from: &str, to: &str, mail: &str) -> Result<()> {
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
-    let reply = client
-        .transaction(from, &[to.to_owned()], mail.as_bytes())
-        .await?;
+    let reply = client.transaction(from, &[to.to_owned()], mail.as_bytes()).await?;
     client.quit().await;
     ensure!(reply.code == 250, "{reply}");
     Ok(())
 }
 
 pub(super) async fn policy(cluster: &Cluster, folder: &KeyFolder) -> Result<()> {
-    let indented = |file: &str| -> Result<String> {
-        Ok(String::from_utf8(folder.read(file)?)?.replace('\n', "\n    "))
-    };
+    let indented =
+        |file: &str| -> Result<String> { Ok(String::from_utf8(folder.read(file)?)?.replace('\n', "\n    ")) };
     let sink = cluster.sink.address();
     let text = format!(
         "kind: Content\nname: people\nfrom: '@{PEOPLE}'\nto: '@{SERVED}'\nsigned: [smime, openpgp]\notherwise: tag\ntrust:\n  \
@@ -211,19 +190,13 @@ fn run_printed_command(cluster: &Cluster, receipt: &str, own_copy: &str) -> Resu
     for attached in receipt.split("attachment; filename=\"").skip(1) {
         let (name, content) = attached.split_once("\"\r\n\r\n").context("a file name")?;
         let content = content.split("\r\n\r\n--").next().unwrap_or_default();
-        fs::write(
-            folder.path().join(name),
-            BASE64_MIME.decode(content.as_bytes())?,
-        )?;
+        fs::write(folder.path().join(name), BASE64_MIME.decode(content.as_bytes())?)?;
     }
     fs::write(folder.path().join("message.eml"), own_copy)?;
     let printed = |start: &str| receipt.lines().find(|line| line.starts_with(start));
     let command = printed("sealane ").context("no command")?;
     for addition in ["", printed("--message ").context("no addition")?] {
-        let arguments = command
-            .split_whitespace()
-            .skip(1)
-            .chain(addition.split_whitespace());
+        let arguments = command.split_whitespace().skip(1).chain(addition.split_whitespace());
         let mut alone = Command::new("unshare");
         alone.arg("--net").arg(cluster.layout.sealane());
         tools::run(alone.args(arguments).current_dir(folder.path()))?;
@@ -234,18 +207,9 @@ fn run_printed_command(cluster: &Cluster, receipt: &str, own_copy: &str) -> Resu
 /// Checks that an administrator can bounce a certified message while its offer is still open.
 async fn bounce_open_offer(cluster: &Cluster, from: &str) -> Result<()> {
     let to = format!("fred@{PEOPLE}");
-    let content = format!(
-        "From: {from}\r\nSubject: Draft\r\nCertified-Delivery: request\r\n\r\nNot yet.\r\n"
-    );
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
-    let reply = client
-        .transaction(from, std::slice::from_ref(&to), content.as_bytes())
-        .await?;
+    let content = format!("From: {from}\r\nSubject: Draft\r\nCertified-Delivery: request\r\n\r\nNot yet.\r\n");
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
+    let reply = client.transaction(from, std::slice::from_ref(&to), content.as_bytes()).await?;
     client.quit().await;
     ensure!(reply.code == 250, "{reply}");
     mail(cluster, &to, "\r\nCertified-Offer: ").await?;
@@ -267,12 +231,7 @@ async fn bounce_open_offer(cluster: &Cluster, from: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<()> {
     let folder = KeyFolder::new()?;
-    let cluster = Cluster::builder()
-        .control_planes(1)
-        .relays(1)
-        .delays("[1s]")
-        .start()
-        .await?;
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1s]").start().await?;
     policy(&cluster, &folder).await?;
     let alice = format!("alice@{SERVED}");
     let names = ["ann", "ben", "cid", "dora"].map(|name| format!("{name}@{PEOPLE}"));
@@ -283,12 +242,7 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
         "{}From: {alice}\r\nSubject: Contract\r\nCertified-Delivery: request\r\nX-Ledger: {token}\r\n\r\n{TEXT}\r\n",
         complete(&token)
     );
-    let mut client = load::connect(
-        cluster.targets(ListenerKind::Submission)[0],
-        SUBMITTER,
-        PASSWORD,
-    )
-    .await?;
+    let mut client = load::connect(cluster.targets(ListenerKind::Submission)[0], SUBMITTER, PASSWORD).await?;
     let to = [&names[..], std::slice::from_ref(&eve)].concat();
     let reply = client.transaction(&alice, &to, content.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
@@ -298,10 +252,7 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
     for (to, verb) in [(ann, "accept"), (ben, "refuse")] {
         let name = &to[..3];
         let offer = mail(&cluster, to, "\r\nCertified-Offer: ").await?;
-        ensure!(
-            !offer.contains(TEXT),
-            "it can be read before it is accepted"
-        );
+        ensure!(!offer.contains(TEXT), "it can be read before it is accepted");
         folder.write(&format!("{name}.eml"), offer.as_bytes())?;
         let signed = folder.sealane(&cluster, &format!("{verb} {name}.eml --key {name}.pem"))?;
         ensure!(signed.status.success(), "{signed:?}");
@@ -310,15 +261,10 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
     for to in [cid, dora] {
         let offer = mail(&cluster, to, "\r\nCertified-Offer: ").await?;
         let name = to.split('@').next().unwrap_or_default();
-        let signed = if to == cid {
-            folder.smime(name, &offer)?
-        } else {
-            folder.openpgp(name, &offer)?
-        };
+        let signed = if to == cid { folder.smime(name, &offer)? } else { folder.openpgp(name, &offer)? };
         let answered = field(&offer, "Message-ID").context("Message-ID")?;
-        let reply = format!(
-            "From: <{to}>\r\nTo: {alice}\r\nSubject: Re: Contract\r\nIn-Reply-To: {answered}\r\n{signed}"
-        );
+        let reply =
+            format!("From: <{to}>\r\nTo: {alice}\r\nSubject: Re: Contract\r\nIn-Reply-To: {answered}\r\n{signed}");
         send(&cluster, to, &alice, &reply).await?;
     }
 
@@ -326,27 +272,12 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
         let letter = mail(&cluster, to, TEXT).await?;
         folder.write("letter.eml", letter.as_bytes())?;
     }
-    mail(
-        &cluster,
-        &alice,
-        &format!("{ben} refuses this certified message"),
-    )
-    .await?;
-    mail(
-        &cluster,
-        &alice,
-        &format!("{eve} did not accept this certified message in time"),
-    )
-    .await?;
+    mail(&cluster, &alice, &format!("{ben} refuses this certified message")).await?;
+    mail(&cluster, &alice, &format!("{eve} did not accept this certified message in time")).await?;
     let all = cluster.sink.store().list()?.into_iter();
-    let all = all.filter(|one| {
-        one.bytes()
-            .is_ok_and(|o| String::from_utf8_lossy(&o).contains(TEXT))
-    });
-    let mut readers: Vec<String> = all
-        .filter(|one| !one.envelope.reverse_path.is_empty())
-        .flat_map(|one| one.envelope.recipients)
-        .collect();
+    let all = all.filter(|one| one.bytes().is_ok_and(|o| String::from_utf8_lossy(&o).contains(TEXT)));
+    let mut readers: Vec<String> =
+        all.filter(|one| !one.envelope.reverse_path.is_empty()).flat_map(|one| one.envelope.recipients).collect();
     readers.sort();
     ensure!(readers == [ann, cid, dora].map(Clone::clone), "{readers:?}");
 
@@ -369,56 +300,32 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
         let file = format!("{tx}.json");
         tools::run(evidence.arg(folder.path(&file)))?;
         let verify = "verify -o json --keys KEYS --roots root.pem --openpgp-keys dora.asc --assurance person";
-        let letter = if status == 0 {
-            " --message letter.eml"
-        } else {
-            ""
-        };
+        let letter = if status == 0 { " --message letter.eml" } else { "" };
         let verified = folder.sealane(&cluster, &format!("{verify}{letter} {file}"))?;
         let found: Value = serde_json::from_slice(&verified.stdout)?;
-        ensure!(
-            verified.status.code() == Some(status) && found["outcome"] == outcome,
-            "{to}: {found}"
-        );
+        ensure!(verified.status.code() == Some(status) && found["outcome"] == outcome, "{to}: {found}");
         if status == 0 {
             folder.verify_independently(to == dora, &file)?;
-            ensure!(
-                found["assurance"] == "person" && found["messageMatches"] == true,
-                "{found}"
-            );
+            ensure!(found["assurance"] == "person" && found["messageMatches"] == true, "{found}");
             // The sender received the same receipt by mail.
             let receipt = mail(&cluster, &alice, &format!("\r\nSubject: Receipt: {to} ")).await?;
             ensure!(
-                receipt.contains("Subject:    Contract\r\n")
-                    && receipt.contains(&format!("Message-ID: <{token}@")),
+                receipt.contains("Subject:    Contract\r\n") && receipt.contains(&format!("Message-ID: <{token}@")),
                 "{receipt}"
             );
             run_printed_command(&cluster, &receipt, &content)?;
-            let (_, attached) = receipt
-                .split_once("filename=\"receipt.json\"\r\n\r\n")
-                .context("attachment")?;
+            let (_, attached) = receipt.split_once("filename=\"receipt.json\"\r\n\r\n").context("attachment")?;
             let attached = attached.split("\r\n\r\n--").next().unwrap_or_default();
-            ensure!(
-                BASE64_MIME.decode(attached.as_bytes())? == folder.read(&file)?,
-                "{receipt}"
-            );
+            ensure!(BASE64_MIME.decode(attached.as_bytes())? == folder.read(&file)?, "{receipt}");
         }
     }
     // A recipient who accepted can open the offer with the receipt, in case the message never
     // arrives.
     let opened = folder.sealane(&cluster, &format!("open ann.eml --proof {}.json", txs[ann]))?;
-    ensure!(
-        opened
-            .stdout
-            .ends_with(format!("\r\n\r\n{TEXT}\r\n").as_bytes()),
-        "{opened:?}"
-    );
+    ensure!(opened.stdout.ends_with(format!("\r\n\r\n{TEXT}\r\n").as_bytes()), "{opened:?}");
     let refused = folder.sealane(&cluster, &format!("open ben.eml --proof {}.json", txs[ben]))?;
     let stderr = String::from_utf8(refused.stderr)?;
-    ensure!(
-        refused.stdout.is_empty() && stderr.contains("refused"),
-        "{stderr}"
-    );
+    ensure!(refused.stdout.is_empty() && stderr.contains("refused"), "{stderr}");
     bounce_open_offer(&cluster, &alice).await?;
     cluster.pass()
 }

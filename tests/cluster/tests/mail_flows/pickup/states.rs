@@ -39,12 +39,7 @@ fn reply_for(cluster: &Cluster, to: &str, reply: &str) {
 }
 
 fn rule(to: &str, reply: &str) -> Rule {
-    Rule {
-        stage: Stage::Rcpt,
-        containing: to.to_owned(),
-        act: Action::Reply(reply.to_owned()),
-        times: None,
-    }
+    Rule { stage: Stage::Rcpt, containing: to.to_owned(), act: Action::Reply(reply.to_owned()), times: None }
 }
 
 /// A message to one recipient.
@@ -56,13 +51,10 @@ struct Letter<'a> {
 
 impl<'a> Letter<'a> {
     async fn send(cluster: &'a Cluster, to: &'static str, fields: &str) -> Result<Self> {
-        let content =
-            format!("From: {SENDER}\r\nTo: {to}\r\nSubject: Dose\r\n{fields}\r\n{TEXT}\r\n");
+        let content = format!("From: {SENDER}\r\nTo: {to}\r\nSubject: Dose\r\n{fields}\r\n{TEXT}\r\n");
         let target = cluster.targets(ListenerKind::Submission)[0];
         let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-        let reply = client
-            .transaction(SENDER, &[to.to_owned()], content.as_bytes())
-            .await?;
+        let reply = client.transaction(SENDER, &[to.to_owned()], content.as_bytes()).await?;
         ensure!(reply.code == 250, "{reply}");
         client.quit().await;
         let reply = reply.to_string();
@@ -108,10 +100,7 @@ impl<'a> Letter<'a> {
     /// Returns the number of receipts and bounces for the letter.
     fn reports(&self) -> Result<usize> {
         let all = mails(self.cluster, SENDER)?;
-        Ok(all
-            .iter()
-            .filter(|(_, text)| text.contains(self.to))
-            .count())
+        Ok(all.iter().filter(|(_, text)| text.contains(self.to)).count())
     }
 }
 
@@ -127,32 +116,20 @@ async fn the_time_to_answer_runs_only_while_the_recipient_can_answer() -> Result
     let visitor = Visitor::new(&cluster, codeless.to).await?;
     reply_for(&cluster, codeless.to, REFUSAL);
     visitor.post(&cluster, 0, "action=code")?;
-    visitor
-        .sees(&cluster, "code could not be delivered")
-        .await?;
+    visitor.sees(&cluster, "code could not be delivered").await?;
     silent.proves("offer delivered</td>").await?;
     never.proves("offer deferred</td>").await?;
 
     skip_to(&cluster, 43)?;
     cluster.sink.script().clear();
-    silent
-        .ends(
-            "Certified message not accepted in time",
-            "certified mail: not answered",
-        )
-        .await?;
+    silent.ends("Certified message not accepted in time", "certified mail: not answered").await?;
     let (visitor, code) = late.visit().await?;
     visitor.press(&cluster, "accept", &code)?;
     late.proves(">Proof of certified delivery</h1>").await?;
 
     skip_to(&cluster, 50)?;
     for letter in [&never, &codeless] {
-        letter
-            .ends(
-                "Certified message could not be offered",
-                "certified mail: could not be offered",
-            )
-            .await?;
+        letter.ends("Certified message could not be offered", "certified mail: could not be offered").await?;
     }
     codeless.proves("code mail bounced</td>").await?;
 
@@ -189,9 +166,7 @@ async fn an_accepted_letter_that_the_provider_does_not_take_is_read_at_its_link(
     waiting.sees(&cluster, "Read your message here").await?;
 
     skip_to(&cluster, 50)?;
-    unread
-        .ends(NOT_DELIVERED, "certified mail: accepted, not delivered")
-        .await?;
+    unread.ends(NOT_DELIVERED, "certified mail: accepted, not delivered").await?;
     read.proves(">Proof of certified delivery</h1>").await?;
     reader.sees(&cluster, "no longer available").await?;
     ensure!(read.reports()? == 1, "{:#?}", mails(&cluster, SENDER)?);
@@ -214,26 +189,14 @@ async fn a_withdrawal_a_hold_and_a_bounced_notice_are_reported_as_such() -> Resu
     let (visitor, code) = early.visit().await?;
     early.queue(&["return"]).await?;
     expect(&visitor.press(&cluster, "accept", &code)?, "withdrawn")?;
-    early
-        .ends("Certified message withdrawn", "certified mail: withdrawn")
-        .await?;
+    early.ends("Certified message withdrawn", "certified mail: withdrawn").await?;
 
     let (visitor, code) = opened.visit().await?;
     expect(&visitor.press(&cluster, "open", &code)?, TEXT)?;
     opened.queue(&["return"]).await?;
     expect(&visitor.get(&cluster, "/files/message")?, "withdrawn")?;
-    opened
-        .ends(
-            "Protected message opened before it was returned",
-            "pick-up: opened, then withdrawn",
-        )
-        .await?;
-    bounced
-        .ends(
-            "Protected message could not be offered",
-            "pick-up: could not be offered",
-        )
-        .await?;
+    opened.ends("Protected message opened before it was returned", "pick-up: opened, then withdrawn").await?;
+    bounced.ends("Protected message could not be offered", "pick-up: could not be offered").await?;
 
     // A later DSN counts only with the token of the notice.
     let returned = Letter::send(&cluster, "gone@keyless.example", "").await?;
@@ -243,15 +206,9 @@ async fn a_withdrawal_a_hold_and_a_bounced_notice_are_reported_as_such() -> Resu
     send(&cluster, "", SENDER, &dsn(&forged, returned.to, "Forged")?).await?;
     ensure!(!proof(&cluster, &returned.id)?.contains("notice bounced"));
     send(&cluster, "", SENDER, &dsn(&notice, returned.to, "Real")?).await?;
-    returned
-        .ends(
-            "Protected message could not be offered",
-            "pick-up: could not be offered",
-        )
-        .await?;
+    returned.ends("Protected message could not be offered", "pick-up: could not be offered").await?;
 
-    held.proves(">Proof of submission: not delivered yet</h1>")
-        .await?;
+    held.proves(">Proof of submission: not delivered yet</h1>").await?;
     ensure!(held.reports()? == 0, "a receipt before the release");
     held.queue(&["release"]).await?;
     gets(&cluster, held.to, "Dose", TEXT).await?;
@@ -267,20 +224,11 @@ async fn an_acceptance_does_not_keep_a_letter_open_for_its_other_recipients() ->
     let cluster = start().await?;
     let [first, wrong] = ["first@a.example", "wrong@b.example"];
     reply_for(&cluster, wrong, DEFERRAL);
-    submit(
-        &cluster,
-        &[first, wrong],
-        &format!("{CERTIFIED}\r\n{TEXT}\r\n"),
-    )
-    .await?;
+    submit(&cluster, &[first, wrong], &format!("{CERTIFIED}\r\n{TEXT}\r\n")).await?;
     Visitor::new(&cluster, first).await?;
     let list = cluster.admin_json(&["certified", "list"]).await?;
     let tx = list["deliveries"][0]["tx"].as_str().context("tx")?;
-    let letter = Letter {
-        cluster: &cluster,
-        to: first,
-        id: tx.split_once('-').context("an id")?.0.to_owned(),
-    };
+    let letter = Letter { cluster: &cluster, to: first, id: tx.split_once('-').context("an id")?.0.to_owned() };
     let (visitor, code) = letter.accept_before(REFUSAL).await?;
     letter.proves("offer deferred</td>").await?;
 
@@ -292,15 +240,7 @@ async fn an_acceptance_does_not_keep_a_letter_open_for_its_other_recipients() ->
 
     // A hold of the domain blocks the page of the accepted letter.
     visitor.sees(&cluster, "Available until").await?;
-    let hold = [
-        "queue",
-        "hold",
-        "--destination",
-        "a.example",
-        "--new",
-        "--reason",
-        "review",
-    ];
+    let hold = ["queue", "hold", "--destination", "a.example", "--new", "--reason", "review"];
     cluster.admin_json(&hold).await?;
     letter.proves(": held").await?;
     ensure!(!visitor.press(&cluster, "open", &code)?.contains(TEXT));

@@ -30,10 +30,8 @@ impl Clinic {
         let moved = Sink::start(SinkConfig::at("127.0.0.1:0".parse()?, folder)).await?;
         let domain = "kind: Domain\nname: clinic.example\nrecipients: { directory: corp }\n\
                       aliases: { desk: [all@clinic.example] }";
-        let route = format!(
-            "kind: Flow\nname: moved\nrules: [{{ name: ann, to: {ANN}, route: '{}' }}]",
-            moved.address()
-        );
+        let route =
+            format!("kind: Flow\nname: moved\nrules: [{{ name: ann, to: {ANN}, route: '{}' }}]", moved.address());
         let directory = slapd.document("schema: openldap");
         site.apply(&[&directory, domain, &route, documents]).await?;
         Ok(Self { site, slapd, moved })
@@ -70,19 +68,13 @@ async fn bounces_and_receipts_reach_a_sender_behind_a_directory_by_its_route() -
         act: Action::Reply("550 5.1.1 gone".into()),
         times: None,
     });
-    for (sender, at_old_server) in [
-        (ANN, &[][..]),
-        ("Ann.Smith@clinic.example", &[]),
-        ("desk@clinic.example", &[BOB]),
-    ] {
-        let id = site
-            .send(sender, &["<gone@c.example>"], "x@c.example")
-            .await?;
+    for (sender, at_old_server) in [(ANN, &[][..]), ("Ann.Smith@clinic.example", &[]), ("desk@clinic.example", &[BOB])]
+    {
+        let id = site.send(sender, &["<gone@c.example>"], "x@c.example").await?;
         let found = clinic.readers(&id).await?;
         ensure!(found == [at_old_server, &[ANN]], "{sender}: {found:?}");
     }
-    site.send("desk@clinic.example", &["<bob@b.example>"], "bob@b.example")
-        .await?;
+    site.send("desk@clinic.example", &["<bob@b.example>"], "bob@b.example").await?;
     let found = clinic.readers("\r\nSubject: Receipt: ").await?;
     ensure!(found == [[BOB], [ANN]], "{found:?}");
     clinic.site.cluster.pass()
@@ -90,14 +82,10 @@ async fn bounces_and_receipts_reach_a_sender_behind_a_directory_by_its_route() -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_for_a_group_waits_for_its_directory_and_its_message_does_not() -> Result<()> {
-    let archive = format!(
-        "kind: Flow\nname: copy\nrules: [{{ name: all, listener: submission, copyTo: {GROUP} }}]"
-    );
+    let archive = format!("kind: Flow\nname: copy\nrules: [{{ name: all, listener: submission, copyTo: {GROUP} }}]");
     let mut clinic = Clinic::start(&archive).await?;
     clinic.slapd.stop();
-    let id = (clinic.site)
-        .send(SENDER, &["<kim@c.example>"], "kim@c.example")
-        .await?;
+    let id = (clinic.site).send(SENDER, &["<kim@c.example>"], "kim@c.example").await?;
     let copy = clinic.site.waits(&id, "directory does not answer").await?;
     ensure!(copy["mailbox"] == GROUP, "{copy}");
     clinic.site.waits(&id, "delivered").await?;

@@ -10,19 +10,12 @@ fn building() -> (Index, Build) {
 }
 
 fn due() -> StoredMessage {
-    stored(v1::RecipientRecord {
-        state: State::Waiting.into(),
-        ..Default::default()
-    })
+    stored(v1::RecipientRecord { state: State::Waiting.into(), ..Default::default() })
 }
 
 /// Returns the messages to reload.
 fn apply(index: &mut Index, effect: Effect) -> Vec<MessageId> {
-    let batch = EffectBatch {
-        group: GROUP,
-        applied: 1,
-        effects: vec![effect],
-    };
+    let batch = EffectBatch { group: GROUP, applied: 1, effects: vec![effect] };
     index.effects(&batch, 0)
 }
 

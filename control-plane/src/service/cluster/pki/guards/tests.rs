@@ -1,11 +1,7 @@
 use super::*;
 
 fn certificate(identity: &str, key: &'static str) -> v1::CertificateFacts {
-    v1::CertificateFacts {
-        identity: identity.into(),
-        key: key.into(),
-        not_before_ms: 0,
-    }
+    v1::CertificateFacts { identity: identity.into(), key: key.into(), not_before_ms: 0 }
 }
 
 fn revoking(identities: &[&str]) -> v1::RevocationList {
@@ -14,32 +10,19 @@ fn revoking(identities: &[&str]) -> v1::RevocationList {
         accepted_keys: vec!["new".into()],
         ..Default::default()
     });
-    v1::RevocationList {
-        revision: 1,
-        revocations: revocations.collect(),
-    }
+    v1::RevocationList { revision: 1, revocations: revocations.collect() }
 }
 
 fn named(name: &str) -> v1::RevokeRequest {
-    v1::RevokeRequest {
-        name: name.into(),
-        ..Default::default()
-    }
+    v1::RevokeRequest { name: name.into(), ..Default::default() }
 }
 
 fn forced(name: &str) -> v1::RevokeRequest {
-    v1::RevokeRequest {
-        force: true,
-        ..named(name)
-    }
+    v1::RevokeRequest { force: true, ..named(name) }
 }
 
 fn decide(request: &v1::RevokeRequest) -> Result<v1::Revocation, Refusal> {
-    let seen = [
-        certificate("admin/ann", "old"),
-        certificate("relay/mx", "relay"),
-        certificate("control/mx", "node"),
-    ];
+    let seen = [certificate("admin/ann", "old"), certificate("relay/mx", "relay"), certificate("control/mx", "node")];
     revocation(request, &revoking(&["admin/eve"]), &seen)
 }
 
@@ -51,10 +34,7 @@ fn force_does_not_cover_a_known_name_in_another_case() {
 
 #[test]
 fn a_name_must_be_known_or_complete_and_forced() {
-    let with_certificate = v1::RevokeRequest {
-        stolen: vec![certificate("viewer/bob", "old")],
-        ..named("bob")
-    };
+    let with_certificate = v1::RevokeRequest { stolen: vec![certificate("viewer/bob", "old")], ..named("bob") };
     for (request, identity) in [
         (named("ann"), "admin/ann"),
         (named("relay/mx"), "relay/mx"),
@@ -73,10 +53,8 @@ fn a_name_must_be_known_or_complete_and_forced() {
         forced("admin/"),
         forced("relay/mx/pod-1"),
     ] {
-        let unknown = Refusal::Unknown {
-            name: request.name.clone(),
-            known: "admin/ann, admin/eve, control/mx, relay/mx".into(),
-        };
+        let unknown =
+            Refusal::Unknown { name: request.name.clone(), known: "admin/ann, admin/eve, control/mx, relay/mx".into() };
         assert_eq!(decide(&request), Err(unknown));
     }
     let both = Refusal::Ambiguous("control/mx, relay/mx".into());
@@ -85,10 +63,7 @@ fn a_name_must_be_known_or_complete_and_forced() {
 
 #[test]
 fn the_exception_is_a_new_certificate_of_the_same_identity() {
-    let except = |identity, key| v1::RevokeRequest {
-        except: vec![certificate(identity, key)],
-        ..named("ann")
-    };
+    let except = |identity, key| v1::RevokeRequest { except: vec![certificate(identity, key)], ..named("ann") };
     let revocation = decide(&except("admin/ann", "new")).unwrap();
     assert_eq!(revocation.stolen_keys, ["old"]);
     assert_eq!(revocation.accepted_keys, ["new"]);
@@ -113,10 +88,7 @@ fn callers_revoke_their_own_identity_only_with_the_new_certificate() {
 
 #[test]
 fn every_group_keeps_a_majority_of_nodes_that_answer() {
-    let report = v1::GroupReport {
-        voters: vec![2, 3, 4],
-        ..Default::default()
-    };
+    let report = v1::GroupReport { voters: vec![2, 3, 4], ..Default::default() };
     let registry = Registry {
         placement: [(GroupId(0), vec![1, 2, 3]), (GroupId(1), vec![1, 2, 3])].into(),
         reports: [(GroupId(1), report)].into(),
@@ -126,10 +98,7 @@ fn every_group_keeps_a_majority_of_nodes_that_answer() {
     let group_without_quorum = |nodes: [(&str, &'static str); 4]| {
         let answers = (1..).zip(nodes).filter(|(_, (name, _))| !name.is_empty());
         let answers = answers.map(|(id, (n, key))| (id, certificate(&format!("control/{n}"), key)));
-        let survey = Survey {
-            nodes: answers.collect(),
-            seen: Vec::new(),
-        };
+        let survey = Survey { nodes: answers.collect(), seen: Vec::new() };
         match check_quorum(&revoking(&["control/a"]), &registry, &survey) {
             Err(Refusal::Quorum { group, .. }) => Some(group.0),
             _ => None,

@@ -37,10 +37,7 @@ pub(super) async fn run(
     Ok(v1::ForgetInShardReply {
         events: erased + found.shared,
         position: next.map(position).unwrap_or_default().into(),
-        details: Some(v1::ForgetDetails {
-            mentions,
-            ..Default::default()
-        }),
+        details: Some(v1::ForgetDetails { mentions, ..Default::default() }),
         ..Default::default()
     })
 }

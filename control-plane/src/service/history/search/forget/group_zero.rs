@@ -16,10 +16,7 @@ use tonic::{Code, Status};
 const APPLY_POLL: Duration = Duration::from_millis(2);
 
 /// `position` is that of the request without its first byte.
-pub(super) async fn run(
-    task: &Forgetting,
-    position: &[u8],
-) -> Result<v1::ForgetInShardReply, Status> {
+pub(super) async fn run(task: &Forgetting, position: &[u8]) -> Result<v1::ForgetInShardReply, Status> {
     let shard = ShardId::new(task.shard.id().0);
     let shard = shard.ok_or_else(|| Status::invalid_argument("shard: not a shard"))?;
     let mut details = v1::ForgetDetails::default();
@@ -38,11 +35,7 @@ pub(super) async fn run(
     if !next.is_empty() {
         next.insert(0, GROUP_ZERO);
     }
-    Ok(v1::ForgetInShardReply {
-        position: next.into(),
-        details: Some(details),
-        ..Default::default()
-    })
+    Ok(v1::ForgetInShardReply { position: next.into(), details: Some(details), ..Default::default() })
 }
 
 /// Waits until this node's replica of group 0 has all that was committed before the call.
@@ -85,10 +78,7 @@ async fn forget_tls_clients(task: &Forgetting, shard: ShardId) -> Result<u64, St
     let keys = task.read(move |task, _| tls_clients(task, shard)).await?;
     let mut removed = 0;
     for keys in keys.chunks(MAX_KEYS) {
-        let rows = v1::ForgetInGroupZero {
-            tls_clients: keys.to_vec(),
-            ..Default::default()
-        };
+        let rows = v1::ForgetInGroupZero { tls_clients: keys.to_vec(), ..Default::default() };
         removed += remove(task, rows, keys.len() as u64).await?;
     }
     Ok(removed)
@@ -106,8 +96,7 @@ async fn forget_letters(
         let meta = task.proposer.groups.meta().store().reader();
         let mut letters: Vec<Letter> = Vec::new();
         loop {
-            let (page, next) =
-                forget::find_letters(&meta, shard, &position, &task.address, now_ms)?;
+            let (page, next) = forget::find_letters(&meta, shard, &position, &task.address, now_ms)?;
             letters.extend(page);
             position = next;
             if letters.len() >= ENOUGH_ROWS || !has_time() || position.is_empty() {
@@ -120,10 +109,7 @@ async fn forget_letters(
     // Each letter is younger than its message, so from here on the queue has all that have not left.
     task.confirm_leading().await?;
     let finished = task.read(move |task, _| {
-        let (queue, mut rows) = (
-            task.shard.store().reader(),
-            v1::ForgetInGroupZero::default(),
-        );
+        let (queue, mut rows) = (task.shard.store().reader(), v1::ForgetInGroupZero::default());
         for letter in letters {
             if !letter.is_open(&queue)? {
                 letter.add_to(&mut rows);
@@ -143,10 +129,7 @@ async fn remove(task: &Forgetting, rows: v1::ForgetInGroupZero, count: u64) -> R
     if task.is_dry_run || count == 0 {
         return Ok(count);
     }
-    let op = Op::ForgetRecords(v1::ForgetRecordsOp {
-        group_zero: Some(rows),
-        ..task.command()
-    });
+    let op = Op::ForgetRecords(v1::ForgetRecordsOp { group_zero: Some(rows), ..task.command() });
     let committed = Box::pin(task.proposer.propose(GroupId::META, op)).await?;
     Ok(counted(committed)?.effective.into())
 }

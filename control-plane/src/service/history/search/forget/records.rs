@@ -37,21 +37,13 @@ pub(super) async fn run(
         // The last part of a shard is committed even without rows, so that every run is audited.
         remove(task, &mut found).await?
     };
-    let position = if is_last {
-        events::position(0)
-    } else {
-        position
-    };
+    let position = if is_last { events::position(0) } else { position };
     Ok(v1::ForgetInShardReply {
         removed: deleted + found.shared,
         queued: found.queued,
         position: position.into(),
         events: 0,
-        details: Some(v1::ForgetDetails {
-            shared: found.shared,
-            mentions: found.mentions,
-            ..Default::default()
-        }),
+        details: Some(v1::ForgetDetails { shared: found.shared, mentions: found.mentions, ..Default::default() }),
     })
 }
 

@@ -46,11 +46,7 @@ pub(in super::super) fn keep(
     if !is_domain(domain) {
         return Ok(0);
     }
-    let mut unread: Vec<_> = received
-        .unread
-        .iter()
-        .map(|u| (u.cause(), u.count))
-        .collect();
+    let mut unread: Vec<_> = received.unread.iter().map(|u| (u.cause(), u.count)).collect();
     if !reporter.is_empty() && !take_slot(t, today, domain, reporter)? {
         reporter = "";
     }
@@ -79,12 +75,7 @@ pub(in super::super) fn keep(
     Ok(effective)
 }
 
-fn record(
-    t: &impl ReadTables,
-    day: u32,
-    domain: &str,
-    reporter: &str,
-) -> Result<v1::ReceivedDmarcDay, TableError> {
+fn record(t: &impl ReadTables, day: u32, domain: &str, reporter: &str) -> Result<v1::ReceivedDmarcDay, TableError> {
     let stored = get(t, TABLE, &record_key(day, domain, reporter))?;
     Ok(stored.unwrap_or_else(|| v1::ReceivedDmarcDay {
         day,
@@ -108,10 +99,7 @@ fn add(
     }
     let prefix = record_key(day, domain, "");
     let all = t.scan(TABLE, &prefix, &prefix_end(&prefix), 2 * MAX_REPORTERS)?;
-    let (used, own): (usize, _) = (
-        all.iter().map(|(_, value)| value.len()).sum(),
-        record.encoded_len(),
-    );
+    let (used, own): (usize, _) = (all.iter().map(|(_, value)| value.len()).sum(), record.encoded_len());
     let allowed = (SHARED_BYTES + own).saturating_sub(used);
     let allowed = allowed.clamp(OWN_BYTES, MAX_RECEIVED_BYTES);
     if own > allowed + OWN_BYTES {
@@ -125,12 +113,7 @@ fn add(
 
 /// Renews the slot of a reporter, or gives it a free one. The list of slots moves to the day of its last
 /// change, so that it expires with the last record.
-fn take_slot(
-    t: &mut impl WriteTables,
-    today: u32,
-    domain: &str,
-    reporter: &str,
-) -> Result<bool, TableError> {
+fn take_slot(t: &mut impl WriteTables, today: u32, domain: &str, reporter: &str) -> Result<bool, TableError> {
     let list_key = |day| key(day, &format!("{domain}\x01"));
     let mut slots = v1::DmarcReporters::default();
     for day in (today.saturating_sub(RETENTION_DAYS)..=today).rev() {
@@ -140,15 +123,10 @@ fn take_slot(
             break;
         }
     }
-    slots
-        .entries
-        .retain(|e| e.reporter != reporter && is_kept(e.last_day, today));
+    slots.entries.retain(|e| e.reporter != reporter && is_kept(e.last_day, today));
     let has_slot = slots.entries.len() < MAX_REPORTERS;
     if has_slot {
-        slots.entries.push(Entry {
-            reporter: reporter.to_owned(),
-            last_day: today,
-        });
+        slots.entries.push(Entry { reporter: reporter.to_owned(), last_day: today });
     }
     put(t, TABLE, &list_key(today), &slots);
     Ok(has_slot)
@@ -167,22 +145,14 @@ pub fn page(
     now_ms: u64,
     is_visible: impl Fn(&str) -> bool,
 ) -> Result<v1::ListDmarcReportsReply, TableError> {
-    let mut reply = v1::ListDmarcReportsReply {
-        today: day_of(now_ms),
-        ..Default::default()
-    };
+    let mut reply = v1::ListDmarcReportsReply { today: day_of(now_ms), ..Default::default() };
     let first = reply.today.saturating_sub(request.days.min(RETENTION_DAYS));
     let mut start = first.to_be_bytes().to_vec().max(request.cursor.to_vec());
     let is_wanted = |key: &Bytes| {
-        let names = key
-            .get(4..)
-            .and_then(|names| std::str::from_utf8(names).ok());
-        names
-            .and_then(|names| names.split_once('\0'))
-            .is_some_and(|(domain, _)| {
-                (request.domain.is_empty() || are_related(&request.domain, domain))
-                    && is_visible(domain)
-            })
+        let names = key.get(4..).and_then(|names| std::str::from_utf8(names).ok());
+        names.and_then(|names| names.split_once('\0')).is_some_and(|(domain, _)| {
+            (request.domain.is_empty() || are_related(&request.domain, domain)) && is_visible(domain)
+        })
     };
     let mut bytes = 0;
     loop {

@@ -12,11 +12,7 @@ pub(super) fn old_key() -> SigningKey {
 }
 
 fn make_key(seed: u8) -> Op {
-    Op::MakeTraceKey(v1::MakeTraceKeyOp {
-        name: ORIGIN.into(),
-        seed: vec![seed; 32].into(),
-        ..Default::default()
-    })
+    Op::MakeTraceKey(v1::MakeTraceKeyOp { name: ORIGIN.into(), seed: vec![seed; 32].into(), ..Default::default() })
 }
 
 /// Returns a cluster whose groups know their version, and which has the trace key with this seed.
@@ -25,10 +21,7 @@ fn cluster(shards: usize, index: u64, now: u64, seed: u8) -> Groups {
     (groups.index, groups.now) = (index, now);
     for group in 0..groups.shards().end {
         let version = CLUSTER_VERSION;
-        groups.commit(
-            group,
-            Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }),
-        );
+        groups.commit(group, Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }));
     }
     groups.commit(0, make_key(seed));
     groups
@@ -42,25 +35,16 @@ pub(super) fn fresh(old: &Groups, shards: usize) -> Groups {
 /// Leases the message `id`, and reports the `outcome` of that attempt.
 pub(super) fn try_delivery(groups: &mut Groups, id: MessageId, outcome: Outcome) {
     let (shard, raw) = (id.shard().get(), bytes_of(id));
-    let Op::Lease(mut op) = lease(0, vec![0]) else {
-        panic!()
-    };
+    let Op::Lease(mut op) = lease(0, vec![0]) else { panic!() };
     op.items[0].id = raw.clone();
-    let Answer::Leased(leased) = groups.commit(shard, Op::Lease(op)) else {
-        panic!()
-    };
-    let Op::Results(op) = results(0, leased.epoch, &[(0, outcome)], None) else {
-        panic!()
-    };
+    let Answer::Leased(leased) = groups.commit(shard, Op::Lease(op)) else { panic!() };
+    let Op::Results(op) = results(0, leased.epoch, &[(0, outcome)], None) else { panic!() };
     groups.commit(shard, Op::Results(v1::ResultsOp { id: raw, ..op }));
 }
 
 pub(super) fn deliver(groups: &mut Groups, id: MessageId) {
     try_delivery(groups, id, Outcome::Delivered);
-    assert_eq!(
-        queries::message(groups.of(id.shard().get()), id).unwrap(),
-        None
-    );
+    assert_eq!(queries::message(groups.of(id.shard().get()), id).unwrap(), None);
 }
 
 /// Records and sends an offer of the message `id`.
@@ -87,32 +71,19 @@ pub(super) fn offer(groups: &mut Groups, id: MessageId, key: &SigningKey) {
         ..Default::default()
     };
     groups.commit(0, Op::OfferMessage(op));
-    let sent = v1::FollowOfferOp {
-        message: bytes_of(id),
-        sent: true,
-        ..Default::default()
-    };
+    let sent = v1::FollowOfferOp { message: bytes_of(id), sent: true, ..Default::default() };
     groups.commit(0, Op::FollowOffer(sent));
 }
 
 pub(super) fn accept(groups: &mut Groups, id: MessageId) {
-    let offer_id = certified::find(groups.of(0), id, 0)
-        .unwrap()
-        .unwrap()
-        .offer_id;
+    let offer_id = certified::find(groups.of(0), id, 0).unwrap().unwrap().offer_id;
     let answer = MailboxAnswer {
         offer: offer_id[..].try_into().unwrap(),
         accepts: true,
         mailbox: "r0@c.example".into(),
         code_sent: groups.now / 1000,
     };
-    let op = v1::AnswerOfferOp {
-        message: bytes_of(id),
-        recipient: 0,
-        offer_id,
-        accepts: true,
-        answer: answer.text(),
-    };
+    let op = v1::AnswerOfferOp { message: bytes_of(id), recipient: 0, offer_id, accepts: true, answer: answer.text() };
     groups.commit(0, Op::AnswerOffer(op));
 }
 
@@ -138,11 +109,7 @@ impl Source {
         groups.enqueue(2);
         let queued = groups.enqueue(1);
         offer(&mut groups, queued, &old_key());
-        Self {
-            groups,
-            delivered,
-            queued,
-        }
+        Self { groups, delivered, queued }
     }
 }
 
@@ -159,19 +126,13 @@ pub(super) fn rows_of(old: &Groups, group: u32) -> Vec<v1::RestoredRow> {
             if table == Table::TraceKey {
                 let stored = v1::TraceKeyRecord::decode(value).unwrap();
                 let public_key = evidence::public_key(&stored).unwrap().line();
-                let public = v1::TraceKeyRecord {
-                    seed: Bytes::new(),
-                    public_key,
-                    ..stored
-                };
+                let public = v1::TraceKeyRecord { seed: Bytes::new(), public_key, ..stored };
                 value = public.encode_to_vec().into();
             }
             if table == Table::Certified {
                 let mut record = v1::CertifiedRecord::decode(value).unwrap();
                 let id = MessageId::from_slice(&record.message).unwrap();
-                lacks_message = queries::message(old.of(id.shard().get()), id)
-                    .unwrap()
-                    .is_none();
+                lacks_message = queries::message(old.of(id.shard().get()), id).unwrap().is_none();
                 if !certified::is_open(&record) {
                     let keys = TraceKeys::read(t).unwrap();
                     record.checkpoint = keys.checkpoint_of(t, &record).unwrap().unwrap();
@@ -179,12 +140,7 @@ pub(super) fn rows_of(old: &Groups, group: u32) -> Vec<v1::RestoredRow> {
                 value = record.encode_to_vec().into();
             }
             let table = u32::from(table as u8);
-            rows.push(v1::RestoredRow {
-                table,
-                key,
-                value,
-                lacks_message,
-            });
+            rows.push(v1::RestoredRow { table, key, value, lacks_message });
         }
     }
     rows
@@ -193,42 +149,25 @@ pub(super) fn rows_of(old: &Groups, group: u32) -> Vec<v1::RestoredRow> {
 fn open_of(old: &Groups, group: u32) -> v1::RestoreOpen {
     let source = match old.tables.get(group as usize) {
         Some(t) => restore::source_of(t, old.index, 1).unwrap(),
-        None => v1::RestoreSource {
-            is_added: true,
-            ..Default::default()
-        },
+        None => v1::RestoreSource { is_added: true, ..Default::default() },
     };
-    v1::RestoreOpen {
-        backup_at_ms: old.now,
-        source: Some(source),
-        ..Default::default()
-    }
+    v1::RestoreOpen { backup_at_ms: old.now, source: Some(source), ..Default::default() }
 }
 
 pub(super) fn cluster_step(step: Phase) -> v1::RestoreClusterOp {
-    v1::RestoreClusterOp {
-        backup: Bytes::from_static(&BACKUP),
-        step: step.into(),
-        ..Default::default()
-    }
+    v1::RestoreClusterOp { backup: Bytes::from_static(&BACKUP), step: step.into(), ..Default::default() }
 }
 
 /// Returns the clock jump in the header of a backup of `old`.
 pub(super) fn jump_of(old: &Groups) -> v1::ClockJump {
-    v1::ClockJump {
-        to_ms: old.now,
-        ..Default::default()
-    }
+    v1::ClockJump { to_ms: old.now, ..Default::default() }
 }
 
 pub(super) fn begin(old: &Groups, new: &mut Groups) {
     let open = open_of(old, 0);
     let seed = u8::try_from(new.now / DAY % 200).unwrap() + 10;
-    let trace_key = v1::TraceKeyRecord {
-        name: format!("{NEW_LOG}{}", new.now),
-        seed: vec![seed; 32].into(),
-        ..Default::default()
-    };
+    let trace_key =
+        v1::TraceKeyRecord { name: format!("{NEW_LOG}{}", new.now), seed: vec![seed; 32].into(), ..Default::default() };
     let begin = v1::RestoreClusterOp {
         backup_at_ms: open.backup_at_ms,
         source: open.source,
@@ -255,10 +194,7 @@ pub(super) fn restore_rows(old: &Groups, new: &mut Groups) {
             new.commit(
                 group,
                 match group {
-                    0 => Op::RestoreCluster(v1::RestoreClusterOp {
-                        rows: Some(rows),
-                        ..cluster_step(Phase::Rows)
-                    }),
+                    0 => Op::RestoreCluster(v1::RestoreClusterOp { rows: Some(rows), ..cluster_step(Phase::Rows) }),
                     _ => op(Do::Rows(rows)),
                 },
             );
@@ -267,10 +203,7 @@ pub(super) fn restore_rows(old: &Groups, new: &mut Groups) {
     let reach = |shard| restore::reach_of(shard, old.of(shard)).unwrap();
     let policy = v1::RestoreClusterOp {
         policy_revision: 1,
-        rows: Some(v1::RestoredRows {
-            first: rows_of(old, 0).len() as u64,
-            ..Default::default()
-        }),
+        rows: Some(v1::RestoredRows { first: rows_of(old, 0).len() as u64, ..Default::default() }),
         shards: old.shards().map(reach).collect(),
         ..cluster_step(Phase::Policy)
     };

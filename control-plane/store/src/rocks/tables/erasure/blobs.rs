@@ -12,11 +12,7 @@ use crate::{
 const ALL_FILES: u64 = 10_000;
 
 impl Tables {
-    pub(super) fn erase_all_values(
-        &self,
-        age_cutoff: &mut u64,
-        bytes: u64,
-    ) -> Result<Erasure, StoreError> {
+    pub(super) fn erase_all_values(&self, age_cutoff: &mut u64, bytes: u64) -> Result<Erasure, StoreError> {
         self.set_age_cutoff(age_cutoff, 0)?;
         for family in FAMILIES {
             self.compact_files(family, &self.files(family)?, |_| true, true)?;

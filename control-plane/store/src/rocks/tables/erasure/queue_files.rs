@@ -22,25 +22,19 @@ const MAX_FILES: u64 = 1024;
 
 pub(super) fn is_of_queue(file: &TableFile) -> bool {
     let table = file.first.get(4);
-    file.level > 0
-        && file.is_one_series()
-        && table.is_some_and(|table| QUEUE_TABLES.contains(table))
+    file.level > 0 && file.is_one_series() && table.is_some_and(|table| QUEUE_TABLES.contains(table))
 }
 
 impl Tables {
     /// Compacts files of queued mail into small files of the last level: those that `is_affected`
     /// selects, those above that level, and the large ones that automatic compactions have written.
-    pub(super) fn compact_queue_files(
-        &self,
-        is_affected: impl Fn(&TableFile) -> bool,
-    ) -> Result<(), StoreError> {
+    pub(super) fn compact_queue_files(&self, is_affected: impl Fn(&TableFile) -> bool) -> Result<(), StoreError> {
         let files = self.counted_files(SM)?;
         let queue = files.iter().filter(|file| is_of_queue(file));
         let bytes: u64 = queue.map(|file| file.bytes).sum();
         let size = (bytes / MAX_FILES).clamp(MIN_FILE_BYTES, TABLE_FILE_BYTES);
         let is_due = |file: &TableFile| {
-            is_of_queue(file)
-                && (is_affected(file) || file.level < LAST_LEVEL || file.bytes > 3 * size)
+            is_of_queue(file) && (is_affected(file) || file.level < LAST_LEVEL || file.bytes > 3 * size)
         };
         if !files.iter().any(is_due) {
             return Ok(());

@@ -52,10 +52,7 @@ impl TableFile {
 
 /// Returns inclusive key ranges that cover the selected files. Each costs a compaction on every
 /// level, so neighbours in a series share one, unless another file begins between them.
-pub(super) fn covering_ranges(
-    files: &[TableFile],
-    is_selected: impl Fn(&TableFile) -> bool,
-) -> Vec<(&[u8], &[u8])> {
+pub(super) fn covering_ranges(files: &[TableFile], is_selected: impl Fn(&TableFile) -> bool) -> Vec<(&[u8], &[u8])> {
     let mut sorted: Vec<&TableFile> = files.iter().collect();
     sorted.sort_unstable_by_key(|&file| &file.first);
     let mut ranges: Vec<(&[u8], &[u8])> = Vec::new();
@@ -86,10 +83,7 @@ mod tests {
         let file = |(first, last, tombstones): (&str, &str, u64)| TableFile {
             first: first.into(),
             last: last.into(),
-            counts: Counts {
-                entries: 1,
-                tombstones,
-            },
+            counts: Counts { entries: 1, tombstones },
             ..TableFile::default()
         };
         let files = [
@@ -102,11 +96,7 @@ mod tests {
             ("tables:a", "tables:b", 1),
         ]
         .map(file);
-        let expected = [
-            ("series:a", "series:h"),
-            ("series:k", "series:l"),
-            ("tables:a", "tables:b"),
-        ];
+        let expected = [("series:a", "series:h"), ("series:k", "series:l"), ("tables:a", "tables:b")];
         assert_eq!(
             covering_ranges(&files, TableFile::has_tombstones),
             expected.map(|(first, last)| (first.as_bytes(), last.as_bytes()))

@@ -15,25 +15,15 @@ fn part(n: u32, state: State, at_ms: u64) -> v1::MessageHistoryPart {
 }
 
 fn step(at_ms: u64, relay: &str, part: v1::MessageHistoryPart) -> v1::MessageHistoryStep {
-    v1::MessageHistoryStep {
-        at_ms,
-        relay: relay.into(),
-        parts: vec![part],
-        report: vec![2; 16].into(),
-    }
+    v1::MessageHistoryStep { at_ms, relay: relay.into(), parts: vec![part], report: vec![2; 16].into() }
 }
 
 /// A queued message that was delivered to its first recipient, and deferred twice for its second.
 fn queued() -> v1::MessageHistory {
-    let recipients = ["a@x.example", "b@x.example"].map(|mailbox| v1::Recipient {
-        mailbox: mailbox.into(),
-        ..Default::default()
-    });
+    let recipients =
+        ["a@x.example", "b@x.example"].map(|mailbox| v1::Recipient { mailbox: mailbox.into(), ..Default::default() });
     v1::MessageHistory {
-        envelope: Some(v1::Envelope {
-            recipients: recipients.into(),
-            ..Default::default()
-        }),
+        envelope: Some(v1::Envelope { recipients: recipients.into(), ..Default::default() }),
         entry: Some(v1::EntryRecord {
             peer: "192.0.2.1:4000".into(),
             rule: "Domain/x.example".into(),
@@ -42,9 +32,7 @@ fn queued() -> v1::MessageHistory {
             ..Default::default()
         }),
         recipients: vec![part(0, State::Delivered, 20), part(1, State::Waiting, 30)],
-        steps: [10, 30]
-            .map(|at_ms| step(at_ms, "r1", part(1, State::Waiting, at_ms)))
-            .into(),
+        steps: [10, 30].map(|at_ms| step(at_ms, "r1", part(1, State::Waiting, at_ms))).into(),
         ..Default::default()
     }
 }
@@ -104,10 +92,9 @@ fn a_recipient_waits_for_the_reason_of_the_leader_or_else_shows_its_state() {
         }],
         ..Default::default()
     };
-    for (answer, reason_kind, reason) in [
-        (Some(&in_queue), Reason::Paused, "x.example is paused"),
-        (None, Reason::Unspecified, "waiting"),
-    ] {
+    for (answer, reason_kind, reason) in
+        [(Some(&in_queue), Reason::Paused, "x.example is paused"), (None, Reason::Unspecified, "waiting")]
+    {
         let expected = Waiting {
             recipients: vec!["b@x.example".to_owned()],
             reason_kind,

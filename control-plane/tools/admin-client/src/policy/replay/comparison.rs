@@ -1,8 +1,7 @@
 //! Explains each mail under two policies, and counts the differences. No I/O.
 use super::{Example, Group, Replay, Unknown, mail::Mail};
 use sealane_policy::{
-    Delivery, Explanation, Fact, Given, ListenerRole, PolicySnapshot, Source, document_key,
-    explain_message,
+    Delivery, Explanation, Fact, Given, ListenerRole, PolicySnapshot, Source, document_key, explain_message,
 };
 use sealane_policy_check::PolicyKeys;
 use sealane_wire::v1::{self, document::Kind};
@@ -21,27 +20,14 @@ type Aspect = (String, Source);
 pub(super) fn changed_parts(before: &[v1::Document], after: &[v1::Document]) -> BTreeSet<Source> {
     let (before, after) = (parts(before), parts(after));
     let all = before.keys().chain(after.keys());
-    all.filter(|part| before.get(*part) != after.get(*part))
-        .cloned()
-        .collect()
+    all.filter(|part| before.get(*part) != after.get(*part)).cloned().collect()
 }
 
 /// Returns the Submitters that stay, but lose a way to log in.
-pub(super) fn with_fewer_logins(
-    before: &[v1::Document],
-    after: &[v1::Document],
-) -> BTreeSet<String> {
+pub(super) fn with_fewer_logins(before: &[v1::Document], after: &[v1::Document]) -> BTreeSet<String> {
     let (before, after) = (logins(before), logins(after));
-    let loses = |name: &&&String| {
-        after
-            .get(**name)
-            .is_some_and(|new| !before[**name].is_subset(new))
-    };
-    before
-        .keys()
-        .filter(loses)
-        .map(|name| (*name).clone())
-        .collect()
+    let loses = |name: &&&String| after.get(**name).is_some_and(|new| !before[**name].is_subset(new));
+    before.keys().filter(loses).map(|name| (*name).clone()).collect()
 }
 
 /// Returns the ways in which each Submitter logs in, as fields with their entries.
@@ -73,21 +59,11 @@ enum Part<'a> {
 fn parts(documents: &[v1::Document]) -> BTreeMap<Source, Part<'_>> {
     let mut all = BTreeMap::new();
     for document in documents {
-        let source = |rule: &str| Source {
-            document: document_key(document),
-            field: rule.to_owned().into(),
-        };
+        let source = |rule: &str| Source { document: document_key(document), field: rule.to_owned().into() };
         match &document.kind {
-            Some(Kind::Access(x)) => all.extend(
-                x.rules
-                    .iter()
-                    .map(|rule| (source(&rule.name), Part::Access(rule))),
-            ),
-            Some(Kind::Flow(x)) => all.extend(
-                x.rules
-                    .iter()
-                    .filter_map(|rule| Some((source(&rule.when.as_ref()?.name), Part::Flow(rule)))),
-            ),
+            Some(Kind::Access(x)) => all.extend(x.rules.iter().map(|rule| (source(&rule.name), Part::Access(rule)))),
+            Some(Kind::Flow(x)) => all
+                .extend(x.rules.iter().filter_map(|rule| Some((source(&rule.when.as_ref()?.name), Part::Flow(rule))))),
             _ => drop(all.insert(source(""), Part::Document(document))),
         }
     }
@@ -100,14 +76,7 @@ fn is_rule(source: &Source) -> bool {
 
 /// Returns the key of `source` in [`changed_parts`].
 fn part_of(source: &Source) -> Source {
-    Source {
-        document: source.document.clone(),
-        field: if is_rule(source) {
-            source.field.clone()
-        } else {
-            "".into()
-        },
-    }
+    Source { document: source.document.clone(), field: if is_rule(source) { source.field.clone() } else { "".into() } }
 }
 
 /// The counts so far. Each pair is for the policy before the change, and for that after it.
@@ -143,39 +112,25 @@ impl<'a> Comparison<'a> {
 
     pub(super) fn add(&mut self, mail: &Mail<'_>) {
         let [before, after] = [0, 1].map(|n| {
-            let given = Given {
-                keys: Some(&self.keys[n]),
-                ..mail.given.clone()
-            };
+            let given = Given { keys: Some(&self.keys[n]), ..mail.given.clone() };
             explain_message(self.policies[n], &mail.question, &given)
         });
         self.totals.recipients += 1;
         let differences = self.differences(&before, &after);
         if let Some(fact) = self.unknown(mail, [&before, &after], differences.is_empty()) {
             self.totals.undetermined += 1;
-            self.unknowns
-                .entry(fact)
-                .or_insert_with(|| (0, mail.example()))
-                .0 += 1;
+            self.unknowns.entry(fact).or_insert_with(|| (0, mail.example())).0 += 1;
             return;
         }
         self.totals.changed += u64::from(!differences.is_empty());
         for difference in differences {
-            self.groups
-                .entry(difference)
-                .or_insert_with(|| (0, mail.example()))
-                .0 += 1;
+            self.groups.entry(difference).or_insert_with(|| (0, mail.example())).0 += 1;
         }
     }
 
     /// Returns a fact that the history lacks, and on which it depends whether the change matters to the mail. A fact that both
     /// policies need for the same rule has the same effect on both, but that effect may be to decide before the change does.
-    fn unknown(
-        &self,
-        mail: &Mail<'_>,
-        both: [&Explanation; 2],
-        looks_same: bool,
-    ) -> Option<String> {
+    fn unknown(&self, mail: &Mail<'_>, both: [&Explanation; 2], looks_same: bool) -> Option<String> {
         let user = mail.question.user.as_ref();
         if let Some(name) = user.filter(|name| self.with_fewer_logins.contains(*name)) {
             return Some(format!("how the client logged in, for Submitter/{name}"));
@@ -188,8 +143,7 @@ impl<'a> Comparison<'a> {
         for (this, other) in [(both[1], both[0]), (both[0], both[1])] {
             for open in this.open_facts() {
                 // An open fact may refuse mail that was refused, but has not refused mail that was accepted.
-                let may_decide =
-                    has_accepted(&open.by) || (mail.was_refused && open.fact != Fact::PublishedKey);
+                let may_decide = has_accepted(&open.by) || (mail.was_refused && open.fact != Fact::PublishedKey);
                 // Keys decide what becomes of a difference in encryption, and not whether there is one.
                 let is_changed = open.fact != Fact::PublishedKey
                     && self.changed.contains(&part_of(&open.by))
@@ -202,34 +156,18 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
-        let role = if both[0].submitter.is_some() {
-            ListenerRole::Submission
-        } else {
-            ListenerRole::Mx
-        };
+        let role = if both[0].submitter.is_some() { ListenerRole::Submission } else { ListenerRole::Mx };
         let via = mail.question.listener?;
-        let mut rules = self
-            .policies
-            .iter()
-            .flat_map(|policy| policy.rules_reading_certificates(role, via));
-        let rule = rules
-            .find(|rule| self.changed.contains(rule) || (verdicts_differ && has_accepted(rule)))?;
+        let mut rules = self.policies.iter().flat_map(|policy| policy.rules_reading_certificates(role, via));
+        let rule = rules.find(|rule| self.changed.contains(rule) || (verdicts_differ && has_accepted(rule)))?;
         Some(format!("the client's certificate, for {rule}"))
     }
 
-    fn differences(
-        &self,
-        before: &Explanation,
-        after: &Explanation,
-    ) -> BTreeSet<(String, String, Source)> {
+    fn differences(&self, before: &Explanation, after: &Explanation) -> BTreeSet<(String, String, Source)> {
         let mut pairs = vec![(verdict(before), verdict(after))];
         if before.refused.is_none() && after.refused.is_none() {
             pairs.extend(of_message(before).into_iter().zip(of_message(after)));
-            let by_mailbox: BTreeMap<_, _> = after
-                .deliveries
-                .iter()
-                .map(|new| (&new.mailbox, new))
-                .collect();
+            let by_mailbox: BTreeMap<_, _> = after.deliveries.iter().map(|new| (&new.mailbox, new)).collect();
             for old in &before.deliveries {
                 if let Some(new) = by_mailbox.get(&old.mailbox) {
                     pairs.extend(of_delivery(old).into_iter().zip(of_delivery(new)));
@@ -240,17 +178,12 @@ impl<'a> Comparison<'a> {
                 Some(by) => (text.clone(), by.clone()),
                 None => (format!("no {text}"), Source::default()),
             };
-            pairs.extend(
-                old.keys()
-                    .chain(new.keys())
-                    .map(|text| (aspect(&old, text), aspect(&new, text))),
-            );
+            pairs.extend(old.keys().chain(new.keys()).map(|text| (aspect(&old, text), aspect(&new, text))));
         }
         pairs.retain(|((old, _), (new, _))| old != new);
         let blame = |((old, was_by), (new, by)): (Aspect, Aspect)| {
             let mut sources = [part_of(&by), part_of(&was_by)];
-            sources
-                .sort_by_key(|source| (!self.changed.contains(source), source.document.is_empty()));
+            sources.sort_by_key(|source| (!self.changed.contains(source), source.document.is_empty()));
             let [source, _] = sources;
             (old, new, source)
         };
@@ -267,120 +200,62 @@ impl<'a> Comparison<'a> {
             example,
         };
         let mut groups: Vec<Group> = self.groups.into_iter().map(group).collect();
-        let mut unknowns: Vec<Unknown> = self
-            .unknowns
-            .into_iter()
-            .map(|(fact, (count, example))| Unknown {
-                count,
-                fact,
-                example,
-            })
-            .collect();
+        let mut unknowns: Vec<Unknown> =
+            self.unknowns.into_iter().map(|(fact, (count, example))| Unknown { count, fact, example }).collect();
         groups.sort_by_key(|group| Reverse(group.count));
         unknowns.sort_by_key(|unknown| Reverse(unknown.count));
-        let omitted =
-            groups.len().saturating_sub(MAX_LINES) + unknowns.len().saturating_sub(MAX_LINES);
+        let omitted = groups.len().saturating_sub(MAX_LINES) + unknowns.len().saturating_sub(MAX_LINES);
         groups.truncate(MAX_LINES);
         unknowns.truncate(MAX_LINES);
-        Replay {
-            groups,
-            unknowns,
-            omitted,
-            ..self.totals
-        }
+        Replay { groups, unknowns, omitted, ..self.totals }
     }
 }
 
 fn verdict(explanation: &Explanation) -> Aspect {
-    let accepting = explanation
-        .rule
-        .as_ref()
-        .map(|rule| Source::of_rule("Access", rule));
+    let accepting = explanation.rule.as_ref().map(|rule| Source::of_rule("Access", rule));
     let (word, by) = match (&explanation.refused, &explanation.held) {
         (Some(reply), _) if reply.starts_with('4') => ("deferred", None),
         (Some(_), _) => ("refused", None),
         (None, Some(by)) => ("held", Some(by.clone())),
         (None, None) => ("accepted", accepting),
     };
-    (
-        word.to_owned(),
-        by.unwrap_or_else(|| explanation.decided_by.clone()),
-    )
+    (word.to_owned(), by.unwrap_or_else(|| explanation.decided_by.clone()))
 }
 
 /// Returns the aspects that every accepted message has.
 fn of_message(explanation: &Explanation) -> [Aspect; 2] {
-    let own = || {
-        explanation
-            .deliveries
-            .iter()
-            .filter(|delivery| delivery.copy.is_none())
-    };
+    let own = || explanation.deliveries.iter().filter(|delivery| delivery.copy.is_none());
     let mailboxes: BTreeSet<&str> = own().map(|delivery| delivery.mailbox.as_str()).collect();
     let text = match Vec::from_iter(mailboxes) {
         few if few.len() <= 3 => format!("to {}", few.join(", ")),
         // Two large groups of one size differ in `of_parts` too.
         many => format!("to {} mailboxes", many.len()),
     };
-    let priority = if explanation.bulk.is_some() {
-        "bulk"
-    } else {
-        "normal priority"
-    };
+    let priority = if explanation.bulk.is_some() { "bulk" } else { "normal priority" };
     [
-        (
-            text,
-            own()
-                .find_map(|delivery| delivery.alias.clone())
-                .unwrap_or_default(),
-        ),
-        (
-            priority.to_owned(),
-            explanation.bulk.clone().unwrap_or_default(),
-        ),
+        (text, own().find_map(|delivery| delivery.alias.clone()).unwrap_or_default()),
+        (priority.to_owned(), explanation.bulk.clone().unwrap_or_default()),
     ]
 }
 
 /// Returns the aspects that a message has or lacks.
 fn of_parts(explanation: &Explanation) -> BTreeMap<String, Source> {
     let deliveries = &explanation.deliveries;
-    let is_large = deliveries
-        .iter()
-        .filter(|delivery| delivery.copy.is_none())
-        .nth(3)
-        .is_some();
+    let is_large = deliveries.iter().filter(|delivery| delivery.copy.is_none()).nth(3).is_some();
     let mut all = Vec::new();
     for delivery in deliveries {
-        all.extend(
-            delivery
-                .copy
-                .clone()
-                .map(|by| (format!("copy to {}", delivery.mailbox), by)),
-        );
-        all.extend(
-            delivery
-                .alias
-                .clone()
-                .filter(|_| is_large)
-                .map(|by| (format!("member {}", delivery.mailbox), by)),
-        );
+        all.extend(delivery.copy.clone().map(|by| (format!("copy to {}", delivery.mailbox), by)));
+        all.extend(delivery.alias.clone().filter(|_| is_large).map(|by| (format!("member {}", delivery.mailbox), by)));
     }
     for document in &explanation.content_rules {
-        all.push((
-            format!("check by {document}"),
-            Source {
-                document: document.clone(),
-                field: "".into(),
-            },
-        ));
+        all.push((format!("check by {document}"), Source { document: document.clone(), field: "".into() }));
     }
     for step in &explanation.flow {
         // These actions show in the verdict and in the deliveries.
-        let edits = step.actions.iter().filter(|action| {
-            !["hold", "copyTo", "route"]
-                .iter()
-                .any(|name| action.starts_with(name))
-        });
+        let edits = step
+            .actions
+            .iter()
+            .filter(|action| !["hold", "copyTo", "route"].iter().any(|name| action.starts_with(name)));
         all.extend(edits.map(|action| (action.clone(), Source::of_rule("Flow", &step.rule))));
     }
     all.into_iter().collect()
@@ -388,53 +263,25 @@ fn of_parts(explanation: &Explanation) -> BTreeMap<String, Source> {
 
 fn of_delivery(delivery: &Delivery) -> [Aspect; 7] {
     let protection = delivery.protection.as_ref();
-    let protecting = Source {
-        document: protection
-            .map(|owed| owed.document.clone())
-            .unwrap_or_default(),
-        field: "".into(),
-    };
+    let protecting =
+        Source { document: protection.map(|owed| owed.document.clone()).unwrap_or_default(), field: "".into() };
     let encryption = match protection.map(|owed| owed.encryption) {
         Some("required") if delivery.pickup.is_some() => "encrypted or picked up",
         Some("required") => "encrypted",
         Some("preferred") => "encrypted if possible",
         _ => "in clear",
     };
-    let signature = if protection.is_some_and(|owed| owed.signature) {
-        "signed"
-    } else {
-        "not signed"
-    };
-    let hops: Vec<&str> = delivery
-        .next_hops
-        .iter()
-        .map(|hop| hop.address.as_deref().unwrap_or("MX"))
-        .collect();
-    let rate = delivery
-        .messages_per_minute
-        .map(|n| format!(", {n} a minute"))
-        .unwrap_or_default();
-    let sender = if delivery.srs_domain.is_some() {
-        "SRS sender"
-    } else {
-        "own sender"
-    };
+    let signature = if protection.is_some_and(|owed| owed.signature) { "signed" } else { "not signed" };
+    let hops: Vec<&str> = delivery.next_hops.iter().map(|hop| hop.address.as_deref().unwrap_or("MX")).collect();
+    let rate = delivery.messages_per_minute.map(|n| format!(", {n} a minute")).unwrap_or_default();
+    let sender = if delivery.srs_domain.is_some() { "SRS sender" } else { "own sender" };
     [
         (encryption.to_owned(), protecting.clone()),
         (signature.to_owned(), protecting),
         (format!("via {}", hops.join(", ")), delivery.route.clone()),
         (format!("TLS {}", delivery.tls_level), delivery.tls.clone()),
-        (
-            format!("{} connections{rate}", delivery.connections),
-            delivery.limits.clone(),
-        ),
-        (
-            format!("retried for {}", delivery.lifetime),
-            delivery.retry.clone(),
-        ),
-        (
-            sender.to_owned(),
-            delivery.alias.clone().unwrap_or_default(),
-        ),
+        (format!("{} connections{rate}", delivery.connections), delivery.limits.clone()),
+        (format!("retried for {}", delivery.lifetime), delivery.retry.clone()),
+        (sender.to_owned(), delivery.alias.clone().unwrap_or_default()),
     ]
 }

@@ -7,15 +7,7 @@ use sealane_wire::v1;
 /// The length from which a stored subject may have been cut, in bytes.
 const LONG_SUBJECT_BYTES: usize = 246;
 /// The results of DKIM, in the order in which a relay prefers those of several signatures.
-const DKIM_RESULTS: [&str; 7] = [
-    "pass",
-    "temperror",
-    "fail",
-    "policy",
-    "permerror",
-    "neutral",
-    "none",
-];
+const DKIM_RESULTS: [&str; 7] = ["pass", "temperror", "fail", "policy", "permerror", "neutral", "none"];
 
 /// A message to one recipient, as far as the history has it.
 #[derive(Debug)]
@@ -29,42 +21,27 @@ pub(super) struct Mail<'a> {
 
 impl Mail<'_> {
     pub(super) fn example(&self) -> Example {
-        let from = self
-            .question
-            .from
-            .mailbox()
-            .map_or_else(|| "<>".to_owned(), ToString::to_string);
-        Example {
-            from,
-            to: self.question.to.to_string(),
-        }
+        let from = self.question.from.mailbox().map_or_else(|| "<>".to_owned(), ToString::to_string);
+        Example { from, to: self.question.to.to_string() }
     }
 }
 
 /// Returns one mail for each recipient that the client named. `policy` tells aliases from what other servers wrote into ORCPT.
 pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -> Vec<Mail<'a>> {
     let reception = message.reception.as_ref();
-    let sender = reception
-        .map(|r| &r.original_sender)
-        .filter(|sender| !sender.is_empty());
+    let sender = reception.map(|r| &r.original_sender).filter(|sender| !sender.is_empty());
     let Ok(from) = ReversePath::parse(sender.unwrap_or(&message.reverse_path)) else {
         return Vec::new();
     };
     let client = message.client.parse().ok();
     // A change of `networks` shows only if the client is identified by them again.
-    let is_by_network =
-        client.and_then(|client| policy.submitters().at(client)) == Some(&message.submitter);
-    let author = message
-        .author
-        .rsplit_once('<')
-        .and_then(|(_, rest)| Mailbox::parse(rest.trim_end_matches('>')).ok());
+    let is_by_network = client.and_then(|client| policy.submitters().at(client)) == Some(&message.submitter);
+    let author = message.author.rsplit_once('<').and_then(|(_, rest)| Mailbox::parse(rest.trim_end_matches('>')).ok());
     let was_refused = message.state() == v1::MailState::Refused;
     let mut given = Given {
         is_identified: true,
         owns_addresses: !was_refused,
-        tls: reception
-            .map(|r| r.tls_version.as_str())
-            .filter(|version| !version.is_empty()),
+        tls: reception.map(|r| r.tls_version.as_str()).filter(|version| !version.is_empty()),
         results: results(reception.map_or(&[], |r| &r.checks)),
         ..Given::default()
     };
@@ -74,10 +51,7 @@ pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -
     }
     let is_copy = |index: &u32| reception.is_some_and(|r| r.copies.contains(index));
     let mut named = Vec::new();
-    for (_, recipient) in (0..)
-        .zip(&message.recipients)
-        .filter(|(index, _)| !is_copy(index))
-    {
+    for (_, recipient) in (0..).zip(&message.recipients).filter(|(index, _)| !is_copy(index)) {
         named.extend(named_as(recipient, policy).filter(|mailbox| !named.contains(mailbox)));
     }
     let question = |to| Question {
@@ -105,8 +79,7 @@ pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -
 fn results(checks: &[v1::MailCheck]) -> Vec<(&str, &str)> {
     let result = |method: &'static str| {
         let all = checks.iter().filter(|check| check.method == method);
-        let best =
-            all.min_by_key(|check| DKIM_RESULTS.iter().position(|word| *word == check.result));
+        let best = all.min_by_key(|check| DKIM_RESULTS.iter().position(|word| *word == check.result));
         (method, best.map_or("none", |check| &check.result))
     };
     match checks.iter().any(|check| check.method == "spf") {
@@ -119,16 +92,8 @@ fn results(checks: &[v1::MailCheck]) -> Vec<(&str, &str)> {
 fn named_as(recipient: &v1::RecipientSummary, policy: &PolicySnapshot) -> Option<Mailbox> {
     let mailbox = Mailbox::parse(&recipient.mailbox).ok()?;
     let leads_there = |original: &Mailbox| {
-        let (domains, behind) = (
-            policy.domains(),
-            policy.domains().addresses_behind(original),
-        );
+        let (domains, behind) = (policy.domains(), policy.domains().addresses_behind(original));
         domains.directory_of(original).is_some() || behind.contains(&domains.canonical(&mailbox))
     };
-    Some(
-        Mailbox::parse(&recipient.original)
-            .ok()
-            .filter(leads_there)
-            .unwrap_or(mailbox),
-    )
+    Some(Mailbox::parse(&recipient.original).ok().filter(leads_there).unwrap_or(mailbox))
 }

@@ -26,11 +26,7 @@ pub(super) async fn take(cluster: &Cluster, now_ms: u64) -> Result<Sample, CallE
         filter: Some(v1::MessageFilter {
             since_ms: now_ms.saturating_sub((number + 1) * DAY_MS),
             // Today has no end, because the clocks of relays may be ahead.
-            until_ms: if number == 0 {
-                0
-            } else {
-                now_ms.saturating_sub(number * DAY_MS)
-            },
+            until_ms: if number == 0 { 0 } else { now_ms.saturating_sub(number * DAY_MS) },
             with_reception: true,
             ..Default::default()
         }),
@@ -39,24 +35,15 @@ pub(super) async fn take(cluster: &Cluster, now_ms: u64) -> Result<Sample, CallE
     };
     let mut days: VecDeque<_> = (0..DAYS).map(day).collect();
     let (mut sample, mut recipients, deadline) = (Sample::default(), 0, Instant::now() + DEADLINE);
-    while let Some(mut request) = days
-        .pop_front()
-        .filter(|_| recipients < MAX_RECIPIENTS && Instant::now() < deadline)
+    while let Some(mut request) = days.pop_front().filter(|_| recipients < MAX_RECIPIENTS && Instant::now() < deadline)
     {
         let mut page = cluster.list_messages(&request).await?;
         // The cluster's own mail has no client, and passes no rules.
-        page.messages
-            .retain(|message| !(message.client.is_empty() && message.submitter.is_empty()));
+        page.messages.retain(|message| !(message.client.is_empty() && message.submitter.is_empty()));
         // Several recipients may be one alias, so only one of each message is certain to count.
-        recipients += page
-            .messages
-            .iter()
-            .filter(|message| !message.recipients.is_empty())
-            .count();
+        recipients += page.messages.iter().filter(|message| !message.recipients.is_empty()).count();
         sample.messages.extend(page.messages);
-        sample
-            .missing_shards
-            .extend(page.gaps.into_iter().flat_map(|gaps| gaps.missing_shards));
+        sample.missing_shards.extend(page.gaps.into_iter().flat_map(|gaps| gaps.missing_shards));
         if !page.next_page_token.is_empty() {
             request.page_token = page.next_page_token;
             days.push_back(request);

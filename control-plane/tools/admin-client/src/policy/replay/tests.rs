@@ -2,8 +2,7 @@ use super::*;
 
 const SITE: &str = "kind: Domain\nname: law.example\naliases: { sales: [ann@law.example, bob@law.example] }\n---\n\
                     kind: Submitter\nname: app\npassword: p\nsenders: '@law.example'\n---\n";
-const BLOCKLIST: &str =
-    "kind: Access\nname: lists\nrules: [{ name: bl, lists: [bl.example], then: reject }]\n---\n";
+const BLOCKLIST: &str = "kind: Access\nname: lists\nrules: [{ name: bl, lists: [bl.example], then: reject }]\n---\n";
 
 fn message(submitter: &str, from: &str, recipients: &[(&str, &str)]) -> v1::MessageSummary {
     let recipient = |(mailbox, original): &(&str, &str)| v1::RecipientSummary {
@@ -22,16 +21,9 @@ fn message(submitter: &str, from: &str, recipients: &[(&str, &str)]) -> v1::Mess
 
 /// Replays three incoming messages, one of them to an alias, and one submission. Returns the lines of the result.
 fn replayed(before: &str, after: &str) -> Vec<String> {
-    let documents = |more: &str| {
-        sealane_policy::parse_with_passwords(format!("{SITE}{more}"), "t")
-            .unwrap()
-            .0
-    };
+    let documents = |more: &str| sealane_policy::parse_with_passwords(format!("{SITE}{more}"), "t").unwrap().0;
     let incoming = message("", "x@far.example", &[("ann@law.example", "")]);
-    let sales = [
-        ("ann@law.example", "sales@law.example"),
-        ("bob@law.example", "sales@law.example"),
-    ];
+    let sales = [("ann@law.example", "sales@law.example"), ("bob@law.example", "sales@law.example")];
     let messages = [
         incoming.clone(),
         incoming,
@@ -41,64 +33,36 @@ fn replayed(before: &str, after: &str) -> Vec<String> {
     let replay = compare(documents(before), documents(after), &messages, 0).unwrap();
     assert_eq!(replay.recipients, 4);
     assert_eq!(replay.changed == 0, replay.groups.is_empty());
-    let groups = replay.groups.iter().map(|g| {
-        format!(
-            "{} {} -> {}; {}; {}",
-            g.count,
-            g.before,
-            g.after,
-            g.cause(),
-            g.example
-        )
-    });
-    groups
-        .chain(
-            replay
-                .unknowns
-                .iter()
-                .map(|u| format!("{} unknown: {}", u.count, u.fact)),
-        )
-        .collect()
+    let groups =
+        replay.groups.iter().map(|g| format!("{} {} -> {}; {}; {}", g.count, g.before, g.after, g.cause(), g.example));
+    groups.chain(replay.unknowns.iter().map(|u| format!("{} unknown: {}", u.count, u.fact))).collect()
 }
 
 #[test]
 fn differences_are_grouped_by_their_cause_with_the_largest_first() {
     let protects = "kind: Protection\nname: law.example\nencrypt: { require: '@court.example' }\n";
-    let blocks =
-        "kind: Access\nname: zz\nrules: [{ name: spam, from: '@far.example', then: reject }]\n";
+    let blocks = "kind: Access\nname: zz\nrules: [{ name: spam, from: '@far.example', then: reject }]\n";
     assert_eq!(
-        replayed(
-            &format!("{BLOCKLIST}{protects}"),
-            &format!("{BLOCKLIST}{blocks}")
-        ),
+        replayed(&format!("{BLOCKLIST}{protects}"), &format!("{BLOCKLIST}{blocks}")),
         [
             "2 accepted -> refused; Access/zz, rule spam; x@far.example -> ann@law.example",
             "1 encrypted -> in clear; Protection/law.example; ann@law.example -> clerk@court.example",
         ]
     );
-    let copies =
-        "kind: Flow\nname: f\nrules: [{ name: r, to: sales@law.example, copyTo: a@law.example }]\n";
+    let copies = "kind: Flow\nname: f\nrules: [{ name: r, to: sales@law.example, copyTo: a@law.example }]\n";
     assert_eq!(
         replayed(copies, ""),
-        [
-            "1 copy to a@law.example -> no copy to a@law.example; Flow/f, rule r; y@other.example -> sales@law.example"
-        ]
+        ["1 copy to a@law.example -> no copy to a@law.example; Flow/f, rule r; y@other.example -> sales@law.example"]
     );
 }
 
 #[test]
 fn mail_counts_apart_only_if_the_effect_of_the_change_depends_on_what_the_history_lacks() {
     for (before, after) in [("", BLOCKLIST), (BLOCKLIST, "")] {
-        assert_eq!(
-            replayed(before, after),
-            ["3 unknown: bl.example, for rule lists/bl"]
-        );
+        assert_eq!(replayed(before, after), ["3 unknown: bl.example, for rule lists/bl"]);
     }
     let reads = "kind: Flow\nname: f\nrules: [{ name: r, submitter: app, if: \"header('X-A') == 'b'\", hold: x }]\n";
-    assert_eq!(
-        replayed(BLOCKLIST, &format!("{BLOCKLIST}{reads}")),
-        ["1 unknown: the x-a field, for rule f/r"]
-    );
+    assert_eq!(replayed(BLOCKLIST, &format!("{BLOCKLIST}{reads}")), ["1 unknown: the x-a field, for rule f/r"]);
     let unrelated = format!("{BLOCKLIST}kind: Domain\nname: new.example\n");
     assert_eq!(replayed(BLOCKLIST, &unrelated), [""; 0]);
 }
@@ -121,10 +85,7 @@ fn incoming(checks: &[(&str, &str)], access_rules: &[&str]) -> v1::MessageSummar
         access_rules: access_rules.iter().map(|rule| (*rule).to_owned()).collect(),
         ..Default::default()
     };
-    v1::MessageSummary {
-        reception: Some(reception),
-        ..message("", "x@far.example", &[("ann@law.example", "")])
-    }
+    v1::MessageSummary { reception: Some(reception), ..message("", "x@far.example", &[("ann@law.example", "")]) }
 }
 
 fn with_rules(rules: &str) -> String {
@@ -133,17 +94,7 @@ fn with_rules(rules: &str) -> String {
 
 #[test]
 fn rules_see_the_recorded_checks_as_the_relay_did() {
-    let mail = || {
-        incoming(
-            &[
-                ("spf", "fail"),
-                ("dkim", "fail"),
-                ("dkim", "pass"),
-                ("dmarc", "pass"),
-            ],
-            &[],
-        )
-    };
+    let mail = || incoming(&[("spf", "fail"), ("dkim", "fail"), ("dkim", "pass"), ("dmarc", "pass")], &[]);
     let unsigned = with_rules("{ name: r, if: \"dkim != 'pass'\", then: reject }");
     assert_eq!(counts(SITE, &unsigned, mail()), (0, 0));
     let arc = "{ name: r, if: \"arc == 'fail'\", then: reject }";
@@ -154,21 +105,11 @@ fn rules_see_the_recorded_checks_as_the_relay_did() {
 #[test]
 fn a_fact_that_may_have_decided_before_the_change_does_makes_the_mail_count_apart() {
     let partner = "{ name: r, clientName: .partner.example, then: accept }";
-    let closed = with_rules(&format!(
-        "{partner}, {{ name: s, to: '@law.example', then: reject }}"
-    ));
-    assert_eq!(
-        counts(&with_rules(partner), &closed, incoming(&[], &[])),
-        (1, 0)
-    );
-    assert_eq!(
-        counts(&with_rules(partner), &closed, incoming(&[], &["a/r"])),
-        (0, 1)
-    );
+    let closed = with_rules(&format!("{partner}, {{ name: s, to: '@law.example', then: reject }}"));
+    assert_eq!(counts(&with_rules(partner), &closed, incoming(&[], &[])), (1, 0));
+    assert_eq!(counts(&with_rules(partner), &closed, incoming(&[], &["a/r"])), (0, 1));
 
-    let domain = |recipients| {
-        format!("kind: Domain\nname: law.example\nroute: a.example\nrecipients: {recipients}\n")
-    };
+    let domain = |recipients| format!("kind: Domain\nname: law.example\nroute: a.example\nrecipients: {recipients}\n");
     let mut refused = incoming(&[], &[]);
     refused.set_state(v1::MailState::Refused);
     assert_eq!(counts(&domain("[bob]"), &domain("ask"), refused), (0, 1));

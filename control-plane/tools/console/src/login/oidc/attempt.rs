@@ -27,10 +27,7 @@ pub(in crate::login) struct Attempt {
 
 impl Attempt {
     pub(super) fn new(next: &str) -> Self {
-        Self {
-            secret: Secret::random().as_str().to_owned(),
-            next: next.to_owned(),
-        }
+        Self { secret: Secret::random().as_str().to_owned(), next: next.to_owned() }
     }
 
     /// Returns the browser's attempt with this state.
@@ -70,10 +67,7 @@ impl Attempt {
             }
         }
         let next = BASE64URL_NOPAD.encode(self.next.as_bytes());
-        let (name, value) = (
-            cookie_name(&self.state()),
-            format!("{}.{next}", self.secret),
-        );
+        let (name, value) = (cookie_name(&self.state()), format!("{}.{next}", self.secret));
         cookies::set(response, &name, &value, Some(LIFETIME));
     }
 

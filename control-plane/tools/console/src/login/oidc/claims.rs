@@ -36,10 +36,7 @@ pub(super) fn account(config: &OidcConfig, subject: &str, sources: &[Value]) -> 
     // A person could otherwise enter a colleague's address, and appear as them in the audit log.
     let is_unverified = config.name_claim == "email" && sources.iter().any(has_unverified_email);
     let name = name.filter(|_| !is_unverified);
-    Account {
-        name: name.unwrap_or(subject).to_owned(),
-        groups: groups(sources, &config.groups_claim),
-    }
+    Account { name: name.unwrap_or(subject).to_owned(), groups: groups(sources, &config.groups_claim) }
 }
 
 fn groups(sources: &[Value], claim: &str) -> Result<Vec<String>, UnknownGroups> {
@@ -67,10 +64,7 @@ fn name<'a>(claims: &'a Value, claim: &str) -> Option<&'a str> {
 
 /// Returns the claim with this name, or else at this path, such as `realm_access.roles`.
 fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    let nested = || {
-        name.split('.')
-            .try_fold(claims, |value, key| value.get(key))
-    };
+    let nested = || name.split('.').try_fold(claims, |value, key| value.get(key));
     claims.get(name).or_else(nested).filter(|v| !v.is_null())
 }
 
@@ -101,27 +95,18 @@ mod tests {
             ("groups", json!({ "groups": ["a", 7] })),
             ("groups", json!({ "groups": "a" })),
             ("realm.roles", json!({ "realm": { "roles": ["a"] } })),
-            (
-                "https://x.example/g",
-                json!({ "https://x.example/g": ["a"] }),
-            ),
+            ("https://x.example/g", json!({ "https://x.example/g": ["a"] })),
         ] {
             assert_eq!(read(claim, claims).groups.unwrap(), ["a"], "{claim}");
         }
-        assert_eq!(
-            read("groups", json!({ "groups": null })).groups,
-            Err(UnknownGroups::Missing)
-        );
+        assert_eq!(read("groups", json!({ "groups": null })).groups, Err(UnknownGroups::Missing));
     }
 
     #[test]
     fn an_address_is_unverified_if_either_source_says_so() {
         let config = json!({ "issuer": "", "clientId": "" });
         let config: OidcConfig = serde_json::from_value(config).unwrap();
-        let mut sources = [
-            json!({ "email": "a@b" }),
-            json!({ "email": "a@b", "email_verified": false }),
-        ];
+        let mut sources = [json!({ "email": "a@b" }), json!({ "email": "a@b", "email_verified": false })];
         assert_eq!(account(&config, "u1", &sources).name, "u1");
         sources.reverse();
         assert_eq!(account(&config, "u1", &sources).name, "u1");

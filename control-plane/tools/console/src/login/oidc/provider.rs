@@ -9,13 +9,11 @@ use anyhow::{Context, ensure};
 use data_encoding::BASE64URL_NOPAD;
 use http::{HeaderValue, StatusCode};
 use openidconnect::{
-    AccessToken, AdditionalClaims, AuthType, AuthorizationCode, ClaimsVerificationError, ClientId,
-    CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, LogoutRequest, Nonce,
-    OAuth2TokenResponse, PkceCodeChallenge, PkceCodeVerifier, ProviderMetadataWithLogout,
-    RedirectUrl, Scope, SubjectIdentifier, TokenResponse, UserInfoClaims, UserInfoError,
-    core::{
-        CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreIdToken,
-    },
+    AccessToken, AdditionalClaims, AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, CsrfToken,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, LogoutRequest, Nonce, OAuth2TokenResponse,
+    PkceCodeChallenge, PkceCodeVerifier, ProviderMetadataWithLogout, RedirectUrl, Scope, SubjectIdentifier,
+    TokenResponse, UserInfoClaims, UserInfoError,
+    core::{CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreIdToken},
     url::Url,
 };
 use serde::{Deserialize, Serialize};
@@ -31,14 +29,8 @@ use tokio::time::Instant;
 const METADATA_MAX_AGE: Duration = Duration::from_secs(300);
 
 type Metadata = ProviderMetadataWithLogout;
-type Client = CoreClient<
-    EndpointSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointMaybeSet,
-    EndpointMaybeSet,
->;
+type Client =
+    CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointMaybeSet, EndpointMaybeSet>;
 
 /// The claims that OpenID Connect does not define, such as groups.
 #[derive(Debug, Deserialize, Serialize)]
@@ -93,9 +85,7 @@ impl Provider {
         // Basic is the default (Discovery section 3).
         let methods = metadata.token_endpoint_auth_methods_supported();
         let auth_type = match methods {
-            Some(methods) if !methods.contains(&CoreClientAuthMethod::ClientSecretBasic) => {
-                AuthType::RequestBody
-            }
+            Some(methods) if !methods.contains(&CoreClientAuthMethod::ClientSecretBasic) => AuthType::RequestBody,
             _ => AuthType::BasicAuth,
         };
         let secret = crate::config::client_secret(&self.config)?;
@@ -134,10 +124,7 @@ impl Provider {
         }
         let usual = ["profile", "email", "groups"].map(|scope| Scope::new(scope.to_owned()));
         match metadata.scopes_supported() {
-            Some(supported) => usual
-                .into_iter()
-                .filter(|s| supported.contains(s))
-                .collect(),
+            Some(supported) => usual.into_iter().filter(|s| supported.contains(s)).collect(),
             None => usual[..2].to_vec(),
         }
     }
@@ -197,10 +184,7 @@ impl Provider {
     /// Returns the URL that ends the session at the provider (RP-Initiated Logout 1.0, section 2).
     pub(super) fn logout_url(&self) -> Option<Url> {
         let (metadata, _) = lock(&self.metadata).clone()?;
-        let endpoint = metadata
-            .additional_metadata()
-            .end_session_endpoint
-            .clone()?;
+        let endpoint = metadata.additional_metadata().end_session_endpoint.clone()?;
         let request = LogoutRequest::from(endpoint).set_client_id(self.client_id());
         Some(request.http_get_url()).filter(|url| url.scheme() == "https")
     }

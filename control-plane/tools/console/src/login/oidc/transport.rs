@@ -33,10 +33,7 @@ pub(super) struct TransportError {
 
 impl Transport {
     pub(super) fn new(roots: Roots) -> Self {
-        Self {
-            client: Client::with_roots(roots),
-            turns: Semaphore::new(MAX_REQUESTS),
-        }
+        Self { client: Client::with_roots(roots), turns: Semaphore::new(MAX_REQUESTS) }
     }
 
     async fn send(&self, request: HttpRequest) -> anyhow::Result<HttpResponse> {

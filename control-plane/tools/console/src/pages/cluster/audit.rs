@@ -102,10 +102,7 @@ mod tests {
                 ..Default::default()
             }),
         };
-        let trail = v1::AuditTrail {
-            records: (0..120).map(record).collect(),
-            gaps: None,
-        };
+        let trail = v1::AuditTrail { records: (0..120).map(record).collect(), gaps: None };
         AuditPage::new(trail, Search { q: q.into(), skip })
     }
 

@@ -141,22 +141,14 @@ impl Replies {
         let mut findings = Vec::new();
         let mut add = |tone, title: String, advice: &str| {
             let advice = advice.to_owned();
-            findings.push(Finding {
-                tone,
-                title,
-                advice,
-            });
+            findings.push(Finding { tone, title, advice });
         };
         let stuck = self.status.groups.iter().filter(|group| !can_commit(group));
         let stuck: Vec<_> = stuck.map(group_name).collect();
         if !stuck.is_empty() {
             let advice = "These groups accept and deliver nothing until a majority of their \
                 replicas are in sync. Start the nodes that are down.";
-            add(
-                Tone::Bad,
-                format!("No quorum: {}", stuck.join(", ")),
-                advice,
-            );
+            add(Tone::Bad, format!("No quorum: {}", stuck.join(", ")), advice);
         }
         for node in &self.unreachable {
             let title = format!("{} is unreachable", self.name(node.node_id));
@@ -172,11 +164,7 @@ impl Replies {
         }
         for address in &self.full {
             let advice = "It accepts no new mail. Enlarge the volume.";
-            add(
-                Tone::Bad,
-                format!("The volume of {address} is full"),
-                advice,
-            );
+            add(Tone::Bad, format!("The volume of {address} is full"), advice);
         }
         if !self.status.shortage.is_empty() {
             let title = "There are too few nodes".to_owned();
@@ -197,10 +185,7 @@ impl Replies {
         for member in self.members().filter(|node| self.is_down(node.node_id)) {
             unreached.retain(|node| node.address != member.address);
         }
-        Gaps::new(Some(&v1::Gaps {
-            unreached,
-            missing_shards: Vec::new(),
-        }))
+        Gaps::new(Some(&v1::Gaps { unreached, missing_shards: Vec::new() }))
     }
 
     fn stats(&self, shows_queue: bool) -> Vec<Stat> {
@@ -252,12 +237,7 @@ impl Replies {
             Some(1) => ("1".to_owned(), "node may fail now"),
             Some(nodes) => (nodes.to_string(), "nodes may fail now"),
         };
-        Stat {
-            tone,
-            label: "Redundancy",
-            value,
-            hint,
-        }
+        Stat { tone, label: "Redundancy", value, hint }
     }
 
     fn node(&self, node: &v1::NodeInfo) -> Node {
@@ -292,12 +272,7 @@ impl Replies {
             old if old < current => (Tone::Warning, format!("revision {old} of {current}")),
             revision => (Tone::Good, format!("revision {revision}")),
         };
-        Relay {
-            name: node.name.clone(),
-            tone,
-            policy,
-            since: Time::from_ms(node.connected_since_ms),
-        }
+        Relay { name: node.name.clone(), tone, policy, since: Time::from_ms(node.connected_since_ms) }
     }
 
     fn group(&self, group: &v1::GroupStatus) -> Group {
@@ -352,11 +327,7 @@ fn group_name(group: &v1::GroupStatus) -> String {
 }
 
 fn with_plan(actual: u32, planned: u32) -> String {
-    if actual == planned {
-        actual.to_string()
-    } else {
-        format!("{actual} (planned {planned})")
-    }
+    if actual == planned { actual.to_string() } else { format!("{actual} (planned {planned})") }
 }
 
 #[cfg(test)]

@@ -52,8 +52,7 @@ impl Filter {
 
     /// Fails with `InvalidArgument`, as a node does for the conditions that it checks.
     pub(super) fn request(&self) -> Result<v1::ListRecentEventsRequest, Status> {
-        let invalid =
-            |field: &str, why: String| Status::invalid_argument(format!("{field}: {why}"));
+        let invalid = |field: &str, why: String| Status::invalid_argument(format!("{field}: {why}"));
         let kinds = match self.kind.as_str() {
             "" => Vec::new(),
             name => vec![i32::from(parse_kind(name).map_err(|e| invalid("type", e))?)],

@@ -8,15 +8,8 @@ fn filter(query: &str) -> Filter {
 }
 
 fn page_of(id: &str, event: v1::Event) -> v1::RecentEvents {
-    let listed = v1::ListedEvent {
-        event: Some(event),
-        id: id.to_owned(),
-        ..Default::default()
-    };
-    v1::RecentEvents {
-        events: vec![listed],
-        ..Default::default()
-    }
+    let listed = v1::ListedEvent { event: Some(event), id: id.to_owned(), ..Default::default() };
+    v1::RecentEvents { events: vec![listed], ..Default::default() }
 }
 
 #[test]
@@ -47,11 +40,7 @@ fn an_event_links_to_its_message_and_a_stranger_s_words_stay_text() {
             ..Default::default()
         }),
         recipients: vec!["\"<i>\"@b.example".into(), "bob@b.example".into()],
-        reply: Some(v1::Reply {
-            code: 550,
-            text: "<i>unknown".into(),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { code: 550, text: "<i>unknown".into(), ..Default::default() }),
         ..Default::default()
     };
     let html = Listing::new(&page_of("ID", event), &filter("")).to_string();
@@ -71,14 +60,10 @@ fn a_forgotten_event_has_no_link_and_no_null_sender() {
 #[test]
 fn an_empty_page_says_whether_there_may_be_more() {
     let mut page = v1::RecentEvents::default();
-    let html =
-        |page: &v1::RecentEvents, query: &str| Listing::new(page, &filter(query)).to_string();
+    let html = |page: &v1::RecentEvents, query: &str| Listing::new(page, &filter(query)).to_string();
     assert!(html(&page, "").contains("No events"));
     assert!(html(&page, "to=ann").contains("No event matches"));
-    page.gaps = Some(v1::Gaps {
-        missing_shards: vec![2],
-        unreached: Vec::new(),
-    });
+    page.gaps = Some(v1::Gaps { missing_shards: vec![2], unreached: Vec::new() });
     assert!(html(&page, "").contains("Nothing in the shards that answer"));
     page.next_page_token = "NEXT".to_owned();
     let unfinished = html(&page, "type=bounced&page=THIS");

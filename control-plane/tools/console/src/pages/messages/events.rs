@@ -20,10 +20,7 @@ pub(super) struct Fact {
 /// Returns the facts that have a value.
 pub(super) fn facts<const N: usize>(all: [(&'static str, &str); N]) -> Vec<Fact> {
     let known = all.into_iter().filter(|(_, value)| !value.is_empty());
-    let known = known.map(|(label, value)| Fact {
-        label,
-        value: value.to_owned(),
-    });
+    let known = known.map(|(label, value)| Fact { label, value: value.to_owned() });
     known.collect()
 }
 
@@ -47,10 +44,7 @@ pub(super) struct MailLink {
 }
 
 fn bounce_link(id: &str) -> MailLink {
-    MailLink {
-        url: message_url(id),
-        noun: "bounce to the sender",
-    }
+    MailLink { url: message_url(id), noun: "bounce to the sender" }
 }
 
 pub(super) struct CheckLine {
@@ -94,11 +88,7 @@ pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
             }
             EventKind::Attempted(attempt) => attempted(attempt, at),
             EventKind::Letter { recipient, step } => letter_step(&recipient, step, at),
-            EventKind::GivenUp {
-                recipients,
-                by_administrator,
-                bounce_id,
-            } => {
+            EventKind::GivenUp { recipients, by_administrator, bounce_id } => {
                 let title = match by_administrator {
                     true => "Bounced by an administrator",
                     false => "Bounced because its time in the queue ran out",
@@ -109,10 +99,7 @@ pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
                     ..Item::new(Tone::Bad, title, at, facts([("To", to.as_str())]))
                 }
             }
-            EventKind::Decided {
-                recipients,
-                decision,
-            } => {
+            EventKind::Decided { recipients, decision } => {
                 let (to, text) = (abridged(&recipients), decision.text());
                 let what = facts([("To", to.as_str()), ("Decision", text.as_str())]);
                 Item::new(Tone::Warning, "Overruled by an operator", at, what)
@@ -130,10 +117,7 @@ pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
 
 pub(super) fn of_refusal(refusal: &v1::RefusalRecord, at: Time) -> Vec<Item> {
     let entry = refusal.entry.clone().unwrap_or_default();
-    let cause = facts([
-        ("Reason", refusal.reason.as_str()),
-        ("Rule", entry.rule.as_str()),
-    ]);
+    let cause = facts([("Reason", refusal.reason.as_str()), ("Rule", entry.rule.as_str())]);
     let refused = Item {
         reply: refusal.reply.as_ref().map(last_reply).unwrap_or_default(),
         ..Item::new(Tone::Violet, "Refused", at, cause)
@@ -170,11 +154,7 @@ fn check_line(check: &Check) -> CheckLine {
         Check::Hold(_) | Check::WithheldAction(_) => Tone::Warning,
         Check::FlowRule(_) | Check::OriginalSender(_) | Check::Content(..) => Tone::Neutral,
     };
-    CheckLine {
-        tone,
-        name: check.name(),
-        result: check.to_string(),
-    }
+    CheckLine { tone, name: check.name(), result: check.to_string() }
 }
 
 fn attempted(attempt: Attempt, at: Time) -> Item {
@@ -211,17 +191,11 @@ fn letter_step(recipient: &str, step: LetterStep, at: Time) -> Item {
         Kind::MailQueued | Kind::Released | Kind::AcceptanceWaits => Tone::Info,
         Kind::Withdrawn | Kind::Ended | Kind::Unspecified => Tone::Neutral,
     };
-    let session = facts([
-        ("Letter to", recipient),
-        ("Host", step.host.as_str()),
-        ("TLS", step.tls.as_str()),
-    ]);
+    let session = facts([("Letter to", recipient), ("Host", step.host.as_str()), ("TLS", step.tls.as_str())]);
     Item {
         reply: step.reply,
-        link: (!step.mail_id.is_empty()).then(|| MailLink {
-            url: message_url(&step.mail_id),
-            noun: mail_noun(step.mail),
-        }),
+        link: (!step.mail_id.is_empty())
+            .then(|| MailLink { url: message_url(&step.mail_id), noun: mail_noun(step.mail) }),
         ..Item::new(tone, &capitalized(&step.title), at, session)
     }
 }

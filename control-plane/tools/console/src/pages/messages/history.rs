@@ -116,30 +116,20 @@ impl History {
     /// Replaces the verdict of the queue with that of the recipients' letters, if there are any.
     fn describe_letters(&mut self, recipients: &[message::Recipient<'_>]) {
         let letters = || recipients.iter().filter_map(|r| r.letter);
-        let first = recipients
-            .iter()
-            .min_by_key(|r| (state(r), r.letter.is_some()));
+        let first = recipients.iter().min_by_key(|r| (state(r), r.letter.is_some()));
         let Some(first) = first.filter(|_| letters().next().is_some()) else {
             return;
         };
-        self.open_until = letters()
-            .filter_map(letter::deadline_ms)
-            .max()
-            .map(Time::from_ms);
+        self.open_until = letters().filter_map(letter::deadline_ms).max().map(Time::from_ms);
         self.badge = Badge::of_recipient(state(first), first.letter);
         let mut by_verdict: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for r in recipients {
-            by_verdict
-                .entry(own_verdict(r))
-                .or_default()
-                .push(r.mailbox.to_owned());
+            by_verdict.entry(own_verdict(r)).or_default().push(r.mailbox.to_owned());
         }
-        let lines = by_verdict
-            .iter()
-            .map(|(verdict, to)| match by_verdict.len() {
-                1 => verdict.clone(),
-                _ => format!("{} – {verdict}", abridged(to)),
-            });
+        let lines = by_verdict.iter().map(|(verdict, to)| match by_verdict.len() {
+            1 => verdict.clone(),
+            _ => format!("{} – {verdict}", abridged(to)),
+        });
         self.verdict = lines.collect::<Vec<_>>().join(" ");
     }
 

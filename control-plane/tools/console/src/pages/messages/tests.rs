@@ -41,22 +41,14 @@ fn a_day_is_included_and_a_time_keeps_its_offset() {
 
 #[test]
 fn a_condition_that_cannot_be_read_is_not_ignored() {
-    for query in [
-        "state=lost",
-        "since=may",
-        "since=2026-03-02&until=2026-03-01",
-    ] {
+    for query in ["state=lost", "since=may", "since=2026-03-02&until=2026-03-01"] {
         assert!(parse(query).filter().is_err(), "{query}");
     }
 }
 
 #[test]
 fn an_empty_page_with_a_token_leads_on_and_keeps_the_conditions() {
-    let page = v1::MessagePage {
-        next_page_token: "next".into(),
-        dropped_refusals: 1200,
-        ..Default::default()
-    };
+    let page = v1::MessagePage { next_page_token: "next".into(), dropped_refusals: 1200, ..Default::default() };
     let html = Results::new(&page, &parse("to=a%40b.example")).to_string();
     for expected in ["/messages?to=a%40b.example", "page=next", "1,200"] {
         assert!(html.contains(expected), "{expected} in {html}");
@@ -78,21 +70,14 @@ fn a_result_names_the_rule_of_a_refusal_and_keeps_mail_as_text() {
         ..Default::default()
     };
     let html = Results::new(&page, &Search::default()).to_string();
-    assert!(
-        html.contains("in/spam") && !html.contains("<script"),
-        "{html}"
-    );
+    assert!(html.contains("in/spam") && !html.contains("<script"), "{html}");
 }
 
 #[test]
 fn a_refusal_has_a_timeline_but_no_actions_and_no_proof() {
     let refusal = v1::RefusalRecord {
         entry: Some(entry()),
-        reply: Some(v1::Reply {
-            code: 451,
-            text: HOSTILE.into(),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { code: 451, text: HOSTILE.into(), ..Default::default() }),
         ..Default::default()
     };
     let html = History::of_refusal(id(), &refusal).to_string();
@@ -114,11 +99,7 @@ fn a_message_offers_only_the_actions_that_would_change_it() {
     ] {
         let message = v1::MessageHistory {
             entry: Some(entry()),
-            recipients: vec![v1::MessageHistoryPart {
-                recipients: vec![0],
-                state: state.into(),
-                ..Default::default()
-            }],
+            recipients: vec![v1::MessageHistoryPart { recipients: vec![0], state: state.into(), ..Default::default() }],
             ..Default::default()
         };
         let buttons = names.map(|name| ActionButton::named(name).unwrap());
@@ -127,10 +108,7 @@ fn a_message_offers_only_the_actions_that_would_change_it() {
         let is_offered = |name: &&str| html.contains(&format!("value=\"{name}\""));
         let offered: Vec<&str> = names.into_iter().filter(is_offered).collect();
         assert_eq!(offered, expected);
-        assert!(
-            html.contains("/proof") && !html.contains("<script"),
-            "{html}"
-        );
+        assert!(html.contains("/proof") && !html.contains("<script"), "{html}");
     }
 }
 
@@ -157,10 +135,7 @@ fn letter_page(steps: &[v1::LetterStepKind]) -> String {
         let step = v1::LetterStep {
             mail: v1::LetterMailKind::Offer.into(),
             mail_id: vec![2; 16].into(),
-            period: Some(v1::LetterPeriod {
-                length_ms: HOUR_MS,
-                latest_end_ms: MARCH_MS + 9 * HOUR_MS,
-            }),
+            period: Some(v1::LetterPeriod { length_ms: HOUR_MS, latest_end_ms: MARCH_MS + 9 * HOUR_MS }),
             ..kind.into()
         };
         letter.advance(step, MARCH_MS);
@@ -168,22 +143,13 @@ fn letter_page(steps: &[v1::LetterStepKind]) -> String {
     let part = v1::MessageHistoryPart {
         recipients: vec![0],
         state: State::Waiting.into(),
-        reply: Some(v1::Reply {
-            letter: Some(Box::new(letter.clone())),
-            ..Default::default()
-        }),
+        reply: Some(v1::Reply { letter: Some(Box::new(letter.clone())), ..Default::default() }),
         ..Default::default()
     };
     let message = v1::MessageHistory {
-        steps: vec![v1::MessageHistoryStep {
-            parts: vec![part.clone()],
-            ..Default::default()
-        }],
+        steps: vec![v1::MessageHistoryStep { parts: vec![part.clone()], ..Default::default() }],
         recipients: vec![part],
-        letters: vec![v1::RecipientLetter {
-            recipient: 0,
-            letter: Some(letter),
-        }],
+        letters: vec![v1::RecipientLetter { recipient: 0, letter: Some(letter) }],
         ..Default::default()
     };
     let timeline = Timeline::new(&message, None);
@@ -197,23 +163,13 @@ fn a_waiting_letter_has_not_failed_and_links_to_its_offer() {
     for expected in ["Awaits answer", "Offer delivered", "Open until", &link] {
         assert!(html.contains(expected), "{expected} in {html}");
     }
-    assert!(
-        !html.contains("failed") && !html.contains("Deferred"),
-        "{html}"
-    );
+    assert!(!html.contains("failed") && !html.contains("Deferred"), "{html}");
 }
 
 #[test]
 fn the_delivery_of_an_accepted_letter_can_fail_like_any_other() {
-    let html = letter_page(&[
-        v1::LetterStepKind::MailDelivered,
-        v1::LetterStepKind::Accepted,
-    ]);
-    for expected in [
-        "Accepted by the recipient",
-        "failed temporarily",
-        "Deferred",
-    ] {
+    let html = letter_page(&[v1::LetterStepKind::MailDelivered, v1::LetterStepKind::Accepted]);
+    for expected in ["Accepted by the recipient", "failed temporarily", "Deferred"] {
         assert!(html.contains(expected), "{expected} in {html}");
     }
 }

@@ -34,18 +34,10 @@ struct Document {
 
 impl Changes {
     /// Shows how the documents that `reply` names as changed differ between `old` and `new`.
-    pub(super) fn new(
-        reply: &v1::PolicyApplyReply,
-        old: &[v1::Document],
-        new: &[v1::Document],
-    ) -> Self {
+    pub(super) fn new(reply: &v1::PolicyApplyReply, old: &[v1::Document], new: &[v1::Document]) -> Self {
         let (old, new) = (by_key(old), by_key(new));
         // Removals come first, so that they are the last to be omitted.
-        let lists = [
-            ("Removed", &reply.removed),
-            ("Updated", &reply.updated),
-            ("Created", &reply.created),
-        ];
+        let lists = [("Removed", &reply.removed), ("Updated", &reply.updated), ("Created", &reply.created)];
         let mut changed = Vec::new();
         for (action, keys) in lists {
             changed.extend(keys.iter().map(|key| (action, key)));
@@ -53,12 +45,9 @@ impl Changes {
         let omitted = Count(changed.len().saturating_sub(MAX_DOCUMENTS) as u64);
         changed.truncate(MAX_DOCUMENTS);
         let documents = changed.into_iter().map(|(action, key)| {
-            let [before, after] = [old.get(key), new.get(key)]
-                .map(|found| found.copied().map(redacted_yaml).unwrap_or_default());
-            let fields = reply
-                .changes
-                .iter()
-                .filter(|change| change.document == *key);
+            let [before, after] =
+                [old.get(key), new.get(key)].map(|found| found.copied().map(redacted_yaml).unwrap_or_default());
+            let fields = reply.changes.iter().filter(|change| change.document == *key);
             Document {
                 key: key.clone(),
                 action,
@@ -68,8 +57,7 @@ impl Changes {
         });
         Self {
             documents: blocking::in_place(|| documents.collect()),
-            omitted: (omitted.0 > 0)
-                .then(|| format!("Changed documents that are not shown: {omitted}")),
+            omitted: (omitted.0 > 0).then(|| format!("Changed documents that are not shown: {omitted}")),
             warnings: reply.warnings.clone(),
             replay: None,
         }
@@ -80,9 +68,7 @@ impl Changes {
         self.warnings.extend(warnings);
         let more = self.warnings.len().saturating_sub(MAX_WARNINGS);
         self.warnings.truncate(MAX_WARNINGS);
-        self.warnings.extend(
-            (more > 0).then(|| format!("There are {more} more, which sealane policy lint prints.")),
-        );
+        self.warnings.extend((more > 0).then(|| format!("There are {more} more, which sealane policy lint prints.")));
         self.replay = replay.filter(|replay| replay.recipients > 0);
         self
     }

@@ -60,18 +60,10 @@ struct DocumentPage {
     edit_href: Option<String>,
 }
 
-pub(super) async fn list(
-    visit: Visit,
-    Query(search): Query<Search>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn list(visit: Visit, Query(search): Query<Search>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
     let (policy, ownership) = tokio::try_join!(current(&visit), Ownership::fetch(&visit))?;
-    let page = DocumentsPage::new(
-        &policy,
-        &ownership,
-        search,
-        visit.may(Ability::ChangePolicy),
-    );
+    let page = DocumentsPage::new(&policy, &ownership, search, visit.may(Ability::ChangePolicy));
     Ok(visit.page("Policy", &page))
 }
 
@@ -91,12 +83,7 @@ pub(super) async fn show(visit: Visit, Query(named): Query<Named>) -> Result<Res
 }
 
 impl DocumentsPage {
-    pub(super) fn new(
-        policy: &v1::PolicySet,
-        ownership: &Ownership,
-        search: Search,
-        may_change: bool,
-    ) -> Self {
+    pub(super) fn new(policy: &v1::PolicySet, ownership: &Ownership, search: Search, may_change: bool) -> Self {
         let mut keys: Vec<String> = policy.documents.iter().map(document_key).collect();
         keys.sort_unstable();
         let kinds = count_kinds(&keys, &search.kind);
@@ -111,10 +98,7 @@ impl DocumentsPage {
             owner: ownership.owner(key),
         });
         Self {
-            subtitle: format!(
-                "The documents of revision {}, which is in force",
-                policy.revision
-            ),
+            subtitle: format!("The documents of revision {}, which is in force", policy.revision),
             may_add: may_change && !ownership.is_whole_policy,
             is_managed: ownership.is_whole_policy,
             has_owners: ownership.has_owners(),

@@ -66,10 +66,7 @@ enum EditError {
     Invalid(#[from] PolicyError),
     #[error(transparent)]
     Draft(#[from] DraftError),
-    #[error(
-        "It has more than {} passwords. Use sealane policy apply.",
-        MAX_PASSWORDS
-    )]
+    #[error("It has more than {} passwords. Use sealane policy apply.", MAX_PASSWORDS)]
     TooManyPasswords,
     #[error("the policy has changed since this text was loaded")]
     Conflict,
@@ -81,11 +78,7 @@ enum EditError {
 pub(super) async fn open(visit: Visit, Query(named): Query<Named>) -> Result<Response, StatusPage> {
     visit.require(Ability::ChangePolicy)?;
     let (key, policy) = (stored_key(&named.key), current(&visit).await?);
-    let yaml = if key.is_empty() {
-        String::new()
-    } else {
-        redacted_yaml(find(&policy, &key)?)
-    };
+    let yaml = if key.is_empty() { String::new() } else { redacted_yaml(find(&policy, &key)?) };
     let editor = Editor::new(visit.csrf(), &key, policy.revision, &yaml);
     Ok(visit.page(&editor.title, &editor))
 }
@@ -109,9 +102,7 @@ pub(super) async fn submit(visit: Visit, form: Form) -> Result<Response, StatusP
             let meanwhile = Box::pin(history::diff(&visit.cluster, revision, None)).await;
             editor.show_conflict(meanwhile.ok())
         }
-        Err(EditError::Call(CallError::Refused(status))) => {
-            editor.show_mistake(unreached::cause(&status))
-        }
+        Err(EditError::Call(CallError::Refused(status))) => editor.show_mistake(unreached::cause(&status)),
         Err(EditError::Call(error)) => editor.show_outage(&error),
         Err(mistake) => editor.show_mistake(mistake.to_string()),
     };
@@ -156,15 +147,8 @@ impl Editor {
             "" => Scope::Nothing,
             key => Scope::Document(key.to_owned()),
         };
-        let mut warnings = if dry_run {
-            blocking::in_place(|| draft.warnings())
-        } else {
-            Vec::new()
-        };
-        let request = v1::PolicyApplyRequest {
-            dry_run,
-            ..draft.into_request(&base, &scope)?
-        };
+        let mut warnings = if dry_run { blocking::in_place(|| draft.warnings()) } else { Vec::new() };
+        let request = v1::PolicyApplyRequest { dry_run, ..draft.into_request(&base, &scope)? };
         let reply = match Box::pin(policy::apply(&visit.cluster, request.clone())).await {
             Ok(reply) => reply,
             Err(error) if policy::is_conflict(&error) => return Err(EditError::Conflict),
@@ -182,19 +166,13 @@ impl Editor {
             }
             Outcome::Previewed(Box::new(changes.with_preview(warnings, replayed)))
         } else {
-            Outcome::Applied {
-                revision: reply.revision,
-            }
+            Outcome::Applied { revision: reply.revision }
         })
     }
 
     fn announce(&mut self, tone: Tone, title: &'static str, detail: impl Into<String>) {
         let detail = detail.into();
-        self.message = Some(Message {
-            tone,
-            title,
-            detail,
-        });
+        self.message = Some(Message { tone, title, detail });
     }
 
     fn show_preview(&mut self, changes: Changes) -> StatusCode {
@@ -214,8 +192,7 @@ impl Editor {
 
     fn show_outage(&mut self, error: &CallError) -> StatusCode {
         let cause = unreached::describe(error);
-        let detail =
-            format!("{cause}\nIf you applied the text, the history shows whether it took effect.");
+        let detail = format!("{cause}\nIf you applied the text, the history shows whether it took effect.");
         self.announce(Tone::Bad, "The control plane does not answer", detail);
         StatusCode::SERVICE_UNAVAILABLE
     }
@@ -244,8 +221,7 @@ pub(super) fn with_stored_verifier(text: &str, edited: Option<&v1::Document>) ->
         return text.to_owned();
     };
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
-    let is_placeholder =
-        |line: &str| line.trim_start().starts_with(VERIFIER_FIELD) && line.contains(HIDDEN);
+    let is_placeholder = |line: &str| line.trim_start().starts_with(VERIFIER_FIELD) && line.contains(HIDDEN);
     // Only the first, so that a copy of the document does not silently get the same password.
     if let Some(line) = lines.iter_mut().find(|line| is_placeholder(line)) {
         let indentation = " ".repeat(line.len() - line.trim_start().len());

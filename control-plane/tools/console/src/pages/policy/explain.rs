@@ -44,10 +44,7 @@ struct Link {
     href: String,
 }
 
-pub(super) async fn show(
-    visit: Visit,
-    Query(question): Query<Question>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn show(visit: Visit, Query(question): Query<Question>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
     let answer = if question.to.is_empty() {
         None
@@ -55,10 +52,7 @@ pub(super) async fn show(
         let policy = current(&visit).await?;
         Some(blocking::in_place(|| evaluate(policy, &question)))
     };
-    Ok(visit.page(
-        "Where would this mail go?",
-        &ExplainPage { question, answer },
-    ))
+    Ok(visit.page("Where would this mail go?", &ExplainPage { question, answer }))
 }
 
 pub(super) fn evaluate(policy: v1::PolicySet, question: &Question) -> Result<Outcome, String> {
@@ -77,26 +71,9 @@ pub(super) fn evaluate(policy: v1::PolicySet, question: &Question) -> Result<Out
         Some(reply) => (Tone::Bad, "Refused", format!("{reply} ({decided_by})")),
         None => (Tone::Good, "Accepted", format!("Decided by {decided_by}")),
     };
-    let routes = explanation
-        .deliveries
-        .iter()
-        .map(|delivery| &delivery.route);
-    let keys: BTreeSet<&str> = routes
-        .chain([decided_by])
-        .map(|s| s.document.as_str())
-        .collect();
-    let documents = keys
-        .into_iter()
-        .filter(|key| !key.is_empty())
-        .map(|key| Link {
-            key: key.to_owned(),
-            href: document_url(key),
-        });
-    Ok(Outcome {
-        tone,
-        verdict,
-        reason,
-        details: explanation.to_string(),
-        documents: documents.collect(),
-    })
+    let routes = explanation.deliveries.iter().map(|delivery| &delivery.route);
+    let keys: BTreeSet<&str> = routes.chain([decided_by]).map(|s| s.document.as_str()).collect();
+    let documents =
+        keys.into_iter().filter(|key| !key.is_empty()).map(|key| Link { key: key.to_owned(), href: document_url(key) });
+    Ok(Outcome { tone, verdict, reason, details: explanation.to_string(), documents: documents.collect() })
 }

@@ -67,17 +67,9 @@ struct RollbackPage {
     changes: Changes,
 }
 
-pub(super) async fn list(
-    visit: Visit,
-    Query(position): Query<Position>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn list(visit: Visit, Query(position): Query<Position>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
-    let reply = Box::pin(history::list(
-        &visit.cluster,
-        position.before,
-        PAGE_SIZE + 1,
-    ))
-    .await?;
+    let reply = Box::pin(history::list(&visit.cluster, position.before, PAGE_SIZE + 1)).await?;
     let page = HistoryPage::new(&reply, position.before, visit.may(Ability::ChangePolicy));
     Ok(visit.page("Policy history", &page))
 }
@@ -106,22 +98,14 @@ impl HistoryPage {
     }
 }
 
-pub(super) async fn show(
-    visit: Visit,
-    Query(numbered): Query<Numbered>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn show(visit: Visit, Query(numbered): Query<Numbered>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
     let (cluster, revision) = (&visit.cluster, numbered.revision);
-    let (new, latest) = tokio::try_join!(
-        Box::pin(history::revision(cluster, revision)),
-        Box::pin(history::list(cluster, 0, 1))
-    )?;
+    let (new, latest) =
+        tokio::try_join!(Box::pin(history::revision(cluster, revision)), Box::pin(history::list(cluster, 0, 1)))?;
     let (old, subtitle) = if revision > latest.oldest.max(1) {
         let old = Box::pin(history::revision(cluster, revision - 1)).await?;
-        (
-            old.documents,
-            format!("What changed since revision {}", revision - 1),
-        )
+        (old.documents, format!("What changed since revision {}", revision - 1))
     } else {
         let subtitle = "This is the oldest revision, so all its documents are shown as new";
         (Vec::new(), subtitle.to_owned())
@@ -138,19 +122,12 @@ pub(super) async fn show(
 }
 
 /// Shows a dry run of the rollback, and asks whether to make it.
-pub(super) async fn confirm(
-    visit: Visit,
-    Query(numbered): Query<Numbered>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn confirm(visit: Visit, Query(numbered): Query<Numbered>) -> Result<Response, StatusPage> {
     visit.require(Ability::ChangePolicy)?;
     let revision = numbered.revision;
     let diff = Box::pin(history::diff(&visit.cluster, revision, None)).await?;
     let (target, current) = (diff.old, diff.new);
-    let request = v1::PolicyRollbackRequest {
-        revision,
-        expected_revision: current.revision,
-        dry_run: true,
-    };
+    let request = v1::PolicyRollbackRequest { revision, expected_revision: current.revision, dry_run: true };
     let reply = Box::pin(history::rollback(&visit.cluster, request)).await?;
     let changes = Changes::new(&reply, &current.documents, &target.documents);
     if changes.is_empty() {
@@ -170,23 +147,15 @@ pub(super) async fn confirm(
 pub(super) async fn roll_back(visit: Visit, form: Form) -> Result<Response, StatusPage> {
     visit.require(Ability::ChangePolicy)?;
     // An expected revision of 0 would turn off the check for a concurrent change.
-    let (Ok(revision), Ok(expected)) = (
-        form.get("revision").parse::<u64>(),
-        form.get("expected").parse::<NonZeroU64>(),
-    ) else {
+    let (Ok(revision), Ok(expected)) =
+        (form.get("revision").parse::<u64>(), form.get("expected").parse::<NonZeroU64>())
+    else {
         return Err(StatusPage::bad_request("The form lacks a revision."));
     };
-    let request = v1::PolicyRollbackRequest {
-        revision,
-        expected_revision: expected.get(),
-        dry_run: false,
-    };
+    let request = v1::PolicyRollbackRequest { revision, expected_revision: expected.get(), dry_run: false };
     match Box::pin(history::rollback(&visit.cluster, request)).await {
         Ok(reply) => {
-            let notice = format!(
-                "Rolled back to revision {revision}, as revision {}.",
-                reply.revision
-            );
+            let notice = format!("Rolled back to revision {revision}, as revision {}.", reply.revision);
             Ok(visit.redirect(PATH, Tone::Good, notice))
         }
         Err(error) if is_conflict(&error) => {

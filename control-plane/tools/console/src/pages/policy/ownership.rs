@@ -27,10 +27,7 @@ impl Ownership {
                 owners.extend(keys.map(|key| (key.clone(), owner.name.clone())));
             }
         }
-        Self {
-            owners,
-            is_whole_policy: record.scope() == Scope::WholePolicy,
-        }
+        Self { owners, is_whole_policy: record.scope() == Scope::WholePolicy }
     }
 
     pub(super) fn has_owners(&self) -> bool {

@@ -17,16 +17,8 @@ fn parse(text: &str) -> Vec<v1::Document> {
 }
 
 fn destination(name: &str, password: &str) -> v1::Document {
-    let login = v1::RouteLogin {
-        username: "relay".to_owned(),
-        password: password.to_owned(),
-        ..Default::default()
-    };
-    let route = v1::Route {
-        host: "smtp.example".to_owned(),
-        login: Some(login),
-        ..Default::default()
-    };
+    let login = v1::RouteLogin { username: "relay".to_owned(), password: password.to_owned(), ..Default::default() };
+    let route = v1::Route { host: "smtp.example".to_owned(), login: Some(login), ..Default::default() };
     v1::Document {
         kind: Some(Kind::Destination(v1::DestinationDocument {
             name: name.to_owned(),
@@ -38,18 +30,12 @@ fn destination(name: &str, password: &str) -> v1::Document {
 
 fn large_policy() -> v1::PolicySet {
     let documents = (0..10_000).map(|n| destination(&format!("d{n}.example"), "x"));
-    v1::PolicySet {
-        revision: 3,
-        documents: documents.collect(),
-    }
+    v1::PolicySet { revision: 3, documents: documents.collect() }
 }
 
 fn ownership(scope: Scope) -> Ownership {
     Ownership::new(&v1::PolicyOwners {
-        owners: vec![v1::PolicyOwner {
-            name: "team".to_owned(),
-            documents: vec!["Destination/d0.example".to_owned()],
-        }],
+        owners: vec![v1::PolicyOwner { name: "team".to_owned(), documents: vec!["Destination/d0.example".to_owned()] }],
         scope: scope.into(),
         ..Default::default()
     })
@@ -58,15 +44,9 @@ fn ownership(scope: Scope) -> Ownership {
 #[test]
 fn a_diff_says_that_a_password_changed_without_showing_it() {
     let old = [destination("a.example", "old-s3cret")];
-    let new = [
-        destination("a.example", "new-s3cret"),
-        destination("b.example", "b-s3cret"),
-    ];
+    let new = [destination("a.example", "new-s3cret"), destination("b.example", "b-s3cret")];
     let html = Changes::new(&compare(&old, &new), &old, &new).to_string();
-    assert!(
-        html.contains("password") && html.contains("name: b.example"),
-        "{html}"
-    );
+    assert!(html.contains("password") && html.contains("name: b.example"), "{html}");
     assert!(!html.contains("s3cret"), "{html}");
 }
 
@@ -114,10 +94,7 @@ fn ten_thousand_documents_make_small_pages() {
     let html = list(Search::default());
     assert!(html.contains("1 to 100 of 10,000") && html.contains("team"));
     assert!(!html.contains("Add documents"));
-    let search = Search {
-        q: "D9999".to_owned(),
-        ..Search::default()
-    };
+    let search = Search { q: "D9999".to_owned(), ..Search::default() };
     assert!(list(search).contains("1 to 1 of 1<"));
     let all = &policy.documents;
     let html = Changes::new(&compare(all, &[]), all, &[]).to_string();
@@ -136,9 +113,7 @@ fn a_document_is_locked_only_while_the_operator_enforces_it() {
 
 #[test]
 fn an_edited_submitter_keeps_the_password_that_the_editor_hides() {
-    let stored = parse(
-        "kind: Submitter\nname: app\npassword: a long enough s3cret\nsenders: [app@a.example]\n",
-    );
+    let stored = parse("kind: Submitter\nname: app\npassword: a long enough s3cret\nsenders: [app@a.example]\n");
     let shown = redacted_yaml(&stored[0]);
     assert!(!shown.contains("argon2"), "{shown}");
     assert_eq!(parse(&with_stored_verifier(&shown, stored.first())), stored);
@@ -155,15 +130,8 @@ fn a_dry_run_holds_for_one_text_and_revision_whatever_its_line_ends() {
 #[test]
 fn after_a_conflict_the_text_is_kept_and_needs_another_dry_run() {
     let mut editor = Editor::new("", "", 1, "mine</textarea>");
-    let new = v1::PolicySet {
-        revision: 2,
-        documents: vec![destination("theirs.example", "x")],
-    };
-    editor.show_conflict(Some(Diff {
-        changes: compare(&[], &new.documents),
-        old: v1::PolicySet::default(),
-        new,
-    }));
+    let new = v1::PolicySet { revision: 2, documents: vec![destination("theirs.example", "x")] };
+    editor.show_conflict(Some(Diff { changes: compare(&[], &new.documents), old: v1::PolicySet::default(), new }));
     let html = editor.to_string();
     for text in ["\nmine&", "theirs.example", r#"name="revision" value="2""#] {
         assert!(html.contains(text), "no {text:?} in {html}");
@@ -173,32 +141,18 @@ fn after_a_conflict_the_text_is_kept_and_needs_another_dry_run() {
 
 #[test]
 fn a_rollback_is_offered_to_administrators_for_earlier_revisions_that_are_kept() {
-    let change = |revision| v1::PolicyChange {
-        revision,
-        ..Default::default()
-    };
-    let reply = v1::PolicyHistoryReply {
-        changes: vec![change(3), change(2), change(1)],
-        oldest: 2,
-    };
+    let change = |revision| v1::PolicyChange { revision, ..Default::default() };
+    let reply = v1::PolicyHistoryReply { changes: vec![change(3), change(2), change(1)], oldest: 2 };
     let html = HistoryPage::new(&reply, 0, true).to_string();
     assert_eq!(html.matches("/policy/rollback").count(), 1);
     assert!(html.contains("/policy/rollback?revision=2"));
-    assert!(
-        !HistoryPage::new(&reply, 0, false)
-            .to_string()
-            .contains("rollback")
-    );
+    assert!(!HistoryPage::new(&reply, 0, false).to_string().contains("rollback"));
 }
 
 #[test]
 fn an_explanation_gives_the_verdict_or_names_the_wrong_field() {
     let verdict = |client: &str| {
-        let question = Question {
-            to: "<bob@b.example>".to_owned(),
-            client: client.to_owned(),
-            ..Question::default()
-        };
+        let question = Question { to: "<bob@b.example>".to_owned(), client: client.to_owned(), ..Question::default() };
         evaluate(v1::PolicySet::default(), &question).map(|outcome| outcome.verdict)
     };
     assert_eq!(verdict("192.0.2.1"), Ok("Refused"));

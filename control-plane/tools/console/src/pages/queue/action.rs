@@ -71,8 +71,6 @@ impl ActionButton {
 
     pub(crate) fn named(name: &str) -> Result<Self, StatusPage> {
         let found = BUTTONS.into_iter().find(|button| button.name == name);
-        found.ok_or_else(|| {
-            StatusPage::bad_request("action: retry, release, hold, bounce or delete")
-        })
+        found.ok_or_else(|| StatusPage::bad_request("action: retry, release, hold, bounce or delete"))
     }
 }

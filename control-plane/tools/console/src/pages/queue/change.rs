@@ -159,8 +159,7 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
     if order.ids.is_empty() && !covers_later_mail {
         let mut text = format!("The selection has no mail to {}.", order.button.name);
         if order.button.action == Action::Release && !order.destinations.is_empty() {
-            text +=
-                " If a destination is held as a whole, an admin without limits must end that hold.";
+            text += " If a destination is held as a whole, an admin without limits must end that hold.";
         }
         return Ok(visit.redirect(&order.back, Tone::Info, text));
     }
@@ -171,11 +170,7 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
 /// Returns a change that selects every message for `destination`. A release would not select those
 /// that wait only because the whole destination is held.
 fn all_mail_for(destination: &str) -> Change {
-    Change {
-        action: Action::Hold,
-        destination: destination.to_owned(),
-        ..Change::default()
-    }
+    Change { action: Action::Hold, destination: destination.to_owned(), ..Change::default() }
 }
 
 /// The ids of the messages that a change has reached. A message with several of the destinations
@@ -215,12 +210,7 @@ pub(super) async fn apply(visit: Visit, form: Form) -> Result<Response, StatusPa
     Ok(visit.redirect(&order.back, tone, text))
 }
 
-async fn change_all(
-    visit: &Visit,
-    order: &Order,
-    reason: &str,
-    progress: &mut Progress,
-) -> Result<(), CallError> {
+async fn change_all(visit: &Visit, order: &Order, reason: &str, progress: &mut Progress) -> Result<(), CallError> {
     let cluster = &visit.cluster;
     if order.destinations.is_empty() {
         let ids: Vec<String> = order.ids.iter().map(MessageId::to_string).collect();
@@ -252,12 +242,7 @@ async fn change_all(
 }
 
 impl Progress {
-    async fn apply(
-        &mut self,
-        visit: &Visit,
-        change: &Change,
-        selection: &Selection,
-    ) -> Result<(), CallError> {
+    async fn apply(&mut self, visit: &Visit, change: &Change, selection: &Selection) -> Result<(), CallError> {
         for batch in selection.batches() {
             let reply = Box::pin(visit.cluster.change(change, &batch)).await?;
             self.changed.extend(reply.changed);
@@ -279,14 +264,10 @@ impl Progress {
         let delivering = self.delivering.difference(&self.changed).count();
         let rest = order.ids.len().saturating_sub(changed + delivering);
         let later = self.after_attempt.len();
-        let mut text = format!(
-            "{} {outcome}.",
-            counted(changed.saturating_sub(later), "message")
-        );
+        let mut text = format!("{} {outcome}.", counted(changed.saturating_sub(later), "message"));
         if later > 0 {
             let count = counted(later, "message");
-            text +=
-                &format!(" {count} in delivery will be {outcome} unless that attempt succeeds.");
+            text += &format!(" {count} in delivery will be {outcome} unless that attempt succeeds.");
         }
         if !self.opened.is_empty() {
             let count = counted(self.opened.len(), "message");

@@ -59,10 +59,7 @@ impl Destinations {
 
 fn row(d: &v1::DestinationSummary) -> Row {
     let (kind, reason) = match d.hold.as_str() {
-        "" => (
-            d.reason_kind(),
-            without_next_try(&d.reason, d.after_next_try()),
-        ),
+        "" => (d.reason_kind(), without_next_try(&d.reason, d.after_next_try())),
         hold => (Reason::Held, format!("The whole destination: {hold}")),
     };
     let next = NextAttempt::of(d);

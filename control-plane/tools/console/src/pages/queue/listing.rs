@@ -2,9 +2,7 @@
 use super::{ActionButton, LIST_PATH};
 use crate::{
     page::StatusPage,
-    pages::messages::labels::{
-        Badge, counted, message_url, others, sender, with_unicode, without_next_try,
-    },
+    pages::messages::labels::{Badge, counted, message_url, others, sender, with_unicode, without_next_try},
     ui::{self, Choice, Gaps, Time},
 };
 use askama::Template;
@@ -104,12 +102,7 @@ struct Row {
 }
 
 impl Listing {
-    pub(super) fn new(
-        page: &v1::QueuePage,
-        filter: &Filter,
-        buttons: Vec<ActionButton>,
-        token: &str,
-    ) -> Self {
+    pub(super) fn new(page: &v1::QueuePage, filter: &Filter, buttons: Vec<ActionButton>, token: &str) -> Self {
         let next = page.next_page_token.as_str();
         let is_whole = next.is_empty() && filter.page.is_empty();
         let place = if is_whole { "" } else { " on this page" };

@@ -26,11 +26,8 @@ fn an_empty_destination_never_stands_for_all_mail() {
 
 #[test]
 fn an_action_returns_only_to_a_page_of_the_console() {
-    for (back, expected) in [
-        ("/messages/x", "/messages/x"),
-        ("//other.example", "/queue"),
-        ("/queue%0D%0Ax", "/queue"),
-    ] {
+    for (back, expected) in [("/messages/x", "/messages/x"), ("//other.example", "/queue"), ("/queue%0D%0Ax", "/queue")]
+    {
         let order = order(&format!("action=retry&back={back}")).unwrap();
         assert_eq!(order.back, expected);
     }
@@ -49,25 +46,15 @@ fn a_confirmation_states_the_count_and_carries_what_it_counted() {
 fn a_deletion_is_confirmed_as_final() {
     let order = order(&format!("action=delete&id={}", id(1))).unwrap();
     let html = Confirmation::new(order, false, &v1::Gaps::default(), "t").to_string();
-    assert!(
-        html.contains("Delete 1 message?") && html.contains("cannot be undone"),
-        "{html}"
-    );
+    assert!(html.contains("Delete 1 message?") && html.contains("cannot be undone"), "{html}");
 }
 
 #[test]
 fn the_report_accounts_for_every_confirmed_message() {
     let order = order(&format!("action=bounce&id={}+{}+{}", id(1), id(2), id(3))).unwrap();
-    let progress = Progress {
-        changed: [id(1)].into(),
-        delivering: [id(2)].into(),
-        ..Progress::default()
-    };
+    let progress = Progress { changed: [id(1)].into(), delivering: [id(2)].into(), ..Progress::default() };
     let (tone, text) = progress.report(&order);
-    assert_eq!(
-        (tone, text.matches("1 message ").count()),
-        (Tone::Warning, 3)
-    );
+    assert_eq!((tone, text.matches("1 message ").count()), (Tone::Warning, 3));
 }
 
 #[test]
@@ -81,10 +68,7 @@ fn the_report_says_that_a_withdrawal_came_too_late() {
         ..Progress::default()
     };
     let (_, text) = progress.report(&order);
-    assert!(
-        text.contains("already been opened") && text.ends_with("cannot be withdrawn."),
-        "{text}"
-    );
+    assert!(text.contains("already been opened") && text.ends_with("cannot be withdrawn."), "{text}");
 }
 
 #[test]
@@ -130,10 +114,7 @@ fn a_queue_with_a_missing_shard_is_not_called_empty() {
         html.contains("No mail is waiting")
     };
     assert!(is_called_empty(&summary));
-    summary.gaps = Some(v1::Gaps {
-        missing_shards: vec![2],
-        unreached: Vec::new(),
-    });
+    summary.gaps = Some(v1::Gaps { missing_shards: vec![2], unreached: Vec::new() });
     assert!(!is_called_empty(&summary));
 }
 
@@ -147,11 +128,8 @@ fn only_a_deferral_loses_the_time_of_its_next_try() {
         (Deferred, "450 a: b", "450 a: b"),
         (Held, "next try tomorrow: ask", "next try tomorrow: ask"),
     ] {
-        let summary = v1::DestinationSummary {
-            reason_kind: kind.into(),
-            reason: text.to_owned(),
-            ..Default::default()
-        };
+        let summary =
+            v1::DestinationSummary { reason_kind: kind.into(), reason: text.to_owned(), ..Default::default() };
         assert_eq!(without_next_try(text, summary.after_next_try()), shown);
     }
 }
@@ -160,10 +138,7 @@ fn only_a_deferral_loses_the_time_of_its_next_try() {
 fn the_filter_takes_a_reason_by_its_name() {
     let request = |reason: &str| {
         let reason = reason.to_owned();
-        let filter = Filter {
-            reason,
-            ..Filter::default()
-        };
+        let filter = Filter { reason, ..Filter::default() };
         filter.request().ok().map(|request| request.reason())
     };
     assert_eq!(request("Held"), Some(Reason::Held));

@@ -59,10 +59,7 @@ impl AddPage {
     }
 }
 
-pub(super) async fn open(
-    visit: Visit,
-    Query(preset): Query<Preset>,
-) -> Result<Response, StatusPage> {
+pub(super) async fn open(visit: Visit, Query(preset): Query<Preset>) -> Result<Response, StatusPage> {
     visit.require(Ability::ChangeSuppressions)?;
     Ok(visit.page(TITLE, &AddPage::new(&preset.submitter, visit.csrf())))
 }
@@ -77,12 +74,7 @@ pub(super) async fn submit(visit: Visit, form: Form) -> Result<Response, StatusP
             Ok(visit.redirect(&list_url(submitter), Tone::Good, text))
         }
         // A person with limits is denied the list of another submitter, or of a misspelt one.
-        Err(CallError::Refused(status))
-            if matches!(
-                status.code(),
-                Code::InvalidArgument | Code::PermissionDenied
-            ) =>
-        {
+        Err(CallError::Refused(status)) if matches!(status.code(), Code::InvalidArgument | Code::PermissionDenied) => {
             let page = AddPage::refused(&form, cause(&status), visit.csrf());
             Ok((StatusCode::UNPROCESSABLE_ENTITY, visit.page(TITLE, &page)).into_response())
         }
@@ -94,10 +86,7 @@ async fn add(visit: &Visit, submitter: &str, form: &Form) -> Result<u64, CallErr
     let addresses = parse_addresses(form.get("addresses")).map_err(CallError::Refused)?;
     let reason = parse_reason(form.get("reason")).map_err(CallError::Refused)?;
     let (cluster, note) = (&visit.cluster, form.get("note").trim());
-    Box::pin(suppression::add(
-        cluster, submitter, &addresses, reason, note,
-    ))
-    .await
+    Box::pin(suppression::add(cluster, submitter, &addresses, reason, note)).await
 }
 
 /// Returns the lines that are not empty. They have to fit into one call, so that a node checks all of

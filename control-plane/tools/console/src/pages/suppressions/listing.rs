@@ -26,12 +26,8 @@ pub(super) struct Search {
 impl Search {
     /// Returns the URL of this search, with the page token `page`.
     fn url(&self, page: &str) -> String {
-        let parameters: [(&str, &str); 4] = [
-            ("address", &self.address),
-            ("submitter", &self.submitter),
-            ("reason", &self.reason),
-            ("page", page),
-        ];
+        let parameters: [(&str, &str); 4] =
+            [("address", &self.address), ("submitter", &self.submitter), ("reason", &self.reason), ("page", page)];
         ui::url(PATH, &parameters)
     }
 

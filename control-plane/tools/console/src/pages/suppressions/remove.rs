@@ -40,10 +40,7 @@ impl Removal {
         }
         let back = form.get("back");
         let is_valid = back.starts_with(PATH) && back.bytes().all(|byte| byte.is_ascii_graphic());
-        Ok(Self {
-            lists,
-            back: (if is_valid { back } else { PATH }).to_owned(),
-        })
+        Ok(Self { lists, back: (if is_valid { back } else { PATH }).to_owned() })
     }
 
     fn count(&self) -> u64 {
@@ -92,13 +89,7 @@ impl Confirmation {
             }));
         }
         let command = format!("Remove {}", counted_addresses(removal.count()));
-        Self {
-            question: format!("{command}?"),
-            command,
-            entries,
-            back: removal.back,
-            token: token.to_owned(),
-        }
+        Self { question: format!("{command}?"), command, entries, back: removal.back, token: token.to_owned() }
     }
 }
 

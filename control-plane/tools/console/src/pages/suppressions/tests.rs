@@ -48,10 +48,7 @@ fn an_entry_links_to_its_message_and_only_an_administrator_can_select_it() {
 #[test]
 fn an_empty_page_says_whether_there_may_be_more() {
     let html = |token: &str, query: &str| {
-        let page = v1::SuppressionPage {
-            entries: Vec::new(),
-            next_page_token: token.to_owned(),
-        };
+        let page = v1::SuppressionPage { entries: Vec::new(), next_page_token: token.to_owned() };
         Listing::new(&page, &search(query), None).to_string()
     };
     assert!(html("", "").contains("No suppressed addresses"));
@@ -83,13 +80,7 @@ fn a_refused_form_keeps_what_was_typed() {
         ("note", "ticket 7"),
     ]);
     let html = AddPage::refused(&sent, "not whole".to_owned(), "t").to_string();
-    for text in [
-        "\"shop\"",
-        "mine&",
-        "\"complaint\" selected",
-        "ticket 7",
-        "not whole",
-    ] {
+    for text in ["\"shop\"", "mine&", "\"complaint\" selected", "ticket 7", "not whole"] {
         assert!(html.contains(text), "no {text:?} in {html}");
     }
     assert!(!html.contains("<i>"), "{html}");
@@ -102,10 +93,7 @@ fn a_removal_carries_any_address_and_accounts_for_each_entry() {
     let fields = [&one, &other, &one].map(|key| ("entry", key.as_str()));
     let removal = Removal::parse(&form(&fields)).unwrap();
     assert_eq!(removal.lists["shop"], [quoted]);
-    assert_eq!(
-        removal.report(2),
-        (Tone::Good, "2 addresses removed.".into())
-    );
+    assert_eq!(removal.report(2), (Tone::Good, "2 addresses removed.".into()));
     let text = "1 address removed. 1 address no longer listed.";
     assert_eq!(removal.report(1), (Tone::Warning, text.into()));
     let html = Confirmation::new(removal, "t").to_string();

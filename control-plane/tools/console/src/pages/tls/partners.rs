@@ -43,11 +43,7 @@ impl Period {
             Self::Week => ("week", "The last 7 days"),
             Self::Month => ("month", "The last 30 days"),
         };
-        Choice {
-            value: value.to_owned(),
-            label,
-            is_selected: self == selected,
-        }
+        Choice { value: value.to_owned(), label, is_selected: self == selected }
     }
 }
 
@@ -106,13 +102,7 @@ fn row(mut partner: Partner) -> Row {
     if deliveries.len() > MAX_HOST_LINES {
         hosts.push(format!("and {} more", deliveries.len() - MAX_HOST_LINES));
     }
-    Row {
-        messages: Count(partner.messages()),
-        domain: partner.domain,
-        tone,
-        proof,
-        hosts,
-    }
+    Row { messages: Count(partner.messages()), domain: partner.domain, tone, proof, hosts }
 }
 
 fn host(delivered: &v1::DeliveredTls) -> String {

@@ -36,11 +36,7 @@ impl RefusalsPage {
             last: Time::from_ms(client.last_ms),
             client,
         });
-        Self {
-            words: search.q,
-            rows: rows.collect(),
-            paging,
-        }
+        Self { words: search.q, rows: rows.collect(), paging }
     }
 }
 
@@ -50,14 +46,8 @@ mod tests {
 
     #[test]
     fn the_search_ignores_case_and_a_client_s_name_stays_text() {
-        let client = |helo: &str| v1::TlsRefusal {
-            helo: helo.to_owned(),
-            ..Default::default()
-        };
-        let search = Search {
-            q: "PRINTER".to_owned(),
-            ..Search::default()
-        };
+        let client = |helo: &str| v1::TlsRefusal { helo: helo.to_owned(), ..Default::default() };
+        let search = Search { q: "PRINTER".to_owned(), ..Search::default() };
         let page = RefusalsPage::new(vec![client("<script>Printer"), client("fax")], search);
         assert_eq!(page.rows.len(), 1);
         assert!(!page.to_string().contains("<script>"));

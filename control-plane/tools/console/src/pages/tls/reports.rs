@@ -39,11 +39,7 @@ impl ReportsPage {
         let is_match = matcher(&search.q);
         rows.retain(|row| is_match(&row.domain) || is_match(&row.reporter));
         let paging = Paging::cut(&mut rows, search.page, PATH, &[("q", search.q.as_str())]);
-        Self {
-            words: search.q,
-            rows,
-            paging,
-        }
+        Self { words: search.q, rows, paging }
     }
 }
 
@@ -57,11 +53,7 @@ fn rows_of(report: &v1::ReceivedTlsReport) -> Vec<Row> {
         reporter: report.organization.clone(),
         policy: kind(policy),
         successful: Count(policy.successful),
-        tone: if failed(policy) == 0 {
-            Tone::Good
-        } else {
-            Tone::Bad
-        },
+        tone: if failed(policy) == 0 { Tone::Good } else { Tone::Bad },
         failed: Count(failed(policy)),
         causes: causes(policy),
     };

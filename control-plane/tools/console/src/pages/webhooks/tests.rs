@@ -21,18 +21,11 @@ fn overview(backlog: u64, totals: v1::WebhookTotals) -> v1::WebhookOverview {
             totals: Some(totals),
         }),
     };
-    v1::WebhookOverview {
-        webhooks: vec![status],
-        gaps: None,
-    }
+    v1::WebhookOverview { webhooks: vec![status], gaps: None }
 }
 
 fn healthy() -> v1::WebhookTotals {
-    v1::WebhookTotals {
-        delivered: 1,
-        last_delivery_ms: NOW_MS - HOUR_MS,
-        ..Default::default()
-    }
+    v1::WebhookTotals { delivered: 1, last_delivery_ms: NOW_MS - HOUR_MS, ..Default::default() }
 }
 
 fn html(overview: &v1::WebhookOverview) -> String {
@@ -62,10 +55,7 @@ fn a_webhook_is_called_working_only_if_it_has_delivered_and_every_shard_answers(
     let unused = overview(0, v1::WebhookTotals::default());
     assert!(html(&unused).contains("Nothing delivered yet"));
     let mut incomplete = overview(0, healthy());
-    incomplete.gaps = Some(v1::Gaps {
-        missing_shards: vec![2],
-        unreached: Vec::new(),
-    });
+    incomplete.gaps = Some(v1::Gaps { missing_shards: vec![2], unreached: Vec::new() });
     assert!(html(&incomplete).contains("Unknown"));
     assert!(html(&v1::WebhookOverview::default()).contains("No webhooks"));
 }
@@ -80,20 +70,11 @@ fn only_a_person_who_may_test_gets_the_button_and_the_token() {
 
 #[test]
 fn the_report_of_a_test_accounts_for_every_node() {
-    let reply = |node: &str, failure: &str| v1::TestWebhookReply {
-        node: node.to_owned(),
-        failure: failure.to_owned(),
-    };
-    let mut answers = Answers {
-        replies: vec![reply("a", ""), reply("b", "")],
-        unreached: Vec::new(),
-    };
+    let reply = |node: &str, failure: &str| v1::TestWebhookReply { node: node.to_owned(), failure: failure.to_owned() };
+    let mut answers = Answers { replies: vec![reply("a", ""), reply("b", "")], unreached: Vec::new() };
     let delivered = "The test event for shop was delivered from a, b.";
     assert_eq!(report("shop", &answers), (Tone::Good, delivered.to_owned()));
-    answers.unreached.push(v1::UnreachedNode {
-        address: "d:1".into(),
-        cause: "refused".into(),
-    });
+    answers.unreached.push(v1::UnreachedNode { address: "d:1".into(), cause: "refused".into() });
     assert_eq!(report("shop", &answers).0, Tone::Warning);
     answers.replies.push(reply("c", "HTTP status 500"));
     let failed = "The test event for shop failed from c: HTTP status 500.";
@@ -104,10 +85,6 @@ fn the_report_of_a_test_accounts_for_every_node() {
 #[test]
 fn the_number_of_lost_events_is_shown_even_if_it_is_zero() {
     assert!(html(&overview(0, healthy())).contains("\"Lost\">0<"));
-    let totals = v1::WebhookTotals {
-        given_up: 2,
-        overtaken: 5,
-        ..healthy()
-    };
+    let totals = v1::WebhookTotals { given_up: 2, overtaken: 5, ..healthy() };
     assert!(html(&overview(0, totals)).contains("\"Lost\">7<"));
 }

@@ -50,49 +50,33 @@ impl Delegations {
 }
 
 /// Returns the fields of the hook for the argument of `check_policy_service`, or why there is none.
-pub(super) fn hook(
-    scope: Scope<'_>,
-    origin: &Origin,
-    argument: &str,
-) -> Result<Fields, &'static str> {
+pub(super) fn hook(scope: Scope<'_>, origin: &Origin, argument: &str) -> Result<Fields, &'static str> {
     let (address, settings) = endpoint(argument);
     let private = address.rsplit_once("private/");
     if private.is_some_and(|(_, name)| scope.postfix.service(name).is_some()) {
-        return Err(
-            "Postfix itself starts this program. Run it as a service on a socket of its \
-                    own, and import again. For SPF, an Access rule can test spf instead.",
-        );
+        return Err("Postfix itself starts this program. Run it as a service on a socket of its \
+                    own, and import again. For SPF, an Access rule can test spf instead.");
     }
     let url = sockets::url(scope, address).ok_or(
         "A policy service on another machine needs TLS. Write a hook with `protocol: \
                 policy` and `url: tls:HOST:PORT`.",
     )?;
-    let default = scope.take(
-        "smtpd_policy_service_default_action",
-        "onFailure of the hooks.",
-    );
+    let default = scope.take("smtpd_policy_service_default_action", "onFailure of the hooks.");
     let (mut source, mut action) = (&default.origin, default.value.as_str());
     for (name, value) in settings {
         match name {
             "default_action" => (source, action) = (origin, value),
-            _ => scope.report.differs(
-                origin,
-                "Of a service's own settings, only default_action is imported.",
-            ),
+            _ => scope.report.differs(origin, "Of a service's own settings, only default_action is imported."),
         }
     }
     let accepts = action.eq_ignore_ascii_case("DUNNO");
     if !accepts && !action.is_empty() && !action.starts_with('4') {
-        scope
-            .report
-            .differs(source, "Mail is deferred while the policy service is down.");
+        scope.report.differs(source, "Mail is deferred while the policy service is down.");
     }
     let differences = "A policy service is asked after all Access rules. DISCARD gives 550, \
                        FILTER, REDIRECT and BCC hold the mail, and the name of a restriction \
                        counts as a failure.";
-    scope
-        .report
-        .differs(&Origin::built_in("policy services"), differences);
+    scope.report.differs(&Origin::built_in("policy services"), differences);
     Ok(Fields::default()
         .with("url", url)
         // Postfix waits 100 seconds, which is more than a hook may have.

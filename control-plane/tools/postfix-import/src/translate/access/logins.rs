@@ -33,10 +33,7 @@ pub(super) struct Users {
 /// Returns the listeners whose restrictions apply to users who log in. Port 25 counts only if
 /// Postfix has no other port for them.
 pub(super) fn listeners<'l, 'a>(listeners: &'l Listeners<'a>) -> Vec<&'l Listener<'a>> {
-    let submission: Vec<_> = listeners
-        .submission()
-        .filter(|l| l.offers_logins())
-        .collect();
+    let submission: Vec<_> = listeners.submission().filter(|l| l.offers_logins()).collect();
     for listener in listeners.all() {
         let (origin, report) = (listener.scope.get(ENABLE).origin, listener.scope.report);
         let note = "Users log in on port 587 or 465, not on port 25.";
@@ -63,17 +60,9 @@ pub(super) fn report_missing(listeners: &[&Listener<'_>], note: &str) {
 }
 
 /// Returns the documents for Dovecot's users, if all `listeners` ask the same Unix socket.
-pub(super) fn dovecot(
-    site: &Site<'_>,
-    listeners: &[&Listener<'_>],
-    evaluations: &[Evaluation],
-) -> Option<Users> {
+pub(super) fn dovecot(site: &Site<'_>, listeners: &[&Listener<'_>], evaluations: &[Evaluation]) -> Option<Users> {
     let (scope, report) = (listeners.first()?.scope, site.main.report);
-    let is_shared = |name: &str| {
-        listeners
-            .iter()
-            .all(|l| l.scope.get(name).value == scope.get(name).value)
-    };
+    let is_shared = |name: &str| listeners.iter().all(|l| l.scope.get(name).value == scope.get(name).value);
     let path = scope.get("smtpd_sasl_path").value;
     if scope.get("smtpd_sasl_type").value != "dovecot"
         || path.starts_with("inet:")
@@ -82,20 +71,10 @@ pub(super) fn dovecot(
     {
         return None;
     }
-    let url = format!(
-        "unix:{}",
-        sockets::path(scope, path.trim_start_matches("unix:"))
-    );
-    let mut directory = Fields::document("Directory", DIRECTORY)
-        .with("protocol", "dovecot")
-        .with("url", url)
-        .with("cache", "0s");
-    let mut is_complete = listeners.iter().all(|l| {
-        l.scope
-            .get("smtpd_sasl_exceptions_networks")
-            .value
-            .is_empty()
-    });
+    let url = format!("unix:{}", sockets::path(scope, path.trim_start_matches("unix:")));
+    let mut directory =
+        Fields::document("Directory", DIRECTORY).with("protocol", "dovecot").with("url", url).with("cache", "0s");
+    let mut is_complete = listeners.iter().all(|l| l.scope.get("smtpd_sasl_exceptions_networks").value.is_empty());
     match sender_check(site, evaluations) {
         None => directory = directory.with("userSenders", "any"),
         Some(check) => {
@@ -106,20 +85,12 @@ pub(super) fn dovecot(
                 SenderCheck::OwnedAddresses => "any",
                 SenderCheck::AllAddresses => "listed",
             });
-            let owners = owners
-                .iter()
-                .fold(Fields::default(), |all, (sender, users)| {
-                    all.with(sender, Value::list(users))
-                });
-            directory = directory
-                .with_some("userSenders", others)
-                .with_some("owners", owners.non_empty());
+            let owners =
+                owners.iter().fold(Fields::default(), |all, (sender, users)| all.with(sender, Value::list(users)));
+            directory = directory.with_some("userSenders", others).with_some("owners", owners.non_empty());
         }
     }
-    directory
-        .check()
-        .inspect_err(|why| report_missing(listeners, &format!("{why}.")))
-        .ok()?;
+    directory.check().inspect_err(|why| report_missing(listeners, &format!("{why}."))).ok()?;
     for Listener { scope, .. } in listeners {
         for name in [ENABLE, "smtpd_sasl_type", "smtpd_sasl_path"] {
             scope.take(name, "The Directory dovecot, and the Submitter users.");
@@ -133,11 +104,7 @@ pub(super) fn dovecot(
         .with("senders", Value::list(["*"]))
         .with("from", "any")
         .with_some("defaultDomain", site.origin.as_ref());
-    Some(Users {
-        directory,
-        submitter,
-        is_complete,
-    })
+    Some(Users { directory, submitter, is_complete })
 }
 
 /// Returns the strictest check of any port, because they share the Directory.
@@ -145,9 +112,7 @@ fn sender_check(site: &Site<'_>, evaluations: &[Evaluation]) -> Option<SenderChe
     let (strictest, origin) = evaluations.iter().flat_map(|e| &e.sender_checks).max()?;
     let has_it = |e: &Evaluation| e.sender_checks.iter().any(|(check, _)| check == strictest);
     if !evaluations.iter().all(has_it) {
-        site.main
-            .report
-            .differs(origin, "It applies on both submission ports.");
+        site.main.report.differs(origin, "It applies on both submission ports.");
     }
     Some(*strictest)
 }
@@ -163,9 +128,7 @@ fn owners(site: &Site<'_>, scope: Scope<'_>) -> (BTreeMap<String, Vec<String>>, 
     for entry in entries {
         let senders = match &entry.key {
             Key::Exact(key) => match key.rsplit_once('@') {
-                Some(("", domain)) => {
-                    Vec::from_iter(names::domain(domain).map(|name| format!("@{name}")))
-                }
+                Some(("", domain)) => Vec::from_iter(names::domain(domain).map(|name| format!("@{name}"))),
                 Some(_) => Vec::from_iter(names::address(key)),
                 None => site.own_addresses(key).collect(),
             },
@@ -195,16 +158,10 @@ pub(super) fn drafts(site: &Site<'_>, listeners: &[&Listener<'_>]) -> Vec<(&'sta
     );
     let mut senders: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for Listener { scope, .. } in listeners {
-        for name in [
-            "smtpd_sasl_type",
-            "smtpd_sasl_path",
-            "smtpd_sasl_local_domain",
-        ] {
+        for name in ["smtpd_sasl_type", "smtpd_sasl_path", "smtpd_sasl_local_domain"] {
             let origin = scope.get(name).origin;
             if !origin.is_default() {
-                scope
-                    .report
-                    .not_possible(&origin, "See smtpd_sasl_auth_enable.");
+                scope.report.not_possible(&origin, "See smtpd_sasl_auth_enable.");
             }
         }
         for (sender, users) in owners(site, *scope).0 {
@@ -219,10 +176,7 @@ pub(super) fn drafts(site: &Site<'_>, listeners: &[&Listener<'_>]) -> Vec<(&'sta
     }
     let draft = |(user, senders): (String, BTreeSet<String>)| {
         let document = Fields::document("Submitter", &user).with("password", "");
-        (
-            "Fill in this user's password.",
-            document.with("senders", Value::list(senders)),
-        )
+        ("Fill in this user's password.", document.with("senders", Value::list(senders)))
     };
     senders.into_iter().map(draft).collect()
 }

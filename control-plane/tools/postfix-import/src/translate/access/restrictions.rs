@@ -40,9 +40,7 @@ pub(crate) fn rejects_unlisted_recipients(scope: Scope<'_>) -> bool {
     let has_it = |name: &str| {
         let list = scope.get(name);
         let restrictions = vocabulary::parse(&list.value, "table", &classes);
-        restrictions
-            .iter()
-            .any(|r| !r.only_warns && r.name.eq_ignore_ascii_case("reject_unlisted_recipient"))
+        restrictions.iter().any(|r| !r.only_warns && r.name.eq_ignore_ascii_case("reject_unlisted_recipient"))
     };
     LISTS.iter().any(|&(name, _)| has_it(name)) || classes.iter().any(|&name| has_it(name))
 }
@@ -76,10 +74,7 @@ impl Evaluation {
         fn effect(rule: &Rule) -> (&Condition, &Verdict) {
             (&rule.when, &rule.verdict)
         }
-        self.rules
-            .iter()
-            .map(effect)
-            .eq(other.rules.iter().map(effect))
+        self.rules.iter().map(effect).eq(other.rules.iter().map(effect))
     }
 
     /// Chains two lists. If that takes too many rules, reports it and keeps only the second.
@@ -128,9 +123,7 @@ pub(super) struct Evaluator<'a> {
 
 impl<'a> Evaluator<'a> {
     pub(super) fn new(site: &'a Site<'a>, domains: &Domains, router: &Router<'_>) -> Self {
-        let hosted = domains
-            .names()
-            .filter(|name| domains.class(name) != Class::Relay);
+        let hosted = domains.names().filter(|name| domains.class(name) != Class::Relay);
         Self {
             site,
             hosted_senders: Condition::of(Field::From, hosted.map(|name| format!("@{name}"))),
@@ -141,29 +134,16 @@ impl<'a> Evaluator<'a> {
 
     /// Returns the rules under which a client passes all lists of a listener.
     pub(super) fn evaluate(&self, client: Client, listener: &Listener<'_>) -> Evaluation {
-        let mut result = Evaluation {
-            listener: listener.name,
-            ..Evaluation::default()
-        };
+        let mut result = Evaluation { listener: listener.name, ..Evaluation::default() };
         let (scope, mut lists) = (listener.scope, Vec::new());
         let certificates = scope.get("smtpd_tls_req_ccert");
         if certificates.is_yes() {
-            result.doubt(
-                scope,
-                &certificates.origin,
-                "Give each Submitter its certificates.",
-            );
+            result.doubt(scope, &certificates.origin, "Give each Submitter its certificates.");
         }
         for (number, (name, implied)) in LISTS.into_iter().enumerate() {
             let list = scope.take(name, "Access rules. Each restriction is listed separately.");
-            let mut pass = Pass {
-                evaluator: self,
-                scope,
-                client,
-                listener,
-                position: (number, 0),
-                result: &mut result,
-            };
+            let mut pass =
+                Pass { evaluator: self, scope, client, listener, position: (number, 0), result: &mut result };
             let rules = pass.list(&list.origin, &list.value, implied, 0);
             lists.push((list.origin, rules));
         }
@@ -173,19 +153,13 @@ impl<'a> Evaluator<'a> {
         lists.push((self.site.main.get("transport_maps").origin, transports));
         let mut rules = Vec::new();
         for (origin, mut list) in lists.into_iter().rev() {
-            let ends = list
-                .iter_mut()
-                .filter(|rule| rule.verdict == Verdict::Dunno);
+            let ends = list.iter_mut().filter(|rule| rule.verdict == Verdict::Dunno);
             ends.for_each(|rule| rule.verdict = Verdict::Permit);
             rules = result.chain(self.site.main, &origin, &list, &Verdict::Permit, rules);
         }
         // Sites often name a restriction in several lists, and only its first rule can decide.
         for rule in rules {
-            if !result
-                .rules
-                .iter()
-                .any(|earlier| rule.when.repeats(&earlier.when))
-            {
+            if !result.rules.iter().any(|earlier| rule.when.repeats(&earlier.when)) {
                 result.rules.push(rule);
             }
         }

@@ -53,11 +53,7 @@ pub(super) struct TooManyRules;
 impl Rule {
     /// Returns this rule for only the mail that also meets `when`, if there can be any.
     pub(super) fn narrowed(&self, when: &Condition) -> Option<Self> {
-        Some(Self {
-            origins: Rc::clone(&self.origins),
-            when: self.when.and(when)?,
-            verdict: self.verdict.clone(),
-        })
+        Some(Self { origins: Rc::clone(&self.origins), when: self.when.and(when)?, verdict: self.verdict.clone() })
     }
 
     /// Adds the rule with the condition `when`. Returns whether the policy can express it.
@@ -74,23 +70,13 @@ impl Rule {
             Verdict::Reject(text) => ("reject", text.as_str()),
             Verdict::Tempfail(text) => ("tempfail", text.as_str()),
         };
-        let printable = text
-            .chars()
-            .map(|c| if c.is_ascii_graphic() { c } else { ' ' });
+        let printable = text.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' });
         let text: String = printable.take(MAX_TEXT_BYTES).collect();
-        let action = via
-            .to_fields()
-            .and(when.before_aliases())
-            .with("then", then);
+        let action = via.to_fields().and(when.before_aliases()).with("then", then);
         let action = action.with_some("text", Some(text.trim()).filter(|text| !text.is_empty()));
-        let added = self
-            .origins
-            .first()
-            .map(|origin| set.add(origin, &[listener], when, action));
+        let added = self.origins.first().map(|origin| set.add(origin, &[listener], when, action));
         if let Some(Err(why)) = &added {
-            self.origins
-                .iter()
-                .for_each(|origin| report.not_possible(origin, why));
+            self.origins.iter().for_each(|origin| report.not_possible(origin, why));
         }
         matches!(added, Some(Ok(())))
     }
@@ -145,18 +131,12 @@ fn exceptions(rules: &[Rule], proceed: &Verdict) -> Vec<bool> {
 
 /// Returns rules that act like `first`, and then like `second` for the mail that `first` does not
 /// match or gives the verdict `proceed`.
-pub(super) fn chain(
-    first: &[Rule],
-    proceed: &Verdict,
-    second: &[Rule],
-) -> Result<Vec<Rule>, TooManyRules> {
+pub(super) fn chain(first: &[Rule], proceed: &Verdict, second: &[Rule]) -> Result<Vec<Rule>, TooManyRules> {
     if first.len() > MAX_RULES || pattern_count(first) > MAX_PATTERNS {
         return Err(TooManyRules);
     }
     let end = first.iter().position(|rule| rule.when.is_always());
-    let first = first
-        .get(..end.map_or(first.len(), |at| at + 1))
-        .unwrap_or_default();
+    let first = first.get(..end.map_or(first.len(), |at| at + 1)).unwrap_or_default();
     let mut chained = Vec::new();
     let mut patterns = pattern_count(second);
     for (rule, is_exception) in first.iter().zip(exceptions(first, proceed)) {
@@ -182,20 +162,15 @@ pub(super) fn chain(
 
 /// Returns the actions of the rules that replace the rate limits of anvil(8).
 pub(super) fn rate_limits(scope: Scope<'_>) -> Vec<(Origin, Fields)> {
-    let limits = [
-        ("smtpd_client_message_rate_limit", "messages"),
-        ("smtpd_client_recipient_rate_limit", "recipients"),
-    ];
+    let limits = [("smtpd_client_message_rate_limit", "messages"), ("smtpd_client_recipient_rate_limit", "recipients")];
     let limit = |(name, counted): (&str, &str)| {
         let note = "An Access rule with a rate, for unauthenticated clients.";
         let limit = scope.get(name);
         let count = limit.value.parse::<u32>().ok().filter(|count| *count > 0)?;
         scope.report.translated(&limit.origin, note);
         let seconds = scope.take("anvil_rate_time_unit", note).seconds('s')?;
-        let action = Fields::default()
-            .with("rate", format!("{count}/{seconds}s"))
-            .with("per", "client")
-            .with("count", counted);
+        let action =
+            Fields::default().with("rate", format!("{count}/{seconds}s")).with("per", "client").with("count", counted);
         Some((limit.origin, action.with("then", "tempfail")))
     };
     limits.into_iter().filter_map(limit).collect()

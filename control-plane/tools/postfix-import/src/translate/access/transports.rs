@@ -20,19 +20,13 @@ pub(super) fn rules(site: &Site<'_>, domains: &Domains, router: &Router<'_>) -> 
             // Mail that Postfix discards or hands to a command must not leave by another route.
             Delivery::Impossible if class == Class::Default => {
                 let note = "Until then, an Access rule defers this mail.";
-                hop.origins
-                    .iter()
-                    .for_each(|o| site.main.report.not_possible(o, note));
+                hop.origins.iter().for_each(|o| site.main.report.not_possible(o, note));
                 Verdict::Tempfail("No route".into())
             }
             _ => Verdict::Permit,
         };
         let origins = hop.origins.into();
-        Rule {
-            origins,
-            when,
-            verdict,
-        }
+        Rule { origins, when, verdict }
     };
     let mut rules = Vec::new();
     for (line, hop) in mailbox_hops(site, domains, router) {
@@ -47,20 +41,14 @@ pub(super) fn rules(site: &Site<'_>, domains: &Domains, router: &Router<'_>) -> 
         let when = Condition::of(Field::To, [format!("@{name}")]);
         rules.extend(when.map(|when| rule(router.hop(domains, &name), domains.class(&name), when)));
     }
-    rules.push(rule(
-        router.hop(domains, "*"),
-        Class::Default,
-        Condition::default(),
-    ));
+    rules.push(rule(router.hop(domains, "*"), Class::Default, Condition::default()));
     // Postfix chooses the transport after it has expanded aliases, and the rules apply before that.
     let aliased = Condition::of(Field::To, domains.aliased_addresses());
     for rule in rules.iter().filter(|rule| rule.verdict.refuses()) {
         if aliased.iter().any(|aliased| rule.when.overlaps(aliased)) {
             let note = "An Access rule. It also refuses an alias with such an address, and does \
                         not stop the mail that an alias sends to one.";
-            rule.origins
-                .iter()
-                .for_each(|o| site.main.report.differs(o, note));
+            rule.origins.iter().for_each(|o| site.main.report.differs(o, note));
         }
     }
     rules.dedup_by(|next, last| last.verdict == next.verdict && last.when.absorb(&next.when));

@@ -43,17 +43,11 @@ pub(super) enum Meaning {
 
 /// Splits a list into restrictions. A bare table is searched as `implied` says. The restriction
 /// `classes` take no argument, whatever their names.
-pub(super) fn parse<'a>(
-    list: &'a str,
-    implied: &'static str,
-    classes: &[&str],
-) -> Vec<Restriction<'a>> {
+pub(super) fn parse<'a>(list: &'a str, implied: &'static str, classes: &[&str]) -> Vec<Restriction<'a>> {
     let (mut words, mut all, mut only_warns) = (words(list).into_iter(), Vec::new(), false);
     while let Some(word) = words.next() {
         let takes_argument = word.starts_with("check_") && word != "check_relay_domains"
-            || ["_rbl", "_rhsbl", "_dnswl", "_rhswl"]
-                .iter()
-                .any(|part| word.contains(part))
+            || ["_rbl", "_rhsbl", "_dnswl", "_rhswl"].iter().any(|part| word.contains(part))
                 && word != "reject_maps_rbl"
             || word == "sleep";
         let (name, argument) = match word {
@@ -66,11 +60,7 @@ pub(super) fn parse<'a>(
             name if takes_argument => (name, words.next().unwrap_or_default()),
             name => (name, ""),
         };
-        all.push(Restriction {
-            name,
-            argument,
-            only_warns: std::mem::take(&mut only_warns),
-        });
+        all.push(Restriction { name, argument, only_warns: std::mem::take(&mut only_warns) });
     }
     all
 }
@@ -89,9 +79,7 @@ impl Restriction<'_> {
             // The name of a DNS list can begin with an access key.
             zone => {
                 let labels: Vec<&str> = zone.split('=').next().unwrap_or(zone).split('.').collect();
-                let public = labels
-                    .get(labels.len().saturating_sub(3)..)
-                    .unwrap_or_default();
+                let public = labels.get(labels.len().saturating_sub(3)..).unwrap_or_default();
                 format!("{} {}", self.name, public.join("."))
             }
         }
@@ -129,9 +117,7 @@ impl Restriction<'_> {
 
     pub(super) fn meaning(&self) -> Meaning {
         let always = |verdict| Meaning::Rule(Condition::default(), verdict);
-        let reject = |test: &str, text: &str| {
-            Meaning::Rule(Condition::test(test), Verdict::Reject(text.into()))
-        };
+        let reject = |test: &str, text: &str| Meaning::Rule(Condition::test(test), Verdict::Reject(text.into()));
         let relaying = || "Relaying denied".to_owned();
         match self.current_name().as_str() {
             _ if self.only_warns => Meaning::NotNeeded("With warn_if_reject, it only logs."),
@@ -141,9 +127,7 @@ impl Restriction<'_> {
             "permit_mynetworks" => Meaning::PermitMynetworks,
             "permit_sasl_authenticated" => Meaning::PermitAuthenticated,
             "permit_auth_destination" => Meaning::PermitServed,
-            "reject_unauth_destination" | "check_relay_domains" => {
-                Meaning::RefuseRelaying(Verdict::Reject(relaying()))
-            }
+            "reject_unauth_destination" | "check_relay_domains" => Meaning::RefuseRelaying(Verdict::Reject(relaying())),
             "defer_unauth_destination" => Meaning::RefuseRelaying(Verdict::Tempfail(relaying())),
             "check_client_access" => Meaning::Table(Lookup::Client),
             "check_helo_access" => Meaning::Table(Lookup::Helo),
@@ -151,23 +135,15 @@ impl Restriction<'_> {
             "check_recipient_access" => Meaning::Table(Lookup::Access(Field::To)),
             "reject_rbl_client" => dns_list(self.argument, Verdict::Reject("Listed in DNS".into())),
             "permit_dnswl_client" => dns_list(self.argument, Verdict::Permit),
-            "reject_non_fqdn_helo_hostname" => reject(
-                &helo_is_not(&format!("{LABEL}([.]{LABEL})+[.]?"), ""),
-                "Need a fully qualified host name",
-            ),
+            "reject_non_fqdn_helo_hostname" => {
+                reject(&helo_is_not(&format!("{LABEL}([.]{LABEL})+[.]?"), ""), "Need a fully qualified host name")
+            }
             "reject_invalid_helo_hostname" => reject(
-                &helo_is_not(
-                    &format!("{LABEL}([.]{LABEL})*[.]?"),
-                    &format!("|{IPV4}|[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*"),
-                ),
+                &helo_is_not(&format!("{LABEL}([.]{LABEL})*[.]?"), &format!("|{IPV4}|[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*")),
                 "Invalid host name",
             ),
-            "reject_non_fqdn_sender" => {
-                reject("!from.matches('@.*[.:]')", "Need a fully qualified sender")
-            }
-            "reject_non_fqdn_recipient" => {
-                reject("!to.matches('@.*[.:]')", "Need a fully qualified recipient")
-            }
+            "reject_non_fqdn_sender" => reject("!from.matches('@.*[.:]')", "Need a fully qualified sender"),
+            "reject_non_fqdn_recipient" => reject("!to.matches('@.*[.:]')", "Need a fully qualified recipient"),
             "reject_unknown_client_hostname" => Meaning::Rule(
                 Condition::test("clientName == ''"),
                 Verdict::Tempfail("Cannot find your host name".into()),
@@ -175,32 +151,26 @@ impl Restriction<'_> {
             "reject_unknown_sender_domain" => Meaning::UnknownSenderDomain,
             "reject_unverified_recipient" => Meaning::VerifyRecipient,
             name if name.ends_with("sender_login_mismatch") => Meaning::SenderLogin,
-            "reject_unlisted_recipient" => {
-                Meaning::NotNeeded("The recipients of a Domain are checked.")
+            "reject_unlisted_recipient" => Meaning::NotNeeded("The recipients of a Domain are checked."),
+            "reject_unauth_pipelining" | "sleep" => {
+                Meaning::Differs("sessions.earlyTalkers and sessions.greetingPause apply to all of port 25 instead.")
             }
-            "reject_unauth_pipelining" | "sleep" => Meaning::Differs(
-                "sessions.earlyTalkers and sessions.greetingPause apply to all of port 25 instead.",
-            ),
-            "reject_multi_recipient_bounce" => {
-                Meaning::Differs("A bounce may have several recipients.")
-            }
+            "reject_multi_recipient_bounce" => Meaning::Differs("A bounce may have several recipients."),
             "reject_plaintext_session" => Meaning::NotNeeded("TLS is always required."),
-            "reject_unknown_recipient_domain" => Meaning::Differs(
-                "Mail for a domain that does not exist is accepted, and then bounced.",
-            ),
+            "reject_unknown_recipient_domain" => {
+                Meaning::Differs("Mail for a domain that does not exist is accepted, and then bounced.")
+            }
             "permit_tls_clientcerts" | "permit_tls_all_clientcerts" => {
                 Meaning::UnknownPermit("Add a Submitter with certificates.")
             }
-            "permit_mx_backup" => {
-                Meaning::UnknownPermit("Add a Domain for each domain that you back up.")
-            }
+            "permit_mx_backup" => Meaning::UnknownPermit("Add a Domain for each domain that you back up."),
             name if name.starts_with("permit_") => {
                 Meaning::UnknownPermit("Name the clients in an Access rule or a Submitter.")
             }
             "check_policy_service" => Meaning::PolicyService,
-            "reject_unknown_reverse_client_hostname" => Meaning::Unknown(
-                "Rules know only the forward-confirmed name. The stricter test is clientName == ''.",
-            ),
+            "reject_unknown_reverse_client_hostname" => {
+                Meaning::Unknown("Rules know only the forward-confirmed name. The stricter test is clientName == ''.")
+            }
             _ => Meaning::Unknown("No Access rule can test this. A hook such as rspamd may."),
         }
     }
@@ -219,12 +189,7 @@ fn dns_list(argument: &str, verdict: Verdict) -> Meaning {
         None => names::domain(argument).map(Value::from),
         Some((zone, filter)) => names::domain(zone)
             .zip(answers(filter))
-            .map(|(zone, answers)| {
-                Fields::default()
-                    .with("zone", zone)
-                    .with("answers", Value::list(answers))
-                    .into()
-            }),
+            .map(|(zone, answers)| Fields::default().with("zone", zone).with("answers", Value::list(answers)).into()),
     };
     match list {
         Some(list) => Meaning::Rule(Condition::listed(list), verdict),
@@ -290,10 +255,7 @@ pub(super) fn action(value: &str) -> Action {
             Verdict::Reject(String::new()),
             "Sealane discards no mail, so the rule rejects it. To stay silent, hold it with a Flow rule.",
         ),
-        "PREPEND" | "BCC" => Action::Replaced(
-            Verdict::Dunno,
-            "Write a Flow rule with addHeaders or copyTo.",
-        ),
+        "PREPEND" | "BCC" => Action::Replaced(Verdict::Dunno, "Write a Flow rule with addHeaders or copyTo."),
         "HOLD" | "FILTER" | "REDIRECT" => Action::Diverts("Write a Flow rule with hold or route."),
         _ => Action::Restrictions,
     }

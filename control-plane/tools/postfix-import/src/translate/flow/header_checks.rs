@@ -16,21 +16,14 @@ use std::collections::HashMap;
 const MAX_EXCLUDED: usize = 50;
 
 /// `is_gateway` says whether the mail of a served domain leaves by SMTP.
-pub(super) fn add(
-    site: &Site<'_>,
-    listeners: &Listeners<'_>,
-    is_gateway: bool,
-    flow: &mut Flow<'_>,
-) {
+pub(super) fn add(site: &Site<'_>, listeners: &Listeners<'_>, is_gateway: bool, flow: &mut Flow<'_>) {
     for (scope, via) in scopes(site, listeners, "header_checks") {
         let tables = scope.tables("header_checks", RULES);
         add_table(site, &tables, &via, via.roles(), flow);
     }
 
     // Postfix makes these edits after the milters, so they must not break a signature that one verifies.
-    let has_milters = listeners
-        .mx()
-        .is_some_and(|mx| !mx.scope.get("smtpd_milters").value.is_empty());
+    let has_milters = listeners.mx().is_some_and(|mx| !mx.scope.get("smtpd_milters").value.is_empty());
     let outgoing = site.main.get("smtp_header_checks");
     if is_gateway && has_milters && !outgoing.value.is_empty() {
         let note = "The rules leave incoming mail alone, because the milters would verify its \
@@ -67,12 +60,10 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
         flow.report.uses(&entry.origin, &format!("header {word}"));
         let note = "Flow rules do not see the headers of attached messages or MIME parts, and \
                     take an empty field for a missing one. They add a field once, at the top.";
-        flow.report
-            .differs(&Origin::built_in("header checks"), note);
-        if new_author(site, entry)
-            .is_some_and(|address| flow.common_sender.as_ref() == Some(&address))
-        {
-            let note = "The rule that rewrites every sender writes this address into From too, and keeps the display name.";
+        flow.report.differs(&Origin::built_in("header checks"), note);
+        if new_author(site, entry).is_some_and(|address| flow.common_sender.as_ref() == Some(&address)) {
+            let note =
+                "The rule that rewrites every sender writes this address into From too, and keeps the display name.";
             flow.report.differs(&entry.origin, note);
             continue;
         }
@@ -80,11 +71,7 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
         if hides_user(site, entry) {
             let action = via.to_fields().with("hideClient", true);
             flow.add(origins, &[SUBMISSION], &Condition::default(), action);
-            if word == "REPLACE"
-                || !pattern
-                    .as_ref()
-                    .is_some_and(HeaderPattern::matches_any_value)
-            {
+            if word == "REPLACE" || !pattern.as_ref().is_some_and(HeaderPattern::matches_any_value) {
                 let note = "A Flow rule hides every submitter's address in the relay's own \
                             Received field. No other field is changed.";
                 flow.report.differs(&entry.origin, note);
@@ -102,8 +89,7 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
             }
         }
         let Some(pattern) = pattern else {
-            let note =
-                "The pattern is not of the form /^Name: …/. Write a Flow rule with header('Name').";
+            let note = "The pattern is not of the form /^Name: …/. Write a Flow rule with header('Name').";
             flow.not_possible(origins, note);
             continue;
         };
@@ -115,8 +101,7 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
         for name in &pattern.names {
             let before = earlier.entry(name.to_ascii_lowercase()).or_default();
             if before.last().is_some_and(|(test, _)| test.is_none()) {
-                flow.report
-                    .not_needed(&entry.origin, "An earlier line matches every such field.");
+                flow.report.not_needed(&entry.origin, "An earlier line matches every such field.");
                 continue;
             }
             if !pattern.matches_any_value() {
@@ -125,36 +110,20 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
                 flow.report.differs(&entry.origin, note);
             }
             if effect != Effect::Removal && name.eq_ignore_ascii_case("Received") {
-                flow.report.differs(
-                    &entry.origin,
-                    "Flow rules do not see the relay's own Received field.",
-                );
+                flow.report.differs(&entry.origin, "Flow rules do not see the relay's own Received field.");
             }
             let test = pattern.expression(name);
-            let others = before
-                .iter()
-                .filter(|(_, other)| other.conflicts_with(effect));
-            let others: Vec<&String> = others
-                .flat_map(|(test, _)| test)
-                .take(MAX_EXCLUDED)
-                .collect();
+            let others = before.iter().filter(|(_, other)| other.conflicts_with(effect));
+            let others: Vec<&String> = others.flat_map(|(test, _)| test).take(MAX_EXCLUDED).collect();
             match action(site, entry, &pattern, name, flow) {
                 Ok(Some(action)) => {
                     let is_removal = effect == Effect::Removal && pattern.matches_any_value();
-                    let own = if is_removal {
-                        Condition::default()
-                    } else {
-                        Condition::test(&test)
-                    };
-                    let when = others
-                        .iter()
-                        .fold(own, |when, other| when.except(&Condition::test(*other)));
+                    let own = if is_removal { Condition::default() } else { Condition::test(&test) };
+                    let when = others.iter().fold(own, |when, other| when.except(&Condition::test(*other)));
                     let rank = (effect != Effect::Removal, word == "PREPEND");
                     rules.push((rank, origins, when, action));
                 }
-                Ok(None) => flow
-                    .report
-                    .translated(&entry.origin, "The later rules for this field exclude it."),
+                Ok(None) => flow.report.translated(&entry.origin, "The later rules for this field exclude it."),
                 Err(why) => flow.not_possible(origins, why),
             }
             before.push(((!pattern.matches_any_value()).then_some(test), effect));
@@ -172,8 +141,7 @@ fn new_author(site: &Site<'_>, entry: &Entry) -> Option<String> {
     let (word, text) = split(&entry.value);
     let (name, value) = text.split_once(':').filter(|_| word == "REPLACE")?;
     let address = value.rsplit('<').next()?.trim();
-    site.qualify(address)
-        .filter(|_| name.eq_ignore_ascii_case("From") && !address.contains('$'))
+    site.qualify(address).filter(|_| name.eq_ignore_ascii_case("From") && !address.contains('$'))
 }
 
 fn pattern(entry: &Entry) -> Option<HeaderPattern> {
@@ -241,16 +209,11 @@ fn action(
         Ok(Fields::default().with("addHeaders", Fields::default().with(name, value.trim())))
     };
     if name.to_ascii_lowercase().starts_with("content-") {
-        return Err(
-            "Flow rules do not see the fields of MIME parts. Check attachments with a hook.",
-        );
+        return Err("Flow rules do not see the fields of MIME parts. Check attachments with a hook.");
     }
-    let edits_some = !pattern.matches_any_value()
-        && (Effect::of(&entry.value) == Effect::Removal || word == "REPLACE");
+    let edits_some = !pattern.matches_any_value() && (Effect::of(&entry.value) == Effect::Removal || word == "REPLACE");
     if edits_some && name.eq_ignore_ascii_case("Received") {
-        return Err(
-            "A Flow rule removes all Received fields or none: `removeHeaders: [Received]`.",
-        );
+        return Err("A Flow rule removes all Received fields or none: `removeHeaders: [Received]`.");
     }
     Ok(Some(match word.as_str() {
         "DUNNO" | "OK" | "WARN" | "INFO" => return Ok(None),
@@ -258,10 +221,8 @@ fn action(
         "PREPEND" => add(text)?,
         "REPLACE" => match subject_prefix(text).filter(|_| pattern.matches_any_value()) {
             Some(prefix) if name.eq_ignore_ascii_case("Subject") => {
-                flow.report.differs(
-                    &entry.origin,
-                    "A Flow rule. It does not repeat a prefix that the subject already has.",
-                );
+                flow.report
+                    .differs(&entry.origin, "A Flow rule. It does not repeat a prefix that the subject already has.");
                 Fields::default().with("subjectPrefix", prefix)
             }
             _ => remove().and(add(text)?),
@@ -273,32 +234,16 @@ fn action(
         }
         "REJECT" => {
             // The reply has a status of its own, and no part of the field.
-            let text = text
-                .trim_start_matches(|c: char| c.is_ascii_digit() || c == '.')
-                .trim();
+            let text = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').trim();
             let is_fixed = !text.is_empty() && text.is_ascii() && !text.contains('$');
-            Fields::default().with(
-                "reject",
-                if is_fixed {
-                    text
-                } else {
-                    "Message content rejected"
-                },
-            )
+            Fields::default().with("reject", if is_fixed { text } else { "Message content rejected" })
         }
         "HOLD" | "DISCARD" => {
             if word == "DISCARD" {
                 let note = "Sealane discards no mail, so the rule holds it. Write reject for hold to refuse it.";
                 flow.report.not_possible(&entry.origin, note);
             }
-            Fields::default().with(
-                "hold",
-                if text.is_empty() {
-                    "header check"
-                } else {
-                    text
-                },
-            )
+            Fields::default().with("hold", if text.is_empty() { "header check" } else { text })
         }
         _ => return Err("Write a Flow rule with a route, or use a hook."),
     }))
@@ -307,9 +252,7 @@ fn action(
 /// Returns the prefix of a replacement such as `Subject: [EXTERN] $1`.
 fn subject_prefix(replacement: &str) -> Option<String> {
     let (name, value) = replacement.split_once(':')?;
-    let prefix = ["$1", "${1}", "$(1)"]
-        .iter()
-        .find_map(|end| value.strip_suffix(end))?;
+    let prefix = ["$1", "${1}", "$(1)"].iter().find_map(|end| value.strip_suffix(end))?;
     let is_fixed = name.eq_ignore_ascii_case("Subject") && !prefix.contains('$');
     is_fixed.then(|| format!("{} ", prefix.trim()))
 }

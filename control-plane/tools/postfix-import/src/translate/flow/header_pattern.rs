@@ -20,37 +20,24 @@ pub(super) struct HeaderPattern {
 impl HeaderPattern {
     /// Understands `^Name`, `^Name:…` and `^(One|Another):…`.
     pub(super) fn parse(test: &Test) -> Option<Self> {
-        let pattern = test
-            .regex
-            .as_str()
-            .strip_prefix('^')
-            .filter(|_| !test.is_negated)?;
+        let pattern = test.regex.as_str().strip_prefix('^').filter(|_| !test.is_negated)?;
         let pattern = pattern.strip_prefix(r"\s*").unwrap_or(pattern);
         let is_prefix = !pattern.contains([':', '|']) && !pattern.ends_with('-');
         let (names, rest) = match pattern.strip_prefix('(') {
             None if is_prefix => (pattern, ""),
             Some(group) => group.trim_start_matches("?:").split_once("):")?,
-            None => pattern
-                .split_once(':')
-                .filter(|(name, _)| !name.contains('|'))?,
+            None => pattern.split_once(':').filter(|(name, _)| !name.contains('|'))?,
         };
         let names = expand_names(names);
-        let is_name = |name: &String| {
-            !name.is_empty()
-                && name
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-        };
+        let is_name =
+            |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         if !names.iter().all(is_name) || has_alternatives(rest) {
             return None;
         }
         let after_space = SPACES.iter().find_map(|space| rest.strip_prefix(space));
         let value = after_space.map_or(rest, |value| value.trim_start_matches(['*', '+', '?']));
-        let is_any =
-            ["", ".*", "(.*)", ".+", "(.+)"].contains(&value.trim_end_matches('$')) && value != "$";
-        let skips_space = value
-            .strip_prefix(".*")
-            .is_some_and(|v| v.starts_with(char::is_alphanumeric));
+        let is_any = ["", ".*", "(.*)", ".+", "(.+)"].contains(&value.trim_end_matches('$')) && value != "$";
+        let skips_space = value.strip_prefix(".*").is_some_and(|v| v.starts_with(char::is_alphanumeric));
         Some(Self {
             names,
             is_prefix,
@@ -92,9 +79,7 @@ fn expand_names(pattern: &str) -> Vec<String> {
     });
     let mut names = Vec::new();
     for alternative in alternatives {
-        let group = alternative
-            .strip_suffix(')')
-            .and_then(|text| text.split_once('('));
+        let group = alternative.strip_suffix(')').and_then(|text| text.split_once('('));
         let (prefix, endings) = group.unwrap_or(("", alternative));
         for ending in endings.split('|') {
             names.push(format!("{prefix}{ending}").replace(r"\-", "-"));

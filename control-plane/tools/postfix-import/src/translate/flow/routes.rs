@@ -5,10 +5,7 @@ use crate::{
     names,
     translate::{
         matching::{Condition, Field, Lookup, Selection, merged, select},
-        routing::{
-            Class, Delivery, Domains, Hop, Router, mailbox_hops, sets_tls, tls_policy_line,
-            tls_requirement,
-        },
+        routing::{Class, Delivery, Domains, Hop, Router, mailbox_hops, sets_tls, tls_policy_line, tls_requirement},
         site::Site,
     },
     yaml::{Fields, Value},
@@ -26,13 +23,7 @@ struct Routes<'r, 'a> {
 /// Adds the rules in rising precedence: `relayhost` by sender, `default_transport` by sender, and
 /// the transport table's lines for single addresses.
 pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow: &mut Flow<'_>) {
-    let mut routes = Routes {
-        site,
-        domains,
-        router,
-        flow,
-        logins_are_secure: !sets_tls(router, domains),
-    };
+    let mut routes = Routes { site, domains, router, flow, logins_are_secure: !sets_tls(router, domains) };
     routes.by_relayhost();
     routes.by_default_transport();
     for (line, hop) in mailbox_hops(site, domains, router).iter().rev() {
@@ -43,9 +34,7 @@ pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow:
 impl Routes<'_, '_> {
     fn by_relayhost(&mut self) {
         let (site, router) = (self.site, self.router);
-        let mut tables = site
-            .main
-            .tables("sender_dependent_relayhost_maps", "Flow routes.");
+        let mut tables = site.main.tables("sender_dependent_relayhost_maps", "Flow routes.");
         let default = router.hop(self.domains, "*");
         if default.is_fixed {
             let note = "default_transport or the transport table takes precedence. If a relay \
@@ -55,11 +44,7 @@ impl Routes<'_, '_> {
             }
         }
         let lines = select(site, &tables, Lookup::Address(Field::From));
-        let lines = match site
-            .main
-            .get("smtp_sender_dependent_authentication")
-            .is_yes()
-        {
+        let lines = match site.main.get("smtp_sender_dependent_authentication").is_yes() {
             true => with_logins(lines, &tables, &router.logins(site.main)),
             false => merged(lines),
         };
@@ -76,23 +61,17 @@ impl Routes<'_, '_> {
 
     fn by_default_transport(&mut self) {
         let (site, router) = (self.site, self.router);
-        let tables = site
-            .main
-            .tables("sender_dependent_default_transport_maps", "Flow routes.");
+        let tables = site.main.tables("sender_dependent_default_transport_maps", "Flow routes.");
         let lines = select(site, &tables, Lookup::Address(Field::From));
         let default = router.class_hop(Class::Default, "*");
         for line in lines.iter().rev() {
             if router.transports.find_exact("*").is_some() {
                 let note = "The line * of the transport table takes precedence.";
-                line.origins
-                    .iter()
-                    .for_each(|origin| self.flow.report.not_needed(origin, note));
+                line.origins.iter().for_each(|origin| self.flow.report.not_needed(origin, note));
                 continue;
             }
             let is_dunno = line.value.eq_ignore_ascii_case("DUNNO");
-            let mut hop = default
-                .clone()
-                .redirect(if is_dunno { ":" } else { &line.value }, &line.origins);
+            let mut hop = default.clone().redirect(if is_dunno { ":" } else { &line.value }, &line.origins);
             if hop.nexthop.is_empty() {
                 hop.nexthop = site.main.get("relayhost").value;
             }
@@ -106,14 +85,12 @@ impl Routes<'_, '_> {
     fn add(&mut self, hop: &Hop, line: &Selection) {
         let Some(route) = self.route(hop, line.key.as_deref()) else {
             if !line.when.reads_recipient() {
-                self.flow
-                    .not_possible(&line.origins, "Refuse this sender with an Access rule.");
+                self.flow.not_possible(&line.origins, "Refuse this sender with an Access rule.");
             }
             return;
         };
         if self.router.has_own_source(hop) {
-            let note =
-                "A Flow rule cannot choose the source address. Give the Submitter an egress.";
+            let note = "A Flow rule cannot choose the source address. Give the Submitter an egress.";
             self.flow.not_possible(&line.origins, note);
         }
         let required = tls_requirement(self.router, hop);
@@ -129,12 +106,7 @@ impl Routes<'_, '_> {
             }
             self.flow.not_possible(&line.origins, note);
         }
-        self.flow.add(
-            &line.origins,
-            ALL_MAIL,
-            &line.when,
-            Fields::default().with("route", route),
-        );
+        self.flow.add(&line.origins, ALL_MAIL, &line.when, Fields::default().with("route", route));
     }
 
     fn route(&self, hop: &Hop, sender: Option<&str>) -> Option<Value> {
@@ -186,9 +158,7 @@ fn with_logins(lines: Vec<Selection>, relayhosts: &Tables, logins: &Tables) -> V
         let Key::Exact(key) = &entry.key else {
             return None;
         };
-        let (user, domain) = key
-            .rsplit_once('@')
-            .filter(|_| relayhosts.find(key).is_none())?;
+        let (user, domain) = key.rsplit_once('@').filter(|_| relayhosts.find(key).is_none())?;
         let sender = match user {
             "" => format!("@{}", names::domain(domain)?),
             _ => names::address(key)?,

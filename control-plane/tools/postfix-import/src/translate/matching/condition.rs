@@ -73,10 +73,7 @@ impl Condition {
     pub(crate) fn of(field: Field, patterns: impl IntoIterator<Item = String>) -> Option<Self> {
         let entries = patterns.into_iter().map(|p| (field.prefix_key(&p), p));
         let patterns: Patterns = entries.collect();
-        (!patterns.is_empty()).then(|| Self {
-            fields: [(field, Rc::new(patterns))].into(),
-            ..Self::default()
-        })
+        (!patterns.is_empty()).then(|| Self { fields: [(field, Rc::new(patterns))].into(), ..Self::default() })
     }
 
     pub(crate) fn test(expression: impl Into<String>) -> Self {
@@ -84,10 +81,7 @@ impl Condition {
     }
 
     pub(crate) fn listed(list: Value) -> Self {
-        Self {
-            lists: [list].into(),
-            ..Self::default()
-        }
+        Self { lists: [list].into(), ..Self::default() }
     }
 
     pub(crate) fn with_test(mut self, expression: impl Into<String>) -> Self {
@@ -223,15 +217,9 @@ impl Condition {
         }
         let lists = self.lists.len() as u64;
         fields
-            .with_some(
-                "lists",
-                (lists > 0).then(|| Value::list(self.lists.clone())),
-            )
+            .with_some("lists", (lists > 0).then(|| Value::list(self.lists.clone())))
             .with_some("score", (lists > 1).then_some(lists))
-            .with_some(
-                "if",
-                (!self.tests.is_empty()).then(|| self.tests.join(" && ")),
-            )
+            .with_some("if", (!self.tests.is_empty()).then(|| self.tests.join(" && ")))
     }
 }
 

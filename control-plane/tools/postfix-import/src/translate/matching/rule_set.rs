@@ -22,12 +22,7 @@ pub(crate) struct RuleSet {
 
 impl RuleSet {
     pub(crate) fn new(kind: &'static str, name: &str) -> Self {
-        Self {
-            kind,
-            name: name.to_owned(),
-            rules: Vec::new(),
-            names: HashMap::new(),
-        }
+        Self { kind, name: name.to_owned(), rules: Vec::new(), names: HashMap::new() }
     }
 
     /// Adds a rule that is named after its origin. If the policy would refuse the rule, returns a
@@ -51,11 +46,10 @@ impl RuleSet {
             .with("listener", Value::list(listeners.iter().copied()))
             .and(when.to_fields())
             .and(action);
-        let alone =
-            Fields::document(self.kind, &self.name).with("rules", Value::list([rule.clone()]));
-        alone.check().map_err(|why| {
-            format!("The policy would refuse the rule ({why}). Write a simpler one by hand.")
-        })?;
+        let alone = Fields::document(self.kind, &self.name).with("rules", Value::list([rule.clone()]));
+        alone
+            .check()
+            .map_err(|why| format!("The policy would refuse the rule ({why}). Write a simpler one by hand."))?;
         self.rules.push(rule);
         Ok(())
     }
@@ -64,8 +58,7 @@ impl RuleSet {
         for (n, rules) in (0..).zip(self.rules.chunks(MAX_RULES)) {
             let document = match n {
                 0 => Fields::document(self.kind, &self.name),
-                _ => Fields::document(self.kind, &format!("{}-{}", self.name, n + 1))
-                    .with("order", DEFAULT_ORDER + n),
+                _ => Fields::document(self.kind, &format!("{}-{}", self.name, n + 1)).with("order", DEFAULT_ORDER + n),
             };
             policy.add(&document.with("rules", Value::list(rules.iter().cloned())));
         }

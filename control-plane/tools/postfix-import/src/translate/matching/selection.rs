@@ -106,12 +106,7 @@ pub(crate) fn merged(selections: Vec<Selection>) -> Vec<Selection> {
     merged
 }
 
-fn exact(
-    site: &Site<'_>,
-    key: &str,
-    lookup: Lookup,
-    subdomains: bool,
-) -> Option<(Query, Condition)> {
+fn exact(site: &Site<'_>, key: &str, lookup: Lookup, subdomains: bool) -> Option<(Query, Condition)> {
     let field = match lookup {
         Lookup::Client => match networks::parse_key(key) {
             Some(network) => {
@@ -124,12 +119,7 @@ fn exact(
             None => return domain(Field::ClientName, "", key, subdomains),
         },
         Lookup::Helo => {
-            let other = || {
-                (
-                    Query::Whole,
-                    Condition::test(format!("helo == {}", literal(key))),
-                )
-            };
+            let other = || (Query::Whole, Condition::test(format!("helo == {}", literal(key))));
             let is_name = names::domain_pattern(key).is_some();
             return domain(Field::Helo, "", key, subdomains).or((!is_name).then(other));
         }
@@ -144,10 +134,7 @@ fn exact(
             Some((Query::UserInAnyDomain, Condition::test(test)))
         }
         (None, Lookup::Access(_)) => domain(field, "@", key, subdomains),
-        (None, _) => Some((
-            Query::BareUser,
-            Condition::of(field, site.own_addresses(key))?,
-        )),
+        (None, _) => Some((Query::BareUser, Condition::of(field, site.own_addresses(key))?)),
         (Some(("", name)), Lookup::Address(_)) => {
             let when = Condition::of(field, [format!("@{}", names::domain(name)?)])?;
             Some((Query::Domain(0), when))

@@ -10,24 +10,15 @@ use crate::{
     yaml::Fields,
 };
 
-pub(super) fn all(
-    main: Scope<'_>,
-    listeners: &Listeners<'_>,
-    delegations: &Delegations,
-) -> Vec<Fields> {
+pub(super) fn all(main: Scope<'_>, listeners: &Listeners<'_>, delegations: &Delegations) -> Vec<Fields> {
     report_local_milters(main, listeners);
     let mut all = Vec::new();
-    for (protocol, groups) in [
-        ("policy", listeners.group_by(|l| delegations.hooks(l))),
-        ("milter", listeners.group_by(milters)),
-    ] {
-        let hooks = groups
-            .iter()
-            .flat_map(|(hooks, _, via)| hooks.iter().map(move |hook| (hook, via)));
+    for (protocol, groups) in
+        [("policy", listeners.group_by(|l| delegations.hooks(l))), ("milter", listeners.group_by(milters))]
+    {
+        let hooks = groups.iter().flat_map(|(hooks, _, via)| hooks.iter().map(move |hook| (hook, via)));
         for (number, (hook, via)) in (1_u32..).zip(hooks) {
-            let head = Fields::default()
-                .with("name", format!("{protocol}-{number}"))
-                .with("protocol", protocol);
+            let head = Fields::default().with("name", format!("{protocol}-{number}")).with("protocol", protocol);
             all.push(head.and(via.to_fields()).and(hook.clone()));
         }
     }
@@ -51,19 +42,14 @@ fn milters(listener: &Listener<'_>) -> Vec<Fields> {
         let differences = "Mail that a milter discards gets 550, and mail whose sender or \
                            recipients it changes is held. A milter cannot change From or \
                            Received.";
-        scope
-            .report
-            .differs(&Origin::built_in("milters"), differences);
+        scope.report.differs(&Origin::built_in("milters"), differences);
         let hook = Fields::default()
             .with("url", url)
             .with("onFailure", on_failure(scope, &list.origin, &settings))
             // The clients that relay on port 25 are submitters too.
             .with("submissions", true)
             .with("trustIsLogin", false)
-            .with(
-                "daemonName",
-                scope.take("milter_macro_daemon_name", note).value,
-            )
+            .with("daemonName", scope.take("milter_macro_daemon_name", note).value)
             .with("afterFlow", true)
             .with("atRcpt", true)
             .with("replaceBody", true);
@@ -79,10 +65,7 @@ fn on_failure(scope: Scope<'_>, list: &Origin, settings: &[(&str, &str)]) -> &'s
     for (name, value) in settings {
         match *name {
             "default_action" => (origin, action) = (list, *value),
-            _ => scope.report.differs(
-                list,
-                "Of a milter's own settings, only default_action is imported.",
-            ),
+            _ => scope.report.differs(list, "Of a milter's own settings, only default_action is imported."),
         }
     }
     match action.to_ascii_lowercase().as_str() {
@@ -94,9 +77,7 @@ fn on_failure(scope: Scope<'_>, list: &Origin, settings: &[(&str, &str)]) -> &'s
         }
         "tempfail" => "tempfail",
         _ => {
-            scope
-                .report
-                .differs(origin, "Mail is deferred while the milter is down.");
+            scope.report.differs(origin, "Mail is deferred while the milter is down.");
             "tempfail"
         }
     }

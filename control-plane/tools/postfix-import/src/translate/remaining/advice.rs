@@ -13,10 +13,7 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
         "Sealane passes no mail through an SMTP filter. Run the filter as a hook, by the milter \
          protocol or as rspamd. For Amavis, use amavisd-milter.",
     ),
-    (
-        "smtpd_sasl_exceptions_networks",
-        "Logins are offered to all clients. Refuse these with an Access rule.",
-    ),
+    ("smtpd_sasl_exceptions_networks", "Logins are offered to all clients. Refuse these with an Access rule."),
     (
         "body_checks *mtp_body_checks mime_header_checks nested_header_checks \
          *mtp_mime_header_checks *mtp_nested_header_checks message_reject_characters \
@@ -28,41 +25,26 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
         "Write a Flow rule with header('Name'). It sees the fields that a milter adds only if \
          you remove afterFlow from that hook.",
     ),
-    (
-        "smtpd_milter_maps",
-        "Hooks apply to all clients of a listener. Make exceptions in the milter.",
-    ),
+    ("smtpd_milter_maps", "Hooks apply to all clients of a listener. Make exceptions in the milter."),
     (
         "masquerade_exceptions remote_header_rewrite_domain *mtp_generic_maps \
          canonical_maps sender_canonical_maps recipient_canonical_maps",
         "Write a Flow rule with rewriteFrom for each sender or domain.",
     ),
-    (
-        "relocated_maps",
-        "Write an Access rule that rejects the old address with the new one as its text.",
-    ),
-    (
-        "luser_relay",
-        "Give the Domain the alias \"*\", and list its recipients.",
-    ),
+    ("relocated_maps", "Write an Access rule that rejects the old address with the new one as its text."),
+    ("luser_relay", "Give the Domain the alias \"*\", and list its recipients."),
     (
         "mailbox_command mailbox_command_maps mailbox_transport_maps fallback_transport \
          fallback_transport_maps best_mx_transport",
         "Sealane has no mailboxes. Give the Domain a route to Dovecot's LMTP socket or another \
          mailbox server.",
     ),
-    (
-        "relay_clientcerts",
-        "Add a Submitter with certificates, and the CA in login.clientCa.",
-    ),
+    ("relay_clientcerts", "Add a Submitter with certificates, and the CA in login.clientCa."),
     (
         "smtpd_tls_ask_ccert smtpd_tls_req_ccert",
         "Set login.clientCa in the relay configuration, and name the certificates in Submitters.",
     ),
-    (
-        "tls_server_sni_maps",
-        "List the certificates in the relay configuration.",
-    ),
+    ("tls_server_sni_maps", "List the certificates in the relay configuration."),
     (
         "smtp_tls_cert_file smtp_tls_key_file smtp_tls_chain_files smtp_tls_eccert_file smtp_tls_eckey_file",
         "Set clientCertificate in the relay configuration. It is shown to the next hops whose \
@@ -73,14 +55,8 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
          lmtp_tls_policy_maps lmtp_tls_security_level",
         "Set tls in a Destination.",
     ),
-    (
-        "lmtp_sasl_auth_enable lmtp_sasl_password_maps",
-        "Add a login to the route.",
-    ),
-    (
-        "*_upstream_proxy_protocol",
-        "List the load balancers in listeners.proxyProtocolFrom of the relay configuration.",
-    ),
+    ("lmtp_sasl_auth_enable lmtp_sasl_password_maps", "Add a login to the route."),
+    ("*_upstream_proxy_protocol", "List the load balancers in listeners.proxyProtocolFrom of the relay configuration."),
     (
         "smtpd_authorized_xclient_hosts smtpd_authorized_xforward_hosts",
         "Sealane has no XCLIENT or XFORWARD. A proxy can use the PROXY protocol.",
@@ -89,26 +65,14 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
         "postscreen_dnsbl_sites postscreen_access_list maps_rbl_domains",
         "Write Access rules with client, or with lists and score.",
     ),
-    (
-        "postscreen_greet_action",
-        "Set sessions.greetingPause in the relay configuration.",
-    ),
+    ("postscreen_greet_action", "Set sessions.greetingPause in the relay configuration."),
     (
         "smtpd_client_connection_rate_limit smtpd_client_new_tls_session_rate_limit",
         "An Access rule with a rate limits messages, and connectionsPerAddress limits connections.",
     ),
-    (
-        "smtpd_reject_unlisted_sender",
-        "Limit the senders of each Submitter. DMARC covers other clients.",
-    ),
-    (
-        "soft_bounce defer_transports",
-        "To keep mail in the queue, write a Flow rule with hold.",
-    ),
-    (
-        "smtp_bind_address smtp_bind_address6 smtp_helo_name",
-        "Set egress in a Destination or Submitter.",
-    ),
+    ("smtpd_reject_unlisted_sender", "Limit the senders of each Submitter. DMARC covers other clients."),
+    ("soft_bounce defer_transports", "To keep mail in the queue, write a Flow rule with hold."),
+    ("smtp_bind_address smtp_bind_address6 smtp_helo_name", "Set egress in a Destination or Submitter."),
     (
         "*_destination_rate_delay smtp_transport_rate_delay default_transport_rate_delay",
         "Set limits in a Destination. The lowest rate is one message a minute.",
@@ -122,18 +86,9 @@ const NOT_POSSIBLE: &[(&str, &str)] = &[
          bounce_template_file smtpd_reject_footer* rbl_reply_maps default_rbl_reply",
         "The protocol and the texts of replies cannot be changed. An Access rule can have its own text.",
     ),
-    (
-        "proxy_interfaces",
-        "Name the MX hosts that lead to you in resolver.exchangeNames.",
-    ),
-    (
-        "multi_instance_directories",
-        "Import each instance separately, and merge the policies.",
-    ),
-    (
-        "message_drop_headers",
-        "Write a Flow rule with removeHeaders.",
-    ),
+    ("proxy_interfaces", "Name the MX hosts that lead to you in resolver.exchangeNames."),
+    ("multi_instance_directories", "Import each instance separately, and merge the policies."),
+    ("message_drop_headers", "Write a Flow rule with removeHeaders."),
 ];
 
 /// Parameters with the values, in lower case, under which Postfix does what Sealane does.
@@ -151,20 +106,14 @@ const SAME: &[(&str, &[&str])] = &[
          smtpd_sasl_authenticated_header broken_sasl_auth_clients postscreen_*_enable",
         &["no"],
     ),
-    (
-        "*_rate_limit mailbox_size_limit virtual_mailbox_limit",
-        &["0"],
-    ),
+    ("*_rate_limit mailbox_size_limit virtual_mailbox_limit", &["0"]),
     (
         "unknown_*_recipient_reject_code unknown_virtual_*_reject_code access_map_reject_code \
          reject_code relay_domains_reject_code maps_rbl_reject_code non_fqdn_reject_code \
          invalid_hostname_reject_code",
         &["5*"],
     ),
-    (
-        "unknown_address_reject_code unknown_client_reject_code *defer_code",
-        &["4*"],
-    ),
+    ("unknown_address_reject_code unknown_client_reject_code *defer_code", &["4*"]),
     ("*_sasl_*security_options", &["", "noanonymous"]),
     ("smtpd_sasl_service", &["smtp"]),
     ("smtp_dns_support_level", &["dnssec"]),
@@ -191,10 +140,7 @@ const NOT_NEEDED: &[(&str, &str)] = &[
          smtp_tls_note_starttls_offer",
         "Sealane has its own log and metrics.",
     ),
-    (
-        "smtpd_banner show_user_unknown_table_name *_reject_reason",
-        "It changes only the text of a reply.",
-    ),
+    ("smtpd_banner show_user_unknown_table_name *_reject_reason", "It changes only the text of a reply."),
     (
         "mydomain myhostname myorigin mynetworks mynetworks_style inet_interfaces inet_protocols \
          relayhost *_transport smtpd_client_restrictions smtpd_helo_restrictions \
@@ -211,10 +157,7 @@ const NOT_NEEDED: &[(&str, &str)] = &[
 
 /// Parameters for which Sealane has a behaviour of its own.
 const DIFFERS: &[(&str, &str)] = &[
-    (
-        "notify_classes *_notice_recipient",
-        "The postmaster gets no notices. Use metrics, events and `sealane doctor`.",
-    ),
+    ("notify_classes *_notice_recipient", "The postmaster gets no notices. Use metrics, events and `sealane doctor`."),
     (
         "smtp_tls_CApath tls_append_default_CA",
         "Mozilla's CAs are trusted. Put others into trustedCas of the relay configuration.",
@@ -244,18 +187,9 @@ const DIFFERS: &[(&str, &str)] = &[
         "Sealane has no mailboxes. If Postfix delivered to them itself, set this on the mailbox \
          server.",
     ),
-    (
-        "postscreen_*",
-        "The tests of postscreen are not made. Access rules can query DNS lists, and greylist.",
-    ),
-    (
-        "*_code *_tempfail_action",
-        "The imported rules reject or defer as Postfix does by default. Change their `then`.",
-    ),
-    (
-        "propagate_unmatched_extensions",
-        "An alias does not pass the extension on.",
-    ),
+    ("postscreen_*", "The tests of postscreen are not made. Access rules can query DNS lists, and greylist."),
+    ("*_code *_tempfail_action", "The imported rules reject or defer as Postfix does by default. Change their `then`."),
+    ("propagate_unmatched_extensions", "An alias does not pass the extension on."),
     (
         "*_limit *_timeout *_time *_delay *_ttl *_feedback *_concurrency* qmgr_* queue_minfree \
          bounce_queue_lifetime *_connection_cache_* connection_cache_* \
@@ -288,9 +222,7 @@ pub(super) fn of_override(name: &str) -> Option<(Outcome, &'static str)> {
 }
 
 fn has_name(patterns: &str, name: &str) -> bool {
-    patterns
-        .split_whitespace()
-        .any(|pattern| matches(pattern, name))
+    patterns.split_whitespace().any(|pattern| matches(pattern, name))
 }
 
 pub(super) fn find(name: &str, value: &str) -> Option<(Outcome, &'static str)> {
@@ -298,21 +230,14 @@ pub(super) fn find(name: &str, value: &str) -> Option<(Outcome, &'static str)> {
         let note = "TLS 1.2 is allowed too. Switch it off at the clients and next hops.";
         return Some((Outcome::NotPossible, note));
     }
-    let row = |table: &[(&str, &'static str)]| {
-        table
-            .iter()
-            .find(|(names, _)| has_name(names, name))
-            .map(|(_, note)| *note)
-    };
+    let row =
+        |table: &[(&str, &'static str)]| table.iter().find(|(names, _)| has_name(names, name)).map(|(_, note)| *note);
     let value = value.to_ascii_lowercase();
     let is_off = ["", "no", "0", "0s", "none", "ignore"].contains(&value.as_str());
-    let is_same = |(names, values): &(&str, &[&str])| {
-        has_name(names, name) && values.iter().any(|same| matches(same, &value))
-    };
+    let is_same =
+        |(names, values): &(&str, &[&str])| has_name(names, name) && values.iter().any(|same| matches(same, &value));
     match row(NOT_POSSIBLE) {
-        Some(note) if !is_off || name == "maximal_queue_lifetime" => {
-            Some((Outcome::NotPossible, note))
-        }
+        Some(note) if !is_off || name == "maximal_queue_lifetime" => Some((Outcome::NotPossible, note)),
         Some(_) => Some((Outcome::NotNeeded, "It is switched off.")),
         None if SAME.iter().any(is_same) => Some((Outcome::NotNeeded, "Sealane does the same.")),
         None => match row(NOT_NEEDED) {

@@ -59,20 +59,12 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>) {
             );
         }
     }
-    for pickup in main
-        .postfix
-        .services
-        .iter()
-        .filter(|s| s.command == "pickup")
-    {
+    for pickup in main.postfix.services.iter().filter(|s| s.command == "pickup") {
         report.needs_step(&pickup.origin, &sendmail_step(main));
     }
     let appends = main.get("append_dot_mydomain");
     if appends.is_yes() {
-        report.differs(
-            &appends.origin,
-            "It completes the addresses in tables, but not those that clients send.",
-        );
+        report.differs(&appends.origin, "It completes the addresses in tables, but not those that clients send.");
     }
 }
 
@@ -86,9 +78,7 @@ fn sendmail_step(main: Scope<'_>) -> String {
     let tables = aliases.words();
     let mut files = tables.iter().filter_map(|table| {
         let (kind, path) = table.split_once(':')?;
-        ["hash", "btree", "lmdb", "cdb", "dbm"]
-            .contains(&kind)
-            .then_some(path)
+        ["hash", "btree", "lmdb", "cdb", "dbm"].contains(&kind).then_some(path)
     });
     if let Some(file) = files.next().filter(|file| *file != "/etc/aliases") {
         step += &format!(" Set aliases to {file} there.");

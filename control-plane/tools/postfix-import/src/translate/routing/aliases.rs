@@ -15,8 +15,7 @@ pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) 
     let virtual_maps = main.take("virtual_alias_maps", note);
     let mut files = virtual_maps.words();
     files.retain(|table| socketmap::parse(table).is_none());
-    let canonical_tables =
-        |name: &str| crate::translate::canonical::tables(main, name, "envelope_recipient", note);
+    let canonical_tables = |name: &str| crate::translate::canonical::tables(main, name, "envelope_recipient", note);
     // Postfix applies the tables in this order, so the first to name an address decides.
     for tables in [
         canonical_tables("recipient_canonical_maps"),
@@ -31,9 +30,7 @@ pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) 
         }
     }
 
-    let local = domains
-        .names()
-        .filter(|name| router.is_local(domains, name));
+    let local = domains.names().filter(|name| router.is_local(domains, name));
     let local: Vec<String> = local.cloned().collect();
     if local.is_empty() {
         let note = "No served domain is delivered by local(8), which alone reads this table.";
@@ -52,17 +49,13 @@ pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) 
             _ => Err(PATTERN.to_owned()),
         };
         if matches!(&entry.key, Key::Exact(user) if user.starts_with("owner-")) {
-            main.report.differs(
-                &entry.origin,
-                "An alias. It does not become the sender of its list's mail.",
-            );
+            main.report.differs(&entry.origin, "An alias. It does not become the sender of its list's mail.");
         }
         report(site, entry, added);
     }
 }
 
-const PATTERN: &str =
-    "An alias has a name, not a pattern. List the addresses, or use the alias \"*\".";
+const PATTERN: &str = "An alias has a name, not a pattern. List the addresses, or use the alias \"*\".";
 
 /// Whether a line was used, or why it cannot be.
 type Added = Result<bool, String>;
@@ -93,9 +86,10 @@ fn virtual_alias(site: &Site<'_>, entry: &Entry, domains: &mut Domains) -> Added
         && let Some(name) = names.first()
     {
         let is_served = *name != target && domains.get_mut(&target).is_some();
-        let domain = domains.get_mut(name).filter(|_| is_served).ok_or(
-            "A domain can be the alias of another only if both are served. List the addresses.",
-        )?;
+        let domain = domains
+            .get_mut(name)
+            .filter(|_| is_served)
+            .ok_or("A domain can be the alias of another only if both are served. List the addresses.")?;
         let is_new = !domain.has_catch_all();
         if is_new {
             domain.alias_of = Some(target);
@@ -110,13 +104,7 @@ fn virtual_alias(site: &Site<'_>, entry: &Entry, domains: &mut Domains) -> Added
 
 /// Adds a line of aliases(5). local(8) also applies it to the mail that a virtual alias of the same
 /// name leaves at its own address.
-fn local_alias(
-    site: &Site<'_>,
-    domains: &mut Domains,
-    user: &str,
-    names: &[String],
-    value: &str,
-) -> Added {
+fn local_alias(site: &Site<'_>, domains: &mut Domains, user: &str, names: &[String], value: &str) -> Added {
     let members = members(site, user, value)?;
     let mut is_used = false;
     for name in names {
@@ -144,11 +132,9 @@ fn add(site: &Site<'_>, domains: &mut Domains, user: &str, names: &[String], val
     }
     let members = members(site, user, value)?;
     let alias = if user.is_empty() { "*" } else { user };
-    let mut added = Err(
-        "Only a served domain has aliases, and Postfix does not serve this one. A Domain for it \
+    let mut added = Err("Only a served domain has aliases, and Postfix does not serve this one. A Domain for it \
          would also accept mail from outside, so add it only if that is acceptable."
-            .to_owned(),
-    );
+        .to_owned());
     for name in names {
         if let Some(domain) = domains.get_mut(name) {
             let is_new = match user {
@@ -178,11 +164,9 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
     }
     let member = |member: &Member| {
         let Member::Address(word) = member else {
-            return Err(
-                "Sealane delivers to no commands or files. Make this an alias on the \
+            return Err("Sealane delivers to no commands or files. Make this an alias on the \
                         mailbox server, or give it a Flow route to a machine that does."
-                    .to_owned(),
-            );
+                .to_owned());
         };
         let address = match word.starts_with('@') {
             true => site.qualify(&format!("{user}{word}")),

@@ -31,11 +31,9 @@ impl Router<'_> {
             "error" => Ok(Delivery::Refused),
             "" => Err("The transport is not in master.cf. Give the recipients a route."),
             "discard" => Err("Sealane discards no mail. Refuse it with an Access rule."),
-            _ => Err(
-                "Sealane delivers only by SMTP and LMTP. For mailboxes, let Dovecot listen \
+            _ => Err("Sealane delivers only by SMTP and LMTP. For mailboxes, let Dovecot listen \
                       for LMTP, set the transport to lmtp:unix:/run/dovecot/lmtp, and import \
-                      again. For a command, route to a server that runs it.",
-            ),
+                      again. For a command, route to a server that runs it."),
         };
         let delivery = delivery.and_then(checked);
         let (outcome, note) = match delivery {
@@ -71,9 +69,7 @@ impl Router<'_> {
                 );
                 let is_fallback = fallback.words().contains(&nexthop);
                 let origin = hop.origins.last().filter(|_| !is_fallback);
-                self.main
-                    .report
-                    .needs_step(origin.unwrap_or(&fallback.origin), &step);
+                self.main.report.needs_step(origin.unwrap_or(&fallback.origin), &step);
             }
             let login = self.login(hop, sender, &host, nexthop);
             let route = Fields::default().with("host", host).with("port", port);
@@ -91,11 +87,8 @@ impl Router<'_> {
         if let Some(name) = hop.nexthop.strip_prefix("unix:") {
             // Unlike a milter's, this path is often written just for the import, so it is kept.
             if name.starts_with('/') && self.scope(hop).is_chrooted() {
-                let step =
-                    format!("Make sure that the socket {name} exists outside Postfix's chroot.");
-                hop.origins
-                    .iter()
-                    .for_each(|o| self.main.report.needs_step(o, &step));
+                let step = format!("Make sure that the socket {name} exists outside Postfix's chroot.");
+                hop.origins.iter().for_each(|o| self.main.report.needs_step(o, &step));
             }
             let route = Fields::default().with("socket", sockets::path(self.main, name));
             return Ok(Delivery::Route(route.into()));
@@ -103,14 +96,10 @@ impl Router<'_> {
         let (host, port) = host_and_port(hop.nexthop.trim_start_matches("inet:"), 24)?;
         let level = self.scope(hop).get("lmtp_tls_security_level");
         if level.value == "encrypt" {
-            self.main
-                .report
-                .not_needed(&level.origin, "The default level is encrypt.");
+            self.main.report.not_needed(&level.origin, "The default level is encrypt.");
         } else {
             let step = format!("Make sure that the LMTP server {host} offers STARTTLS.");
-            hop.origins
-                .iter()
-                .for_each(|o| self.main.report.needs_step(o, &step));
+            hop.origins.iter().for_each(|o| self.main.report.needs_step(o, &step));
         }
         let route = Fields::default().with("host", host).with("port", port);
         Ok(Delivery::Route(route.with("lmtp", true).into()))
@@ -134,8 +123,7 @@ impl Router<'_> {
             logins.find(sender).or_else(domain)
         });
         let entry = of_sender.or_else(|| logins.find(host).or_else(|| logins.find(nexthop)))?;
-        let is_usable =
-            |text: &str| (1..=1024).contains(&text.len()) && !text.contains(char::is_control);
+        let is_usable = |text: &str| (1..=1024).contains(&text.len()) && !text.contains(char::is_control);
         let parts = entry.value.split_once(':');
         let Some((username, password)) = parts.filter(|(u, p)| is_usable(u) && is_usable(p)) else {
             let note = "The value is not of the form username:password. Correct it.";
@@ -143,17 +131,14 @@ impl Router<'_> {
             return None;
         };
         let login = Fields::default().with("username", username);
-        self.main
-            .report
-            .translated(&entry.origin, "login of a route.");
+        self.main.report.translated(&entry.origin, "login of a route.");
         if of_sender.is_some() {
             let note = "The login is used on the sender's default route, whereas Postfix offers \
                         it to every next hop.";
             self.main.report.differs(&entry.origin, note);
         }
         if tls::requirement(self, hop).is_none() {
-            let step =
-                format!("Make sure that {host} has a valid certificate, or it gets no login.");
+            let step = format!("Make sure that {host} has a valid certificate, or it gets no login.");
             self.main.report.needs_step(&entry.origin, &step);
         }
         Some(self.with_password(login, password, &entry.origin))
@@ -187,9 +172,7 @@ fn host_and_port(nexthop: &str, default_port: u16) -> Result<(String, u64), &'st
     };
     let lowered = host.to_ascii_lowercase();
     let address = lowered.trim_start_matches("ipv6:").parse::<IpAddr>().ok();
-    let host = address
-        .map(|a| a.to_string())
-        .or_else(|| names::domain(host));
+    let host = address.map(|a| a.to_string()).or_else(|| names::domain(host));
     let port = match service {
         "" => Some(default_port),
         service => port(service),

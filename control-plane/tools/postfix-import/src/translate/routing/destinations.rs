@@ -36,10 +36,7 @@ fn sections_by_name(router: &Router<'_>, domains: &Domains) -> BTreeMap<String, 
     let names = router.names().into_iter().chain(with_tls);
     let mut all: BTreeMap<String, Sections> = (names.chain(domains.names().cloned()))
         .chain(["*".to_owned()])
-        .filter(|name| {
-            domains.class(name) != Class::VirtualAlias
-                && domains.forwarding_host.as_ref() != Some(name)
-        })
+        .filter(|name| domains.class(name) != Class::VirtualAlias && domains.forwarding_host.as_ref() != Some(name))
         .filter_map(|name| Some((name.clone(), sections(router, &router.hop(domains, &name))?)))
         .collect();
     // The retry schedule needs this document even if the default transport delivers nothing.
@@ -58,34 +55,21 @@ pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyF
             let has_login = own.route.as_ref().is_some_and(|r| r.has_field("login"));
             Fields::default().with("level", if has_login { "secure" } else { "encrypt" })
         });
-        let limits = changed(&own.limits, &inherited.limits, || {
-            Fields::default().with("connections", DEFAULT_CONNECTIONS)
-        });
+        let limits =
+            changed(&own.limits, &inherited.limits, || Fields::default().with("connections", DEFAULT_CONNECTIONS));
         if own.egress.is_none() && inherited.egress.is_some() {
             let note = format!("Mail for {name} gets the egress of a wider Destination.");
-            router
-                .main
-                .report
-                .differs(&Origin::built_in("source addresses"), &note);
+            router.main.report.differs(&Origin::built_in("source addresses"), &note);
         }
-        let egress = own
-            .egress
-            .clone()
-            .filter(|_| own.egress != inherited.egress);
+        let egress = own.egress.clone().filter(|_| own.egress != inherited.egress);
         let sections = Fields::default()
             // A served domain has its route in its Domain.
-            .with_some(
-                "route",
-                route.filter(|_| domains.class(name) == Class::Default),
-            )
+            .with_some("route", route.filter(|_| domains.class(name) == Class::Default))
             .with_some("tls", tls)
             .with_some("retry", (name == "*").then(|| retry(router.main)).flatten())
             .with_some("limits", limits)
             .with_some("egress", egress)
-            .with_some(
-                "utf8Header",
-                (name == "*").then(|| utf8_header(router.main)),
-            );
+            .with_some("utf8Header", (name == "*").then(|| utf8_header(router.main)));
         if let Some(sections) = sections.non_empty() {
             policy.add(&Fields::document("Destination", name).and(sections));
         }
@@ -95,8 +79,7 @@ pub(crate) fn write(router: &Router<'_>, domains: &Domains, policy: &mut PolicyF
 fn utf8_header(main: Scope<'_>) -> &'static str {
     let setting = main.get("smtputf8_enable");
     if setting.is_yes() {
-        main.report
-            .not_needed(&setting.origin, "Sealane offers SMTPUTF8.");
+        main.report.not_needed(&setting.origin, "Sealane offers SMTPUTF8.");
         return "bounce";
     }
     let note = "With `utf8Header: send`, mail with ASCII addresses reaches a next hop without \
@@ -107,11 +90,7 @@ fn utf8_header(main: Scope<'_>) -> &'static str {
 }
 
 /// Returns a section if it differs from the inherited one. `default` spells out its absence.
-fn changed<T: Clone + PartialEq>(
-    own: &Option<T>,
-    inherited: &Option<T>,
-    default: impl FnOnce() -> T,
-) -> Option<T> {
+fn changed<T: Clone + PartialEq>(own: &Option<T>, inherited: &Option<T>, default: impl FnOnce() -> T) -> Option<T> {
     (own != inherited).then(|| own.clone().unwrap_or_else(default))
 }
 
@@ -143,28 +122,18 @@ fn limits(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
     if seconds.is_some() {
         report.translated(&delay.origin, note);
     }
-    let connections = connections
-        .map(u64::from)
-        .filter(|n| *n != DEFAULT_CONNECTIONS);
+    let connections = connections.map(u64::from).filter(|n| *n != DEFAULT_CONNECTIONS);
     Fields::default()
         .with_some("connections", connections)
-        .with_some(
-            "messagesPerMinute",
-            seconds.and_then(|s| 60_u64.checked_div(s)),
-        )
+        .with_some("messagesPerMinute", seconds.and_then(|s| 60_u64.checked_div(s)))
         .non_empty()
 }
 
 fn egress(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
     let scope = router.scope(hop);
     let (bind, helo) = (scope.get("smtp_bind_address"), scope.get("smtp_helo_name"));
-    let address = bind
-        .value
-        .parse::<IpAddr>()
-        .ok()
-        .filter(|a| !a.is_unspecified());
-    let hostname =
-        names::domain(&helo.value).filter(|_| helo.value != scope.get("myhostname").value);
+    let address = bind.value.parse::<IpAddr>().ok().filter(|a| !a.is_unspecified());
+    let hostname = names::domain(&helo.value).filter(|_| helo.value != scope.get("myhostname").value);
     let egress = Fields::default()
         .with_some("address", address.map(|address| address.to_string()))
         .with_some("hostname", hostname)
@@ -183,24 +152,17 @@ fn egress(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
 }
 
 fn retry(main: Scope<'_>) -> Option<Fields> {
-    let done = |origin: &Origin| {
-        main.report
-            .translated(origin, "retry of the Destination \"*\".")
-    };
+    let done = |origin: &Origin| main.report.translated(origin, "retry of the Destination \"*\".");
     let time = |name: &str, unit, is_valid: fn(u64) -> bool| {
         let parameter = main.get(name);
         let seconds = parameter.seconds(unit).filter(|seconds| is_valid(*seconds));
         seconds.inspect(|_| done(&parameter.origin))
     };
     let lifetime = time("maximal_queue_lifetime", 'd', |s| s > 0);
-    let notice = time("delay_warning_time", 'h', |s| {
-        s == 0 || s >= MIN_DELAY_NOTICE
-    });
+    let notice = time("delay_warning_time", 'h', |s| s == 0 || s >= MIN_DELAY_NOTICE);
     let notice = notice.map(|s| if s == 0 { "never".to_owned() } else { span(s) });
     let backoff = ["minimal_backoff_time", "maximal_backoff_time"];
-    let is_set = backoff
-        .iter()
-        .any(|name| !main.get(name).origin.is_default());
+    let is_set = backoff.iter().any(|name| !main.get(name).origin.is_default());
     let [first, last] = backoff.map(|name| time(name, 's', |s| s > 0));
     // Postfix doubles the interval after each attempt.
     let delays = first.zip(last).filter(|_| is_set).map(|(first, last)| {

@@ -15,20 +15,13 @@ const USER_NAMES: [&str; 3] = ["uid", "cn", "samaccountname"];
 struct LdapTable(BTreeMap<String, (Origin, String)>);
 
 /// Returns the Directory. With `has_bare_users`, Postfix also looks up user names without a domain.
-pub(super) fn read(
-    router: &Router<'_>,
-    path: &str,
-    name: &str,
-    has_bare_users: bool,
-) -> Result<Fields, String> {
+pub(super) fn read(router: &Router<'_>, path: &str, name: &str, has_bare_users: bool) -> Result<Fields, String> {
     let report = router.main.report;
     let (mut table, mut origins) = (LdapTable::default(), Vec::new());
     for (line, text) in logical_lines(&router.main.postfix.text(path)?) {
         let (key, value) = assignment(&text).unwrap_or(("(malformed)", ""));
         let origin = Origin::new(path, line, key);
-        table
-            .0
-            .insert(key.to_owned(), (origin.clone(), value.to_owned()));
+        table.0.insert(key.to_owned(), (origin.clone(), value.to_owned()));
         origins.push(origin);
     }
     let document = table.document(router, name);
@@ -43,10 +36,7 @@ pub(super) fn read(
     if !table.verifies_tls() {
         let origin = table.0.get("server_host").map(|(origin, _)| origin.clone());
         let note = "Make sure that the LDAP server offers TLS with a valid certificate.";
-        report.needs_step(
-            &origin.unwrap_or_else(|| Origin::new(path, 0, "server_host")),
-            note,
-        );
+        report.needs_step(&origin.unwrap_or_else(|| Origin::new(path, 0, "server_host")), note);
     }
     document
 }
@@ -59,8 +49,7 @@ impl LdapTable {
     fn verifies_tls(&self) -> bool {
         let is_yes = |key| self.get(key, "no").eq_ignore_ascii_case("yes");
         let hosts = words(self.get("server_host", "localhost"));
-        is_yes("tls_require_cert")
-            && (is_yes("start_tls") || hosts.iter().all(|host| host.starts_with("ldaps:")))
+        is_yes("tls_require_cert") && (is_yes("start_tls") || hosts.iter().all(|host| host.starts_with("ldaps:")))
     }
 
     fn outcome(&self, key: &str, has_bare_users: bool) -> (Outcome, &'static str) {
@@ -72,19 +61,14 @@ impl LdapTable {
                 "Postfix also looks up the bare user name. Write %u for that in \
                  filters.recipients.",
             ),
-            "server_host" | "server_port" | "start_tls" | "search_base" | "query_filter"
-            | "result_attribute" | "bind" | "bind_dn" | "bind_pw" | "tls_ca_cert_file"
-            | "tls_require_cert" => (
-                Outcome::Translated,
-                "A Directory that only checks recipients.",
-            ),
-            "version" | "debuglevel" | "result_format" | "result_filter" => (
-                Outcome::NotNeeded,
-                "It does not decide whether a recipient exists.",
-            ),
-            _ if ["", "no", "0", "sub"].contains(&value.as_str()) => {
-                (Outcome::NotNeeded, "A Directory does the same.")
+            "server_host" | "server_port" | "start_tls" | "search_base" | "query_filter" | "result_attribute"
+            | "bind" | "bind_dn" | "bind_pw" | "tls_ca_cert_file" | "tls_require_cert" => {
+                (Outcome::Translated, "A Directory that only checks recipients.")
             }
+            "version" | "debuglevel" | "result_format" | "result_filter" => {
+                (Outcome::NotNeeded, "It does not decide whether a recipient exists.")
+            }
+            _ if ["", "no", "0", "sub"].contains(&value.as_str()) => (Outcome::NotNeeded, "A Directory does the same."),
             "scope" => (
                 Outcome::NotPossible,
                 "A Directory searches the whole subtree, so deeper entries get mail too. Exclude \
@@ -95,10 +79,7 @@ impl LdapTable {
                 "The Directory is asked for every Domain that names it. Give the Domains that \
                  are not listed here other `recipients`.",
             ),
-            "tls_ca_cert_dir" => (
-                Outcome::NotPossible,
-                "Put the certificates into tls.rootsPem of the Directory.",
-            ),
+            "tls_ca_cert_dir" => (Outcome::NotPossible, "Put the certificates into tls.rootsPem of the Directory."),
             "tls_cert" | "tls_key" => (Outcome::NotPossible, "A Directory binds with a password."),
             _ => (
                 Outcome::Differs,
@@ -116,9 +97,7 @@ impl LdapTable {
             ("terminal_result_attribute", ""),
             ("leaf_result_attribute", ""),
         ];
-        let attributes = results
-            .iter()
-            .flat_map(|(key, default)| words(self.get(key, default)));
+        let attributes = results.iter().flat_map(|(key, default)| words(self.get(key, default)));
         let has_result: String = attributes.flat_map(|name| ["(", name, "=*)"]).collect();
         match self.get("query_filter", "(mailacceptinggeneralid=%s)") {
             query if query.starts_with('(') => format!("(&{query}(|{has_result}))"),
@@ -127,14 +106,10 @@ impl LdapTable {
     }
 
     fn tls(&self, router: &Router<'_>) -> Option<Fields> {
-        let (origin, path) = self
-            .0
-            .get("tls_ca_cert_file")
-            .filter(|(_, path)| !path.is_empty())?;
+        let (origin, path) = self.0.get("tls_ca_cert_file").filter(|(_, path)| !path.is_empty())?;
         let pem = router.main.postfix.text(path).ok();
         // A key in the same file must not get into the policy.
-        let pem =
-            pem.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY"));
+        let pem = pem.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY"));
         if pem.is_none() {
             let note = "Put the certificates into tls.rootsPem of the Directory.";
             router.main.report.not_possible(origin, note);
@@ -178,10 +153,7 @@ impl LdapTable {
             .with_some("tls", self.tls(router))
             .with("cache", "0s")
             .with("deliverTo", "recipient")
-            .with(
-                "filters",
-                Fields::default().with("recipients", self.filter()),
-            );
+            .with("filters", Fields::default().with("recipients", self.filter()));
         document.check().map(|()| document)
     }
 }

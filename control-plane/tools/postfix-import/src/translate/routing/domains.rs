@@ -72,10 +72,7 @@ impl Domains {
         router: &Router<'_>,
         policy: &mut PolicyFile,
     ) -> Self {
-        let mut domains = Self {
-            delimiter: site.delimiter,
-            ..Self::default()
-        };
+        let mut domains = Self { delimiter: site.delimiter, ..Self::default() };
         for (class, list) in LISTS {
             for (name, origin) in listed(site.main, class, list, &mut domains.incomplete) {
                 let domain = Domain::new(class, origin);
@@ -95,9 +92,8 @@ impl Domains {
             }
         }
         let host = names::domain(&site.main.get("myhostname").value);
-        domains.forwarding_host = host.filter(|name| {
-            router.is_local(&domains, name) && domains.forwards(router, name, "root", 0)
-        });
+        domains.forwarding_host =
+            host.filter(|name| router.is_local(&domains, name) && domains.forwards(router, name, "root", 0));
         recipients::read(site, listeners, router, &mut domains, policy);
         domains
     }
@@ -107,14 +103,9 @@ impl Domains {
         if !router.is_local(self, name) {
             return true;
         }
-        let members = self
-            .all
-            .get(name)
-            .and_then(|domain| domain.aliases.get(user));
+        let members = self.all.get(name).and_then(|domain| domain.aliases.get(user));
         let leaves = |member: &String| {
-            member
-                .rsplit_once('@')
-                .is_some_and(|(user, name)| self.forwards(router, name, user, depth + 1))
+            member.rsplit_once('@').is_some_and(|(user, name)| self.forwards(router, name, user, depth + 1))
         };
         // Only a short chain is followed, so that a loop of large aliases takes no long time.
         members.is_some_and(|members| {
@@ -144,9 +135,7 @@ impl Domains {
     /// which leads back to the relays and bounces as a loop. An Access rule would have to repeat
     /// the aliases, and would refuse each one that is added later.
     pub(crate) fn has_only_listed_aliases(&self, name: &str) -> bool {
-        self.all
-            .get(name)
-            .is_some_and(|domain| domain.class == Class::VirtualAlias && !domain.has_catch_all())
+        self.all.get(name).is_some_and(|domain| domain.class == Class::VirtualAlias && !domain.has_catch_all())
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
@@ -193,9 +182,8 @@ impl Domains {
             // Postfix leaves DMARC to a milter.
             let document = Fields::document("Domain", name).with("dmarc", "observe");
             let aliases = domain.aliases.iter();
-            let aliases = aliases.fold(Fields::default(), |all, (alias, members)| {
-                all.with(alias, Value::list(members))
-            });
+            let aliases =
+                aliases.fold(Fields::default(), |all, (alias, members)| all.with(alias, Value::list(members)));
             if let Some(target) = &domain.alias_of {
                 let document = document.with("aliasOf", target);
                 policy.add(&document.with_some("aliases", aliases.non_empty()));
@@ -217,9 +205,7 @@ impl Domains {
                 Delivery::Mx if router.is_routed_above(self, name) => Some("mx".into()),
                 Delivery::Refused if self.has_only_listed_aliases(name) => Some("mx".into()),
                 Delivery::Mx | Delivery::Refused => None,
-                Delivery::Impossible
-                    if is_own_name(router.main, name) && router.is_local(self, name) =>
-                {
+                Delivery::Impossible if is_own_name(router.main, name) && router.is_local(self, name) => {
                     let cause = "Postfix delivers the mail of this machine's accounts itself. Give root \
                                  an alias that leads off the machine, or set the transport to Dovecot's \
                                  LMTP socket, and import again.";
@@ -265,9 +251,7 @@ impl Domains {
                 _ if domain.aliases.contains_key("*") => None,
                 Recipients::Any if !verifies => Some("any".into()),
                 Recipients::Any | Recipients::Unknown => Some("ask".into()),
-                Recipients::Directory(name) => {
-                    Some(Fields::default().with("directory", name).into())
-                }
+                Recipients::Directory(name) => Some(Fields::default().with("directory", name).into()),
                 Recipients::Listed(users) => {
                     let mut users = users.clone();
                     // It is always accepted, and an empty list would mean `any`.
@@ -309,21 +293,14 @@ fn is_own_name(main: Scope<'_>, name: &str) -> bool {
 }
 
 /// Returns the names in the parameter `list`, each with its origin.
-fn listed(
-    main: Scope<'_>,
-    class: Class,
-    list: &str,
-    incomplete: &mut BTreeSet<Class>,
-) -> Vec<(String, Origin)> {
+fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<Class>) -> Vec<(String, Origin)> {
     let (list, report) = (main.take(list, "Domain documents."), main.report);
     if class == Class::Relay && list.origin.is_default() {
         let note = "Below compatibility level 2, Postfix also relays to the subdomains of \
                     mydestination. If you rely on that, add a Domain for them.";
         // A machine's names have no subdomains that get mail.
-        let is_machine = |word: &&str| {
-            names::domain(word)
-                .is_some_and(|name| is_placeholder(&name) || is_own_name(main, &name))
-        };
+        let is_machine =
+            |word: &&str| names::domain(word).is_some_and(|name| is_placeholder(&name) || is_own_name(main, &name));
         match list.words() {
             words if words.is_empty() => {}
             words if words.iter().all(is_machine) => report.differs(&list.origin, note),
@@ -361,11 +338,7 @@ fn listed(
             }
             Some(Key::Exact(key)) => key,
             // Such a pattern is an alias or a mailbox, and matches no domain.
-            Some(Key::Pattern(tests))
-                if tests
-                    .iter()
-                    .any(|t| !t.is_negated && t.regex.as_str().contains('@')) =>
-            {
+            Some(Key::Pattern(tests)) if tests.iter().any(|t| !t.is_negated && t.regex.as_str().contains('@')) => {
                 continue;
             }
             other => {
@@ -387,17 +360,11 @@ fn listed(
             }
         };
         let Some(name) = names::domain_pattern(key) else {
-            report.not_possible(
-                origin,
-                &format!("{key:?} is not a domain name. Correct it."),
-            );
+            report.not_possible(origin, &format!("{key:?} is not a domain name. Correct it."));
             continue;
         };
         if is_placeholder(name.trim_start_matches('.')) && !element.is_excluded {
-            report.differs(
-                origin,
-                &format!("{name} gets no Domain, so its mail is refused or bounced."),
-            );
+            report.differs(origin, &format!("{name} gets no Domain, so its mail is refused or bounced."));
         }
         let names = match name.starts_with('.') {
             true if subdomains || class != Class::Relay => Vec::new(),
@@ -411,12 +378,8 @@ fn listed(
             let is_excluded = |name: &str| excluded.contains(name);
             if element.is_excluded {
                 excluded.insert(name);
-            } else if excluded
-                .iter()
-                .any(|e| names::parents(e).any(|p| p == name))
-            {
-                let note =
-                    format!("The Domain {name} cannot have exceptions. List the subdomains.");
+            } else if excluded.iter().any(|e| names::parents(e).any(|p| p == name)) {
+                let note = format!("The Domain {name} cannot have exceptions. List the subdomains.");
                 report.unserved(&name, "it has exceptions. List the subdomains.");
                 report.not_possible(origin, &note);
             } else if !is_excluded(&name) && !names::parents(&name).any(is_excluded) {

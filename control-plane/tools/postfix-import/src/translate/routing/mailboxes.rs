@@ -6,11 +6,7 @@ use crate::translate::{
 };
 
 /// Returns these lines with their hops, the one that takes precedence first.
-pub(crate) fn hops(
-    site: &Site<'_>,
-    domains: &Domains,
-    router: &Router<'_>,
-) -> Vec<(Selection, Hop)> {
+pub(crate) fn hops(site: &Site<'_>, domains: &Domains, router: &Router<'_>) -> Vec<(Selection, Hop)> {
     fn domain(line: &Selection) -> &str {
         let domain = line.key.as_ref().and_then(|key| key.rsplit('@').next());
         domain.unwrap_or("*")
@@ -23,8 +19,5 @@ pub(crate) fn hops(
         let hop = hop.redirect(&line.value, &line.origins);
         (line, hop)
     };
-    by_domain
-        .flat_map(|lines| merged(lines.to_vec()))
-        .map(with_hop)
-        .collect()
+    by_domain.flat_map(|lines| merged(lines.to_vec())).map(with_hop).collect()
 }

@@ -24,10 +24,8 @@ pub(super) fn read(
 ) {
     let (main, note) = (site.main, "recipients of a Domain.");
     let server = listeners.mx().map_or(main, |mx| mx.scope);
-    let is_checked = server
-        .take("smtpd_reject_unlisted_recipient", note)
-        .is_yes()
-        || rejects_unlisted_recipients(server);
+    let is_checked =
+        server.take("smtpd_reject_unlisted_recipient", note).is_yes() || rejects_unlisted_recipients(server);
     let virtual_maps = main.get("virtual_alias_maps");
     let mut alias_sockets = virtual_maps.words();
     alias_sockets.retain(|table| socketmap::parse(table).is_some());
@@ -37,17 +35,12 @@ pub(super) fn read(
         && let Some(document) = socketmap::directory(server, "virtual-alias", &alias_sockets, &[])
     {
         policy.add(&document);
-        set(
-            domains,
-            Class::VirtualAlias,
-            &Recipients::Directory("virtual-alias".to_owned()),
-        );
+        set(domains, Class::VirtualAlias, &Recipients::Directory("virtual-alias".to_owned()));
         with_aliases.push(Class::VirtualAlias);
     }
     for (class, list) in LISTS {
         let parameter = main.get(list);
-        let needs_list =
-            |name: &String| domains.class(name) == class && router.has_next_hop(domains, name);
+        let needs_list = |name: &String| domains.class(name) == class && router.has_next_hop(domains, name);
         if !is_checked || !domains.names().any(needs_list) {
             if !is_checked {
                 set(domains, class, &Recipients::Any);
@@ -83,19 +76,14 @@ pub(super) fn read(
             && let Some(path) = without_type(table, "ldap:")
         {
             main.report.uses(&parameter.origin, "table ldap");
-            let has_bare_users = site
-                .own_domains
-                .iter()
-                .any(|own| domains.class(own) == class);
+            let has_bare_users = site.own_domains.iter().any(|own| domains.class(own) == class);
             let recipients = match directory::read(router, path, &name, has_bare_users) {
                 Ok(document) => {
                     policy.add(&document);
                     Recipients::Directory(name)
                 }
                 Err(why) => {
-                    let note = format!(
-                        "{why}. Write the Directory by hand. Until then, the next hop is asked."
-                    );
+                    let note = format!("{why}. Write the Directory by hand. Until then, the next hop is asked.");
                     main.report.not_possible(&parameter.origin, &note);
                     Recipients::Unknown
                 }
@@ -134,10 +122,7 @@ fn report_unread(router: &Router<'_>, domains: &Domains, class: Class, table: &O
     let transport = router.class_hop(class, "*").origins;
     let origins = transport.iter().take(1).chain([table]);
     for origin in origins.filter(|origin| !origin.is_default()) {
-        report.not_possible(
-            origin,
-            "It is imported once its domains have a Domain with a route.",
-        );
+        report.not_possible(origin, "It is imported once its domains have a Domain with a route.");
     }
 }
 
@@ -195,10 +180,7 @@ fn add_listed(site: &Site<'_>, tables: &Tables, class: Class, domains: &mut Doma
             is_complete = false;
             continue;
         }
-        report.not_needed(
-            &entry.origin,
-            "This table is not consulted for that domain.",
-        );
+        report.not_needed(&entry.origin, "This table is not consulted for that domain.");
         for name in names.into_iter().filter(|n| domains.class(n) == class) {
             report.translated(&entry.origin, "recipients of a Domain.");
             users.entry(name).or_default().push(user);

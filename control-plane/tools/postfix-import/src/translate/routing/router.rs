@@ -52,11 +52,7 @@ impl Hop {
 
 impl<'a> Router<'a> {
     pub(crate) fn new(main: Scope<'a>, passwords: Passwords) -> Self {
-        Self {
-            main,
-            transports: main.tables("transport_maps", "Routes."),
-            passwords,
-        }
+        Self { main, transports: main.tables("transport_maps", "Routes."), passwords }
     }
 
     /// Returns the domains, and the patterns for subdomains, that the transport table names.
@@ -94,9 +90,7 @@ impl<'a> Router<'a> {
         };
         let mut hop = redirect(unset, parameter);
         if self.command(&hop) == "local" {
-            hop.origins
-                .iter()
-                .for_each(|o| self.main.report.translated(o, ROUTE));
+            hop.origins.iter().for_each(|o| self.main.report.translated(o, ROUTE));
             hop = redirect(hop, self.main.get("mailbox_transport"));
         } else if hop.nexthop.is_empty() && matches!(class, Class::Relay | Class::Default) {
             let relayhost = self.main.get("relayhost");
@@ -115,9 +109,7 @@ impl<'a> Router<'a> {
             true => key.trim_start_matches('.'),
             false => key,
         });
-        let entry = keys
-            .chain(["*"])
-            .find_map(|key| self.transports.find_exact(key));
+        let entry = keys.chain(["*"]).find_map(|key| self.transports.find_exact(key));
         let hop = self.class_hop(domains.class(name), name);
         match entry {
             Some(entry) => hop.redirect(&entry.value, std::slice::from_ref(&entry.origin)),
@@ -157,17 +149,14 @@ impl<'a> Router<'a> {
     /// Whether the hop's delivery agent has a source address or a name of its own.
     pub(crate) fn has_own_source(&self, hop: &Hop) -> bool {
         let differs = |name| self.scope(hop).get(name).value != self.main.get(name).value;
-        ["smtp_bind_address", "smtp_helo_name"]
-            .into_iter()
-            .any(differs)
+        ["smtp_bind_address", "smtp_helo_name"].into_iter().any(differs)
     }
 
     /// Whether the mail for the mailboxes of some served domain leaves by SMTP.
     pub(crate) fn is_gateway(&self, domains: &Domains) -> bool {
-        domains.names().any(|name| {
-            domains.class(name) != Class::VirtualAlias
-                && self.command(&self.hop(domains, name)) == "smtp"
-        })
+        domains
+            .names()
+            .any(|name| domains.class(name) != Class::VirtualAlias && self.command(&self.hop(domains, name)) == "smtp")
     }
 
     pub(super) fn has_next_hop(&self, domains: &Domains, name: &str) -> bool {
@@ -198,9 +187,7 @@ impl<'a> Router<'a> {
             report.otherwise(&entry.origin, outcome, note);
         }
         for entry in super::tls::policies(self.main).entries() {
-            if matches!(&entry.key, Key::Pattern(tests) if !tests.is_empty())
-                || matches!(entry.key, Key::Networks(_))
-            {
+            if matches!(&entry.key, Key::Pattern(tests) if !tests.is_empty()) || matches!(entry.key, Key::Networks(_)) {
                 let note = "A Destination has a name, not a pattern. Add one with tls for each \
                             domain that this line matches.";
                 report.not_possible(&entry.origin, note);

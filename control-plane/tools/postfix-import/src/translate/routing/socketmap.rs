@@ -12,30 +12,17 @@ pub(super) fn parse(table: &str) -> Option<(&str, &str)> {
 
 /// Returns the Directory, if all tables are on the same Unix socket. `server` is the SMTP server
 /// that opens them.
-pub(super) fn directory(
-    server: Scope<'_>,
-    name: &str,
-    aliases: &[&str],
-    recipients: &[&str],
-) -> Option<Fields> {
+pub(super) fn directory(server: Scope<'_>, name: &str, aliases: &[&str], recipients: &[&str]) -> Option<Fields> {
     let first = recipients.first().or(aliases.first())?;
     let (socket, _) = parse(first)?;
     let mut maps = Fields::default();
     for (field, tables) in [("aliases", aliases), ("recipients", recipients)] {
-        let on_socket = tables
-            .iter()
-            .map(|table| parse(table).filter(|(path, _)| *path == socket));
-        let names: Vec<&str> = on_socket
-            .map(|table| Some(table?.1))
-            .collect::<Option<_>>()?;
+        let on_socket = tables.iter().map(|table| parse(table).filter(|(path, _)| *path == socket));
+        let names: Vec<&str> = on_socket.map(|table| Some(table?.1)).collect::<Option<_>>()?;
         maps = maps.with_some(field, (!names.is_empty()).then(|| Value::list(names)));
     }
     // proxymap(8) runs outside the chroot.
-    let scope = if first.starts_with("proxy:") {
-        server.of(None)
-    } else {
-        server
-    };
+    let scope = if first.starts_with("proxy:") { server.of(None) } else { server };
     let document = Fields::document("Directory", name)
         .with("protocol", "socketmap")
         .with("url", format!("unix:{}", sockets::path(scope, socket)))

@@ -82,19 +82,15 @@ fn of_nexthop(scope: Scope<'_>, nexthop: &str, is_mx: bool) -> (Origin, Option<F
             return (origin, None);
         }
         Some("encrypt") => {
-            scope
-                .report
-                .translated(&origin, "The default level is encrypt.");
+            scope.report.translated(&origin, "The default level is encrypt.");
             return (origin, None);
         }
-        Some("dane-only") => (
-            Some(level("dane-only")),
-            "tls of a Destination. A submitter can waive it with TLS-Required: No.",
-        ),
-        Some("verify") if is_mx && matches.is_empty() => (
-            Some(level("verified")),
-            "tls of a Destination. It also needs MTA-STS or signed MX records.",
-        ),
+        Some("dane-only") => {
+            (Some(level("dane-only")), "tls of a Destination. A submitter can waive it with TLS-Required: No.")
+        }
+        Some("verify") if is_mx && matches.is_empty() => {
+            (Some(level("verified")), "tls of a Destination. It also needs MTA-STS or signed MX records.")
+        }
         Some("verify" | "secure") => (
             Some(level("secure").with_some("names", certificate_names(scope, &origin, &matches))),
             "tls of a Destination. A name must be in the certificate, not a name below it.",
@@ -122,9 +118,7 @@ fn report_attributes(scope: Scope<'_>, origin: &Origin, words: &[&str]) {
                 "The public CAs are trusted instead of tafile. Put its certificates into \
                  tls.rootsPem of the Destination."
             }
-            "protocols" if requires_tls_1_3(value) => {
-                "TLS 1.2 is allowed too. Switch it off at the next hop."
-            }
+            "protocols" if requires_tls_1_3(value) => "TLS 1.2 is allowed too. Switch it off at the next hop.",
             _ => continue,
         };
         scope.report.not_possible(origin, note);

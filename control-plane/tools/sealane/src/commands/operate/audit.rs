@@ -17,11 +17,7 @@ pub(crate) struct AuditArgs {
     limit: usize,
 }
 
-pub(crate) async fn run(
-    args: &AuditArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &AuditArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let trail = connection.cluster().await?.audit_trail(args.limit).await?;
     report_gaps(trail.gaps.as_ref());
     let all = trail.records.into_iter();

@@ -27,9 +27,7 @@ use destination::{Destination, Spool, Truncation};
 use input_file::InputFile;
 use prost::Message;
 use s3::S3Url;
-use sealane_backup::{
-    ACME_KEY, ACME_NAME, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at,
-};
+use sealane_backup::{ACME_KEY, ACME_NAME, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at};
 use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::shutdown;
 use sealane_types::MessageId;
@@ -109,28 +107,15 @@ pub(crate) enum BackupCommand {
     },
 }
 
-pub(crate) async fn run(
-    command: BackupCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: BackupCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
-        BackupCommand::Create {
-            out,
-            passphrase_file,
-            encrypt,
-        } => {
+        BackupCommand::Create { out, passphrase_file, encrypt } => {
             let passphrase = passphrase_file.map(PassphraseFile::new);
-            create(connection, output, &out, passphrase.as_ref(), encrypt)
-                .await
-                .map(drop)
+            create(connection, output, &out, passphrase.as_ref(), encrypt).await.map(drop)
         }
         BackupCommand::Rotate(args) => rotation::run(args, connection, output).await,
         BackupCommand::List { dir } => listing::run(&dir, output).await,
-        BackupCommand::Inspect {
-            file,
-            passphrase_file,
-        } => {
+        BackupCommand::Inspect { file, passphrase_file } => {
             let passphrase = passphrase_file.map(PassphraseFile::new);
             inspect(output, &file, passphrase.as_ref())
         }
@@ -218,21 +203,13 @@ impl<'a> BackupJob<'a> {
         };
         let mut groups = vec![first];
         for position in 1..=self.header.shards {
-            groups.push(
-                self.copy_group(nodes, group_at(&self.header, position))
-                    .await?,
-            );
+            groups.push(self.copy_group(nodes, group_at(&self.header, position)).await?);
         }
         groups.sort_by_key(|group| group.position.group);
         let writer = self.writer.take().context("nothing was copied")?;
         let (trailer, digest) = writer.finish()?;
         self.destination.write(&trailer.take()).await?;
-        Ok(Stored {
-            bytes: self.destination.keep().await?,
-            header: self.header,
-            groups,
-            digest,
-        })
+        Ok(Stored { bytes: self.destination.keep().await?, header: self.header, groups, digest })
     }
 
     /// Exports a group from its leader, and again after a transient error.
@@ -258,35 +235,20 @@ impl<'a> BackupJob<'a> {
     }
 
     /// Makes one attempt to stream a group from a node to the destination.
-    async fn export_group(
-        &mut self,
-        channel: NodeChannel,
-        group: u32,
-    ) -> Result<GroupStats, AttemptError> {
+    async fn export_group(&mut self, channel: NodeChannel, group: u32) -> Result<GroupStats, AttemptError> {
         let mut client = BackupClient::new(channel).max_decoding_message_size(MAX_FRAME_BYTES);
-        let call = client.export(v1::ExportRequest {
-            group,
-            seal: self.seal.clone(),
-            all_records: self.all_records,
-        });
+        let call = client.export(v1::ExportRequest { group, seal: self.seal.clone(), all_records: self.all_records });
         let timed_out = |_| AttemptError::retry("no answer");
-        let mut frames = tokio::time::timeout(FRAME_TIMEOUT, call)
-            .await
-            .map_err(timed_out)??
-            .into_inner();
+        let mut frames = tokio::time::timeout(FRAME_TIMEOUT, call).await.map_err(timed_out)??.into_inner();
         loop {
-            let next = tokio::time::timeout(FRAME_TIMEOUT, frames.message())
-                .await
-                .map_err(timed_out)??;
+            let next = tokio::time::timeout(FRAME_TIMEOUT, frames.message()).await.map_err(timed_out)??;
             match next.and_then(|f| f.frame) {
                 Some(Frame::Elsewhere(e)) => return Err(AttemptError::redirect(e)),
                 Some(Frame::Start(s)) => self.begin(group, s)?,
                 Some(Frame::Records(batch)) => self.records(&batch)?,
                 Some(Frame::End(end)) => {
                     let writer = self.writer.as_mut().ok_or_else(out_of_order)?;
-                    writer
-                        .end_group(end.records, &end.sha256)
-                        .map_err(|e| AttemptError::retry(e.to_string()))?;
+                    writer.end_group(end.records, &end.sha256).map_err(|e| AttemptError::retry(e.to_string()))?;
                     self.mark = Some(writer.mark());
                     self.destination.write(&self.spool.take()).await?;
                     return Ok(std::mem::take(&mut self.group));
@@ -301,10 +263,7 @@ impl<'a> BackupJob<'a> {
         let header = s.cluster.unwrap_or_default();
         let position = s.group.unwrap_or_default();
         if position.group != group {
-            return Err(AttemptError::retry(format!(
-                "group {} was sent",
-                position.group
-            )));
+            return Err(AttemptError::retry(format!("group {} was sent", position.group)));
         }
         if header.all_records != self.all_records {
             return Err(anyhow::Error::from(LacksRecords).into());
@@ -315,15 +274,10 @@ impl<'a> BackupJob<'a> {
             self.writer = Some(writer);
             self.header = header;
         } else if header.cluster_id != self.header.cluster_id {
-            let what = anyhow::anyhow!(
-                "the nodes that answered belong to different clusters: check --control"
-            );
+            let what = anyhow::anyhow!("the nodes that answered belong to different clusters: check --control");
             return Err(what.into());
         }
-        self.group = GroupStats {
-            position,
-            ..GroupStats::default()
-        };
+        self.group = GroupStats { position, ..GroupStats::default() };
         let writer = self.writer.as_mut().ok_or_else(out_of_order)?;
         Ok(writer.group(&position).map_err(anyhow::Error::from)?)
     }
@@ -388,10 +342,7 @@ async fn create(
     encrypt: bool,
 ) -> anyhow::Result<v1::BackupHeader> {
     let seal = keys::seal(passphrase)?;
-    let encryption = passphrase
-        .filter(|_| encrypt)
-        .map(PassphraseFile::encryption)
-        .transpose()?;
+    let encryption = passphrase.filter(|_| encrypt).map(PassphraseFile::encryption).transpose()?;
     let is_upload = S3Url::object(to)?.is_some();
     let nodes = Nodes::find(connection).await?;
     let seal: Bytes = seal.map(|seal| seal.to_bytes().into()).unwrap_or_default();
@@ -403,9 +354,7 @@ async fn create(
         let created = Box::pin(Destination::create(to, encryption.clone()));
         let created = stop.run_until_cancelled(created).await;
         let mut destination = created.ok_or_else(stopped)??;
-        let job = Box::pin(
-            BackupJob::new(&mut destination, seal.clone(), encryption.is_some()).run(&nodes),
-        );
+        let job = Box::pin(BackupJob::new(&mut destination, seal.clone(), encryption.is_some()).run(&nodes));
         let error = match stop.run_until_cancelled(job).await {
             Some(Ok(stored)) => {
                 print_result(output, to, encryption.is_some(), &stored);
@@ -427,10 +376,7 @@ fn print_result(output: Output, to: &Path, encrypted: bool, stored: &Stored) {
     let (header, groups) = (&stored.header, &stored.groups);
     let (digest, bytes) = (stored.digest, stored.bytes);
     let messages: u64 = groups.iter().map(|g| g.messages).sum();
-    let without: Vec<&str> = groups
-        .iter()
-        .flat_map(|g| g.without_keys.iter().map(String::as_str))
-        .collect();
+    let without: Vec<&str> = groups.iter().flat_map(|g| g.without_keys.iter().map(String::as_str)).collect();
     let damaged = Damaged::of(groups.iter().map(|g| &g.damaged));
     damaged.warn();
     let value = json!({
@@ -446,10 +392,7 @@ fn print_result(output: Output, to: &Path, encrypted: bool, stored: &Stored) {
         let keys = if without.is_empty() {
             String::new()
         } else {
-            format!(
-                "\nwithout the private keys of {}: --passphrase-file FILE puts them in, sealed",
-                without.join(", ")
-            )
+            format!("\nwithout the private keys of {}: --passphrase-file FILE puts them in, sealed", without.join(", "))
         };
         format!(
             "{}: {messages} messages in {} shards, {}\nbackup {}{keys}\n{}",
@@ -479,10 +422,7 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
         keys::cipher_of_rows(&found, passphrase, false)?;
     }
     if let Some(damaged) = found.damaged().description() {
-        bail!(
-            "{} is whole and can be restored, but {damaged}",
-            file.display()
-        );
+        bail!("{} is whole and can be restored, but {damaged}", file.display());
     }
     let c = &found.catalog;
     let value = json!({
@@ -510,21 +450,9 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
 
 fn format_text(file: &Path, found: &BackupSummary) -> String {
     let header = &found.catalog.header;
-    let mut shards = table(&[
-        "SHARD",
-        "INDEX",
-        "MESSAGES",
-        "HELD",
-        "RECIPIENTS",
-        "BODIES",
-        "OLDEST",
-    ]);
+    let mut shards = table(&["SHARD", "INDEX", "MESSAGES", "HELD", "RECIPIENTS", "BODIES", "OLDEST"]);
     for s in &found.shards {
-        let oldest = if s.oldest_ms == 0 {
-            "-".to_owned()
-        } else {
-            age(now_ms().saturating_sub(s.oldest_ms))
-        };
+        let oldest = if s.oldest_ms == 0 { "-".to_owned() } else { age(now_ms().saturating_sub(s.oldest_ms)) };
         shards.add_row([
             s.position.group.to_string(),
             s.position.index.to_string(),
@@ -537,9 +465,7 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
     }
     let mut notes = String::new();
     if header.all_records {
-        notes.push_str(
-            "\nwith all records: audit trail, history, events, daily accounts and evidence",
-        );
+        notes.push_str("\nwith all records: audit trail, history, events, daily accounts and evidence");
     }
     if !found.sealed.is_empty() || found.has_sealed_rows {
         notes.push_str("\nprivate keys are sealed: restore it with its passphrase");

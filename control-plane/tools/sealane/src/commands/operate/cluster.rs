@@ -22,16 +22,10 @@ pub(crate) enum ClusterCommand {
     ConfirmTime,
 }
 
-pub(crate) async fn run(
-    command: ClusterCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: ClusterCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
         ClusterCommand::Status => status::run(connection, output).await,
-        ClusterCommand::Copies { copies } => {
-            node::set_replication_factor(connection, output, copies).await
-        }
+        ClusterCommand::Copies { copies } => node::set_replication_factor(connection, output, copies).await,
         ClusterCommand::ConfirmTime => confirm_time::run(connection, output).await,
     }
 }

@@ -27,11 +27,7 @@ pub(crate) struct ConsoleArgs {
     pub(crate) config: Option<PathBuf>,
 }
 
-pub(crate) async fn run(
-    args: ConsoleArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: ConsoleArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match &args.config {
         Some(file) => Box::pin(service(file)).await,
         None => Box::pin(local(&args, connection, output)).await,
@@ -52,16 +48,11 @@ async fn local(args: &ConsoleArgs, connection: &Connection, output: Output) -> a
     let nodes = channels.map(|(address, channel)| (address, channel.into()));
     let print_link = move |link: &str| {
         print(output, &json!({ "url": link }), || {
-            format!(
-                "Open the console with this link, which works once. Ctrl-C ends it.\n\n  {link}\n"
-            )
+            format!("Open the console with this link, which works once. Ctrl-C ends it.\n\n  {link}\n")
         });
     };
     let port = args.port.unwrap_or(0);
-    let dns = DnsSettings {
-        hostnames: args.hostname.clone(),
-        name_server: args.name_server,
-    };
+    let dns = DnsSettings { hostnames: args.hostname.clone(), name_server: args.name_server };
     let (identity, stop) = (connection.identity()?, shutdown::token());
     sealane_console::run_local(identity, nodes.collect(), port, dns, print_link, stop).await
 }

@@ -20,8 +20,8 @@ use clap::Args;
 use report::Report;
 use sealane_admin_client::dns::hosts;
 use sealane_doctor::{
-    Finding, Severity, check_acme, check_cluster, check_dmarc, check_dns, check_relay_health,
-    check_senders, fail, lost_volume_key, no_cluster, ok, warn,
+    Finding, Severity, check_acme, check_cluster, check_dmarc, check_dns, check_relay_health, check_senders, fail,
+    lost_volume_key, no_cluster, ok, warn,
 };
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -41,11 +41,7 @@ pub(crate) struct DoctorArgs {
     relay_node: PathBuf,
 }
 
-pub(crate) async fn run(
-    args: &DoctorArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let mut all = Report::new(output);
     let control = configured::<local_config::ControlPlaneConfig>(&args.control_plane, &mut all);
     let relay = configured::<local_config::RelayConfig>(&args.relay_node, &mut all);
@@ -53,10 +49,7 @@ pub(crate) async fn run(
         all.extend(certificates::identity("control-plane", &control.identity));
         all.extend(processes::volume(control));
         all.extend(processes::readiness("control-plane", control.metrics_listen).await);
-        all.extend(telemetry::check(
-            "control-plane",
-            control.telemetry.as_ref(),
-        ));
+        all.extend(telemetry::check("control-plane", control.telemetry.as_ref()));
     }
     if let Some(relay) = &relay {
         all.extend(certificates::identity("relay-node", &relay.identity));
@@ -102,15 +95,7 @@ pub(crate) async fn run(
         let local = relay.as_ref().map(local_host);
         let hosts = hosts(Vec::new(), local.as_ref(), acme_state.as_ref());
         let records = async {
-            all.extend(
-                Box::pin(check_dns(
-                    args.name_server,
-                    hostname,
-                    &hosts,
-                    policy.as_ref(),
-                ))
-                .await,
-            );
+            all.extend(Box::pin(check_dns(args.name_server, hostname, &hosts, policy.as_ref())).await);
         };
         let senders = async {
             let checks = check_senders(args.name_server, &hosts, &reports, policy.as_ref()?);
@@ -122,26 +107,17 @@ pub(crate) async fn run(
     all.extend(check_relay_health(&reports));
     all.extend(appendix);
     if control.is_some() {
-        all.extend(configuration::check(
-            configuration::CONTROL_PLANE,
-            &args.control_plane,
-        ));
+        all.extend(configuration::check(configuration::CONTROL_PLANE, &args.control_plane));
     }
     if let Some(relay) = &relay {
-        all.extend(configuration::check(
-            configuration::RELAY_NODE,
-            &args.relay_node,
-        ));
+        all.extend(configuration::check(configuration::RELAY_NODE, &args.relay_node));
         all.extend(Box::pin(hooks::probe(&relay.checks)).await);
     }
     all.finish()
 }
 
 /// Reads a configuration file if it exists. A read or parse error is added to `findings`.
-fn configured<T: serde::de::DeserializeOwned>(
-    path: &std::path::Path,
-    findings: &mut Report,
-) -> Option<T> {
+fn configured<T: serde::de::DeserializeOwned>(path: &std::path::Path, findings: &mut Report) -> Option<T> {
     if !path.exists() {
         return None;
     }

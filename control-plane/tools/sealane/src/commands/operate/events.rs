@@ -73,20 +73,12 @@ impl EventsArgs {
             // A time such as "1h" would skip events after a longer break.
             since_ms: self.since.filter(|_| after.is_empty()).unwrap_or(0),
         };
-        Ok(v1::ListEventsRequest {
-            filter: Some(filter),
-            after,
-            follow: self.follow,
-        })
+        Ok(v1::ListEventsRequest { filter: Some(filter), after, follow: self.follow })
     }
 }
 
 /// Prints JSON lines, also on a terminal, unless the table format was `chosen`.
-pub(crate) async fn run(
-    args: &EventsArgs,
-    connection: &Connection,
-    chosen: Option<Output>,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &EventsArgs, connection: &Connection, chosen: Option<Output>) -> anyhow::Result<()> {
     let mut printer = Printer {
         request: args.request()?,
         cursor_file: args.cursor_file.as_deref(),
@@ -216,10 +208,7 @@ fn to_line(listed: &v1::ListedEvent) -> String {
         return format!("{time}  {kind}");
     };
     let (id, sender, to) = (&listed.id, &mail.sender, event.recipients.join(", "));
-    let line = format!(
-        "{time}  {kind:10}  {id}  <{sender}> to {to}  {}",
-        detail(&event)
-    );
+    let line = format!("{time}  {kind:10}  {id}  <{sender}> to {to}  {}", detail(&event));
     // Some of the text comes from other people's mail.
     line.trim_end().replace(char::is_control, " ")
 }
@@ -249,22 +238,12 @@ mod tests {
 
     #[test]
     fn only_a_delay_and_a_bounce_have_a_cause() {
-        for (kind, expected) in [
-            (Kind::Delayed, "mailbox-full"),
-            (Kind::Bounced, "mailbox-full"),
-            (Kind::Delivered, ""),
-        ] {
-            let reply = v1::Reply {
-                code: 452,
-                enhanced: "4.2.2".into(),
-                ..Default::default()
-            };
+        for (kind, expected) in
+            [(Kind::Delayed, "mailbox-full"), (Kind::Bounced, "mailbox-full"), (Kind::Delivered, "")]
+        {
+            let reply = v1::Reply { code: 452, enhanced: "4.2.2".into(), ..Default::default() };
             let listed = v1::ListedEvent {
-                event: Some(v1::Event {
-                    kind: kind.into(),
-                    reply: Some(reply),
-                    ..Default::default()
-                }),
+                event: Some(v1::Event { kind: kind.into(), reply: Some(reply), ..Default::default() }),
                 ..Default::default()
             };
             assert_eq!(to_json(&listed)["cause"], expected);

@@ -60,11 +60,7 @@ pub(crate) enum MessageCommand {
     Proof(crate::commands::protect_and_prove::proof::ProofArgs),
 }
 
-pub(crate) async fn run(
-    command: MessageCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: MessageCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let id = match command {
         MessageCommand::List(args) => return Box::pin(list::run(&args, connection, output)).await,
         MessageCommand::Forget(args) => {
@@ -82,9 +78,7 @@ pub(crate) async fn run(
         return Ok(());
     }
     if found.messages.is_empty() {
-        bail!(
-            "{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"
-        );
+        bail!("{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)");
     }
     let value = json!({
         "messages": found.messages.iter().map(to_json).collect::<Vec<_>>(),
@@ -139,9 +133,7 @@ fn list(all: &[v1::MessageHistory], more: bool) -> String {
         ]);
     }
     let cut = if more { " There are more." } else { "" };
-    format!(
-        "{t}\n\nSeveral messages have this Message-ID.{cut} Run sealane message show ID for the details of one."
-    )
+    format!("{t}\n\nSeveral messages have this Message-ID.{cut} Run sealane message show ID for the details of one.")
 }
 
 /// Formats one message's history as text.
@@ -161,10 +153,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
     fact("author", entry.author.clone());
     fact("subject", entry.subject.clone());
     if let Some(mail) = letter_mail(m) {
-        fact(
-            &format!("{} for", mail_noun(mail.kind())),
-            id_text(&mail.message),
-        );
+        fact(&format!("{} for", mail_noun(mail.kind())), id_text(&mail.message));
     }
     fact("size", format!("{} bytes", m.size));
     fact("received", when(received_ms(m)));
@@ -184,18 +173,11 @@ fn format_text(m: &v1::MessageHistory) -> String {
     fact("access rules", entry.access_rules.join(", "));
     fact("flow rules", entry.flow_rules().join(", "));
     fact("withheld", entry.withheld_actions().join(", "));
-    fact(
-        "sent as",
-        entry.original_sender().unwrap_or_default().to_owned(),
-    );
+    fact("sent as", entry.original_sender().unwrap_or_default().to_owned());
     let checks: Vec<String> = entry.checks.iter().map(mail_check_text).collect();
     fact("checks at acceptance", checks.join(", "));
-    let content =
-        (m.content_checks()).map(|(check, is_planned)| content_check_text(check, is_planned));
-    fact(
-        "content at acceptance",
-        content.collect::<Vec<_>>().join("\n"),
-    );
+    let content = (m.content_checks()).map(|(check, is_planned)| content_check_text(check, is_planned));
+    fact("content at acceptance", content.collect::<Vec<_>>().join("\n"));
     fact("state", summary(m));
     if m.forgotten_recipients() > 0 {
         fact("forgotten recipients", m.forgotten_recipients().to_string());
@@ -221,11 +203,7 @@ pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
             explain(r.letter, reply_text(reply)),
         ]);
     }
-    let states = format!(
-        "{states}{}{}",
-        handling::paragraph(m),
-        letter::paragraphs(m)
-    );
+    let states = format!("{states}{}{}", handling::paragraph(m), letter::paragraphs(m));
     if failed_attempts(m).next().is_none() {
         return states;
     }
@@ -311,43 +289,25 @@ mod tests {
     use sealane_wire::v1::recipient_record::State;
 
     fn part(n: u32, state: State) -> v1::MessageHistoryPart {
-        v1::MessageHistoryPart {
-            recipients: vec![n],
-            state: state.into(),
-            attempts: 1,
-            ..Default::default()
-        }
+        v1::MessageHistoryPart { recipients: vec![n], state: state.into(), attempts: 1, ..Default::default() }
     }
 
     /// A finished message with three recipients: one delivered, one bounced, and one deleted by an
     /// administrator.
     fn ended() -> v1::MessageHistory {
-        let recipients =
-            ["a@x.example", "b@x.example", "c@x.example"].map(|mailbox| v1::Recipient {
-                mailbox: mailbox.into(),
-                ..Default::default()
-            });
+        let recipients = ["a@x.example", "b@x.example", "c@x.example"]
+            .map(|mailbox| v1::Recipient { mailbox: mailbox.into(), ..Default::default() });
         v1::MessageHistory {
             id: vec![1; 16].into(),
             ended_at_ms: 9,
-            envelope: Some(v1::Envelope {
-                recipients: recipients.into(),
-                ..Default::default()
-            }),
-            recipients: vec![
-                part(0, State::Delivered),
-                part(1, State::Failed),
-                part(2, State::Held),
-            ],
+            envelope: Some(v1::Envelope { recipients: recipients.into(), ..Default::default() }),
+            recipients: vec![part(0, State::Delivered), part(1, State::Failed), part(2, State::Held)],
             steps: vec![v1::MessageHistoryStep {
                 parts: vec![part(1, State::Failed)],
                 report: vec![2; 16].into(),
                 ..Default::default()
             }],
-            ended_by: Some(v1::AuditRecord {
-                actor: "admin/ann".into(),
-                ..Default::default()
-            }),
+            ended_by: Some(v1::AuditRecord { actor: "admin/ann".into(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -359,20 +319,13 @@ mod tests {
         let dsn_id = id_text(&[2; 16]);
         assert_eq!(
             ends,
-            [
-                "delivered".to_owned(),
-                format!("returned, report {dsn_id}"),
-                "deleted by admin/ann".to_owned()
-            ]
+            ["delivered".to_owned(), format!("returned, report {dsn_id}"), "deleted by admin/ann".to_owned()]
         );
         assert_eq!(summary(&m), "1 deleted, 1 delivered, 1 failed");
         let json = to_json(&m);
         assert_eq!(json["recipients"][1]["report"], dsn_id);
         let refused = &json["notDelivered"][0];
         assert_eq!(refused["recipients"][0], "b@x.example");
-        assert_eq!(
-            (&refused["outcome"], &refused["report"]),
-            (&json!("failed"), &json!(dsn_id))
-        );
+        assert_eq!((&refused["outcome"], &refused["report"]), (&json!("failed"), &json!(dsn_id)));
     }
 }

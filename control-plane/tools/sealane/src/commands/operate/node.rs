@@ -71,16 +71,8 @@ pub(crate) struct Wait {
     no_wait: bool,
 }
 
-pub(crate) async fn run(
-    command: NodeCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
-    let request = |action: Action, node| v1::ChangeNodeRequest {
-        action: action.into(),
-        node,
-        ..Default::default()
-    };
+pub(crate) async fn run(command: NodeCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
+    let request = |action: Action, node| v1::ChangeNodeRequest { action: action.into(), node, ..Default::default() };
     let (request, wait) = match command {
         NodeCommand::Invite(args) => {
             return Box::pin(setup::invite::run(args, connection, output)).await;
@@ -88,21 +80,9 @@ pub(crate) async fn run(
         NodeCommand::List => return list(connection, output).await,
         NodeCommand::Add { node, wait } => (request(Action::Add, node), wait),
         NodeCommand::Remove { node, wait } => (request(Action::Remove, node), wait),
-        NodeCommand::Replace {
-            node,
-            with,
-            force,
-            wait,
-        } => {
+        NodeCommand::Replace { node, with, force, wait } => {
             let (with, request) = (with.unwrap_or_default(), request(Action::Replace, node));
-            (
-                v1::ChangeNodeRequest {
-                    with,
-                    force,
-                    ..request
-                },
-                wait,
-            )
+            (v1::ChangeNodeRequest { with, force, ..request }, wait)
         }
     };
     change(connection, output, request, wait).await
@@ -148,26 +128,18 @@ fn as_json(reply: &v1::ListNodesReply, reports: &PeerReports) -> Value {
 
 pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let nodes = fetch_nodes(connection).await?;
-    let (reply, reports) = tokio::join!(
-        Box::pin(with_revisions(connection, nodes)),
-        Box::pin(peer_reports(connection))
-    );
+    let (reply, reports) =
+        tokio::join!(Box::pin(with_revisions(connection, nodes)), Box::pin(peer_reports(connection)));
     print(output, &as_json(&reply, &reports), || {
         let mut notes = String::new();
         let has_zones = reply.nodes.iter().any(|n| zone(n).is_some());
-        let mut header = vec![
-            "KIND", "NAME", "ID", "ADDRESS", "STATE", "SHARDS", "LEADS", "POLICY", "SINCE",
-        ];
+        let mut header = vec!["KIND", "NAME", "ID", "ADDRESS", "STATE", "SHARDS", "LEADS", "POLICY", "SINCE"];
         header.extend(has_zones.then_some("ZONE"));
         let mut t = table(&header);
         for n in &reply.nodes {
             let holds = !matches!(n.kind(), v1::node_info::Kind::Relay);
             let of = |is: u32, wanted: u32| {
-                if holds {
-                    format!("{is}/{wanted}")
-                } else {
-                    "-".to_owned()
-                }
+                if holds { format!("{is}/{wanted}") } else { "-".to_owned() }
             };
             let (state, since) = match reports.of(n) {
                 Some(Reachability::Unreachable { since_ms }) => {
@@ -180,20 +152,12 @@ pub(crate) async fn list(connection: &Connection, output: Output) -> anyhow::Res
             let mut row = vec![
                 kind(n).to_owned(),
                 n.name.clone(),
-                if n.node_id == 0 {
-                    "-".into()
-                } else {
-                    n.node_id.to_string()
-                },
+                if n.node_id == 0 { "-".into() } else { n.node_id.to_string() },
                 n.address.clone(),
                 state,
                 of(n.replicas, n.wanted_replicas),
                 of(n.shard_leads, n.wanted_shard_leads),
-                if n.policy_revision == 0 {
-                    "-".into()
-                } else {
-                    n.policy_revision.to_string()
-                },
+                if n.policy_revision == 0 { "-".into() } else { n.policy_revision.to_string() },
                 since,
             ];
             row.extend(has_zones.then(|| zone(n).unwrap_or("-").to_owned()));
@@ -216,21 +180,13 @@ pub(crate) async fn set_replication_factor(
     replicas: u32,
 ) -> anyhow::Result<()> {
     let request = v1::WantCopiesRequest { copies: replicas };
-    let now = connection
-        .first(|c| async move { AdminClient::new(c).want_copies(request).await })
-        .await?;
+    let now = connection.first(|c| async move { AdminClient::new(c).want_copies(request).await }).await?;
     let value = json!({ "replicas": now.replicas, "wantedReplicas": now.wanted });
     print(output, &value, || {
         if now.replicas == now.wanted {
-            format!(
-                "{} copies; `sealane node list` shows whether all are made",
-                now.replicas
-            )
+            format!("{} copies; `sealane node list` shows whether all are made", now.replicas)
         } else {
-            format!(
-                "{} copies as soon as there are {} nodes: sealane node invite",
-                now.wanted, now.wanted
-            )
+            format!("{} copies as soon as there are {} nodes: sealane node invite", now.wanted, now.wanted)
         }
     });
     Ok(())
@@ -282,10 +238,7 @@ async fn settled(connection: &Connection, holder: u64) -> anyhow::Result<v1::Lis
     let mut last_progress = String::new();
     loop {
         if let Ok(reply) = fetch_nodes(connection).await {
-            let lost = reply
-                .nodes
-                .iter()
-                .any(|n| n.node_id == holder && NodeState::of(n) == NodeState::Lost);
+            let lost = reply.nodes.iter().any(|n| n.node_id == holder && NodeState::of(n) == NodeState::Lost);
             if reply.settled || lost {
                 return Ok(reply);
             }
@@ -318,12 +271,7 @@ async fn report_obstacles(connection: &Connection, holder: u64) -> Infallible {
 }
 
 fn progress(reply: &v1::ListNodesReply) -> String {
-    let members = reply
-        .nodes
-        .iter()
-        .filter(|n| n.node_id != 0 && (n.replicas > 0 || n.wanted_replicas > 0));
-    let each: Vec<String> = members
-        .map(|n| format!("{} {}/{}", n.name, n.replicas, n.wanted_replicas))
-        .collect();
+    let members = reply.nodes.iter().filter(|n| n.node_id != 0 && (n.replicas > 0 || n.wanted_replicas > 0));
+    let each: Vec<String> = members.map(|n| format!("{} {}/{}", n.name, n.replicas, n.wanted_replicas)).collect();
     format!("moving replicas: {}", each.join(", "))
 }

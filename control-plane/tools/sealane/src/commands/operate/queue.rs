@@ -130,9 +130,7 @@ pub(crate) struct Selection {
 
 /// Reads a destination. An empty one, as from an unset variable in a script, would select all mail.
 fn destination_name(text: &str) -> Result<String, &'static str> {
-    Some(sealane_admin_client::queue::destination(text.trim()))
-        .filter(|name| !name.is_empty())
-        .ok_or("give a domain")
+    Some(sealane_admin_client::queue::destination(text.trim())).filter(|name| !name.is_empty()).ok_or("give a domain")
 }
 
 /// Reads the name of a Submitter, also as `policy get` shows it. An empty one would select all mail.
@@ -143,11 +141,7 @@ fn submitter_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(crate) async fn run(
-    command: QueueCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: QueueCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let change = |action, which| change::Change {
         action,
         which,
@@ -167,35 +161,19 @@ pub(crate) async fn run(
             let part = if whole { Part::Whole } else { Part::Text };
             return content::run(content, part, connection).await;
         }
-        QueueCommand::Hold { which, reason, new } => change::Change {
-            reason,
-            new,
-            ..change(Action::Hold, which)
-        },
-        QueueCommand::Release {
-            which,
-            recovered,
-            new,
-        } => change::Change {
-            recovered,
-            new,
-            ..change(Action::Release, which)
-        },
-        QueueCommand::Extend { which, time } => change::Change {
-            extend_for: time.0,
-            ..change(Action::Extend, which)
-        },
+        QueueCommand::Hold { which, reason, new } => change::Change { reason, new, ..change(Action::Hold, which) },
+        QueueCommand::Release { which, recovered, new } => {
+            change::Change { recovered, new, ..change(Action::Release, which) }
+        }
+        QueueCommand::Extend { which, time } => change::Change { extend_for: time.0, ..change(Action::Extend, which) },
         QueueCommand::Retry { which } => change(Action::Retry, which),
         QueueCommand::Return { which } => change(Action::Return, which),
-        QueueCommand::Delete { which, held, yes } => change::Change {
-            only_held: held,
-            confirm_first: !yes,
-            ..change(Action::Delete, which)
-        },
-        QueueCommand::Unprotect { which, yes } => change::Change {
-            confirm_first: !yes,
-            ..change(Action::Unprotect, which)
-        },
+        QueueCommand::Delete { which, held, yes } => {
+            change::Change { only_held: held, confirm_first: !yes, ..change(Action::Delete, which) }
+        }
+        QueueCommand::Unprotect { which, yes } => {
+            change::Change { confirm_first: !yes, ..change(Action::Unprotect, which) }
+        }
     };
     change.run(connection, output).await
 }

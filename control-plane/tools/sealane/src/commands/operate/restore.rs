@@ -44,7 +44,8 @@ use sealane_wire::{
 use session::Session;
 use std::{cell::Cell, path::PathBuf, sync::Arc};
 
-const NOT_FRESH: &str = "not restored; only a fresh cluster is restored into: empty volumes, newly bootstrapped, no policy applied";
+const NOT_FRESH: &str =
+    "not restored; only a fresh cluster is restored into: empty volumes, newly bootstrapped, no policy applied";
 
 /// What a restore reports, as JSON and as text.
 pub(crate) type Outcome = (serde_json::Value, String);
@@ -91,11 +92,7 @@ struct RestoreJob {
     done: Cell<u64>,
 }
 
-pub(crate) async fn run(
-    args: RestoreArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: RestoreArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     if args.abandon {
         return abandon(connection, output).await;
     }
@@ -113,19 +110,12 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
         Ok(file) => summary::read(file)?,
         Err(error) => return Err(listing::with_suggestions(error, &path).await),
     };
-    crate::commands::protect_and_prove::pki::revocations::except(
-        &mut summary.revocations,
-        &args.except,
-    )?;
+    crate::commands::protect_and_prove::pki::revocations::except(&mut summary.revocations, &args.except)?;
     let missing = restore_keys(&mut summary, passphrase.as_ref(), args.without_keys)?;
     let cipher = cipher_of_rows(&summary, passphrase.as_ref(), args.without_keys)?;
     let header = &summary.catalog.header;
     let status = connection
-        .first(|c| async move {
-            AdminClient::new(c)
-                .cluster_status(v1::ClusterStatusRequest {})
-                .await
-        })
+        .first(|c| async move { AdminClient::new(c).cluster_status(v1::ClusterStatusRequest {}).await })
         .await?;
     let shards = status.groups.iter().map(|g| g.group).max().unwrap_or(0);
     check(header, &status, shards)?;
@@ -135,11 +125,8 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
         confirm(&summary, &status, &hold)?;
     }
     let backup = Bytes::copy_from_slice(&summary.catalog.digest);
-    let step = |step: Step| v1::RestoreClusterRequest {
-        step: step.into(),
-        backup: backup.clone(),
-        ..Default::default()
-    };
+    let step =
+        |step: Step| v1::RestoreClusterRequest { step: step.into(), backup: backup.clone(), ..Default::default() };
     let opens = opens(&summary, shards, &hold)?;
     let first = opens.first().cloned().unwrap_or_default();
     let mut archive = Archive::new(summary.file.clone(), summary.catalog.clone());
@@ -151,17 +138,12 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
         source: first.source,
         caveats: Some(restore::caveats(&meta, &header.clock_jumps)?),
         policy_owners: policy_owners::stored(&meta)?.owners,
-        ..step(if header.all_records {
-            Step::BeginWithRecords
-        } else {
-            Step::Begin
-        })
+        ..step(if header.all_records { Step::BeginWithRecords } else { Step::Begin })
     };
     let begun = match cluster_step(connection, begin).await {
         Ok(begun) => begun,
         Err(error) if header.all_records && is_older(connection, gates::ALL_RECORDS).await => {
-            let why =
-                "not restored: this backup has all records, and needs nodes of cluster version 14";
+            let why = "not restored: this backup has all records, and needs nodes of cluster version 14";
             return Err(error.context(why));
         }
         Err(error) => return Err(error.context(NOT_FRESH)),
@@ -171,11 +153,7 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
         missing: &missing,
         lacks_secrets: summary.has_sealed_rows && cipher.is_none(),
         cluster_id: &status.cluster_id,
-        backup_at_ms: opens
-            .iter()
-            .map(|open| open.backup_at_ms)
-            .min()
-            .unwrap_or_default(),
+        backup_at_ms: opens.iter().map(|open| open.backup_at_ms).min().unwrap_or_default(),
     };
     if begun.state() == State::Restored {
         return Ok(report.outcome(&begun, true));
@@ -185,21 +163,12 @@ pub(crate) async fn restore(args: RestoreArgs, connection: &Connection) -> anyho
         file: summary.file.clone(),
         catalog: summary.catalog.clone(),
         backup: backup.clone(),
-        opens: opens
-            .into_iter()
-            .map(|open| v1::RestoreOpen {
-                hold: begun.hold.clone(),
-                ..open
-            })
-            .collect(),
+        opens: opens.into_iter().map(|open| v1::RestoreOpen { hold: begun.hold.clone(), ..open }).collect(),
         cipher,
         done: Cell::new(0),
     };
     Box::pin(job.restore(connection, &summary, &begun, shards)).await?;
-    let end = v1::RestoreClusterRequest {
-        messages: summary.messages(),
-        ..step(Step::End)
-    };
+    let end = v1::RestoreClusterRequest { messages: summary.messages(), ..step(Step::End) };
     let ended = cluster_step(connection, end).await.context(NOT_FRESH)?;
     Ok(report.outcome(&ended, false))
 }
@@ -211,10 +180,7 @@ async fn is_older(connection: &Connection, version: u32) -> bool {
 }
 
 async fn abandon(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let request = v1::RestoreClusterRequest {
-        step: Step::Abandon.into(),
-        ..Default::default()
-    };
+    let request = v1::RestoreClusterRequest { step: Step::Abandon.into(), ..Default::default() };
     let record = cluster_step(connection, request).await;
     report::abandoned(output, &record.context("not abandoned")?);
     Ok(())
@@ -234,15 +200,9 @@ fn opens(summary: &BackupSummary, shards: u32, hold: &str) -> anyhow::Result<Vec
     for group in &summary.catalog.groups {
         let tables = GroupTables::new(&mut archive, group.position.group);
         let at_ms = restore::backup_at_ms(&tables, header.created_at_ms)?;
-        opens.push(open(
-            at_ms,
-            restore::source_of(&tables, group.position.index, revision)?,
-        ));
+        opens.push(open(at_ms, restore::source_of(&tables, group.position.index, revision)?));
     }
-    let added = v1::RestoreSource {
-        is_added: true,
-        ..Default::default()
-    };
+    let added = v1::RestoreSource { is_added: true, ..Default::default() };
     opens.extend((header.shards..shards).map(|_| open(header.created_at_ms, added.clone())));
     Ok(opens)
 }
@@ -253,11 +213,8 @@ impl RestoreJob {
     }
 
     async fn session(&self, channel: NodeChannel, shard: u32) -> Result<Session, AttemptError> {
-        let hello = v1::RestoreHello {
-            shard,
-            backup: self.backup.clone(),
-            open: self.opens.get(shard as usize).cloned(),
-        };
+        let hello =
+            v1::RestoreHello { shard, backup: self.backup.clone(), open: self.opens.get(shard as usize).cloned() };
         Box::pin(Session::open(channel, hello)).await
     }
 
@@ -279,16 +236,8 @@ impl RestoreJob {
         for shard in 1..=shards {
             self.open(shard).await?;
         }
-        crate::commands::protect_and_prove::pki::revocations::restore(
-            connection,
-            &summary.revocations,
-        )
-        .await?;
-        Box::pin(crate::commands::receive_and_send::suppression::restore(
-            connection,
-            self.archive(),
-        ))
-        .await?;
+        crate::commands::protect_and_prove::pki::revocations::restore(connection, &summary.revocations).await?;
+        Box::pin(crate::commands::receive_and_send::suppression::restore(connection, self.archive())).await?;
         let mut policy = v1::RestoreClusterRequest {
             step: Step::Policy.into(),
             backup: self.backup.clone(),
@@ -312,11 +261,7 @@ impl RestoreJob {
     }
 }
 
-fn check(
-    header: &v1::BackupHeader,
-    status: &v1::ClusterStatusReply,
-    shards: u32,
-) -> anyhow::Result<()> {
+fn check(header: &v1::BackupHeader, status: &v1::ClusterStatusReply, shards: u32) -> anyhow::Result<()> {
     if status.cluster_id == header.cluster_id {
         bail!(
             "cluster {} is the one that the backup was made of: restore into a fresh one (empty volumes, newly bootstrapped)",
@@ -371,13 +316,9 @@ async fn check_versions(connection: &Connection, summary: &BackupSummary) -> any
     Ok(())
 }
 
-async fn restore_holds(
-    connection: &Connection,
-    holds: &[v1::HoldDestinationRequest],
-) -> anyhow::Result<()> {
+async fn restore_holds(connection: &Connection, holds: &[v1::HoldDestinationRequest]) -> anyhow::Result<()> {
     for hold in holds {
-        let held = connection
-            .first(|c| async move { AdminClient::new(c).hold_destination(hold.clone()).await });
+        let held = connection.first(|c| async move { AdminClient::new(c).hold_destination(hold.clone()).await });
         let refused = || format!("not restored, because {} cannot be held", hold.destination);
         held.await.with_context(refused)?;
     }
@@ -389,8 +330,7 @@ async fn cluster_step(
     request: v1::RestoreClusterRequest,
 ) -> anyhow::Result<v1::RestoreRecord> {
     let rows = request.rows.iter().flat_map(|batch| &batch.rows);
-    let bytes =
-        sealane_policy::size(&request.documents) + rows.map(|row| row.value.len()).sum::<usize>();
+    let bytes = sealane_policy::size(&request.documents) + rows.map(|row| row.value.len()).sum::<usize>();
     let reply = Box::pin(connection.first_with(bytes, |c| {
         let request = request.clone();
         async move { BackupClient::new(c).restore_cluster(request).await }

@@ -107,11 +107,7 @@ impl From<AssuranceArg> for Assurance {
 }
 
 /// Runs the subcommand and returns the process's exit status.
-pub(crate) async fn run(
-    command: CertifiedCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<u8> {
+pub(crate) async fn run(command: CertifiedCommand, connection: &Connection, output: Output) -> anyhow::Result<u8> {
     match command {
         CertifiedCommand::List => list(connection, output).await?,
         CertifiedCommand::Show { tx } => {
@@ -122,32 +118,13 @@ pub(crate) async fn run(
         CertifiedCommand::Evidence { tx, out } => {
             let found = find(connection, &tx).await?;
             let name = || format!("--out {}", out.display());
-            let file = std::fs::File::options()
-                .write(true)
-                .create_new(true)
-                .open(&out);
+            let file = std::fs::File::options().write(true).create_new(true).open(&out);
             let mut file = file.with_context(name)?;
             file.write_all(found.proof.as_bytes()).with_context(name)?;
-            say!(
-                "{}: check it with sealane certified verify, or send it on",
-                out.display()
-            );
+            say!("{}: check it with sealane certified verify, or send it on", out.display());
         }
-        CertifiedCommand::Verify {
-            file,
-            message,
-            keys,
-            roots,
-            openpgp_keys,
-            assurance,
-        } => {
-            let files = check::Files {
-                file,
-                message,
-                keys,
-                roots,
-                openpgp_keys,
-            };
+        CertifiedCommand::Verify { file, message, keys, roots, openpgp_keys, assurance } => {
+            let files = check::Files { file, message, keys, roots, openpgp_keys };
             return Ok(check::run(&files, assurance.into(), output));
         }
         CertifiedCommand::Accept(args) => answer::run(&args, connection, true)?,
@@ -183,9 +160,7 @@ async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
         let mut t = table(&["TX", "FROM", "TO", "STATE", "SINCE", "LETTER"]);
         for record in &records {
             let offer = offer(record);
-            let of = |field: fn(&Offer) -> &String| {
-                offer.as_ref().map(field).cloned().unwrap_or_default()
-            };
+            let of = |field: fn(&Offer) -> &String| offer.as_ref().map(field).cloned().unwrap_or_default();
             t.add_row([
                 name(record),
                 of(|o| &o.from),
@@ -201,12 +176,9 @@ async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
 }
 
 async fn find(connection: &Connection, text: &str) -> anyhow::Result<v1::CertifiedReply> {
-    let (id, recipient) = parse_tx(text)
-        .context("TX: write it as sealane certified list shows it, such as 0c3d...-1")?;
-    let request = v1::GetCertifiedRequest {
-        message: id.as_bytes().to_vec().into(),
-        recipient,
-    };
+    let (id, recipient) =
+        parse_tx(text).context("TX: write it as sealane certified list shows it, such as 0c3d...-1")?;
+    let request = v1::GetCertifiedRequest { message: id.as_bytes().to_vec().into(), recipient };
     let found = connection.first(|channel| {
         let request = request.clone();
         async move {
@@ -284,10 +256,7 @@ fn format_text(record: &v1::CertifiedRecord) -> String {
     };
     let (state, since) = (state_name(record), date(record.changed_at_ms));
     let steps = record.to_letter().steps;
-    let steps: String = steps
-        .iter()
-        .map(|step| describe_step(step) + "\n")
-        .collect();
+    let steps: String = steps.iter().map(|step| describe_step(step) + "\n").collect();
     format!("{state} since {since}\n{steps}\n{}{answer}", record.offer)
 }
 
@@ -300,22 +269,10 @@ mod tests {
     fn the_deadline_is_that_for_the_answer_also_after_the_offer_has_ended() {
         let mut letter = v1::Letter::default();
         for (step, at_ms, expected) in [
-            (
-                LetterStep::announcement(Mail::Offer, 72_000, 90_000),
-                1000,
-                73_000,
-            ),
-            (
-                LetterStep::of_mail(Kind::MailDelivered, Mail::Offer),
-                3500,
-                75_000,
-            ),
+            (LetterStep::announcement(Mail::Offer, 72_000, 90_000), 1000, 73_000),
+            (LetterStep::of_mail(Kind::MailDelivered, Mail::Offer), 3500, 75_000),
             (Kind::Accepted.into(), 9000, 75_000),
-            (
-                LetterStep::announcement(Mail::Notice, 5000, 99_000),
-                9500,
-                73_000,
-            ),
+            (LetterStep::announcement(Mail::Notice, 5000, 99_000), 9500, 73_000),
         ] {
             letter.advance(step, at_ms);
             assert_eq!(answer_by_ms(&letter, at_ms), Some(expected));

@@ -64,13 +64,7 @@ pub(crate) enum SignerArg {
 pub(crate) fn run(command: &ContentCommand, asked: Option<Output>, output: Output) -> u8 {
     let outcome = match command {
         ContentCommand::Import(args) => import::run(args, asked).map(|()| 0),
-        ContentCommand::Check {
-            file,
-            roots,
-            revocations,
-            keys,
-            signer,
-        } => {
+        ContentCommand::Check { file, roots, revocations, keys, signer } => {
             let trusted = [roots, revocations, keys].map(Option::as_deref);
             check(file, trusted, *signer).map(|findings| {
                 let shown: Vec<_> = findings.iter().map(json_of).collect();
@@ -97,14 +91,10 @@ fn check(
     });
     let named = |path: &Path| path.display().to_string();
     if let Some(path) = roots {
-        trust = trust
-            .with_roots(&read(path)?)
-            .with_context(|| named(path))?;
+        trust = trust.with_roots(&read(path)?).with_context(|| named(path))?;
     }
     if let Some(path) = revocations {
-        trust = trust
-            .with_revocations(&read(path)?)
-            .with_context(|| named(path))?;
+        trust = trust.with_revocations(&read(path)?).with_context(|| named(path))?;
     }
     if let Some(path) = keys {
         trust = trust.with_keys(&read(path)?).with_context(|| named(path))?;
@@ -113,10 +103,7 @@ fn check(
     let message = sealane_content::as_sent(&message);
     let is_text = message.iter().take(1000).all(|b| *b != 0);
     if message.trim_ascii().is_empty() || !is_text {
-        bail!(
-            "{}: is no message: save it as .eml, with all header fields",
-            file.display()
-        );
+        bail!("{}: is no message: save it as .eml, with all header fields", file.display());
     }
     Ok(sealane_content::check(&message, &trust, now_ms() / 1000))
 }
@@ -184,14 +171,7 @@ mod tests {
     #[test]
     fn the_manual_has_a_row_for_each_result_in_the_words_of_the_command() {
         let manual = include_str!("../../../../../../docs/content.md");
-        for result in [
-            Signed::None,
-            Signed::Pass,
-            Signed::Fail,
-            Signed::Neutral,
-            Signed::Policy,
-            Signed::Permerror,
-        ] {
+        for result in [Signed::None, Signed::Pass, Signed::Fail, Signed::Neutral, Signed::Policy, Signed::Permerror] {
             let row = format!("\n| `{}` | `{}` |", result.word(), result.as_str());
             assert!(manual.contains(&row), "{row}");
         }
@@ -218,11 +198,7 @@ mod tests {
             (Signed::Neutral, Encrypted::No, 2),
             (Signed::None, Encrypted::No, 2),
         ] {
-            assert_eq!(
-                status(&[finding(signed, encrypted)]),
-                expected,
-                "{signed} {encrypted:?}"
-            );
+            assert_eq!(status(&[finding(signed, encrypted)]), expected, "{signed} {encrypted:?}");
         }
         assert_eq!(status(&[]), 2);
         let shown = json_of(&finding(Signed::Neutral, Encrypted::Weak));

@@ -46,9 +46,7 @@ async fn ask(command: EncryptionCommand, channel: NodeChannel) -> Reply {
     };
     match reply {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        Ok(Err(s)) if is_unknown_method(&s) => {
-            Err("its version cannot encrypt: upgrade it".to_owned())
-        }
+        Ok(Err(s)) if is_unknown_method(&s) => Err("its version cannot encrypt: upgrade it".to_owned()),
         Ok(Err(s)) => Err(cause(&s)),
         Err(_) => Err("no answer".to_owned()),
     }
@@ -90,11 +88,7 @@ fn note(command: EncryptionCommand, reply: &Reply) -> String {
     }
 }
 
-pub(crate) async fn run(
-    command: EncryptionCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: EncryptionCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let nodes = connection.members().await?;
     let mut calls = Vec::new();
     for node in &nodes {

@@ -43,42 +43,16 @@ pub(crate) enum KeysCommand {
     },
 }
 
-pub(crate) async fn run(
-    command: KeysCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: KeysCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
-        KeysCommand::List { owner, kind } => {
-            Box::pin(list::run(owner.as_deref(), kind, connection, output)).await
+        KeysCommand::List { owner, kind } => Box::pin(list::run(owner.as_deref(), kind, connection, output)).await,
+        KeysCommand::Add { files, password_file } => {
+            Box::pin(change::add(&files, password_file.as_deref(), connection, output)).await
         }
-        KeysCommand::Add {
-            files,
-            password_file,
-        } => {
-            Box::pin(change::add(
-                &files,
-                password_file.as_deref(),
-                connection,
-                output,
-            ))
-            .await
-        }
-        KeysCommand::Remove {
-            address,
-            fingerprint,
-            yes,
-        } => {
-            let invalid = || {
-                UsageError(format!(
-                    "{address:?} is not a whole address, such as ann@example.org"
-                ))
-            };
+        KeysCommand::Remove { address, fingerprint, yes } => {
+            let invalid = || UsageError(format!("{address:?} is not a whole address, such as ann@example.org"));
             let address = sealane_policy::user_key_name(address.trim()).ok_or_else(invalid)?;
-            let selection = change::Selection {
-                address,
-                fingerprint: fingerprint.unwrap_or_default(),
-            };
+            let selection = change::Selection { address, fingerprint: fingerprint.unwrap_or_default() };
             Box::pin(change::remove(&selection, yes, connection, output)).await
         }
     }

@@ -4,8 +4,8 @@ pub(crate) mod revocations;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    SanType,
 };
 use sealane_runtime::{
     identity::{CONTROL_SERVER_NAME, Role, WorkloadId},
@@ -99,25 +99,15 @@ fn write(path: &Path, text: &str, mode: u32, force: bool) -> anyhow::Result<()> 
     } else {
         options.create_new(true);
     }
-    let mut file = options
-        .open(path)
-        .with_context(|| format!("{} (exists? --force overwrites)", path.display()))?;
-    file.write_all(text.as_bytes())
-        .with_context(|| path.display().to_string())
+    let mut file = options.open(path).with_context(|| format!("{} (exists? --force overwrites)", path.display()))?;
+    file.write_all(text.as_bytes()).with_context(|| path.display().to_string())
 }
 
 fn validity(params: &mut CertificateParams, days: u16) {
-    let now = jiff::Timestamp::now()
-        .to_zoned(jiff::tz::TimeZone::UTC)
-        .date();
+    let now = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date();
     let end = now.saturating_add(jiff::Span::new().days(i64::from(days)));
-    let at = |d: jiff::civil::Date| {
-        rcgen::date_time_ymd(
-            d.year().into(),
-            d.month().unsigned_abs(),
-            d.day().unsigned_abs(),
-        )
-    };
+    let at =
+        |d: jiff::civil::Date| rcgen::date_time_ymd(d.year().into(), d.month().unsigned_abs(), d.day().unsigned_abs());
     params.not_before = at(now.saturating_sub(jiff::Span::new().days(1)));
     params.not_after = at(end);
 }
@@ -125,28 +115,9 @@ fn validity(params: &mut CertificateParams, days: u16) {
 pub(crate) fn run(command: AuthorityCommand) -> anyhow::Result<()> {
     match command {
         AuthorityCommand::Init { dir, cluster } => init(&dir, &cluster),
-        AuthorityCommand::Issue {
-            dir,
-            role,
-            name,
-            domain,
-            submitter,
-            public: _,
-            dns,
-            ip,
-            out,
-            days,
-            force,
-        } => {
+        AuthorityCommand::Issue { dir, role, name, domain, submitter, public: _, dns, ip, out, days, force } => {
             let out = out.unwrap_or_else(|| dir.clone());
-            let subject = Subject {
-                name,
-                role,
-                scope: AccessScope::new(domain, submitter)?,
-                dns,
-                ip,
-                days,
-            };
+            let subject = Subject { name, role, scope: AccessScope::new(domain, submitter)?, dns, ip, days };
             issue(&dir, &subject, &out, force)
         }
     }
@@ -182,28 +153,16 @@ impl Subject {
             bail!("a public certificate needs --dns or --ip");
         }
         let mut params = CertificateParams::new(names)?;
-        params
-            .distinguished_name
-            .push(DnType::CommonName, &self.name);
-        params
-            .subject_alt_names
-            .extend(self.ip.iter().map(|i| SanType::IpAddress(*i)));
+        params.distinguished_name.push(DnType::CommonName, &self.name);
+        params.subject_alt_names.extend(self.ip.iter().map(|i| SanType::IpAddress(*i)));
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         if let Some(role) = self.role {
-            let id = WorkloadId {
-                cluster: cluster.to_owned(),
-                role,
-                name: self.name.clone(),
-            }
-            .uri(&self.scope)
-            .map_err(anyhow::Error::msg)?;
-            params
-                .subject_alt_names
-                .push(SanType::URI(id.as_str().try_into()?));
-            params
-                .extended_key_usages
-                .push(ExtendedKeyUsagePurpose::ClientAuth);
+            let id = WorkloadId { cluster: cluster.to_owned(), role, name: self.name.clone() }
+                .uri(&self.scope)
+                .map_err(anyhow::Error::msg)?;
+            params.subject_alt_names.push(SanType::URI(id.as_str().try_into()?));
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         }
         validity(&mut params, self.days);
         Ok(params)
@@ -212,10 +171,7 @@ impl Subject {
     /// Generates a key and a self-signed certificate.
     pub(crate) fn self_signed(&self) -> anyhow::Result<CertificateAndKey> {
         let key = KeyPair::generate()?;
-        Ok(CertificateAndKey {
-            certificate: self.params("")?.self_signed(&key)?.pem(),
-            key: key.serialize_pem(),
-        })
+        Ok(CertificateAndKey { certificate: self.params("")?.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 }
 
@@ -234,18 +190,13 @@ impl CertificateAuthority {
         }
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, format!("Sealane CA {cluster}"));
+        params.distinguished_name.push(DnType::CommonName, format!("Sealane CA {cluster}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         validity(&mut params, 3650);
         Ok(Self {
             cluster: cluster.to_owned(),
-            pair: CertificateAndKey {
-                certificate: params.self_signed(&key)?.pem(),
-                key: key.serialize_pem(),
-            },
+            pair: CertificateAndKey { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() },
         })
     }
 
@@ -258,10 +209,7 @@ impl CertificateAuthority {
         };
         Ok(Self {
             cluster: read("cluster")?.trim().to_owned(),
-            pair: CertificateAndKey {
-                certificate: read("ca.crt")?,
-                key: read("ca.key")?,
-            },
+            pair: CertificateAndKey { certificate: read("ca.crt")?, key: read("ca.key")? },
         })
     }
 
@@ -272,10 +220,7 @@ impl CertificateAuthority {
         let mut params = subject.params(&self.cluster)?;
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        Ok(CertificateAndKey {
-            certificate: params.signed_by(&key, &issuer)?.pem(),
-            key: key.serialize_pem(),
-        })
+        Ok(CertificateAndKey { certificate: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     }
 }
 

@@ -3,9 +3,7 @@
 mod copy;
 mod verify;
 
-use crate::{
-    Connection, Output, commands::operate::message, connect::report_unreached, output::print,
-};
+use crate::{Connection, Output, commands::operate::message, connect::report_unreached, output::print};
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use sealane_proof::{FetchError, Fetched};
@@ -38,12 +36,7 @@ pub(crate) struct ProofArgs {
     #[arg(long, default_value = "", hide_default_value = true)]
     recipient: String,
     /// The HTML file to write. An existing file is not overwritten.
-    #[arg(
-        long,
-        alias = "to",
-        value_name = "FILE",
-        required_unless_present = "message"
-    )]
+    #[arg(long, alias = "to", value_name = "FILE", required_unless_present = "message")]
     out: Option<PathBuf>,
     /// Check that this copy (.eml), from a Sent folder or from a recipient, is the message. If it is not, the
     /// exit status is 1.
@@ -62,17 +55,10 @@ pub(crate) fn check(command: &ProofCommand, output: Output) -> u8 {
 }
 
 /// Writes the proof page of a message, compares a copy with it, or does both.
-pub(crate) async fn run(
-    args: ProofArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: ProofArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let fetched = fetch(connection, &args.id, args.recipient.trim(), args.decryption).await?;
     let statement = &fetched.verified.statement;
-    let compared = args
-        .message
-        .as_deref()
-        .map(|path| copy::compare(statement, path));
+    let compared = args.message.as_deref().map(|path| copy::compare(statement, path));
     let compared = compared.transpose()?;
     let mut lines = Vec::new();
     if let Some(to) = &args.out {
@@ -117,19 +103,13 @@ fn warnings(to: &Path, recipient: &str, named: usize) -> Vec<String> {
         ));
     }
     if recipient.trim().is_empty() && (is_address || named > 1) {
-        let text =
-            "the page names all recipients, including blind copies: --recipient limits it to one";
+        let text = "the page names all recipients, including blind copies: --recipient limits it to one";
         warnings.push(text.to_owned());
     }
     warnings
 }
 
-async fn fetch(
-    connection: &Connection,
-    id: &str,
-    recipient: &str,
-    decryption: bool,
-) -> anyhow::Result<Fetched> {
+async fn fetch(connection: &Connection, id: &str, recipient: &str, decryption: bool) -> anyhow::Result<Fetched> {
     let id = match id.trim().parse::<MessageId>() {
         Ok(id) => id,
         Err(_) => by_message_id(connection, id).await?,
@@ -157,16 +137,11 @@ async fn by_message_id(connection: &Connection, id: &str) -> anyhow::Result<Mess
 /// Writes the page to a new file, and says on standard error what a later page would prove beyond it.
 fn save(fetched: &Fetched, to: &Path) -> anyhow::Result<()> {
     let name = || format!("--out {}", to.display());
-    let file = std::fs::File::options()
-        .write(true)
-        .create_new(true)
-        .open(to);
+    let file = std::fs::File::options().write(true).create_new(true).open(to);
     let mut file = file.with_context(name)?;
     file.write_all(fetched.html.as_bytes()).with_context(name)?;
     if !fetched.verified.is_whole {
-        eprintln!(
-            "only the statement in the page is signed: upgrade the control plane to sign all of it"
-        );
+        eprintln!("only the statement in the page is signed: upgrade the control plane to sign all of it");
     }
     if !fetched.verified.statement.has_hashes() {
         eprintln!(

@@ -67,11 +67,7 @@ fn parse_day(text: &str) -> Result<Day, DayError> {
 }
 
 /// Prints the statement of a day. Fails afterwards if an account does not balance.
-pub(crate) async fn run(
-    args: &StatementArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &StatementArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let nodes = connection.entries()?;
     let signed = fetch(&nodes, args.day, &args.submitter).await;
     let signed = signed.map_err(call_error)?;
@@ -83,19 +79,11 @@ pub(crate) async fn run(
     let statement = &signed.statement;
     let value = to_json(statement, &signed.note);
     print(output, &value, || describe(statement));
-    if statement.is_balanced() {
-        Ok(())
-    } else {
-        Err(Unbalanced.into())
-    }
+    if statement.is_balanced() { Ok(()) } else { Err(Unbalanced.into()) }
 }
 
 fn state_name(statement: &Statement) -> &'static str {
-    if statement.is_closed {
-        "closed"
-    } else {
-        "open"
-    }
+    if statement.is_closed { "closed" } else { "open" }
 }
 
 fn account_json((holder, a): (&AccountHolder, &BookAccount)) -> Value {
@@ -166,11 +154,7 @@ fn describe(statement: &Statement) -> String {
     }
     let (server, day, state) = (&statement.server, statement.day, state_name(statement));
     let mut lines = vec![format!("{server} · recipients on {day} (UTC) · {state}")];
-    lines.push(if statement.accounts.is_empty() {
-        "no mail".to_owned()
-    } else {
-        accounts.to_string()
-    });
+    lines.push(if statement.accounts.is_empty() { "no mail".to_owned() } else { accounts.to_string() });
     if !statement.only.is_empty() {
         lines.push(format!("Only the mail of {}.", statement.only.join(", ")));
     }
@@ -183,9 +167,7 @@ fn describe(statement: &Statement) -> String {
     }
     if !statement.is_closed {
         let issued = date(statement.issued_ms);
-        lines.push(format!(
-            "The day is still open. These are the counts at {issued}."
-        ));
+        lines.push(format!("The day is still open. These are the counts at {issued}."));
     }
     lines.join("\n")
 }

@@ -75,9 +75,7 @@ pub(crate) async fn run(
     let reports = reports.map_err(call_error)?;
     let value: Vec<Value> = reports.iter().map(as_json).collect();
     print(output, &json!({ "reports": value }), || {
-        let mut t = table(&[
-            "DAY", "DOMAIN", "FROM", "POLICY", "GOOD", "FAILED", "CAUSES",
-        ]);
+        let mut t = table(&["DAY", "DOMAIN", "FROM", "POLICY", "GOOD", "FAILED", "CAUSES"]);
         for report in &reports {
             let sessions = report.sessions.clone().unwrap_or_default();
             for policy in &sessions.policies {

@@ -49,17 +49,11 @@ pub(crate) enum KeysCommand {
 }
 
 /// Runs the subcommand and returns the process's exit status.
-pub(crate) async fn run(
-    command: TraceCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<u8> {
+pub(crate) async fn run(command: TraceCommand, connection: &Connection, output: Output) -> anyhow::Result<u8> {
     match command {
         TraceCommand::Verify(args) => Ok(check::run(&args, output)),
         TraceCommand::Keys { command: None } => keys(connection).await.map(|()| 0),
-        TraceCommand::Keys {
-            command: Some(KeysCommand::Rotate),
-        } => rotate(connection, output).await.map(|()| 0),
+        TraceCommand::Keys { command: Some(KeysCommand::Rotate) } => rotate(connection, output).await.map(|()| 0),
         TraceCommand::Show { id } => show(connection, &id, output).await.map(|()| 0),
     }
 }
@@ -105,13 +99,7 @@ async fn rotate(connection: &Connection, output: Output) -> anyhow::Result<()> {
 /// Formats one line per cosigner, that is a node or witness that verified that the log is
 /// append-only.
 fn cosigners(cosigned: &[Cosigned]) -> String {
-    let line = |c: &Cosigned| {
-        format!(
-            "cosigned by {} at {}",
-            c.by,
-            date(c.at.saturating_mul(1000))
-        )
-    };
+    let line = |c: &Cosigned| format!("cosigned by {} at {}", c.by, date(c.at.saturating_mul(1000)));
     match cosigned {
         [] => "cosigned by nobody whose key is known".to_owned(),
         some => some.iter().map(line).collect::<Vec<_>>().join("\n"),
@@ -126,9 +114,7 @@ async fn open(connection: &Connection, id: MessageId) -> anyhow::Result<v1::Open
     report_unreached(&unreached);
     let best = Some(best).filter(|evidence| !evidence.delivery.is_empty());
     best.with_context(|| {
-        format!(
-            "{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)"
-        )
+        format!("{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)")
     })
 }
 
@@ -162,7 +148,8 @@ async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Resu
     print(output, &value, || {
         let log = match &logged {
             Some((_, shown)) => check::describe_log_position(shown),
-            None => "no proof: it takes about 15 seconds to appear, and expires with trace.retention or the history".to_owned(),
+            None => "no proof: it takes about 15 seconds to appear, and expires with trace.retention or the history"
+                .to_owned(),
         };
         let way = history.map(message::deliveries).unwrap_or_default();
         format!("{}\n{log}\n\n{way}", found.record)

@@ -76,19 +76,14 @@ fn failure(error: ApiKeyError) -> anyhow::Error {
     }
 }
 
-pub(crate) async fn run(
-    command: ApiKeyCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: ApiKeyCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
         ApiKeyCommand::Create { submitter, rollout } => {
             let cluster = connection.entries()?;
             let created = api_keys::create(&cluster, &submitter).await;
             let (key, change) = created.map_err(failure)?;
             let (id, secret, revision) = (key.id, key.secret, change.revision);
-            let value =
-                json!({ "submitter": submitter, "id": id, "secret": secret, "revision": revision });
+            let value = json!({ "submitter": submitter, "id": id, "secret": secret, "revision": revision });
             print(output, &value, || {
                 format!(
                     "id      {id}\nsecret  {secret}\n\nThe secret is not shown again.\n\
@@ -116,9 +111,7 @@ pub(crate) async fn run(
             let undone = api_keys::unrevoke(&connection.entries()?, id).await;
             let revision = undone.map_err(failure)?;
             print(output, &json!({ "id": id, "revision": revision }), || {
-                format!(
-                    "{id} is no longer revoked, and works if the policy lists it\nrevision {revision}"
-                )
+                format!("{id} is no longer revoked, and works if the policy lists it\nrevision {revision}")
             });
             rollout.finish(connection, revision).await
         }
@@ -128,9 +121,7 @@ pub(crate) async fn run(
             let change = revoked.map_err(failure)?;
             let (id, submitter, revision) = (id.trim(), &change.submitter, change.revision);
             let value = json!({ "submitter": submitter, "id": id, "revision": revision });
-            print(output, &value, || {
-                format!("{id} of Submitter/{submitter} revoked\nrevision {revision}")
-            });
+            print(output, &value, || format!("{id} of Submitter/{submitter} revoked\nrevision {revision}"));
             warn(change.warning);
             rollout.finish(connection, revision).await
         }
@@ -152,7 +143,8 @@ fn print_list(keys: &[ListedKey], out_of_force: &[String], output: Output) {
 }
 
 fn print_revoked(keys: &[v1::RevokedApiKey], output: Output) {
-    let as_json = |key: &v1::RevokedApiKey| json!({ "submitter": key.submitter, "id": key.id, "revokedAt": date(key.at_ms) });
+    let as_json =
+        |key: &v1::RevokedApiKey| json!({ "submitter": key.submitter, "id": key.id, "revokedAt": date(key.at_ms) });
     let value = json!({ "keys": keys.iter().map(as_json).collect::<Vec<_>>() });
     print(output, &value, || {
         let mut rows = table(&["SUBMITTER", "ID", "REVOKED"]);

@@ -92,10 +92,7 @@ fn keys_of(document: v1::Document) -> Option<v1::DkimKeyDocument> {
     }
 }
 
-async fn documents(
-    connection: &Connection,
-    domain: Option<&str>,
-) -> anyhow::Result<(u64, Vec<v1::DkimKeyDocument>)> {
+async fn documents(connection: &Connection, domain: Option<&str>) -> anyhow::Result<(u64, Vec<v1::DkimKeyDocument>)> {
     let set = current(connection).await?;
     let wanted = domain.map(stored);
     let all = set.documents.into_iter().filter_map(keys_of);
@@ -138,10 +135,7 @@ fn algorithm(key: &v1::DkimKey) -> sealane_dkim::Algorithm {
 
 /// Returns the name and the value of a key's TXT record.
 fn record(domain: &str, key: &v1::DkimKey) -> (String, String) {
-    (
-        format!("{}._domainkey.{domain}", key.selector),
-        sealane_dkim::value(algorithm(key), &key.public_key),
-    )
+    (format!("{}._domainkey.{domain}", key.selector), sealane_dkim::value(algorithm(key), &key.public_key))
 }
 
 fn as_json(document: &v1::DkimKeyDocument, key: &v1::DkimKey) -> Value {
@@ -187,10 +181,7 @@ pub(crate) async fn run(
     match command {
         DkimCommand::List => {
             let (_, all) = documents(connection, None).await?;
-            let keys: Vec<_> = all
-                .iter()
-                .flat_map(|d| d.keys.iter().map(move |k| (d, k)))
-                .collect();
+            let keys: Vec<_> = all.iter().flat_map(|d| d.keys.iter().map(move |k| (d, k))).collect();
             let value: Vec<Value> = keys.iter().map(|(d, k)| as_json(d, k)).collect();
             print(output, &json!({ "keys": value }), || {
                 let mut t = table(&["DOMAIN", "SELECTOR", "KIND", "STATE", "RECORD"]);
@@ -201,13 +192,7 @@ pub(crate) async fn run(
                         _ => "needed".to_owned(),
                     };
                     let kind = algorithm(k).name();
-                    t.add_row([
-                        &d.name,
-                        &k.selector,
-                        kind,
-                        KeyState::of(k).as_str(),
-                        &record,
-                    ]);
+                    t.add_row([&d.name, &k.selector, kind, KeyState::of(k).as_str(), &record]);
                 }
                 t.to_string()
             });
@@ -216,10 +201,7 @@ pub(crate) async fn run(
         DkimCommand::Records { domain } => {
             let (_, all) = documents(connection, domain.as_deref()).await?;
             if let Some(domain) = domain {
-                ensure!(
-                    !all.is_empty(),
-                    "{domain} has no keys: `sealane dkim rotate {domain}` makes some"
-                );
+                ensure!(!all.is_empty(), "{domain} has no keys: `sealane dkim rotate {domain}` makes some");
             }
             show_records(&all, requested_output);
             Ok(())
@@ -236,9 +218,7 @@ async fn apply(
 ) -> anyhow::Result<(u64, v1::DkimKeyDocument)> {
     let name = document.name.clone();
     let request = v1::PolicyApplyRequest {
-        documents: vec![v1::Document {
-            kind: Some(Kind::DkimKey(document)),
-        }],
+        documents: vec![v1::Document { kind: Some(Kind::DkimKey(document)) }],
         expected_revision,
         ..Default::default()
     };
@@ -250,33 +230,21 @@ async fn apply(
         match all.pop() {
             Some(stored) if revision >= applied.revision => return Ok((revision, stored)),
             _ if tokio::time::Instant::now() > until => {
-                anyhow::bail!(
-                    "the policy is being changed concurrently: run the same command again"
-                )
+                anyhow::bail!("the policy is being changed concurrently: run the same command again")
             }
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }
 }
 
-async fn rotate(
-    args: RotateArgs,
-    connection: &Connection,
-    requested_output: Option<Output>,
-) -> anyhow::Result<()> {
+async fn rotate(args: RotateArgs, connection: &Connection, requested_output: Option<Output>) -> anyhow::Result<()> {
     let domain = stored(&args.domain);
     let (revision, mut all) = documents(connection, Some(&domain)).await?;
-    let old = all.pop().unwrap_or_else(|| v1::DkimKeyDocument {
-        name: domain.clone(),
-        ..Default::default()
-    });
+    let old = all.pop().unwrap_or_else(|| v1::DkimKeyDocument { name: domain.clone(), ..Default::default() });
     let kinds = args.algorithm.iter().copied().map(Algorithm::from);
     let wanted = begin(old, kinds, args.subdomains, today());
     let (mut revision, mut document) = apply(connection, wanted, revision).await?;
-    let pending = v1::DkimKeyDocument {
-        keys: rotation::pending(&document).cloned().collect(),
-        ..document.clone()
-    };
+    let pending = v1::DkimKeyDocument { keys: rotation::pending(&document).cloned().collect(), ..document.clone() };
     let json = requested_output == Some(Output::Json);
     for key in &pending.keys {
         let line = zone_line(&domain, key);
@@ -323,10 +291,7 @@ async fn rotate(
     };
     say!("{domain} is signed with {}", of(KeyState::Active));
     if !of(KeyState::Retired).is_empty() {
-        say!(
-            "keep the records of {} until {until}",
-            of(KeyState::Retired)
-        );
+        say!("keep the records of {} until {until}", of(KeyState::Retired));
     }
     Ok(())
 }
@@ -356,11 +321,7 @@ mod tests {
 
     #[test]
     fn a_txt_record_is_split_into_strings_of_at_most_255_bytes() {
-        let key = v1::DkimKey {
-            selector: "s1".into(),
-            public_key: vec![7; 294].into(),
-            ..Default::default()
-        };
+        let key = v1::DkimKey { selector: "s1".into(), public_key: vec![7; 294].into(), ..Default::default() };
         let line = zone_line("a.example", &key);
         let start = "s1._domainkey.a.example. IN TXT ( \"v=DKIM1; k=rsa; p=BwcH";
         assert!(line.starts_with(start) && line.ends_with("\" )"), "{line}");

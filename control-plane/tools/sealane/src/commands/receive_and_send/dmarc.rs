@@ -100,9 +100,7 @@ pub(crate) async fn run(
     for note in notes {
         eprintln!("warning: {note}");
     }
-    print(output, &as_json(&summary), || {
-        as_text(&summary, knows_relays, is_filtered)
-    });
+    print(output, &as_json(&summary), || as_text(&summary, knows_relays, is_filtered));
     Ok(())
 }
 
@@ -114,21 +112,11 @@ fn listed(sources: &mut [Source]) -> &mut [Source] {
 /// Adds the reports in a file that are not in `days` yet. Their reporter is the name that they give.
 fn read_file(path: &Path, days: &mut Vec<v1::ReceivedDmarcDay>) -> anyhow::Result<()> {
     let mut content = Vec::new();
-    let size = File::open(path)?
-        .take(MAX_FILE_BYTES + 1)
-        .read_to_end(&mut content)?;
-    ensure!(
-        size as u64 <= MAX_FILE_BYTES,
-        "it is larger than {} MiB",
-        MAX_FILE_BYTES >> 20
-    );
+    let size = File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)?;
+    ensure!(size as u64 <= MAX_FILE_BYTES, "it is larger than {} MiB", MAX_FILE_BYTES >> 20);
     for report in sealane_reports::dmarc::read_file(&content) {
         let report = report?;
-        if !days
-            .iter()
-            .flat_map(|day| &day.reports)
-            .any(|known| report.repeats(known))
-        {
+        if !days.iter().flat_map(|day| &day.reports).any(|known| report.repeats(known)) {
             days.push(v1::ReceivedDmarcDay {
                 day: report.day(),
                 domain: report.domain.clone(),
@@ -143,8 +131,8 @@ fn read_file(path: &Path, days: &mut Vec<v1::ReceivedDmarcDay>) -> anyhow::Resul
 
 fn as_json(summary: &Summary) -> Value {
     let tally = |t: Tally| json!({ "passing": t.passing, "failing": t.failing });
-    let days = (summary.days.iter())
-        .map(|(day, t)| json!({ "day": date(*day), "passing": t.passing, "failing": t.failing }));
+    let days =
+        (summary.days.iter()).map(|(day, t)| json!({ "day": date(*day), "passing": t.passing, "failing": t.failing }));
     let sources = summary.sources.iter().map(|s| {
         json!({
             "address": s.address, "name": s.name, "own": s.is_own, "domain": s.domain, "messages": s.messages,
@@ -182,8 +170,7 @@ fn as_text(summary: &Summary, knows_relays: bool, is_filtered: bool) -> String {
         parts.push(sources_table(&summary.sources));
         let mut t = table(&["REPORTER", "REPORTS", "PASSING", "FAILING", "NOTE"]);
         for (name, r) in &summary.reporters {
-            let counts =
-                [r.reports, r.tally.passing, r.tally.failing].map(|n| Count(n).to_string());
+            let counts = [r.reports, r.tally.passing, r.tally.failing].map(|n| Count(n).to_string());
             t.add_row([name.clone()].into_iter().chain(counts).chain([r.note()]));
         }
         parts.push(t.to_string());
@@ -191,11 +178,7 @@ fn as_text(summary: &Summary, knows_relays: bool, is_filtered: bool) -> String {
     if !summary.unread.is_empty() {
         let mut t = table(&["NOT COUNTED", "REPORTER", "CAUSE"]);
         for unread in &summary.unread {
-            t.add_row([
-                &Count(unread.count).to_string(),
-                unread.reporter(),
-                unread.text(),
-            ]);
+            t.add_row([&Count(unread.count).to_string(), unread.reporter(), unread.text()]);
         }
         parts.push(t.to_string());
     }
@@ -203,16 +186,7 @@ fn as_text(summary: &Summary, knows_relays: bool, is_filtered: bool) -> String {
 }
 
 fn sources_table(sources: &[Source]) -> String {
-    let mut t = table(&[
-        "SOURCE",
-        "NAME",
-        "DOMAIN",
-        "MESSAGES",
-        "DMARC",
-        "SPF",
-        "DKIM",
-        "REPORTERS",
-    ]);
+    let mut t = table(&["SOURCE", "NAME", "DOMAIN", "MESSAGES", "DMARC", "SPF", "DKIM", "REPORTERS"]);
     let mut unlisted = 0;
     for alike in sources.chunk_by(|a, b| a.passes == b.passes) {
         unlisted += alike.len().saturating_sub(LISTED_SOURCES);

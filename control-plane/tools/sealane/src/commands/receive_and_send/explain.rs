@@ -10,8 +10,8 @@ use clap::{Args, Subcommand};
 use futures_util::future::BoxFuture;
 use rustls::RootCertStore;
 use sealane_next_hop::{
-    AddressGuard, Dnssec, PRIVATE_ZONES, ResolveError, Resolved, Resolver, ResolverOptions,
-    StaticRoute, anchors, hop_facts,
+    AddressGuard, Dnssec, PRIVATE_ZONES, ResolveError, Resolved, Resolver, ResolverOptions, StaticRoute, anchors,
+    hop_facts,
     sts::{HTTPS, Mode, StsPolicies, StsPolicy, StsPolicyStore, WebClient},
     zone,
 };
@@ -19,9 +19,7 @@ use sealane_policy::{Destination, MAX_RESPONSE_BYTES, PolicySnapshot, host_key};
 use sealane_runtime::pem;
 use sealane_tls_policy::{HopRequirement, HostSecurity, MxSecurity, Tlsa, decide};
 use sealane_types::{DomainName, Mailbox};
-use sealane_wire::v1::{
-    self, policy_client::PolicyClient, sts_policy_record, transport_client::TransportClient,
-};
+use sealane_wire::v1::{self, policy_client::PolicyClient, sts_policy_record, transport_client::TransportClient};
 use serde_json::{Value, json};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
@@ -69,28 +67,21 @@ pub(crate) struct DestinationArgs {
 struct StsCache(Connection);
 
 impl StsPolicyStore for StsCache {
-    fn stored_policy<'a>(
-        &'a self,
-        domain: &'a str,
-    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+    fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         Box::pin(async move {
             let domain = domain.to_owned();
             let reply = self.0.first(|c| {
-                let request = v1::GetStsPolicyRequest {
-                    domain: domain.clone(),
-                };
+                let request = v1::GetStsPolicyRequest { domain: domain.clone() };
                 async move { TransportClient::new(c).get_sts_policy(request).await }
             });
             let stored_policy = reply.await.map_err(|e| format!("{e:#}"))?.policy;
-            Ok(stored_policy
-                .filter(|p| p.mode() == sts_policy_record::Mode::Enforce)
-                .map(|p| StsPolicy {
-                    id: p.id,
-                    mode: Mode::Enforce,
-                    mx: p.mx,
-                    max_age: p.max_age_s,
-                    fetched_at: p.fetched_at_ms,
-                }))
+            Ok(stored_policy.filter(|p| p.mode() == sts_policy_record::Mode::Enforce).map(|p| StsPolicy {
+                id: p.id,
+                mode: Mode::Enforce,
+                mx: p.mx,
+                max_age: p.max_age_s,
+                fetched_at: p.fetched_at_ms,
+            }))
         })
     }
     fn save_policy<'a>(&'a self, _: &'a str, _: &'a StsPolicy) -> BoxFuture<'a, ()> {
@@ -99,9 +90,7 @@ impl StsPolicyStore for StsCache {
 }
 
 fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<Resolver> {
-    let mut roots = RootCertStore {
-        roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
-    };
+    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     if let Some(path) = &args.trusted_cas {
         let about = || format!("--trusted-cas {}", path.display());
         let bytes = std::fs::read(path).with_context(about)?;
@@ -110,17 +99,13 @@ fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<R
         }
     }
     let file = match &args.trust_anchors {
-        Some(path) => Some(
-            std::fs::read_to_string(path)
-                .with_context(|| format!("--trust-anchors {}", path.display()))?,
-        ),
+        Some(path) => {
+            Some(std::fs::read_to_string(path).with_context(|| format!("--trust-anchors {}", path.display()))?)
+        }
         None => None,
     };
-    let anchors =
-        anchors(file.as_deref()).map_err(|e| anyhow::anyhow!("--trust-anchors: the file {e}"))?;
-    let guard = AddressGuard {
-        allow_private: args.allow_private,
-    };
+    let anchors = anchors(file.as_deref()).map_err(|e| anyhow::anyhow!("--trust-anchors: the file {e}"))?;
+    let guard = AddressGuard { allow_private: args.allow_private };
     let web = WebClient::new(roots, guard, HTTPS);
     let sts = StsPolicies::new(web, Arc::new(StsCache(connection.clone())));
     let options = ResolverOptions {
@@ -188,15 +173,9 @@ fn meaning(decision: HopRequirement) -> String {
     let all = [
         (checks.dane, "a certificate that a TLSA record matches"),
         (checks.webpki, "a valid certificate for its name"),
-        (
-            checks.secure,
-            "a valid certificate for a name of the policy",
-        ),
+        (checks.secure, "a valid certificate for a name of the policy"),
         (checks.fingerprint, "a public key that the policy names"),
-        (
-            checks.peer,
-            "a valid certificate for a name of the policy, and to ask for ours",
-        ),
+        (checks.peer, "a valid certificate for a name of the policy, and to ask for ours"),
     ];
     let all: Vec<_> = all.iter().filter(|(on, _)| *on).map(|(_, s)| *s).collect();
     if all.is_empty() {
@@ -208,36 +187,22 @@ fn meaning(decision: HopRequirement) -> String {
 fn sts(policy: Option<&StsPolicy>) -> String {
     policy.map_or_else(
         || "none".to_owned(),
-        |p| {
-            format!(
-                "{}, {} (until {})",
-                p.mode,
-                p.mx.join(" "),
-                date(p.expires_at())
-            )
-        },
+        |p| format!("{}, {} (until {})", p.mode, p.mx.join(" "), date(p.expires_at())),
     )
 }
 
-pub(crate) async fn run(
-    command: ExplainCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: ExplainCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let ExplainCommand::Destination(args) = command;
     // Parse the domain as part of an address, which converts an internationalized name to A-labels.
     let address = Mailbox::parse(&format!("postmaster@{}", args.domain));
-    let address =
-        address.map_err(|e| anyhow::anyhow!("{:?} is not a valid domain: {e}", args.domain))?;
+    let address = address.map_err(|e| anyhow::anyhow!("{:?} is not a valid domain: {e}", args.domain))?;
     let domain = address.domain().context("no domain")?.clone();
     let all = policy_in_force(connection).await?;
     let policy = all.destination(domain.as_str());
     let resolver = resolver(&args, connection)?;
     let found = resolve(&resolver, &domain, &policy).await;
     let hops = found.iter().flat_map(|resolved| &resolved.hops);
-    let provider = all
-        .destinations()
-        .provider_of_hosts(hops.map(|hop| hop.host.as_str()));
+    let provider = all.destinations().provider_of_hosts(hops.map(|hop| hop.host.as_str()));
     let provider = provider.filter(|_| all.may_have_provider(domain.as_str()));
     let from = egress::explain(connection, &all, domain.as_str(), provider).await?;
     let described = entry(&resolver, &domain, &policy, found, from.as_deref()).await;
@@ -260,11 +225,7 @@ pub(crate) async fn run(
 }
 
 /// Looks up the hosts of one entry of the domain's route.
-async fn resolve(
-    resolver: &Resolver,
-    domain: &DomainName,
-    entry: &Destination,
-) -> Result<Resolved, ResolveError> {
+async fn resolve(resolver: &Resolver, domain: &DomainName, entry: &Destination) -> Result<Resolved, ResolveError> {
     if let Some(path) = entry.socket() {
         return Ok(Resolved::unix_socket(path));
     }
@@ -287,20 +248,14 @@ fn with_limits(
     let mut given = Vec::new();
     for (field, limit) in [
         ("connections", Some(limits.connections)),
-        (
-            "messagesPerConnection",
-            Some(limits.messages_per_connection),
-        ),
+        ("messagesPerConnection", Some(limits.messages_per_connection)),
         ("messagesPerMinute", limits.messages_per_minute),
         ("connectionsPerMinute", limits.connections_per_minute),
     ] {
         value["routeLimits"][field] = json!(limit);
         given.extend(limit.map(|n| format!("{field}: {n}")));
     }
-    text += &format!(
-        "\nAll mail to {key} shares these limits: {}.",
-        given.join(", ")
-    );
+    text += &format!("\nAll mail to {key} shares these limits: {}.", given.join(", "));
     (value, text)
 }
 
@@ -324,18 +279,11 @@ async fn entry(
         Err(error) => {
             let (class, subject, detail) = error.status();
             let status = format!("{class}.{subject}.{detail}");
-            let end = if class == 5 {
-                "would be bounced"
-            } else {
-                "would be deferred"
-            };
+            let end = if class == 5 { "would be bounced" } else { "would be deferred" };
             let row = error.row().map(|r| format!("{r:?}")).unwrap_or_default();
             let error_text = error.to_string();
             let value = json!({ "domain": domain.as_str(), "status": status, "row": row, "error": error_text });
-            return (
-                value,
-                format!("Mail for {domain} {end} ({status}): {error_text}"),
-            );
+            return (value, format!("Mail for {domain} {end} ({status}): {error_text}"));
         }
     };
     let by = match &route {
@@ -375,8 +323,5 @@ async fn entry(
     }
     let sts = sts(resolved.sts.as_deref());
     let from = from.map(|f| format!("\n{f}")).unwrap_or_default();
-    (
-        value,
-        format!("Mail for {domain} goes by {by}.{from}\nMTA-STS: {sts}\n{t}"),
-    )
+    (value, format!("Mail for {domain} goes by {by}.{from}\nMTA-STS: {sts}\n{t}"))
 }

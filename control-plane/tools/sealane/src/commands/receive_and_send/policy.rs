@@ -98,12 +98,8 @@ pub(crate) async fn current(connection: &Connection) -> anyhow::Result<v1::Polic
 /// Reduces a policy to the document with the `key`, if there is one.
 fn only(mut set: v1::PolicySet, key: Option<String>) -> anyhow::Result<v1::PolicySet> {
     if let Some(key) = key {
-        set.documents
-            .retain(|document| sealane_policy::document_key(document) == key);
-        anyhow::ensure!(
-            !set.documents.is_empty(),
-            "the policy has no document {key}: `sealane policy get` prints all"
-        );
+        set.documents.retain(|document| sealane_policy::document_key(document) == key);
+        anyhow::ensure!(!set.documents.is_empty(), "the policy has no document {key}: `sealane policy get` prints all");
     }
     Ok(set)
 }
@@ -114,16 +110,9 @@ fn show(set: &v1::PolicySet, requested_output: Option<Output>) {
     match requested_output {
         Some(Output::Json) => {
             let documents = sealane_policy::readable(&set.documents);
-            say!(
-                "{}",
-                serde_json::json!({ "revision": set.revision, "documents": documents })
-            );
+            say!("{}", serde_json::json!({ "revision": set.revision, "documents": documents }));
         }
-        _ => say!(
-            "# revision {}\n{}",
-            set.revision,
-            sealane_policy::to_yaml(&set.documents).trim_end()
-        ),
+        _ => say!("# revision {}\n{}", set.revision, sealane_policy::to_yaml(&set.documents).trim_end()),
     }
 }
 
@@ -135,22 +124,15 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     match command {
         PolicyCommand::Apply(args) => apply::run(args, connection, output).await?,
-        PolicyCommand::Verifier { with_previous } => {
-            password::run(with_previous, requested_output)?
-        }
-        PolicyCommand::Get { document } => show(
-            &only(current(connection).await?, document)?,
-            requested_output,
-        ),
+        PolicyCommand::Verifier { with_previous } => password::run(with_previous, requested_output)?,
+        PolicyCommand::Get { document } => show(&only(current(connection).await?, document)?, requested_output),
         PolicyCommand::Explain(args) => explain::run(*args, connection, output).await?,
         PolicyCommand::Lint { files } => edit::lint(&files, output)?,
         PolicyCommand::Schema => say!("{:#}", sealane_policy::schema()),
         PolicyCommand::Edit => edit::edit(connection, output).await?,
         PolicyCommand::Owners => owners::run(connection, output).await?,
         PolicyCommand::History { limit } => history::list(connection, limit, output).await?,
-        PolicyCommand::Show { revision } => {
-            history::show(connection, revision, requested_output).await?
-        }
+        PolicyCommand::Show { revision } => history::show(connection, revision, requested_output).await?,
         PolicyCommand::Diff { revision, with } => {
             history::diff(connection, revision, with, output).await?;
         }

@@ -109,24 +109,14 @@ fn mailbox(text: &str) -> Result<Mailbox, String> {
     let inner = text.strip_prefix('<').and_then(|t| t.strip_suffix('>'));
     match Mailbox::parse(inner.unwrap_or(text)) {
         Ok(mailbox) if mailbox.domain().is_some() => Ok(mailbox),
-        _ => Err(format!(
-            "{text:?} is not a whole address, such as ann@example.org"
-        )),
+        _ => Err(format!("{text:?} is not a whole address, such as ann@example.org")),
     }
 }
 
-pub(crate) async fn run(
-    command: SuppressionCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: SuppressionCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
         SuppressionCommand::List(args) => list(args, &connection.entries()?, output).await?,
-        SuppressionCommand::Add {
-            entries,
-            reason,
-            note,
-        } => {
+        SuppressionCommand::Add { entries, reason, note } => {
             let mut by_reason: BTreeMap<Reason, Vec<String>> = BTreeMap::new();
             for (address, own) in entries.read()? {
                 let reason = own.unwrap_or(reason.to_wire());
@@ -137,9 +127,7 @@ pub(crate) async fn run(
                 let written = suppression::add(&cluster, name, &addresses, reason, &note).await;
                 added += written.map_err(call_error)?;
             }
-            print(output, &json!({ "added": added }), || {
-                format!("Addresses added to the list of {name}: {added}.")
-            });
+            print(output, &json!({ "added": added }), || format!("Addresses added to the list of {name}: {added}."));
         }
         SuppressionCommand::Remove(entries) => {
             let (read, cluster) = (entries.read()?, connection.entries()?);
@@ -163,11 +151,7 @@ async fn list(args: ListArgs, cluster: &Cluster, output: Output) -> anyhow::Resu
         limit: 1000,
         ..Default::default()
     };
-    let limit = if args.limit == 0 {
-        usize::MAX
-    } else {
-        args.limit
-    };
+    let limit = if args.limit == 0 { usize::MAX } else { args.limit };
     let mut entries = Vec::new();
     loop {
         let page = suppression::page(cluster, &request).await;
@@ -215,16 +199,9 @@ fn listed(entries: &[v1::Suppression], more: bool) -> String {
 }
 
 /// Adds the entries of a backup to the cluster.
-pub(crate) async fn restore<F: Read + Seek>(
-    connection: &Connection,
-    mut archive: Archive<F>,
-) -> anyhow::Result<()> {
+pub(crate) async fn restore<F: Read + Seek>(connection: &Connection, mut archive: Archive<F>) -> anyhow::Result<()> {
     let refused = "not restored, because the backup's suppression lists cannot be applied";
-    let mut rows = archive.scan(
-        0,
-        Some(Table::Suppression),
-        sealane_backup::FIRST_SUPPRESSION_KEY,
-    )?;
+    let mut rows = archive.scan(0, Some(Table::Suppression), sealane_backup::FIRST_SUPPRESSION_KEY)?;
     let mut is_last = false;
     while !is_last {
         let mut batch = v1::SuppressionEntries::default();
@@ -239,11 +216,7 @@ pub(crate) async fn restore<F: Read + Seek>(
         }
         let done = connection.first(|channel| {
             let batch = batch.clone();
-            async move {
-                SuppressionsClient::new(channel)
-                    .restore_suppressions(batch)
-                    .await
-            }
+            async move { SuppressionsClient::new(channel).restore_suppressions(batch).await }
         });
         let dropped = done.await.context(refused)?.dropped;
         ensure!(dropped == 0, "{refused}: a list is full");

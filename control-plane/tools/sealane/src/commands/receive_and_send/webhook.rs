@@ -22,11 +22,7 @@ pub(crate) enum WebhookCommand {
     },
 }
 
-pub(crate) async fn run(
-    command: WebhookCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: WebhookCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     // All nodes are asked, so their refusals would read as if they were down.
     let path = match command {
         WebhookCommand::List => "/sealane.v1.Webhooks/ListWebhooks",
@@ -74,11 +70,7 @@ fn list(overview: &v1::WebhookOverview, output: Output) {
                 totals.delivered.to_string(),
                 state.backlog.to_string(),
                 (totals.given_up + totals.overtaken).to_string(),
-                if problems.is_empty() {
-                    "ok".to_owned()
-                } else {
-                    problems
-                },
+                if problems.is_empty() { "ok".to_owned() } else { problems },
             ]);
         }
         t.to_string()
@@ -132,19 +124,12 @@ async fn test(cluster: &Cluster, name: &str, output: Output) -> anyhow::Result<(
         t.to_string()
     });
     let failed = replies.iter().filter(|r| !r.failure.is_empty()).count();
-    ensure!(
-        failed == 0,
-        "the test event of {failed} of {} nodes was not delivered",
-        replies.len()
-    );
+    ensure!(failed == 0, "the test event of {failed} of {} nodes was not delivered", replies.len());
     Ok(())
 }
 
 /// Returns a result for every node. One that was not reached has failed, and is named by its address.
-fn results(
-    mut replies: Vec<v1::TestWebhookReply>,
-    unreached: Vec<v1::UnreachedNode>,
-) -> Vec<v1::TestWebhookReply> {
+fn results(mut replies: Vec<v1::TestWebhookReply>, unreached: Vec<v1::UnreachedNode>) -> Vec<v1::TestWebhookReply> {
     replies.extend(unreached.into_iter().map(|node| v1::TestWebhookReply {
         node: node.address,
         failure: format!("the node was not reached: {}", node.cause),

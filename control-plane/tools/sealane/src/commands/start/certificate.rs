@@ -26,11 +26,7 @@ pub(crate) enum CertificateCommand {
     },
 }
 
-pub(crate) async fn run(
-    command: CertificateCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: CertificateCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
         CertificateCommand::Show => {
             let entries = connection.entries()?;
@@ -43,8 +39,7 @@ pub(crate) async fn run(
         }
         CertificateCommand::Renew { new_keys } => {
             let request = v1::AcmeRenew { new_keys };
-            let state =
-                connection.first(|c| async move { AcmeClient::new(c).renew(request).await });
+            let state = connection.first(|c| async move { AcmeClient::new(c).renew(request).await });
             print(output, &as_json(&state.await?), || {
                 "a relay will place the order within seconds: sealane certificate show".to_owned()
             });
@@ -67,7 +62,8 @@ fn key_digest(state: &v1::AcmeState) -> Option<String> {
 }
 
 fn as_json(state: &v1::AcmeState) -> Value {
-    let backoff = |b: &v1::AcmeBackoff| json!({ "error": b.error, "failures": b.failures, "retryAt": date(b.retry_at_ms) });
+    let backoff =
+        |b: &v1::AcmeBackoff| json!({ "error": b.error, "failures": b.failures, "retryAt": date(b.retry_at_ms) });
     let certificate = state.certificate.as_ref().map(|c| {
         json!({
             "names": c.names, "directory": c.directory, "notBefore": date(c.not_before_ms),
@@ -76,11 +72,9 @@ fn as_json(state: &v1::AcmeState) -> Value {
         })
     });
     let order = state.order.as_ref();
-    let order = order
-        .map(|o| json!({ "relay": o.relay, "names": o.names, "startedAt": date(o.started_ms) }));
+    let order = order.map(|o| json!({ "relay": o.relay, "names": o.names, "startedAt": date(o.started_ms) }));
     let failing = state.failing_names.iter();
-    let failing =
-        failing.map(|f| json!({ "name": f.name, "failure": f.backoff.as_ref().map(backoff) }));
+    let failing = failing.map(|f| json!({ "name": f.name, "failure": f.backoff.as_ref().map(backoff) }));
     json!({
         "directory": state.directory, "keySha256": key_digest(state), "certificate": certificate,
         "order": order, "failure": state.backoff.as_ref().map(backoff),

@@ -105,13 +105,8 @@ impl ContextsFile {
             fs::create_dir_all(folder).with_context(name)?;
         }
         let temp = path.with_extension("new");
-        let mut out = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temp)
-            .with_context(name)?;
+        let mut out =
+            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp).with_context(name)?;
         out.write_all(self.text().as_bytes()).with_context(name)?;
         fs::rename(&temp, path).with_context(name)
     }
@@ -119,9 +114,7 @@ impl ContextsFile {
 
 /// Returns the path of the user's contexts file, following the XDG Base Directory Specification.
 fn own_file(config_home: Option<PathBuf>, home: Option<PathBuf>) -> Option<PathBuf> {
-    let base = config_home
-        .filter(|p| p.is_absolute())
-        .or_else(|| Some(home?.join(".config")))?;
+    let base = config_home.filter(|p| p.is_absolute()).or_else(|| Some(home?.join(".config")))?;
     Some(base.join("sealane/contexts.yaml"))
 }
 
@@ -138,9 +131,7 @@ impl ContextStore {
         let folder = |name| std::env::var_os(name).map(PathBuf::from);
         let path = own_file(folder("XDG_CONFIG_HOME"), folder("HOME"));
         Ok(Self {
-            own: path
-                .as_deref()
-                .map_or_else(|| Ok(ContextsFile::default()), ContextsFile::read)?,
+            own: path.as_deref().map_or_else(|| Ok(ContextsFile::default()), ContextsFile::read)?,
             machine: ContextsFile::read(Path::new(setup::CONTEXTS))?,
             path,
         })
@@ -148,14 +139,12 @@ impl ContextStore {
 
     fn find(&self, name: &str) -> anyhow::Result<&Entry> {
         let found = self.own.contexts.get(name);
-        found
-            .or_else(|| self.machine.contexts.get(name))
-            .with_context(|| match self.names().join(", ") {
-                none if none.is_empty() => format!(
-                    "there is no context {name:?}, nor any other: sealane context add --help"
-                ),
-                known => format!("there is no context {name:?}; there are {known}"),
-            })
+        found.or_else(|| self.machine.contexts.get(name)).with_context(|| match self.names().join(", ") {
+            none if none.is_empty() => {
+                format!("there is no context {name:?}, nor any other: sealane context add --help")
+            }
+            known => format!("there is no context {name:?}; there are {known}"),
+        })
     }
 
     fn names(&self) -> Vec<&str> {
@@ -166,26 +155,19 @@ impl ContextStore {
     }
 
     fn current(&self) -> &str {
-        if self.own.current.is_empty() {
-            &self.machine.current
-        } else {
-            &self.own.current
-        }
+        if self.own.current.is_empty() { &self.machine.current } else { &self.own.current }
     }
 
     fn save(&self) -> anyhow::Result<()> {
         let path = self.path.as_deref();
-        self.own.write(path.context(
-            "neither HOME nor XDG_CONFIG_HOME is set: the contexts file cannot be located",
-        )?)
+        self.own.write(path.context("neither HOME nor XDG_CONFIG_HOME is set: the contexts file cannot be located")?)
     }
 }
 
 /// Fills in the addresses and the identity from a context, where flags and environment gave none.
 /// The certificate, key and CA are taken together or not at all.
 fn fill(connection: Connection, entry: &Entry) -> Connection {
-    let no_identity =
-        connection.cert.is_none() && connection.key.is_none() && connection.ca.is_none();
+    let no_identity = connection.cert.is_none() && connection.key.is_none() && connection.ca.is_none();
     let mut filled = connection;
     if filled.control.is_empty() {
         filled.control.clone_from(&entry.control);
@@ -234,24 +216,13 @@ fn entry(connection: &Connection) -> anyhow::Result<Entry> {
     Ok(entry)
 }
 
-pub(crate) fn run(
-    command: ContextCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) fn run(command: ContextCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let mut store = ContextStore::open()?;
     match command {
         ContextCommand::Add { name, force } => {
-            let plain =
-                !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || c.is_control());
-            ensure!(
-                plain,
-                "{name:?}: a context name must not be empty or contain spaces"
-            );
-            ensure!(
-                force || !store.own.contexts.contains_key(&name),
-                "{name} exists: --force replaces it"
-            );
+            let plain = !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || c.is_control());
+            ensure!(plain, "{name:?}: a context name must not be empty or contain spaces");
+            ensure!(force || !store.own.contexts.contains_key(&name), "{name} exists: --force replaces it");
             store.own.contexts.insert(name.clone(), entry(connection)?);
             if store.current().is_empty() {
                 store.own.current.clone_from(&name);
@@ -266,10 +237,7 @@ pub(crate) fn run(
         ContextCommand::Remove { name } => {
             if store.own.contexts.remove(&name).is_none() {
                 store.find(&name)?;
-                bail!(
-                    "{name} is a system-wide context, defined in {}",
-                    setup::CONTEXTS
-                );
+                bail!("{name} is a system-wide context, defined in {}", setup::CONTEXTS);
             }
             if store.own.current == name {
                 store.own.current.clear();
@@ -284,9 +252,7 @@ pub(crate) fn run(
 
 fn list(store: &ContextStore, output: Output) {
     let all = store.names().into_iter();
-    let all: Vec<(&str, &Entry)> = all
-        .filter_map(|name| Some((name, store.find(name).ok()?)))
-        .collect();
+    let all: Vec<(&str, &Entry)> = all.filter_map(|name| Some((name, store.find(name).ok()?))).collect();
     let contexts = all.iter().map(|(name, e)| {
         json!({ "name": name, "current": *name == store.current(), "control": e.control,
             "cert": e.cert, "key": e.key, "ca": e.ca })
@@ -318,10 +284,7 @@ mod tests {
             key: "/pki/me.key".into(),
             ca: "/pki/ca.crt".into(),
         };
-        ContextsFile {
-            current: "lab: #1".into(),
-            contexts: BTreeMap::from([("lab: #1".into(), entry)]),
-        }
+        ContextsFile { current: "lab: #1".into(), contexts: BTreeMap::from([("lab: #1".into(), entry)]) }
     }
 
     #[test]
@@ -331,12 +294,7 @@ mod tests {
         assert_eq!(ContextsFile::read(&path).unwrap(), ContextsFile::default());
         for contexts_file in [contexts_file(), ContextsFile::default()] {
             contexts_file.write(&path).unwrap();
-            assert_eq!(
-                ContextsFile::read(&path).unwrap(),
-                contexts_file,
-                "{}",
-                contexts_file.text()
-            );
+            assert_eq!(ContextsFile::read(&path).unwrap(), contexts_file, "{}", contexts_file.text());
         }
         fs::write(&path, "current: a\ncontext: {}\n").unwrap();
         let error_text = ContextsFile::read(&path).unwrap_err().to_string();
@@ -349,17 +307,11 @@ mod tests {
         let entry = contexts_file.contexts.values().next().unwrap();
         let none = Connection::default();
         assert_eq!(fill(none.clone(), entry).cert, Some(entry.cert.clone()));
-        let elsewhere = Connection {
-            control: vec!["10.0.0.2:7000".into()],
-            ..none.clone()
-        };
+        let elsewhere = Connection { control: vec!["10.0.0.2:7000".into()], ..none.clone() };
         let filled = fill(elsewhere, entry);
         assert_eq!(filled.control, ["10.0.0.2:7000"]);
         assert_eq!(filled.key, Some(entry.key.clone()));
-        let somebody = Connection {
-            cert: Some("other.crt".into()),
-            ..none
-        };
+        let somebody = Connection { cert: Some("other.crt".into()), ..none };
         let filled = fill(somebody, entry);
         assert_eq!((filled.key, filled.ca), (None, None));
         assert_eq!(filled.control, entry.control);
@@ -367,9 +319,8 @@ mod tests {
 
     #[test]
     fn the_contexts_path_follows_the_xdg_specification() {
-        let at = |config: Option<&str>, home: Option<&str>| {
-            own_file(config.map(PathBuf::from), home.map(PathBuf::from))
-        };
+        let at =
+            |config: Option<&str>, home: Option<&str>| own_file(config.map(PathBuf::from), home.map(PathBuf::from));
         let own = |path: &str| Some(PathBuf::from(path));
         assert_eq!(at(Some("/c"), Some("/h")), own("/c/sealane/contexts.yaml"));
         // The XDG specification says to ignore a relative path.

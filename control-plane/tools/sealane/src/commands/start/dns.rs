@@ -73,10 +73,7 @@ pub(crate) async fn run(
     let acme = acme::in_use(&entries, usage).await.map_err(call_error)?;
     let local = relay.as_ref().map(local_host);
     let hosts = hosts(names, local.as_ref(), acme.as_ref());
-    ensure!(
-        !hosts.is_empty(),
-        "the relays' host name is not known on this machine: add --hostname mx.example.org"
-    );
+    ensure!(!hosts.is_empty(), "the relays' host name is not known on this machine: add --hostname mx.example.org");
     let all = records(&hosts, &[domain], &policy.documents, today());
     // Zone file lines are the default even in a pipe, so that they can be appended to one.
     match requested_output {
@@ -109,14 +106,8 @@ pub(crate) fn local_host(relay: &RelayConfig) -> Host {
 /// an incomplete set of TLSA records stops mail.
 fn keys_in_files(relay: &RelayConfig) -> Vec<PublicKey> {
     let key = |files: &local_config::CertificateFiles| {
-        let chain = PemFile::read(&files.certificate)
-            .ok()?
-            .certificates()
-            .ok()?;
-        Some(PublicKey {
-            spki: x509::public_key(chain.first()?)?,
-            is_kept: false,
-        })
+        let chain = PemFile::read(&files.certificate).ok()?.certificates().ok()?;
+        Some(PublicKey { spki: x509::public_key(chain.first()?)?, is_kept: false })
     };
     let keys: Option<Vec<_>> = relay.certificate.all().iter().map(key).collect();
     keys.unwrap_or_default()

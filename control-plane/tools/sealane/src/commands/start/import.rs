@@ -60,11 +60,9 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
     let read = |path: &str| files.read(path);
     let mut log = None;
     for path in &args.log {
-        read_log(path, log.get_or_insert_default())
-            .with_context(|| format!("--log {}", path.display()))?;
+        read_log(path, log.get_or_insert_default()).with_context(|| format!("--log {}", path.display()))?;
     }
-    let mut import =
-        sealane_postfix_import::import(&files.directory(), &read, passwords, log.as_ref())?;
+    let mut import = sealane_postfix_import::import(&files.directory(), &read, passwords, log.as_ref())?;
     import.findings.extend(lint(&import.policy)?);
     if requested_output == Some(Output::Json) {
         say!("{}", report::json(&import));
@@ -79,17 +77,9 @@ fn read_log(path: &Path, log: &mut MailLog) -> anyhow::Result<()> {
         true => Box::new(std::io::stdin().lock()),
         false => Box::new(BufReader::new(File::open(path)?)),
     };
-    ensure!(
-        !input.fill_buf()?.starts_with(b"\x1f\x8b"),
-        "it is compressed: pipe it through zcat, and write --log -"
-    );
+    ensure!(!input.fill_buf()?.starts_with(b"\x1f\x8b"), "it is compressed: pipe it through zcat, and write --log -");
     let mut line = Vec::new();
-    while input
-        .by_ref()
-        .take(MAX_LINE_BYTES)
-        .read_until(b'\n', &mut line)?
-        > 0
-    {
+    while input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0 {
         log.add_line(&String::from_utf8_lossy(&line));
         line.clear();
     }

@@ -20,8 +20,7 @@ impl Connection {
 
     /// Returns the identity if it is a helpdesk or has limits, neither of which older nodes know.
     pub(crate) fn restricted_identity(&self) -> Option<Identity> {
-        let is_restricted =
-            |id: &Identity| id.workload().role == Role::Helpdesk || id.scope().is_limited();
+        let is_restricted = |id: &Identity| id.workload().role == Role::Helpdesk || id.scope().is_limited();
         self.identity().ok().filter(is_restricted)
     }
 }
@@ -50,9 +49,8 @@ pub(crate) fn check(command: &Command, connection: &Connection) -> anyhow::Resul
 /// a restricted identity without giving a reason.
 pub(crate) fn explain(error: anyhow::Error, connection: &Connection) -> anyhow::Error {
     if error.is::<Unreachable>() && connection.restricted_identity().is_some() {
-        return error.context(
-            "the nodes are down, or too old for the role helpdesk and for limits, and then need an upgrade",
-        );
+        return error
+            .context("the nodes are down, or too old for the role helpdesk and for limits, and then need an upgrade");
     }
     error
 }
@@ -67,10 +65,7 @@ pub(crate) async fn whoami(connection: &Connection, output: Output) -> anyhow::R
         "domains": caller.domains, "submitters": caller.submitters,
     });
     print(output, &value, || {
-        format!(
-            "{} has the role {} in the cluster {}, for {scope}",
-            caller.name, caller.role, caller.cluster
-        )
+        format!("{} has the role {} in the cluster {}, for {scope}", caller.name, caller.role, caller.cluster)
     });
     Ok(())
 }

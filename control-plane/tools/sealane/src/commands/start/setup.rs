@@ -128,11 +128,7 @@ impl InstallTarget {
             !is_live || dry_run || machine::is_root(),
             "run this as root: it writes to /etc and starts services. --dry-run lists the files, --root writes elsewhere"
         );
-        Ok(Self {
-            root,
-            is_live,
-            dry_run,
-        })
+        Ok(Self { root, is_live, dry_run })
     }
 
     fn acts(&self) -> bool {
@@ -141,11 +137,7 @@ impl InstallTarget {
 
     /// Returns the systemd units, unless a package installed them, and for an image the account
     /// definitions.
-    fn system_parts(
-        &self,
-        machine: &Machine,
-        programs: Option<&Path>,
-    ) -> anyhow::Result<Vec<FileSet>> {
+    fn system_parts(&self, machine: &Machine, programs: Option<&Path>) -> anyhow::Result<Vec<FileSet>> {
         let packaged = |path: &str| self.root.join(path).exists();
         let mut parts = Vec::new();
         if !packaged("usr/lib/systemd/system/sealane-control-plane.service") {
@@ -180,36 +172,25 @@ impl InstallTarget {
 
 fn checked_address(given: Option<IpAddr>) -> IpAddr {
     let mut found = machine::addresses().into_iter();
-    given
-        .or_else(|| found.next())
-        .unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+    given.or_else(|| found.next()).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 pub(crate) fn full_name(flag: &str, name: &str) -> anyhow::Result<String> {
     let name = name.trim().trim_end_matches('.').to_ascii_lowercase();
     let parsed = DomainName::parse(&name).with_context(|| format!("{flag} {name:?}"))?;
-    ensure!(
-        parsed.is_fully_qualified(),
-        "{flag} {name:?}: give the whole name, such as mx.example.org"
-    );
+    ensure!(parsed.is_fully_qualified(), "{flag} {name:?}: give the whole name, such as mx.example.org");
     Ok(name)
 }
 
 /// Returns the host and the port of `--route`.
 fn split_route(route: &str) -> anyhow::Result<(&str, Option<u16>)> {
-    let (host, port) =
-        match route.rsplit_once(':') {
-            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-                let number = port.parse().ok().filter(|number| *number > 0);
-                (
-                    host,
-                    Some(number.with_context(|| {
-                        format!("--route {route:?}: {port:?} is not a valid port")
-                    })?),
-                )
-            }
-            _ => (route, None),
-        };
+    let (host, port) = match route.rsplit_once(':') {
+        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+            let number = port.parse().ok().filter(|number| *number > 0);
+            (host, Some(number.with_context(|| format!("--route {route:?}: {port:?} is not a valid port"))?))
+        }
+        _ => (route, None),
+    };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_known = host.parse::<IpAddr>().is_ok() || DomainName::parse(host).is_ok();
     ensure!(is_known, "--route {route:?}: give host or host:port");
@@ -218,11 +199,7 @@ fn split_route(route: &str) -> anyhow::Result<(&str, Option<u16>)> {
 
 /// Reads the SMTP certificate chain and its key, and checks that they match each other and cover
 /// `hostname`.
-fn public_pair(
-    certificate: &Path,
-    key: Option<&Path>,
-    hostname: &str,
-) -> anyhow::Result<CertificateAndKey> {
+fn public_pair(certificate: &Path, key: Option<&Path>, hostname: &str) -> anyhow::Result<CertificateAndKey> {
     let key = key.context("--certificate needs --key, the file with its key")?;
     let (chain, secret) = (PemFile::read(certificate)?, PemFile::read(key)?);
     let own = chain.with_key(&secret)?;
@@ -235,13 +212,9 @@ fn public_pair(
         info.names.join(", ")
     );
     let text = |file: &PemFile| {
-        String::from_utf8(file.bytes().to_vec())
-            .with_context(|| format!("{}: no PEM file", file.path().display()))
+        String::from_utf8(file.bytes().to_vec()).with_context(|| format!("{}: no PEM file", file.path().display()))
     };
-    Ok(CertificateAndKey {
-        certificate: text(&chain)?,
-        key: text(&secret)?,
-    })
+    Ok(CertificateAndKey { certificate: text(&chain)?, key: text(&secret)? })
 }
 
 fn is_self_signed(certificate: &Path) -> bool {
@@ -253,17 +226,10 @@ fn is_self_signed(certificate: &Path) -> bool {
 fn random_text(length: usize) -> String {
     let letters = rand::distr::Alphanumeric;
     let mut random = rand::rng();
-    (0..length)
-        .map(|_| char::from(random.sample(letters)))
-        .collect()
+    (0..length).map(|_| char::from(random.sample(letters))).collect()
 }
 
-fn first_policy(
-    args: &SetupArgs,
-    machine: &Machine,
-    domains: Vec<String>,
-    tenant: Option<Tenant>,
-) -> FirstPolicy {
+fn first_policy(args: &SetupArgs, machine: &Machine, domains: Vec<String>, tenant: Option<Tenant>) -> FirstPolicy {
     FirstPolicy {
         domains,
         route: args.route.clone(),
@@ -281,27 +247,14 @@ fn bootstrap_files(
     machine: &Machine,
     policy: &FirstPolicy,
 ) -> anyhow::Result<Vec<FileSet>> {
-    let issued =
-        |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
+    let issued = |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
     let (control, relay) = (machine.control_name(), machine.relay_name());
     let mut parts = Vec::from(plan::authority(&site.root, machine.hostname.clone()));
-    parts.push(issued(
-        format!("{PKI}/admin"),
-        Owner::Root,
-        plan::subject("admin", Role::Admin),
-    ));
+    parts.push(issued(format!("{PKI}/admin"), Owner::Root, plan::subject("admin", Role::Admin)));
     let subject = plan::subject(&control, Role::Control);
-    parts.push(issued(
-        format!("/etc/sealane/{control}"),
-        Owner::Control,
-        subject,
-    ));
+    parts.push(issued(format!("/etc/sealane/{control}"), Owner::Control, subject));
     let subject = plan::subject(&relay, Role::Relay);
-    parts.push(issued(
-        format!("/etc/sealane/{relay}"),
-        Owner::Relay,
-        subject,
-    ));
+    parts.push(issued(format!("/etc/sealane/{relay}"), Owner::Relay, subject));
     parts.extend(match (&args.certificate, &machine.acme) {
         (Some(certificate), _) => {
             let pair = public_pair(certificate, key, &machine.hostname)?;
@@ -338,11 +291,7 @@ enum Stage {
     Running,
 }
 
-pub(crate) async fn run(
-    args: SetupArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
     let hostname = full_name("--hostname", &args.hostname)?;
     let domains = args.domain.iter().map(|d| full_name("--domain", d));
@@ -369,12 +318,7 @@ pub(crate) async fn run(
     if let Some(file) = &args.relay_settings {
         machine.shared.relay_node = Fields::read(file)?;
         let name = format!("{RELAY_CONFIG} with the fields of {}", file.display());
-        sealane_config::parse::<RelayNodeConfig>(
-            &machine.relay_node(),
-            &name,
-            |_| Ok(()),
-            |_| Ok(()),
-        )?;
+        sealane_config::parse::<RelayNodeConfig>(&machine.relay_node(), &name, |_| Ok(()), |_| Ok(()))?;
     }
     let first = first_policy(&args, &machine, domains, tenant);
     let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first)?;
@@ -391,11 +335,7 @@ pub(crate) async fn run(
     if stage == Stage::Running {
         services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
         if args.restore.is_given() {
-            restored = Some(
-                args.restore
-                    .run(&machine, &own_cluster::connection())
-                    .await?,
-            );
+            restored = Some(args.restore.run(&machine, &own_cluster::connection()).await?);
         } else {
             let status = own_cluster::status().await?;
             replicas = status.replicas;
@@ -420,9 +360,7 @@ pub(crate) async fn run(
     }
     // The password in a file from an earlier run is not that of another policy.
     let policy = std::fs::read_to_string(files.real(POLICY)).ok();
-    let policy = policy
-        .filter(|_| !args.restore.is_given() && own_policy.is_none())
-        .unwrap_or_default();
+    let policy = policy.filter(|_| !args.restore.is_given() && own_policy.is_none()).unwrap_or_default();
     let documents = match own_policy {
         Some(policy) => policy.documents,
         None => [first.domain_documents(), plan::egress_documents(&policy)].concat(),
@@ -432,15 +370,11 @@ pub(crate) async fn run(
         stage,
         dry_run: site.dry_run,
         records: dns_records(&machine, &first.domains, &documents),
-        tenant_steps: (first.tenant.as_ref())
-            .map(|tenant| tenant.steps(&machine.hostname, &policy)),
+        tenant_steps: (first.tenant.as_ref()).map(|tenant| tenant.steps(&machine.hostname, &policy)),
         restored,
         replicas,
         login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
-        sender: first
-            .domains
-            .first()
-            .map_or(String::new(), |d| format!("postmaster@{d}")),
+        sender: first.domains.first().map_or(String::new(), |d| format!("postmaster@{d}")),
         is_self_signed: is_self_signed(&files.real(&format!("{}.crt", plan::PUBLIC))),
         lacks_acme: local_config::read(&files.real(RELAY_CONFIG))
             .is_ok_and(|relay: local_config::RelayConfig| relay.certificate.acme().is_none()),
@@ -504,9 +438,7 @@ async fn start(site: &InstallTarget, outcomes: &[(String, FileOutcome)]) -> anyh
     } else {
         // On a repeated run, the user may have just started the services, so give them time to
         // answer.
-        let again = outcomes
-            .iter()
-            .all(|(_, outcome)| *outcome != FileOutcome::Written);
+        let again = outcomes.iter().all(|(_, outcome)| *outcome != FileOutcome::Written);
         let timeout = if again { START_TIMEOUT } else { Duration::ZERO };
         if !services::any_answers_within(timeout).await {
             return Ok(Stage::NotStarted);
@@ -522,10 +454,7 @@ mod tests {
 
     #[test]
     fn names_must_be_fully_qualified_and_are_normalized() {
-        assert_eq!(
-            full_name("--hostname", "MX.example.org.").unwrap(),
-            "mx.example.org"
-        );
+        assert_eq!(full_name("--hostname", "MX.example.org.").unwrap(), "mx.example.org");
         let error_text = full_name("--hostname", "mx").unwrap_err().to_string();
         assert!(error_text.contains("give the whole name"), "{error_text}");
         assert!(full_name("--domain", "exa mple.org").is_err());
@@ -533,20 +462,10 @@ mod tests {
 
     #[test]
     fn a_route_is_a_host_with_or_without_a_port() {
-        for good in [
-            "imap.example.org",
-            "10.0.0.9:2525",
-            "[2001:db8::1]:25",
-            "2001:db8::1",
-        ] {
+        for good in ["imap.example.org", "10.0.0.9:2525", "[2001:db8::1]:25", "2001:db8::1"] {
             assert!(split_route(good).is_ok(), "{good}");
         }
-        for bad in [
-            "imap.example.org:0",
-            "imap.example.org:smtp",
-            "two words",
-            "",
-        ] {
+        for bad in ["imap.example.org:0", "imap.example.org:smtp", "two words", ""] {
             assert!(split_route(bad).is_err(), "{bad}");
         }
     }

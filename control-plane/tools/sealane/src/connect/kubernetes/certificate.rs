@@ -25,11 +25,7 @@ const NEEDS: &str = "a ClusterRoleBinding to Sealane's ClusterRole requester";
 const PEM_END: &str = "-----END CERTIFICATE-----";
 
 /// Makes a key and a CertificateSigningRequest, and waits up to `timeout` for the certificate.
-pub(super) fn request(
-    kubectl: &Kubectl,
-    cluster: &Cluster,
-    timeout: Duration,
-) -> anyhow::Result<Identity> {
+pub(super) fn request(kubectl: &Kubectl, cluster: &Cluster, timeout: Duration) -> anyhow::Result<Identity> {
     let key = KeyPair::generate()?;
     // The operator chooses the name and the role, so the request names nobody.
     let pkcs10 = CertificateParams::default().serialize_request(&key)?;
@@ -56,22 +52,13 @@ pub(super) fn request(
     Identity::from_pem(certificate, &key.serialize_pem(), ca).context("the operator's answer")
 }
 
-fn wait(
-    kubectl: &Kubectl,
-    cluster: &Cluster,
-    name: &str,
-    timeout: Duration,
-) -> anyhow::Result<String> {
+fn wait(kubectl: &Kubectl, cluster: &Cluster, name: &str, timeout: Duration) -> anyhow::Result<String> {
     let (deadline, mut interval) = (Instant::now() + timeout, MIN_POLL_INTERVAL);
     loop {
         let request = kubectl.call(&Call {
             purpose: "read the request for a certificate",
             needs: NEEDS,
-            args: &[
-                "get",
-                "certificatesigningrequests.certificates.k8s.io",
-                name,
-            ],
+            args: &["get", "certificatesigningrequests.certificates.k8s.io", name],
             input: None,
         })?;
         if let Some(chain) = answer(&request)? {
@@ -111,11 +98,7 @@ mod tests {
     fn failure(status: &Value) -> anyhow::Error {
         let object = json!({ "metadata": { "name": "sealane-1" }, "status": status });
         let kubectl = Kubectl::scripted(&format!("echo '{object}'"));
-        let cluster = Cluster {
-            volume_key_problem: None,
-            namespace: "ns".to_owned(),
-            name: "mail".to_owned(),
-        };
+        let cluster = Cluster { volume_key_problem: None, namespace: "ns".to_owned(), name: "mail".to_owned() };
         request(&kubectl, &cluster, Duration::ZERO).unwrap_err()
     }
 

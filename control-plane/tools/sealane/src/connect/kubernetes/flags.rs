@@ -43,10 +43,7 @@ const LEADING: [Passed; 8] = [
     passed("certificate-authority", "The API server's CA certificate"),
     passed("client-certificate", "Your certificate for the API server"),
     passed("client-key", "The private key of --client-certificate"),
-    passed(
-        "tls-server-name",
-        "The name in the API server's certificate",
-    ),
+    passed("tls-server-name", "The name in the API server's certificate"),
 ];
 
 /// The flags that only `kubectl sealane` has.
@@ -108,17 +105,12 @@ fn read(matches: &ArgMatches) -> Result<(Cli, Flags), clap::Error> {
         kubectl.extend(values.map(|value| format!("--{}={value}", flag.long)));
     }
     kubectl.extend(cli.context.take().map(|name| format!("--context={name}")));
-    let flags = Flags {
-        kubectl,
-        relay_cluster: matches.get_one(RELAY_CLUSTER).cloned(),
-    };
+    let flags = Flags { kubectl, relay_cluster: matches.get_one(RELAY_CLUSTER).cloned() };
     Ok((cli, flags))
 }
 
 /// Parses the arguments, of which the first is the program's name.
-pub(crate) fn parse(
-    args: impl IntoIterator<Item = impl Into<OsString> + Clone>,
-) -> Result<(Cli, Flags), clap::Error> {
+pub(crate) fn parse(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<(Cli, Flags), clap::Error> {
     read(&command().try_get_matches_from(args)?)
 }
 

@@ -14,8 +14,7 @@ pub(super) const PROGRAM: &str = "kubectl";
 const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// Where a user finds the ClusterRoles to ask for.
-pub(super) const ROLES: &str =
-    "`kubectl get clusterroles -l sealane.io/role` lists them (docs/kubectl.md)";
+pub(super) const ROLES: &str = "`kubectl get clusterroles -l sealane.io/role` lists them (docs/kubectl.md)";
 
 /// A way to run kubectl, with the user's flags.
 #[derive(Debug)]
@@ -117,24 +116,11 @@ mod tests {
 
     #[test]
     fn a_failure_of_kubectl_gets_a_way_out() {
-        let call = Call {
-            purpose: "list pods",
-            needs: "a role",
-            args: &[],
-            input: None,
-        };
+        let call = Call { purpose: "list pods", needs: "a role", args: &[], input: None };
         for (messages, way_out, code) in [
             ("(Forbidden): pods is forbidden", "Ask for a role", 1),
-            (
-                "the server doesn't have a resource type",
-                "not installed",
-                1,
-            ),
-            (
-                "The connection to the server a was refused",
-                "--context",
-                69,
-            ),
+            ("the server doesn't have a resource type", "not installed", 1),
+            ("The connection to the server a was refused", "--context", 69),
             ("anything else", "cannot list pods: kubectl failed", 1),
         ] {
             let error = explain(&call, messages);

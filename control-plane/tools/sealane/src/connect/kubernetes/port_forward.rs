@@ -62,10 +62,7 @@ impl PortForward {
                 let _sent = local_address(&line).map(|address| listening.try_send(address));
             }
         });
-        let forward = Self {
-            supervisor,
-            messages: thread::spawn(move || last_messages(stderr, io::sink())),
-        };
+        let forward = Self { supervisor, messages: thread::spawn(move || last_messages(stderr, io::sink())) };
         let Ok(address) = address.recv_timeout(START_TIMEOUT) else {
             let why = match forward.stop() {
                 messages if messages.is_empty() => "kubectl does not begin to listen".to_owned(),

@@ -7,8 +7,7 @@ use anyhow::bail;
 use serde_json::Value;
 
 /// What a user needs in the RelayCluster's namespace.
-pub(super) const NEEDS_ROLE: &str =
-    "a RoleBinding to Sealane's ClusterRole admin, viewer or helpdesk";
+pub(super) const NEEDS_ROLE: &str = "a RoleBinding to Sealane's ClusterRole admin, viewer or helpdesk";
 
 /// A RelayCluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,17 +44,14 @@ pub(super) fn cluster(kubectl: &Kubectl, wanted: Option<&str>) -> anyhow::Result
 fn choose_cluster(all: &[Value], wanted: Option<&str>) -> anyhow::Result<Cluster> {
     let names: Vec<&str> = all.iter().map(|c| text(c, "/metadata/name")).collect();
     let Some(namespace) = all.first().map(|c| text(c, "/metadata/namespace")) else {
-        bail!(
-            "this namespace has no RelayCluster: name another with -n. `kubectl get relayclusters -A` lists all"
-        );
+        bail!("this namespace has no RelayCluster: name another with -n. `kubectl get relayclusters -A` lists all");
     };
     let name = match (wanted, &names[..]) {
         (None, [only]) => only,
         (Some(name), _) if names.contains(&name) => name,
-        (Some(name), _) => bail!(
-            "--relaycluster: the namespace {namespace} has no RelayCluster {name:?}, but {}",
-            names.join(", ")
-        ),
+        (Some(name), _) => {
+            bail!("--relaycluster: the namespace {namespace} has no RelayCluster {name:?}, but {}", names.join(", "))
+        }
         (None, _) => bail!(
             "the namespace {namespace} has the RelayClusters {}: choose one with --relaycluster",
             names.join(", ")
@@ -74,11 +70,8 @@ fn choose_cluster(all: &[Value], wanted: Option<&str>) -> anyhow::Result<Cluster
 
 /// Returns the name of the control-plane pod to connect to.
 pub(super) fn pod(kubectl: &Kubectl, cluster: &Cluster) -> anyhow::Result<String> {
-    let Cluster {
-        namespace, name, ..
-    } = cluster;
-    let selector =
-        format!("--selector={CLUSTER_LABEL}={name},app.kubernetes.io/component=control-plane");
+    let Cluster { namespace, name, .. } = cluster;
+    let selector = format!("--selector={CLUSTER_LABEL}={name},app.kubernetes.io/component=control-plane");
     let list = kubectl.call(&Call {
         purpose: "list the control plane's pods",
         needs: NEEDS_ROLE,

@@ -1,8 +1,6 @@
 //! What the operator sees of the model.
 use super::{Group, Model, Phase};
-use crate::observed::{
-    ClusterFacts, GroupFacts, Observed, PodFacts, RelayFacts, StatefulSetFacts, VolumeFacts,
-};
+use crate::observed::{ClusterFacts, GroupFacts, Observed, PodFacts, RelayFacts, StatefulSetFacts, VolumeFacts};
 
 impl Model {
     pub(in super::super) fn is_ready(&self, n: u32) -> bool {
@@ -11,10 +9,7 @@ impl Model {
         };
         let full = usize::try_from(self.assured_copies).unwrap();
         let whole = |g: &Group| self.has_quorum(g) && g.voters.len() >= full;
-        let mut held = self
-            .groups
-            .iter()
-            .filter(|g| g.id == 0 || g.voters.contains(&id));
+        let mut held = self.groups.iter().filter(|g| g.id == 0 || g.voters.contains(&id));
         let current = self.pods.get(&n).is_some_and(|p| p.phase == Phase::Current);
         current && self.works(id) && held.all(whole)
     }
@@ -78,10 +73,7 @@ impl Model {
     fn cluster(&self) -> ClusterFacts {
         let leader = |g: &Group| {
             let quorum = self.has_quorum(g);
-            g.voters
-                .iter()
-                .copied()
-                .find(|id| quorum && self.works(*id))
+            g.voters.iter().copied().find(|id| quorum && self.works(*id))
         };
         let mut members = self.members.clone();
         for m in &mut members {

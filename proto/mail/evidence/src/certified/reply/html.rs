@@ -4,31 +4,14 @@
 //! and builds no tree.
 
 /// The elements that begin and end a line.
-const BLOCKS: [&str; 11] = [
-    "div",
-    "blockquote",
-    "pre",
-    "table",
-    "tr",
-    "li",
-    "h1",
-    "h2",
-    "h3",
-    "p",
-    "hr",
-];
+const BLOCKS: [&str; 11] = ["div", "blockquote", "pre", "table", "tr", "li", "h1", "h2", "h3", "p", "hr"];
 /// The elements whose content is not shown.
 const HIDDEN: [&str; 3] = ["title", "style", "script"];
 /// The elements that strike text through.
 const STRUCK: [&str; 3] = ["s", "del", "strike"];
 /// The character references that matter for reading an answer.
-const REFERENCES: [(&str, &str); 5] = [
-    ("&nbsp;", " "),
-    ("&#160;", " "),
-    ("&gt;", ">"),
-    ("&#62;", ">"),
-    ("&quot;", "\""),
-];
+const REFERENCES: [(&str, &str); 5] =
+    [("&nbsp;", " "), ("&#160;", " "), ("&gt;", ">"), ("&#62;", ">"), ("&quot;", "\"")];
 
 #[derive(Default)]
 struct Converter {
@@ -43,11 +26,7 @@ pub(super) fn to_text(html: &str) -> String {
     while !rest.is_empty() {
         let (text, markup) = rest.split_once('<').unwrap_or((rest, ""));
         converter.characters(text);
-        let end = if markup.starts_with("!--") {
-            "-->"
-        } else {
-            ">"
-        };
+        let end = if markup.starts_with("!--") { "-->" } else { ">" };
         let (tag, after) = markup.split_once(end).unwrap_or((markup, ""));
         converter.tag(tag);
         rest = after;
@@ -77,9 +56,7 @@ impl Converter {
     /// Handles the text between `<` and `>`.
     fn tag(&mut self, tag: &str) {
         let is_end = tag.starts_with('/');
-        let mut pieces = tag
-            .trim_start_matches('/')
-            .split(|c: char| c.is_whitespace() || c == '/');
+        let mut pieces = tag.trim_start_matches('/').split(|c: char| c.is_whitespace() || c == '/');
         let name = pieces.next().unwrap_or_default().to_ascii_lowercase();
         let name = name.as_str();
         if BLOCKS.contains(&name) && !self.is_at_line_start() {

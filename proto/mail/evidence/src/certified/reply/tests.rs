@@ -16,27 +16,12 @@ fn a_statement_on_a_line_of_its_own_counts() {
     for (text, accepts) in [
         ("ACCEPT", true),
         ("\u{feff}I accept.\r\n", true),
-        (
-            "Dear Alice,\n\nYes, I hereby accept the message. Thank you!\nBob",
-            true,
-        ),
+        ("Dear Alice,\n\nYes, I hereby accept the message. Thank you!\nBob", true),
         ("*ANNEHMEN*", true),
-        (
-            "-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA512\n\nACCEPT\n-----BEGIN PGP SIGNATURE-----\n\nnot",
-            true,
-        ),
-        (
-            "Guten Tag,\nhiermit nehme ich die Nachricht an.\n\nMit freundlichen Grüßen",
-            true,
-        ),
-        (
-            "On Monday Alice wrote:\n> Write ACCEPT or\n> REFUSE\n\nI accept",
-            true,
-        ),
-        (
-            "Accept\n\nBob\n\nIf you are not the addressee, note that we do not accept liability.",
-            true,
-        ),
+        ("-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA512\n\nACCEPT\n-----BEGIN PGP SIGNATURE-----\n\nnot", true),
+        ("Guten Tag,\nhiermit nehme ich die Nachricht an.\n\nMit freundlichen Grüßen", true),
+        ("On Monday Alice wrote:\n> Write ACCEPT or\n> REFUSE\n\nI accept", true),
+        ("Accept\n\nBob\n\nIf you are not the addressee, note that we do not accept liability.", true),
         ("I refuse\n\n-----Original Message-----\nI accept", false),
         ("Ich lehne die Nachricht ab.\n\nVon: Alice\nannehmen", false),
         ("REFUSE\nI refuse.", false),
@@ -60,10 +45,7 @@ fn a_keyword_counts_above_any_signature_and_disclaimer() {
             assert_eq!(html(&source).intent(), Some(true), "{source}");
         }
     }
-    for text in [
-        "I accept.\nBob T. Miller",
-        "I accept.\n-- \nIf you are not the addressee, delete this mail.",
-    ] {
+    for text in ["I accept.\nBob T. Miller", "I accept.\n-- \nIf you are not the addressee, delete this mail."] {
         assert_eq!(plain(text).intent(), Some(true), "{text}");
     }
 }
@@ -117,22 +99,10 @@ fn questions_negations_conditions_and_quotations_do_not_count() {
 #[test]
 fn html_is_read_without_its_quotations() {
     for (source, expected) in [
-        (
-            "<div dir=\"ltr\">I <b>accept</b></div><br><blockquote><p>REFUSE</p></blockquote>",
-            Some(true),
-        ),
-        (
-            "<style>p { a: not }</style><!-- if > not --><P>Ich\r\nlehne&nbsp;ab<o:p></o:p></P>",
-            Some(false),
-        ),
-        (
-            "<p>ACCEPT</p><hr><div><b>From:</b> Alice<br>REFUSE</div>",
-            Some(true),
-        ),
-        (
-            "<BLOCKQUOTE type=cite><blockquote>x</blockquote>ACCEPT<br/>ACCEPT</BLOCKQUOTE>",
-            None,
-        ),
+        ("<div dir=\"ltr\">I <b>accept</b></div><br><blockquote><p>REFUSE</p></blockquote>", Some(true)),
+        ("<style>p { a: not }</style><!-- if > not --><P>Ich\r\nlehne&nbsp;ab<o:p></o:p></P>", Some(false)),
+        ("<p>ACCEPT</p><hr><div><b>From:</b> Alice<br>REFUSE</div>", Some(true)),
+        ("<BLOCKQUOTE type=cite><blockquote>x</blockquote>ACCEPT<br/>ACCEPT</BLOCKQUOTE>", None),
         ("<p>&gt; ACCEPT</p>", None),
         ("<p><s>I accept</s></p>", None),
         ("I do not<br>accept", None),
@@ -150,10 +120,7 @@ fn a_receipt_needs_the_number_and_keeps_the_rule_of_earlier_versions() {
     assert_eq!(html(&quoted).answer(&[1; 32]), None);
     // No relay records this reply any more, but one that was recorded still verifies.
     let recorded = plain(&format!("ACCEPT\nREFUSE\n> {half}{half}"));
-    assert_eq!(
-        (recorded.intent(), recorded.answer(&OFFER)),
-        (None, Some(true))
-    );
+    assert_eq!((recorded.intent(), recorded.answer(&OFFER)), (None, Some(true)));
     // A verifier would read a refusal here, so this is no acceptance.
     assert_eq!(plain("I accept\n\nFrom: Alice\nrefuse").intent(), None);
 }

@@ -109,11 +109,7 @@ impl Conversation {
             State::Sending if self.out.is_empty() => return Next::Idle,
             state => self.state = state,
         }
-        if self.out.is_empty() {
-            Next::Receive
-        } else {
-            Next::Send(mem::take(&mut self.out))
-        }
+        if self.out.is_empty() { Next::Receive } else { Next::Send(mem::take(&mut self.out)) }
     }
 
     fn send(&mut self, step: Step, mail: &Mail, settings: &Settings) -> State {
@@ -182,12 +178,7 @@ impl Conversation {
         if let Some(reply) = self.refused_recipient {
             return Some(Answer::refusal(reply));
         }
-        Some(Answer {
-            action: Action::Hold,
-            text: self.quarantine?,
-            score: None,
-            changes: Changes::default(),
-        })
+        Some(Answer { action: Action::Hold, text: self.quarantine?, score: None, changes: Changes::default() })
     }
 
     /// Records the refusal of a recipient. In a replay the client has been told that it is accepted. The
@@ -208,11 +199,7 @@ impl Conversation {
 
     fn change_header(&mut self, position: Position, name: &str, value: Vec<u8>) {
         let is_empty = value.is_empty();
-        let value = if self.options.keeps_leading_space() {
-            Value::Raw(value)
-        } else {
-            Value::after_space(&value)
-        };
+        let value = if self.options.keeps_leading_space() { Value::Raw(value) } else { Value::after_space(&value) };
         let operation = match position {
             Position::End => Operation::Append(value),
             Position::Index(index) => Operation::Insert(index, value),
@@ -229,11 +216,6 @@ impl Conversation {
             (None, Some(reason)) => (Action::Hold, reason),
             (None, None) => (Action::Accept, String::new()),
         };
-        State::Done(Answer {
-            action,
-            text,
-            score: None,
-            changes: mem::take(&mut self.changes),
-        })
+        State::Done(Answer { action, text, score: None, changes: mem::take(&mut self.changes) })
     }
 }

@@ -29,13 +29,7 @@ pub(super) struct Exchange<'a> {
 impl<'a> Exchange<'a> {
     /// Starts the milter's timeout, which each progress packet restarts.
     pub(super) fn new(mail: &'a Mail, settings: &'a Settings) -> Self {
-        Self {
-            mail,
-            settings,
-            deadline: Deadline::new(settings.timeout),
-            reserve: None,
-            body_bytes: 0,
-        }
+        Self { mail, settings, deadline: Deadline::new(settings.timeout), reserve: None, body_bytes: 0 }
     }
 
     /// Takes a new body into memory from `reserve`, if the settings allow one.
@@ -82,10 +76,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Reads one packet: its length in four bytes, a command byte, and the command's data.
-    async fn receive(
-        &mut self,
-        stream: &mut (impl AsyncRead + Unpin),
-    ) -> io::Result<Result<Response, HookError>> {
+    async fn receive(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Result<Response, HookError>> {
         let length = usize::try_from(stream.read_u32().await?).unwrap_or(usize::MAX);
         let Some(length) = length.checked_sub(1) else {
             return Ok(Err(HookError::Answer("an empty packet".to_owned())));
@@ -134,21 +125,14 @@ pub(super) struct Deadline {
 impl Deadline {
     fn new(timeout: Duration) -> Self {
         let now = Instant::now();
-        Self {
-            at: now + timeout,
-            latest: now + MAX_DURATION,
-            timeout,
-        }
+        Self { at: now + timeout, latest: now + MAX_DURATION, timeout }
     }
 
     fn extend(&mut self) {
         self.at = self.latest.min(Instant::now() + self.timeout);
     }
 
-    pub(super) async fn limit<T>(
-        &self,
-        work: impl Future<Output = io::Result<T>>,
-    ) -> Result<T, HookError> {
+    pub(super) async fn limit<T>(&self, work: impl Future<Output = io::Result<T>>) -> Result<T, HookError> {
         // `timeout_at` does not interrupt work that is always ready, such as a flood of packets.
         if Instant::now() >= self.at {
             return Err(HookError::TimedOut);

@@ -6,15 +6,7 @@ use std::net::IpAddr;
 /// The macros of each stage, unless the milter asks for others. The index is libmilter's `SMFIM_`
 /// number: connect, HELO, MAIL, RCPT, DATA, end of message, end of header.
 const DEFAULTS: [&[&str]; 7] = [
-    &[
-        "j",
-        "v",
-        "_",
-        "{daemon_name}",
-        "{client_addr}",
-        "{client_port}",
-        "{client_name}",
-    ],
+    &["j", "v", "_", "{daemon_name}", "{client_addr}", "{client_port}", "{client_name}"],
     &["{tls_version}", "{cipher}", "{cipher_bits}"],
     &["i", "{auth_type}", "{auth_authen}", "{mail_addr}"],
     &["i", "{rcpt_addr}"],

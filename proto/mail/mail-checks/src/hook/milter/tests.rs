@@ -45,27 +45,16 @@ fn framed(packet: &[u8]) -> Vec<u8> {
 }
 
 /// Replays the transaction of `mail` on `stream`.
-async fn converse(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    mail: &Mail,
-) -> Result<Answer, HookError> {
+async fn converse(stream: impl AsyncRead + AsyncWrite + Unpin, mail: &Mail) -> Result<Answer, HookError> {
     let (mut conversation, settings) = (Conversation::new(), scripted_settings());
-    mail.original_to
-        .iter()
-        .for_each(|to| conversation.add_recipient(to));
+    mail.original_to.iter().for_each(|to| conversation.add_recipient(to));
     conversation.add_content(Step::of_content(mail).unwrap());
-    Exchange::new(mail, &settings)
-        .finish(stream, conversation)
-        .await
+    Exchange::new(mail, &settings).finish(stream, conversation).await
 }
 
 /// Runs a conversation in which the milter sends `first`, then `responses`, and closes its side.
 /// Returns the result, and the packets that the milter got after the negotiation, with `|` for NUL.
-async fn run(
-    mail: &Mail,
-    first: Vec<u8>,
-    responses: &[&[u8]],
-) -> (Result<Answer, HookError>, Vec<String>) {
+async fn run(mail: &Mail, first: Vec<u8>, responses: &[&[u8]]) -> (Result<Answer, HookError>, Vec<String>) {
     let packets = [&first[..]].into_iter().chain(responses.iter().copied());
     let input: Vec<u8> = packets.flat_map(framed).collect();
     let mut output = Vec::new();
@@ -157,13 +146,7 @@ async fn a_milter_gets_only_the_steps_that_it_knows_and_wants() {
 
 #[tokio::test]
 async fn a_milter_chooses_its_macros_and_learns_of_a_submitter() {
-    let mail = Mail {
-        submitter: "ann".into(),
-        client: None,
-        client_name: String::new(),
-        client_port: 0,
-        ..mail()
-    };
+    let mail = Mail { submitter: "ann".into(), client: None, client_name: String::new(), client_port: 0, ..mail() };
     let mut first = negotiation(6, ONLY_THE_END - 1);
     first.extend(b"\0\0\0\0{daemon_name} {client_addr}\0\0\0\0\x05{j} {auth_authen} {other} j\0");
     let (_, sent) = run(&mail, first.clone(), &[b"c", b"c"]).await;
@@ -187,22 +170,15 @@ async fn a_milter_sees_malformed_lines_and_the_fields_that_the_relay_supplies() 
     let first = negotiation(6, (ONLY_THE_END - 0x20) | 0x80 | LEADING_SPACE);
     let (_, mut sent) = run(&mail, first, &[b"c"]).await;
     sent.retain(|packet| packet.starts_with('L'));
-    let expected = [
-        "LX-Malformed-Lines|\none|",
-        "LA|  a\ntwo\n three|",
-        "LDate| now|",
-    ];
+    let expected = ["LX-Malformed-Lines|\none|", "LA|  a\ntwo\n three|", "LDate| now|"];
     assert_eq!(sent, expected);
 }
 
 #[test]
 fn a_header_that_a_milter_cannot_take_is_refused() {
     let long = |bytes| format!("A:{}\r\n", "x".repeat(bytes));
-    for (header, expected) in [
-        (long(65_532), None),
-        (long(65_533), Some(552)),
-        ("A: a\r\n".repeat(10_001), Some(552)),
-    ] {
+    for (header, expected) in [(long(65_532), None), (long(65_533), Some(552)), ("A: a\r\n".repeat(10_001), Some(552))]
+    {
         let content = Some(header.into());
         let mail = Mail { content, ..mail() };
         assert_eq!(Step::of_content(&mail).err().map(|r| r.code), expected);
@@ -251,14 +227,8 @@ async fn a_refused_recipient_refuses_the_whole_message() {
 
 #[tokio::test]
 async fn header_changes_and_a_quarantine_are_collected() {
-    let responses: [&[u8]; 6] = [
-        b"hA\0a\0",
-        b"i\0\0\0\x01B\0b\0",
-        b"m\0\0\0\x02C\0c\0",
-        b"m\0\0\0\0D\0\0",
-        b"qa\nvirus\0",
-        b"a",
-    ];
+    let responses: [&[u8]; 6] =
+        [b"hA\0a\0", b"i\0\0\0\x01B\0b\0", b"m\0\0\0\x02C\0c\0", b"m\0\0\0\0D\0\0", b"qa\nvirus\0", b"a"];
     for (flags, space) in [(0, " "), (LEADING_SPACE, "")] {
         let answer = at_end(flags, &responses).await;
         assert_eq!((answer.action, &*answer.text), (Action::Hold, "a?virus"));
@@ -270,12 +240,7 @@ async fn header_changes_and_a_quarantine_are_collected() {
             ("D", &Operation::Remove(1)),
         ];
         let changes = answer.changes.into_list().unwrap();
-        assert!(
-            changes
-                .iter()
-                .map(|c| (&*c.name, &c.operation))
-                .eq(expected)
-        );
+        assert!(changes.iter().map(|c| (&*c.name, &c.operation)).eq(expected));
     }
 }
 
@@ -292,10 +257,7 @@ async fn an_unsupported_request_is_no_failure_and_does_not_hide_a_rejection() {
         (vec![b"m\0\0\0\x01A\0\0"; 1001], Unsupported::TooMany),
     ] {
         responses.push(b"a");
-        assert_eq!(
-            at_end(0, &responses).await.changes.into_list(),
-            Err(expected)
-        );
+        assert_eq!(at_end(0, &responses).await.changes.into_list(), Err(expected));
         *responses.last_mut().unwrap() = b"r";
         assert!(reply(&at_end(0, &responses).await).starts_with("550 "));
     }
@@ -330,16 +292,12 @@ async fn a_milter_that_breaks_the_protocol_has_failed() {
 
 #[tokio::test(start_paused = true)]
 async fn progress_restarts_the_timeout_but_not_for_ever() {
-    for (progress_packets, pause, seconds, is_answered) in [
-        (0, 11, 10, false),
-        (3, 9, 36, true),
-        (99, 9, MAX_DURATION.as_secs(), false),
-    ] {
+    for (progress_packets, pause, seconds, is_answered) in
+        [(0, 11, 10, false), (3, 9, 36, true), (99, 9, MAX_DURATION.as_secs(), false)]
+    {
         let (ours, mut theirs) = duplex(1 << 16);
         tokio::spawn(async move {
-            theirs
-                .write_all(&framed(&negotiation(6, ONLY_THE_END)))
-                .await?;
+            theirs.write_all(&framed(&negotiation(6, ONLY_THE_END))).await?;
             for packet in std::iter::repeat_n(b"p", progress_packets).chain([b"a"]) {
                 sleep(Duration::from_secs(pause)).await;
                 theirs.write_all(&framed(packet)).await?;
@@ -380,20 +338,10 @@ async fn refuse_eve(listener: TcpListener, mut hangs_up_at: Option<u8>) -> Strin
 
 #[tokio::test]
 async fn recipients_and_content_share_a_connection_or_are_replayed_if_it_cannot_be_kept() {
-    let settings = Settings {
-        timeout: MAX_DURATION,
-        ..scripted_settings()
-    };
+    let settings = Settings { timeout: MAX_DURATION, ..scripted_settings() };
     let original_to = vec!["bob@b.example".into(), "kim@b.example".into()];
-    let mail = Mail {
-        original_to,
-        ..mail()
-    };
-    for (slots, hangs_up_at, expected) in [
-        (1, None, "ObekE"),
-        (1, Some(b'E'), "ObekObkE"),
-        (0, None, "ObOeOkObkE"),
-    ] {
+    let mail = Mail { original_to, ..mail() };
+    for (slots, hangs_up_at, expected) in [(1, None, "ObekE"), (1, Some(b'E'), "ObekObkE"), (0, None, "ObOeOkObkE")] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let milter = Milter {
             address: MilterAddress::Loopback(listener.local_addr().unwrap()),

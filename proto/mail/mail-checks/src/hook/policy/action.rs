@@ -38,12 +38,8 @@ impl PolicyAction {
         let mut lines = reply.split(|byte| *byte == b'\n');
         let action = lines.find_map(|line| line.strip_prefix(b"action="));
         let action = action.ok_or_else(|| invalid("it has no action"))?;
-        Self::read(String::from_utf8_lossy(action).trim()).ok_or_else(|| {
-            invalid(&format!(
-                "unknown action: {}",
-                sanitize(action, MAX_TEXT_BYTES)
-            ))
-        })
+        Self::read(String::from_utf8_lossy(action).trim())
+            .ok_or_else(|| invalid(&format!("unknown action: {}", sanitize(action, MAX_TEXT_BYTES))))
     }
 
     fn read(action: &str) -> Option<Self> {
@@ -67,15 +63,11 @@ impl PolicyAction {
             "DEFER_IF_PERMIT" => Self::DeferIfPermit(with_code("450")),
             "DEFER_IF_REJECT" => Self::DeferIfReject(with_code("450")),
             "PREPEND" => match rest.split_once(':') {
-                Some((name, value)) => {
-                    Self::Prepend(name.trim_end().to_owned(), Value::Raw(value.into()))
-                }
+                Some((name, value)) => Self::Prepend(name.trim_end().to_owned(), Value::Raw(value.into())),
                 None => Self::Log(format!("PREPEND without a header field: {text}")),
             },
             "HOLD" => Self::Hold(or(&text, "HOLD").to_owned()),
-            "FILTER" | "REDIRECT" | "BCC" => {
-                Self::Hold(format!("it asks for {word} {text}, which is not supported"))
-            }
+            "FILTER" | "REDIRECT" | "BCC" => Self::Hold(format!("it asks for {word} {text}, which is not supported")),
             "WARN" | "INFO" => Self::Log(text),
             code if matches!(code.parse::<u16>(), Ok(400..600)) => Self::Refuse(with_code(code)),
             _ => return None,
@@ -100,18 +92,9 @@ mod tests {
             ("552 5.2.2 100%% full", refuse(552, (5, 2, 2), "100%% full")),
             ("421 Bye", refuse(451, (4, 7, 1), "Bye")),
             ("599 No", refuse(451, (4, 7, 1), "No")),
-            (
-                "DISCARD for the log",
-                refuse(550, (5, 7, 1), "Access denied"),
-            ),
-            (
-                "DEFER_IF_PERMIT 4.2.0 Wait",
-                DeferIfPermit(Reply::new(450, (4, 2, 0), "Wait")),
-            ),
-            (
-                "PREPEND A: b: c=d",
-                Prepend("A".into(), Value::Raw(" b: c=d".into())),
-            ),
+            ("DISCARD for the log", refuse(550, (5, 7, 1), "Access denied")),
+            ("DEFER_IF_PERMIT 4.2.0 Wait", DeferIfPermit(Reply::new(450, (4, 2, 0), "Wait"))),
+            ("PREPEND A: b: c=d", Prepend("A".into(), Value::Raw(" b: c=d".into()))),
             ("BCC a@b", Hold(unsupported.into())),
             ("WARN odd", Log("odd".into())),
         ] {
@@ -122,13 +105,7 @@ mod tests {
 
     #[test]
     fn anything_else_is_a_failure() {
-        for reply in [
-            "",
-            "action=OK\n",
-            "result=OK\n\n",
-            "action=250 Fine\n\n",
-            "action=permit_mynetworks\n\n",
-        ] {
+        for reply in ["", "action=OK\n", "result=OK\n\n", "action=250 Fine\n\n", "action=permit_mynetworks\n\n"] {
             assert!(PolicyAction::parse(reply.as_bytes()).is_err(), "{reply}");
         }
     }

@@ -10,10 +10,7 @@ const SPAM_FIELD: &str = "X-Spam";
 /// Returns the change that is made whatever rspamd answers, and even if it does not. Its milter
 /// removes the sender's `X-Spam` only from spam, but junk rules would believe it in any message.
 pub(in crate::hook) fn removal_of_spam_field() -> Change {
-    Change {
-        name: SPAM_FIELD.to_owned(),
-        operation: Operation::RemoveAll,
-    }
+    Change { name: SPAM_FIELD.to_owned(), operation: Operation::RemoveAll }
 }
 
 pub(super) fn requested(response: &RspamdResponse) -> Changes {
@@ -95,6 +92,5 @@ fn members(json: &Json) -> impl Iterator<Item = (&String, &Json)> {
 
 /// Returns the items of an array. rspamd writes a single item without the array.
 fn items(json: &Json) -> &[Json] {
-    json.as_array()
-        .map_or(std::slice::from_ref(json), |all| all)
+    json.as_array().map_or(std::slice::from_ref(json), |all| all)
 }

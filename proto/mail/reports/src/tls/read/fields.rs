@@ -34,11 +34,7 @@ pub(super) fn count(value: &Value) -> u64 {
 /// Reads a time as seconds since the epoch. A time without a zone is in UTC.
 pub(super) fn seconds(value: &Value) -> Option<i64> {
     let text = text(value)?;
-    let without_zone = || {
-        Offset::UTC
-            .to_timestamp(text.parse::<DateTime>().ok()?)
-            .ok()
-    };
+    let without_zone = || Offset::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
     let numeric = || Timestamp::from_second(text.parse().ok()?).ok();
     let time = text.parse().ok().or_else(without_zone).or_else(numeric);
     time.map(Timestamp::as_second)

@@ -19,9 +19,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 fn part(content_type: &str, content: &[u8]) -> String {
     let content = BASE64.encode(content);
-    format!(
-        "Content-Type: {content_type}\r\nContent-Transfer-Encoding: base64\r\n\r\n{content}\r\n"
-    )
+    format!("Content-Type: {content_type}\r\nContent-Transfer-Encoding: base64\r\n\r\n{content}\r\n")
 }
 
 fn mail(header: &str, document: &Value) -> String {
@@ -84,10 +82,7 @@ fn a_value_may_be_written_in_another_type_or_spelling() {
         ("/report-id", json!(7)),
         ("/contact-info", json!(null)),
         ("/date-range/start-datetime", json!("2026-03-01T00:00:00")),
-        (
-            "/date-range/start-datetime",
-            json!("2026-03-01 00:00:00.000+00:00"),
-        ),
+        ("/date-range/start-datetime", json!("2026-03-01 00:00:00.000+00:00")),
         ("/date-range/start-datetime", json!("2026-03-01")),
         ("/date-range/start-datetime", json!(1_772_323_200)),
         ("/date-range/start-datetime", json!(null)),
@@ -97,20 +92,11 @@ fn a_value_may_be_written_in_another_type_or_spelling() {
         ("/policies/0/policy/policy-domain", json!("A.example.")),
         ("/policies/0/policy/policy-domain", json!("")),
         ("/policies/0/policy/mx-host", json!("*.a.example")),
-        (
-            "/policies/0/summary/total-successful-session-count",
-            json!("5"),
-        ),
-        (
-            "/policies/0/summary/total-successful-session-count",
-            json!(5.0),
-        ),
+        ("/policies/0/summary/total-successful-session-count", json!("5")),
+        ("/policies/0/summary/total-successful-session-count", json!(5.0)),
         ("/policies/0/summary/total-failure-session-count", json!(-1)),
         ("/policies/0/failure-details", detail),
-        (
-            "/policies/0/failure-details/0/receiving-mx-hostname",
-            json!(["mx.a.example"]),
-        ),
+        ("/policies/0/failure-details/0/receiving-mx-hostname", json!(["mx.a.example"])),
     ] {
         let mut document = document();
         *document.pointer_mut(pointer).unwrap() = value;
@@ -121,14 +107,9 @@ fn a_value_may_be_written_in_another_type_or_spelling() {
 #[test]
 fn no_single_field_that_is_missing_or_null_costs_the_report() {
     let name = "application/tlsrpt+json; name=\"b.example!a.example!1772323200!1772409599.json\"";
-    for object in [
-        "",
-        "/date-range",
-        "/policies/0",
-        "/policies/0/policy",
-        "/policies/0/summary",
-        "/policies/0/failure-details/0",
-    ] {
+    for object in
+        ["", "/date-range", "/policies/0", "/policies/0/policy", "/policies/0/summary", "/policies/0/failure-details/0"]
+    {
         let whole = document();
         let fields = whole.pointer(object).unwrap().as_object().unwrap().keys();
         for field in fields.filter(|field| *field != "policies") {
@@ -149,38 +130,15 @@ fn no_single_field_that_is_missing_or_null_costs_the_report() {
 #[test]
 fn entries_without_a_domain_and_those_for_dane_belong_to_the_domain_of_the_report() {
     let nameless = entry(json!({ "policy-type": "no-policy-found" }), 1);
-    let dane = entry(
-        json!({ "policy-type": "tlsa", "policy-domain": "mx.host.example" }),
-        2,
-    );
+    let dane = entry(json!({ "policy-type": "tlsa", "policy-domain": "mx.host.example" }), 2);
     let sts = |domain: &str| entry(json!({ "policy-type": "sts", "policy-domain": domain }), 3);
     let subject = "Subject: Report Domain: a.example\r\n Submitter: b.example\r\n";
     for (header, policies, expected) in [
-        (
-            HEADER,
-            json!([nameless, dane]),
-            "a.example: NoPolicyFound 1 Tlsa 2",
-        ),
-        (
-            subject,
-            json!([nameless, dane]),
-            "a.example: NoPolicyFound 1 Tlsa 2",
-        ),
-        (
-            "",
-            json!([nameless, dane, sts("a.example")]),
-            "a.example: NoPolicyFound 1 Tlsa 2 Sts 3",
-        ),
-        (
-            HEADER,
-            json!([nameless, sts("c.example")]),
-            "a.example: NoPolicyFound 1; c.example: Sts 3",
-        ),
-        (
-            "",
-            json!([sts("b\u{fc}cher.example")]),
-            "xn--bcher-kva.example: Sts 3",
-        ),
+        (HEADER, json!([nameless, dane]), "a.example: NoPolicyFound 1 Tlsa 2"),
+        (subject, json!([nameless, dane]), "a.example: NoPolicyFound 1 Tlsa 2"),
+        ("", json!([nameless, dane, sts("a.example")]), "a.example: NoPolicyFound 1 Tlsa 2 Sts 3"),
+        (HEADER, json!([nameless, sts("c.example")]), "a.example: NoPolicyFound 1; c.example: Sts 3"),
+        ("", json!([sts("b\u{fc}cher.example")]), "xn--bcher-kva.example: Sts 3"),
         ("", json!([nameless]), ": NoPolicyFound 1"),
     ] {
         let shown = shown(&mail(header, &with_policies(policies)));
@@ -193,37 +151,23 @@ fn a_report_is_found_in_other_mime_wrappings() {
     let plain = document().to_string().into_bytes();
     let packed = gzip(&plain);
     let multipart = |subtype: &str, parts: &[&str]| {
-        let parts: String = parts
-            .iter()
-            .map(|p| format!("--{subtype}\r\n{p}"))
-            .collect();
-        format!(
-            "Content-Type: multipart/{subtype}; boundary={subtype}\r\n\r\n{parts}--{subtype}--\r\n"
-        )
+        let parts: String = parts.iter().map(|p| format!("--{subtype}\r\n{p}")).collect();
+        format!("Content-Type: multipart/{subtype}; boundary={subtype}\r\n\r\n{parts}--{subtype}--\r\n")
     };
     let note = part("text/plain", b"A report.");
     let logo = part("application/octet-stream", b"logo");
     let report = part("Application/TLSRPT+GZIP", &packed);
-    let forwarded = format!(
-        "Content-Type: message/rfc822\r\n\r\n{}",
-        multipart("report", &[&note, &report])
-    );
+    let forwarded = format!("Content-Type: message/rfc822\r\n\r\n{}", multipart("report", &[&note, &report]));
     for message in [
         multipart("report", &[&note, &report]),
         multipart("mixed", &[&logo, &logo, &logo, &logo, &report]),
-        multipart(
-            "mixed",
-            &[&logo, &part("application/octet-stream", &packed)],
-        ),
+        multipart("mixed", &[&logo, &part("application/octet-stream", &packed)]),
         multipart("mixed", &[&note, &forwarded]),
         part("application/gzip", &packed),
         part("application/tlsrpt+json", &packed),
         part("application/tlsrpt+gzip", &plain),
         part("text/plain; name=report.JSON", &plain),
-        part(
-            "application/json",
-            &[b"\xef\xbb\xbf", &plain[..], b"\r\n\0"].concat(),
-        ),
+        part("application/json", &[b"\xef\xbb\xbf", &plain[..], b"\r\n\0"].concat()),
         part("application/tlsrpt+gzip", &[&packed[..], b"\r\n"].concat()),
     ] {
         assert_eq!(shown(&message), SHOWN, "{message}");
@@ -236,10 +180,7 @@ fn a_session_that_is_listed_under_several_reason_codes_counts_once() {
     let mut document = document();
     document["policies"][0]["failure-details"] = json!([detail("404"), detail("timeout")]);
     let shown = shown(&mail(HEADER, &document));
-    assert!(
-        shown.ends_with(": Sts 5 [sts-policy-fetch-error  2]"),
-        "{shown}"
-    );
+    assert!(shown.ends_with(": Sts 5 [sts-policy-fetch-error  2]"), "{shown}");
 }
 
 #[test]
@@ -254,11 +195,7 @@ fn sessions_beyond_the_limits_on_policies_and_details_are_still_counted() {
     let report = read(message.as_bytes()).unwrap().remove(0);
     let policies = report.sessions.unwrap().policies;
     assert_eq!(policies.len(), MAX_POLICIES);
-    assert!(
-        policies
-            .iter()
-            .all(|p| p.failures.len() == MAX_FAILURES + 1)
-    );
+    assert!(policies.iter().all(|p| p.failures.len() == MAX_FAILURES + 1));
     assert_eq!(policies.iter().map(|p| p.successful).sum::<u64>(), 20);
     let failures = policies.iter().flat_map(|p| &p.failures);
     assert_eq!(failures.map(|f| f.sessions).sum::<u64>(), 20 * 150);
@@ -279,17 +216,8 @@ fn our_own_reports_round_trip() {
         failures: vec![failure],
         ..Default::default()
     };
-    let sessions = v1::TlsSessions {
-        domain: "a.example".into(),
-        rua: Vec::new(),
-        policies: vec![policy],
-    };
-    let report = Report {
-        counts: &sessions,
-        day: 20_000,
-        id: "x",
-        submitter: "b.example",
-    };
+    let sessions = v1::TlsSessions { domain: "a.example".into(), rua: Vec::new(), policies: vec![policy] };
+    let report = Report { counts: &sessions, day: 20_000, id: "x", submitter: "b.example" };
     let text = message(&report, &[], 0).unwrap();
     let expected = v1::ReceivedTlsReport {
         organization: "b.example".into(),
@@ -308,14 +236,8 @@ fn bad_reports_are_refused_with_a_cause() {
         read(format!("{head}\r\n\r\n{text}\r\n").as_bytes())
     };
     assert_eq!(mail("pdf", b"x"), Err(ReadError::NoReport));
-    assert!(matches!(
-        mail("tlsrpt+gzip", b"\x1f\x8bx"),
-        Err(ReadError::Decompression(_))
-    ));
-    assert!(matches!(
-        mail("tlsrpt+json", b"{}"),
-        Err(ReadError::Invalid(_))
-    ));
+    assert!(matches!(mail("tlsrpt+gzip", b"\x1f\x8bx"), Err(ReadError::Decompression(_))));
+    assert!(matches!(mail("tlsrpt+json", b"{}"), Err(ReadError::Invalid(_))));
     let refused = mail("tlsrpt+gzip", &gzip(&vec![b' '; 5 << 20]));
     assert_eq!(refused, Err(Limit::Unpacked(4).into()));
     for element in ["{},", "0,0,0,0,0,0,0,0,"] {

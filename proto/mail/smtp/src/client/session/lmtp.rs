@@ -11,12 +11,7 @@ impl ClientSession {
     pub fn on_unix_socket(hostname: String, _peer: &SocketAddr) -> Self {
         Self {
             secure: true,
-            ..Self::new(ClientConfig {
-                hostname,
-                implicit_tls: false,
-                peer: PeerKind::Lmtp,
-                login: None,
-            })
+            ..Self::new(ClientConfig { hostname, implicit_tls: false, peer: PeerKind::Lmtp, login: None })
         }
     }
 

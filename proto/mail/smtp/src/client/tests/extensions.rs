@@ -8,10 +8,7 @@ fn at_host(offers: &str) -> ClientSession {
 }
 
 fn in_a_chunk(recipients: &[&str]) -> Transaction {
-    Transaction {
-        exact: true,
-        ..mail(recipients)
-    }
+    Transaction { exact: true, ..mail(recipients) }
 }
 
 const TWO: [&str; 2] = ["a@x.example", "b@x.example"];
@@ -50,30 +47,23 @@ fn rfc3030_2_rset_follows_rejected_recipients_or_a_rejected_chunk() {
     s.begin(in_a_chunk(&TWO));
     drain(&mut s);
     let (output, actions) = receive(&mut s, "250 ok\r\n550 no\r\n451 later\r\n");
-    assert_eq!(
-        (output.as_str(), classes(&actions)),
-        ("RSET\r\n", vec!["failed", "deferred"])
-    );
+    assert_eq!((output.as_str(), classes(&actions)), ("RSET\r\n", vec!["failed", "deferred"]));
     receive(&mut s, "250 ok\r\n");
     s.begin(in_a_chunk(&TWO));
     drain(&mut s);
     receive(&mut s, "250 ok\r\n250 ok\r\n250 ok\r\n");
     s.body_sent();
     let (output, actions) = receive(&mut s, "554 5.6.0 no\r\n");
-    assert_eq!(
-        (output.as_str(), classes(&actions)),
-        ("RSET\r\n", vec!["failed", "failed"])
-    );
+    assert_eq!((output.as_str(), classes(&actions)), ("RSET\r\n", vec!["failed", "failed"]));
     receive(&mut s, "250 ok\r\n");
     assert!(s.is_ready());
 }
 
 #[test]
 fn rfc3030_2_data_is_for_hosts_without_chunks_and_for_content_of_unknown_length() {
-    for (offers, message) in [
-        ("250-PIPELINING\r\n", in_a_chunk(&TWO)),
-        ("250-PIPELINING\r\n250-CHUNKING\r\n", mail(&TWO)),
-    ] {
+    for (offers, message) in
+        [("250-PIPELINING\r\n", in_a_chunk(&TWO)), ("250-PIPELINING\r\n250-CHUNKING\r\n", mail(&TWO))]
+    {
         let mut s = at_host(offers);
         s.begin(message);
         assert!(drain(&mut s).0.ends_with("\r\nDATA\r\n"), "{offers}");
@@ -82,23 +72,14 @@ fn rfc3030_2_data_is_for_hosts_without_chunks_and_for_content_of_unknown_length(
 
 #[test]
 fn rfc3030_3_binary_content_is_for_hosts_that_offer_it() {
-    let binary = || Transaction {
-        needs: Needs {
-            binary: true,
-            eight_bit: true,
-            ..Default::default()
-        },
-        ..in_a_chunk(&TWO)
-    };
+    let binary =
+        || Transaction { needs: Needs { binary: true, eight_bit: true, ..Default::default() }, ..in_a_chunk(&TWO) };
     for offers in ["", "250-CHUNKING\r\n", "250-BINARYMIME\r\n"] {
         let (output, status) = envelope_commands(offers, binary());
         assert_eq!((output.as_str(), status.as_deref()), ("", Some("5.6.3")));
     }
     let (output, _) = envelope_commands("250-CHUNKING\r\n250-BINARYMIME\r\n", binary());
-    assert!(
-        output.starts_with("MAIL FROM:<a@us.example> BODY=BINARYMIME\r\n"),
-        "{output}"
-    );
+    assert!(output.starts_with("MAIL FROM:<a@us.example> BODY=BINARYMIME\r\n"), "{output}");
 }
 
 /// BY and MT-PRIORITY are sent only to servers that offer them (RFC 2852 section 4.1.4, RFC 6710
@@ -106,23 +87,12 @@ fn rfc3030_3_binary_content_is_for_hosts_that_offer_it() {
 #[test]
 fn by_and_mt_priority_are_sent_only_where_offered() {
     let message = |seconds, notify| Transaction {
-        needs: Needs {
-            by: Some(DeliverBy {
-                seconds,
-                notify,
-                trace: true,
-            }),
-            ..Default::default()
-        },
+        needs: Needs { by: Some(DeliverBy { seconds, notify, trace: true }), ..Default::default() },
         priority: 3,
         ..mail(&TWO)
     };
     for (offers, message, expected) in [
-        (
-            "250-DELIVERBY 30,X\r\n250-MT-PRIORITY MIXER\r\n",
-            message(98, false),
-            Ok(" BY=98;RT MT-PRIORITY=3\r\n"),
-        ),
+        ("250-DELIVERBY 30,X\r\n250-MT-PRIORITY MIXER\r\n", message(98, false), Ok(" BY=98;RT MT-PRIORITY=3\r\n")),
         ("250-DELIVERBY\r\n", message(-2, true), Ok(" BY=-2;NT\r\n")),
         ("250-DELIVERBY 240\r\n", message(98, false), Err("5.4.7")),
         ("250-DELIVERBY soon\r\n", message(98, false), Err("5.4.7")),
@@ -158,15 +128,8 @@ fn rfc9422_4_2_a_message_has_no_more_recipients_than_the_host_takes() {
 
 #[test]
 fn a_callout_ends_before_the_content() {
-    let question = Transaction {
-        is_callout: true,
-        exact: true,
-        ..plain_mail(&["bob@d.example", "gone@d.example"])
-    };
-    for (offers, group) in [
-        ("250-mx\r\n250-CHUNKING\r\n250 PIPELINING\r\n", true),
-        ("250 mx\r\n", false),
-    ] {
+    let question = Transaction { is_callout: true, exact: true, ..plain_mail(&["bob@d.example", "gone@d.example"]) };
+    for (offers, group) in [("250-mx\r\n250-CHUNKING\r\n250 PIPELINING\r\n", true), ("250 mx\r\n", false)] {
         let (mut s, ..) = after_starttls(session(), offers);
         s.begin(question.clone());
         let mut output = drain(&mut s).0;

@@ -14,10 +14,7 @@ fn on_socket() -> ClientSession {
 /// Returns a session that is to send the content for four recipients. The second was rejected.
 fn at_content(chunked: bool) -> ClientSession {
     let mut s = on_socket();
-    s.begin(Transaction {
-        exact: chunked,
-        ..plain_mail(&["a@x", "gone@x", "b@x", "c@x"])
-    });
+    s.begin(Transaction { exact: chunked, ..plain_mail(&["a@x", "gone@x", "b@x", "c@x"]) });
     let envelope = "250 ok\r\n250 ok\r\n550 unknown\r\n250 ok\r\n250 ok\r\n";
     let data = if chunked { "" } else { "354 go\r\n" };
     let (_, actions) = receive(&mut s, &format!("{envelope}{data}"));
@@ -31,9 +28,7 @@ fn at_content(chunked: bool) -> ClientSession {
 
 /// Describes each recipient's outcome by its kind and reply code.
 fn results(actions: &[Action]) -> String {
-    let Some(Action::Done(outcomes)) = actions.first() else {
-        panic!("{actions:?}")
-    };
+    let Some(Action::Done(outcomes)) = actions.first() else { panic!("{actions:?}") };
     let describe = |outcome: &RecipientOutcome| match outcome {
         RecipientOutcome::Delivered(reply) => format!("delivered {}", reply.code),
         RecipientOutcome::Failed(f) if f.permanent => format!("failed {}", f.reply.code),
@@ -97,10 +92,7 @@ fn a_reply_in_the_middle_of_the_content_delivers_nothing_and_concerns_one_recipi
 
 #[test]
 fn an_lmtp_server_need_not_offer_requiretls() {
-    let needs = Needs {
-        require_tls: true,
-        ..Needs::default()
-    };
+    let needs = Needs { require_tls: true, ..Needs::default() };
     assert_eq!(needs.obstacle(on_socket().capabilities()), None);
     assert!(needs.obstacle(ready().capabilities()).is_some());
 }

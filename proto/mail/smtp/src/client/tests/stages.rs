@@ -3,9 +3,7 @@ use super::*;
 
 /// Describes each recipient's failure by its stage, with a `+` if the reply is shared.
 fn stages(actions: &[Action]) -> String {
-    let Some(Action::Done(outcomes)) = actions.first() else {
-        panic!("{actions:?}")
-    };
+    let Some(Action::Done(outcomes)) = actions.first() else { panic!("{actions:?}") };
     let describe = |outcome: &RecipientOutcome| match outcome {
         RecipientOutcome::Delivered(_) => "delivered".to_owned(),
         RecipientOutcome::Failed(f) if f.is_shared => format!("{}+", f.stage.name()),
@@ -50,10 +48,9 @@ fn a_failure_names_its_stage_and_whether_it_is_shared() {
 
 #[test]
 fn in_lmtp_each_recipient_has_its_own_reply_to_the_content() {
-    for (codes, expected) in [
-        ("250 250 250 354 550 550", "end-of-data end-of-data"),
-        ("250 250 250 550", "data+ data+"),
-    ] {
+    for (codes, expected) in
+        [("250 250 250 354 550 550", "end-of-data end-of-data"), ("250 250 250 550", "data+ data+")]
+    {
         assert_eq!(transact(PeerKind::Lmtp, codes), expected, "{codes}");
     }
 }

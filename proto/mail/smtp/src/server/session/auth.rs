@@ -26,10 +26,7 @@ impl ServerSession {
     /// Returns the AUTH line of the EHLO reply.
     pub(super) fn auth_line(&self) -> String {
         let more = self.mechanisms.iter().map(|m| m.name());
-        std::iter::once(BASIC_AUTH_LINE)
-            .chain(more)
-            .collect::<Vec<_>>()
-            .join(" ")
+        std::iter::once(BASIC_AUTH_LINE).chain(more).collect::<Vec<_>>().join(" ")
     }
 
     pub(super) fn auth(&mut self, argument: &str) {
@@ -42,9 +39,8 @@ impl ServerSession {
         if self.helo.is_none() {
             return self.error(503, (5, 5, 1), "Send EHLO first");
         }
-        let (mechanism, initial) = argument
-            .split_once([' ', '\t'])
-            .map_or((argument, None), |(m, i)| (m, Some(i.trim_start())));
+        let (mechanism, initial) =
+            argument.split_once([' ', '\t']).map_or((argument, None), |(m, i)| (m, Some(i.trim_start())));
         let Some(expected) = ExpectedResponse::first(mechanism, &self.mechanisms) else {
             return self.error(504, (5, 5, 4), "Mechanism not supported");
         };
@@ -60,8 +56,7 @@ impl ServerSession {
     }
 
     fn write_challenge(&mut self, encoded: &str) {
-        self.out
-            .extend_from_slice(format!("334 {encoded}\r\n").as_bytes());
+        self.out.extend_from_slice(format!("334 {encoded}\r\n").as_bytes());
     }
 
     pub(super) fn auth_response(&mut self, expected: ExpectedResponse, line: &[u8]) {
@@ -77,18 +72,11 @@ impl ServerSession {
             Ok(AuthStep::Challenge(more)) => self.challenge(more),
             Ok(AuthStep::Reject) => self.auth_failed(),
             Ok(AuthStep::Verify(name, password)) => {
-                self.push(Action::Authenticate {
-                    name,
-                    password: Secret(password),
-                });
+                self.push(Action::Authenticate { name, password: Secret(password) });
                 self.state = State::Waiting(DriverRequest::Auth(None));
             }
             Ok(AuthStep::Pass(mechanism, begins, message)) => {
-                self.push(Action::Respond {
-                    mechanism,
-                    begins,
-                    message: Secret(message),
-                });
+                self.push(Action::Respond { mechanism, begins, message: Secret(message) });
                 self.state = State::Waiting(DriverRequest::Auth(Some(mechanism)));
             }
         }
@@ -114,9 +102,7 @@ impl ServerSession {
                 self.send_reply(235, (2, 7, 0), "Authentication successful");
             }
             AuthOutcome::Rejected => self.auth_failed(),
-            AuthOutcome::Unavailable => {
-                self.send_reply(454, (4, 7, 0), "Temporary authentication failure")
-            }
+            AuthOutcome::Unavailable => self.send_reply(454, (4, 7, 0), "Temporary authentication failure"),
             AuthOutcome::Challenge(bytes) => match mechanism {
                 Some(mechanism) => {
                     self.write_challenge(&BASE64.encode(&bytes));
@@ -184,17 +170,11 @@ impl ExpectedResponse {
     /// Decodes the client's base64 response and returns the next step.
     fn process_response(self, encoded: &str) -> Result<AuthStep, Reply> {
         let encoded = if encoded == "=" { "" } else { encoded };
-        let bytes = BASE64
-            .decode(encoded.as_bytes())
-            .map_err(|_| syntax_error("Invalid base64"))?;
+        let bytes = BASE64.decode(encoded.as_bytes()).map_err(|_| syntax_error("Invalid base64"))?;
         match self {
             ExpectedResponse::Plain => plain(&bytes),
-            ExpectedResponse::Message(mechanism, begins) => {
-                Ok(AuthStep::Pass(mechanism, begins, bytes))
-            }
-            ExpectedResponse::Name if bytes.is_empty() => {
-                Err(syntax_error("Malformed LOGIN response"))
-            }
+            ExpectedResponse::Message(mechanism, begins) => Ok(AuthStep::Pass(mechanism, begins, bytes)),
+            ExpectedResponse::Name if bytes.is_empty() => Err(syntax_error("Malformed LOGIN response")),
             ExpectedResponse::Name => {
                 let name = String::from_utf8(bytes);
                 let name = name.map_err(|_| syntax_error("LOGIN response is not UTF-8"))?;
@@ -212,13 +192,10 @@ impl ExpectedResponse {
 /// by NULs.
 fn plain(bytes: &[u8]) -> Result<AuthStep, Reply> {
     let mut parts = bytes.splitn(3, |b| *b == 0);
-    let (Some(authzid), Some(authcid), Some(password)) = (parts.next(), parts.next(), parts.next())
-    else {
+    let (Some(authzid), Some(authcid), Some(password)) = (parts.next(), parts.next(), parts.next()) else {
         return Err(syntax_error("Malformed PLAIN response"));
     };
-    let text = |b: &[u8]| {
-        String::from_utf8(b.to_vec()).map_err(|_| syntax_error("PLAIN response is not UTF-8"))
-    };
+    let text = |b: &[u8]| String::from_utf8(b.to_vec()).map_err(|_| syntax_error("PLAIN response is not UTF-8"));
     if authcid.is_empty() || password.is_empty() || password.contains(&0) {
         return Err(syntax_error("Malformed PLAIN response"));
     }

@@ -15,11 +15,7 @@ const NEEDS_SMTPUTF8: &str = "Address is not ASCII: that needs SMTPUTF8 in MAIL"
 
 impl ServerSession {
     fn brackets(&self) -> Brackets {
-        if self.config.listener.is_submission() {
-            Brackets::Optional
-        } else {
-            Brackets::Required
-        }
+        if self.config.listener.is_submission() { Brackets::Optional } else { Brackets::Required }
     }
 
     pub(super) fn mail(&mut self, argument: &str) {
@@ -42,10 +38,7 @@ impl ServerSession {
         if unknown {
             return self.error(555, (5, 5, 4), "Parameter is not offered here");
         }
-        let qualified = path
-            .mailbox()
-            .and_then(Mailbox::domain)
-            .is_none_or(DomainName::is_fully_qualified);
+        let qualified = path.mailbox().and_then(Mailbox::domain).is_none_or(DomainName::is_fully_qualified);
         if self.needs_qualified_addresses && !qualified {
             return self.error(554, (5, 1, 8), "Sender domain must be fully qualified");
         }
@@ -54,10 +47,7 @@ impl ServerSession {
         }
         let utf8 = parameters.smtputf8;
         self.binary = parameters.binary;
-        self.push(Action::CheckMail {
-            reverse_path: path.clone(),
-            parameters,
-        });
+        self.push(Action::CheckMail { reverse_path: path.clone(), parameters });
         self.state = State::Waiting(DriverRequest::Mail(path, utf8));
     }
 
@@ -88,10 +78,7 @@ impl ServerSession {
             self.refused_recipients += 1;
             return self.error(554, (5, 1, 3), "Recipient domain must be fully qualified");
         }
-        self.push(Action::CheckRcpt {
-            mailbox,
-            parameters,
-        });
+        self.push(Action::CheckRcpt { mailbox, parameters });
         self.state = State::Waiting(DriverRequest::Rcpt);
     }
 
@@ -159,9 +146,7 @@ impl ServerSession {
                 self.close();
             }
             (DriverRequest::Mail(..) | DriverRequest::Data, Verdict::Reply(r)) => self.refuse(&r),
-            (request @ (DriverRequest::Auth(_) | DriverRequest::Body), _) => {
-                self.state = State::Waiting(request)
-            }
+            (request @ (DriverRequest::Auth(_) | DriverRequest::Body), _) => self.state = State::Waiting(request),
         }
     }
 
@@ -188,10 +173,7 @@ impl ServerSession {
         if refusal.is_none() && !content.is_empty() {
             self.push(match received {
                 None => Action::BodyData(content),
-                Some(received) => Action::ConvertedBodyData {
-                    converted: content,
-                    received,
-                },
+                Some(received) => Action::ConvertedBodyData { converted: content, received },
             });
         }
         refusal

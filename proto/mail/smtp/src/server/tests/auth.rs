@@ -3,58 +3,33 @@ use super::*;
 
 #[test]
 fn auth_is_offered_only_inside_tls_and_only_on_submission() {
-    assert!(
-        !Peer::new(Listener::Submission)
-            .send("EHLO x\r\n")
-            .contains("AUTH")
-    );
+    assert!(!Peer::new(Listener::Submission).send("EHLO x\r\n").contains("AUTH"));
     let mut mx = Peer::secure(Listener::Mx);
     assert!(!mx.send("EHLO x\r\n").contains("AUTH"));
     let mut s = Peer::secure(Listener::Submission);
     let ehlo = s.send("EHLO x\r\n");
-    assert!(
-        ehlo.contains("250-AUTH PLAIN LOGIN\r\n") && !ehlo.contains("STARTTLS"),
-        "{ehlo}"
-    );
+    assert!(ehlo.contains("250-AUTH PLAIN LOGIN\r\n") && !ehlo.contains("STARTTLS"), "{ehlo}");
 }
 
 #[test]
 fn submission_without_auth_is_530() {
     for listener in [Listener::Submission, Listener::Submissions] {
         let mut p = Peer::secure(listener);
-        assert_eq!(
-            p.send("MAIL FROM:<a@b.example>\r\n"),
-            "530 5.7.0 Authentication required\r\n"
-        );
-        assert_eq!(
-            p.send("VRFY a\r\n"),
-            "530 5.7.0 Authentication required\r\n"
-        );
+        assert_eq!(p.send("MAIL FROM:<a@b.example>\r\n"), "530 5.7.0 Authentication required\r\n");
+        assert_eq!(p.send("VRFY a\r\n"), "530 5.7.0 Authentication required\r\n");
     }
 }
 
 #[test]
 fn rfc4954_auth_errors_and_cancellation_have_their_replies() {
     let mut p = Peer::secure(Listener::Submission);
-    assert_eq!(
-        p.send("AUTH FOO\r\n"),
-        "504 5.5.4 Mechanism not supported\r\n"
-    );
-    assert_eq!(
-        p.send("AUTH PLAIN ====\r\n"),
-        "501 5.5.2 Invalid base64\r\n"
-    );
+    assert_eq!(p.send("AUTH FOO\r\n"), "504 5.5.4 Mechanism not supported\r\n");
+    assert_eq!(p.send("AUTH PLAIN ====\r\n"), "501 5.5.2 Invalid base64\r\n");
     assert_eq!(p.send("AUTH PLAIN\r\n"), "334 \r\n");
     assert_eq!(p.send("*\r\n"), "501 5.7.0 Authentication cancelled\r\n");
     assert_eq!(p.send("AUTH PLAIN\r\n"), "334 \r\n");
-    assert_eq!(
-        p.send("AGRlbW8Ac2VjcmV0\r\n"),
-        "235 2.7.0 Authentication successful\r\n"
-    );
-    assert_eq!(
-        p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n"),
-        "503 5.5.1 AUTH is not possible now\r\n"
-    );
+    assert_eq!(p.send("AGRlbW8Ac2VjcmV0\r\n"), "235 2.7.0 Authentication successful\r\n");
+    assert_eq!(p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n"), "503 5.5.1 AUTH is not possible now\r\n");
 }
 
 #[test]
@@ -67,15 +42,8 @@ fn login_asks_for_the_name_and_then_for_the_password() {
     assert_eq!(p.send("*\r\n"), "501 5.7.0 Authentication cancelled\r\n");
     assert_eq!(p.send("AUTH login ZGVtbw==\r\n"), PASSWORD);
     assert_eq!(p.send("*\r\n"), "501 5.7.0 Authentication cancelled\r\n");
-    assert_eq!(
-        p.send("c2VjcmV0\r\n"),
-        "530 5.7.0 Authentication required\r\n"
-    );
-    for (name, password) in [
-        ("=", None),
-        ("ZGVtbw==", Some("=")),
-        ("ZGVtbw==", Some("AA==")),
-    ] {
+    assert_eq!(p.send("c2VjcmV0\r\n"), "530 5.7.0 Authentication required\r\n");
+    for (name, password) in [("=", None), ("ZGVtbw==", Some("=")), ("ZGVtbw==", Some("AA=="))] {
         assert_eq!(p.send("AUTH LOGIN\r\n"), NAME);
         let mut output = p.send(format!("{name}\r\n"));
         if let Some(password) = password {
@@ -86,18 +54,12 @@ fn login_asks_for_the_name_and_then_for_the_password() {
     }
     assert_eq!(p.send("AUTH LOGIN\r\n"), NAME);
     assert_eq!(p.send("ZGVtbw==\r\n"), PASSWORD);
-    assert_eq!(
-        p.send("c2VjcmV0\r\n"),
-        "235 2.7.0 Authentication successful\r\n"
-    );
+    assert_eq!(p.send("c2VjcmV0\r\n"), "235 2.7.0 Authentication successful\r\n");
 }
 
 #[test]
 fn three_authentication_failures_are_421() {
-    for wrong in [
-        "AUTH PLAIN AGRlbW8Ad3Jvbmc=\r\n",
-        "AUTH LOGIN ZGVtbw==\r\nd3Jvbmc=\r\n",
-    ] {
+    for wrong in ["AUTH PLAIN AGRlbW8Ad3Jvbmc=\r\n", "AUTH LOGIN ZGVtbw==\r\nd3Jvbmc=\r\n"] {
         let mut p = Peer::secure(Listener::Submission);
         for n in 0..3 {
             let output = p.send(wrong);
@@ -110,20 +72,8 @@ fn three_authentication_failures_are_421() {
 #[test]
 fn before_auth_all_but_seven_verbs_are_530() {
     let mut p = Peer::secure(Listener::Submission);
-    for verb in [
-        "MAIL FROM:<a@b.example>",
-        "RCPT TO:<a@b.example>",
-        "DATA",
-        "VRFY a",
-        "EXPN a",
-        "BDAT 0",
-        "FOO",
-    ] {
-        assert_eq!(
-            p.send(format!("{verb}\r\n")),
-            "530 5.7.0 Authentication required\r\n",
-            "{verb}"
-        );
+    for verb in ["MAIL FROM:<a@b.example>", "RCPT TO:<a@b.example>", "DATA", "VRFY a", "EXPN a", "BDAT 0", "FOO"] {
+        assert_eq!(p.send(format!("{verb}\r\n")), "530 5.7.0 Authentication required\r\n", "{verb}");
     }
     assert!(p.send("NOOP\r\nRSET\r\n").starts_with("250 "));
 }
@@ -131,10 +81,7 @@ fn before_auth_all_but_seven_verbs_are_530() {
 #[test]
 fn an_invalid_line_ends_the_auth_exchange() {
     let mut p = Peer::secure(Listener::Submission);
-    for (line, reply) in [
-        ("x".repeat(13_000), "500 5.5.6 "),
-        ("a\rb".into(), "500 5.5.2 "),
-    ] {
+    for (line, reply) in [("x".repeat(13_000), "500 5.5.6 "), ("a\rb".into(), "500 5.5.2 ")] {
         assert_eq!(p.send("AUTH PLAIN\r\n"), "334 \r\n");
         assert!(p.send(format!("{line}\r\n")).starts_with(reply));
         assert_eq!(p.send("NOOP\r\n"), "250 2.0.0 Ok\r\n");
@@ -159,15 +106,9 @@ fn a_client_in_a_trusted_network_needs_no_auth_but_may_authenticate() {
             (name, s.is_by_network(), s.protocol())
         };
         assert_eq!(known(&p.session), ("printers".into(), true, "ESMTPS"));
-        assert!(
-            p.send("AUTH PLAIN AGRlbW8Ad3Jvbmc=\r\n")
-                .starts_with("535 ")
-        );
+        assert!(p.send("AUTH PLAIN AGRlbW8Ad3Jvbmc=\r\n").starts_with("535 "));
         assert_eq!(known(&p.session), ("printers".into(), true, "ESMTPS"));
-        assert!(
-            p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n")
-                .starts_with("235 ")
-        );
+        assert!(p.send("AUTH PLAIN AGRlbW8Ac2VjcmV0\r\n").starts_with("235 "));
         assert_eq!(known(&p.session), ("demo".into(), false, "ESMTPSA"));
         assert!(!p.send("EHLO x\r\n").contains("AUTH"));
     }
@@ -240,14 +181,8 @@ fn sasl_messages_are_strict_base64_and_may_be_empty() {
         assert_eq!(output, "501 5.5.2 Invalid base64\r\n", "{bad}");
     }
     assert_eq!(p.send("AUTH EXTERNAL =\r\n"), "501 5.5.2 Nothing\r\n");
-    assert_eq!(
-        p.send("AUTH EXTERNAL\r\n\r\n"),
-        "334 \r\n501 5.5.2 Nothing\r\n"
-    );
-    assert_eq!(
-        p.send("AUTH EXTERNAL\r\n*\r\n"),
-        "334 \r\n501 5.7.0 Authentication cancelled\r\n"
-    );
+    assert_eq!(p.send("AUTH EXTERNAL\r\n\r\n"), "334 \r\n501 5.5.2 Nothing\r\n");
+    assert_eq!(p.send("AUTH EXTERNAL\r\n*\r\n"), "334 \r\n501 5.7.0 Authentication cancelled\r\n");
 }
 
 #[test]
@@ -261,10 +196,7 @@ fn every_auth_outcome_has_its_reply() {
     ] {
         let mut session = offered().session;
         session.input(b"AUTH XOAUTH2 eA==\r\n");
-        assert!(matches!(
-            session.poll_action(),
-            Some(Action::Respond { .. })
-        ));
+        assert!(matches!(session.poll_action(), Some(Action::Respond { .. })));
         session.handle(Event::Auth(outcome));
         let Some(Action::Send(output)) = session.poll_action() else {
             panic!("{reply}: no reply was sent");
@@ -276,16 +208,12 @@ fn every_auth_outcome_has_its_reply() {
 #[test]
 fn every_offered_mechanism_works_with_several_challenges() {
     let mut p = offered();
-    let line =
-        "250-AUTH PLAIN LOGIN SCRAM-SHA-256 SCRAM-SHA-256-PLUS EXTERNAL OAUTHBEARER XOAUTH2\r\n";
+    let line = "250-AUTH PLAIN LOGIN SCRAM-SHA-256 SCRAM-SHA-256-PLUS EXTERNAL OAUTHBEARER XOAUTH2\r\n";
     assert!(p.send("EHLO x\r\n").contains(line));
     for mechanism in Mechanism::ALL {
         let mut p = offered();
         let name = mechanism.name().to_lowercase();
-        assert_eq!(
-            p.send(format!("AUTH {name} bW9yZQ==\r\n")),
-            "334 d2hhdD8=\r\n"
-        );
+        assert_eq!(p.send(format!("AUTH {name} bW9yZQ==\r\n")), "334 d2hhdD8=\r\n");
         assert_eq!(p.send("bW9yZQ==\r\n"), "334 d2hhdD8=\r\n");
         assert!(p.send("Z29vZA==\r\n").starts_with("235 2.7.0 "));
         assert_eq!(p.session.protocol(), "ESMTPSA");
@@ -296,16 +224,10 @@ fn every_offered_mechanism_works_with_several_challenges() {
 fn commands_pipelined_after_auth_wait_for_its_outcome() {
     let mut p = offered();
     let output = p.send("AUTH EXTERNAL Z29vZA==\r\nMAIL FROM:<a@b.example>\r\n");
-    assert!(
-        output.starts_with("235 ") && output.contains("\r\n250 "),
-        "{output}"
-    );
+    assert!(output.starts_with("235 ") && output.contains("\r\n250 "), "{output}");
     let mut p = offered();
     let output = p.send("AUTH EXTERNAL YmFk\r\nMAIL FROM:<a@b.example>\r\n");
-    assert!(
-        output.starts_with("535 ") && output.contains("\r\n530 "),
-        "{output}"
-    );
+    assert!(output.starts_with("535 ") && output.contains("\r\n530 "), "{output}");
 }
 
 #[test]

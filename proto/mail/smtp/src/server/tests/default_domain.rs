@@ -3,9 +3,7 @@ use super::*;
 use sealane_types::DomainName;
 
 fn submitter(default_domain: Option<&str>) -> Event {
-    Event::Submitter {
-        default_domain: default_domain.map(|name| DomainName::parse(name).unwrap()),
-    }
+    Event::Submitter { default_domain: default_domain.map(|name| DomainName::parse(name).unwrap()) }
 }
 
 #[test]
@@ -25,8 +23,7 @@ fn the_default_domain_completes_only_addresses_without_a_domain() {
         "RCPT a@b.example",
         "MAIL ",
     ];
-    p.asked
-        .retain(|asked| asked.starts_with("MAIL") || asked.starts_with("RCPT"));
+    p.asked.retain(|asked| asked.starts_with("MAIL") || asked.starts_with("RCPT"));
     assert_eq!(p.asked, expected);
 }
 

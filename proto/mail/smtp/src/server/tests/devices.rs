@@ -50,14 +50,8 @@ fn any_ehlo_name_is_accepted_and_sanitized() {
 #[test]
 fn unusual_local_parts_are_passed_on_as_written() {
     let mut p = Peer::authenticated();
-    for address in [
-        "taro..yamada.@mobile.example",
-        ".x@mobile.example",
-        "g=a;s=b/c:d@x400.example",
-    ] {
-        let output = p.send(format!(
-            "RSET\r\nMAIL FROM:<{address}>\r\nRCPT TO:<{address}>\r\n"
-        ));
+    for address in ["taro..yamada.@mobile.example", ".x@mobile.example", "g=a;s=b/c:d@x400.example"] {
+        let output = p.send(format!("RSET\r\nMAIL FROM:<{address}>\r\nRCPT TO:<{address}>\r\n"));
         assert!(output.ends_with("250 2.1.5 Recipient ok\r\n"), "{output}");
         let asked = [format!("MAIL {address}"), format!("RCPT {address}")];
         assert!(p.asked.ends_with(&asked), "{:?}", p.asked);
@@ -72,19 +66,14 @@ fn submissions_may_leave_out_the_brackets() {
         (" a@b.example SIZE=10 BODY=8BITMIME", " c@d.example"),
         ("\"a > b\"@b.example SIZE=10", "\"c d\"@d.example"),
     ] {
-        let output = p.send(format!(
-            "RSET\r\nMAIL FROM:{sender}\r\nRCPT TO:{recipient}\r\n"
-        ));
+        let output = p.send(format!("RSET\r\nMAIL FROM:{sender}\r\nRCPT TO:{recipient}\r\n"));
         assert!(output.ends_with("250 2.1.5 Recipient ok\r\n"), "{output}");
         let asked = p.asked.last().map(String::as_str);
         assert_eq!(asked, Some(format!("RCPT {}", recipient.trim()).as_str()));
     }
     assert!(p.send("RCPT TO:c@d.example X=1\r\n").starts_with("555 "));
     assert!(p.send("RCPT TO:\r\n").starts_with("501 5.1.3 "));
-    assert!(
-        p.send("RSET\r\nMAIL FROM:a@b.example SIZE=1001\r\n")
-            .contains("\r\n552 ")
-    );
+    assert!(p.send("RSET\r\nMAIL FROM:a@b.example SIZE=1001\r\n").contains("\r\n552 "));
 }
 
 #[test]
@@ -101,10 +90,7 @@ fn submissions_may_end_all_lines_with_lf() {
     for listener in [Listener::Submission, Listener::Submissions] {
         let mut p = encrypted(listener);
         let output = p.send(lf(&format!("EHLO a\r\n{LOGIN}{ENVELOPE}")));
-        assert!(
-            output.ends_with("End data with <CR><LF>.<CR><LF>\r\n"),
-            "{output}"
-        );
+        assert!(output.ends_with("End data with <CR><LF>.<CR><LF>\r\n"), "{output}");
         let output = p.send("Subject: x\n\n..dot\n.\nNOOP\n");
         assert!(output.starts_with("250 2.0.0 Accepted "), "{output}");
         assert!(output.ends_with("250 2.0.0 Ok\r\n"), "{output}");
@@ -115,11 +101,7 @@ fn submissions_may_end_all_lines_with_lf() {
 
 #[test]
 fn a_bare_lf_ends_no_command_on_mx_or_before_tls() {
-    for mut p in [
-        encrypted(Listener::Mx),
-        Peer::new(Listener::Mx),
-        Peer::new(Listener::Submission),
-    ] {
+    for mut p in [encrypted(Listener::Mx), Peer::new(Listener::Mx), Peer::new(Listener::Submission)] {
         assert!(p.send("EHLO a\n").starts_with("500 5.5.2 "));
         assert!(p.send("EHLO a\r\n").starts_with("250-"));
     }
@@ -141,16 +123,9 @@ fn a_terminator_with_mixed_line_endings_ends_the_session() {
         for behind in ["".to_owned(), smuggled.to_owned(), lf(smuggled)] {
             let mut p = encrypted(Listener::Submissions);
             let begin = format!("EHLO a\r\n{LOGIN}{ENVELOPE}");
-            p.send(if commands_end_with_lf {
-                lf(&begin)
-            } else {
-                begin
-            });
+            p.send(if commands_end_with_lf { lf(&begin) } else { begin });
             let output = p.send(format!("{content}{behind}"));
-            assert!(
-                output.starts_with("550 5.5.2 ") && output.contains("CRLF"),
-                "{content:?}: {output}"
-            );
+            assert!(output.starts_with("550 5.5.2 ") && output.contains("CRLF"), "{content:?}: {output}");
             assert_eq!(output.lines().count(), 1, "{output}");
             assert!(p.closed && p.stored.is_empty() && p.asked.len() == 2);
         }
@@ -159,10 +134,8 @@ fn a_terminator_with_mixed_line_endings_ends_the_session() {
 
 #[test]
 fn a_long_content_line_is_accepted() {
-    let mut p = Peer::with(Arc::new(ServerConfig {
-        max_size: 1 << 20,
-        ..ServerConfig::clone(&config(Listener::Submissions))
-    }));
+    let mut p =
+        Peer::with(Arc::new(ServerConfig { max_size: 1 << 20, ..ServerConfig::clone(&config(Listener::Submissions)) }));
     p.send(format!("EHLO a\r\n{LOGIN}{ENVELOPE}"));
     let output = p.send(format!("{}\r\n.\r\n", "x".repeat(500_000)));
     assert!(output.starts_with("250 "), "{output}");
@@ -173,11 +146,9 @@ fn a_long_content_line_is_accepted() {
 /// message that cannot be accepted.
 #[test]
 fn a_data_timeout_sends_the_pending_rejection_instead_of_421() {
-    for (content, reply) in [
-        ("a\rb\r.\r".to_owned(), "550 5.5.2 "),
-        ("x".repeat(2000), "552 5.3.4 "),
-        ("text".to_owned(), "421 4.4.2 "),
-    ] {
+    for (content, reply) in
+        [("a\rb\r.\r".to_owned(), "550 5.5.2 "), ("x".repeat(2000), "552 5.3.4 "), ("text".to_owned(), "421 4.4.2 ")]
+    {
         let mut p = Peer::authenticated();
         p.send(ENVELOPE);
         assert_eq!(p.send(content), "");

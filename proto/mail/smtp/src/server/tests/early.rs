@@ -19,22 +19,13 @@ fn a_client_that_pipelines_too_early_is_rejected() {
         (vec!["HELO a.example\r\nQUIT\r\n"], true),
         // After HELO, pipelining is not allowed (RFC 2920 section 3.1).
         (vec!["HELO a.example\r\n", message], true),
-        (
-            vec![
-                "HELO a.example\r\n",
-                "MAIL FROM:<a@b.example>\r\n",
-                "QUIT\r\n",
-            ],
-            false,
-        ),
+        (vec!["HELO a.example\r\n", "MAIL FROM:<a@b.example>\r\n", "QUIT\r\n"], false),
     ] {
         let mut p = strict();
         for part in &output {
             p.send(part);
         }
-        let early = p
-            .output
-            .contains("554 5.5.0 You spoke before it was your turn");
+        let early = p.output.contains("554 5.5.0 You spoke before it was your turn");
         assert_eq!(early, refused, "{output:?}: {}", p.output);
         assert!(p.closed || !refused);
     }

@@ -22,10 +22,7 @@ fn other_extensions_are_offered_inside_tls_only() {
         let secure = Peer::secure(listener).send("EHLO x\r\n");
         for keyword in ["DSN", "CHUNKING", "BINARYMIME", "REQUIRETLS"] {
             let line = format!("250-{keyword}\r\n");
-            assert!(
-                !clear.contains(keyword) && secure.contains(&line),
-                "{keyword}"
-            );
+            assert!(!clear.contains(keyword) && secure.contains(&line), "{keyword}");
         }
     }
 }
@@ -100,10 +97,7 @@ fn parameters_with_invalid_values_are_501() {
         let output = p.send(format!("RCPT TO:<c@d.example> {parameter}\r\n"));
         assert!(output.starts_with("501 5.5.4 "), "{parameter}: {output}");
     }
-    assert!(
-        p.send("RCPT TO:<c@d.example> RET=FULL\r\n")
-            .starts_with("555 ")
-    );
+    assert!(p.send("RCPT TO:<c@d.example> RET=FULL\r\n").starts_with("555 "));
 }
 
 #[test]
@@ -126,10 +120,7 @@ fn non_ascii_addresses_need_smtputf8() {
         ("RSET", "250 "),
         ("MAIL FROM:<j\u{fc}rgen@b.example> SMTPUTF8", "250 "),
         ("RCPT TO:<\u{7528}\u{6237}@b\u{fc}cher.example>", "250 "),
-        (
-            "RCPT TO:<a@d.example> ORCPT=utf-8;j\u{fc}rgen@d.example",
-            "250 ",
-        ),
+        ("RCPT TO:<a@d.example> ORCPT=utf-8;j\u{fc}rgen@d.example", "250 "),
         ("RCPT TO:<a\u{202e}b@d.example>", "501 5.1.3 "),
         // SMTPUTF8 applies to one transaction only.
         ("RSET", "250 "),
@@ -159,14 +150,10 @@ fn the_received_protocol_shows_smtputf8() {
 fn a_message_in_chunks_is_stored_as_one_that_came_by_data() {
     let mut p = Peer::secure(Listener::Mx);
     // All commands are pipelined, as in RFC 3030 section 4.2.
-    let output = p.send(format!(
-        "{ENVELOPE}BDAT 12\r\nSubject: x\r\nBDAT 0\r\nBDAT 10 LAST\r\n\r\n.\r\n..\r\nxNOOP\r\n"
-    ));
+    let output =
+        p.send(format!("{ENVELOPE}BDAT 12\r\nSubject: x\r\nBDAT 0\r\nBDAT 10 LAST\r\n\r\n.\r\n..\r\nxNOOP\r\n"));
     let replies: Vec<&str> = output.lines().skip(2).collect();
-    assert_eq!(
-        replies[..2],
-        ["250 2.0.0 12 bytes received", "250 2.0.0 0 bytes received"]
-    );
+    assert_eq!(replies[..2], ["250 2.0.0 12 bytes received", "250 2.0.0 0 bytes received"]);
     assert!(replies[2].starts_with("250 2.0.0 Accepted "), "{output}");
     assert_eq!(replies[3..], ["250 2.0.0 Ok"]);
     // A CRLF is appended to the unterminated last line.
@@ -183,41 +170,23 @@ fn nothing_inside_a_chunk_is_a_command() {
     // The chunk is accepted in the first case. The others cover the reasons for rejecting it,
     // before or after its data.
     for (before, line, reply) in [
-        (
-            ENVELOPE,
-            format!("BDAT {length} LAST"),
-            "250 2.0.0 Accepted ",
-        ),
+        (ENVELOPE, format!("BDAT {length} LAST"), "250 2.0.0 Accepted "),
         ("", format!("BDAT {length} LAST"), "503 5.5.1 "),
-        (
-            "MAIL FROM:<a@b.example>\r\n",
-            format!("BDAT {length}"),
-            "503 5.5.1 ",
-        ),
-        (
-            "MAIL FROM:<a@b.example>\r\nRCPT TO:<bad>\r\n",
-            format!("BDAT {length}"),
-            "554 5.5.1 ",
-        ),
+        ("MAIL FROM:<a@b.example>\r\n", format!("BDAT {length}"), "503 5.5.1 "),
+        ("MAIL FROM:<a@b.example>\r\nRCPT TO:<bad>\r\n", format!("BDAT {length}"), "554 5.5.1 "),
     ] {
         let mut p = Peer::secure(Listener::Mx);
         p.send(before);
         let asked = p.asked.len();
         let output = p.send(format!("{line}\r\n{smuggled}NOOP\r\n"));
         assert!(output.starts_with(reply), "{before}{line}: {output}");
-        assert!(
-            output.ends_with("\r\n250 2.0.0 Ok\r\n") && output.lines().count() == 2,
-            "{output}"
-        );
+        assert!(output.ends_with("\r\n250 2.0.0 Ok\r\n") && output.lines().count() == 2, "{output}");
         assert_eq!(p.asked.len(), asked);
         assert_eq!(p.stored.len(), usize::from(reply.starts_with("250")));
     }
     let mut p = Peer::secure(Listener::Submission);
     let output = p.send(format!("BDAT {length}\r\n{smuggled}NOOP\r\n"));
-    assert_eq!(
-        output,
-        "530 5.7.0 Authentication required\r\n250 2.0.0 Ok\r\n"
-    );
+    assert_eq!(output, "530 5.7.0 Authentication required\r\n250 2.0.0 Ok\r\n");
 }
 
 #[test]
@@ -225,31 +194,22 @@ fn a_malformed_bdat_command_closes_the_connection() {
     for argument in ["", "-1", "x", "18446744073709551616 LAST", "5 MORE"] {
         let mut p = Peer::secure(Listener::Mx);
         let output = p.send(format!("{ENVELOPE}BDAT {argument}\r\nRSET\r\nQUIT\r\n"));
-        assert!(
-            output.ends_with("501 5.5.4 Syntax: BDAT length [LAST], closing\r\n"),
-            "{output}"
-        );
+        assert!(output.ends_with("501 5.5.4 Syntax: BDAT length [LAST], closing\r\n"), "{output}");
         assert!(p.closed && p.stored.is_empty());
     }
 }
 
 #[test]
 fn chunks_after_a_rejected_one_are_rejected_too() {
-    for (first, reply) in [
-        ("BDAT 4\r\na\rb\n".to_owned(), "550 5.5.2 "),
-        (format!("BDAT 1001\r\n{}", "x".repeat(1001)), "552 5.3.4 "),
-    ] {
+    for (first, reply) in
+        [("BDAT 4\r\na\rb\n".to_owned(), "550 5.5.2 "), (format!("BDAT 1001\r\n{}", "x".repeat(1001)), "552 5.3.4 ")]
+    {
         let mut p = Peer::secure(Listener::Mx);
         p.send(format!("{ENVELOPE}BDAT 3\r\nx\r\n"));
-        let output = p.send(format!(
-            "{first}BDAT 6\r\nRSET\r\nBDAT 3 LAST\r\ny\r\nNOOP\r\n"
-        ));
+        let output = p.send(format!("{first}BDAT 6\r\nRSET\r\nBDAT 3 LAST\r\ny\r\nNOOP\r\n"));
         let replies: Vec<&str> = output.lines().collect();
         assert!(replies[0].starts_with(reply), "{output}");
-        assert!(
-            replies[1].starts_with("503 ") && replies[2].starts_with("503 "),
-            "{output}"
-        );
+        assert!(replies[1].starts_with("503 ") && replies[2].starts_with("503 "), "{output}");
         assert_eq!(replies[3..], ["250 2.0.0 Ok"]);
         assert!(p.stored.is_empty() && p.body.is_empty());
     }
@@ -273,10 +233,7 @@ fn mail_rcpt_and_data_between_chunks_are_503() {
     let mut p = Peer::secure(Listener::Mx);
     p.send(format!("{ENVELOPE}BDAT 3\r\nx\r\n"));
     for line in ["DATA", "RCPT TO:<e@d.example>", "MAIL FROM:<a@b.example>"] {
-        assert!(
-            p.send(format!("{line}\r\n")).starts_with("503 5.5.1 "),
-            "{line}"
-        );
+        assert!(p.send(format!("{line}\r\n")).starts_with("503 5.5.1 "), "{line}");
     }
     assert!(p.send("RSET\r\n").starts_with("250 "));
     let output = p.send(format!("{ENVELOPE}BDAT 3 LAST\r\ny\r\n"));
@@ -348,10 +305,7 @@ fn by_hold_and_priority_parameters_are_parsed_strictly() {
         ("BY=120;R", Some("120;R None None")),
         ("by=-5;nt", Some("-5;NT None None")),
         ("HOLDFOR=60", Some("- Some(For(60)) None")),
-        (
-            "HOLDUNTIL=1970-01-01T00:00:01Z",
-            Some("- Some(Until(1000)) None"),
-        ),
+        ("HOLDUNTIL=1970-01-01T00:00:01Z", Some("- Some(Until(1000)) None")),
         ("MT-PRIORITY=-9", Some("- None Some(-9)")),
         ("MT-PRIORITY=0", Some("- None Some(0)")),
         ("BY=0;R", None),
@@ -370,10 +324,7 @@ fn by_hold_and_priority_parameters_are_parsed_strictly() {
         let output = p.send(format!("RSET\r\nMAIL FROM:<a@b.example> {parameter}\r\n"));
         match expected {
             Some(expected) => {
-                assert!(
-                    output.ends_with("250 2.1.0 Sender ok\r\n"),
-                    "{parameter}: {output}"
-                );
+                assert!(output.ends_with("250 2.1.0 Sender ok\r\n"), "{parameter}: {output}");
                 let by = p.mail.by.map_or("-".to_owned(), |by| by.to_string());
                 let read = format!("{by} {:?} {:?}", p.mail.hold, p.mail.priority);
                 assert_eq!(read, expected);

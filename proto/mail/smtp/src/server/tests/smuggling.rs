@@ -4,8 +4,7 @@
 use super::*;
 
 const NAMES: &str = "MAIL FROM:<a@b.example>\r\nRCPT TO:<c@d.example>\r\n";
-const SMUGGLED: &str =
-    "MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\nsmuggled\r\n.\r\n";
+const SMUGGLED: &str = "MAIL FROM:<e@e.example>\r\nRCPT TO:<e@e.example>\r\nDATA\r\nsmuggled\r\n.\r\n";
 
 /// The sessions to test: a listener, and the line ending that the client uses.
 const SESSIONS: [(Listener, &str); 5] = [
@@ -25,10 +24,7 @@ fn ready(listener: Listener, end: &str) -> Peer {
     }
     p.send(format!("EHLO a.example{end}"));
     if listener.is_submission() {
-        assert!(
-            p.send(format!("AUTH PLAIN AGRlbW8Ac2VjcmV0{end}"))
-                .starts_with("235 ")
-        );
+        assert!(p.send(format!("AUTH PLAIN AGRlbW8Ac2VjcmV0{end}")).starts_with("235 "));
     }
     p
 }
@@ -84,9 +80,7 @@ fn first_message<'a>(text: &'a str, end: &str) -> &'a str {
 
 fn without_stuffed_dots(text: &str) -> String {
     let lines = text.split_inclusive("\r\n");
-    lines
-        .map(|line| line.strip_prefix('.').unwrap_or(line))
-        .collect()
+    lines.map(|line| line.strip_prefix('.').unwrap_or(line)).collect()
 }
 
 #[test]
@@ -129,10 +123,8 @@ fn no_sequence_in_a_chunk_smuggles_a_message_on_any_listener() {
             let word = str::from_utf8(&sequence).unwrap();
             let text = format!("text{word}{SMUGGLED}");
             // In a BDAT chunk, both CRLF and a bare LF end a line.
-            let expected: Vec<_> = clean(&text.replace("\r\n", "\n"), "\n")
-                .map(String::into_bytes)
-                .into_iter()
-                .collect();
+            let expected: Vec<_> =
+                clean(&text.replace("\r\n", "\n"), "\n").map(String::into_bytes).into_iter().collect();
             for pieces in ways(text.as_bytes(), 4..=4 + word.len()) {
                 if pieces.len() > 2 {
                     continue;
@@ -144,23 +136,14 @@ fn no_sequence_in_a_chunk_smuggles_a_message_on_any_listener() {
                     sent.extend_from_slice(piece);
                 }
                 sent.extend(format!("NOOP{end}").bytes());
-                let steps = if pieces.len() == 1 {
-                    &[1, usize::MAX][..]
-                } else {
-                    &[usize::MAX]
-                };
+                let steps = if pieces.len() == 1 { &[1, usize::MAX][..] } else { &[usize::MAX] };
                 for &step in steps {
                     let mut p = ready(listener, end);
                     let output: String = sent.chunks(step).map(|bytes| p.send(bytes)).collect();
-                    let case =
-                        format!("{listener:?} {end:?} {word:?} {pieces:?} by {step}: {output}");
+                    let case = format!("{listener:?} {end:?} {word:?} {pieces:?} by {step}: {output}");
                     assert_eq!(p.stored, expected, "{case}");
                     // There is one reply per real command, and none for the smuggled ones.
-                    assert_eq!(
-                        (p.asked.len(), output.lines().count()),
-                        (2, 3 + pieces.len()),
-                        "{case}"
-                    );
+                    assert_eq!((p.asked.len(), output.lines().count()), (2, 3 + pieces.len()), "{case}");
                     assert!(output.ends_with("250 2.0.0 Ok\r\n"), "{case}");
                 }
             }

@@ -49,10 +49,7 @@ impl Collector {
             return Err(refusal);
         }
         self.received.lock().unwrap().push((headers, request));
-        let partial_success = Some(ExportTracePartialSuccess {
-            rejected_spans: 1,
-            error_message: String::new(),
-        });
+        let partial_success = Some(ExportTracePartialSuccess { rejected_spans: 1, error_message: String::new() });
         Ok(ExportTraceServiceResponse { partial_success }.encode_to_vec())
     }
 
@@ -65,22 +62,11 @@ impl Collector {
             request.extend(body);
         }
         let echo = headers["authorization"].to_str().unwrap().to_owned();
-        let refuse = |(status, _, pause): Refusal| {
-            (
-                status,
-                pause.map(|seconds| [("retry-after", seconds)]),
-                echo,
-            )
-        };
-        self.receive(headers, request)
-            .map_err(refuse)
-            .into_response()
+        let refuse = |(status, _, pause): Refusal| (status, pause.map(|seconds| [("retry-after", seconds)]), echo);
+        self.receive(headers, request).map_err(refuse).into_response()
     }
 
-    fn grpc<R: Message + Default>(
-        &self,
-        request: tonic::Request<impl Message>,
-    ) -> Result<R, Status> {
+    fn grpc<R: Message + Default>(&self, request: tonic::Request<impl Message>) -> Result<R, Status> {
         let (metadata, _, request) = request.into_parts();
         let echo = format!("{:?}", metadata.get("authorization").map(|v| v.to_str()));
         match self.receive(metadata.into_headers(), request.encode_to_vec()) {
@@ -102,8 +88,7 @@ impl Collector {
             .identity(Identity::from_pem(own.certificate, own.key))
             .client_ca_root(Certificate::from_pem(&authority.pem));
         let collector = self.clone();
-        let http =
-            post(async move |headers: HeaderMap, body: Bytes| collector.http(headers, &body));
+        let http = post(async move |headers: HeaderMap, body: Bytes| collector.http(headers, &body));
         let routes = Routes::new(TraceServiceServer::new(self.clone()).accept_compressed(Gzip))
             .add_service(MetricsServiceServer::new(self.clone()).accept_compressed(Gzip))
             .add_service(LogsServiceServer::new(self.clone()).accept_compressed(Gzip));
@@ -123,10 +108,7 @@ macro_rules! serve {
     ($service:ident: $request:ty => $response:ty) => {
         #[tonic::async_trait]
         impl $service for Collector {
-            async fn export(
-                &self,
-                request: tonic::Request<$request>,
-            ) -> Result<tonic::Response<$response>, Status> {
+            async fn export(&self, request: tonic::Request<$request>) -> Result<tonic::Response<$response>, Status> {
                 self.grpc(request).map(tonic::Response::new)
             }
         }

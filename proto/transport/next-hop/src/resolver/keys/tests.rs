@@ -29,10 +29,7 @@ fn mailboxes_are_hashed_as_the_specifications_show_it() {
     assert_eq!(label(&mailbox("\"hugh\"@example.com")), hugh);
     assert_eq!(label(&mailbox("bob@example.com")), BOB);
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, b"joe.doe");
-    assert_eq!(
-        ZBASE32.encode(hash.as_ref()),
-        "iy9q119eutrkn8s1mk4r39qejnbu3n5q"
-    );
+    assert_eq!(ZBASE32.encode(hash.as_ref()), "iy9q119eutrkn8s1mk4r39qejnbu3n5q");
     assert_eq!(escaped("a+b c/\u{fc}"), "a%2Bb%20c%2F%C3%BC");
 }
 
@@ -40,14 +37,7 @@ fn mailboxes_are_hashed_as_the_specifications_show_it() {
 async fn resolver() -> Resolver {
     let server = dns_server(|name, kind| {
         let name = name.strip_suffix(".example").unwrap_or_default();
-        let smimea = |usage: u8| {
-            RData::SMIMEA(SMIMEA::new(
-                usage.into(),
-                0u8.into(),
-                0u8.into(),
-                vec![usage],
-            ))
-        };
+        let smimea = |usage: u8| RData::SMIMEA(SMIMEA::new(usage.into(), 0u8.into(), 0u8.into(), vec![usage]));
         let key = name == format!("{BOB}._openpgpkey.a.checked");
         let certificate = name == format!("{BOB}._smimecert.a.checked");
         Ok(match kind {
@@ -79,25 +69,14 @@ async fn resolver() -> Resolver {
 #[tokio::test]
 async fn keys_in_dns_count_only_if_signed() {
     let resolver = resolver().await;
-    let found = resolver
-        .keys_in_dns(&mailbox("bob@a.checked.example"))
-        .await;
-    let expected = PublishedKeys {
-        certificates: vec![vec![3]],
-        openpgp: vec![vec![7]],
-    };
+    let found = resolver.keys_in_dns(&mailbox("bob@a.checked.example")).await;
+    let expected = PublishedKeys { certificates: vec![vec![3]], openpgp: vec![vec![7]] };
     assert_eq!(found, Ok(expected));
-    for nobody in [
-        "eve@a.checked.example",
-        "bob@open.example",
-        "bob@[127.0.0.1]",
-    ] {
+    for nobody in ["eve@a.checked.example", "bob@open.example", "bob@[127.0.0.1]"] {
         let found = resolver.keys_in_dns(&mailbox(nobody)).await;
         assert_eq!(found, Ok(PublishedKeys::default()), "{nobody}");
     }
-    let broken = resolver
-        .keys_in_dns(&mailbox("bob@broken.checked.example"))
-        .await;
+    let broken = resolver.keys_in_dns(&mailbox("bob@broken.checked.example")).await;
     assert!(broken.is_err());
 }
 
@@ -118,9 +97,7 @@ async fn web(answer: fn(&str, &str) -> &'static str) -> (SocketAddr, RootCertSto
             let host = request.split("host: ").nth(1).unwrap().lines().next();
             let (status, body) = answer(host.unwrap(), path).split_once('|').unwrap();
             let length = body.len();
-            let response = format!(
-                "HTTP/1.1 {status} x\r\nlocation: /\r\ncontent-length: {length}\r\n\r\n{body}"
-            );
+            let response = format!("HTTP/1.1 {status} x\r\nlocation: /\r\ncontent-length: {length}\r\n\r\n{body}");
             let _ = stream.write_all(response.as_bytes()).await;
             let _ = stream.shutdown().await;
         }
@@ -142,9 +119,7 @@ async fn a_web_key_directory_is_queried_by_the_advanced_or_direct_method() {
         }
     })
     .await;
-    let guard = AddressGuard {
-        allow_private: true,
-    };
+    let guard = AddressGuard { allow_private: true };
     let web = WebClient::new(roots, guard, address.port());
     let resolver = resolver().await;
     for (asked, key) in [
@@ -155,14 +130,8 @@ async fn a_web_key_directory_is_queried_by_the_advanced_or_direct_method() {
         ("down@old.example", Ok(None)),
         ("Bob@none.example", Ok(None)),
     ] {
-        assert_eq!(
-            resolver.key_from_wkd(&web, &mailbox(asked)).await,
-            key,
-            "{asked}"
-        );
+        assert_eq!(resolver.key_from_wkd(&web, &mailbox(asked)).await, key, "{asked}");
     }
-    let down = resolver
-        .key_from_wkd(&web, &mailbox("down@new.example"))
-        .await;
+    let down = resolver.key_from_wkd(&web, &mailbox("down@new.example")).await;
     assert!(down.is_err_and(|why| why.contains("503")));
 }

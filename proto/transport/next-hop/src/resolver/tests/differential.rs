@@ -49,11 +49,7 @@ async fn our_verdict_is_unbounds_on_every_name() {
         count(|v| matches!(v, Verdict::NoDomain)),
         count(|v| matches!(v, Verdict::Bogus)),
     ];
-    println!(
-        "{} domains, {} queries",
-        internet.domains.len(),
-        queries.len()
-    );
+    println!("{} domains, {} queries", internet.domains.len(), queries.len());
     assert!(kinds.iter().all(|count| *count >= 100), "{kinds:?}");
     // NSD stands for a resolver that passes signatures on without validating them.
     for server in [internet.unbound.address, internet.tree.address] {

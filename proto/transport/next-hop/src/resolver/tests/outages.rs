@@ -32,10 +32,7 @@ async fn a_name_server_that_never_answers_the_probe_stops_no_mail() {
     probed.notified().await;
     let sender = resolver.sender_domain("two.example").await;
     assert_eq!(sender, Ok(SenderDomain::Exists));
-    assert_eq!(
-        security_of(&resolver, "two.example").await,
-        "Insecure, Insecure, "
-    );
+    assert_eq!(security_of(&resolver, "two.example").await, "Insecure, Insecure, ");
     assert!(!resolver.dns.is_validating());
 }
 
@@ -48,10 +45,7 @@ async fn the_first_look_up_is_validated_although_the_first_name_server_is_down()
         query_timeout: Duration::from_millis(300),
         ..options(&tree, tree.address)
     });
-    assert_eq!(
-        security_of(&resolver.unwrap(), "dane.good.example").await,
-        DANE
-    );
+    assert_eq!(security_of(&resolver.unwrap(), "dane.good.example").await, DANE);
 }
 
 #[tokio::test]
@@ -91,31 +85,19 @@ async fn the_first_look_up_after_a_name_server_has_come_up_is_validated() {
     for failure in [ResponseCode::ServFail, SILENCE] {
         let failing = Arc::new(AtomicBool::new(true));
         let fails = failing.clone();
-        let server = split_horizon(tree.address, move |_, _| {
-            fails.load(Ordering::SeqCst).then_some(Err(failure))
-        });
+        let server = split_horizon(tree.address, move |_, _| fails.load(Ordering::SeqCst).then_some(Err(failure)));
         let resolver = Resolver::new(options(&tree, server.await)).unwrap();
         let why = resolver.why_not_validated().await.unwrap();
-        assert!(
-            why.starts_with("the query for the root's keys failed"),
-            "{why}"
-        );
+        assert!(why.starts_with("the query for the root's keys failed"), "{why}");
         failing.store(false, Ordering::SeqCst);
-        assert_eq!(
-            security_of(&resolver, "dane.good.example").await,
-            DANE,
-            "{failure}"
-        );
+        assert_eq!(security_of(&resolver, "dane.good.example").await, DANE, "{failure}");
     }
 }
 
 #[tokio::test]
 async fn a_root_with_other_keys_than_the_anchors_leaves_validation_off() {
     let tree = tree();
-    let resolver = Resolver::new(ResolverOptions {
-        anchors: Arc::default(),
-        ..options(&tree, tree.address)
-    });
+    let resolver = Resolver::new(ResolverOptions { anchors: Arc::default(), ..options(&tree, tree.address) });
     let resolver = resolver.unwrap();
     let found = security_of(&resolver, "dane.good.example").await;
     assert_eq!(found, "Insecure, Insecure, ");

@@ -80,9 +80,8 @@ async fn the_hosts_file_takes_precedence_for_a_route() {
 #[tokio::test]
 async fn a_forged_address_of_a_route_does_not_hide_its_tlsa_records() {
     let tree = tree();
-    let forged = |name: &str, kind| {
-        (name == "mx.good.example" && kind == RecordType::A).then(|| Ok(vec![ip("192.0.2.66")]))
-    };
+    let forged =
+        |name: &str, kind| (name == "mx.good.example" && kind == RecordType::A).then(|| Ok(vec![ip("192.0.2.66")]));
     let server = split_horizon(tree.address, forged).await;
     let resolver = Resolver::new(options(&tree, server)).unwrap();
     let (_, security) = routed(&resolver, "mx.good.example").await;
@@ -135,16 +134,13 @@ async fn look_ups_that_need_no_proof_are_not_validated() {
 async fn an_unsigned_zone_needs_to_answer_only_the_queries_of_mail() {
     let tree = tree();
     let picky = |name: &str, kind| {
-        let is_known = matches!(kind, RecordType::MX | RecordType::A)
-            || (name, kind) == ("plain.example", RecordType::DS);
+        let is_known =
+            matches!(kind, RecordType::MX | RecordType::A) || (name, kind) == ("plain.example", RecordType::DS);
         (name.ends_with("plain.example") && !is_known).then_some(Err(ResponseCode::ServFail))
     };
     let server = split_horizon(tree.address, picky).await;
     let resolver = Resolver::new(options(&tree, server)).unwrap();
-    assert_eq!(
-        security_of(&resolver, "plain.example").await,
-        "Insecure, Insecure, "
-    );
+    assert_eq!(security_of(&resolver, "plain.example").await, "Insecure, Insecure, ");
 }
 
 #[tokio::test]
@@ -154,10 +150,7 @@ async fn without_libunbound_dane_still_holds() {
     let mut resolver = Resolver::new(options.clone()).unwrap();
     resolver.dns.use_fallback(&options);
     for (domain, expected) in [
-        (
-            "dane.good.example",
-            "Secure, Secure(Usable), mx.good.example",
-        ),
+        ("dane.good.example", "Secure, Secure(Usable), mx.good.example"),
         ("expired.example", "Bogus"),
         ("private.internal", "Insecure, Insecure, "),
     ] {

@@ -6,8 +6,7 @@ use sealane_tls_policy::{HostSecurity, Tlsa};
 pub(super) fn tree() -> SignedTree {
     let host = |name: &str| format!("{name}. 60 IN A 192.0.2.1\n");
     let mx = |name: &str, host: &str| format!("{name}. 60 IN MX 10 {host}.\n");
-    let srv =
-        |name: &str, host: &str| format!("_smtps-relay._tcp.{name}. 60 IN SRV 0 0 2465 {host}.\n");
+    let srv = |name: &str, host: &str| format!("_smtps-relay._tcp.{name}. 60 IN SRV 0 0 2465 {host}.\n");
     let ee = "3 1 1 0101010101010101010101010101010101010101010101010101010101010101";
     let tlsa = |name: &str, data: &str| format!("_25._tcp.{name}. 60 IN TLSA {data}\n");
     let good = [
@@ -51,21 +50,14 @@ pub(super) fn tree() -> SignedTree {
         tlsa("mx.plain.example", ee),
         mx("in.plain.example", "mx.good.example"),
     ];
-    let expired = [
-        mx("expired.example", "mx.expired.example"),
-        host("mx.expired.example"),
-    ];
+    let expired = [mx("expired.example", "mx.expired.example"), host("mx.expired.example")];
     SignedTree::start(&[
         ("example", Signed::Well, String::new()),
         ("good.example", Signed::Well, good.concat()),
         ("plain.example", Signed::Not, plain.concat()),
         ("expired.example", Signed::Expired, expired.concat()),
         ("lost.example", Signed::Lost, String::new()),
-        (
-            "_tcp.secret-mx.good.example",
-            Signed::Expired,
-            String::new(),
-        ),
+        ("_tcp.secret-mx.good.example", Signed::Expired, String::new()),
     ])
 }
 
@@ -103,50 +95,26 @@ async fn each_zone_is_secure_insecure_or_bogus_by_itself() {
     for mode in [Dnssec::Auto, Dnssec::Require] {
         let r = in_tree(&tree, mode);
         for (domain, expected) in [
-            (
-                "dane.good.example",
-                "Secure, Secure(Usable), mx.good.example",
-            ),
+            ("dane.good.example", "Secure, Secure(Usable), mx.good.example"),
             ("bare.good.example", "Secure, Secure(NoData), "),
-            (
-                "pkix.good.example",
-                "Secure, Secure(Unusable), pkix-mx.good.example",
-            ),
+            ("pkix.good.example", "Secure, Secure(Unusable), pkix-mx.good.example"),
             // RFC 7672 section 2.2.3: TLSA records of the CNAME target come first, then those of
             // the alias.
-            (
-                "alias.good.example",
-                "Secure, Secure(Usable), mx.good.example",
-            ),
-            (
-                "old.good.example",
-                "Secure, Secure(Usable), old-mx.good.example",
-            ),
+            ("alias.good.example", "Secure, Secure(Usable), mx.good.example"),
+            ("old.good.example", "Secure, Secure(Usable), old-mx.good.example"),
             // Section 2.2.2: the first name of a chain that ends in an unsigned zone.
             ("away.good.example", "Secure, Secure(NoData), "),
-            (
-                "pinned.good.example",
-                "Secure, Secure(Usable), pinned-mx.good.example",
-            ),
+            ("pinned.good.example", "Secure, Secure(Usable), pinned-mx.good.example"),
             ("out.good.example", "Secure, Insecure, "),
             ("implicit.good.example", "Secure, Secure(NoData), "),
-            (
-                "secret.good.example",
-                "Secure, Secure(Error), secret-mx.good.example",
-            ),
+            ("secret.good.example", "Secure, Secure(Error), secret-mx.good.example"),
             ("null.good.example", "NullMx"),
             ("none.good.example", "NoDomain"),
             ("plain.example", "Insecure, Insecure, "),
-            (
-                "in.plain.example",
-                "Insecure, Secure(Usable), mx.good.example",
-            ),
+            ("in.plain.example", "Insecure, Secure(Usable), mx.good.example"),
             ("expired.example", "Bogus"),
             // One MX host is bogus, so the other is used.
-            (
-                "half.good.example",
-                "Secure, Secure(Usable), mx.good.example",
-            ),
+            ("half.good.example", "Secure, Secure(Usable), mx.good.example"),
         ] {
             assert_eq!(security_of(&r, domain).await, expected, "{domain} {mode:?}");
         }
@@ -162,10 +130,7 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
     let r = in_tree(&tree, Dnssec::Auto);
     for (domain, expected) in [
         ("relay.good.example", &["mx.good.example:2465"][..]),
-        (
-            "both.good.example",
-            &["mx.good.example:2465", "mx.good.example"],
-        ),
+        ("both.good.example", &["mx.good.example:2465", "mx.good.example"]),
         ("unproven.good.example", &["mx.good.example"]),
         ("plain.example", &["mx.plain.example"]),
     ] {
@@ -189,11 +154,7 @@ async fn a_relay_port_needs_signed_records_and_blocking_it_causes_no_downgrade()
     };
     let domain = DomainName::parse("relay.good.example").unwrap();
     let found = r.resolve(&domain, Some(&route)).await.unwrap();
-    assert_eq!(
-        found.hops[0].evidence_key(),
-        "192.0.2.9",
-        "a route overrides SRV records"
-    );
+    assert_eq!(found.hops[0].evidence_key(), "192.0.2.9", "a route overrides SRV records");
 }
 
 #[tokio::test]
@@ -209,11 +170,7 @@ async fn with_dnssec_ignored_every_answer_is_insecure() {
 #[tokio::test]
 async fn name_servers_without_signatures_prove_nothing_and_stop_no_mail() {
     let open = |dnssec, server| {
-        Resolver::new(ResolverOptions {
-            nameservers: vec![server],
-            dnssec,
-            ..ResolverOptions::default()
-        })
+        Resolver::new(ResolverOptions { nameservers: vec![server], dnssec, ..ResolverOptions::default() })
     };
     let server = dns_server(zone).await;
     let r = open(Dnssec::Auto, server).unwrap();
@@ -243,17 +200,8 @@ async fn the_ad_bit_is_trusted_only_from_a_loopback_server() {
         })
     };
     let r = open(server).unwrap();
-    assert_eq!(
-        security_of(&r, "a.checked.example").await,
-        "Secure, Secure(NoData), "
-    );
-    assert_eq!(
-        security_of(&r, "b.example").await,
-        "Insecure, Secure(NoData), "
-    );
+    assert_eq!(security_of(&r, "a.checked.example").await, "Secure, Secure(NoData), ");
+    assert_eq!(security_of(&r, "b.example").await, "Insecure, Secure(NoData), ");
     let remote = open("192.0.2.53:53".parse().unwrap()).unwrap_err();
-    assert!(
-        remote.to_string().contains("192.0.2.53 is none"),
-        "{remote}"
-    );
+    assert!(remote.to_string().contains("192.0.2.53 is none"), "{remote}");
 }

@@ -32,10 +32,7 @@ type Shared = Arc<Mutex<World>>;
 struct Cluster(Shared);
 
 impl StsPolicyStore for Cluster {
-    fn stored_policy<'a>(
-        &'a self,
-        domain: &'a str,
-    ) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
+    fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         let world = self.0.lock().unwrap();
         let stored = match world.silent {
             true => Err("no answer".to_owned()),
@@ -69,10 +66,7 @@ async fn web(world: &Shared, names: &[&str]) -> (SocketAddr, RootCertStore) {
             let mut request = [0; 1024];
             let n = stream.read(&mut request).await.unwrap();
             let request = std::str::from_utf8(&request[..n]).unwrap();
-            assert!(
-                request.starts_with("GET /.well-known/mta-sts.txt HTTP/1.1\r\n"),
-                "{request}"
-            );
+            assert!(request.starts_with("GET /.well-known/mta-sts.txt HTTP/1.1\r\n"), "{request}");
             let response = {
                 let mut world = world.lock().unwrap();
                 world.fetches += 1;
@@ -109,18 +103,9 @@ impl Setup {
         })
         .await;
         let (address, roots) = web(&world, names).await;
-        let guard = AddressGuard {
-            allow_private: true,
-        };
-        let options = ResolverOptions {
-            nameservers: vec![server],
-            ..ResolverOptions::default()
-        };
-        Self {
-            dns: Dns::open(&options).unwrap(),
-            web: WebClient::new(roots, guard, address.port()),
-            world,
-        }
+        let guard = AddressGuard { allow_private: true };
+        let options = ResolverOptions { nameservers: vec![server], ..ResolverOptions::default() };
+        Self { dns: Dns::open(&options).unwrap(), web: WebClient::new(roots, guard, address.port()), world }
     }
 
     /// Returns the empty policy cache of a newly started relay.
@@ -151,11 +136,7 @@ async fn an_enforced_policy_outlives_its_record_its_web_server_and_the_relay() {
     let relay = s.relay();
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
     assert_eq!(s.mode(&relay).await, Some(Mode::Enforce));
-    assert_eq!(
-        s.world.lock().unwrap().fetches,
-        1,
-        "the same id is not fetched again"
-    );
+    assert_eq!(s.world.lock().unwrap().fetches, 1, "the same id is not fetched again");
     for (id, response) in [("", ""), ("2", ""), ("3", "HTTP/1.1 404 no\r\n\r\n")] {
         s.world.lock().unwrap().id = id.to_owned();
         s.world.lock().unwrap().response = response.to_owned();
@@ -172,10 +153,7 @@ async fn a_new_id_triggers_a_fetch_and_an_expired_policy_is_dropped() {
     s.world.lock().unwrap().id = "2".into();
     s.world.lock().unwrap().response = ok("text/plain", &POLICY.replace("enforce", "testing"));
     assert_eq!(s.mode(&relay).await, Some(Mode::Testing));
-    assert_eq!(
-        s.world.lock().unwrap().stored["dest.example"].mode,
-        Mode::Testing
-    );
+    assert_eq!(s.world.lock().unwrap().stored["dest.example"].mode, Mode::Testing);
     s.world.lock().unwrap().id = String::new();
     {
         let stored = &mut s.world.lock().unwrap().stored;
@@ -205,11 +183,7 @@ async fn an_invalid_response_or_certificate_gives_no_policy() {
         assert_eq!((mode, problems.fetch), (None, Some(failure)), "{excerpt}");
         let fetches = s.world.lock().unwrap().fetches;
         assert_eq!(s.mode(&relay).await, None, "{excerpt}");
-        assert_eq!(
-            s.world.lock().unwrap().fetches,
-            fetches,
-            "not tried again at once"
-        );
+        assert_eq!(s.world.lock().unwrap().fetches, fetches, "not tried again at once");
     }
 }
 

@@ -37,11 +37,7 @@ impl Screens {
     }
 
     /// Tells the reader of a message how to answer it. There is no `form` if its author takes no answers.
-    pub(in crate::letters::pickup::pages) fn offer_answer(
-        &self,
-        page: &mut Page,
-        form: Option<AnswerFields>,
-    ) {
+    pub(in crate::letters::pickup::pages) fn offer_answer(&self, page: &mut Page, form: Option<AnswerFields>) {
         let warning = match form {
             Some(_) => self.pick(
                 "An ordinary reply by mail is not confidential. Use the form below instead.",
@@ -54,17 +50,8 @@ impl Screens {
     }
 
     fn with_way_back(&self, page: Page) -> Page {
-        let label = self
-            .pick("Back to the message", "Zurück zur Nachricht")
-            .to_owned();
-        Page {
-            further: Some(Anchor {
-                path: self.path.clone(),
-                label,
-                size: String::new(),
-            }),
-            ..page
-        }
+        let label = self.pick("Back to the message", "Zurück zur Nachricht").to_owned();
+        Page { further: Some(Anchor { path: self.path.clone(), label, size: String::new() }), ..page }
     }
 
     pub(in crate::letters::pickup::pages) fn answer_sent(&self) -> Page {
@@ -126,16 +113,11 @@ impl Screens {
                 "Das Mailsystem hat die Antwort nicht bestätigt. Wählen Sie Ihre Dateien erneut, und senden Sie sie in einer Minute noch einmal.",
             ),
         };
-        let title = self.pick(
-            "Your answer has not been sent",
-            "Ihre Antwort wurde nicht gesendet",
-        );
+        let title = self.pick("Your answer has not been sent", "Ihre Antwort wurde nicht gesendet");
         self.with_way_back(Page {
             alert: self.pick(english, german).to_owned(),
             paragraphs: Vec::new(),
-            answer: form
-                .filter(|_| problem != AnswerProblem::TooMany)
-                .map(|form| AnswerFields { text, ..form }),
+            answer: form.filter(|_| problem != AnswerProblem::TooMany).map(|form| AnswerFields { text, ..form }),
             ..self.page(status, title, "")
         })
     }

@@ -25,38 +25,24 @@ pub(in crate::letters::pickup::pages) enum Problem {
 impl Problem {
     /// Returns the problem if the mail with the latest code has bounced.
     pub(super) fn of_code_mail(letter: &Letter) -> Option<Self> {
-        let last = letter
-            .steps
-            .iter()
-            .rfind(|s| s.mail() == LetterMailKind::Code)?;
+        let last = letter.steps.iter().rfind(|s| s.mail() == LetterMailKind::Code)?;
         (last.kind() == LetterStepKind::MailBounced).then_some(Self::CodeBounced)
     }
 }
 
 impl Screens {
     /// `tries_left` is 0 if no code is valid.
-    pub(super) fn code_form(
-        &self,
-        mailbox: &str,
-        tries_left: u32,
-        problem: Option<Problem>,
-    ) -> Page {
+    pub(super) fn code_form(&self, mailbox: &str, tries_left: u32, problem: Option<Problem>) -> Page {
         let (title, introduction) = self.introduction();
         let mut page = self.page(StatusCode::OK, title, introduction);
         if let Some(problem) = problem {
             (page.status, page.alert) = self.alert(problem, tries_left);
         }
-        let button = |value, class, label| Button {
-            value,
-            class,
-            label,
-        };
+        let button = |value, class, label| Button { value, class, label };
         if tries_left == 0 {
             page.paragraphs.push(self.pick(
                 format!("To make sure that it is you, we first send a code to {mailbox}."),
-                format!(
-                    "Um sicherzugehen, dass Sie es sind, senden wir zuerst einen Code an {mailbox}."
-                ),
+                format!("Um sicherzugehen, dass Sie es sind, senden wir zuerst einen Code an {mailbox}."),
             ));
             let label = self.pick("Send me a code", "Code senden");
             page.send_button = Some(button("code", "primary", label));
@@ -74,11 +60,7 @@ impl Screens {
                 button("accept", "primary", self.pick("Accept", "Annehmen")),
                 button("refuse", "secondary", self.pick("Refuse", "Ablehnen")),
             ],
-            false => vec![button(
-                "open",
-                "primary",
-                self.pick("Open the message", "Nachricht öffnen"),
-            )],
+            false => vec![button("open", "primary", self.pick("Open the message", "Nachricht öffnen"))],
         };
         let label = self.pick("Send the code again", "Code noch einmal senden");
         page.send_button = Some(button("code", "quiet", label));
@@ -100,10 +82,7 @@ impl Screens {
         }
         if !self.is_offer() {
             return (
-                self.pick(
-                    "A protected message for you",
-                    "Eine geschützte Nachricht für Sie",
-                ),
+                self.pick("A protected message for you", "Eine geschützte Nachricht für Sie"),
                 self.pick(
                     "You can read the message and download its attachments here.",
                     "Hier können Sie die Nachricht lesen und ihre Anhänge herunterladen.",
@@ -111,10 +90,7 @@ impl Screens {
             );
         }
         (
-            self.pick(
-                "A certified message for you",
-                "Eine Nachricht mit Empfangsbestätigung für Sie",
-            ),
+            self.pick("A certified message for you", "Eine Nachricht mit Empfangsbestätigung für Sie"),
             self.pick(
                 "If you accept the message, you get it or a link to it by mail, and the sender gets a \
                  receipt. You confirm only that you received it, not that you agree with it. If you \

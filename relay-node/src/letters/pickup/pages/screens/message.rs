@@ -6,12 +6,7 @@ use sealane_pickup_view::{MessageView, Omission};
 
 impl Screens {
     /// Returns the page that shows a message of `size` bytes.
-    pub(in crate::letters::pickup::pages) fn message(
-        &self,
-        view: MessageView,
-        size: usize,
-        until_ms: u64,
-    ) -> Page {
+    pub(in crate::letters::pickup::pages) fn message(&self, view: MessageView, size: usize, until_ms: u64) -> Page {
         let title = match view.subject.trim() {
             "" => self.pick("(no subject)", "(kein Betreff)"),
             subject => subject,
@@ -32,10 +27,7 @@ impl Screens {
             warning.clone_into(&mut page.alert);
             page.omissions = view.omissions.iter().map(|o| self.omission(*o)).collect();
         } else if view.text.is_empty() && view.document.is_none() {
-            let note = self.pick(
-                "The message has no text.",
-                "Die Nachricht enthält keinen Text.",
-            );
+            let note = self.pick("The message has no text.", "Die Nachricht enthält keinen Text.");
             page.paragraphs.insert(0, note.to_owned());
         }
         let fields = [
@@ -65,33 +57,19 @@ impl Screens {
         for (n, (name, size)) in view.files.into_iter().enumerate() {
             page.files.push(self.file(&n.to_string(), name, size));
         }
-        let whole = self.pick(
-            "Download the whole message",
-            "Ganze Nachricht herunterladen",
-        );
+        let whole = self.pick("Download the whole message", "Ganze Nachricht herunterladen");
         page.further = Some(self.file(WHOLE_MESSAGE, whole.to_owned(), size));
         page
     }
 
     /// Says in the page of a forwarded message that its From field proves nothing.
     pub(in crate::letters::pickup::pages) fn qualify_author(&self, page: &mut Page, visit: &Visit) {
-        if visit
-            .reply
-            .registration
-            .as_ref()
-            .is_some_and(|link| link.is_forwarded)
-        {
+        if visit.reply.registration.as_ref().is_some_and(|link| link.is_forwarded) {
             let value = self.pick(
                 "The message was forwarded or sent automatically. Its author has not been verified.",
                 "Die Nachricht wurde weitergeleitet oder automatisch versandt. Ihr Verfasser ist nicht geprüft.",
             );
-            page.facts.insert(
-                0,
-                Fact {
-                    label: self.pick("Caution", "Achtung"),
-                    value: value.to_owned(),
-                },
-            );
+            page.facts.insert(0, Fact { label: self.pick("Caution", "Achtung"), value: value.to_owned() });
         }
     }
 
@@ -117,10 +95,9 @@ impl Screens {
                 "The message is damaged. Text or attachments may be missing or garbled.",
                 "Die Nachricht ist beschädigt. Text oder Anhänge können fehlen oder entstellt sein.",
             ),
-            Omission::Encrypted => self.pick(
-                "Encrypted content is not shown.",
-                "Verschlüsselte Inhalte werden nicht angezeigt.",
-            ),
+            Omission::Encrypted => {
+                self.pick("Encrypted content is not shown.", "Verschlüsselte Inhalte werden nicht angezeigt.")
+            }
             Omission::Format => self.pick(
                 "A part has a format that is not shown here. It is among the attachments.",
                 "Ein Teil hat ein Format, das hier nicht angezeigt wird. Er steht bei den Anhängen.",

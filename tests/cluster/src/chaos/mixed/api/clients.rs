@@ -48,12 +48,7 @@ pub(super) fn script_next_hop(script: &Script) {
         (UNKNOWN, Action::Reply("550 5.1.1 no such user".into())),
         (STUCK, Action::Reply("452 4.2.2 mailbox full".into())),
     ] {
-        script.add_standing(Rule {
-            stage: Stage::Rcpt,
-            containing: containing.to_owned(),
-            act,
-            times: None,
-        });
+        script.add_standing(Rule { stage: Stage::Rcpt, containing: containing.to_owned(), act, times: None });
     }
 }
 
@@ -80,12 +75,7 @@ impl Clients {
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
         for submitter in SUBMITTERS {
             for number in 0..CLIENTS_PER_SUBMITTER {
-                let client = Client {
-                    submitter,
-                    number,
-                    relays: relays.clone(),
-                    connector: connector.clone(),
-                };
+                let client = Client { submitter, number, relays: relays.clone(), connector: connector.clone() };
                 tasks.spawn(client.run(stop.clone()));
             }
         }

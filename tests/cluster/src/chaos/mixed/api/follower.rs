@@ -65,10 +65,7 @@ impl Follower {
     pub(super) fn start(layout: Layout) -> Self {
         let stream = Arc::new(Mutex::new(Stream::default()));
         let task = tokio::spawn(follow(layout, Arc::clone(&stream)));
-        Self {
-            stream,
-            _task: AbortOnDropHandle::new(task),
-        }
+        Self { stream, _task: AbortOnDropHandle::new(task) }
     }
 
     /// Returns what has been printed so far.

@@ -21,13 +21,7 @@ pub(super) enum Kind {
 }
 
 /// The kinds that the clients bring about in every run.
-pub(super) const PLANNED: [Kind; 5] = [
-    Kind::Accepted,
-    Kind::Delayed,
-    Kind::Delivered,
-    Kind::Bounced,
-    Kind::Deleted,
-];
+pub(super) const PLANNED: [Kind; 5] = [Kind::Accepted, Kind::Delayed, Kind::Delivered, Kind::Bounced, Kind::Deleted];
 
 /// What happened to one recipient of the message with this id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,11 +33,7 @@ pub(super) struct Event {
 
 impl Event {
     pub(super) fn new(id: &str, recipient: &str, kind: Kind) -> Self {
-        Self {
-            id: id.to_owned(),
-            recipient: recipient.to_owned(),
-            kind,
-        }
+        Self { id: id.to_owned(), recipient: recipient.to_owned(), kind }
     }
 
     fn with_kind(&self, kind: Kind) -> Self {
@@ -155,10 +145,7 @@ pub(super) fn findings(seen: &Observations<'_>) -> Vec<(Rule, String)> {
         (Rule::NothingLost, lost_or_invented(seen)),
         (Rule::StreamIsGapless, gaps(seen.places)),
         (Rule::StreamEqualsLedger, wrong_events(seen)),
-        (
-            Rule::WebhookEqualsStream,
-            differences(seen.stream, seen.webhook),
-        ),
+        (Rule::WebhookEqualsStream, differences(seen.stream, seen.webhook)),
     ];
     let mut findings = Vec::new();
     for (rule, details) in by_rule {
@@ -266,9 +253,7 @@ fn ledger_accounts<'a>(seen: &Observations<'a>) -> BTreeMap<&'a String, Account>
 
 fn wrong_statements(seen: &Observations<'_>) -> Vec<(Rule, String)> {
     let unverified = seen.statements.iter().filter(|one| !one.is_verified);
-    let mut findings: Vec<(Rule, String)> = unverified
-        .map(|one| (Rule::StatementVerifies, one.day.clone()))
-        .collect();
+    let mut findings: Vec<(Rule, String)> = unverified.map(|one| (Rule::StatementVerifies, one.day.clone())).collect();
     for (submitter, expected) in ledger_accounts(seen) {
         let mut total = Account::default();
         for Statement { day, accounts, .. } in seen.statements {

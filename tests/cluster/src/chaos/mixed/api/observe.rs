@@ -67,9 +67,7 @@ fn by_recipient(id: &Value, recipients: &Value, kind: Kind, reason: &Value) -> V
 pub(super) fn printed(line: &Value) -> Vec<Event> {
     let is_ours = SUBMITTERS.iter().any(|name| line["submitter"] == *name);
     match TYPES.iter().find(|(name, ..)| line["type"] == *name) {
-        Some((_, _, kind)) if is_ours => {
-            by_recipient(&line["id"], &line["recipients"], *kind, &line["reason"])
-        }
+        Some((_, _, kind)) if is_ours => by_recipient(&line["id"], &line["recipients"], *kind, &line["reason"]),
         _ => Vec::new(),
     }
 }
@@ -99,10 +97,7 @@ pub(super) async fn statements(cluster: &Cluster, first_day: Date) -> Result<Vec
 
 async fn statement(cluster: &Cluster, day: String) -> Result<Statement> {
     let layout = &cluster.layout;
-    let (file, keys) = (
-        layout.root.join("statement"),
-        layout.root.join("trace-keys"),
-    );
+    let (file, keys) = (layout.root.join("statement"), layout.root.join("trace-keys"));
     let shown = cluster.admin_json(&["statement", "--day", &day]).await?;
     fs::write(&file, shown.to_string())?;
     let mut list_keys = Command::from(layout.admin());
@@ -118,11 +113,7 @@ async fn statement(cluster: &Cluster, day: String) -> Result<Statement> {
         let found = all.iter().find(|one| one["submitter"] == name);
         accounts.extend(found.map(|one| (name.to_owned(), account(one))));
     }
-    Ok(Statement {
-        day,
-        is_verified: verified.status.success(),
-        accounts,
-    })
+    Ok(Statement { day, is_verified: verified.status.success(), accounts })
 }
 
 fn account(json: &Value) -> Account {

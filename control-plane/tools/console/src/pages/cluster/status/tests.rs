@@ -56,24 +56,12 @@ fn a_replica_that_is_not_in_sync_does_not_count_and_its_node_is_named_once() {
     let both = format!("No quorum: Shard 1; n3 is unreachable; {full}");
     for (down, states, expected) in [
         (&[][..], [InSync; 3], ["healthy", "1", "n2", ""]),
-        (
-            &[],
-            [InSync, NoSpace, InSync],
-            ["degraded", "0", "n2 (no-space)", full],
-        ),
-        (
-            &[3],
-            [InSync, NoSpace, Silent],
-            ["no quorum", "0", "n2 (no-space)", &both],
-        ),
+        (&[], [InSync, NoSpace, InSync], ["degraded", "0", "n2 (no-space)", full]),
+        (&[3], [InSync, NoSpace, Silent], ["no quorum", "0", "n2 (no-space)", &both]),
     ] {
         let mut replies = replies(down);
         for (state, node_id) in states.into_iter().zip(1..) {
-            replies.status.groups[0].replicas.push(v1::ReplicaStatus {
-                node_id,
-                state: state.into(),
-                lag: None,
-            });
+            replies.status.groups[0].replicas.push(v1::ReplicaStatus { node_id, state: state.into(), lag: None });
         }
         let page = ClusterStatus::new(&replies, true);
         let titles: Vec<_> = page.findings.iter().map(|f| f.title.as_str()).collect();

@@ -73,12 +73,7 @@ impl Destination {
     pub(super) async fn write(&mut self, plaintext: &[u8]) -> anyhow::Result<()> {
         match self {
             Self::File(file) => Ok(file.as_mut().ok_or_else(kept)?.write_all(plaintext)?),
-            Self::Object {
-                upload,
-                cipher,
-                ciphertext,
-                written,
-            } => {
+            Self::Object { upload, cipher, ciphertext, written } => {
                 *written += plaintext.len() as u64;
                 let Some(cipher) = cipher else {
                     return upload.write(plaintext).await;
@@ -92,9 +87,7 @@ impl Destination {
     /// Discards all but the first `length` bytes of the plaintext.
     pub(super) fn truncate(&mut self, length: u64) -> io::Result<Truncation> {
         match self {
-            Self::File(Some(file)) if file.written() > length => {
-                file.truncate(length).map(|()| Truncation::Done)
-            }
+            Self::File(Some(file)) if file.written() > length => file.truncate(length).map(|()| Truncation::Done),
             Self::Object { written, .. } if *written > length => Ok(Truncation::Impossible),
             _ => Ok(Truncation::NotNeeded),
         }

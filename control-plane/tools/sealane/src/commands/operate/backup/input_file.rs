@@ -57,12 +57,7 @@ impl InputFile {
                 Rc::new(RefCell::new(plaintext.map_err(named)?))
             }
         };
-        Ok(Self {
-            path: path.into(),
-            size,
-            encrypted,
-            content,
-        })
+        Ok(Self { path: path.into(), size, encrypted, content })
     }
 
     pub(crate) fn path(&self) -> &Path {

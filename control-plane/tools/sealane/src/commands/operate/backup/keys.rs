@@ -16,10 +16,7 @@ pub(crate) struct PassphraseFile {
 
 impl PassphraseFile {
     pub(crate) fn new(path: PathBuf) -> Self {
-        Self {
-            path,
-            passphrase: OnceCell::new(),
-        }
+        Self { path, passphrase: OnceCell::new() }
     }
 
     pub(crate) fn passphrase(&self) -> anyhow::Result<&[u8]> {
@@ -84,8 +81,7 @@ pub(crate) fn restore_keys(
     let passphrase = file.passphrase()?;
     let is_encrypted = summary.file.is_encrypted();
     let wrong_passphrase = || file.mismatch(is_encrypted);
-    let (acme, sealed): (Vec<_>, Vec<_>) =
-        (summary.sealed.iter()).partition(|(name, _)| name == ACME_NAME);
+    let (acme, sealed): (Vec<_>, Vec<_>) = (summary.sealed.iter()).partition(|(name, _)| name == ACME_NAME);
     let sealed: Vec<_> = sealed.iter().map(|(_, bytes)| bytes).collect();
     let documents = decrypt_documents(&sealed, passphrase).with_context(wrong_passphrase)?;
     if let Some((_, bytes)) = acme.first() {
@@ -115,16 +111,13 @@ pub(crate) fn cipher_of_rows(
         "the secrets of certified mail, of pick-up links or of the policy history are sealed in this backup: add --passphrase-file FILE, or --without-keys",
     )?;
     let cipher = BackupCipher::of_backup(&summary.catalog.header, file.passphrase()?);
-    cipher
-        .map(Some)
-        .with_context(|| file.mismatch(summary.file.is_encrypted()))
+    cipher.map(Some).with_context(|| file.mismatch(summary.file.is_encrypted()))
 }
 
 /// Returns lines of advice about documents restored without their private keys, or an empty string
 /// if there are none.
 pub(crate) fn advice(missing: &[String]) -> String {
-    let (acme, documents): (Vec<_>, Vec<_>) =
-        missing.iter().cloned().partition(|name| name == ACME_NAME);
+    let (acme, documents): (Vec<_>, Vec<_>) = missing.iter().cloned().partition(|name| name == ACME_NAME);
     let mut advice = String::new();
     if !documents.is_empty() {
         advice += &format!(
@@ -153,11 +146,7 @@ mod tests {
     fn a_passphrase_is_the_first_line_however_it_was_saved() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("passphrase");
-        let passphrase = || {
-            PassphraseFile::new(path.clone())
-                .passphrase()
-                .map(<[u8]>::to_vec)
-        };
+        let passphrase = || PassphraseFile::new(path.clone()).passphrase().map(<[u8]>::to_vec);
         for text in ["a b", "a b\n", "a b\r\nmore\n", "\u{feff}a b\n"] {
             std::fs::write(&path, text).unwrap();
             assert_eq!(passphrase().unwrap(), b"a b", "{text:?}");

@@ -42,28 +42,14 @@ fn series_name(text: &str) -> Result<String, String> {
     check_instance(text).map(|()| text.to_owned())
 }
 
-pub(super) async fn run(
-    args: RotateArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn run(args: RotateArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let passphrase = PassphraseFile::new(args.passphrase_file.clone());
     let new = file_name(&args.name, Timestamp::now());
     let prefix = S3Url::prefix(&args.dir)?.map(Object::new).transpose()?;
-    let series = prefix
-        .is_none()
-        .then(|| Series::lock(args.dir.clone(), args.name.clone()))
-        .transpose()?;
+    let series = prefix.is_none().then(|| Series::lock(args.dir.clone(), args.name.clone())).transpose()?;
     series.as_ref().map(Series::remove_unfinished).transpose()?;
     let out = args.dir.join(&new);
-    let header = Box::pin(super::create(
-        connection,
-        output,
-        &out,
-        Some(&passphrase),
-        true,
-    ))
-    .await?;
+    let header = Box::pin(super::create(connection, output, &out, Some(&passphrase), true)).await?;
     let prune = async {
         let names = match &prefix {
             // A prefix has no lock. Two runs at once would delete each other's backups if both could
@@ -94,13 +80,8 @@ fn file_name(series: &str, at: Timestamp) -> String {
 
 /// Returns the time in the name `file`, if [`file_name`] can have returned it for this series.
 fn time_of(series: &str, file: &str) -> Option<Timestamp> {
-    let time = file
-        .strip_prefix(series)?
-        .strip_prefix('-')?
-        .strip_suffix(".sealane")?;
-    TimeZone::UTC
-        .to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?)
-        .ok()
+    let time = file.strip_prefix(series)?.strip_prefix('-')?.strip_suffix(".sealane")?;
+    TimeZone::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()
 }
 
 fn is_of_series(series: &str, file: &str) -> bool {
@@ -130,11 +111,7 @@ impl Series {
         let lock = OpenOptions::new().append(true).create(true).open(&path);
         let lock = lock.with_context(|| format!("cannot write to {}", folder.display()))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self {
-                folder,
-                name,
-                _lock: lock,
-            }),
+            Ok(()) => Ok(Self { folder, name, _lock: lock }),
             Err(TryLockError::WouldBlock) => {
                 bail!("another backup into {} is running", folder.display())
             }
@@ -193,27 +170,14 @@ mod tests {
             "notes.txt",
         ];
         let new = file_name("mail", "2026-01-03T03:00:00Z".parse().unwrap());
-        let expired = expired(
-            "mail",
-            files.map(String::from).into(),
-            &new,
-            NonZeroUsize::new(2).unwrap(),
-        );
+        let expired = expired("mail", files.map(String::from).into(), &new, NonZeroUsize::new(2).unwrap());
         assert_eq!(expired, files[..1]);
     }
 
     #[test]
     fn the_new_backup_stays_when_the_clock_was_set_back() {
-        let files = [
-            "mail-20260101T030000Z.sealane",
-            "mail-20360101T030000Z.sealane",
-        ];
-        let expired = expired(
-            "mail",
-            files.map(String::from).into(),
-            files[0],
-            NonZeroUsize::MIN,
-        );
+        let files = ["mail-20260101T030000Z.sealane", "mail-20360101T030000Z.sealane"];
+        let expired = expired("mail", files.map(String::from).into(), files[0], NonZeroUsize::MIN);
         assert_eq!(expired, files[1..]);
     }
 

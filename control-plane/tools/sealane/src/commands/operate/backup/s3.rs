@@ -50,11 +50,8 @@ impl Object {
         let prefix = self.url.child(start).key().to_string();
         let (mut names, mut page_token) = (Vec::new(), None);
         for _ in 0..MAX_LIST_PAGES {
-            let options = PaginatedListOptions {
-                delimiter: Some("/".into()),
-                page_token,
-                ..PaginatedListOptions::default()
-            };
+            let options =
+                PaginatedListOptions { delimiter: Some("/".into()), page_token, ..PaginatedListOptions::default() };
             let page = self.store.list_paginated(Some(&prefix), options).await;
             let page = page.map_err(|error| explain(&self.url, &error))?;
             let keys = page.result.objects.iter().map(|object| &object.location);
@@ -65,19 +62,14 @@ impl Object {
                 return Ok(names);
             }
         }
-        bail!(
-            "{}: too many objects begin with {start}: choose another prefix or --name",
-            self.url
-        )
+        bail!("{}: too many objects begin with {start}: choose another prefix or --name", self.url)
     }
 
     /// Deletes the object `name` directly below this prefix.
     pub(super) async fn delete(&self, name: &str) -> anyhow::Result<()> {
         let url = self.url.child(name);
         match self.store.delete(url.key()).await {
-            Err(error) if !Failure::of(&error).is_some_and(Failure::is_no_such_key) => {
-                Err(explain(&url, &error))
-            }
+            Err(error) if !Failure::of(&error).is_some_and(Failure::is_no_such_key) => Err(explain(&url, &error)),
             _ => Ok(()),
         }
     }

@@ -4,9 +4,7 @@ pub(crate) use sealane_admin_client::text::size;
 use crate::commands::operate::backup::input_file::InputFile;
 use anyhow::Context;
 use bytes::Bytes;
-use sealane_backup::{
-    ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, REVOKED_API_KEYS_KEY, Table,
-};
+use sealane_backup::{ACME_KEY, ACME_NAME, Archive, Catalog, PrivateKeys, REVOKED_API_KEYS_KEY, Table};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
 use std::{
@@ -29,10 +27,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn new() -> Self {
-        Self {
-            on: std::io::stderr().is_terminal(),
-            next: Instant::now(),
-        }
+        Self { on: std::io::stderr().is_terminal(), next: Instant::now() }
     }
 
     pub(crate) fn show(&mut self, line: impl FnOnce() -> String) {
@@ -120,10 +115,7 @@ impl Damaged {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        Some(format!(
-            "the content of these messages was damaged in the queue: {}{more}",
-            named.join(", ")
-        ))
+        Some(format!("the content of these messages was damaged in the queue: {}{more}", named.join(", ")))
     }
 
     pub(crate) fn warn(&self) {
@@ -177,18 +169,9 @@ pub(crate) fn read(file: InputFile) -> anyhow::Result<BackupSummary> {
     Ok(summary)
 }
 
-fn shard(
-    archive: &mut Archive<InputFile>,
-    n: u32,
-    progress: &mut Progress,
-) -> anyhow::Result<Shard> {
-    let group = usize::try_from(n)
-        .ok()
-        .and_then(|n| archive.catalog().groups.get(n));
-    let mut out = Shard {
-        position: group.map(|g| g.position).unwrap_or_default(),
-        ..Shard::default()
-    };
+fn shard(archive: &mut Archive<InputFile>, n: u32, progress: &mut Progress) -> anyhow::Result<Shard> {
+    let group = usize::try_from(n).ok().and_then(|n| archive.catalog().groups.get(n));
+    let mut out = Shard { position: group.map(|g| g.position).unwrap_or_default(), ..Shard::default() };
     let mut messages = archive.messages(n)?;
     while let Some(m) = messages.next(archive)? {
         let check = m.record.body_check();
@@ -201,8 +184,7 @@ fn shard(
         if !check.matches(&hasher.finish()) {
             out.damaged.push(m.id);
         }
-        let count =
-            |state: State| m.recipients.iter().filter(|r| r.state() == state).count() as u64;
+        let count = |state: State| m.recipients.iter().filter(|r| r.state() == state).count() as u64;
         out.leased_recipients += count(State::Leased);
         out.open_recipients += count(State::Leased) + count(State::Waiting) + count(State::Held);
         out.held += u64::from(!m.record.hold.is_empty());
@@ -247,9 +229,7 @@ fn acme(archive: &mut Archive<InputFile>, summary: &mut BackupSummary) -> anyhow
     Ok(())
 }
 
-fn revoked_api_keys(
-    archive: &mut Archive<InputFile>,
-) -> anyhow::Result<Option<v1::RevokedApiKeys>> {
+fn revoked_api_keys(archive: &mut Archive<InputFile>) -> anyhow::Result<Option<v1::RevokedApiKeys>> {
     let mut rows = archive.scan(0, Some(Table::Cluster), REVOKED_API_KEYS_KEY)?;
     let row = rows.next(archive)?;
     let row = row.filter(|row| row.key == REVOKED_API_KEYS_KEY);

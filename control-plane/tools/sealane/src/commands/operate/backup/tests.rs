@@ -23,10 +23,7 @@ struct Scratch {
 
 impl Scratch {
     fn new() -> Self {
-        Self {
-            backups: tempfile::tempdir().unwrap(),
-            secrets: tempfile::tempdir().unwrap(),
-        }
+        Self { backups: tempfile::tempdir().unwrap(), secrets: tempfile::tempdir().unwrap() }
     }
 
     fn path(&self) -> PathBuf {
@@ -146,10 +143,7 @@ fn a_missing_or_wrong_passphrase_is_named_as_the_cause() {
     let missing = InputFile::open(&scratch.path(), None).err().unwrap();
     let missing = missing.to_string();
     assert!(missing.contains("add --passphrase-file"), "{missing}");
-    for (passphrase, expected) in [
-        (b"house", "the passphrase is not the one"),
-        (b"h\xf6rse", "must be UTF-8 text"),
-    ] {
+    for (passphrase, expected) in [(b"house", "the passphrase is not the one"), (b"h\xf6rse", "must be UTF-8 text")] {
         let why = format!("{:#}", scratch.read(passphrase).unwrap_err());
         assert!(why.contains(expected), "{why}");
     }
@@ -215,10 +209,7 @@ fn an_oversized_header_is_refused() {
     let scratch = Scratch::new();
     let mut file = scratch.encrypt(b"content");
     let at = position(&file, b"-> scrypt").unwrap();
-    file.splice(
-        at..at + 9,
-        b"-> other\n\n".repeat(2000).into_iter().chain(*b"-> other"),
-    );
+    file.splice(at..at + 9, b"-> other\n\n".repeat(2000).into_iter().chain(*b"-> other"));
     let why = scratch.refusal(&file);
     assert!(why.contains("its age header is damaged"), "{why}");
 }

@@ -28,12 +28,7 @@ fn lags(group: &v1::GroupStatus) -> String {
 }
 
 pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let ClusterView {
-        head,
-        groups,
-        causes,
-        ..
-    } = gather(&connection.cluster().await?).await?;
+    let ClusterView { head, groups, causes, .. } = gather(&connection.cluster().await?).await?;
     for c in &causes {
         eprintln!("not reached: {}", c.trim_start());
     }
@@ -55,39 +50,23 @@ pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Resu
     });
     print(output, &value, || {
         let mut t = table(&[
-            "GROUP", "LEADER", "TERM", "QUORUM", "VOTERS", "WANTED", "LEARNERS", "LOG", "APPLIED",
-            "WAITING", "OLDEST", "LAG",
+            "GROUP", "LEADER", "TERM", "QUORUM", "VOTERS", "WANTED", "LEARNERS", "LOG", "APPLIED", "WAITING", "OLDEST",
+            "LAG",
         ]);
         for g in &groups {
             let list = |l: &[u64]| l.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
             t.add_row([
                 group_name(g),
-                if g.leader == 0 {
-                    "none".into()
-                } else {
-                    g.leader.to_string()
-                },
+                if g.leader == 0 { "none".into() } else { g.leader.to_string() },
                 g.term.to_string(),
                 if g.quorum { "yes".into() } else { "NO".into() },
                 list(&g.voters),
-                if placed(g) {
-                    "as is".into()
-                } else {
-                    list(&g.wanted)
-                },
+                if placed(g) { "as is".into() } else { list(&g.wanted) },
                 list(&g.learners),
                 g.last_log_index.to_string(),
                 g.applied_index.to_string(),
-                if has_totals {
-                    g.waiting.to_string()
-                } else {
-                    "-".into()
-                },
-                if g.waiting == 0 {
-                    "-".into()
-                } else {
-                    age(g.oldest_age_ms)
-                },
+                if has_totals { g.waiting.to_string() } else { "-".into() },
+                if g.waiting == 0 { "-".into() } else { age(g.oldest_age_ms) },
                 lags(g),
             ]);
         }
@@ -115,17 +94,11 @@ mod tests {
     fn a_replica_shows_its_lag_and_any_state_but_in_sync() {
         let mut group = v1::GroupStatus::default();
         assert_eq!(lags(&group), "-");
-        for (node_id, state, lag) in [
-            (1, State::InSync, Some(0)),
-            (2, State::Lagging, Some(1529)),
-            (3, State::Silent, None),
-        ] {
+        for (node_id, state, lag) in
+            [(1, State::InSync, Some(0)), (2, State::Lagging, Some(1529)), (3, State::Silent, None)]
+        {
             let state = state.into();
-            group.replicas.push(v1::ReplicaStatus {
-                node_id,
-                state,
-                lag,
-            });
+            group.replicas.push(v1::ReplicaStatus { node_id, state, lag });
         }
         assert_eq!(lags(&group), "1:0,2:1529(lagging),3:?(silent)");
     }

@@ -22,11 +22,7 @@ fn now() -> i64 {
 fn check_validity(subject: &str, info: &x509::CertificateInfo, now: i64, renew: &str) -> Finding {
     let left = info.not_after - now;
     if info.not_before > now {
-        return fail(
-            subject,
-            "the certificate is not valid yet",
-            "check this machine's clock",
-        );
+        return fail(subject, "the certificate is not valid yet", "check this machine's clock");
     }
     if left <= 0 {
         return fail(subject, "the certificate has expired", renew);
@@ -42,14 +38,11 @@ fn check_validity(subject: &str, info: &x509::CertificateInfo, now: i64, renew: 
 /// Checks the mutual-TLS identity with which a process authenticates to the cluster.
 pub(super) fn identity(process: &str, files: &IdentityConfig) -> Vec<Finding> {
     let subject = format!("identity of {process}");
-    let renew =
-        "sealane pki issue --force issues a new one. The process loads it without a restart";
+    let renew = "sealane pki issue --force issues a new one. The process loads it without a restart";
     let evaluated = || {
         let workload = Identity::load(files)?.workload().clone();
         let chain = PemFile::read(&files.certificate)?.certificates()?;
-        let own = chain
-            .first()
-            .ok_or_else(|| anyhow::anyhow!("no certificate"))?;
+        let own = chain.first().ok_or_else(|| anyhow::anyhow!("no certificate"))?;
         let mut found = check_validity(&subject, &x509::info(own)?, now(), renew);
         found.text = format!("{workload}: {}", found.text);
         anyhow::Ok(found)
@@ -65,16 +58,12 @@ fn is_trusted(chain: &[CertificateDer<'static>], host: &str) -> bool {
     let Some((own, others)) = chain.split_first() else {
         return false;
     };
-    let roots = RootCertStore {
-        roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
-    };
+    let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
     let (Ok(verifier), Ok(name)) = (verifier, ServerName::try_from(host)) else {
         return false;
     };
-    verifier
-        .verify_server_cert(own, others, &name, &[], UnixTime::now())
-        .is_ok()
+    verifier.verify_server_cert(own, others, &name, &[], UnixTime::now()).is_ok()
 }
 
 /// Checks the server certificates of the SMTP listeners.
@@ -86,10 +75,7 @@ pub(super) fn public(certificates: &Certificates, hostname: &str) -> Vec<Finding
         let read = || {
             let certificate = PemFile::read(&files.certificate)?;
             let own = certificate.with_key(&PemFile::read(&files.key)?)?;
-            let first = own
-                .cert
-                .first()
-                .ok_or_else(|| anyhow::anyhow!("no certificate"))?;
+            let first = own.cert.first().ok_or_else(|| anyhow::anyhow!("no certificate"))?;
             anyhow::Ok((x509::info(first)?, own.cert))
         };
         let (info, chain) = match read() {
@@ -100,14 +86,10 @@ pub(super) fn public(certificates: &Certificates, hostname: &str) -> Vec<Finding
                 continue;
             }
         };
-        let renew =
-            format!("renew it, and write the new one to {path}: it is loaded without a restart");
+        let renew = format!("renew it, and write the new one to {path}: it is loaded without a restart");
         all.push(check_validity(subject, &info, now(), &renew));
         if !info.covers(hostname) {
-            let text = format!(
-                "{path} is for {}; wanted: {hostname}",
-                info.names.join(", ")
-            );
+            let text = format!("{path} is for {}; wanted: {hostname}", info.names.join(", "));
             all.push(fail(subject, text, "get one for the hostname"));
         } else if !is_trusted(&chain, hostname) {
             let what = if info.is_self_signed {
@@ -151,32 +133,19 @@ mod tests {
         let path = folder.path().join("both.pem");
         let text = format!("{}{}", made.cert.pem(), made.signing_key.serialize_pem());
         std::fs::write(&path, text).unwrap();
-        let files = |key: &str| {
-            Certificates::One(CertificateFiles {
-                certificate: path.clone(),
-                key: folder.path().join(key),
-            })
-        };
+        let files =
+            |key: &str| Certificates::One(CertificateFiles { certificate: path.clone(), key: folder.path().join(key) });
         let check_for = |key: &str, host: &str| {
             let found = public(&files(key), host);
             let last = found.last().unwrap();
             (last.severity, last.text.clone())
         };
         let (severity, text) = check_for("both.pem", "mx.example.org");
-        assert!(
-            severity == Severity::Warn && text.contains("is self-signed"),
-            "{text}"
-        );
+        assert!(severity == Severity::Warn && text.contains("is self-signed"), "{text}");
         let (severity, text) = check_for("both.pem", "other.example.org");
         let wanted = "is for mx.example.org; wanted: other.example.org";
-        assert!(
-            severity == Severity::Fail && text.contains(wanted),
-            "{text}"
-        );
+        assert!(severity == Severity::Fail && text.contains(wanted), "{text}");
         let (severity, text) = check_for("none.pem", "mx.example.org");
-        assert!(
-            severity == Severity::Fail && text.contains("none.pem"),
-            "{text}"
-        );
+        assert!(severity == Severity::Fail && text.contains("none.pem"), "{text}");
     }
 }

@@ -15,12 +15,8 @@ pub(super) const RELAY_NODE: Program = ("relay-node", "sealane-relay");
 
 /// Returns a finding if the program refuses `config`. One that is missing or too old for `--check` gives none.
 pub(super) fn check((name, account): Program, config: &Path) -> Option<Finding> {
-    let beside = std::env::current_exe()
-        .ok()
-        .map(|me| me.with_file_name(name));
-    let program = beside
-        .filter(|path| path.is_file())
-        .unwrap_or_else(|| name.into());
+    let beside = std::env::current_exe().ok().map(|me| me.with_file_name(name));
+    let program = beside.filter(|path| path.is_file()).unwrap_or_else(|| name.into());
     let mut command = Command::new(&program);
     // Root can read a key that the service cannot.
     if machine::is_root() && runs_as(account, config) {
@@ -32,10 +28,7 @@ pub(super) fn check((name, account): Program, config: &Path) -> Option<Finding> 
     (output.status.code() == Some(exit_code::CONFIG.into())).then(|| {
         let error = String::from_utf8_lossy(&output.stderr);
         let text = format!("its next start would fail: {}", error.trim());
-        let help = format!(
-            "correct it before a restart. {name} --check --config {} tests it",
-            config.display()
-        );
+        let help = format!("correct it before a restart. {name} --check --config {} tests it", config.display());
         warn("configuration", text, help)
     })
 }

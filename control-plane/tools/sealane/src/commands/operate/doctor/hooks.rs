@@ -24,40 +24,26 @@ pub(super) async fn probe(checks: &Value) -> Vec<Finding> {
             Err(_) => "no answer".to_owned(),
         };
         let failure = format!("it takes no connection from this machine ({failure})");
-        Some(hook_failure(
-            &hook.name,
-            &failure,
-            Settings::from(&hook).fails_open,
-        ))
+        Some(hook_failure(&hook.name, &failure, Settings::from(&hook).fails_open))
     };
     let hooks = checks["hooks"].as_array().into_iter().flatten();
-    join_all(hooks.map(finding))
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    join_all(hooks.map(finding)).await.into_iter().flatten().collect()
 }
 
 /// Compares the section `checks` of a relay's configuration with the policy's submitters.
 pub(super) fn check(checks: &Value, policy: &v1::PolicySet) -> Vec<Finding> {
-    let trusted = policy
-        .documents
-        .iter()
-        .find_map(|document| match &document.kind {
-            Some(Kind::Submitter(submitter)) if needs_no_login(submitter) => Some(&submitter.name),
-            _ => None,
-        });
+    let trusted = policy.documents.iter().find_map(|document| match &document.kind {
+        Some(Kind::Submitter(submitter)) if needs_no_login(submitter) => Some(&submitter.name),
+        _ => None,
+    });
     let finding = |hook: &Value| {
-        let hook = HookConfig::deserialize(hook)
-            .ok()
-            .filter(HookConfig::may_sign_forgeries)?;
+        let hook = HookConfig::deserialize(hook).ok().filter(HookConfig::may_sign_forgeries)?;
         let text = format!(
             "{} is told that trusted clients, such as those of Submitter/{}, have logged in, so it may \
              sign a forgery that one of them passes on",
             hook.name, trusted?
         );
-        let help =
-            "give the hook trustIsLogin: false, or true if these clients send only your own mail";
+        let help = "give the hook trustIsLogin: false, or true if these clients send only your own mail";
         Some(warn("hook", text, help))
     };
     let hooks = checks["hooks"].as_array().into_iter().flatten();
@@ -65,10 +51,7 @@ pub(super) fn check(checks: &Value, policy: &v1::PolicySet) -> Vec<Finding> {
 }
 
 fn needs_no_login(submitter: &v1::SubmitterDocument) -> bool {
-    !submitter.networks.is_empty()
-        || submitter
-            .listener()
-            .any(|listener| listener == Listener::Mx)
+    !submitter.networks.is_empty() || submitter.listener().any(|listener| listener == Listener::Mx)
 }
 
 #[cfg(test)]
@@ -89,10 +72,7 @@ mod tests {
                 networks: Vec::from_iter(network.map(String::from)),
                 ..Default::default()
             }));
-            let policy = v1::PolicySet {
-                revision: 1,
-                documents: vec![v1::Document { kind }],
-            };
+            let policy = v1::PolicySet { revision: 1, documents: vec![v1::Document { kind }] };
             let checks = json!({ "hooks": [{
                 "name": "dkim", "protocol": "milter", "url": "unix:/a",
                 "submissions": submissions, "trustIsLogin": setting,

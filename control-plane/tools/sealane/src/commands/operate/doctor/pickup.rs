@@ -27,14 +27,9 @@ pub(super) fn check(relay: &RelayConfig, policy: Option<&v1::PolicySet>) -> Opti
     };
     Some(if relay.listeners.https.is_none() {
         let text = format!("links lead to {url}, but this relay node has no HTTPS port");
-        warn(
-            SUBJECT,
-            text,
-            "set listeners.https, unless other relay nodes serve that address",
-        )
+        warn(SUBJECT, text, "set listeners.https, unless other relay nodes serve that address")
     } else if !has_certificate(relay, url.host()) {
-        let text =
-            format!("links lead to {url}, but no certificate of this relay node has that name");
+        let text = format!("links lead to {url}, but no certificate of this relay node has that name");
         let help = "get one that has it, or add it to certificate.acme.names: otherwise browsers warn of an attack";
         warn(SUBJECT, text, help)
     } else {
@@ -66,16 +61,9 @@ mod tests {
 
     #[test]
     fn pickup_needs_a_url_a_port_and_a_certificate_for_its_name() {
-        let protection = v1::ProtectionDocument {
-            pickup: true,
-            ..Default::default()
-        };
-        let policy = v1::PolicySet {
-            revision: 1,
-            documents: vec![v1::Document {
-                kind: Some(Kind::Protection(protection)),
-            }],
-        };
+        let protection = v1::ProtectionDocument { pickup: true, ..Default::default() };
+        let policy =
+            v1::PolicySet { revision: 1, documents: vec![v1::Document { kind: Some(Kind::Protection(protection)) }] };
         let severity = |lines: &str, policy| {
             let yaml = format!(
                 "hostname: mx.example\ncertificate: {{acme: {{directory: x}}}}\n\

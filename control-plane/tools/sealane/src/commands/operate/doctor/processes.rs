@@ -19,16 +19,8 @@ pub(super) fn volume(config: &ControlPlaneConfig) -> Vec<Finding> {
     let (subject, folder) = ("volume", &config.data_dir);
     let path = folder.display();
     vec![match nix::sys::statvfs::statvfs(folder) {
-        Ok(found) => space(
-            &path.to_string(),
-            found.blocks_available() * found.fragment_size(),
-            config.disk_reserve,
-        ),
-        Err(e) => fail(
-            subject,
-            format!("{path}: {e}"),
-            "run this as root, or correct `dataDir`",
-        ),
+        Ok(found) => space(&path.to_string(), found.blocks_available() * found.fragment_size(), config.disk_reserve),
+        Err(e) => fail(subject, format!("{path}: {e}"), "run this as root, or correct `dataDir`"),
     }]
 }
 
@@ -54,11 +46,9 @@ pub(super) async fn readiness(name: &str, metrics: Option<SocketAddr>) -> Vec<Fi
     vec![match services::readiness(connect_address(address)).await {
         Ok((true, _)) => ok(name, "ready"),
         Ok((false, response)) => fail(name, response, unit),
-        Err(e) => fail(
-            name,
-            format!("does not run: {e:#}"),
-            format!("systemctl start sealane-{name}; if it ends, {unit}"),
-        ),
+        Err(e) => {
+            fail(name, format!("does not run: {e:#}"), format!("systemctl start sealane-{name}; if it ends, {unit}"))
+        }
     }]
 }
 
@@ -88,11 +78,7 @@ pub(super) async fn ports(listeners: &Listeners) -> Vec<Finding> {
         let asked = timeout(GREETING_TIMEOUT, greeting(connect_address(address), greets)).await;
         all.push(match asked {
             Ok(Ok(())) => ok(&subject, format!("{name} answers on this machine")),
-            Ok(Err(e)) => fail(
-                &subject,
-                format!("{name}: {e}"),
-                "is the relay node running?",
-            ),
+            Ok(Err(e)) => fail(&subject, format!("{name}: {e}"), "is the relay node running?"),
             Err(_) => fail(
                 &subject,
                 format!("{name}: no greeting within {GREETING_TIMEOUT:?}"),
@@ -114,9 +100,7 @@ async fn greeting(address: SocketAddr, greets: bool) -> std::io::Result<()> {
         return Ok(());
     }
     let response = String::from_utf8_lossy(&code).escape_debug().to_string();
-    Err(std::io::Error::other(format!(
-        "it greets with {response}, not with 220"
-    )))
+    Err(std::io::Error::other(format!("it greets with {response}, not with 220")))
 }
 
 #[cfg(test)]
@@ -128,22 +112,10 @@ mod tests {
 
     #[test]
     fn a_volume_that_fills_up_is_a_warning_before_it_is_a_failure() {
-        assert_eq!(
-            space("/v", 100 << 30, ByteSize(512 << 20)).severity,
-            Severity::Ok
-        );
-        assert_eq!(
-            space("/v", 100 << 30, ByteSize(99 << 30)).severity,
-            Severity::Fail
-        );
-        assert_eq!(
-            space("/v", 2 << 30, ByteSize(512 << 20)).severity,
-            Severity::Warn
-        );
-        assert_eq!(
-            space("/v", 100 << 20, ByteSize(512 << 20)).severity,
-            Severity::Fail
-        );
+        assert_eq!(space("/v", 100 << 30, ByteSize(512 << 20)).severity, Severity::Ok);
+        assert_eq!(space("/v", 100 << 30, ByteSize(99 << 30)).severity, Severity::Fail);
+        assert_eq!(space("/v", 2 << 30, ByteSize(512 << 20)).severity, Severity::Warn);
+        assert_eq!(space("/v", 100 << 20, ByteSize(512 << 20)).severity, Severity::Fail);
     }
 
     #[tokio::test]
@@ -156,10 +128,7 @@ mod tests {
                 let (mut peer, _) = server.accept().await.unwrap();
                 peer.write_all(greeting.as_bytes()).await.unwrap();
             };
-            let listeners = Listeners {
-                mx: Some(address),
-                ..Listeners::default()
-            };
+            let listeners = Listeners { mx: Some(address), ..Listeners::default() };
             let (seen, ()) = tokio::join!(ports(&listeners), greets);
             found.extend(seen);
         }

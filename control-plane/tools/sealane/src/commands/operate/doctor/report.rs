@@ -21,11 +21,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(output: Output) -> Self {
-        Self {
-            output,
-            is_live: output == Output::Table && std::io::stdout().is_terminal(),
-            findings: Vec::new(),
-        }
+        Self { output, is_live: output == Output::Table && std::io::stdout().is_terminal(), findings: Vec::new() }
     }
 
     pub(super) fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) {
@@ -57,13 +53,8 @@ fn text_with_help(finding: &Finding) -> String {
 }
 
 fn line(finding: &Finding) -> String {
-    let text =
-        text_with_help(finding).replace('\n', &format!("\n{:4}  {:SUBJECT_WIDTH$}  ", "", ""));
-    format!(
-        "{:4}  {:SUBJECT_WIDTH$}  {text}",
-        finding.severity.as_str(),
-        finding.subject
-    )
+    let text = text_with_help(finding).replace('\n', &format!("\n{:4}  {:SUBJECT_WIDTH$}  ", "", ""));
+    format!("{:4}  {:SUBJECT_WIDTH$}  {text}", finding.severity.as_str(), finding.subject)
 }
 
 fn show(all: &[Finding], output: Output) {
@@ -71,8 +62,7 @@ fn show(all: &[Finding], output: Output) {
         json!({ "level": f.severity.as_str().to_lowercase(), "subject": f.subject, "text": f.text, "help": f.help })
     });
     let worst = Severity::worst(all);
-    let value =
-        json!({ "level": worst.as_str().to_lowercase(), "checks": checks.collect::<Vec<_>>() });
+    let value = json!({ "level": worst.as_str().to_lowercase(), "checks": checks.collect::<Vec<_>>() });
     print(output, &value, || {
         let mut t = table(&["", "SUBJECT", "FOUND"]);
         for f in all {

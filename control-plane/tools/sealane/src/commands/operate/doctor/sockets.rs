@@ -10,10 +10,7 @@ const HIDDEN_FOLDERS: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/
 
 pub(super) fn check(policy: &v1::PolicySet) -> Vec<Finding> {
     let paths = socket_paths(policy);
-    paths
-        .iter()
-        .filter_map(|path| socket(Path::new(path)))
-        .collect()
+    paths.iter().filter_map(|path| socket(Path::new(path))).collect()
 }
 
 fn socket(path: &Path) -> Option<Finding> {
@@ -21,10 +18,9 @@ fn socket(path: &Path) -> Option<Finding> {
     let (problem, help) = match fs::metadata(path) {
         Err(error) => (format!("cannot be examined: {error}"), start),
         Ok(file) if !file.file_type().is_socket() => ("is not a socket".to_owned(), start),
-        Ok(_) if HIDDEN_FOLDERS.iter().any(|folder| path.starts_with(folder)) => (
-            "is in a folder that the systemd unit hides from the relay node".to_owned(),
-            "put the socket below /run",
-        ),
+        Ok(_) if HIDDEN_FOLDERS.iter().any(|folder| path.starts_with(folder)) => {
+            ("is in a folder that the systemd unit hides from the relay node".to_owned(), "put the socket below /run")
+        }
         Ok(_) => return None,
     };
     Some(warn(SUBJECT, format!("{} {problem}", path.display()), help))
@@ -44,11 +40,6 @@ mod tests {
         assert!(socket(&path).unwrap().text.contains("systemd unit hides"));
         let missing = socket(&folder.path().join("none")).unwrap();
         assert!(missing.text.contains("none cannot be examined"));
-        assert!(
-            socket(folder.path())
-                .unwrap()
-                .text
-                .ends_with("is not a socket")
-        );
+        assert!(socket(folder.path()).unwrap().text.ends_with("is not a socket"));
     }
 }

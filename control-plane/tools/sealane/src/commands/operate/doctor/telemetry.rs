@@ -13,15 +13,8 @@ pub(super) fn check(process: &str, telemetry: Option<&Telemetry>) -> Option<Find
             format!("{process} exports to {collector} without TLS"),
             "write https:// in `telemetry.otlpEndpoint`, or run a collector on this machine",
         ),
-        Ok(collector) => ok(
-            SUBJECT,
-            format!("{process} is set to export to {collector}"),
-        ),
-        Err(e) => fail(
-            SUBJECT,
-            format!("{process}: `telemetry.otlpEndpoint` is invalid"),
-            e.to_string(),
-        ),
+        Ok(collector) => ok(SUBJECT, format!("{process} is set to export to {collector}")),
+        Err(e) => fail(SUBJECT, format!("{process}: `telemetry.otlpEndpoint` is invalid"), e.to_string()),
     })
 }
 

@@ -31,16 +31,8 @@ pub(crate) struct ForgetArgs {
     dry_run: bool,
 }
 
-pub(super) async fn run(
-    args: ForgetArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
-    let request = v1::ForgetAddressRequest {
-        address: args.address,
-        reason: args.reason,
-        dry_run: args.dry_run,
-    };
+pub(super) async fn run(args: ForgetArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
+    let request = v1::ForgetAddressRequest { address: args.address, reason: args.reason, dry_run: args.dry_run };
     let cluster = connection.cluster().await?;
     let done = cluster.forget_address(&request).await.map_err(call_error)?;
     report_gaps(done.gaps.as_ref());
@@ -55,10 +47,7 @@ pub(super) async fn run(
     });
     let value = with_missing_shards(value, done.gaps.as_ref());
     print(output, &value, || text(&done, request.dry_run));
-    ensure!(
-        missing.is_empty(),
-        "the missing shards may still have records: run this again when they have a leader"
-    );
+    ensure!(missing.is_empty(), "the missing shards may still have records: run this again when they have a leader");
     Ok(())
 }
 
@@ -68,9 +57,7 @@ fn text(done: &v1::ForgottenRecords, is_dry_run: bool) -> String {
     let mut lines = vec![format!("Records {would}removed: {}.", done.removed)];
     if details.shared > 0 {
         let shared = details.shared;
-        lines.push(format!(
-            "Of these, messages whose other recipients keep their part and their proofs: {shared}."
-        ));
+        lines.push(format!("Of these, messages whose other recipients keep their part and their proofs: {shared}."));
     }
     lines.push(format!("Events {would}erased: {}.", done.events));
     for (what, count) in [

@@ -11,8 +11,7 @@ pub(super) fn paragraph(m: &v1::MessageHistory) -> String {
     table.load_preset(NOTHING);
     for part in &m.recipients {
         let mut facts = handling_facts(part.reply.as_ref());
-        let decision =
-            |d: &v1::Decision| ("Decision", format!("{}, at {}", d.text(), when(d.at_ms)));
+        let decision = |d: &v1::Decision| ("Decision", format!("{}, at {}", d.text(), when(d.at_ms)));
         facts.extend(part.decisions.iter().map(decision));
         let first = part.recipients.first().map_or("", |n| mailbox(m, *n));
         let mut to = match part.recipients.len() {

@@ -11,14 +11,8 @@ use serde_json::{Value, json};
 
 /// Turns the name of a Protobuf value into a keyword such as "mail-queued", which is empty for none.
 fn keyword(name: &str) -> String {
-    let value = name
-        .split_once("_KIND_")
-        .filter(|(_, value)| *value != "UNSPECIFIED");
-    value
-        .unwrap_or_default()
-        .1
-        .to_ascii_lowercase()
-        .replace('_', "-")
+    let value = name.split_once("_KIND_").filter(|(_, value)| *value != "UNSPECIFIED");
+    value.unwrap_or_default().1.to_ascii_lowercase().replace('_', "-")
 }
 
 fn state_json(letter: &v1::Letter) -> Value {
@@ -33,10 +27,7 @@ fn state_json(letter: &v1::Letter) -> Value {
 
 /// Returns the state that a letter had at a result, or null for ordinary mail.
 pub(crate) fn of_reply(reply: Option<&v1::Reply>) -> Value {
-    reply
-        .and_then(v1::Reply::to_letter)
-        .as_ref()
-        .map_or(Value::Null, state_json)
+    reply.and_then(v1::Reply::to_letter).as_ref().map_or(Value::Null, state_json)
 }
 
 /// Names the letter to which an offer, a notice, a code mail or a receipt belongs.
@@ -60,8 +51,7 @@ pub(super) fn to_json(letter: &v1::Letter) -> Value {
 /// Formats a paragraph for each recipient that has a letter, each after an empty line.
 pub(super) fn paragraphs(m: &v1::MessageHistory) -> String {
     let all = recipients(m).into_iter();
-    all.filter_map(|r| Some(paragraph(r.mailbox, r.letter?)))
-        .collect()
+    all.filter_map(|r| Some(paragraph(r.mailbox, r.letter?))).collect()
 }
 
 fn paragraph(mailbox: &str, letter: &v1::Letter) -> String {
@@ -70,9 +60,7 @@ fn paragraph(mailbox: &str, letter: &v1::Letter) -> String {
         let s = LetterStep::new(step);
         steps.add_row([when(step.at_ms), s.title, s.mail_id, s.host, s.tls, s.reply]);
     }
-    let until = deadline_ms(letter)
-        .map(|ms| format!(", open until {}", when(ms)))
-        .unwrap_or_default();
+    let until = deadline_ms(letter).map(|ms| format!(", open until {}", when(ms))).unwrap_or_default();
     let cut = match letter.is_partial || letter.omitted_steps > 0 {
         true => ", some steps left out",
         false => "",

@@ -13,16 +13,7 @@ use sealane_wire::v1::{self, LetterState, MailState};
 use serde_json::{Value, json};
 
 /// The keywords that `--state` takes.
-const STATES: [&str; 8] = [
-    "waiting",
-    "held",
-    "deferred",
-    "queued",
-    "bounced",
-    "deleted",
-    "delivered",
-    "refused",
-];
+const STATES: [&str; 8] = ["waiting", "held", "deferred", "queued", "bounced", "deleted", "delivered", "refused"];
 /// Maximum number of characters in the table's columns. JSON and CSV are not truncated.
 const MAX_AUTHOR_CHARS: usize = 60;
 const MAX_SUBJECT_CHARS: usize = 40;
@@ -92,11 +83,8 @@ impl ListArgs {
 /// result does not cover.
 async fn search(args: &ListArgs, connection: &Connection) -> anyhow::Result<v1::MessagePage> {
     let cluster = connection.cluster().await?;
-    let mut request = v1::ListMessagesRequest {
-        filter: Some(args.filter()),
-        limit: args.limit,
-        page_token: args.page_token.clone(),
-    };
+    let mut request =
+        v1::ListMessagesRequest { filter: Some(args.filter()), limit: args.limit, page_token: args.page_token.clone() };
     let (mut messages, mut gaps) = (Vec::new(), v1::Gaps::default());
     let dropped_refusals = loop {
         let page = cluster.list_messages(&request).await.map_err(call_error)?;
@@ -115,12 +103,7 @@ async fn search(args: &ListArgs, connection: &Connection) -> anyhow::Result<v1::
     if dropped_refusals > 0 {
         eprintln!("{dropped_refusals} refusals were not recorded: see the logs of the relay nodes");
     }
-    Ok(v1::MessagePage {
-        messages,
-        next_page_token: request.page_token,
-        dropped_refusals,
-        gaps: Some(gaps),
-    })
+    Ok(v1::MessagePage { messages, next_page_token: request.page_token, dropped_refusals, gaps: Some(gaps) })
 }
 
 fn add_new<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
@@ -146,11 +129,7 @@ pub(crate) async fn export(args: &ListArgs, connection: &Connection) -> anyhow::
     Ok(())
 }
 
-pub(super) async fn run(
-    args: &ListArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn run(args: &ListArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let found = search(args, connection).await?;
     let value = json!({
         "messages": found.messages.iter().map(to_json).collect::<Vec<_>>(),
@@ -190,9 +169,7 @@ fn to_json(m: &v1::MessageSummary) -> Value {
 fn format_table(messages: &[v1::MessageSummary]) -> String {
     let has_subjects = messages.iter().any(|m| !m.subject.is_empty());
     let mut header = vec!["ID", "TIME", "STATE", "FROM", "TO"];
-    let has_authors = messages
-        .iter()
-        .any(|m| distinct_author(&m.author, &m.reverse_path).is_some());
+    let has_authors = messages.iter().any(|m| distinct_author(&m.author, &m.reverse_path).is_some());
     header.extend(has_authors.then_some("AUTHOR"));
     header.extend(has_subjects.then_some("SUBJECT"));
     header.push("DETAIL");
@@ -211,10 +188,7 @@ fn format_table(messages: &[v1::MessageSummary]) -> String {
         ];
         row.extend(has_authors.then(|| truncate(&m.author, MAX_AUTHOR_CHARS)));
         row.extend(has_subjects.then(|| truncate(&m.subject, MAX_SUBJECT_CHARS)));
-        let purpose = m
-            .letter_mail
-            .as_ref()
-            .map(|mail| format!("({}) ", mail_noun(mail.kind())));
+        let purpose = m.letter_mail.as_ref().map(|mail| format!("({}) ", mail_noun(mail.kind())));
         let text = purpose.unwrap_or_default() + &detail(m);
         row.push(truncate(&text, MAX_DETAIL_CHARS));
         t.add_row(row);
@@ -242,11 +216,7 @@ mod tests {
             let refusal = v1::MessageSummary {
                 state: MailState::Refused.into(),
                 rule: rule.into(),
-                reply: Some(v1::Reply {
-                    code: 550,
-                    text: text.into(),
-                    ..Default::default()
-                }),
+                reply: Some(v1::Reply { code: 550, text: text.into(), ..Default::default() }),
                 ..Default::default()
             };
             assert_eq!(detail(&refusal), expected);

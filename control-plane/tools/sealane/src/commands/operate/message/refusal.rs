@@ -28,10 +28,7 @@ pub(super) fn show(refusal: &v1::RefusalRecord, output: Output) {
         },
     });
     print(output, &value, || {
-        let came_in = format!(
-            "{} of {} from {} (HELO {})",
-            entry.listener, entry.relay, entry.peer, entry.helo
-        );
+        let came_in = format!("{} of {} from {} (HELO {})", entry.listener, entry.relay, entry.peer, entry.helo);
         let facts = [
             ("refusal", id),
             ("Message-ID", entry.message_id),

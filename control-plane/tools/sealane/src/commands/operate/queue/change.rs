@@ -73,9 +73,7 @@ impl Change {
             "afterAttempt": done.after_attempt,
         });
         let value = with_missing_shards(value, Some(&selection.gaps));
-        print(output, &value, || {
-            self.format_result(&done, &held, &destination)
-        });
+        print(output, &value, || self.format_result(&done, &held, &destination));
         if self.action == Action::Hold && !destination.is_empty() && connection.is_limited() {
             eprintln!(
                 "Mail for {destination} that arrives later is not held. Only an admin without limits can hold it, with --new."
@@ -86,11 +84,7 @@ impl Change {
 
     /// Sets or releases the hold on a destination, and returns the destinations that changed.
     /// Releasing with an empty `destination` releases all of them.
-    async fn hold_destination(
-        &self,
-        connection: &Connection,
-        destination: &str,
-    ) -> anyhow::Result<Vec<String>> {
+    async fn hold_destination(&self, connection: &Connection, destination: &str) -> anyhow::Result<Vec<String>> {
         let entries = connection.entries()?;
         if self.action == Action::Hold && self.reason.trim().is_empty() {
             bail!("--reason is empty: say why the mail is held");
@@ -104,16 +98,10 @@ impl Change {
     }
 
     /// Formats the result as text.
-    fn format_result(
-        &self,
-        done: &v1::ChangeMessagesReply,
-        held: &[String],
-        destination: &str,
-    ) -> String {
+    fn format_result(&self, done: &v1::ChangeMessagesReply, held: &[String], destination: &str) -> String {
         let verb = queue::outcome_text(self.action);
-        let each = |ids: &[String], what: &str| -> Vec<String> {
-            ids.iter().map(|id| format!("{id}  {what}")).collect()
-        };
+        let each =
+            |ids: &[String], what: &str| -> Vec<String> { ids.iter().map(|id| format!("{id}  {what}")).collect() };
         let mut lines = match (self.action, self.new) {
             (Action::Release, true) if held.is_empty() => vec![format!(
                 "Nothing to do: {destination} is not held as a whole. `sealane queue summary` shows what is held."
@@ -127,8 +115,7 @@ impl Change {
         let later = BTreeSet::from_iter(&done.after_attempt);
         let now = done.changed.iter().filter(|id| !later.contains(id));
         lines.extend(now.map(|id| format!("{id}  {verb}")));
-        let pending =
-            format!("is being delivered, and will be {verb} unless that attempt succeeds");
+        let pending = format!("is being delivered, and will be {verb} unless that attempt succeeds");
         lines.extend(each(&done.after_attempt, &pending));
         let missing = if self.action == Action::Extend {
             "not extended: it is a letter with a deadline of its own, or no longer waits"
@@ -145,10 +132,7 @@ impl Change {
             &done.accepted,
             "has been accepted, and cannot be withdrawn from those who did: `sealane message show` names them",
         ));
-        lines.extend(each(
-            &done.opened,
-            "had already been opened on the pick-up page",
-        ));
+        lines.extend(each(&done.opened, "had already been opened on the pick-up page"));
         if !lines.is_empty() {
             return lines.join("\n");
         }
@@ -160,16 +144,10 @@ impl Change {
             Action::Unprotect => "protected",
             _ => "waiting",
         };
-        let from = self
-            .which
-            .submitter
-            .iter()
-            .map(|name| format!(" of Submitter/{name}"));
+        let from = self.which.submitter.iter().map(|name| format!(" of Submitter/{name}"));
         let to = Some(destination).filter(|name| !name.is_empty());
         let scope: String = from.chain(to.map(|name| format!(" for {name}"))).collect();
-        format!(
-            "Nothing to do: there is no {kind} mail{scope}. `sealane queue summary` shows what waits where."
-        )
+        format!("Nothing to do: there is no {kind} mail{scope}. `sealane queue summary` shows what waits where.")
     }
 }
 
@@ -187,9 +165,9 @@ fn interrupted(error: Interrupted) -> anyhow::Error {
     let cause = call_error(error.cause);
     match (error.changed, error.selected) {
         (0, _) => cause,
-        (before, number) => cause.context(format!(
-            "{before} of {number} messages were changed; run it again for the others"
-        )),
+        (before, number) => {
+            cause.context(format!("{before} of {number} messages were changed; run it again for the others"))
+        }
     }
 }
 
@@ -203,14 +181,10 @@ fn confirm(action: Action, selection: &admin::Selection) -> anyhow::Result<()> {
         bail!("cannot ask for confirmation without a terminal: add --yes");
     }
     let (question, undone) = match action {
-        Action::Unprotect => (
-            format!("Let {what} leave unencrypted and unsigned, if the present policy allows that"),
-            "changed",
-        ),
-        _ => (
-            format!("Delete {what}, and tell neither senders nor recipients"),
-            "deleted",
-        ),
+        Action::Unprotect => {
+            (format!("Let {what} leave unencrypted and unsigned, if the present policy allows that"), "changed")
+        }
+        _ => (format!("Delete {what}, and tell neither senders nor recipients"), "deleted"),
     };
     eprint!("{question}? [yes/no] ");
     std::io::stderr().flush()?;
@@ -229,12 +203,7 @@ mod tests {
     fn change(action: Action) -> Change {
         Change {
             action,
-            which: Selection {
-                ids: Vec::new(),
-                destination: None,
-                submitter: None,
-                all: true,
-            },
+            which: Selection { ids: Vec::new(), destination: None, submitter: None, all: true },
             reason: String::new(),
             new: false,
             confirm_first: false,
@@ -246,10 +215,7 @@ mod tests {
 
     #[test]
     fn only_a_certified_message_that_stays_is_an_error() {
-        let mut done = v1::ChangeMessagesReply {
-            delivering: vec!["A".into()],
-            ..Default::default()
-        };
+        let mut done = v1::ChangeMessagesReply { delivering: vec!["A".into()], ..Default::default() };
         assert!(check_withdrawn(&done).is_ok());
         (done.not_withdrawn, done.accepted) = (vec!["A".into()], vec!["A".into()]);
         assert!(check_withdrawn(&done).is_err());
@@ -264,9 +230,6 @@ mod tests {
     fn a_domain_without_mail_is_named() {
         let done = v1::ChangeMessagesReply::default();
         let format_result = change(Action::Retry).format_result(&done, &[], "partnr.example");
-        assert!(
-            format_result.contains("no deferred mail for partnr.example"),
-            "{format_result}"
-        );
+        assert!(format_result.contains("no deferred mail for partnr.example"), "{format_result}");
     }
 }

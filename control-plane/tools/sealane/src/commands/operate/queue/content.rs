@@ -18,15 +18,8 @@ pub(crate) struct ContentArgs {
     raw: bool,
 }
 
-pub(super) async fn run(
-    args: ContentArgs,
-    part: Part,
-    connection: &Connection,
-) -> anyhow::Result<()> {
-    let request = v1::ReadMessageRequest {
-        id: args.id,
-        part: part.into(),
-    };
+pub(super) async fn run(args: ContentArgs, part: Part, connection: &Connection) -> anyhow::Result<()> {
+    let request = v1::ReadMessageRequest { id: args.id, part: part.into() };
     let cluster = connection.cluster().await?;
     let mut chunks = cluster.read_message(&request).await.map_err(call_error)?;
     let mut out = std::io::stdout();
@@ -38,8 +31,7 @@ pub(super) async fn run(
     };
     loop {
         let chunk = chunks.message().await;
-        let chunk =
-            chunk.map_err(|s| anyhow::anyhow!("not all of it was read: {}", s.message()))?;
+        let chunk = chunk.map_err(|s| anyhow::anyhow!("not all of it was read: {}", s.message()))?;
         let Some(chunk) = chunk else { break };
         let goes_on = match &mut visible {
             Some(visible) => write(visible.take(&chunk.data).as_bytes())?,
@@ -125,10 +117,7 @@ mod tests {
             (&b"Subject: x\r\n\ttab\n"[..], "Subject: x\n\ttab\n"),
             (b"\x1b]0;title\x07\x1b[2J\n", "^[]0;title^G^[[2J\n"),
             (b"over\rwritten\x7f\x08\n", "over^Mwritten^?^H\n"),
-            (
-                "gr\u{fc}n \u{202e}txt.exe\u{9b}2J\n".as_bytes(),
-                "gr\u{fc}n \\u{202e}txt.exe\\u{9b}2J\n",
-            ),
+            ("gr\u{fc}n \u{202e}txt.exe\u{9b}2J\n".as_bytes(), "gr\u{fc}n \\u{202e}txt.exe\\u{9b}2J\n"),
             (b"latin \xfc\x9b\n", "latin \\xfc\\x9b\n"),
             (b"no end", "no end\n"),
         ] {

@@ -117,11 +117,7 @@ fn summary_line(shown: usize, total: u64, limit: usize, filtered: bool) -> Strin
     }
 }
 
-pub(super) async fn run(
-    args: ListArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn run(args: ListArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
     let older = args.older_than.map_or(0, |span| span.0.as_millis());
     let filter = v1::ListQueueRequest {
@@ -147,9 +143,7 @@ pub(super) async fn run(
     });
     let value = with_missing_shards(value, reply.gaps.as_ref());
     print(output, &value, || {
-        let mut t = table(&[
-            "ID", "AGE", "SIZE", "FROM", "TO", "STATE", "TRIES", "REASON",
-        ]);
+        let mut t = table(&["ID", "AGE", "SIZE", "FROM", "TO", "STATE", "TRIES", "REASON"]);
         for m in &reply.messages {
             for r in &m.recipients {
                 t.add_row([
@@ -190,12 +184,7 @@ mod tests {
             (9, 12, false, "12 waiting; 9 shown, --limit shows more"),
             (1, 10, true, "1 of 10 waiting messages"),
             (0, 10, true, "none of 10 waiting messages is like that"),
-            (
-                9,
-                10,
-                true,
-                "the first 9 like that, of 10 waiting; --limit shows more",
-            ),
+            (9, 10, true, "the first 9 like that, of 10 waiting; --limit shows more"),
         ] {
             assert_eq!(summary_line(shown, total, 9, filtered), expected);
         }

@@ -70,40 +70,24 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
     fact("size", format!("{} bytes{parts}", message.size));
     fact(
         "accepted",
-        format!(
-            "{} ({} ago)",
-            date(message.accepted_at_ms),
-            age(now_ms().saturating_sub(message.accepted_at_ms))
-        ),
+        format!("{} ({} ago)", date(message.accepted_at_ms), age(now_ms().saturating_sub(message.accepted_at_ms))),
     );
     fact("expires", expires(reply));
     if !reply.hold.is_empty() {
         fact("held", reply.hold.clone());
     }
-    fact(
-        "came in",
-        format!(
-            "{} of {} from {} (HELO {})",
-            entry.listener, entry.relay, entry.peer, entry.helo
-        ),
-    );
+    fact("came in", format!("{} of {} from {} (HELO {})", entry.listener, entry.relay, entry.peer, entry.helo));
     if !entry.submitter.is_empty() {
         fact("submitter", entry.submitter.clone());
     }
     if !entry.user.is_empty() {
         fact("user", entry.user.clone());
     }
-    fact(
-        "let in by",
-        format!("{} (policy revision {})", entry.rule, entry.policy_revision),
-    );
+    fact("let in by", format!("{} (policy revision {})", entry.rule, entry.policy_revision));
     if !entry.flow_rules().is_empty() {
         fact("flow rules", entry.flow_rules().join(", "));
     }
-    fact(
-        "TLS",
-        format!("{} {} {}", tls.version, tls.cipher, tls.group),
-    );
+    fact("TLS", format!("{} {} {}", tls.version, tls.cipher, tls.group));
     if !reply.sha256.is_empty() {
         fact("sha256", data_encoding::HEXLOWER.encode(&reply.sha256));
     }
@@ -116,9 +100,7 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
             let rule = rule_name(&l.tls_row);
             let about = [("", &l.remote), ("TLS rule ", &rule)];
             let about = about.iter().filter(|(_, value)| !value.is_empty());
-            let about: Vec<_> = about
-                .map(|(what, value)| format!("{what}{value}"))
-                .collect();
+            let about: Vec<_> = about.map(|(what, value)| format!("{what}{value}")).collect();
             match about.join("; ").as_str() {
                 "" => last_reply(l),
                 about => format!("{} ({about})", last_reply(l)),
@@ -126,15 +108,8 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         });
         // Older control planes give no reason, so show the due time. The last reply is omitted if
         // the reason already quotes it.
-        let reason = if r.reason.is_empty() {
-            date(r.due_at_ms)
-        } else {
-            r.reason.clone()
-        };
-        if r.last_reply
-            .as_ref()
-            .is_some_and(|l| reason.contains(&l.text) || reason == last)
-        {
+        let reason = if r.reason.is_empty() { date(r.due_at_ms) } else { r.reason.clone() };
+        if r.last_reply.as_ref().is_some_and(|l| reason.contains(&l.text) || reason == last) {
             last.clear();
         }
         if r.silent_relays > 0 {
@@ -159,9 +134,7 @@ fn format_plans(message: &v1::QueuedMessage) -> String {
     let mut groups: BTreeMap<Vec<String>, Vec<&str>> = BTreeMap::new();
     for r in &message.recipients {
         let owed = r.owed.iter().map(v1::OwedProtection::text);
-        let lines: Vec<_> = owed
-            .chain(r.plan.iter().flat_map(v1::RecipientPlan::lines))
-            .collect();
+        let lines: Vec<_> = owed.chain(r.plan.iter().flat_map(v1::RecipientPlan::lines)).collect();
         if !lines.is_empty() {
             groups.entry(lines).or_default().push(&r.mailbox);
         }

@@ -30,11 +30,7 @@ pub(crate) struct SummaryArgs {
     watch: bool,
 }
 
-pub(super) async fn run(
-    args: &SummaryArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn run(args: &SummaryArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     if args.watch && !(std::io::stdout().is_terminal() && output == Output::Table) {
         bail!("--watch needs table output on a terminal");
     }
@@ -70,14 +66,7 @@ pub(super) async fn run(
 }
 
 fn format_text(s: &v1::QueueSummary) -> String {
-    let mut t = table(&[
-        "DESTINATION",
-        "WAITING",
-        "OLDEST",
-        "NEXT TRY",
-        "CAUSE",
-        "REASON",
-    ]);
+    let mut t = table(&["DESTINATION", "WAITING", "OLDEST", "NEXT TRY", "CAUSE", "REASON"]);
     let now = now_ms();
     for d in &s.destinations {
         let dash = || "-".to_owned();
@@ -100,11 +89,7 @@ fn format_text(s: &v1::QueueSummary) -> String {
             d.waiting.to_string(),
             oldest,
             next,
-            if d.cause.is_empty() {
-                dash()
-            } else {
-                d.cause.clone()
-            },
+            if d.cause.is_empty() { dash() } else { d.cause.clone() },
             truncate(&d.reason, MAX_REASON_CHARS),
         ]);
     }

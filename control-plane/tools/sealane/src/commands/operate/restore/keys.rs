@@ -25,19 +25,11 @@ impl KeyedMessages {
         let mut index = archive.scan(shard, Some(Table::IdempotencyIndex), b"")?;
         let next = index.next(archive)?;
         let lacks_index = has_keys && next.is_none();
-        Ok(Self {
-            index,
-            next,
-            lacks_index,
-        })
+        Ok(Self { index, next, lacks_index })
     }
 
     /// Returns whether a message has a key. The ids must ascend from call to call.
-    pub(super) fn contains(
-        &mut self,
-        archive: &mut Archive<InputFile>,
-        id: MessageId,
-    ) -> anyhow::Result<bool> {
+    pub(super) fn contains(&mut self, archive: &mut Archive<InputFile>, id: MessageId) -> anyhow::Result<bool> {
         let id = id.as_bytes().as_slice();
         while self.next.as_ref().is_some_and(|row| row.key.as_ref() < id) {
             self.next = self.index.next(archive)?;
@@ -46,17 +38,11 @@ impl KeyedMessages {
     }
 }
 
-fn next_key(
-    rows: &mut Scan,
-    archive: &mut Archive<InputFile>,
-) -> anyhow::Result<Option<v1::RestoredKey>> {
+fn next_key(rows: &mut Scan, archive: &mut Archive<InputFile>) -> anyhow::Result<Option<v1::RestoredKey>> {
     let Some(row) = rows.next(archive)? else {
         return Ok(None);
     };
-    Ok(Some(v1::RestoredKey {
-        record: Some(row.decode()?),
-        digest: row.key.to_vec().into(),
-    }))
+    Ok(Some(v1::RestoredKey { record: Some(row.decode()?), digest: row.key.to_vec().into() }))
 }
 
 /// Adds a key to the frame for `shard`, and returns whether that is full.
@@ -96,9 +82,7 @@ impl RestoreJob {
         if shards == before {
             return Ok(());
         }
-        let mut frames: Vec<_> = (1..=shards)
-            .map(|to| (to, v1::RestoredFates::default()))
-            .collect();
+        let mut frames: Vec<_> = (1..=shards).map(|to| (to, v1::RestoredFates::default())).collect();
         for from in 1..=before {
             let mut rows = archive.scan(from, Some(Table::Idempotency), b"")?;
             while let Some(key) = next_key(&mut rows, &mut archive)? {
@@ -124,8 +108,6 @@ impl RestoreJob {
             session.send(Frame::Fates(frame.clone())).await?;
             session.wait_for_acknowledgements().await
         };
-        self.nodes
-            .at_leader(&format!("shard {shard}"), attempt)
-            .await
+        self.nodes.at_leader(&format!("shard {shard}"), attempt).await
     }
 }

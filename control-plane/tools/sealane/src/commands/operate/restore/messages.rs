@@ -48,16 +48,9 @@ impl RestoreJob {
             let mut session = self.session(channel, shard).await?;
             let before = session.record.last.clone();
             let ended = self.send(&mut session, shard).await;
-            self.done
-                .set(self.done.get() - counted + session.record.messages);
+            self.done.set(self.done.get() - counted + session.record.messages);
             counted = session.record.messages;
-            ended.map_err(|stop| {
-                if session.record.last == before {
-                    stop
-                } else {
-                    stop.progressed()
-                }
-            })
+            ended.map_err(|stop| if session.record.last == before { stop } else { stop.progressed() })
         };
         self.nodes.at_leader(&at, attempt).await
     }
@@ -91,9 +84,7 @@ impl RestoreJob {
             }
             keys::send(session, &mut archive, shard).await?;
         }
-        session
-            .send(Frame::Close(v1::RestoreClose { after }))
-            .await?;
+        session.send(Frame::Close(v1::RestoreClose { after })).await?;
         session.wait_for_acknowledgements().await
     }
 }
@@ -106,9 +97,7 @@ async fn send_dedupe_records(
     shard: u32,
 ) -> Result<(), AttemptError> {
     let oldest = crate::output::now_ms().saturating_sub(DEDUPE_WINDOW_MS);
-    let mut rows = archive
-        .scan(shard, Some(Table::Dedupe), b"")
-        .map_err(anyhow::Error::from)?;
+    let mut rows = archive.scan(shard, Some(Table::Dedupe), b"").map_err(anyhow::Error::from)?;
     let mut batch = v1::RestoredFates::default();
     while let Some(row) = rows.next(archive).map_err(anyhow::Error::from)? {
         let id = MessageId::from_slice(&row.key).map_err(anyhow::Error::from)?;
@@ -122,9 +111,7 @@ async fn send_dedupe_records(
         };
         list.push(Bytes::copy_from_slice(&row.key));
         if batch.aborted.len() + batch.finished.len() >= MAX_FINISHED_IDS_PER_FRAME {
-            session
-                .send(Frame::Fates(std::mem::take(&mut batch)))
-                .await?;
+            session.send(Frame::Fates(std::mem::take(&mut batch))).await?;
         }
     }
     if batch != v1::RestoredFates::default() {
@@ -153,27 +140,17 @@ async fn message(
     } else {
         for (part, seq) in parts.iter().zip(0..) {
             chunks = seq + 1;
-            let chunk = v1::RestoreChunk {
-                id: id.clone(),
-                seq,
-                data: read_chunk(part)?,
-            };
+            let chunk = v1::RestoreChunk { id: id.clone(), seq, data: read_chunk(part)? };
             session.send(Frame::Chunk(chunk)).await?;
         }
     }
     let message = v1::RestoredMessage {
         id,
         after,
-        record: Some(v1::MessageRecord {
-            body: Vec::new(),
-            ..m.record
-        }),
+        record: Some(v1::MessageRecord { body: Vec::new(), ..m.record }),
         recipients: m.recipients,
         chunks,
     };
-    let frame = v1::RestoreMessage {
-        message: Some(message),
-        body,
-    };
+    let frame = v1::RestoreMessage { message: Some(message), body };
     session.send(Frame::Message(frame)).await
 }

@@ -7,13 +7,9 @@ use crate::{
 };
 use anyhow::Context;
 use prost::Message;
-use sealane_backup::{
-    Archive, BackupCipher, GroupTables, ReadTables, Row, Scan, Table, certified, pickup, restore,
-};
+use sealane_backup::{Archive, BackupCipher, GroupTables, ReadTables, Row, Scan, Table, certified, pickup, restore};
 use sealane_types::MessageId;
-use sealane_wire::v1::{
-    self, certified_record::State, restore_cluster_op::Step, restore_frame::Frame,
-};
+use sealane_wire::v1::{self, certified_record::State, restore_cluster_op::Step, restore_frame::Frame};
 
 /// Size of the rows at which a batch ends, in bytes. A larger row is a batch of its own.
 const BATCH_BYTES: usize = 256 << 10;
@@ -43,10 +39,7 @@ impl<'a> Batches<'a> {
         let mut tables = Table::ALL;
         tables.sort_unstable();
         let is_in_backup = group <= job.catalog.header.shards;
-        let tables = tables
-            .into_iter()
-            .rev()
-            .filter(|t| is_in_backup && restore::has_rows(*t));
+        let tables = tables.into_iter().rev().filter(|t| is_in_backup && restore::has_rows(*t));
         let scans = tables.map(|table| archive.scan(group, Some(table), b""));
         let mut batches = Self {
             scans: scans.collect::<Result<_, _>>()?,
@@ -80,10 +73,7 @@ impl<'a> Batches<'a> {
 
     /// Returns the next batch. The last one says so, and may be empty.
     fn next_batch(&mut self) -> anyhow::Result<v1::RestoredRows> {
-        let mut batch = v1::RestoredRows {
-            first: self.count,
-            ..Default::default()
-        };
+        let mut batch = v1::RestoredRows { first: self.count, ..Default::default() };
         let mut bytes = 0;
         while let Some(row) = self.next_row()? {
             bytes += row.key.len() + row.value.len() + ROW_OVERHEAD_BYTES;
@@ -92,10 +82,7 @@ impl<'a> Batches<'a> {
                 return Ok(batch);
             }
             let value = BackupCipher::unseal(self.cipher, &row);
-            let row = Row {
-                value: value.context("a sealed record cannot be decrypted")?,
-                ..row
-            };
+            let row = Row { value: value.context("a sealed record cannot be decrypted")?, ..row };
             batch.rows.push(v1::RestoredRow {
                 table: row.table.map_or(0, |table| u32::from(table as u8)),
                 value: self.as_unsent(&row)?.map_or(row.value.clone(), Into::into),
@@ -114,8 +101,7 @@ impl<'a> Batches<'a> {
         Ok(match row.table {
             Some(Table::Certified) => {
                 let mut delivery: v1::CertifiedRecord = row.decode()?;
-                let is_uncertain =
-                    delivery.state() == State::Offered && delivery.changed_at_ms >= self.begun_ms;
+                let is_uncertain = delivery.state() == State::Offered && delivery.changed_at_ms >= self.begun_ms;
                 delivery.set_state(State::Submitted);
                 is_uncertain.then(|| delivery.encode_to_vec())
             }
@@ -156,9 +142,10 @@ impl<'a> Batches<'a> {
 }
 
 fn progress_of(record: &v1::RestoreRecord) -> anyhow::Result<v1::RowsProgress> {
-    record.rows.clone().context(
-        "the node would drop the backup's records, because it is older than cluster version 14: upgrade it",
-    )
+    record
+        .rows
+        .clone()
+        .context("the node would drop the backup's records, because it is older than cluster version 14: upgrade it")
 }
 
 impl RestoreJob {
@@ -168,17 +155,9 @@ impl RestoreJob {
             let mut session = self.session(channel, shard).await?;
             let before = session.record.rows.clone();
             let sent = self.send_rows(&mut session, shard).await;
-            sent.map_err(|stop| {
-                if session.record.rows == before {
-                    stop
-                } else {
-                    stop.progressed()
-                }
-            })
+            sent.map_err(|stop| if session.record.rows == before { stop } else { stop.progressed() })
         };
-        self.nodes
-            .at_leader(&format!("shard {shard}"), attempt)
-            .await
+        self.nodes.at_leader(&format!("shard {shard}"), attempt).await
     }
 
     async fn send_rows(&self, session: &mut Session, shard: u32) -> Result<(), AttemptError> {
@@ -186,8 +165,7 @@ impl RestoreJob {
         if known.is_complete {
             return Ok(());
         }
-        let (mut batches, mut progress) =
-            (Batches::new(self, shard, known.received)?, Progress::new());
+        let (mut batches, mut progress) = (Batches::new(self, shard, known.received)?, Progress::new());
         loop {
             let batch = batches.next_batch()?;
             let is_last = batch.is_last;
@@ -226,10 +204,7 @@ impl RestoreJob {
             let stored = cluster_step(connection, request).await;
             stored.context("the restore is incomplete: run it again")?;
         }
-        policy.rows = Some(v1::RestoredRows {
-            first: batches.count,
-            ..Default::default()
-        });
+        policy.rows = Some(v1::RestoredRows { first: batches.count, ..Default::default() });
         for shard in 1..=self.catalog.header.shards {
             let tables = GroupTables::new(&mut batches.shards, shard);
             policy.shards.push(restore::reach_of(shard, &tables)?);

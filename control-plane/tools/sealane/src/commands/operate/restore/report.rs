@@ -14,17 +14,9 @@ use serde_json::json;
 use std::io::{BufRead, IsTerminal, Write};
 
 /// Describes the restore, and asks whether to go ahead.
-pub(super) fn confirm(
-    summary: &BackupSummary,
-    status: &v1::ClusterStatusReply,
-    hold: &str,
-) -> anyhow::Result<()> {
+pub(super) fn confirm(summary: &BackupSummary, status: &v1::ClusterStatusReply, hold: &str) -> anyhow::Result<()> {
     let header = &summary.catalog.header;
-    let then = if hold.is_empty() {
-        "mail that is due is sent at once"
-    } else {
-        "everything is held"
-    };
+    let then = if hold.is_empty() { "mail that is due is sent at once" } else { "everything is held" };
     eprintln!(
         "Backup of cluster {} ({}), made {}: {} messages, {}, policy revision {}.\nInto cluster {} ({}); {then}.",
         header.cluster_id,
@@ -53,9 +45,7 @@ pub(super) fn confirm(
 pub(super) fn abandoned(output: Output, record: &v1::RestoreRecord) {
     let (name, at) = (HEXLOWER.encode(&record.backup), date(record.ended_at_ms));
     let value = json!({ "backup": name, "abandonedAt": at });
-    print(output, &value, || {
-        format!("abandoned {at}: the mail that was not restored stays missing\nbackup {name}")
-    });
+    print(output, &value, || format!("abandoned {at}: the mail that was not restored stays missing\nbackup {name}"));
 }
 
 /// What a restore has to report, apart from the cluster's own record of it.
@@ -73,10 +63,7 @@ pub(super) struct Report<'a> {
 impl Report<'_> {
     /// Returns the result. `before` says that an earlier run has done the restore.
     pub(super) fn outcome(&self, record: &v1::RestoreRecord, before: bool) -> super::Outcome {
-        let (name, revision) = (
-            HEXLOWER.encode(&self.summary.catalog.digest),
-            self.summary.policy.revision,
-        );
+        let (name, revision) = (HEXLOWER.encode(&self.summary.catalog.digest), self.summary.policy.revision);
         let trace_log = record.rows.as_ref().map(|rows| &rows.trace_log);
         let repeat = format!(
             "what happened after {} is unknown: repeat every later revocation of a certificate or an API key, every withdrawal of a message, and every sealane message forget",
@@ -90,10 +77,7 @@ impl Report<'_> {
             "unknownFrom": date(self.backup_at_ms), "warning": repeat, "damaged": self.summary.damaged().0,
         });
         let what = match before {
-            true => format!(
-                "nothing to do: it was restored {}",
-                date(record.ended_at_ms)
-            ),
+            true => format!("nothing to do: it was restored {}", date(record.ended_at_ms)),
             false => "restored".to_owned(),
         };
         let mut text = format!(
@@ -101,10 +85,7 @@ impl Report<'_> {
             record.messages, self.cluster_id,
         );
         if !record.hold.is_empty() {
-            text += &format!(
-                "\nheld ({}): review the queue, then run sealane queue release --recovered",
-                record.hold
-            );
+            text += &format!("\nheld ({}): review the queue, then run sealane queue release --recovered", record.hold);
         }
         if let Some(log) = trace_log {
             text += &format!(
@@ -114,9 +95,6 @@ impl Report<'_> {
         if self.lacks_secrets {
             text += "\nwithout the secrets of the records: open certified offers have ended, pick-up links are sent anew, and the policy history has no keys";
         }
-        (
-            value,
-            format!("{text}{}\n{repeat}", keys::advice(self.missing)),
-        )
+        (value, format!("{text}{}\n{repeat}", keys::advice(self.missing)))
     }
 }

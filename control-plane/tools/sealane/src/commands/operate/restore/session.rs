@@ -1,9 +1,7 @@
 //! The stream that restores one shard.
 use crate::connect::leaders::AttemptError;
 use sealane_cluster_admin::NodeChannel;
-use sealane_wire::v1::{
-    self, backup_client::BackupClient, restore_frame::Frame, restore_reply::Frame as Reply,
-};
+use sealane_wire::v1::{self, backup_client::BackupClient, restore_frame::Frame, restore_reply::Frame as Reply};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,10 +24,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Opens the stream, which begins the shard's restore or finds it begun.
-    pub(super) async fn open(
-        channel: NodeChannel,
-        hello: v1::RestoreHello,
-    ) -> Result<Self, AttemptError> {
+    pub(super) async fn open(channel: NodeChannel, hello: v1::RestoreHello) -> Result<Self, AttemptError> {
         let (frames, rx) = mpsc::channel(1);
         let hello = Frame::Hello(hello);
         let first = v1::RestoreFrame { frame: Some(hello) };
@@ -40,12 +35,7 @@ impl Session {
             .await
             .map_err(|_| AttemptError::retry("no answer"))??
             .into_inner();
-        let mut session = Self {
-            frames,
-            replies,
-            unacknowledged: 1,
-            record: v1::RestoreRecord::default(),
-        };
+        let mut session = Self { frames, replies, unacknowledged: 1, record: v1::RestoreRecord::default() };
         session.reply().await?;
         Ok(session)
     }
@@ -53,10 +43,7 @@ impl Session {
     /// Waits for the next reply, and updates `record` if the reply has one.
     async fn reply(&mut self) -> Result<(), AttemptError> {
         let next = tokio::time::timeout(RESPONSE_TIMEOUT, self.replies.message()).await;
-        match next
-            .map_err(|_| AttemptError::retry("no answer"))??
-            .and_then(|r| r.frame)
-        {
+        match next.map_err(|_| AttemptError::retry("no answer"))??.and_then(|r| r.frame) {
             Some(Reply::Record(record)) => self.record = record,
             Some(Reply::Chunk(_)) => {}
             Some(Reply::Elsewhere(e)) => return Err(AttemptError::redirect(e)),

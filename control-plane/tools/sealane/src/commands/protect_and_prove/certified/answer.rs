@@ -24,9 +24,8 @@ pub(super) fn run(args: &AnswerArgs, connection: &Connection, accepts: bool) -> 
         Offer::parse(note.get(..text.len() + 1)?)
     });
     let named = args.offer.display();
-    let offer = found.with_context(|| {
-        format!("{named}: contains no offer: save the whole mail as .eml, with its attachments")
-    })?;
+    let offer = found
+        .with_context(|| format!("{named}: contains no offer: save the whole mail as .eml, with its attachments"))?;
     let key = connection.key.as_ref();
     let key = key.context("--key is missing: the PEM file with your S/MIME key")?;
     let read = |path| input::read(path, MAX_MESSAGE_BYTES);
@@ -59,9 +58,7 @@ fn letter(offer: &Offer, accepts: bool, now: u64) -> String {
     let (word, id) = (if accepts { "ACCEPT" } else { "REFUSE" }, hex(&offer.id()));
     let at = i64::try_from(now).ok();
     let at = at.and_then(|now| jiff::Timestamp::from_second(now).ok());
-    let date = at
-        .unwrap_or_default()
-        .strftime("%a, %d %b %Y %H:%M:%S +0000");
+    let date = at.unwrap_or_default().strftime("%a, %d %b %Y %H:%M:%S +0000");
     let own = to.rsplit_once('@').map_or("", |(_, domain)| domain);
     format!(
         "From: {to}\r\nTo: {from}\r\nSubject: Re: Certified message from {from}\r\nDate: {date}\r\n\

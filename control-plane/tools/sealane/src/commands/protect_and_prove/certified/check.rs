@@ -4,14 +4,10 @@ use crate::{
     output::{date, print},
 };
 use anyhow::{Context, ensure};
-use sealane_content::{
-    MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent, readable_html, readable_text,
-};
+use sealane_content::{MAX_MESSAGE_BYTES, Signed, SignerRule, Trust, as_sent, readable_html, readable_text};
 use sealane_evidence::{
     Keys,
-    certified::{
-        Assurance, Finding, Offer, Outcome, Proof, ProofError, ReplyText, read_offer, verify,
-    },
+    certified::{Assurance, Finding, Offer, Outcome, Proof, ProofError, ReplyText, read_offer, verify},
     statement::restore_caveat,
 };
 use sealane_proof::{ReceiptMatch, compare_receipt};
@@ -62,8 +58,7 @@ fn verify_files(files: &Files) -> anyhow::Result<Verification> {
             |offer: &Offer, mail: &[u8], at: u64| verify_personal_answer(offer, mail, at, &trust);
         let found = verify(&proof, &keys, verify_personal_answer)?;
         if let Some(message) = message.filter(|_| found.outcome == Outcome::Received) {
-            let other =
-                ProofError::Invalid("it is about another message than --message".to_owned());
+            let other = ProofError::Invalid("it is about another message than --message".to_owned());
             copy = Some(compare_receipt(&found, &message).ok_or(other)?);
         }
         Ok(found)
@@ -78,12 +73,7 @@ fn answer_in(mail: &[u8], offer: &Offer) -> Option<bool> {
 
 /// Verifies an answer that the recipient signed personally, as of its arrival time `at`. Returns
 /// the signer, and whether the offer was accepted.
-fn verify_personal_answer(
-    offer: &Offer,
-    mail: &[u8],
-    at: u64,
-    trust: &Trust,
-) -> Result<(String, bool), ProofError> {
+fn verify_personal_answer(offer: &Offer, mail: &[u8], at: u64, trust: &Trust) -> Result<(String, bool), ProofError> {
     let invalid = |why: &str| Err(ProofError::Invalid(why.to_owned()));
     let from = sealane_content::sender(mail).unwrap_or_default();
     if !from.eq_ignore_ascii_case(&offer.to) {
@@ -102,10 +92,7 @@ fn verify_personal_answer(
             "nobody vouches for the signature of {from}: give --roots or --openpgp-keys ({})",
             found.reason
         ))),
-        _ => invalid(&format!(
-            "the signature of {from} does not count: {}",
-            found.reason
-        )),
+        _ => invalid(&format!("the signature of {from} does not count: {}", found.reason)),
     }
 }
 
@@ -130,9 +117,7 @@ fn caveat(assurance: Option<Assurance>, status: u8) -> String {
         address, and that somebody entered the code on its web page and gave this answer.\n"
         .to_owned();
     if status == 3 {
-        text.push_str(
-            "That is less than --assurance requires. If it is enough, add --assurance mailbox.\n",
-        );
+        text.push_str("That is less than --assurance requires. If it is enough, add --assurance mailbox.\n");
     }
     text
 }
@@ -143,9 +128,7 @@ fn meaning(outcome: Outcome) -> Option<&'static str> {
         Outcome::Received => {
             "accepted, and the key was published. Only a proof page shows whether the message then arrived"
         }
-        Outcome::Silent => {
-            "no answer was recorded in time. Only a proof page shows the delivery of the offer"
-        }
+        Outcome::Silent => "no answer was recorded in time. Only a proof page shows the delivery of the offer",
         Outcome::EndedEarly => "the offer was withdrawn or has bounced before its deadline",
         _ => return None,
     })
@@ -193,16 +176,7 @@ pub(super) fn run(files: &Files, wanted: Assurance, output: Output) -> u8 {
             return status;
         }
     };
-    let Finding {
-        outcome,
-        offer,
-        signer,
-        assurance,
-        at,
-        unknown,
-        continued_by,
-        ..
-    } = &found;
+    let Finding { outcome, offer, signer, assurance, at, unknown, continued_by, .. } = &found;
     let caveat = caveat(*assurance, status);
     let assurance = assurance.map(Assurance::word);
     let unproven = unproven(copy);

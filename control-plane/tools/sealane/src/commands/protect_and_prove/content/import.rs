@@ -46,11 +46,7 @@ pub(super) fn run(args: &ImportArgs, asked: Option<Output>) -> anyhow::Result<()
         for key in open(file, &mut password)? {
             // No From address could choose a certificate that names none.
             let is_default = is_default || key.addresses.is_empty();
-            let entry = Entry {
-                file: file.clone(),
-                key,
-                is_default,
-            };
+            let entry = Entry { file: file.clone(), key, is_default };
             match duplicate_warning(&entries, &entry) {
                 Some(warning) => eprintln!("sealane: {warning}"),
                 None => entries.push(entry),
@@ -74,14 +70,9 @@ pub(super) fn run(args: &ImportArgs, asked: Option<Output>) -> anyhow::Result<()
     }
     // The output is YAML in a pipe too, because it is meant for policy files.
     if asked == Some(Output::Json) {
-        let entry = |Entry {
-                         key, is_default, ..
-                     }: &Entry| json!({ "certificate": key.certificates_pem, "key": key.key_pem.as_str(), "default": is_default });
+        let entry = |Entry { key, is_default, .. }: &Entry| json!({ "certificate": key.certificates_pem, "key": key.key_pem.as_str(), "default": is_default });
         let smime: Vec<_> = entries.iter().map(entry).collect();
-        say!(
-            "{}",
-            json!({ "kind": "Protection", "name": domain, "sign": { "smime": smime } })
-        );
+        say!("{}", json!({ "kind": "Protection", "name": domain, "sign": { "smime": smime } }));
     } else {
         say!("{}", yaml.trim_end());
     }
@@ -90,10 +81,7 @@ pub(super) fn run(args: &ImportArgs, asked: Option<Output>) -> anyhow::Result<()
 
 /// Opens a file without a password if it has none. `shared` is the password that was read from a
 /// file or a pipe; a terminal is asked again for each file.
-pub(crate) fn open(
-    path: &Path,
-    shared: &mut Option<Zeroizing<String>>,
-) -> anyhow::Result<Vec<ImportedKey>> {
+pub(crate) fn open(path: &Path, shared: &mut Option<Zeroizing<String>>) -> anyhow::Result<Vec<ImportedKey>> {
     let file = Zeroizing::new(input::read(path, MAX_INPUT_BYTES)?);
     let mut keys = read_pkcs12(&file, "");
     if matches!(keys, Err(Pkcs12Error::WrongPassword)) {
@@ -117,8 +105,7 @@ pub(crate) fn open(
 
 pub(crate) fn first_line(path: &Path) -> anyhow::Result<Zeroizing<String>> {
     let bytes = Zeroizing::new(input::read(path, MAX_INPUT_BYTES)?);
-    let text = std::str::from_utf8(&bytes)
-        .map_err(|_| anyhow!("{}: save the password as UTF-8", path.display()))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| anyhow!("{}: save the password as UTF-8", path.display()))?;
     let line = text.trim_start_matches('\u{feff}').lines().next();
     Ok(Zeroizing::new(line.unwrap_or_default().to_owned()))
 }
@@ -155,9 +142,7 @@ fn check_domain(entries: &[Entry], domain: &str) -> anyhow::Result<()> {
 fn common_domain(entries: &[Entry]) -> anyhow::Result<String> {
     let domains = entries.iter().map(|entry| {
         let addresses = entry.key.addresses.iter();
-        addresses
-            .filter_map(|address| Some(address.rsplit_once('@')?.1))
-            .collect::<BTreeSet<_>>()
+        addresses.filter_map(|address| Some(address.rsplit_once('@')?.1)).collect::<BTreeSet<_>>()
     });
     let common = domains.filter(|set| !set.is_empty()).reduce(|a, b| &a & &b);
     match Vec::from_iter(common.unwrap_or_default()).as_slice() {
@@ -174,23 +159,11 @@ fn yaml(domain: &str, entries: &[Entry]) -> Zeroizing<String> {
     let size = |entry: &Entry| 2 * (entry.key.certificates_pem.len() + entry.key.key_pem.len());
     let capacity = 256 + 6 * domain.len() + entries.iter().map(size).sum::<usize>();
     let mut out = Zeroizing::new(String::with_capacity(capacity));
-    let is_plain = domain
-        .chars()
-        .all(|c| c.is_alphanumeric() || "-.".contains(c));
-    let name = if is_plain {
-        domain.to_owned()
-    } else {
-        json!(domain).to_string()
-    };
+    let is_plain = domain.chars().all(|c| c.is_alphanumeric() || "-.".contains(c));
+    let name = if is_plain { domain.to_owned() } else { json!(domain).to_string() };
     out.extend(["kind: Protection\nname: ", &name, "\nsign:\n  smime:\n"]);
-    for Entry {
-        key, is_default, ..
-    } in entries
-    {
-        for (field, pem) in [
-            ("- certificate", &key.certificates_pem),
-            ("  key", &*key.key_pem),
-        ] {
+    for Entry { key, is_default, .. } in entries {
+        for (field, pem) in [("- certificate", &key.certificates_pem), ("  key", &*key.key_pem)] {
             out.extend(["    ", field, ": |\n"]);
             out.extend(pem.lines().flat_map(|line| ["        ", line, "\n"]));
         }
@@ -212,20 +185,14 @@ mod tests {
             key_pem: Zeroizing::new("-----BEGIN PRIVATE KEY-----\nAA\n".to_owned()),
             addresses: addresses.iter().map(|a| (*a).to_owned()).collect(),
         };
-        Entry {
-            file: PathBuf::from("user.p12"),
-            key,
-            is_default,
-        }
+        Entry { file: PathBuf::from("user.p12"), key, is_default }
     }
 
     #[test]
     fn a_certificate_of_another_domain_is_refused_with_its_file_and_the_option() {
         let bob = |is_default| [entry(&["bob@other.example"], is_default)];
         assert_eq!(
-            check_domain(&bob(false), "law.example")
-                .unwrap_err()
-                .to_string(),
+            check_domain(&bob(false), "law.example").unwrap_err().to_string(),
             "user.p12: the certificate is for bob@other.example and has no address in law.example: \
              leave the file out, or give it with --default if it is to sign for the whole domain"
         );

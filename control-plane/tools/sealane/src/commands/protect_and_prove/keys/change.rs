@@ -36,9 +36,7 @@ pub(super) fn parse_fingerprint(text: &str) -> Result<String, String> {
     let digits = text.replace([':', ' '], "").to_ascii_lowercase();
     match digits.len() >= MIN_FINGERPRINT_DIGITS && digits.bytes().all(|b| b.is_ascii_hexdigit()) {
         true => Ok(digits),
-        false => Err(format!(
-            "write at least {MIN_FINGERPRINT_DIGITS} hexadecimal digits"
-        )),
+        false => Err(format!("write at least {MIN_FINGERPRINT_DIGITS} hexadecimal digits")),
     }
 }
 
@@ -55,20 +53,12 @@ async fn change_policy(
     loop {
         let current = policy::current(cluster).await.map_err(call_error)?;
         let expected_revision = current.revision;
-        let request = v1::PolicyApplyRequest {
-            expected_revision,
-            ..plan(current)?
-        };
+        let request = v1::PolicyApplyRequest { expected_revision, ..plan(current)? };
         if request.documents.is_empty() && request.remove.is_empty() {
-            return Ok(v1::PolicyApplyReply {
-                revision: expected_revision,
-                ..Default::default()
-            });
+            return Ok(v1::PolicyApplyReply { revision: expected_revision, ..Default::default() });
         }
         match policy::apply(cluster, request).await {
-            Err(CallError::Refused(status))
-                if status.code() == Code::Aborted && Instant::now() < deadline =>
-            {
+            Err(CallError::Refused(status)) if status.code() == Code::Aborted && Instant::now() < deadline => {
                 sleep(RETRY_INTERVAL).await
             }
             reply => return reply.map_err(call_error),
@@ -77,50 +67,29 @@ async fn change_policy(
 }
 
 /// Returns the UserKey documents that have the `new` keys beside those in `current`.
-fn with_keys(
-    current: v1::PolicySet,
-    new: &[(&PathBuf, ImportedKey)],
-) -> anyhow::Result<Vec<v1::Document>> {
+fn with_keys(current: v1::PolicySet, new: &[(&PathBuf, ImportedKey)]) -> anyhow::Result<Vec<v1::Document>> {
     let policy = PolicySnapshot::from_wire(&current)?;
-    let stored = current
-        .documents
-        .into_iter()
-        .filter_map(|document| match document.kind {
-            Some(Kind::UserKey(user)) => Some((user.name, user.smime)),
-            _ => None,
-        });
+    let stored = current.documents.into_iter().filter_map(|document| match document.kind {
+        Some(Kind::UserKey(user)) => Some((user.name, user.smime)),
+        _ => None,
+    });
     let (mut stored, mut changed) = (stored.collect::<BTreeMap<_, _>>(), BTreeMap::new());
     for (file, key) in new {
-        let addresses = key
-            .addresses
-            .iter()
-            .filter_map(|address| user_key_name(address));
-        let is_outsider = |address: &String| {
-            Mailbox::parse(address).is_ok_and(|mailbox| policy.is_outsider(&mailbox))
-        };
+        let addresses = key.addresses.iter().filter_map(|address| user_key_name(address));
+        let is_outsider = |address: &String| Mailbox::parse(address).is_ok_and(|mailbox| policy.is_outsider(&mailbox));
         let name = addresses.min_by_key(is_outsider).with_context(|| {
             format!("{}: the certificate has no mail address. If it is the whole domain's, use sealane content import --default", file.display())
         })?;
-        let entry = v1::SmimeKey {
-            certificate_pem: key.certificates_pem.clone(),
-            key_pem: key.key_pem.to_string(),
-        };
+        let entry = v1::SmimeKey { certificate_pem: key.certificates_pem.clone(), key_pem: key.key_pem.to_string() };
         let fingerprint = |key: &v1::SmimeKey| certificate(key).map(|own| own.fingerprint);
-        let keys: &mut Vec<_> = changed
-            .entry(name)
-            .or_insert_with_key(|name| stored.remove(name).unwrap_or_default());
+        let keys: &mut Vec<_> = changed.entry(name).or_insert_with_key(|name| stored.remove(name).unwrap_or_default());
         // The same certificate is replaced, because a restore may have left it without its key.
-        match keys
-            .iter_mut()
-            .find(|old| fingerprint(old) == fingerprint(&entry))
-        {
+        match keys.iter_mut().find(|old| fingerprint(old) == fingerprint(&entry)) {
             Some(old) => *old = entry,
             None => keys.push(entry),
         }
     }
-    let document = |(name, smime)| v1::Document {
-        kind: Some(Kind::UserKey(v1::UserKeyDocument { name, smime })),
-    };
+    let document = |(name, smime)| v1::Document { kind: Some(Kind::UserKey(v1::UserKeyDocument { name, smime })) };
     Ok(changed.into_iter().map(document).collect())
 }
 
@@ -130,39 +99,23 @@ pub(super) async fn add(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (mut password, mut keys) = (
-        password_file.map(import::first_line).transpose()?,
-        Vec::new(),
-    );
+    let (mut password, mut keys) = (password_file.map(import::first_line).transpose()?, Vec::new());
     for file in files {
-        keys.extend(
-            import::open(file, &mut password)?
-                .into_iter()
-                .map(|key| (file, key)),
-        );
+        keys.extend(import::open(file, &mut password)?.into_iter().map(|key| (file, key)));
     }
     let mut warnings = Vec::new();
     let cluster = connection.entries()?;
     let reply = change_policy(&cluster, |current| {
         let documents = with_keys(current, &keys)?;
         warnings = expiring(&documents);
-        Ok(v1::PolicyApplyRequest {
-            documents,
-            ..Default::default()
-        })
+        Ok(v1::PolicyApplyRequest { documents, ..Default::default() })
     });
     let reply = reply.await?;
     warn(warnings.iter().chain(&reply.warnings));
     let value = json!({ "revision": reply.revision, "created": reply.created, "updated": reply.updated, "unchanged": reply.unchanged });
     print(output, &value, || {
-        let all = [
-            ("created", &reply.created),
-            ("updated", &reply.updated),
-            ("unchanged", &reply.unchanged),
-        ];
-        let lines = all
-            .into_iter()
-            .flat_map(|(what, keys)| keys.iter().map(move |key| format!("{key} {what}\n")));
+        let all = [("created", &reply.created), ("updated", &reply.updated), ("unchanged", &reply.unchanged)];
+        let lines = all.into_iter().flat_map(|(what, keys)| keys.iter().map(move |key| format!("{key} {what}\n")));
         format!("{}revision {}", lines.collect::<String>(), reply.revision)
     });
     Ok(())
@@ -185,10 +138,7 @@ impl Selection {
         let is_selected = |key: &v1::SmimeKey| {
             certificate(key).is_some_and(|own| {
                 self.has_fingerprint(&own.fingerprint)
-                    && own
-                        .addresses
-                        .iter()
-                        .any(|address| user_key_name(address).as_ref() == Some(&self.address))
+                    && own.addresses.iter().any(|address| user_key_name(address).as_ref() == Some(&self.address))
             })
         };
         let (mut request, mut count) = (v1::PolicyApplyRequest::default(), 0);
@@ -198,8 +148,7 @@ impl Selection {
                 Some(Kind::UserKey(user)) => user.smime.retain(|key| !is_selected(key)),
                 Some(Kind::Protection(protection)) => {
                     protection.smime_users.retain(|key| !is_selected(key));
-                    protection.relies_on_others |=
-                        protection.smime_users.is_empty() && protection.smime.is_none();
+                    protection.relies_on_others |= protection.smime_users.is_empty() && protection.smime.is_none();
                 }
                 _ => continue,
             }
@@ -216,14 +165,8 @@ impl Selection {
 }
 
 fn confirm(count: usize, address: &str) -> anyhow::Result<()> {
-    let keys = if count == 1 {
-        "the private key".to_owned()
-    } else {
-        format!("{count} private keys")
-    };
-    eprint!(
-        "Remove {keys} of {address}? The relays can then no longer decrypt mail for it. [yes/no] "
-    );
+    let keys = if count == 1 { "the private key".to_owned() } else { format!("{count} private keys") };
+    eprint!("Remove {keys} of {address}? The relays can then no longer decrypt mail for it. [yes/no] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
@@ -256,27 +199,15 @@ pub(super) async fn remove(
         );
     }
     for key in &learnt {
-        let request = v1::BlockLearntKeysRequest {
-            address: address.clone(),
-            fingerprint: key.fingerprint.clone(),
-        };
-        cluster
-            .block_learnt_keys(&request)
-            .await
-            .map_err(call_error)?;
+        let request = v1::BlockLearntKeysRequest { address: address.clone(), fingerprint: key.fingerprint.clone() };
+        cluster.block_learnt_keys(&request).await.map_err(call_error)?;
     }
-    print(
-        output,
-        &json!({ "removed": removed, "blocked": learnt.len(), "revision": revision }),
-        || {
-            let removal = (removed > 0).then(|| format!("Private keys of {address} removed: {removed}. The policy has revision {revision}."));
-            let block = (!learnt.is_empty()).then(|| format!("The learnt certificate of {address} is blocked. Only a newer one is learnt again."));
-            removal
-                .into_iter()
-                .chain(block)
-                .collect::<Vec<_>>()
-                .join("\n")
-        },
-    );
+    print(output, &json!({ "removed": removed, "blocked": learnt.len(), "revision": revision }), || {
+        let removal = (removed > 0)
+            .then(|| format!("Private keys of {address} removed: {removed}. The policy has revision {revision}."));
+        let block = (!learnt.is_empty())
+            .then(|| format!("The learnt certificate of {address} is blocked. Only a newer one is learnt again."));
+        removal.into_iter().chain(block).collect::<Vec<_>>().join("\n")
+    });
     Ok(())
 }

@@ -12,8 +12,7 @@ use sealane_content::{Keyring, SigningCertificate};
 use sealane_policy::{document_key, user_key_name};
 use sealane_types::displayable;
 use sealane_wire::v1::{
-    self, document::Kind, evidence_client::EvidenceClient, learnt_key::State,
-    relay_health_client::RelayHealthClient,
+    self, document::Kind, evidence_client::EvidenceClient, learnt_key::State, relay_health_client::RelayHealthClient,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -60,66 +59,27 @@ impl Row {
     }
 
     fn until(self, expires_ms: Option<u64>) -> Self {
-        let state = if expires_ms.is_some_and(|ms| ms < now_ms()) {
-            "expired"
-        } else {
-            self.state
-        };
-        Self {
-            expires: expires_ms.map(date),
-            state,
-            ..self
-        }
+        let state = if expires_ms.is_some_and(|ms| ms < now_ms()) { "expired" } else { self.state };
+        Self { expires: expires_ms.map(date), state, ..self }
     }
 
     fn of_certificate(kind: KeyKind, owner: &str, origin: &str, own: &SigningCertificate) -> Self {
-        let uses = [
-            (own.is_for_signing && kind != KeyKind::Partner, "sign"),
-            (own.is_for_encryption, "encrypt"),
-        ];
-        let uses: Vec<_> = uses
-            .into_iter()
-            .filter_map(|(has, name)| has.then_some(name))
-            .collect();
-        let usage = format!(
-            "S/MIME {}",
-            if uses.is_empty() {
-                "unused".to_owned()
-            } else {
-                uses.join(", ")
-            }
-        );
-        let [from_ms, until_ms] = <[i64; 2]>::from(own.validity)
-            .map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
-        let state = if from_ms > now_ms() {
-            "not yet valid"
-        } else {
-            "valid"
-        };
-        Self {
-            state,
-            ..Self::new(
-                kind,
-                owner,
-                origin,
-                &usage,
-                HEXLOWER.encode(&own.fingerprint),
-            )
-        }
-        .until(Some(until_ms))
+        let uses = [(own.is_for_signing && kind != KeyKind::Partner, "sign"), (own.is_for_encryption, "encrypt")];
+        let uses: Vec<_> = uses.into_iter().filter_map(|(has, name)| has.then_some(name)).collect();
+        let usage = format!("S/MIME {}", if uses.is_empty() { "unused".to_owned() } else { uses.join(", ") });
+        let [from_ms, until_ms] =
+            <[i64; 2]>::from(own.validity).map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
+        let state = if from_ms > now_ms() { "not yet valid" } else { "valid" };
+        Self { state, ..Self::new(kind, owner, origin, &usage, HEXLOWER.encode(&own.fingerprint)) }
+            .until(Some(until_ms))
     }
 }
 
 fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
     let (origin, mut rows) = (document_key(document), Vec::new());
     let mut add_own = |kind, owner: Option<&str>, keys: &[v1::SmimeKey]| {
-        for own in keys
-            .iter()
-            .flat_map(|key| SigningCertificate::from_pem(key.certificate_pem.as_bytes()))
-        {
-            let owner = owner
-                .or(own.addresses.first().map(String::as_str))
-                .unwrap_or_default();
+        for own in keys.iter().flat_map(|key| SigningCertificate::from_pem(key.certificate_pem.as_bytes())) {
+            let owner = owner.or(own.addresses.first().map(String::as_str)).unwrap_or_default();
             rows.push(Row::of_certificate(kind, owner, &origin, &own));
         }
     };
@@ -128,37 +88,21 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
         Some(Kind::Protection(x)) => {
             add_own(KeyKind::User, None, &x.smime_users);
             add_own(KeyKind::Domain, Some(&x.name), x.smime.as_slice());
-            rows.extend(x.openpgp.iter().map(|_| {
-                Row::new(
-                    KeyKind::Domain,
-                    &x.name,
-                    &origin,
-                    "OpenPGP sign, encrypt",
-                    String::new(),
-                )
-            }));
+            rows.extend(
+                x.openpgp
+                    .iter()
+                    .map(|_| Row::new(KeyKind::Domain, &x.name, &origin, "OpenPGP sign, encrypt", String::new())),
+            );
             for own in SigningCertificate::all(x.recipients_pem.as_bytes()) {
                 let row = Row::of_certificate(KeyKind::Partner, &own.addresses[0], &origin, &own);
                 rows.push(if revoked.contains(&(x.name.clone(), own.fingerprint)) {
-                    Row {
-                        state: "revoked",
-                        ..row
-                    }
+                    Row { state: "revoked", ..row }
                 } else {
                     row
                 });
             }
-            for (owner, fingerprint, ends) in Keyring::read(x.recipient_keys.as_bytes())
-                .unwrap_or_default()
-                .list()
-            {
-                let row = Row::new(
-                    KeyKind::Partner,
-                    &owner,
-                    &origin,
-                    "OpenPGP encrypt",
-                    HEXLOWER.encode(&fingerprint),
-                );
+            for (owner, fingerprint, ends) in Keyring::read(x.recipient_keys.as_bytes()).unwrap_or_default().list() {
+                let row = Row::new(KeyKind::Partner, &owner, &origin, "OpenPGP encrypt", HEXLOWER.encode(&fingerprint));
                 rows.push(row.until(ends.map(|seconds| seconds.saturating_mul(1000))));
             }
         }
@@ -168,13 +112,7 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
                 v1::dkim_key::State::Retired => "retired",
                 v1::dkim_key::State::Active | v1::dkim_key::State::Unspecified => "valid",
             },
-            ..Row::new(
-                KeyKind::Dkim,
-                &x.name,
-                &origin,
-                "DKIM sign",
-                key.selector.clone(),
-            )
+            ..Row::new(KeyKind::Dkim, &x.name, &origin, "DKIM sign", key.selector.clone())
         })),
         _ => {}
     }
@@ -185,118 +123,53 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
 type Revoked = std::collections::BTreeSet<(String, Vec<u8>)>;
 
 fn revoked(set: &v1::PolicySet) -> anyhow::Result<Revoked> {
-    let (policy, mut all) = (
-        sealane_policy::PolicySnapshot::from_wire(set)?,
-        Revoked::new(),
-    );
+    let (policy, mut all) = (sealane_policy::PolicySnapshot::from_wire(set)?, Revoked::new());
     for rule in policy.protections().iter() {
         let (x, trust) = (rule.document(), sealane_content::Trust::default());
-        let mut certificates =
-            sealane_content::Recipients::from_pem(x.recipients_pem.as_bytes()).unwrap_or_default();
-        certificates.revoke(
-            &trust
-                .with_revocations(x.revocations_pem.as_bytes())
-                .unwrap_or_default(),
-        );
-        all.extend(
-            certificates
-                .revoked()
-                .map(|fingerprint| (x.name.clone(), fingerprint)),
-        );
+        let mut certificates = sealane_content::Recipients::from_pem(x.recipients_pem.as_bytes()).unwrap_or_default();
+        certificates.revoke(&trust.with_revocations(x.revocations_pem.as_bytes()).unwrap_or_default());
+        all.extend(certificates.revoked().map(|fingerprint| (x.name.clone(), fingerprint)));
     }
     Ok(all)
 }
 
 fn of_learnt(key: &v1::LearntKey) -> Row {
     let origin = format!("learnt for {}", key.domain);
-    let row = Row::new(
-        KeyKind::Partner,
-        &key.address,
-        &origin,
-        "S/MIME encrypt",
-        HEXLOWER.encode(&key.fingerprint),
-    )
-    .until(Some(key.not_after_ms));
+    let row = Row::new(KeyKind::Partner, &key.address, &origin, "S/MIME encrypt", HEXLOWER.encode(&key.fingerprint))
+        .until(Some(key.not_after_ms));
     match key.state() {
         State::Usable => row,
-        State::Revoked => Row {
-            state: "revoked",
-            ..row
-        },
-        State::Blocked => Row {
-            state: "blocked",
-            ..row
-        },
+        State::Revoked => Row { state: "revoked", ..row },
+        State::Blocked => Row { state: "blocked", ..row },
     }
 }
 
 async fn of_traces(cluster: &Cluster) -> anyhow::Result<Vec<Row>> {
-    let ask = |channel| async move {
-        EvidenceClient::new(channel)
-            .list_trace_keys(v1::ListTraceKeysRequest {})
-            .await
-    };
+    let ask = |channel| async move { EvidenceClient::new(channel).list_trace_keys(v1::ListTraceKeysRequest {}).await };
     let listed = cluster.ask_first(ask).await.map_err(call_error)?;
     let row = |line: &String, usage| {
         let mut parts = line.split('+');
-        let (name, id) = (
-            parts.next().unwrap_or_default(),
-            parts.next().unwrap_or_default(),
-        );
+        let (name, id) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         Row::new(KeyKind::Trace, name, "generated", usage, id.to_owned())
     };
-    let mut rows: Vec<_> = listed
-        .keys
-        .iter()
-        .map(|line| row(line, "sign traces"))
-        .collect();
-    rows.iter_mut()
-        .rev()
-        .skip(1)
-        .for_each(|earlier| earlier.state = "retired");
-    rows.extend(
-        listed
-            .cosigners
-            .iter()
-            .map(|line| row(line, "cosign checkpoints")),
-    );
+    let mut rows: Vec<_> = listed.keys.iter().map(|line| row(line, "sign traces")).collect();
+    rows.iter_mut().rev().skip(1).for_each(|earlier| earlier.state = "retired");
+    rows.extend(listed.cosigners.iter().map(|line| row(line, "cosign checkpoints")));
     Ok(rows)
 }
 
 /// Returns the identities of the processes that are running.
 async fn of_nodes(cluster: &Cluster) -> Vec<Row> {
     let ask = |channel| async move {
-        RelayHealthClient::new(channel)
-            .list_relay_reports(v1::ListRelayReportsRequest {})
-            .await
+        RelayHealthClient::new(channel).list_relay_reports(v1::ListRelayReportsRequest {}).await
     };
-    let reports = cluster
-        .ask_all(NODE_TIMEOUT, ask)
-        .await
-        .replies
-        .into_iter()
-        .flat_map(|reply| reply.reports);
-    let relays: BTreeMap<_, _> = reports
-        .map(|report| (report.relay, report.identity_expires_ms))
-        .collect();
-    let relays = relays
-        .into_iter()
-        .map(|(name, ms)| (name, "relay identity", ms));
-    let nodes = cluster
-        .survey(NODE_TIMEOUT)
-        .await
-        .identity_expiries()
-        .into_iter();
+    let reports = cluster.ask_all(NODE_TIMEOUT, ask).await.replies.into_iter().flat_map(|reply| reply.reports);
+    let relays: BTreeMap<_, _> = reports.map(|report| (report.relay, report.identity_expires_ms)).collect();
+    let relays = relays.into_iter().map(|(name, ms)| (name, "relay identity", ms));
+    let nodes = cluster.survey(NODE_TIMEOUT).await.identity_expiries().into_iter();
     let nodes = nodes.map(|(address, ms)| (address, "control-plane identity", ms));
     let row = |(name, usage, ms): (String, _, u64)| {
-        Row::new(
-            KeyKind::Node,
-            &name,
-            "the cluster's CA",
-            usage,
-            String::new(),
-        )
-        .until((ms > 0).then_some(ms))
+        Row::new(KeyKind::Node, &name, "the cluster's CA", usage, String::new()).until((ms > 0).then_some(ms))
     };
     nodes.chain(relays).map(row).collect()
 }
@@ -312,15 +185,9 @@ pub(super) async fn run(
     let is_wanted = |this| kind.is_none_or(|wanted| wanted == this);
     let set = policy::current(&cluster).await.map_err(call_error)?;
     let revoked = revoked(&set)?;
-    let mut rows: Vec<Row> = set
-        .documents
-        .iter()
-        .flat_map(|document| of_document(document, &revoked))
-        .collect();
+    let mut rows: Vec<Row> = set.documents.iter().flat_map(|document| of_document(document, &revoked)).collect();
     if is_wanted(KeyKind::Partner) {
-        let learnt = cluster
-            .learnt_keys(address.as_deref().unwrap_or_default())
-            .await;
+        let learnt = cluster.learnt_keys(address.as_deref().unwrap_or_default()).await;
         rows.extend(learnt.map_err(call_error)?.iter().map(of_learnt));
     }
     if is_wanted(KeyKind::Trace) {
@@ -331,9 +198,9 @@ pub(super) async fn run(
     }
     let owner = address.or(owner.map(str::to_lowercase));
     let is_owner = |row: &Row| {
-        owner.as_ref().is_none_or(|owner| {
-            row.owner.to_lowercase() == *owner || row.owner.rsplit('@').next() == Some(owner)
-        })
+        owner
+            .as_ref()
+            .is_none_or(|owner| row.owner.to_lowercase() == *owner || row.owner.rsplit('@').next() == Some(owner))
     };
     rows.retain(|row| is_wanted(row.kind) && is_owner(row));
     rows.sort();
@@ -341,27 +208,9 @@ pub(super) async fn run(
         let mut out = table(&["KIND", "OWNER", "ORIGIN", "USE", "EXPIRES", "STATE", "ID"]);
         for row in &rows {
             let kind = format!("{:?}", row.kind).to_lowercase();
-            let day = row
-                .expires
-                .as_deref()
-                .map_or("-", |at| at.split('T').next().unwrap_or(at));
-            let id = if row.kind <= KeyKind::Partner {
-                row.id.get(..SHOWN_DIGITS).unwrap_or("-")
-            } else {
-                &row.id
-            };
-            out.add_row(
-                [
-                    kind.as_str(),
-                    &row.owner,
-                    &row.origin,
-                    &row.usage,
-                    day,
-                    row.state,
-                    id,
-                ]
-                .map(displayable),
-            );
+            let day = row.expires.as_deref().map_or("-", |at| at.split('T').next().unwrap_or(at));
+            let id = if row.kind <= KeyKind::Partner { row.id.get(..SHOWN_DIGITS).unwrap_or("-") } else { &row.id };
+            out.add_row([kind.as_str(), &row.owner, &row.origin, &row.usage, day, row.state, id].map(displayable));
         }
         out.to_string()
     });

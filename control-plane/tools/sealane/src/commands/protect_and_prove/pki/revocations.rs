@@ -61,21 +61,10 @@ pub(crate) enum RevocationCommand {
     Revocations,
 }
 
-pub(crate) async fn run(
-    command: RevocationCommand,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(command: RevocationCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
-        RevocationCommand::Revoke {
-            name,
-            reason,
-            except,
-            stolen,
-            force,
-        } => {
-            let read_all =
-                |files: &[PathBuf]| files.iter().map(|f| read(f)).collect::<Result<_, _>>();
+        RevocationCommand::Revoke { name, reason, except, stolen, force } => {
+            let read_all = |files: &[PathBuf]| files.iter().map(|f| read(f)).collect::<Result<_, _>>();
             let request = v1::RevokeRequest {
                 name: short_name(&name),
                 reason,
@@ -105,10 +94,7 @@ fn read(file: &Path) -> anyhow::Result<v1::CertificateFacts> {
 }
 
 /// Makes a call to the first node that answers.
-async fn call<T, F>(
-    connection: &Connection,
-    method: impl Fn(PkiClient<Channel>) -> F,
-) -> anyhow::Result<T>
+async fn call<T, F>(connection: &Connection, method: impl Fn(PkiClient<Channel>) -> F) -> anyhow::Result<T>
 where
     F: Future<Output = Result<Response<T>, Status>>,
 {
@@ -136,14 +122,8 @@ fn to_json(revocation: &v1::Revocation) -> Value {
     })
 }
 
-async fn revoke(
-    request: &v1::RevokeRequest,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
-    let reply = call(connection, |mut c| async move {
-        c.revoke(request.clone()).await
-    });
+async fn revoke(request: &v1::RevokeRequest, connection: &Connection, output: Output) -> anyhow::Result<()> {
+    let reply = call(connection, |mut c| async move { c.revoke(request.clone()).await });
     let revocation = reply.await?.revocation.unwrap_or_default();
     connection.note_revocation(&revocation.identity, Some(&revocation));
     print(output, &to_json(&revocation), || {
@@ -164,12 +144,8 @@ async fn revoke(
 }
 
 async fn reinstate(file: &Path, connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let request = &v1::ReinstateRequest {
-        certificate: Some(read(file)?),
-    };
-    let reply = call(connection, |mut c| async move {
-        c.reinstate(request.clone()).await
-    });
+    let request = &v1::ReinstateRequest { certificate: Some(read(file)?) };
+    let reply = call(connection, |mut c| async move { c.reinstate(request.clone()).await });
     let revocation = reply.await?.revocation.unwrap_or_default();
     connection.note_revocation(&revocation.identity, Some(&revocation));
     print(output, &to_json(&revocation), || {
@@ -193,9 +169,7 @@ async fn unrevoke(name: &str, connection: &Connection, output: Output) -> anyhow
 }
 
 async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let reply = call(connection, |mut c| async move {
-        c.list_revocations(v1::ListRevocationsRequest {}).await
-    });
+    let reply = call(connection, |mut c| async move { c.list_revocations(v1::ListRevocationsRequest {}).await });
     let all = reply.await?.revocations;
     let value = json!({ "revocations": all.iter().map(to_json).collect::<Vec<_>>() });
     print(output, &value, || {
@@ -215,9 +189,7 @@ async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
 }
 
 /// Returns the revocations in a backup.
-pub(crate) fn in_backup<F: Read + Seek>(
-    archive: &mut Archive<F>,
-) -> anyhow::Result<Vec<v1::Revocation>> {
+pub(crate) fn in_backup<F: Read + Seek>(archive: &mut Archive<F>) -> anyhow::Result<Vec<v1::Revocation>> {
     let mut rows = archive.scan(0, Some(Table::Revocation), b"")?;
     let Some(row) = rows.next(archive)? else {
         return Ok(Vec::new());
@@ -231,10 +203,7 @@ pub(crate) fn in_backup<F: Read + Seek>(
 pub(crate) fn except(revocations: &mut [v1::Revocation], files: &[PathBuf]) -> anyhow::Result<()> {
     for file in files {
         let new = read(file).context("--except")?;
-        for revocation in revocations
-            .iter_mut()
-            .filter(|r| r.identity == new.identity)
-        {
+        for revocation in revocations.iter_mut().filter(|r| r.identity == new.identity) {
             anyhow::ensure!(
                 !revocation.stolen_keys.contains(&new.key),
                 "--except: the key of {} counts as stolen: issue {} a certificate with a new key",
@@ -248,10 +217,7 @@ pub(crate) fn except(revocations: &mut [v1::Revocation], files: &[PathBuf]) -> a
 }
 
 /// Adds the revocations of a backup to the cluster.
-pub(crate) async fn restore(
-    connection: &Connection,
-    revocations: &[v1::Revocation],
-) -> anyhow::Result<()> {
+pub(crate) async fn restore(connection: &Connection, revocations: &[v1::Revocation]) -> anyhow::Result<()> {
     if revocations.is_empty() {
         return Ok(());
     }

@@ -11,8 +11,7 @@ const MAX_COPY_BYTES: usize = 1 << 30;
 
 pub(super) fn compare(statement: &Statement, path: &Path) -> anyhow::Result<Comparison> {
     let copy = input::read(path, MAX_COPY_BYTES)?;
-    sealane_proof::compare(statement, &copy)
-        .with_context(|| format!("--message {}", path.display()))
+    sealane_proof::compare(statement, &copy).with_context(|| format!("--message {}", path.display()))
 }
 
 pub(super) fn to_json(c: &Comparison) -> Value {
@@ -45,20 +44,14 @@ pub(super) fn describe(c: &Comparison) -> String {
     let mut add = |name: &str, value: &str| lines.push(format!("  {name:<11} {}", sanitize(value)));
     add("header", word(c.header));
     if c.without_bcc {
-        add(
-            "",
-            "but for Bcc, which the server removed: nothing proves that field",
-        );
+        add("", "but for Bcc, which the server removed: nothing proves that field");
     }
     if c.with_added_fields {
         add("", "but for the Date or Message-ID that the server added");
     }
     add("body", word(c.body));
     if !c.is_same() {
-        add(
-            "",
-            "compared with the message as it was queued, after any edits by rules and filters",
-        );
+        add("", "compared with the message as it was queued, after any edits by rules and filters");
     }
     if let Some(is_same) = c.subject {
         add("subject", word(is_same));

@@ -75,9 +75,7 @@ pub(super) fn run(args: &VerifyArgs, output: Output) -> u8 {
             };
             let why = sanitize(&why.to_string());
             let value = json!({ "status": status, "why": why });
-            print(output, &value, || {
-                format!("The page proves nothing: {why}.")
-            });
+            print(output, &value, || format!("The page proves nothing: {why}."));
             exit_status
         }
         Err(e) => {
@@ -199,13 +197,8 @@ fn to_json(report: &Report, args: &VerifyArgs) -> Value {
         recipients.push(value);
     }
     let attachments = statement.attachments().into_iter();
-    let attachments =
-        attachments.map(|a| json!({ "name": a.name, "size": a.size, "sha256": a.sha256 }));
-    let status = if report.page.is_whole {
-        "verified"
-    } else {
-        "partial"
-    };
+    let attachments = attachments.map(|a| json!({ "name": a.name, "size": a.size, "sha256": a.sha256 }));
+    let status = if report.page.is_whole { "verified" } else { "partial" };
     let from = statement.message.get("from").trim_matches(['<', '>']);
     json!({
         "status": status,
@@ -258,32 +251,20 @@ fn describe_outcome(recipient: &Section) -> String {
     }
     if recipient.is_pickup() {
         let (at, reply) = (recipient.get("at"), recipient.get("reply"));
-        return line(
-            "to",
-            &format!("{text}, by pick-up, recorded at {at} ({reply})"),
-        );
+        return line("to", &format!("{text}, by pick-up, recorded at {at} ({reply})"));
     }
     let at = match recipient.get("state") {
         "delivered" => " at ",
         _ => ", last attempt at ",
     };
-    for (words, name) in [
-        (at, "at"),
-        (", server ", "taken-by"),
-        (", after the relay applied: ", "protection"),
-    ] {
+    for (words, name) in [(at, "at"), (", server ", "taken-by"), (", after the relay applied: ", "protection")] {
         text.extend(optional(recipient, name).map(|value| format!("{words}{value}")));
     }
     line("to", &text)
 }
 
 fn describe_stamp(stamp: Option<&Stamp>) -> String {
-    let Some(Stamp {
-        at,
-        authority,
-        check,
-    }) = stamp
-    else {
+    let Some(Stamp { at, authority, check }) = stamp else {
         return "none".to_owned();
     };
     match check {
@@ -309,13 +290,7 @@ fn describe(report: &Report, args: &VerifyArgs) -> String {
     }
     lines.extend(optional(&statement.message, "accepted").map(|at| line("submitted", at)));
     for name in ["clock", "restored"] {
-        lines.extend(
-            statement
-                .message
-                .all(name)
-                .iter()
-                .map(|caveat| line(name, caveat)),
-        );
+        lines.extend(statement.message.all(name).iter().map(|caveat| line(name, caveat)));
     }
     for a in statement.attachments() {
         lines.push(line("attachment", &format!("{} {}", a.sha256, a.name)));
@@ -327,11 +302,7 @@ fn describe(report: &Report, args: &VerifyArgs) -> String {
     for (recipient, stamp) in statement.recipients.iter().zip(&report.stamps) {
         lines.push(describe_recipient(recipient));
         let adds_facts = |a: &&CertifiedAnswer| a.assurance.is_some() || !recipient.has("letter");
-        lines.extend(
-            answer_of(report, recipient)
-                .filter(adds_facts)
-                .map(describe_answer),
-        );
+        lines.extend(answer_of(report, recipient).filter(adds_facts).map(describe_answer));
         lines.push(line("  time stamp", &describe_stamp(stamp.as_ref())));
     }
     lines.extend(report.copy.as_ref().map(copy::describe));

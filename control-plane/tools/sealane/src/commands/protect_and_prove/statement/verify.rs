@@ -50,14 +50,8 @@ pub(crate) fn run(args: &VerifyArgs, output: Output) -> u8 {
         Ok(Ok(found)) => {
             let (statement, key) = (&found.statement, &found.key_id);
             let value = json!({ "status": "verified", "key": key, "statement": found.json });
-            print(output, &value, || {
-                format!("{}\nSigned by {key}.", describe(statement))
-            });
-            if statement.is_balanced() {
-                0
-            } else {
-                EXIT_UNBALANCED
-            }
+            print(output, &value, || format!("{}\nSigned by {key}.", describe(statement)));
+            if statement.is_balanced() { 0 } else { EXIT_UNBALANCED }
         }
         Ok(Err(why)) => {
             let (status, exit_status) = match why {
@@ -65,9 +59,7 @@ pub(crate) fn run(args: &VerifyArgs, output: Output) -> u8 {
                 _ => ("broken", EXIT_CHANGED),
             };
             let value = json!({ "status": status, "why": why.to_string() });
-            print(output, &value, || {
-                format!("The statement proves nothing: {why}.")
-            });
+            print(output, &value, || format!("The statement proves nothing: {why}."));
             exit_status
         }
         Err(e) => {
@@ -108,11 +100,7 @@ fn verify(file: &str, keys: &Keys) -> Result<Verified, VerifyError> {
     if shown.is_some_and(|shown| shown != json) {
         return Err(VerifyError::Changed);
     }
-    Ok(Verified {
-        statement,
-        json,
-        key_id: key.id(),
-    })
+    Ok(Verified { statement, json, key_id: key.id() })
 }
 
 #[cfg(test)]
@@ -124,11 +112,7 @@ mod tests {
 
     /// Returns a signed statement in which one recipient was accepted, and the keys that verify it.
     fn signed(delivered: u64) -> (Statement, String, String) {
-        let account = BookAccount {
-            accepted: 1,
-            delivered,
-            ..Default::default()
-        };
+        let account = BookAccount { accepted: 1, delivered, ..Default::default() };
         let statement = Statement {
             issued_ms: 1000,
             accounts: [(AccountHolder::Submitter("app".into()), account)].into(),
@@ -141,10 +125,7 @@ mod tests {
 
     fn exit_status(file: &str, keys: &str) -> u8 {
         let folder = tempfile::tempdir().unwrap();
-        let args = VerifyArgs {
-            file: folder.path().join("statement"),
-            keys: folder.path().join("keys"),
-        };
+        let args = VerifyArgs { file: folder.path().join("statement"), keys: folder.path().join("keys") };
         std::fs::write(&args.file, file).unwrap();
         std::fs::write(&args.keys, keys).unwrap();
         run(&args, Output::Table)
@@ -178,8 +159,7 @@ mod tests {
         };
         assert_eq!(usage("sealane -o json statement verify file"), 64);
         assert_eq!(usage("sealane statement --day never"), 2);
-        let unbalanced =
-            anyhow::Error::new(crate::commands::protect_and_prove::statement::Unbalanced);
+        let unbalanced = anyhow::Error::new(crate::commands::protect_and_prove::statement::Unbalanced);
         assert_eq!(crate::exit_code(&unbalanced), 3);
         assert_eq!(crate::exit_code(&anyhow::anyhow!("no books")), 1);
     }

@@ -30,18 +30,12 @@ pub(crate) struct LearnArgs {
     least: u64,
 }
 
-pub(crate) async fn run(
-    args: LearnArgs,
-    connection: &Connection,
-    output: Option<Output>,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: LearnArgs, connection: &Connection, output: Option<Output>) -> anyhow::Result<()> {
     let since = now_ms().saturating_sub(u64::from(args.days) * DAY);
     let summary = summarize(&connection.cluster().await?, since).await?;
     report_gaps(Some(&summary.gaps));
     if summary.is_truncated {
-        eprintln!(
-            "a node has more messages than it scans, so the statistics are incomplete: try --days 1"
-        );
+        eprintln!("a node has more messages than it scans, so the statistics are incomplete: try --days 1");
     }
     let mut all = summary.partners;
     if let Some(domain) = &args.domain {
@@ -62,25 +56,19 @@ pub(crate) async fn run(
         let yaml = to_yaml(&[document(&set, &domain, &p)]);
         let reason = p.reason.replace('\n', "\n# ");
         let days = args.days;
-        pages.push(format!(
-            "# {messages} messages were delivered within {days} d. {reason}\n{yaml}"
-        ));
+        pages.push(format!("# {messages} messages were delivered within {days} d. {reason}\n{yaml}"));
         values.push(json!({
             "domain": domain, "messages": messages, "names": p.names, "reason": p.reason.replace('\n', " "),
             "level": sealane_policy::level_name(p.level),
         }));
     }
     if pages.is_empty() {
-        eprintln!(
-            "nothing to propose: no domain with enough messages would have met a stricter level"
-        );
+        eprintln!("nothing to propose: no domain with enough messages would have met a stricter level");
     }
     // Default to YAML even in a pipe, so that the output can be redirected into a policy file.
     let output = output.unwrap_or(Output::Table);
     if output == Output::Json || !pages.is_empty() {
-        print(output, &json!({ "proposals": values }), || {
-            pages.join("---\n").trim_end().to_owned()
-        });
+        print(output, &json!({ "proposals": values }), || pages.join("---\n").trim_end().to_owned());
     }
     Ok(())
 }

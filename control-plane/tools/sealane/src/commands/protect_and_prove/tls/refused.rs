@@ -25,9 +25,7 @@ fn listed(clients: &[v1::TlsRefusal]) -> String {
     if clients.is_empty() {
         return "No client was refused for want of TLS in the last 30 days.".to_owned();
     }
-    let mut t = table(&[
-        "LAST", "SINCE", "TIMES", "CLIENT", "LISTENER", "HELO", "SENDER", "REASON",
-    ]);
+    let mut t = table(&["LAST", "SINCE", "TIMES", "CLIENT", "LISTENER", "HELO", "SENDER", "REASON"]);
     for client in clients {
         t.add_row([
             when(client.last_ms),
@@ -70,7 +68,8 @@ mod tests {
         let text = listed(std::slice::from_ref(&client));
         let row = text.lines().nth(1).unwrap_or_default();
         let words: Vec<&str> = row.split_whitespace().collect();
-        let expected = "2023-11-14T22:14:20Z 2023-11-14T22:13:20Z 12 192.0.2.7 mx scanner scan@a.example never began TLS";
+        let expected =
+            "2023-11-14T22:14:20Z 2023-11-14T22:13:20Z 12 192.0.2.7 mx scanner scan@a.example never began TLS";
         assert_eq!(words.join(" "), expected);
         assert_eq!(as_json(&client)["connections"], 12);
         assert!(listed(&[]).starts_with("No client"));

@@ -85,9 +85,7 @@ pub(super) fn run(args: &VerifyArgs, output: Output) -> u8 {
         _ if is_unproven => 1,
         _ if cosigned < args.cosigned => {
             let wanted = args.cosigned;
-            eprintln!(
-                "sealane: --cosigned: {cosigned} of the keys in KEYS signed this head of the log, not {wanted}"
-            );
+            eprintln!("sealane: --cosigned: {cosigned} of the keys in KEYS signed this head of the log, not {wanted}");
             EXIT_TOO_FEW_COSIGNATURES
         }
         Status::Partial => EXIT_PARTIAL,
@@ -109,10 +107,7 @@ fn find(args: &VerifyArgs) -> anyhow::Result<Verification> {
     let message = read(&args.file)?;
     let has_fields = message.iter().take(1000).any(|b| *b == b':');
     if !has_fields || message.iter().take(1000).any(|b| *b == 0) {
-        bail!(
-            "{}: is not a mail message: save it as .eml, with all header fields",
-            args.file.display()
-        );
+        bail!("{}: is not a mail message: save it as .eml, with all header fields", args.file.display());
     }
     let verdict = verify(&message, &keys);
     let in_log = match &args.proof {
@@ -141,14 +136,9 @@ fn read_proof(path: &Path) -> anyhow::Result<sealane_wire::v1::TraceProof> {
     if let Some(log) = value.get_mut("log") {
         value = log.take();
     }
-    ensure!(
-        !value.is_null(),
-        "{}: the message was not in the log yet: ask again",
-        named()
-    );
+    ensure!(!value.is_null(), "{}: the message was not in the log yet: ask again", named());
     let file: proof::File = serde_json::from_value(value).with_context(named)?;
-    file.proof()
-        .with_context(|| format!("{}: it contains an invalid hash", named()))
+    file.proof().with_context(|| format!("{}: it contains an invalid hash", named()))
 }
 
 /// Truncates text and replaces control characters, so that a message cannot send escape sequences

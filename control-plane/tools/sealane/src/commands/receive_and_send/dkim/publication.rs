@@ -27,17 +27,11 @@ impl fmt::Display for PublicationStatus {
 }
 
 /// Looks for `public` in the TXT records of `name`, at this server or at those of the system.
-pub(super) async fn look_up(
-    server: Option<SocketAddr>,
-    name: &str,
-    public: &[u8],
-) -> PublicationStatus {
+pub(super) async fn look_up(server: Option<SocketAddr>, name: &str, public: &[u8]) -> PublicationStatus {
     // A new resolver has an empty cache, so a caller that polls sees a record as soon as it is
     // there.
-    let resolver = Resolver::new(ResolverOptions {
-        nameservers: server.into_iter().collect(),
-        ..ResolverOptions::default()
-    });
+    let resolver =
+        Resolver::new(ResolverOptions { nameservers: server.into_iter().collect(), ..ResolverOptions::default() });
     let texts = match resolver {
         Ok(resolver) => resolver.texts(name).await,
         Err(e) => return PublicationStatus::LookupFailed(e.to_string()),

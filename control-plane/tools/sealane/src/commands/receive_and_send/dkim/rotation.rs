@@ -72,12 +72,7 @@ mod tests {
     #[test]
     fn rotation_activates_new_keys_and_keeps_retired_ones_until_their_date() {
         let both = || [Algorithm::Rsa, Algorithm::Ed25519].into_iter();
-        let first = begin(
-            v1::DkimKeyDocument::default(),
-            both(),
-            false,
-            date(2026, 3, 1),
-        );
+        let first = begin(v1::DkimKeyDocument::default(), both(), false, date(2026, 3, 1));
         assert_eq!(shown(&first), ["20260301r PENDING ", "20260301e PENDING "]);
         // Resuming an interrupted rotation keeps the same keys.
         let again = begin(first.clone(), both(), false, date(2026, 3, 2));
@@ -88,11 +83,7 @@ mod tests {
         let one = || std::iter::once(Algorithm::Rsa);
         let second = begin(first, one(), false, date(2026, 3, 1));
         let second = switch(second, date(2026, 3, 9));
-        let expected = [
-            "20260301r RETIRED 2026-03-09",
-            "20260301e RETIRED 2026-03-09",
-            "20260301r2 ACTIVE ",
-        ];
+        let expected = ["20260301r RETIRED 2026-03-09", "20260301e RETIRED 2026-03-09", "20260301r2 ACTIVE "];
         assert_eq!(shown(&second), expected);
         let third = begin(second, one(), false, date(2026, 3, 9));
         assert_eq!(third.keys.len(), 4, "the last day");

@@ -54,9 +54,7 @@ pub(crate) async fn explain(
         async move { TransportClient::new(c).list_warm_ups(request).await }
     });
     let known = reply.await?.warm_ups;
-    let known = known
-        .iter()
-        .find(|w| [&egress.address, &egress.proxy].contains(&&w.address));
+    let known = known.iter().find(|w| [&egress.address, &egress.proxy].contains(&&w.address));
     let sent = known.map_or(0, |w| w.messages);
     let day = u32::try_from(now_ms() / DAY).unwrap_or(u32::MAX);
     Ok(Some(progress(egress, warm_up, sent, day)))

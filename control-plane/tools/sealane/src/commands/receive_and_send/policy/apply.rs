@@ -47,16 +47,8 @@ pub(crate) async fn send(
     policy::apply(&entries, request).await.map_err(call_error)
 }
 
-pub(super) async fn run(
-    args: ApplyArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
-    let drafts = args
-        .files
-        .read()?
-        .into_iter()
-        .map(|(name, text)| Draft::parse(&text, &name));
+pub(super) async fn run(args: ApplyArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
+    let drafts = args.files.read()?.into_iter().map(|(name, text)| Draft::parse(&text, &name));
     let (mut warnings, documents) = match Draft::join(drafts.collect::<Result<_, _>>()?)? {
         Some(draft) => (draft.warnings(), documents(connection, draft).await?),
         None => Default::default(),
@@ -80,9 +72,7 @@ pub(super) async fn run(
     let previewed = args.dry_run.then(|| request.clone());
     let reply = send(connection, request).await?;
     warn(warnings);
-    let has_changes = [&reply.created, &reply.updated, &reply.removed]
-        .iter()
-        .any(|keys| !keys.is_empty());
+    let has_changes = [&reply.created, &reply.updated, &reply.removed].iter().any(|keys| !keys.is_empty());
     let replayed = match previewed.filter(|_| has_changes) {
         Some(request) => replay::run(connection, &request).await,
         None => None,
@@ -162,10 +152,7 @@ pub(super) fn print(reply: &v1::PolicyApplyReply, dry_run: bool) {
     ] {
         keys.iter().for_each(|k| say!("{k} {verb}{what}"));
     }
-    reply
-        .changes
-        .iter()
-        .for_each(|c| say!("{}", describe_change(c)));
+    reply.changes.iter().for_each(|c| say!("{}", describe_change(c)));
     if reply.more_updated > 0 {
         say!("and fields of {} more documents", reply.more_updated);
     }

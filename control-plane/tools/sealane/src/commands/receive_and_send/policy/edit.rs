@@ -19,8 +19,7 @@ pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
     for (name, text) in files.read()? {
         let draft = Draft::parse(&text, &name)?;
         for (n, document) in draft.documents().iter().enumerate() {
-            sealane_policy_check::check(document, &[], now)
-                .map_err(|e| PolicyError::about(&text, &name, n, &e))?;
+            sealane_policy_check::check(document, &[], now).map_err(|e| PolicyError::about(&text, &name, n, &e))?;
         }
         drafts.push(draft);
     }
@@ -39,10 +38,7 @@ pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
         hints.extend(sealane_policy::unknown_submitters(documents, &[]));
     }
     if output == Output::Json {
-        say!(
-            "{}",
-            serde_json::json!({ "documents": documents.len(), "hints": hints })
-        );
+        say!("{}", serde_json::json!({ "documents": documents.len(), "hints": hints }));
         return Ok(());
     }
     hints.iter().for_each(|hint| say!("{hint}"));
@@ -65,10 +61,7 @@ fn try_cases(documents: &[v1::Document], now: u64) -> anyhow::Result<Option<Stri
         let failing = sealane_policy_check::failing_cases(&policy, now);
         ensure!(failing.is_empty(), "{}", failing.join("\n"));
         let (count, max) = (policy.trials().count(), sealane_policy::MAX_CASES);
-        ensure!(
-            count <= max,
-            "the Expectations have {count} cases, and a policy may have {max}"
-        );
+        ensure!(count <= max, "the Expectations have {count} cases, and a policy may have {max}");
     }
     Ok(None)
 }
@@ -83,12 +76,7 @@ pub(super) async fn edit(connection: &Connection, output: Output) -> anyhow::Res
     );
     let text = head + &sealane_policy::to_yaml(&set.documents);
     let path = save(&text)?;
-    let kept = || {
-        format!(
-            "your text is in {}: correct it, then `sealane policy apply -f` it",
-            path.display()
-        )
-    };
+    let kept = || format!("your text is in {}: correct it, then `sealane policy apply -f` it", path.display());
     open_editor(&path).with_context(kept)?;
     let changed = fs::read(&path).with_context(|| path.display().to_string())?;
     if changed == text.as_bytes() {
@@ -134,9 +122,7 @@ fn save(text: &str) -> anyhow::Result<PathBuf> {
 
 /// Runs the editor command in VISUAL or EDITOR, or else `vi`, on `path` and waits for it to exit.
 fn open_editor(path: &Path) -> anyhow::Result<()> {
-    let named = ["VISUAL", "EDITOR"]
-        .into_iter()
-        .filter_map(|v| std::env::var(v).ok());
+    let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|v| std::env::var(v).ok());
     let mut named = named.filter(|e| !e.trim().is_empty());
     let editor = named.next().unwrap_or_else(|| "vi".to_owned());
     let mut words = editor.split_whitespace();
@@ -146,9 +132,6 @@ fn open_editor(path: &Path) -> anyhow::Result<()> {
         .arg(path)
         .status()
         .with_context(|| format!("{program}: set EDITOR to an editor that is installed"))?;
-    ensure!(
-        status.success(),
-        "{program} ended with {status}: nothing is applied"
-    );
+    ensure!(status.success(), "{program} ended with {status}: nothing is applied");
     Ok(())
 }

@@ -93,20 +93,14 @@ fn message(args: &ExplainArgs) -> ReceivedMessage {
     message
 }
 
-async fn policy(
-    args: &ExplainArgs,
-    connection: &Connection,
-) -> anyhow::Result<(String, v1::PolicySet)> {
+async fn policy(args: &ExplainArgs, connection: &Connection) -> anyhow::Result<(String, v1::PolicySet)> {
     if let Some(number) = args.revision {
         let set = history::revision(connection, number).await?;
         return Ok((format!("revision {number}"), set));
     }
     let Some(file) = &args.file else {
         let set = current(connection).await?;
-        ensure!(
-            set.revision > 0,
-            "no policy has been applied yet: no mail is accepted"
-        );
+        ensure!(set.revision > 0, "no policy has been applied yet: no mail is accepted");
         return Ok((format!("revision {}", set.revision), set));
     };
     let mut documents = Vec::new();
@@ -114,10 +108,7 @@ async fn policy(
         documents.extend(sealane_policy::parse_with_passwords(files::read(&name)?, &name)?.0);
     }
     if connection.control.is_empty() {
-        let set = v1::PolicySet {
-            revision: 0,
-            documents,
-        };
+        let set = v1::PolicySet { revision: 0, documents };
         return Ok((format!("{file} alone"), set));
     }
     let mut set = current(connection).await?;
@@ -125,11 +116,7 @@ async fn policy(
     Ok((format!("revision {} with {file}", set.revision), set))
 }
 
-pub(super) async fn run(
-    args: ExplainArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn run(args: ExplainArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     if args.user.is_none() && args.client.is_none() {
         // No submitter can supply a domain, so report the mistake without asking the cluster.
         addresses(&args.from, &args.to, None).map_err(explain_error)?;
@@ -169,9 +156,8 @@ mod tests {
     #[test]
     fn a_file_replaces_stored_documents_of_the_same_name() {
         let documents = |yaml: &str| sealane_policy::parse_with_passwords(yaml, "t").unwrap().0;
-        let stored = documents(
-            "kind: Domain\nname: a.example\n---\nkind: Domain\nname: b.example\nrecipients: [ann]\n",
-        );
+        let stored =
+            documents("kind: Domain\nname: a.example\n---\nkind: Domain\nname: b.example\nrecipients: [ann]\n");
         let file = documents("kind: Domain\nname: b.example\nrecipients: [bob]\n");
         let all = sealane_admin_client::policy::applied(stored.clone(), &file, &[]);
         assert_eq!(all, [stored[0].clone(), file[0].clone()]);

@@ -25,11 +25,7 @@ pub(crate) struct RollbackArgs {
     dry_run: bool,
 }
 
-pub(super) async fn list(
-    connection: &Connection,
-    limit: u32,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn list(connection: &Connection, limit: u32, output: Output) -> anyhow::Result<()> {
     ensure!(limit > 0, "--limit: 0 would show nothing");
     let entries = connection.entries()?;
     let reply = history::list(&entries, 0, limit).await;
@@ -41,12 +37,7 @@ pub(super) async fn list(
     print(output, &value, || {
         let mut t = table(&["REVISION", "AT", "WHO", "WHAT"]);
         for c in &reply.changes {
-            t.add_row([
-                c.revision.to_string(),
-                date(c.at_ms),
-                c.actor.clone(),
-                history::summarize(c),
-            ]);
+            t.add_row([c.revision.to_string(), date(c.at_ms), c.actor.clone(), history::summarize(c)]);
         }
         format!("{t}\nrevisions from {} on can be shown", reply.oldest)
     });
@@ -54,39 +45,23 @@ pub(super) async fn list(
 }
 
 /// Fetches a revision of the policy, without the secrets that the caller's role may not see.
-pub(super) async fn revision(
-    connection: &Connection,
-    revision: u64,
-) -> anyhow::Result<v1::PolicySet> {
+pub(super) async fn revision(connection: &Connection, revision: u64) -> anyhow::Result<v1::PolicySet> {
     let entries = connection.entries()?;
     let set = history::revision(&entries, revision).await;
     set.map_err(call_error)
 }
 
-pub(super) async fn show(
-    connection: &Connection,
-    number: u64,
-    requested_output: Option<Output>,
-) -> anyhow::Result<()> {
+pub(super) async fn show(connection: &Connection, number: u64, requested_output: Option<Output>) -> anyhow::Result<()> {
     let mut set = revision(connection, number).await?;
     hide_verifiers(&mut set.documents);
     super::show(&set, requested_output);
     Ok(())
 }
 
-pub(super) async fn diff(
-    connection: &Connection,
-    old: u64,
-    new: Option<u64>,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn diff(connection: &Connection, old: u64, new: Option<u64>, output: Output) -> anyhow::Result<()> {
     let entries = connection.entries()?;
     let diff = history::diff(&entries, old, new).await;
-    let history::Diff {
-        old,
-        new,
-        changes: mut reply,
-    } = diff.map_err(call_error)?;
+    let history::Diff { old, new, changes: mut reply } = diff.map_err(call_error)?;
     if output == Output::Json {
         let mut value = as_json(&reply);
         value["from"] = json!(old.revision);
@@ -99,17 +74,9 @@ pub(super) async fn diff(
     Ok(())
 }
 
-pub(super) async fn rollback(
-    args: &RollbackArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(super) async fn rollback(args: &RollbackArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let send = |expected_revision, dry_run| async move {
-        let request = v1::PolicyRollbackRequest {
-            revision: args.revision,
-            expected_revision,
-            dry_run,
-        };
+        let request = v1::PolicyRollbackRequest { revision: args.revision, expected_revision, dry_run };
         let entries = connection.entries()?;
         let reply = history::rollback(&entries, request).await;
         reply.map_err(call_error)

@@ -14,10 +14,7 @@ pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Resu
     let (scope, meaning) = match record.scope() {
         Scope::Nothing => ("nothing", "No operator enforces a RelayPolicy at present."),
         Scope::Listed => ("listed", "You may change all other documents."),
-        Scope::WholePolicy => (
-            "wholePolicy",
-            "The operator removes all other documents, except DKIM keys.",
-        ),
+        Scope::WholePolicy => ("wholePolicy", "The operator removes all other documents, except DKIM keys."),
     };
     let owners = record.owners.iter();
     let owners = owners.map(|o| json!({ "relayPolicy": o.name, "documents": o.documents }));

@@ -10,9 +10,7 @@ const MAX_PASSWORD_BYTES: u64 = 1024;
 /// Runs `policy verifier`: reads a password and prints its verifier.
 pub(super) fn run(with_previous: bool, requested_output: Option<Output>) -> anyhow::Result<()> {
     let password = ask_password("Password: ")?;
-    let previous = with_previous
-        .then(|| ask_password("Previous password: "))
-        .transpose()?;
+    let previous = with_previous.then(|| ask_password("Previous password: ")).transpose()?;
     let verifier = policy::verifier(&password, previous.as_deref()).map_err(anyhow::Error::msg)?;
     // Print plain text even in a pipe, because the output usually goes into a Secret or a file.
     match requested_output {
@@ -65,10 +63,7 @@ mod tests {
         assert!(first_line("\nsecond".as_bytes()).is_err());
         assert!(first_line(&b"\xff\n"[..]).is_err());
         let longest = "x".repeat(1024);
-        assert_eq!(
-            first_line(format!("{longest}\r\n").as_bytes()).unwrap(),
-            longest
-        );
+        assert_eq!(first_line(format!("{longest}\r\n").as_bytes()).unwrap(), longest);
         assert!(first_line(format!("{longest}x").as_bytes()).is_err());
         assert!(first_line("x".repeat(5000).as_bytes()).is_err());
     }

@@ -12,10 +12,7 @@ const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fills in the relays' policy revisions by querying all nodes, because each relay reports its
 /// revision to only one node.
-pub(crate) async fn with_revisions(
-    connection: &Connection,
-    reply: v1::ListNodesReply,
-) -> v1::ListNodesReply {
+pub(crate) async fn with_revisions(connection: &Connection, reply: v1::ListNodesReply) -> v1::ListNodesReply {
     let cluster = connection.cluster().await.unwrap_or_default();
     cluster.with_revisions(reply).await
 }
@@ -40,10 +37,7 @@ pub(crate) async fn until_in_force(connection: &Connection, revision: u64) -> an
             return Ok(());
         }
         if Instant::now() >= until {
-            bail!(
-                "revision {revision} is applied, and not in force at all relays: {}",
-                late.join(", ")
-            );
+            bail!("revision {revision} is applied, and not in force at all relays: {}", late.join(", "));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -16,9 +16,7 @@ fn address(text: &str) -> Result<String, String> {
     if text.starts_with(['<', '"']) || (mailbox.is_plain() && !text.contains('|')) {
         return Ok(mailbox.as_given().to_owned());
     }
-    Err(format!(
-        "{text:?} has a separator before the @: if that is part of the address, write <{text}>"
-    ))
+    Err(format!("{text:?} has a separator before the @: if that is part of the address, write <{text}>"))
 }
 
 /// Returns the entries of a file. An error names the line.
@@ -75,9 +73,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Entry>> {
 fn delimiter(text: &str) -> u8 {
     let is_address = |cell: &str| address(cell.trim().trim_matches('"')).is_ok();
     let mut rows = text.lines().filter(|line| !is_address(line));
-    let found = rows.find_map(|row| {
-        (DELIMITERS.into_iter()).find(|d| row.split(char::from(*d)).any(is_address))
-    });
+    let found = rows.find_map(|row| (DELIMITERS.into_iter()).find(|d| row.split(char::from(*d)).any(is_address)));
     found.unwrap_or(b',')
 }
 
@@ -96,9 +92,7 @@ fn entry(row: &StringRecord) -> Result<Entry, String> {
     let found = match (addresses.next(), addresses.next()) {
         (Some(only), None) => only,
         (Some(first), Some(second)) => {
-            return Err(format!(
-                "it has both {first} and {second}: keep one address on each line"
-            ));
+            return Err(format!("it has both {first} and {second}: keep one address on each line"));
         }
         (None, _) => address(candidates().next().or(row.get(0)).unwrap_or_default())?,
     };
@@ -109,9 +103,7 @@ fn entry(row: &StringRecord) -> Result<Entry, String> {
 /// Returns the line on which a row begins. Its position lies before the empty lines above it.
 fn line_of(text: &str, row: &StringRecord) -> usize {
     let start = row.position().and_then(|p| usize::try_from(p.byte()).ok());
-    let (before, rest) = text
-        .split_at_checked(start.unwrap_or(0))
-        .unwrap_or_default();
+    let (before, rest) = text.split_at_checked(start.unwrap_or(0)).unwrap_or_default();
     1 + before.matches('\n').count() + rest.bytes().take_while(|b| *b == b'\n').count()
 }
 
@@ -137,25 +129,16 @@ mod tests {
             assert_eq!(parse(text.as_bytes()).unwrap(), expected, "{text}");
         }
         let odd = parse(b"<a,b@b.example>\n\"a,b\"@b.example").unwrap();
-        assert_eq!(
-            [&odd[0].0, &odd[1].0],
-            ["a,b@b.example", "\"a,b\"@b.example"]
-        );
+        assert_eq!([&odd[0].0, &odd[1].0], ["a,b@b.example", "\"a,b\"@b.example"]);
     }
 
     #[test]
     fn a_mistake_is_refused_with_its_line_and_its_cause() {
         for (text, expected) in [
             ("a@b.example\r\n\r\nemail", "line 3: \"email\" is not"),
-            (
-                "a.mail.example\nb@b.example",
-                "line 1: \"a.mail.example\" is",
-            ),
+            ("a.mail.example\nb@b.example", "line 1: \"a.mail.example\" is"),
             ("mailto:a@b.example", "line 1: \"mailto:a@b.example\" has a"),
-            (
-                "1,a@b.example\n2;b@b.example",
-                "line 2: \"2;b@b.example\" has",
-            ),
+            ("1,a@b.example\n2;b@b.example", "line 2: \"2;b@b.example\" has"),
             ("a@b.example\nann,lee@b.example", "line 2: it has a sep"),
             ("a@b.example,uk\nb@b.example", "line 1: it has a sep"),
             ("a@b.example,b@b.example", "line 1: it has both"),

@@ -27,9 +27,7 @@ impl PostfixFiles {
             Some(parent) if given.ends_with("main.cf") => Path::new(".").join(parent),
             _ => given.to_owned(),
         };
-        let directory = given
-            .canonicalize()
-            .or_else(|_| std::path::absolute(&given));
+        let directory = given.canonicalize().or_else(|_| std::path::absolute(&given));
         let directory = directory.with_context(|| given.display().to_string())?;
         let is_live = SYSTEM_DIRECTORIES.iter().any(|d| directory.starts_with(d));
         let root = root.or_else(|| is_live.then(|| PathBuf::from("/")));
@@ -38,11 +36,7 @@ impl PostfixFiles {
         let below = real_root.and_then(|root| directory.strip_prefix(root).ok());
         let place = Path::new("/").join(below.unwrap_or(directory.as_path()));
         let is_copy = !is_live && !SYSTEM_DIRECTORIES.iter().any(|d| place.starts_with(d));
-        Ok(Self {
-            directory,
-            root,
-            is_copy,
-        })
+        Ok(Self { directory, root, is_copy })
     }
 
     /// Returns the value of `$config_directory`.
@@ -56,9 +50,7 @@ impl PostfixFiles {
 
     pub(super) fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let path = self.locate(Path::new(name)).ok_or_else(|| {
-            format!(
-                "{name} is outside the copied directory: give --root, or --root / for this machine"
-            )
+            format!("{name} is outside the copied directory: give --root, or --root / for this machine")
         })?;
         // Opening a FIFO or a device could block for ever.
         if path.metadata().is_ok_and(|file| !file.is_file()) {
@@ -103,19 +95,10 @@ mod tests {
             ("/copy", None, "/etc/postfix/../aliases", None),
             ("/copy", Some("/"), "/etc/postfix/a", Some("/copy/a")),
             ("/copy", Some("/"), "/etc/aliases", Some("/etc/aliases")),
-            (
-                "/old/etc/postfix",
-                Some("/old"),
-                "/etc/aliases",
-                Some("/old/etc/aliases"),
-            ),
+            ("/old/etc/postfix", Some("/old"), "/etc/aliases", Some("/old/etc/aliases")),
         ] {
             let files = PostfixFiles::new(Path::new(directory), root.map(PathBuf::from)).unwrap();
-            assert_eq!(
-                files.locate(Path::new(name)),
-                expected.map(PathBuf::from),
-                "{name}"
-            );
+            assert_eq!(files.locate(Path::new(name)), expected.map(PathBuf::from), "{name}");
         }
     }
 
@@ -123,9 +106,6 @@ mod tests {
     fn the_directory_may_be_named_by_its_main_cf_and_may_contain_spaces() {
         let files = PostfixFiles::new(Path::new("/my copy/main.cf"), None).unwrap();
         let main = format!("{}/main.cf", files.directory());
-        assert_eq!(
-            files.locate(Path::new(&main)),
-            Some("/my copy/main.cf".into())
-        );
+        assert_eq!(files.locate(Path::new(&main)), Some("/my copy/main.cf".into()));
     }
 }

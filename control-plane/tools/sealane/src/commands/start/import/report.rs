@@ -14,11 +14,7 @@ const OUTCOMES: [(Outcome, &str, &str); 4] = [
 const MAX_NAMED: usize = 20;
 
 fn with_outcome(import: &Import, outcome: Outcome) -> Vec<&Finding> {
-    import
-        .findings
-        .iter()
-        .filter(|f| f.outcome == outcome)
-        .collect()
+    import.findings.iter().filter(|f| f.outcome == outcome).collect()
 }
 
 fn can_switch(import: &Import) -> bool {
@@ -54,8 +50,7 @@ fn verdict(import: &Import) -> String {
     // Settings come first, because the lines of one table could fill the list.
     obstacles.sort_by_key(|f| !["main.cf", "master.cf", "policy"].contains(&f.file.as_str()));
     obstacles.dedup_by(|next, last| {
-        next.file == "master.cf"
-            && (&next.file, next.line, &next.note) == (&last.file, last.line, &last.note)
+        next.file == "master.cf" && (&next.file, next.line, &next.note) == (&last.file, last.line, &last.note)
     });
     let obstacles: Vec<String> = obstacles.into_iter().map(label).collect();
     let mut text = String::from(match can_switch(import) {
@@ -69,21 +64,13 @@ fn verdict(import: &Import) -> String {
              refused",
             &import.unserved_domains,
         ),
-        (
-            "These items stand in the way, and NOT POSSIBLE gives the way round each",
-            &obstacles,
-        ),
+        ("These items stand in the way, and NOT POSSIBLE gives the way round each", &obstacles),
         ("Take these steps before you switch", &import.steps),
     ] {
         if !lines.is_empty() {
             text += &format!("\n{title}:\n");
         }
-        text.extend(
-            lines
-                .iter()
-                .take(MAX_NAMED)
-                .map(|line| format!("  {line}\n")),
-        );
+        text.extend(lines.iter().take(MAX_NAMED).map(|line| format!("  {line}\n")));
         if lines.len() > MAX_NAMED {
             text += &format!("  and {} more\n", lines.len() - MAX_NAMED);
         }
@@ -103,12 +90,7 @@ fn label(finding: &Finding) -> String {
 
 pub(super) fn text(import: &Import) -> String {
     let mut text = verdict(import) + "\nFor the configuration file of each relay node:\n\n";
-    text.extend(
-        import
-            .relay_configuration
-            .lines()
-            .map(|line| format!("  {line}\n")),
-    );
+    text.extend(import.relay_configuration.lines().map(|line| format!("  {line}\n")));
     let mut counts = Vec::new();
     for (outcome, heading, _) in OUTCOMES {
         let all = with_outcome(import, outcome);
@@ -118,16 +100,8 @@ pub(super) fn text(import: &Import) -> String {
         }
         // Neighbours with the same note share it.
         for group in all.chunk_by(|a, b| a.note == b.note) {
-            text.extend(
-                group
-                    .iter()
-                    .map(|finding| format!("  {}\n", label(finding))),
-            );
-            text.extend(
-                group
-                    .first()
-                    .map(|finding| format!("      {}\n", finding.note)),
-            );
+            text.extend(group.iter().map(|finding| format!("  {}\n", label(finding))));
+            text.extend(group.first().map(|finding| format!("      {}\n", finding.note)));
         }
     }
     text + &format!("\n{}\n", counts.join(", "))
@@ -142,11 +116,7 @@ mod tests {
     fn the_report_begins_with_the_verdict_and_the_unserved_domains() -> anyhow::Result<()> {
         let refusal = "VERDICT: This site cannot switch as it stands.\n\nThese hosted domains";
         for (transport, start, can_switch) in [
-            (
-                "lmtp:unix:/run/lmtp",
-                "VERDICT: This site can switch after the steps",
-                true,
-            ),
+            ("lmtp:unix:/run/lmtp", "VERDICT: This site can switch after the steps", true),
             ("virtual", refusal, false),
         ] {
             let main = format!(
@@ -154,15 +124,7 @@ mod tests {
                          virtual_mailbox_domains = a.example\nvirtual_transport = {transport}\n"
             );
             let master = "smtp unix - - n - - smtp\nlmtp unix - - n - - lmtp\n";
-            let read = |path: &str| {
-                Ok(if path == "/main.cf" {
-                    main.as_str()
-                } else {
-                    master
-                }
-                .as_bytes()
-                .to_vec())
-            };
+            let read = |path: &str| Ok(if path == "/main.cf" { main.as_str() } else { master }.as_bytes().to_vec());
             let import = import("", &read, Passwords::Omit, None)?;
             assert!(text(&import).starts_with(start), "{}", text(&import));
             assert_eq!(json(&import)["verdict"]["canSwitch"], can_switch);

@@ -41,10 +41,7 @@ impl AcmeArgs {
             ensure!(is_address, "--acme {email:?}: give user@domain");
         }
         let directory = self.acme_directory.as_deref().unwrap_or(LETS_ENCRYPT);
-        ensure!(
-            directory.starts_with("https://"),
-            "--acme-directory {directory:?}: give an https URL"
-        );
+        ensure!(directory.starts_with("https://"), "--acme-directory {directory:?}: give an https URL");
         Ok(Some(AcmeSettings {
             directory: directory.to_owned(),
             email,
@@ -99,9 +96,6 @@ fn read_ca(path: &Path) -> anyhow::Result<String> {
     file.certificates()?;
     let text = String::from_utf8(file.bytes().to_vec());
     let text = text.with_context(|| format!("{name}: no PEM file"))?;
-    ensure!(
-        !text.contains("PRIVATE KEY"),
-        "{name} contains a private key: give a file with the CA's certificate only"
-    );
+    ensure!(!text.contains("PRIVATE KEY"), "{name} contains a private key: give a file with the CA's certificate only");
     Ok(text)
 }

@@ -43,19 +43,11 @@ pub(crate) struct Target {
 impl Target {
     /// Describes a world-readable file that root owns.
     pub(crate) fn open(path: impl Into<String>) -> Self {
-        Self {
-            path: path.into(),
-            mode: 0o644,
-            owner: Owner::Root,
-        }
+        Self { path: path.into(), mode: 0o644, owner: Owner::Root }
     }
     /// Describes a file that only `owner` can read.
     pub(crate) fn secret(path: impl Into<String>, owner: Owner) -> Self {
-        Self {
-            path: path.into(),
-            mode: 0o600,
-            owner,
-        }
+        Self { path: path.into(), mode: 0o600, owner }
     }
 }
 
@@ -77,27 +69,13 @@ pub(crate) struct FileSet {
 
 impl FileSet {
     pub(crate) fn text(file: Target, text: String) -> Self {
-        Self {
-            files: vec![file],
-            make: Contents::Texts(vec![text]),
-            replaces: false,
-        }
+        Self { files: vec![file], make: Contents::Texts(vec![text]), replaces: false }
     }
-    pub(crate) fn secret(
-        files: Vec<Target>,
-        make: impl FnOnce() -> anyhow::Result<Vec<String>> + 'static,
-    ) -> Self {
-        Self {
-            files,
-            make: Contents::Secret(Box::new(make)),
-            replaces: false,
-        }
+    pub(crate) fn secret(files: Vec<Target>, make: impl FnOnce() -> anyhow::Result<Vec<String>> + 'static) -> Self {
+        Self { files, make: Contents::Secret(Box::new(make)), replaces: false }
     }
     pub(crate) fn replacing(self) -> Self {
-        Self {
-            replaces: true,
-            ..self
-        }
+        Self { replaces: true, ..self }
     }
 }
 
@@ -131,14 +109,10 @@ pub(crate) struct Files {
 
 impl Files {
     pub(crate) fn below(root: &Path) -> anyhow::Result<Self> {
-        let mut files = Self {
-            root: root.to_owned(),
-            ours: BTreeSet::new(),
-        };
+        let mut files = Self { root: root.to_owned(), ours: BTreeSet::new() };
         let list = files.real(MANIFEST);
         if list.exists() {
-            let text =
-                fs::read_to_string(&list).with_context(|| format!("reading {}", list.display()))?;
+            let text = fs::read_to_string(&list).with_context(|| format!("reading {}", list.display()))?;
             files.ours = text.lines().map(|l| l.trim().to_owned()).collect();
         }
         Ok(files)
@@ -160,11 +134,7 @@ impl Files {
 
     /// Writes the missing files. Fails without writing anything if a target exists that setup did
     /// not create.
-    pub(crate) fn write(
-        &mut self,
-        parts: Vec<FileSet>,
-        dry_run: bool,
-    ) -> anyhow::Result<Vec<(String, FileOutcome)>> {
+    pub(crate) fn write(&mut self, parts: Vec<FileSet>, dry_run: bool) -> anyhow::Result<Vec<(String, FileOutcome)>> {
         self.refuse_foreign(&parts)?;
         let mut outcomes = Vec::new();
         for part in parts {
@@ -186,8 +156,7 @@ impl Files {
                 Contents::Secret(make) => make()?,
             };
             for (file, text) in part.files.iter().zip(texts) {
-                self.put(file, &text)
-                    .with_context(|| format!("writing {}", self.real(&file.path).display()))?;
+                self.put(file, &text).with_context(|| format!("writing {}", self.real(&file.path).display()))?;
             }
         }
         Ok(outcomes)
@@ -196,8 +165,7 @@ impl Files {
     /// Counts the complete sets of files in `folder` as ours, because they were copied back from a lost machine.
     pub(crate) fn adopt(&mut self, folder: &str, parts: &[FileSet]) {
         for part in parts {
-            let is_there =
-                |f: &Target| Path::new(&f.path).starts_with(folder) && self.exists(&f.path);
+            let is_there = |f: &Target| Path::new(&f.path).starts_with(folder) && self.exists(&f.path);
             if part.files.iter().all(is_there) {
                 self.ours.extend(part.files.iter().map(|f| f.path.clone()));
             }
@@ -242,8 +210,7 @@ impl Files {
         self.ours.extend(paths.chain([MANIFEST.to_owned()]));
         let lines: Vec<&str> = self.ours.iter().map(String::as_str).collect();
         let text = format!("{}\n", lines.join("\n"));
-        self.put(&Target::open(MANIFEST), &text)
-            .with_context(|| format!("writing {}", self.real(MANIFEST).display()))
+        self.put(&Target::open(MANIFEST), &text).with_context(|| format!("writing {}", self.real(MANIFEST).display()))
     }
 
     /// Writes a file atomically, with its permissions and owner already set.
@@ -258,11 +225,7 @@ impl Files {
         if temp.exists() {
             fs::remove_file(&temp)?;
         }
-        let mut out = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(file.mode)
-            .open(&temp)?;
+        let mut out = OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&temp)?;
         // Set the mode explicitly, because the umask applies at creation.
         out.set_permissions(Permissions::from_mode(file.mode))?;
         out.write_all(text.as_bytes())?;
@@ -280,9 +243,7 @@ impl Files {
 }
 
 fn set_owner(root: &Path, path: &Path, owner: Owner) -> anyhow::Result<()> {
-    let account = owner
-        .account()
-        .and_then(|name| machine::account(root, name));
+    let account = owner.account().and_then(|name| machine::account(root, name));
     if let Some((user, group)) = account {
         std::os::unix::fs::chown(path, Some(user), Some(group))?;
     }
@@ -322,10 +283,7 @@ mod tests {
         vec![
             FileSet::text(Target::open("/etc/sealane/a.yaml"), setting.to_owned()),
             FileSet::secret(
-                vec![
-                    Target::open("/etc/sealane/b.crt"),
-                    Target::secret("/etc/sealane/b.key", Owner::Root),
-                ],
+                vec![Target::open("/etc/sealane/b.crt"), Target::secret("/etc/sealane/b.key", Owner::Root)],
                 || Ok(vec!["public".into(), "secret".into()]),
             ),
         ]
@@ -333,10 +291,7 @@ mod tests {
 
     fn outcomes(root: &Path, setting: &str) -> Vec<FileOutcome> {
         let done = Files::below(root).unwrap().write(parts(setting), false);
-        done.unwrap()
-            .into_iter()
-            .map(|(_, outcome)| outcome)
-            .collect()
+        done.unwrap().into_iter().map(|(_, outcome)| outcome).collect()
     }
 
     #[test]
@@ -344,24 +299,15 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(outcomes(root.path(), "one"), [FileOutcome::Written; 3]);
         let key = root.path().join("etc/sealane/b.key");
-        assert_eq!(
-            fs::metadata(&key).unwrap().permissions().mode() & 0o777,
-            0o600
-        );
+        assert_eq!(fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(outcomes(root.path(), "one"), [FileOutcome::Kept; 3]);
         let after = outcomes(root.path(), "two");
-        assert_eq!(
-            after,
-            [FileOutcome::Differs, FileOutcome::Kept, FileOutcome::Kept]
-        );
+        assert_eq!(after, [FileOutcome::Differs, FileOutcome::Kept, FileOutcome::Kept]);
         let yaml = root.path().join("etc/sealane/a.yaml");
         assert_eq!(fs::read_to_string(&yaml).unwrap(), "one");
         fs::remove_file(&yaml).unwrap();
         let after = outcomes(root.path(), "two");
-        assert_eq!(
-            after,
-            [FileOutcome::Written, FileOutcome::Kept, FileOutcome::Kept]
-        );
+        assert_eq!(after, [FileOutcome::Written, FileOutcome::Kept, FileOutcome::Kept]);
     }
 
     #[test]

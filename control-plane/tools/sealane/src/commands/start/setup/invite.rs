@@ -137,9 +137,7 @@ const LISTS: [(&str, &str); 3] = [
 /// Adds `peer` to the list on the line that begins with `start`. Returns `None` if no line has the
 /// form that setup writes.
 fn with_peer(text: &str, start: &str, peer: &str) -> Option<String> {
-    let line = text
-        .lines()
-        .find(|l| l.starts_with(start) && l.ends_with(']'))?;
+    let line = text.lines().find(|l| l.starts_with(start) && l.ends_with(']'))?;
     let old = line.strip_prefix(start)?.strip_suffix(']')?;
     let quoted = format!("\"{peer}\"");
     if old.contains(&quoted) {
@@ -174,12 +172,7 @@ fn write(to: &Path, text: &str) -> anyhow::Result<()> {
         say!("{text}");
         return Ok(());
     }
-    let name = || {
-        format!(
-            "{} (an old invitation? delete it, or name another file with --out)",
-            to.display()
-        )
-    };
+    let name = || format!("{} (an old invitation? delete it, or name another file with --out)", to.display());
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -189,11 +182,7 @@ fn write(to: &Path, text: &str) -> anyhow::Result<()> {
     file.write_all(text.as_bytes()).with_context(name)
 }
 
-pub(crate) async fn run(
-    args: InviteArgs,
-    connection: &Connection,
-    output: Output,
-) -> anyhow::Result<()> {
+pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     check_name(&args.name)?;
     let authority = CertificateAuthority::read(&args.dir).context(
         "an invitation is signed by the cluster's CA: run this on the machine that has it, or name its folder with --dir",
@@ -202,26 +191,17 @@ pub(crate) async fn run(
         .context("the new machine gets the hostname and the certificate of this one")?;
     let text = |path: &Path| fs::read_to_string(path).with_context(|| path.display().to_string());
     let acme = relay.certificate.acme().map(AcmeSettings::of).transpose()?;
-    let hostname = (args
-        .hostname
-        .as_deref()
-        .map(|name| full_name("--hostname", name)))
-    .transpose()?;
+    let hostname = (args.hostname.as_deref().map(|name| full_name("--hostname", name))).transpose()?;
     let settings = SharedSettings::read()?;
     let public = match (relay.certificate.all().first(), &hostname) {
         (Some(shown), Some(name)) => Some(public_pair(&shown.certificate, Some(&shown.key), name)?),
-        (Some(shown), None) => Some(CertificateAndKey {
-            certificate: text(&shown.certificate)?,
-            key: text(&shown.key)?,
-        }),
+        (Some(shown), None) => {
+            Some(CertificateAndKey { certificate: text(&shown.certificate)?, key: text(&shown.key)? })
+        }
         (None, _) if acme.is_some() => None,
         (None, _) => bail!("relay-node.yaml: certificate: none"),
     };
-    let nodes = connection.first(|c| async move {
-        AdminClient::new(c)
-            .list_nodes(v1::ListNodesRequest {})
-            .await
-    });
+    let nodes = connection.first(|c| async move { AdminClient::new(c).list_nodes(v1::ListNodesRequest {}).await });
     let control = members(&nodes.await?.nodes, &args.name)?;
     let issue = |name: String, role| authority.issue(&plan::subject(&name, role));
     let invitation = Invitation {
@@ -234,36 +214,18 @@ pub(crate) async fn run(
         relay_node: issue(format!("relay-node-{}", args.name), Role::Relay)?,
         public,
         acme,
-        pickup_url: (relay.pickup.url).filter(|_| {
-            relay
-                .listeners
-                .https
-                .is_some_and(|address| address.port() == 443)
-        }),
+        pickup_url: (relay.pickup.url).filter(|_| relay.listeners.https.is_some_and(|address| address.port() == 443)),
         name: args.name.clone(),
         encrypted: local_config::read(Path::new(CONFIG))
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
-        shared: if args.with_settings {
-            settings.clone()
-        } else {
-            SharedSettings::default()
-        },
+        shared: if args.with_settings { settings.clone() } else { SharedSettings::default() },
     };
-    let status = connection.first(|c| async move {
-        AdminClient::new(c)
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    });
-    let replicas = args
-        .copies
-        .unwrap_or(default_replication_factor(&status.await?));
+    let status =
+        connection.first(|c| async move { AdminClient::new(c).cluster_status(v1::ClusterStatusRequest {}).await });
+    let replicas = args.copies.unwrap_or(default_replication_factor(&status.await?));
     let request = v1::WantCopiesRequest { copies: replicas };
-    let replication = connection
-        .first(|c| async move { AdminClient::new(c).want_copies(request).await })
-        .await?;
-    let to = args
-        .out
-        .unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
+    let replication = connection.first(|c| async move { AdminClient::new(c).want_copies(request).await }).await?;
+    let to = args.out.unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
     write(&to, &serde_json::to_string_pretty(&invitation)?)?;
     if !args.with_settings && !settings.names().is_empty() {
         eprintln!(
@@ -271,9 +233,7 @@ pub(crate) async fn run(
             settings.names().join(", ")
         );
     }
-    let peer = args
-        .address
-        .map(|a| SocketAddr::from((a, PORT)).to_string());
+    let peer = args.address.map(|a| SocketAddr::from((a, PORT)).to_string());
     let mut missing = Vec::new();
     for (file, start) in LISTS {
         let noted = match &peer {
@@ -287,7 +247,8 @@ pub(crate) async fn run(
     if to == Path::new("-") {
         return Ok(());
     }
-    let value = json!({ "file": to.display().to_string(), "copies": replication.replicas, "wantedCopies": replication.wanted });
+    let value =
+        json!({ "file": to.display().to_string(), "copies": replication.replicas, "wantedCopies": replication.wanted });
     print(output, &value, || {
         let file = to.display();
         let peer = peer.unwrap_or_else(|| format!("ADDRESS:{PORT}"));
@@ -341,44 +302,28 @@ mod tests {
         ];
         assert_eq!(members(&nodes, "2").unwrap(), ["10.0.0.1:7000"]);
         let error_text = members(&nodes, "1").unwrap_err().to_string();
-        assert!(
-            error_text.contains("belongs to the cluster already"),
-            "{error_text}"
-        );
+        assert!(error_text.contains("belongs to the cluster already"), "{error_text}");
         nodes.push(node("control-plane-3", "127.0.0.1:7000", "active"));
         let error_text = members(&nodes, "2").unwrap_err().to_string();
-        assert!(
-            error_text.contains("no other machine reaches"),
-            "{error_text}"
-        );
+        assert!(error_text.contains("no other machine reaches"), "{error_text}");
     }
 
     #[test]
     fn the_default_replication_factor_is_at_least_three() {
         let usual = |replicas, wanted_replicas| {
-            default_replication_factor(&v1::ClusterStatusReply {
-                replicas,
-                wanted_replicas,
-                ..Default::default()
-            })
+            default_replication_factor(&v1::ClusterStatusReply { replicas, wanted_replicas, ..Default::default() })
         };
         assert_eq!([usual(1, 1), usual(1, 5), usual(5, 5)], [3, 5, 5]);
     }
 
     #[test]
     fn a_peer_is_added_once_and_only_to_a_line_that_setup_wrote() {
-        let (text, start) = (
-            "cluster:\n  bootstrap: true\n  peers: []\nidentity:\n",
-            "  peers: [",
-        );
+        let (text, start) = ("cluster:\n  bootstrap: true\n  peers: []\nidentity:\n", "  peers: [");
         let one = with_peer(text, start, "10.0.0.2:7000").unwrap();
         assert!(one.contains("\n  peers: [\"10.0.0.2:7000\"]\n"), "{one}");
         assert_eq!(with_peer(&one, start, "10.0.0.2:7000").unwrap(), one);
         let two = with_peer(&one, start, "10.0.0.3:7000").unwrap();
-        assert!(
-            two.contains("[\"10.0.0.2:7000\", \"10.0.0.3:7000\"]"),
-            "{two}"
-        );
+        assert!(two.contains("[\"10.0.0.2:7000\", \"10.0.0.3:7000\"]"), "{two}");
         assert_eq!(with_peer("cluster: { peers: [] }\n", start, "a:1"), None);
     }
 
@@ -401,9 +346,7 @@ mod tests {
         parts.push(plan::context(&machine));
         for (file, start) in LISTS {
             let part = parts.iter().find(|p| p.files[0].path == file).unwrap();
-            let Contents::Texts(texts) = &part.make else {
-                panic!("{file} is a text")
-            };
+            let Contents::Texts(texts) = &part.make else { panic!("{file} is a text") };
             let new = with_peer(&texts[0], start, "10.0.0.2:7000").expect(file);
             assert!(new.contains("\"10.0.0.2:7000\"]\n"), "{new}");
         }

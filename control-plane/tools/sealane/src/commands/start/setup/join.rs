@@ -52,8 +52,8 @@ fn read(file: &Path) -> anyhow::Result<Invitation> {
 
 fn parse(bytes: &[u8]) -> anyhow::Result<Invitation> {
     let text = sealane_yaml::text(bytes)?;
-    let whole: serde_json::Value = serde_json::from_str(&text)
-        .context("this invitation is incomplete: copy the file again")?;
+    let whole: serde_json::Value =
+        serde_json::from_str(&text).context("this invitation is incomplete: copy the file again")?;
     let version = whole.get("version").and_then(serde_json::Value::as_u64);
     ensure!(
         version == Some(VERSION.into()),
@@ -99,19 +99,14 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
         bootstraps: false,
         shards: None,
         encrypts: volume_key::is_wanted(&files, invitation.encrypted),
-        v6: machine::addresses()
-            .iter()
-            .any(|a| a.is_ipv6() && is_public(a)),
+        v6: machine::addresses().iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: invitation.acme.clone(),
         pickup_url: invitation.pickup_url.clone(),
         shared: invitation.shared.clone(),
     };
     let programs = args.programs.as_deref();
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;
-    if let Some((path, _)) = planned
-        .iter()
-        .find(|(_, outcome)| *outcome == FileOutcome::Differs)
-    {
+    if let Some((path, _)) = planned.iter().find(|(_, outcome)| *outcome == FileOutcome::Differs) {
         bail!(
             "nothing was written: {path} belongs to an earlier setup of this machine. To join with this invitation, stop the \
              services, and move /etc/sealane and /var/lib/sealane away"

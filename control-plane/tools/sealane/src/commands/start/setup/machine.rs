@@ -80,9 +80,8 @@ fn global_v6(table: &str) -> Vec<Ipv6Addr> {
 fn order(v4: &[Ipv4Addr], routes: &[Route], v6: &[Ipv6Addr]) -> Vec<IpAddr> {
     let default_route = routes.iter().find(|r| r.mask == 0);
     let rank = |address: &Ipv4Addr| {
-        let near = routes.iter().find(|r| {
-            !r.gateway && r.mask != 0 && u32::from(*address) & r.mask == r.network & r.mask
-        });
+        let near =
+            routes.iter().find(|r| !r.gateway && r.mask != 0 && u32::from(*address) & r.mask == r.network & r.mask);
         match (near, default_route) {
             (Some(near), Some(out)) if near.interface == out.interface => 0,
             (None, _) => 1,
@@ -106,9 +105,7 @@ pub(crate) fn account(root: &Path, name: &str) -> Option<(u32, u32)> {
 }
 
 fn find_account(passwd: &str, name: &str) -> Option<(u32, u32)> {
-    let mut accounts = passwd
-        .lines()
-        .map(|line| line.split(':').collect::<Vec<_>>());
+    let mut accounts = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let found = accounts.find(|fields| fields.first() == Some(&name))?;
     let number = |at: usize| found.get(at)?.parse().ok();
     Some((number(2)?, number(3)?))
@@ -138,8 +135,7 @@ Local:
      |-- 10.0.0.255
         /32 link BROADCAST
 ";
-    const ROUTES: &str =
-        "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
+    const ROUTES: &str = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT
 eth0\t00000000\t0100000A\t0003\t0\t0\t0\t00000000\t0\t0\t0
 docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0
 eth0\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0

@@ -26,10 +26,7 @@ pub(super) fn files(hostname: &str, domains: &[String]) -> Vec<FileSet> {
          defaultDomain: {first}\n",
         senders.collect::<Vec<_>>().join(", ")
     );
-    vec![
-        FileSet::text(Target::open(CONFIGURATION), configuration),
-        FileSet::text(Target::open(POLICY), policy),
-    ]
+    vec![FileSet::text(Target::open(CONFIGURATION), configuration), FileSet::text(Target::open(POLICY), policy)]
 }
 
 /// The paragraph that ends the output of setup.

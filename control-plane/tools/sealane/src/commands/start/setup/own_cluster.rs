@@ -25,11 +25,7 @@ pub(super) fn connection() -> Connection {
 
 pub(super) async fn status() -> anyhow::Result<v1::ClusterStatusReply> {
     let own = connection();
-    let status = own.first(|c| async move {
-        AdminClient::new(c)
-            .cluster_status(v1::ClusterStatusRequest {})
-            .await
-    });
+    let status = own.first(|c| async move { AdminClient::new(c).cluster_status(v1::ClusterStatusRequest {}).await });
     status.await
 }
 
@@ -57,9 +53,7 @@ impl PolicyFile {
         };
         let applied = Box::pin(apply::send(&connection(), request)).await;
         let both = format!("{} or {}", self.name, providers.name);
-        applied
-            .map(drop)
-            .map_err(|error| with_advice(&error, &both))
+        applied.map(drop).map_err(|error| with_advice(&error, &both))
     }
 }
 

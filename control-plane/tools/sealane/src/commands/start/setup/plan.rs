@@ -33,14 +33,8 @@ pub(crate) const RELAY_METRICS: u16 = 9091;
 const VALIDITY_DAYS: u16 = 365;
 
 const UNITS: [(&str, &str); 2] = [
-    (
-        "sealane-control-plane.service",
-        include_str!("../../../../systemd/sealane-control-plane.service"),
-    ),
-    (
-        "sealane-relay-node.service",
-        include_str!("../../../../systemd/sealane-relay-node.service"),
-    ),
+    ("sealane-control-plane.service", include_str!("../../../../systemd/sealane-control-plane.service")),
+    ("sealane-relay-node.service", include_str!("../../../../systemd/sealane-relay-node.service")),
 ];
 
 /// One machine of a cluster.
@@ -103,9 +97,7 @@ impl Machine {
     }
 
     fn identity(name: &str) -> String {
-        format!(
-            "identity:\n  certificate: /etc/sealane/{name}.crt\n  key: /etc/sealane/{name}.key\n  ca: {CA}\n"
-        )
+        format!("identity:\n  certificate: /etc/sealane/{name}.crt\n  key: /etc/sealane/{name}.key\n  ca: {CA}\n")
     }
 
     fn control_plane(&self) -> String {
@@ -115,14 +107,8 @@ impl Machine {
         } else {
             ""
         };
-        let shards = self
-            .shards
-            .map(|shards| format!("  shards: {shards}\n"))
-            .unwrap_or_default();
-        let encryption = self
-            .encrypts
-            .then(volume_key::configuration)
-            .unwrap_or_default();
+        let shards = self.shards.map(|shards| format!("  shards: {shards}\n")).unwrap_or_default();
+        let encryption = self.encrypts.then(volume_key::configuration).unwrap_or_default();
         format!(
             "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nlisten: \"{}\"\n\
              # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {DATA}\nhostname: {}\n\
@@ -140,11 +126,8 @@ impl Machine {
         let name = self.relay_name();
         let own = SocketAddr::from((self.address, PORT)).to_string();
         let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
-        let https = self
-            .has_https()
-            .then(|| format!("  https: \"{}\"\n", self.wildcard_address(443)));
-        let pickup =
-            (self.pickup_url.as_deref()).map(|url| format!("pickup:\n  url: {}\n", quoted(url)));
+        let https = self.has_https().then(|| format!("  https: \"{}\"\n", self.wildcard_address(443)));
+        let pickup = (self.pickup_url.as_deref()).map(|url| format!("pickup:\n  url: {}\n", quoted(url)));
         let (https, pickup) = (https.unwrap_or_default(), pickup.unwrap_or_default());
         let certificate = match &self.acme {
             Some(acme) => acme.configuration(),
@@ -200,10 +183,7 @@ pub(crate) fn authority(root: &Path, cluster: String) -> [FileSet; 2] {
 
 /// Describes the files `<stem>.crt` and `<stem>.key`. Only `owner` can read the key.
 fn pair_files(stem: &str, owner: Owner) -> Vec<Target> {
-    vec![
-        Target::open(format!("{stem}.crt")),
-        Target::secret(format!("{stem}.key"), owner),
-    ]
+    vec![Target::open(format!("{stem}.crt")), Target::secret(format!("{stem}.key"), owner)]
 }
 
 pub(crate) fn subject(name: &str, role: Role) -> Subject {
@@ -287,18 +267,15 @@ impl FirstPolicy {
     pub(crate) fn text(&self, password: &str) -> String {
         let route = match &self.route {
             Some(host) => format!("route: {}\n", quoted(host)),
-            None => "# Your mailbox server. Needed before the MX record leads here:\n# route: imap.example.org\n"
-                .to_owned(),
+            None => {
+                "# Your mailbox server. Needed before the MX record leads here:\n# route: imap.example.org\n".to_owned()
+            }
         };
         let mta_sts = self.mta_sts_mx.as_deref().map_or_else(String::new, |mx| {
             let advice = "# Write enforce once `sealane doctor` finds no fault.";
-            format!(
-                "{advice}\nmtaSts: {{ mode: testing, mx: [{}] }}\n",
-                quoted(mx)
-            )
+            format!("{advice}\nmtaSts: {{ mode: testing, mx: [{}] }}\n", quoted(mx))
         });
-        let mut text =
-            format!("# Written by sealane. After a change: sealane policy apply -f {POLICY}\n");
+        let mut text = format!("# Written by sealane. After a change: sealane policy apply -f {POLICY}\n");
         for domain in &self.domains {
             let (recipients, route) = match &self.tenant {
                 Some(tenant) => (
@@ -326,11 +303,7 @@ impl FirstPolicy {
             list(&senders)
         );
         text += &self.expectations();
-        text + &self
-            .tenant
-            .as_ref()
-            .map(Tenant::documents)
-            .unwrap_or_default()
+        text + &self.tenant.as_ref().map(Tenant::documents).unwrap_or_default()
     }
 
     /// Returns the cases that keep a later change from opening the relay.
@@ -354,9 +327,7 @@ impl FirstPolicy {
     }
 
     pub(crate) fn part(self, password: String) -> FileSet {
-        FileSet::secret(vec![Target::secret(POLICY, Owner::Root)], move || {
-            Ok(vec![self.text(&password)])
-        })
+        FileSet::secret(vec![Target::secret(POLICY, Owner::Root)], move || Ok(vec![self.text(&password)]))
     }
 }
 
@@ -401,27 +372,14 @@ pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
     let sysusers = include_str!("../../../../systemd/sysusers.conf").to_owned();
     let line = |path: &str, user: &str| format!("z {path} 0600 {user} {user} - -\n");
     let mut tmpfiles = vec![
-        line(
-            &format!("/etc/sealane/{}.key", machine.control_name()),
-            "sealane-control",
-        ),
-        line(
-            &format!("/etc/sealane/{}.key", machine.relay_name()),
-            "sealane-relay",
-        ),
+        line(&format!("/etc/sealane/{}.key", machine.control_name()), "sealane-control"),
+        line(&format!("/etc/sealane/{}.key", machine.relay_name()), "sealane-relay"),
         line(&format!("{PUBLIC}.key"), "sealane-relay"),
     ];
-    tmpfiles.extend(
-        machine
-            .encrypts
-            .then(|| line(volume_key::PATH, "sealane-control")),
-    );
+    tmpfiles.extend(machine.encrypts.then(|| line(volume_key::PATH, "sealane-control")));
     [
         FileSet::text(Target::open("/etc/sysusers.d/sealane.conf"), sysusers),
-        FileSet::text(
-            Target::open("/etc/tmpfiles.d/sealane.conf"),
-            tmpfiles.concat(),
-        ),
+        FileSet::text(Target::open("/etc/tmpfiles.d/sealane.conf"), tmpfiles.concat()),
     ]
 }
 
@@ -454,17 +412,14 @@ mod tests {
                 mta_sts_mx: Some("mx.example.org".into()),
             };
             let text = policy.text("s3cret \"with\" quotes: #");
-            let documents =
-                sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);
+            let documents = sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);
             let documents = documents.unwrap();
             assert_eq!(documents.len(), 4, "{text}");
             let documents = documents.iter().map(|d| d.wire().clone());
             let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
             assert!(snapshot.submitters().checks_authors("app"));
             let for_dns = policy.domain_documents();
-            let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else {
-                panic!("{for_dns:?}")
-            };
+            let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else { panic!("{for_dns:?}") };
             let file = sealane_policy::MtaStsPolicy::new(first.mta_sts.as_ref().unwrap());
             assert_eq!(snapshot.domains().mta_sts("example.org"), Some(&file));
             assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
@@ -474,11 +429,8 @@ mod tests {
     #[test]
     fn units_use_the_given_program_directory() {
         let parts = units("/opt/sealane/bin/");
-        let Contents::Texts(texts) = &parts[0].make else {
-            panic!("a unit is a text")
-        };
-        let start =
-            "ExecStart=/opt/sealane/bin/control-plane --config /etc/sealane/control-plane.yaml\n";
+        let Contents::Texts(texts) = &parts[0].make else { panic!("a unit is a text") };
+        let start = "ExecStart=/opt/sealane/bin/control-plane --config /etc/sealane/control-plane.yaml\n";
         assert!(texts[0].contains(start), "{}", texts[0]);
         assert!(!texts[0].contains("/usr/bin"));
     }

@@ -13,16 +13,9 @@ pub(super) fn file() -> FileSet {
 }
 
 /// Returns the user's `policy`, with those `providers` that it does not define itself.
-pub(super) fn added_to(
-    mut policy: Vec<v1::Document>,
-    providers: Vec<v1::Document>,
-) -> Vec<v1::Document> {
+pub(super) fn added_to(mut policy: Vec<v1::Document>, providers: Vec<v1::Document>) -> Vec<v1::Document> {
     let own: BTreeSet<_> = policy.iter().map(document_key).collect();
-    policy.extend(
-        providers
-            .into_iter()
-            .filter(|d| !own.contains(&document_key(d))),
-    );
+    policy.extend(providers.into_iter().filter(|d| !own.contains(&document_key(d))));
     policy
 }
 
@@ -38,36 +31,19 @@ mod tests {
         assert!(hints(&documents).is_empty());
         let policy = PolicySnapshot::new(1, documents).unwrap();
         for (hosts, provider) in [
-            (
-                "gmail-smtp-in.l.google.com alt1.gmail-smtp-in.l.google.com",
-                "google",
-            ),
+            ("gmail-smtp-in.l.google.com alt1.gmail-smtp-in.l.google.com", "google"),
             ("aspmx.l.google.com aspmx2.googlemail.com", "google"),
             ("smtp.google.com", "google"),
             ("example-org.mail.protection.outlook.com", "microsoft-365"),
             ("example-org.a-v1.mx.microsoft", "microsoft-365"),
-            (
-                "hotmail-com.olc.protection.outlook.com",
-                "microsoft-outlook",
-            ),
-            (
-                "mta5.am0.yahoodns.net mx-aol.mail.gm0.yahoodns.net",
-                "yahoo",
-            ),
+            ("hotmail-com.olc.protection.outlook.com", "microsoft-outlook"),
+            ("mta5.am0.yahoodns.net mx-aol.mail.gm0.yahoodns.net", "yahoo"),
             ("mx01.mail.icloud.com", "apple"),
         ] {
-            assert_eq!(
-                policy.destinations().provider_of_hosts(hosts.split(' ')),
-                Some(provider)
-            );
+            assert_eq!(policy.destinations().provider_of_hosts(hosts.split(' ')), Some(provider));
             assert!(policy.limits(provider).connections < policy.limits("a.example").connections);
         }
-        for other in [
-            "www3.l.google.com",
-            "www.googlemail.com",
-            "edge.b.yahoodns.net",
-            "imap.mail.icloud.com",
-        ] {
+        for other in ["www3.l.google.com", "www.googlemail.com", "edge.b.yahoodns.net", "imap.mail.icloud.com"] {
             assert_eq!(policy.destinations().provider_of_hosts([other]), None);
         }
     }

@@ -35,9 +35,7 @@ impl RestoreArgs {
         };
         let passphrase = self.passphrase_file.clone().map(PassphraseFile::new);
         let header = Catalog::read_header(&mut InputFile::open(path, passphrase.as_ref())?);
-        Ok(Some(
-            header.with_context(|| path.display().to_string())?.shards,
-        ))
+        Ok(Some(header.with_context(|| path.display().to_string())?.shards))
     }
 
     pub(super) fn is_given(&self) -> bool {
@@ -47,8 +45,7 @@ impl RestoreArgs {
     /// Restores the backup into the new cluster of `machine`.
     pub(super) async fn run(&self, machine: &Machine, own: &Connection) -> anyhow::Result<Outcome> {
         // The lost machine had identities of the same names, which may have been revoked.
-        let nodes = [machine.control_name(), machine.relay_name()]
-            .map(|name| format!("/etc/sealane/{name}.crt"));
+        let nodes = [machine.control_name(), machine.relay_name()].map(|name| format!("/etc/sealane/{name}.crt"));
         let identities = nodes.into_iter().chain([format!("{PKI}/admin.crt")]);
         let args = restore::RestoreArgs {
             file: self.restore.clone(),

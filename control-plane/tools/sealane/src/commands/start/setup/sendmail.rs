@@ -33,18 +33,14 @@ pub(super) fn files(machine: &Machine, domains: &[String]) -> Option<FileSet> {
         quoted(domains.first()?),
         quoted(&machine.hostname),
     );
-    let senders = domains
-        .iter()
-        .flat_map(|d| [format!("@{d}"), format!("@.{d}")]);
+    let senders = domains.iter().flat_map(|d| [format!("@{d}"), format!("@.{d}")]);
     let policy = format!(
         "# Written by sealane. After a change: sealane policy apply -f {POLICY}\n\
          kind: Submitter\nname: sendmail\npassword: {password}\nsenders: {}\nfrom: strict\ndeduplicate: true\n",
         list(&Vec::from_iter(senders))
     );
     let targets = [CONFIG_PATH, POLICY].map(|path| Target::secret(path, Owner::Root));
-    Some(FileSet::secret(targets.into(), || {
-        Ok(vec![configuration, policy])
-    }))
+    Some(FileSet::secret(targets.into(), || Ok(vec![configuration, policy])))
 }
 
 /// Restarts the spool service if its package is installed. It does not start without a configuration.
@@ -67,8 +63,6 @@ pub(super) fn advice(is_configured: bool) -> &'static str {
             "\n\nsendmail is configured. To put it in place of Postfix's or Exim's: \
              apt-get install ./sealane-sendmail_*.deb"
         }
-        false => {
-            "\n\nIf cron or PHP send mail on this machine, run this command again with --sendmail."
-        }
+        false => "\n\nIf cron or PHP send mail on this machine, run this command again with --sendmail.",
     }
 }

@@ -40,22 +40,13 @@ impl Process {
     }
 }
 
-pub(crate) const CONTROL: Process = Process {
-    unit: "sealane-control-plane",
-    metrics: CONTROL_METRICS,
-};
-pub(crate) const RELAY: Process = Process {
-    unit: "sealane-relay-node",
-    metrics: RELAY_METRICS,
-};
+pub(crate) const CONTROL: Process = Process { unit: "sealane-control-plane", metrics: CONTROL_METRICS };
+pub(crate) const RELAY: Process = Process { unit: "sealane-relay-node", metrics: RELAY_METRICS };
 
 /// Runs a system command. If it fails, the error includes its standard error output.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let shown = format!("{program} {}", arguments.join(" "));
-    let done = Command::new(program)
-        .args(arguments)
-        .output()
-        .with_context(|| shown.clone())?;
+    let done = Command::new(program).args(arguments).output().with_context(|| shown.clone())?;
     if !done.status.success() {
         let output = String::from_utf8_lossy(&done.stderr).trim().to_owned();
         bail!("{shown}: {output}");
@@ -69,10 +60,7 @@ pub(crate) fn has_systemd() -> bool {
 }
 
 pub(crate) fn add_accounts() -> anyhow::Result<()> {
-    for name in [Owner::Control, Owner::Relay]
-        .into_iter()
-        .filter_map(Owner::account)
-    {
+    for name in [Owner::Control, Owner::Relay].into_iter().filter_map(Owner::account) {
         if machine::account(Path::new("/"), name).is_none() {
             let shell = ["--shell", "/usr/sbin/nologin", name];
             let system = ["--system", "--no-create-home", "--home-dir", "/"];
@@ -104,10 +92,7 @@ pub(crate) fn ports_are_free(with_https: bool) -> anyhow::Result<()> {
 
 pub(crate) fn start() -> anyhow::Result<()> {
     run("systemctl", &["daemon-reload"])?;
-    run(
-        "systemctl",
-        &[&["enable", "--now"][..], &unit_names()[..]].concat(),
-    )
+    run("systemctl", &[&["enable", "--now"][..], &unit_names()[..]].concat())
 }
 
 /// Queries `/readyz`, and returns whether the process is ready and the response body. Fails if
@@ -115,14 +100,9 @@ pub(crate) fn start() -> anyhow::Result<()> {
 pub(crate) async fn readiness(address: SocketAddr) -> anyhow::Result<(bool, String)> {
     let asked = async {
         let mut stream = TcpStream::connect(address).await?;
-        stream
-            .write_all(b"GET /readyz HTTP/1.0\r\nHost: localhost\r\n\r\n")
-            .await?;
+        stream.write_all(b"GET /readyz HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
         let mut answer = String::new();
-        stream
-            .take(MAX_RESPONSE_BYTES)
-            .read_to_string(&mut answer)
-            .await?;
+        stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut answer).await?;
         std::io::Result::Ok(answer)
     };
     let answer = timeout(RESPONSE_TIMEOUT, asked)

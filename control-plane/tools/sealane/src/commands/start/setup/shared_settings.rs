@@ -38,10 +38,7 @@ impl Fields {
     /// Reads a file that has only such fields.
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
         let fields: Map<String, Value> = local_config::read(file)?;
-        if let Some(name) = fields
-            .keys()
-            .find(|name| OWN_FIELDS.contains(&name.as_str()))
-        {
+        if let Some(name) = fields.keys().find(|name| OWN_FIELDS.contains(&name.as_str())) {
             bail!(
                 "{}: setup writes `{name}` itself: leave it out, and change it in {RELAY_CONFIG} afterwards",
                 file.display()
@@ -52,10 +49,7 @@ impl Fields {
 
     /// Returns the fields as lines of a configuration file. Every JSON value is YAML.
     pub(super) fn lines(&self) -> String {
-        let lines = self
-            .0
-            .iter()
-            .map(|(name, value)| format!("{name}: {value}\n"));
+        let lines = self.0.iter().map(|(name, value)| format!("{name}: {value}\n"));
         lines.collect()
     }
 }
@@ -75,10 +69,7 @@ impl SharedSettings {
             true => local_config::read(Path::new(file)).map(Fields::of),
             false => Ok(Fields::default()),
         };
-        Ok(Self {
-            control_plane: read(CONFIG)?,
-            relay_node: read(RELAY_CONFIG)?,
-        })
+        Ok(Self { control_plane: read(CONFIG)?, relay_node: read(RELAY_CONFIG)? })
     }
 
     pub(super) fn names(&self) -> Vec<&str> {
@@ -94,11 +85,10 @@ mod tests {
 
     #[test]
     fn added_fields_keep_their_values_and_those_of_the_machine_are_left_out() {
-        let added = "checks:\n  hooks:\n    - name: 'a: #b'\n      edit: true\n      timeout: 30s\nmaxMessageSize: 1000\n";
+        let added =
+            "checks:\n  hooks:\n    - name: 'a: #b'\n      edit: true\n      timeout: 30s\nmaxMessageSize: 1000\n";
         let parse = |text: &str| sealane_yaml::parse::<Map<String, Value>>(text).unwrap();
-        let file = parse(&format!(
-            "name: relay-node-1\nlisteners: {{ mx: x }}\n{added}"
-        ));
+        let file = parse(&format!("name: relay-node-1\nlisteners: {{ mx: x }}\n{added}"));
         assert_eq!(parse(&Fields::of(file).lines()), parse(added));
     }
 }

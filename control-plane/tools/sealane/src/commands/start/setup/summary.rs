@@ -65,9 +65,7 @@ impl SetupSummary {
         let listener = if self.machine.has_https() {
             String::new()
         } else {
-            format!(
-                "add `https: \"0.0.0.0:443\"` to listeners in\n{RELAY_CONFIG}, restart the relay node, and "
-            )
+            format!("add `https: \"0.0.0.0:443\"` to listeners in\n{RELAY_CONFIG}, restart the relay node, and ")
         };
         format!(
             "\nFor programs that send with the API of Amazon SES, {listener}make a key: sealane api-key create SUBMITTER\n"
@@ -97,9 +95,7 @@ impl SetupSummary {
                 .to_owned(),
         };
         if let Some((_, restored)) = &self.restored {
-            text += &format!(
-                "\n{restored}\nsealane doctor checks the DNS records of the restored domains.\n"
-            );
+            text += &format!("\n{restored}\nsealane doctor checks the DNS records of the restored domains.\n");
         }
         text += match self.tenant_steps {
             Some(_) => {
@@ -114,9 +110,8 @@ impl SetupSummary {
             text += &self.test();
         }
         if self.machine.acme.is_some() && self.lacks_acme {
-            text += &format!(
-                "\n{RELAY_CONFIG} was kept. docs/certificates.md shows the lines that it needs for ACME.\n"
-            );
+            text +=
+                &format!("\n{RELAY_CONFIG} was kept. docs/certificates.md shows the lines that it needs for ACME.\n");
         } else if self.machine.acme.is_some() && self.restored.is_some() {
             text += "\nsealane certificate show tells whether the backup's certificate is still valid.\n";
         } else if self.machine.acme.is_some() {
@@ -134,24 +129,17 @@ impl SetupSummary {
                 volume_key::PATH
             );
         }
-        text + &format!(
-            "\nKeep a copy of {PKI} in a safe place: whoever has ca.key can read all mail in the queue."
-        )
+        text + &format!("\nKeep a copy of {PKI} in a safe place: whoever has ca.key can read all mail in the queue.")
     }
 }
 
-pub(super) fn files_json(
-    outcomes: &[(String, FileOutcome)],
-    dry_run: bool,
-) -> Vec<serde_json::Value> {
+pub(super) fn files_json(outcomes: &[(String, FileOutcome)], dry_run: bool) -> Vec<serde_json::Value> {
     let file = |(path, outcome): &(String, FileOutcome)| json!({ "path": path, "state": outcome.describe(dry_run) });
     outcomes.iter().map(file).collect()
 }
 
 pub(super) fn files_text(outcomes: &[(String, FileOutcome)], dry_run: bool) -> String {
-    let line = |(path, outcome): &(String, FileOutcome)| {
-        format!("{path}  {}\n", outcome.describe(dry_run))
-    };
+    let line = |(path, outcome): &(String, FileOutcome)| format!("{path}  {}\n", outcome.describe(dry_run));
     outcomes.iter().map(line).collect()
 }
 

@@ -42,17 +42,11 @@ pub(super) struct Tenant {
 
 impl TenantArgs {
     /// Returns `None` without either option.
-    pub(super) fn settings(
-        &self,
-        domains: &[String],
-        route: Option<&str>,
-    ) -> anyhow::Result<Option<Tenant>> {
+    pub(super) fn settings(&self, domains: &[String], route: Option<&str>) -> anyhow::Result<Option<Tenant>> {
         let provider = match (&self.microsoft_365, self.google_workspace) {
-            (Some(id), _) => Provider::Microsoft {
-                id: id
-                    .as_ref()
-                    .map(|id| id.trim().trim_matches(['{', '}']).to_owned()),
-            },
+            (Some(id), _) => {
+                Provider::Microsoft { id: id.as_ref().map(|id| id.trim().trim_matches(['{', '}']).to_owned()) }
+            }
             (None, true) => Provider::Google,
             (None, false) => return Ok(None),
         };
@@ -66,18 +60,10 @@ impl TenantArgs {
                     "the host of {first} at Microsoft cannot be derived from its name: give --route with the MX record \
                      that the Microsoft 365 admin center shows for it"
                 );
-                (
-                    format!("{}.mail.protection.outlook.com", first.replace('.', "-")),
-                    None,
-                )
+                (format!("{}.mail.protection.outlook.com", first.replace('.', "-")), None)
             }
         };
-        let tenant = Tenant {
-            provider,
-            domains: domains.to_vec(),
-            host,
-            port,
-        };
+        let tenant = Tenant { provider, domains: domains.to_vec(), host, port };
         // The policy's own check judges the id, before any file is written.
         let parsed = sealane_policy::parse_with_passwords(tenant.submitter(), "");
         ensure!(
@@ -105,17 +91,12 @@ impl Tenant {
     }
 
     fn own_addresses(&self) -> String {
-        list(&Vec::from_iter(
-            self.domains.iter().map(|domain| format!("@{domain}")),
-        ))
+        list(&Vec::from_iter(self.domains.iter().map(|domain| format!("@{domain}"))))
     }
 
     /// Returns the field `route` of a Domain document.
     pub(super) fn route(&self, domain: &str) -> String {
-        let port = self
-            .port
-            .map(|port| format!("  port: {port}\n"))
-            .unwrap_or_default();
+        let port = self.port.map(|port| format!("  port: {port}\n")).unwrap_or_default();
         let certificate = match self.provider {
             Provider::Microsoft { .. } => "  clientCertificate: true\n",
             Provider::Google => "",
@@ -169,16 +150,12 @@ impl Tenant {
     fn cases(&self) -> String {
         const FAR: &str = "someone@elsewhere.example";
         let address = |local: &str| quoted(&format!("{local}@{}", self.domains[0]));
-        let (own, rewritten) = (
-            &address("postmaster"),
-            &address("SRS0=HHH=TT=elsewhere.example=someone"),
-        );
+        let (own, rewritten) = (&address("postmaster"), &address("SRS0=HHH=TT=elsewhere.example=someone"));
         let tenant = &format!("submitter: {}", self.name());
         let (certificate, received) = match self.provider {
-            Provider::Microsoft { .. } => (
-                "mail.protection.outlook.com",
-                "X-MS-Exchange-CrossTenant-AuthAs: Anonymous",
-            ),
+            Provider::Microsoft { .. } => {
+                ("mail.protection.outlook.com", "X-MS-Exchange-CrossTenant-AuthAs: Anonymous")
+            }
             Provider::Google => ("smtp.gmail.com", "Received-SPF: fail"),
         };
         let with = |client: &str, fields: &str| format!("{client}, headers: {{ {fields} }}");
@@ -189,40 +166,21 @@ impl Tenant {
                 "X-MS-Exchange-CrossTenant-Id: 11111111-1111-4111-8111-111111111111, {TENANT_SECRET_FIELD}: another"
             ),
         );
-        let (submitted, forwarded, incoming) = (
-            "{ origin: submitted }",
-            "{ origin: forwarded }",
-            "{ origin: incoming }",
-        );
+        let (submitted, forwarded, incoming) =
+            ("{ origin: submitted }", "{ origin: forwarded }", "{ origin: incoming }");
         let case = |client: &str, from: &str, to: &str, expect: &str| {
             format!("  - {{ {client}, from: {from}, to: {to}, expect: {expect} }}\n")
         };
         let mut lines = vec![
             "  # The tenant's own mail, its bounces, and the mail that it forwards.\n".to_owned(),
             case(tenant, own, FAR, submitted),
-            case(
-                &with(tenant, "Subject: \"[secure] Results\""),
-                own,
-                FAR,
-                "{ encrypted: required }",
-            ),
+            case(&with(tenant, "Subject: \"[secure] Results\""), own, FAR, "{ encrypted: required }"),
             case(tenant, "\"\"", FAR, "accepted"),
-            case(
-                &with(tenant, received),
-                FAR,
-                "other@elsewhere.example",
-                forwarded,
-            ),
+            case(&with(tenant, received), FAR, "other@elsewhere.example", forwarded),
             "  # A forgery that the tenant forwards is not signed.\n".to_owned(),
-            case(
-                &with(tenant, &format!("From: {own}")),
-                rewritten,
-                FAR,
-                forwarded,
-            ),
+            case(&with(tenant, &format!("From: {own}")), rewritten, FAR, forwarded),
             case(&with(tenant, received), own, FAR, forwarded),
-            "  # Other tenants cannot relay, and their mail to us is ordinary incoming mail.\n"
-                .to_owned(),
+            "  # Other tenants cannot relay, and their mail to us is ordinary incoming mail.\n".to_owned(),
             case(another, own, FAR, "refused"),
             case(another, FAR, "other@elsewhere.example", "refused"),
             case(provider, own, FAR, "refused"),
@@ -233,23 +191,14 @@ impl Tenant {
             let stamp = format!("X-MS-Exchange-CrossTenant-Id: {}", quoted(id));
             lines.push("  # The id counts only with Microsoft's certificate.\n".to_owned());
             lines.push(case(&with(provider, &stamp), own, FAR, "accepted"));
-            lines.push(case(
-                &with("client: 198.51.100.25", &stamp),
-                own,
-                FAR,
-                "refused",
-            ));
+            lines.push(case(&with("client: 198.51.100.25", &stamp), own, FAR, "refused"));
         }
         lines.concat()
     }
 
     /// Returns what is left to do. `policy` is the text of the policy file, which an earlier run may have written.
     pub(super) fn steps(&self, hostname: &str, policy: &str) -> String {
-        let has = |text: &str| {
-            policy
-                .to_ascii_lowercase()
-                .contains(&text.to_ascii_lowercase())
-        };
+        let has = |text: &str| policy.to_ascii_lowercase().contains(&text.to_ascii_lowercase());
         if !has(&format!("provider: {}", self.name())) || !self.id().is_none_or(has) {
             return format!(
                 "\n{POLICY} was kept, and names no such tenant. To get a policy to copy from, and the steps at the provider,\n\
@@ -258,19 +207,15 @@ impl Tenant {
         }
         let secret = quoted_after(SECRET_PREFIX, policy);
         let (place, steps) = match self.provider {
-            Provider::Microsoft { .. } => (
-                "In Exchange Online PowerShell",
-                self.microsoft_steps(hostname, secret.as_deref()),
-            ),
+            Provider::Microsoft { .. } => {
+                ("In Exchange Online PowerShell", self.microsoft_steps(hostname, secret.as_deref()))
+            }
             Provider::Google => (
                 "In the Admin console, under Apps > Google Workspace > Gmail",
                 google_steps(hostname, secret.as_deref()),
             ),
         };
-        let numbered: String = (1..)
-            .zip(steps)
-            .map(|(number, step)| format!("\n{number}. {step}\n"))
-            .collect();
+        let numbered: String = (1..).zip(steps).map(|(number, step)| format!("\n{number}. {step}\n")).collect();
         format!(
             "\nMail for the tenant goes to {}. If the provider shows another MX record, correct the route in {POLICY}.\n\
              The relay's certificate must be from a public CA. Also publish the records of `sealane dkim records`.\n\
@@ -340,13 +285,10 @@ mod tests {
     /// `option` is `google`, or else the value of `--microsoft-365`.
     fn tenant(option: &str, domain: &str) -> anyhow::Result<Tenant> {
         let args = TenantArgs {
-            microsoft_365: (option != "google")
-                .then(|| Some(option.to_owned()).filter(|id| !id.is_empty())),
+            microsoft_365: (option != "google").then(|| Some(option.to_owned()).filter(|id| !id.is_empty())),
             google_workspace: option == "google",
         };
-        Ok(args
-            .settings(&[domain.to_owned(), "example.net".to_owned()], None)?
-            .unwrap())
+        Ok(args.settings(&[domain.to_owned(), "example.net".to_owned()], None)?.unwrap())
     }
 
     #[test]
@@ -362,33 +304,22 @@ mod tests {
             };
             let text = first.text("password");
             let documents = parse_with_passwords(&text, "f").unwrap().0;
-            assert_eq!(
-                sealane_admin_client::policy::warnings(&documents),
-                [""; 0],
-                "{text}"
-            );
+            assert_eq!(sealane_admin_client::policy::warnings(&documents), [""; 0], "{text}");
             let policy = PolicySnapshot::new(1, documents).unwrap();
             assert!(policy.trials().count() > 12);
             assert_eq!(sealane_policy_check::failing_cases(&policy, 0), [""; 0]);
-            let (steps, secret) = (
-                tenant.steps("mx.example.org", &text),
-                quoted_after(SECRET_PREFIX, &text),
-            );
+            let (steps, secret) = (tenant.steps("mx.example.org", &text), quoted_after(SECRET_PREFIX, &text));
             assert!(steps.contains("close the tenant"), "{steps}");
-            assert_eq!(
-                secret.is_some_and(|secret| steps.contains(&secret)),
-                option != ID
-            );
+            assert_eq!(secret.is_some_and(|secret| steps.contains(&secret)), option != ID);
             assert!(tenant.steps("mx.example.org", "").contains("was kept"));
         }
     }
 
     #[test]
     fn a_wrong_id_and_a_host_that_cannot_be_derived_are_refused() {
-        for (option, domain, expected) in [
-            ("a.onmicrosoft.com", "example.org", "is no tenant id"),
-            (ID, "a-b.example", "--route"),
-        ] {
+        for (option, domain, expected) in
+            [("a.onmicrosoft.com", "example.org", "is no tenant id"), (ID, "a-b.example", "--route")]
+        {
             let error = format!("{:#}", tenant(option, domain).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }

@@ -9,9 +9,7 @@ pub(crate) const PATH: &str = "/etc/sealane/volume.key";
 
 /// Returns the section of the control plane's configuration that names the key.
 pub(crate) fn configuration() -> String {
-    format!(
-        "# Without this key the volume cannot be read: keep a copy.\nencryption:\n  keyFile: {PATH}\n"
-    )
+    format!("# Without this key the volume cannot be read: keep a copy.\nencryption:\n  keyFile: {PATH}\n")
 }
 
 /// Returns whether the machine's files include the key. A machine that is already set up stays as

@@ -30,9 +30,7 @@ fn nested_messages_are_refused() {
 #[test]
 fn nested_messages_are_refused_inside_an_encoded_one() {
     let nested = |n| FORWARDED.repeat(n) + "\r\nx";
-    assert_refused("forwarded", |n| {
-        part("message/rfc822", nested(n).as_bytes())
-    });
+    assert_refused("forwarded", |n| part("message/rfc822", nested(n).as_bytes()));
 }
 
 #[test]
@@ -53,12 +51,8 @@ fn too_many_parts_are_refused() {
 #[test]
 fn long_fields_are_not_parsed() {
     // mail-parser takes quadratic time for encoded-words that never end, and for continuations.
-    assert_refused("field", |n| {
-        format!("Subject:{}\r\n\r\n", " =?aa?q?".repeat(n))
-    });
-    assert_refused("field", |n| {
-        format!("Content-Type: a/b{}\r\n\r\n", ";name*1=xy".repeat(n))
-    });
+    assert_refused("field", |n| format!("Subject:{}\r\n\r\n", " =?aa?q?".repeat(n)));
+    assert_refused("field", |n| format!("Content-Type: a/b{}\r\n\r\n", ";name*1=xy".repeat(n)));
 }
 
 #[test]

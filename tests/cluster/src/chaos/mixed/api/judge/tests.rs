@@ -29,11 +29,7 @@ fn request(ids: &[&str], recipients: &[(&str, Kind)]) -> Request {
 }
 
 fn statement(day: &str, account: Account) -> Statement {
-    Statement {
-        day: day.to_owned(),
-        is_verified: true,
-        accounts: BTreeMap::from([("shop".to_owned(), account)]),
-    }
+    Statement { day: day.to_owned(), is_verified: true, accounts: BTreeMap::from([("shop".to_owned(), account)]) }
 }
 
 impl Evidence {
@@ -50,38 +46,19 @@ impl Evidence {
             ("2", "eve", Accepted),
             ("2", "eve", Deleted),
         ]);
-        let before_midnight = Account {
-            accepted: 3,
-            bounced: 1,
-            deleted: 1,
-            withdrawn: 1,
-            waiting_after: 1,
-            ..Account::default()
-        };
-        let after_midnight = Account {
-            waiting_before: 1,
-            accepted: 1,
-            delivered: 1,
-            deleted: 1,
-            ..Account::default()
-        };
+        let before_midnight =
+            Account { accepted: 3, bounced: 1, deleted: 1, withdrawn: 1, waiting_after: 1, ..Account::default() };
+        let after_midnight = Account { waiting_before: 1, accepted: 1, delivered: 1, deleted: 1, ..Account::default() };
         Self {
             requests: vec![
                 request(&["1", "1"], &[("ann", Delivered), ("bob", Bounced)]),
                 request(&["2"], &[("eve", Deleted)]),
             ],
-            arrivals: events(&[
-                ("1", "ann", Delivered),
-                ("1", "ann", Delivered),
-                ("1", "bob", Bounced),
-            ]),
+            arrivals: events(&[("1", "ann", Delivered), ("1", "ann", Delivered), ("1", "bob", Bounced)]),
             places: vec![(1, 1), (2, 1), (1, 2), (1, 3)],
             webhook: stream.iter().rev().cloned().collect(),
             stream,
-            statements: vec![
-                statement("2026-03-31", before_midnight),
-                statement("2026-04-01", after_midnight),
-            ],
+            statements: vec![statement("2026-03-31", before_midnight), statement("2026-04-01", after_midnight)],
         }
     }
 

@@ -66,11 +66,7 @@ impl<T> BlockCache<T> {
         if self.entries.len() >= MAX_BLOCKS {
             self.entries.pop_front();
         }
-        self.entries.push_back(Entry {
-            index,
-            is_read,
-            block,
-        });
+        self.entries.push_back(Entry { index, is_read, block });
         &mut self.entries.back_mut().expect("just pushed").block
     }
 }

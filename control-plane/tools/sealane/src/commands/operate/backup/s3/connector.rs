@@ -9,9 +9,7 @@ use http::{
 use http_body_util::{BodyExt, Full};
 use object_store::{
     ClientOptions,
-    client::{
-        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    },
+    client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
 use sealane_config::ServiceUrl;
 use sealane_runtime::{https, server_trust::Roots};
@@ -38,10 +36,7 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(roots: Roots) -> Self {
-        Self {
-            client: https::Client::with_roots(roots),
-            notice: Arc::new(Once::new()),
-        }
+        Self { client: https::Client::with_roots(roots), notice: Arc::new(Once::new()) }
     }
 
     async fn send(&self, mut head: Parts, body: Bytes) -> Result<HttpResponse, Failure> {
@@ -51,10 +46,7 @@ impl Connector {
             REQUEST_TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_UPLOAD_RATE)
         };
         let url = prepare(&mut head)?;
-        let unreachable = |cause| Failure::Unreachable {
-            server: url.authority.clone(),
-            cause,
-        };
+        let unreachable = |cause| Failure::Unreachable { server: url.authority.clone(), cause };
         let request = Request::from_parts(head, Full::new(body));
         let sent = self.client.send((&url).into(), request, MAX_RESPONSE_BYTES);
         let response = tokio::time::timeout(timeout, sent)
@@ -135,11 +127,9 @@ mod tests {
 
     #[test]
     fn the_host_is_sent_as_it_was_signed() {
-        for (authority, host) in [
-            ("S3.Example:443", "s3.example"),
-            ("s3.example:8443", "s3.example:8443"),
-            ("[::1]:9000", "[::1]:9000"),
-        ] {
+        for (authority, host) in
+            [("S3.Example:443", "s3.example"), ("s3.example:8443", "s3.example:8443"), ("[::1]:9000", "[::1]:9000")]
+        {
             let head = prepared(Method::GET, &format!("https://{authority}/b/a%20b?c=d")).unwrap();
             assert_eq!(head.headers[HOST], host);
             assert_eq!(head.uri, "/b/a%20b?c=d");

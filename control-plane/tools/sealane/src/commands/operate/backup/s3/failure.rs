@@ -10,9 +10,7 @@ const MAX_QUOTED_CHARS: usize = 300;
 pub(super) enum Failure {
     #[error("the endpoint is not an https URL: check AWS_ENDPOINT_URL")]
     NotHttps,
-    #[error(
-        "the connection to {server} failed: {cause}. Check the network, AWS_ENDPOINT_URL and AWS_REGION"
-    )]
+    #[error("the connection to {server} failed: {cause}. Check the network, AWS_ENDPOINT_URL and AWS_REGION")]
     Unreachable { server: String, cause: String },
     #[error(
         "the certificate of {server} is not trusted: {cause}. Set AWS_CA_BUNDLE to a file with its CA, and use a host name that it is valid for"
@@ -40,9 +38,7 @@ impl Failure {
             _ => None,
         };
         match tls {
-            Some(rustls::Error::InvalidCertificate(_) | rustls::Error::Other(_)) => {
-                Self::Untrusted { server, cause }
-            }
+            Some(rustls::Error::InvalidCertificate(_) | rustls::Error::Other(_)) => Self::Untrusted { server, cause },
             Some(_) => Self::Handshake { server, cause },
             None => Self::Unreachable { server, cause },
         }
@@ -109,9 +105,7 @@ impl Refusal {
             _ if is_misdirected && !region.is_empty() => {
                 return format!("the bucket is in another region: set AWS_REGION={region}");
             }
-            _ if is_misdirected => {
-                "wrong region or endpoint: check AWS_REGION and AWS_ENDPOINT_URL"
-            }
+            _ if is_misdirected => "wrong region or endpoint: check AWS_REGION and AWS_ENDPOINT_URL",
             "RequestTimeTooSkewed" => {
                 return format!(
                     "this machine's clock differs from the server's, which shows {date}: correct the wrong one"
@@ -133,9 +127,7 @@ impl Refusal {
             "NoSuchUpload" => "somebody has aborted the upload: check the bucket's lifecycle rules",
             "InvalidObjectState" => "the object is archived: restore it in S3 first",
             "NotImplemented" => "the server lacks a feature that docs/s3.md requires",
-            "" if !self.status.is_server_error() => {
-                "the response is not one of S3: check AWS_ENDPOINT_URL"
-            }
+            "" if !self.status.is_server_error() => "the response is not one of S3: check AWS_ENDPOINT_URL",
             _ => "the request failed",
         };
         advice.to_owned()
@@ -180,10 +172,7 @@ mod tests {
         let element = "<Region>eu-west-2</Region>";
         for (failure, expected) in [
             (refused(301, region, "PermanentRedirect", ""), "=eu-west-1"),
-            (
-                refused(400, date, "AuthorizationHeaderMalformed", element),
-                "set AWS_REGION=eu-west-2",
-            ),
+            (refused(400, date, "AuthorizationHeaderMalformed", element), "set AWS_REGION=eu-west-2"),
             (refused(307, date, "", ""), "check AWS_REGION"),
             (refused(403, region, "AccessDenied", ""), "access is denied"),
             (refused(403, date, "RequestTimeTooSkewed", ""), date.1),

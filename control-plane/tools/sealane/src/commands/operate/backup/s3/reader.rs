@@ -109,18 +109,11 @@ impl Version {
         let found = store.get_opts(url.key(), first_byte).await;
         let found = found.map_err(|error| match Failure::of(&error) {
             Some(f) if f.has_code("InvalidRange") => anyhow!("{url} is empty"),
-            Some(f) if f.is_no_such_key() => {
-                io::Error::new(ErrorKind::NotFound, format!("{url}: {f}")).into()
-            }
+            Some(f) if f.is_no_such_key() => io::Error::new(ErrorKind::NotFound, format!("{url}: {f}")).into(),
             _ => explain(&url, &error),
         })?;
         let no_tag = || format!("{url}: the server sends no ETag: copy the backup to a file first");
-        Ok(Self {
-            e_tag: found.meta.e_tag.with_context(no_tag)?,
-            size: found.meta.size,
-            store,
-            url,
-        })
+        Ok(Self { e_tag: found.meta.e_tag.with_context(no_tag)?, size: found.meta.size, store, url })
     }
 
     async fn block(self: Arc<Self>, index: u64) -> anyhow::Result<Bytes> {
@@ -151,10 +144,7 @@ impl Requests {
     }
 
     /// Starts a request, and returns the channel on which its result arrives.
-    fn spawn<T: Send + 'static>(
-        &self,
-        request: impl Future<Output = T> + Send + 'static,
-    ) -> mpsc::Receiver<T> {
+    fn spawn<T: Send + 'static>(&self, request: impl Future<Output = T> + Send + 'static) -> mpsc::Receiver<T> {
         let (sender, receiver) = mpsc::sync_channel(1);
         if let Some(runtime) = &self.0 {
             // A block that was fetched ahead may have left the cache meanwhile.

@@ -24,10 +24,7 @@ const RETRIES: RetryConfig = RetryConfig {
 };
 
 /// Returns a client for `bucket`. `variable` looks up an environment variable.
-pub(super) fn client(
-    bucket: &str,
-    variable: impl Fn(&str) -> Option<String>,
-) -> anyhow::Result<AmazonS3> {
+pub(super) fn client(bucket: &str, variable: impl Fn(&str) -> Option<String>) -> anyhow::Result<AmazonS3> {
     let environment = Environment(variable);
     let roots = match environment.get("AWS_CA_BUNDLE") {
         Some(file) => (Roots::default().with_file(Path::new(&file))).context("AWS_CA_BUNDLE")?,
@@ -71,10 +68,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
         if let Some((name, region)) = self.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]) {
             // The region becomes a label of the default host name.
             let is_label = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-            ensure!(
-                region.chars().all(is_label),
-                "{name}: write the name of a region, such as eu-central-1"
-            );
+            ensure!(region.chars().all(is_label), "{name}: write the name of a region, such as eu-central-1");
             settings.push((Setting::Region, Some(region)));
         }
         let mut builder = AmazonS3Builder::new();
@@ -171,10 +165,9 @@ mod tests {
     async fn each_part_has_a_checksum_unless_that_is_switched_off() {
         // The SHA-256 of "abc" (FIPS 180-2 appendix B.1).
         const DIGEST: &str = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
-        for (others, expected) in [
-            ("", [Some("SHA256"), Some(DIGEST)]),
-            ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", [None; 2]),
-        ] {
+        for (others, expected) in
+            [("", [Some("SHA256"), Some(DIGEST)]), ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", [None; 2])]
+        {
             let variables = format!("{KEY} AWS_ENDPOINT_URL=https://127.0.0.1 {others}");
             let (builder, recorder) = (builder(&variables).unwrap(), Recorder::default());
             let builder = builder.with_http_connector(recorder.clone());
@@ -184,10 +177,7 @@ mod tests {
 
             let requests = recorder.0.lock().unwrap();
             let field = |n: usize, name: &str| requests[n].get(name).map(|v| v.to_str().unwrap());
-            let sent = [
-                field(0, "x-amz-checksum-algorithm"),
-                field(1, "x-amz-checksum-sha256"),
-            ];
+            let sent = [field(0, "x-amz-checksum-algorithm"), field(1, "x-amz-checksum-sha256")];
             assert_eq!(sent, expected, "{others}");
         }
     }

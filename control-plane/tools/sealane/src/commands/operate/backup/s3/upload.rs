@@ -87,11 +87,7 @@ impl Upload {
 
     async fn send_part(&mut self) -> anyhow::Result<()> {
         let index = self.next_index();
-        ensure!(
-            index < MAX_PARTS,
-            "{}: the backup is too large for one object: write it to a file",
-            self.object.url
-        );
+        ensure!(index < MAX_PARTS, "{}: the backup is too large for one object: write it to a file", self.object.url);
         self.wait_until_in_flight(MAX_PARTS_IN_FLIGHT - 1).await?;
         let (Object { store, url }, id) = (self.object.clone(), self.id.clone());
         let content = std::mem::take(&mut self.buffer);
@@ -166,9 +162,7 @@ async fn ensure_absent(object: &Object) -> anyhow::Result<()> {
         // Credentials that may only write rely on the condition of the completion.
         Some(f) if f.is_no_such_key() || f.has_code("AccessDenied") => Ok(()),
         // The object is empty, or archived.
-        Some(f) if f.has_code("InvalidRange") || f.has_code("InvalidObjectState") => {
-            Err(exists(object))
-        }
+        Some(f) if f.has_code("InvalidRange") || f.has_code("InvalidObjectState") => Err(exists(object)),
         _ => Err(explain(&object.url, &error)),
     }
 }

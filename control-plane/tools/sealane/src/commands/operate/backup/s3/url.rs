@@ -40,9 +40,7 @@ impl S3Url {
         );
         let key = Key::parse(key).ok().filter(|_| !key.starts_with('/'));
         let key = key.with_context(|| {
-            format!(
-                "{name}: a key must not contain `//`, a control character, or a segment `.` or `..`"
-            )
+            format!("{name}: a key must not contain `//`, a control character, or a segment `.` or `..`")
         })?;
         let bucket = bucket.to_owned();
         Ok(Some(Self { bucket, key }))
@@ -58,10 +56,7 @@ impl S3Url {
 
     /// Returns the URL of `name` directly below this prefix.
     pub(super) fn child(&self, name: &str) -> Self {
-        Self {
-            bucket: self.bucket.clone(),
-            key: self.key.clone().join(name),
-        }
+        Self { bucket: self.bucket.clone(), key: self.key.clone().join(name) }
     }
 }
 

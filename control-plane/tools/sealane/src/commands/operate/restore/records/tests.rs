@@ -19,22 +19,14 @@ fn restored<R: Message + Default>(
     recipient: Option<v1::RecipientRecord>,
 ) -> R {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let header = v1::BackupHeader {
-        shards: 1,
-        ..Default::default()
-    };
+    let header = v1::BackupHeader { shards: 1, ..Default::default() };
     let mut writer = Writer::new(file.as_file(), &header).unwrap();
     let of_shard = recipient.map(|r| (Table::Recipient, recipient_key(), r.encode_to_vec()));
     for (group, row) in (0..).zip([Some((table, key, record.encode_to_vec())), of_shard]) {
-        let position = v1::BackupGroup {
-            group,
-            ..Default::default()
-        };
+        let position = v1::BackupGroup { group, ..Default::default() };
         writer.group(&position).unwrap();
         if let Some((table, key, value)) = row {
-            writer
-                .records([(table as u8, &key[..], &value[..])])
-                .unwrap();
+            writer.records([(table as u8, &key[..], &value[..])]).unwrap();
         }
         writer.end_local_group().unwrap();
     }
@@ -62,11 +54,7 @@ fn only_an_open_offer_from_the_time_of_the_backup_is_sent_again() {
         (State::Offered, BEGUN_MS, State::Submitted),
         (State::Released, BEGUN_MS, State::Released),
     ] {
-        let offer = v1::CertifiedRecord {
-            state: state.into(),
-            changed_at_ms,
-            ..Default::default()
-        };
+        let offer = v1::CertifiedRecord { state: state.into(), changed_at_ms, ..Default::default() };
         let offer = restored((Table::Certified, recipient_key()), &offer, None);
         assert_eq!(offer.state(), expected, "{state:?} at {changed_at_ms}");
     }
@@ -87,12 +75,7 @@ fn only_an_unused_notice_from_the_time_of_the_backup_is_sent_again() {
         ("closed", Some(BEGUN_MS), 0, true, false),
         ("not queued", None, 0, false, false),
     ] {
-        let link = v1::PickupRecord {
-            notified: true,
-            opened_at_ms,
-            closed,
-            ..Default::default()
-        };
+        let link = v1::PickupRecord { notified: true, opened_at_ms, closed, ..Default::default() };
         let key = [vec![0], recipient_key()].concat();
         let link = restored((Table::Pickup, key), &link, attempt_ms.map(attempted));
         assert_eq!(link.notified, !is_sent_again, "{case}");
