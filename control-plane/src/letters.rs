@@ -93,7 +93,9 @@ impl<'a> Letters<'a> {
             self.proposer.groups.clock().confirmed_ms()?;
             let op = Op::AdvanceLetters(v1::AdvanceLettersOp {
                 message: self.raw_id(),
-                steps: (part.iter().cloned())
+                steps: part
+                    .iter()
+                    .cloned()
                     .map(|(recipient, step)| v1::RecipientStep { recipient, step: Some(step) })
                     .collect(),
             });
@@ -118,7 +120,8 @@ impl<'a> Letters<'a> {
 
     /// Copies letters into the queued message. If that fails, its next result brings them.
     pub(crate) async fn copy(self, letters: LetterMap) {
-        let letters: Vec<_> = (letters.into_iter())
+        let letters: Vec<_> = letters
+            .into_iter()
             .map(|(recipient, letter)| v1::RecipientLetter { recipient, letter: Some(letter) })
             .collect();
         for part in letters.chunks(MAX_LETTERS_PER_ENTRY) {

@@ -136,8 +136,8 @@ impl Metrics {
             return;
         };
         let number = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        (self.watched_messages.get_or_create(&label)).set(number(messages));
-        (self.watched_oldest_seconds.get_or_create(&label)).set(number(oldest.as_secs()));
+        self.watched_messages.get_or_create(&label).set(number(messages));
+        self.watched_oldest_seconds.get_or_create(&label).set(number(oldest.as_secs()));
     }
 
     pub(crate) fn enqueue(&self, kind: Kind, took: Duration) {

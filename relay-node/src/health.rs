@@ -43,7 +43,7 @@ impl HealthReporter {
         let mut sent: Option<(v1::RelayReport, Instant)> = None;
         loop {
             let report = self.observe().await;
-            let is_known = (sent.as_ref()).is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
+            let is_known = sent.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
             if !is_known && client.report(&report).await {
                 sent = Some((report, Instant::now()));
             }

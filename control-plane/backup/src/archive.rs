@@ -213,8 +213,7 @@ impl Messages {
         for n in 0..recipient_count {
             let number = u16::try_from(n).unwrap_or(u16::MAX).to_be_bytes();
             let row = self.recipients.next(archive)?;
-            let is_expected =
-                |r: &Row| (r.key.strip_prefix(id.as_bytes().as_slice())).is_some_and(|rest| rest == number);
+            let is_expected = |r: &Row| r.key.strip_prefix(id.as_bytes().as_slice()).is_some_and(|rest| rest == number);
             let row = row
                 .filter(is_expected)
                 .ok_or_else(|| inconsistent(self.shard, format!("recipient {n} of message {id} is missing")))?;

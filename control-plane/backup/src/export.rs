@@ -65,7 +65,7 @@ impl<'a> Scope<'a> {
             all_records: true,
             sealed_probe: cipher.probe(),
             // An older program would drop the records, so it must refuse the file.
-            cluster_version: (header.cluster_version).max(gates::ALL_RECORDS),
+            cluster_version: header.cluster_version.max(gates::ALL_RECORDS),
             ..header
         }
     }

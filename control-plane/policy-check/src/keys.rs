@@ -69,7 +69,9 @@ impl KeyLookup for PolicyKeys {
             is_listed: names.iter().any(|name| certificates.names(name) || keyring.names(name)),
             has_valid_smime: smime.is_some(),
             has_valid_openpgp: openpgp.is_some(),
-            chosen: (smime.map(certificate_fingerprint).into_iter())
+            chosen: smime
+                .map(certificate_fingerprint)
+                .into_iter()
                 .chain(openpgp.map(|key| key.fingerprint().to_vec()))
                 .collect(),
         }

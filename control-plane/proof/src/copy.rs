@@ -72,7 +72,7 @@ pub fn compare(statement: &Statement, file: &[u8]) -> Result<Comparison, CopyErr
     }
 
     let own = Manifest::of(&copy);
-    let mut files: Vec<_> = (own.attachments.into_iter()).map(|file| (file.name, hex(&file.sha256))).collect();
+    let mut files: Vec<_> = own.attachments.into_iter().map(|file| (file.name, hex(&file.sha256))).collect();
     let mut attachments = Vec::new();
     for recorded in statement.attachments() {
         let mut candidates = files.iter();

@@ -91,7 +91,7 @@ impl Limiter {
         if self.refuses() {
             // The probe is one message of any class. It does not wait for older attempts, because one
             // of those may hang for minutes.
-            let is_probing = self.in_flight > 0 && (self.probed_ms).is_some_and(|at| now_ms < at + PROBE_TIMEOUT_MS);
+            let is_probing = self.in_flight > 0 && self.probed_ms.is_some_and(|at| now_ms < at + PROBE_TIMEOUT_MS);
             return match is_probing {
                 true => 0,
                 false => allowed.min(limit.leases.saturating_sub(self.in_flight)),

@@ -271,7 +271,7 @@ impl Scheduler {
             hop = self.assign_hop(name);
             self.names.again(name);
         }
-        (self.destinations.entry(name)).or_insert_with(|| Destination { hop, ..Destination::default() })
+        self.destinations.entry(name).or_insert_with(|| Destination { hop, ..Destination::default() })
     }
 
     // ---- Leases

@@ -35,7 +35,7 @@ pub(crate) fn canonical_parts(part: &str) -> Vec<String> {
         return [canonical(part)].into_iter().chain(as_typed).collect();
     }
     // The dot of "ann." belongs to the text, and that of "example.org." does not.
-    let part = (part.strip_suffix('.').filter(|rest| rest.contains('.'))).unwrap_or(part);
+    let part = part.strip_suffix('.').filter(|rest| rest.contains('.')).unwrap_or(part);
     let with_a_labels = |domain: &str| {
         let converted = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
         converted.flatten().filter(|domain| !domain.is_empty())
@@ -109,7 +109,7 @@ impl Person for Address {
             return false;
         }
         let words = text.split(|c: char| c.is_whitespace() || "<>()[],;:".contains(c));
-        let mut forms = (words.filter(|word| word.contains('@'))).flat_map(canonical_parts);
+        let mut forms = words.filter(|word| word.contains('@')).flat_map(canonical_parts);
         forms.any(|form| self.stands_in(&form))
     }
 }

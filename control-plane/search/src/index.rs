@@ -174,7 +174,7 @@ impl ShardIndex {
             for block in self.blocks_newest_first(&range) {
                 for id in block.candidates(&range, query.states, &mut terms) {
                     let record = Record::read(t, id, view)?;
-                    (page.messages).extend(record.and_then(|record| summarize(&record, query)));
+                    page.messages.extend(record.and_then(|record| summarize(&record, query)));
                     if page.messages.len() >= limit || !has_time() {
                         page.next = Some(id);
                         return Ok(page);

@@ -26,8 +26,8 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
         let mut addresses = String::new();
         push_recipient(&mut addresses, recipient);
         let is_selected =
-            is_wanted(outcome.state) && (query.recipient.iter()).all(|term| term.matches_recipient(&addresses));
-        let is_mentioned = (query.words.iter()).any(|word| word.matches_recipient(&addresses));
+            is_wanted(outcome.state) && query.recipient.iter().all(|term| term.matches_recipient(&addresses));
+        let is_mentioned = query.words.iter().any(|word| word.matches_recipient(&addresses));
         let rank = (!is_selected, !is_mentioned, outcome.state, number);
         ranked.push((rank, is_selected, recipient, outcome));
     }

@@ -20,7 +20,7 @@ impl Term {
     /// Adds the alternative that one of the `fields` contains `part`.
     pub(crate) fn or_contains(&mut self, fields: &[Field], part: &str) {
         let finder = Finder::new(part).into_owned();
-        (self.texts).extend(fields.iter().map(|field| (*field, finder.clone())));
+        self.texts.extend(fields.iter().map(|field| (*field, finder.clone())));
     }
 
     /// Adds the alternative that a value in one of the `fields` begins with `prefix`.

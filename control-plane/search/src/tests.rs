@@ -91,7 +91,7 @@ impl Shard {
 
     fn search(&mut self, filter: &MessageFilter) -> Vec<v1::MessageSummary> {
         let (tables, query) = (&self.tables, query(filter));
-        let page = (self.index).search(tables, &query, &Everything, None, usize::MAX, &|| true);
+        let page = self.index.search(tables, &query, &Everything, None, usize::MAX, &|| true);
         page.unwrap().messages
     }
 

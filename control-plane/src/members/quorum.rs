@@ -81,7 +81,7 @@ fn led_groups(groups: &Groups) -> Vec<(GroupId, bool)> {
 pub(crate) async fn run(groups: Arc<Groups>, election_max: Duration, stop: CancellationToken) {
     let mut watch = QuorumWatch::new(election_max);
     let began = tokio::time::Instant::now();
-    while (stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await).is_some() {
+    while stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
         match watch.observe(&led_groups(&groups), began.elapsed()) {
             Some(Change::Lost(ids)) => {
                 let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();

@@ -117,7 +117,7 @@ impl Group {
 
     /// Returns whether a message may be queued here without its SHA-256.
     pub(crate) fn takes_checksum(&self) -> bool {
-        (self.recorded_version()).is_ok_and(|version| version >= sealane_wire::gates::BODY_CHECKSUM)
+        self.recorded_version().is_ok_and(|version| version >= sealane_wire::gates::BODY_CHECKSUM)
     }
 
     /// Records this build's cluster version in the log, once this node leads the group and all

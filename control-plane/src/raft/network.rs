@@ -248,7 +248,7 @@ impl Network {
     fn may_have_log(&self) -> Result<(), tonic::Status> {
         match self.lane {
             Lane::Heartbeat => Ok(()),
-            _ => (self.connections.peer_versions).check_peer(self.to.to, &self.store),
+            _ => self.connections.peer_versions.check_peer(self.to.to, &self.store),
         }
     }
 

@@ -23,7 +23,10 @@ impl Group {
         let v = self.view();
         let retention = &self.inner.retention;
         // A member that has acknowledged nothing to this leader may need the whole log.
-        let others: BTreeMap<u64, u64> = (v.replicas.iter().map(|r| r.node_id))
+        let others: BTreeMap<u64, u64> = v
+            .replicas
+            .iter()
+            .map(|r| r.node_id)
             .filter(|n| *n != self.node_id)
             .map(|n| (n, v.matched.get(&n).copied().unwrap_or(0)))
             .collect();

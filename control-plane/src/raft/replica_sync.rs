@@ -36,7 +36,7 @@ impl Observations {
         let status = |node: &u64| v1::ReplicaStatus {
             node_id: *node,
             state: self.state(node, view).into(),
-            lag: (view.matched.get(node)).map(|at| view.last_log.saturating_sub(*at)),
+            lag: view.matched.get(node).map(|at| view.last_log.saturating_sub(*at)),
         };
         view.voters.union(&view.learners).map(status).collect()
     }

@@ -143,7 +143,7 @@ impl Group {
             return view.is_out_of_sync(self.node_id);
         }
         let max_age = self.election_max * LOST_LEADER_TIMEOUTS;
-        (self.inner.sync).is_reported_out_of_sync(max_age, tokio::time::Instant::now())
+        self.inner.sync.is_reported_out_of_sync(max_age, tokio::time::Instant::now())
     }
 
     /// Returns, on a leader, the position up to which each other member's log is both durable and

@@ -35,7 +35,7 @@ struct SavedMail {
 
 impl SavedMail {
     fn has(&self, id: MessageId) -> bool {
-        (self.messages.binary_search_by_key(&id, |(id, _)| *id)).is_ok()
+        self.messages.binary_search_by_key(&id, |(id, _)| *id).is_ok()
     }
 }
 
@@ -113,7 +113,7 @@ impl<W: Write> GroupCopy<'_, W> {
     fn flush(&mut self) -> Result<(), BackupError> {
         if !self.frame.is_empty() {
             let records = self.frame.iter();
-            (self.writer).records(records.map(|(table, k, v)| (*table, k.as_ref(), v.as_ref())))?;
+            self.writer.records(records.map(|(table, k, v)| (*table, k.as_ref(), v.as_ref())))?;
         }
         self.frame.clear();
         self.frame_bytes = 0;
@@ -158,7 +158,8 @@ impl<W: Write> GroupCopy<'_, W> {
                     is_kept.then_some(value)
                 }
                 // No sweep would find the steps of a message that has no record.
-                Table::History => (key.first_chunk::<16>())
+                Table::History => key
+                    .first_chunk::<16>()
                     .and_then(|id| MessageId::from_slice(id).ok())
                     .is_some_and(|id| key.len() == 16 || mail.has(id) || copy.has_history(id))
                     .then_some(value),
@@ -290,7 +291,7 @@ impl<W: Write> GroupCopy<'_, W> {
         if !self.has_content(&message.record) {
             let mut envelope = message.record.envelope.clone()?;
             let mut states = states();
-            (envelope.recipients).retain(|_| states.next().is_some_and(is_open));
+            envelope.recipients.retain(|_| states.next().is_some_and(is_open));
             self.report.lose(id, Loss::Content, Some(envelope));
             return None;
         }

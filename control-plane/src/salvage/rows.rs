@@ -35,7 +35,7 @@ impl<'a, T: ReadTables> IntactRows<'a, T> {
     /// The keys in a damaged block are unknown, so this searches the space of 16-byte keys, which is
     /// that of message ids: first with doubling steps, then by bisection.
     fn resume_after(&self, failed: &[u8]) -> Option<Vec<u8>> {
-        let reads = |key: u128| (self.tables.scan(self.table, &key.to_be_bytes(), b"", 1)).is_ok();
+        let reads = |key: u128| self.tables.scan(self.table, &key.to_be_bytes(), b"", 1).is_ok();
         let padded = std::array::from_fn(|at| failed.get(at).copied().unwrap_or(0));
         let (mut bad, mut step) = (u128::from_be_bytes(padded), 1u128);
         let mut good = loop {

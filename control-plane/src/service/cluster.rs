@@ -127,7 +127,7 @@ impl ClusterService for ClusterRpc {
         }
         let ours = asked.cluster_id == groups.cluster_id();
         if ours {
-            (self.reachability).called_by(asked.node_id, groups.clock().now());
+            self.reachability.called_by(asked.node_id, groups.clock().now());
         }
         Ok(Response::new(v1::IdentifyReply {
             cluster_id: groups.cluster_id().to_owned(),

@@ -122,7 +122,8 @@ impl EvidenceRpc {
         let meta = self.groups.meta();
         // Only a confirmed leader may decide that there is no key. A lagging node would create a
         // second one.
-        (meta.confirm_leading().await)
+        meta.confirm_leading()
+            .await
             .map_err(|_| Status::unavailable("there is no key yet: ask the leader of group 0"))?;
         if let Some(key) = self.newest()? {
             return Ok(key);

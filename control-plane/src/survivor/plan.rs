@@ -40,7 +40,7 @@ impl Plan {
         let (view, identity) = Salvage::open_intact(volume, options)?;
         let (registry, me) = (Registry::read(&view.group(GroupId::META))?, identity.node_id);
         belongs_to(name, me, &registry)?;
-        (registry.nodes.get(&me)).context("this node never finished joining: use another one")?;
+        registry.nodes.get(&me).context("this node never finished joining: use another one")?;
         ensure!(
             !registry.refused(me),
             "this node was removed from its cluster: use another one, or control-plane salvage"

@@ -77,7 +77,7 @@ fn applied_index(group: &Group) -> u64 {
 
 /// Erases what has been deleted so far, and returns whether that includes its log entries.
 async fn round(volume: &Volume, within: Duration) -> bool {
-    let applied: Vec<_> = (volume.groups.iter()).map(|group| (group.clone(), applied_index(&group))).collect();
+    let applied: Vec<_> = volume.groups.iter().map(|group| (group.clone(), applied_index(&group))).collect();
     sleep(within / 6).await;
 
     applied.iter().for_each(|(group, index)| group.expire(*index));

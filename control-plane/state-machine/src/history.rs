@@ -207,7 +207,7 @@ pub(crate) fn end<T: WriteTables>(
         ended_at_ms: s.latest,
         number: s.clock.finished,
         message_id_hash: hash_of(&m),
-        steps: (recipients.iter()).any(|r| r.state() != State::Delivered || r.attempts != 1),
+        steps: recipients.iter().any(|r| r.state() != State::Delivered || r.attempts != 1),
     };
     let history = v1::MessageHistory {
         // The plan has served its purpose, and has addresses that `message forget` would not find.
@@ -250,7 +250,7 @@ pub(crate) fn sweep<T: WriteTables>(
     let first = [BY_END];
     let start = cursor.swept_to.as_ref().max(&first);
     let (mut room, mut last) = (limit, None);
-    for (key, value) in (s.tables).scan(Table::HistoryIndex, start, &[BY_END + 1], limit)? {
+    for (key, value) in s.tables.scan(Table::HistoryIndex, start, &[BY_END + 1], limit)? {
         let end: v1::MessageHistoryEnd = decode(Table::HistoryIndex, value)?;
         let old = end.ended_at_ms < before_ms;
         let superfluous = messages > 0 && end.number.saturating_add(messages) <= finished;
@@ -313,7 +313,7 @@ fn forget<T: WriteTables>(
         true => [id.as_bytes().as_slice(), &[0]].concat(),
         false => id.as_bytes().to_vec(),
     };
-    let rows = (s.tables).scan(Table::History, &first, &behind, *room)?;
+    let rows = s.tables.scan(Table::History, &first, &behind, *room)?;
     for (key, _) in &rows {
         s.tables.delete(Table::History, key);
     }

@@ -57,7 +57,7 @@ impl Conversion {
     pub(crate) fn to_erasable(core: Arc<Core>, shards: u32) -> Self {
         let mut remaining = VecDeque::new();
         for group in (0..=shards).map(GroupId) {
-            let personal = (Table::ALL.into_iter()).filter(|t| t.public_key_bytes().is_some());
+            let personal = Table::ALL.into_iter().filter(|t| t.public_key_bytes().is_some());
             remaining.extend(personal.map(|table| KeyRange {
                 family: SM,
                 from: sm_key(group, table as u8, b""),

@@ -170,14 +170,14 @@ pub struct Directories {
 
 impl Directories {
     pub(crate) fn add(&mut self, document: v1::DirectoryDocument) {
-        (self.ownership).insert(document.name.clone(), Ownership::new(&document));
+        self.ownership.insert(document.name.clone(), Ownership::new(&document));
         let directory = Arc::new(Directory::new(document));
         self.by_name.insert(directory.name.clone(), directory);
     }
 
     pub(crate) fn add_submitter(&mut self, submitter: &v1::SubmitterDocument) {
         if !submitter.directory.is_empty() {
-            (self.by_submitter).insert(submitter.name.clone(), submitter.directory.clone());
+            self.by_submitter.insert(submitter.name.clone(), submitter.directory.clone());
         }
     }
 }

@@ -38,7 +38,7 @@ impl YamlEgress {
             address: self.address,
             hostname,
             proxy: self.proxy,
-            warm_up: (self.warm_up).map(YamlWarmUp::into_wire).transpose()?.map(Into::into),
+            warm_up: self.warm_up.map(YamlWarmUp::into_wire).transpose()?.map(Into::into),
         })
     }
 

@@ -182,7 +182,7 @@ pub fn explain(policy: &PolicySnapshot, question: &Question) -> Explanation {
 /// Like [`explain`], with what else is known.
 pub fn explain_message(policy: &PolicySnapshot, question: &Question, given: &Given<'_>) -> Explanation {
     let question =
-        &Question { author: (question.author.clone()).or_else(|| given.message.address("from")), ..question.clone() };
+        &Question { author: question.author.clone().or_else(|| given.message.address("from")), ..question.clone() };
     let user = question.user.as_deref();
     let (port, submitter) = policy.identify(question.listener, user, question.client);
     let directory_login = directory::login(policy, question, given).filter(|_| submitter.is_some());
@@ -238,8 +238,8 @@ fn rehearse(
         draft.note_forwarded();
     }
     out.forwarded = draft.may_be_forwarded(policy);
-    let answered = (client.submitter.filter(|_| !out.forwarded))
-        .and_then(|_| policy.behind_unverified_reply_address(&question.to));
+    let answered =
+        client.submitter.filter(|_| !out.forwarded).and_then(|_| policy.behind_unverified_reply_address(&question.to));
     let taken = admission::recipient(policy, question, answered.as_ref(), client, out)?;
     let (recipient, unanswered) = directory::expand(policy, client.role(), taken, given)?;
     let (named, behind) = (recipient.named.clone(), recipient.behind.clone());
@@ -273,12 +273,12 @@ fn rehearse(
     out.webhooks = crate::webhook::explain(policy, client.submitter);
 
     let mut envelope = draft.to_envelope(policy);
-    if (question.author.as_ref()).is_some_and(|author| !draft.allows_srs_for(policy, author)) {
+    if question.author.as_ref().is_some_and(|author| !draft.allows_srs_for(policy, author)) {
         envelope.srs.clear();
     }
     let matches = flow::matches(policy, question, &facts, given, &draft, out)?;
     let rewrite = flow::rewrite(policy, question, &draft, &matches);
-    out.flow = (matches.iter().map(|found| flow::step(found, rewrite.is_some()))).collect();
+    out.flow = matches.iter().map(|found| flow::step(found, rewrite.is_some())).collect();
     let holding = matches.iter().find(|found| found.rule.actions().any(|a| matches!(a, Action::Hold(_))));
     out.held = holding.map(|found| Source::of_rule("Flow", found.rule.key()));
     let size = given.message.size.unwrap_or(0);

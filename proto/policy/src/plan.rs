@@ -200,13 +200,14 @@ impl PolicySnapshot {
         {
             candidates.insert(0, (&stored.protecting_domain, strictest, Concern::Sender));
         }
-        let (name, ..) = (candidates.iter())
+        let (name, ..) = candidates
+            .iter()
             .min_by_key(|(_, strictest, concern)| (Reverse(*strictest), *concern == Concern::GivenSender))?;
         let domain = DomainName::parse(name).ok()?;
         // A promised signature may come from a document that asks for encryption only for other recipients.
         let is_promised = owed.iter().any(|owed| owed.signature);
         let may_sign = |(rule, _): &&(&ProtectionRule, _)| {
-            let is_candidate = || (candidates.iter()).any(|(name, ..)| *name == rule.document().name);
+            let is_candidate = || candidates.iter().any(|(name, ..)| *name == rule.document().name);
             let is_usual = || !rule.document().signs_on_request && is_candidate();
             rule.signs() && (is_promised || is_signature_asked || is_usual())
         };
@@ -266,7 +267,7 @@ impl PolicySnapshot {
     fn protections_of(&self, mail: &Mail<'_>, authors: &[DomainName]) -> Vec<(&ProtectionRule, Concern)> {
         let given = mail.given_sender();
         let sender = mail.sender.mailbox().and_then(Mailbox::domain);
-        let given = (given.as_ref().and_then(Mailbox::domain)).filter(|given| Some(*given) != sender);
+        let given = given.as_ref().and_then(Mailbox::domain).filter(|given| Some(*given) != sender);
         let of = |domain: Option<&DomainName>| self.protections().of(domain?);
         let mut own = Vec::from_iter(of(given).map(|rule| (rule, Concern::GivenSender)));
         own.extend(of(sender).map(|rule| (rule, Concern::Sender)));
@@ -278,16 +279,19 @@ impl PolicySnapshot {
             all.sort_by_cached_key(|rule| rank(&rule.document().name).unwrap_or(usize::MAX));
             own.extend(all.into_iter().map(|rule| (rule, Concern::Sender)));
         }
-        let others = (given.into_iter().chain(sender).chain(authors))
+        let others = given
+            .into_iter()
+            .chain(sender)
+            .chain(authors)
             .flat_map(|domain| self.domains().with_targets(domain))
             .filter_map(|domain| self.protections().of(domain));
-        let all = (own.into_iter()).chain(others.map(|rule| (rule, Concern::Author)));
+        let all = own.into_iter().chain(others.map(|rule| (rule, Concern::Author)));
         let mut seen = BTreeSet::new();
         all.filter(|(rule, _)| seen.insert(&rule.document().name)).collect()
     }
 
     fn add_content_rules(&self, mail: &Mail<'_>, graph: &AddressGraph, owed: &mut [Owed]) {
-        let sender = (mail.given_sender()).map(|from| self.domains().canonical(&from));
+        let sender = mail.given_sender().map(|from| self.domains().canonical(&from));
         for rule in self.contents().iter() {
             let document = rule.document();
             if document.otherwise() == Otherwise::Tag {
@@ -327,13 +331,13 @@ impl PolicySnapshot {
         let deciding = plan.owed.iter().filter(|owed| owed.encryption == Encryption::Required);
         let deciding = deciding.filter_map(|owed| self.protections().of(owed.documents.first()?));
         record.link_lifetime_ms = deciding.map(|rule| rule.document().link_lifetime_ms).max().unwrap_or(0);
-        let sender = (mail.given_sender()).map(|from| self.domains().canonical(&from));
+        let sender = mail.given_sender().map(|from| self.domains().canonical(&from));
         let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
             // Delivery finds the rules for the mailbox itself without help.
             let own = [self.domains().canonical(&recipient.mailbox)];
             for name in &owed.content_rules {
-                if (self.contents().get(name)).is_some_and(|rule| !rule.applies(sender.as_ref(), &own)) {
+                if self.contents().get(name).is_some_and(|rule| !rule.applies(sender.as_ref(), &own)) {
                     covered.entry(name).or_default().push(recipient.number);
                 }
             }

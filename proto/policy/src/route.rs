@@ -258,7 +258,9 @@ impl Entry {
             login: entry.login.as_ref().map(Login::readable),
             limits: entry.limits.as_ref().map(YamlLimits::readable),
             tenant: entry.to_tenant,
-            client_certificate: (entry.client_certificate.as_deref())
+            client_certificate: entry
+                .client_certificate
+                .as_deref()
                 .map(|name| Word(if name.is_empty() { "true" } else { name }.to_owned())),
             seal: (!entry.seal.is_empty()).then(|| Word(entry.seal.clone())),
         }))

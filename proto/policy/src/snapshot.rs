@@ -109,7 +109,9 @@ impl PolicySnapshot {
         let rules = out.flow.iter().map(Arc::as_ref).chain(out.own_mail.iter());
         let of_rules = rules.filter_map(FlowRule::route);
         let routes: Vec<&v1::Route> = served.chain(routes).chain(of_rules).collect();
-        out.routes_to_ses = (routes.iter().flat_map(|route| route.entries()))
+        out.routes_to_ses = routes
+            .iter()
+            .flat_map(|route| route.entries())
             .map(|entry| entry.host.to_ascii_lowercase())
             .filter(|host| host.contains(".amazonaws.") || host.contains(".api.aws"))
             .any(|host| host.contains("email-smtp"));

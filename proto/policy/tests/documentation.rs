@@ -37,8 +37,8 @@ fn fits(all: &Value, schema: &Value, value: &Value) -> bool {
         "enum" => rule.as_array().unwrap().contains(value),
         "minimum" => value.as_f64().is_none_or(|n| n >= rule.as_f64().unwrap()),
         "maximum" => value.as_f64().is_none_or(|n| n <= rule.as_f64().unwrap()),
-        "minItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) >= rule.as_u64()),
-        "maxItems" => (value.as_array()).is_none_or(|a| Some(a.len() as u64) <= rule.as_u64()),
+        "minItems" => value.as_array().is_none_or(|a| Some(a.len() as u64) >= rule.as_u64()),
+        "maxItems" => value.as_array().is_none_or(|a| Some(a.len() as u64) <= rule.as_u64()),
         "items" => value.as_array().is_none_or(|items| items.iter().all(|item| fits(all, rule, item))),
         "required" => rule.as_array().unwrap().iter().all(|name| value.get(name.as_str().unwrap()).is_some()),
         "properties" => rule.as_object().unwrap().iter().all(|(name, rule)| {

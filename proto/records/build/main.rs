@@ -61,9 +61,9 @@ fn main() -> Result<()> {
     fs::write(out.join("versions.rs"), versions::generate(&pool)?)?;
 
     let mut descriptors = compiler.file_descriptor_set();
-    (descriptors.file).retain(|file| !OPTION_FILES.contains(&file.name()));
+    descriptors.file.retain(|file| !OPTION_FILES.contains(&file.name()));
     for file in &mut descriptors.file {
-        (file.dependency).retain(|name| !OPTION_FILES.contains(&name.as_str()));
+        file.dependency.retain(|name| !OPTION_FILES.contains(&name.as_str()));
     }
     let path = out.join("descriptors.bin");
     fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;

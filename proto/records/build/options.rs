@@ -55,7 +55,7 @@ pub(crate) fn leading_to(
         let before = found.len();
         for message in &reachable {
             let leads = |inner: MessageDescriptor| found.contains_key(inner.full_name());
-            if (message.fields()).any(|f| is_marked(&f) || inner(&f).is_some_and(leads)) {
+            if message.fields().any(|f| is_marked(&f) || inner(&f).is_some_and(leads)) {
                 found.insert(message.full_name().to_owned(), message.clone());
             }
         }

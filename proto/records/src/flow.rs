@@ -49,7 +49,7 @@ impl v1::RecipientRecord {
     /// Whether the recipient is held because a hook or a rule has refused the decrypted content.
     pub fn is_in_quarantine(&self) -> bool {
         self.state() == v1::recipient_record::State::Held
-            && (self.last_reply.as_ref()).is_some_and(|reply| !reply.quarantine.is_empty())
+            && self.last_reply.as_ref().is_some_and(|reply| !reply.quarantine.is_empty())
     }
 }
 

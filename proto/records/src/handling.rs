@@ -143,8 +143,8 @@ impl v1::Handling {
             };
             lines.push(("decryption", result));
             let verdict = |c: &v1::MailCheck| with_reason(&[&c.method, &c.result, &c.about], &c.reason);
-            lines.extend((decryption.verdicts.iter()).map(|c| ("decrypted-check", verdict(c))));
-            lines.extend((decryption.content.iter()).map(|c| ("decrypted-content", c.line())));
+            lines.extend(decryption.verdicts.iter().map(|c| ("decrypted-check", verdict(c))));
+            lines.extend(decryption.content.iter().map(|c| ("decrypted-content", c.line())));
             lines.push(("overruled", decryption.overruled.clone()));
         }
         lines.extend([
@@ -217,7 +217,7 @@ impl v1::MessageHistory {
     pub fn content_checks(&self) -> impl Iterator<Item = (&v1::ContentCheck, bool)> {
         let is_recorded = |p: &v1::MessageHistoryPart| p.reply.as_ref().is_some_and(|r| r.handling.is_some());
         let has_outcomes = !self.recipients.is_empty() && self.recipients.iter().all(is_recorded);
-        let all = (self.entry.iter()).flat_map(|e| e.content.iter().map(|c| (c, e.is_planned(c))));
+        let all = self.entry.iter().flat_map(|e| e.content.iter().map(|c| (c, e.is_planned(c))));
         all.filter(move |(_, is_planned)| !(*is_planned && has_outcomes))
     }
 }

@@ -39,7 +39,7 @@ pub fn is_within(name: &str, domain: &str) -> bool {
 
 /// Returns the number of messages in `rows`.
 pub fn messages(rows: &[v1::DmarcRow]) -> u64 {
-    (rows.iter()).fold(0, |sum, row| sum.saturating_add(row.messages))
+    rows.iter().fold(0, |sum, row| sum.saturating_add(row.messages))
 }
 
 /// Joins equal rows. Rows beyond `max_bytes` lose their source and their identifiers, so that few remain

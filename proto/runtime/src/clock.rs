@@ -114,7 +114,7 @@ impl Clock {
     /// Like [`Self::wall_ms`], for a time that is to be signed or promised to somebody.
     pub fn confirmed_ms(&self) -> Result<u64, Unconfirmed> {
         let state = self.state();
-        (state.unconfirmed).map_or(Ok(state.now_ms), |_| Err(Unconfirmed))
+        state.unconfirmed.map_or(Ok(state.now_ms), |_| Err(Unconfirmed))
     }
 
     /// Returns the later of [`Self::wall_ms`] and an unconfirmed time, for uses in which only a time

@@ -97,7 +97,7 @@ impl WrappingKeys {
 
     /// Returns whether one of the keys has this fingerprint, which is in hexadecimal.
     pub fn contains(&self, fingerprint: &str) -> bool {
-        (self.iter()).any(|key| HEXLOWER.encode(&key.fingerprint()) == fingerprint)
+        self.iter().any(|key| HEXLOWER.encode(&key.fingerprint()) == fingerprint)
     }
 
     /// Returns the key that wraps.

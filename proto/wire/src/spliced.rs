@@ -200,7 +200,9 @@ mod tests {
     fn entries_arrive_in_order_and_their_long_bodies_are_not_copied() {
         let long = Bytes::from(vec![7; MIN_SPLICED_BYTES]);
         let request = |bodies: &[&Bytes]| v1::AppendRequest {
-            entries: (bodies.iter().zip(0u8..))
+            entries: bodies
+                .iter()
+                .zip(0u8..)
                 .map(|(body, n)| v1::LogEntry {
                     header: vec![n; 3].into(),
                     body: (*body).clone(),

@@ -71,7 +71,7 @@ impl Followed {
     /// Records that the stream to `address` has broken, or could not be opened.
     pub(crate) fn lose(&mut self, address: &str, cause: String, now: Instant) {
         let since = self.lost_since(address).unwrap_or(now);
-        (self.contacts).insert(address.to_owned(), Contact::Lost { since, cause });
+        self.contacts.insert(address.to_owned(), Contact::Lost { since, cause });
     }
 
     fn lost_since(&self, address: &str) -> Option<Instant> {

@@ -50,12 +50,12 @@ const UNREACHED_AFTER: Duration = Duration::from_secs(10);
 impl Interceptor for NodeInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some((address, followed)) = &self.guard {
-            (followed.borrow().check(address)).map_err(Status::unavailable)?;
+            followed.borrow().check(address).map_err(Status::unavailable)?;
         }
         if let Some(name) = &self.instance {
             request.metadata_mut().insert(INSTANCE_KEY, name.clone());
         }
-        (request.metadata_mut()).insert(RELAY_VERSION_KEY, CLUSTER_VERSION.into());
+        request.metadata_mut().insert(RELAY_VERSION_KEY, CLUSTER_VERSION.into());
         Ok(request)
     }
 }
@@ -176,7 +176,7 @@ impl Members {
         if is_news && !ClusterIncarnation::of(&cluster).is_related_to(other) {
             tracing::error!(%address, %cluster, %other, "this node belongs to another cluster, and is ignored. To change over to that one, restore a backup into it, or restart this relay");
         }
-        (self.followed.borrow().check(address)).map_err(anyhow::Error::msg)?;
+        self.followed.borrow().check(address).map_err(anyhow::Error::msg)?;
         self.learn_addresses(hello);
         Ok(())
     }

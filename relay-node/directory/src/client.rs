@@ -141,7 +141,7 @@ impl Client {
             return Err(Failure::Unsupported("recipients"));
         }
         let address = &question.address;
-        let cached = || (self.listed.get(address)).or_else(|| self.unknown.get(address));
+        let cached = || self.listed.get(address).or_else(|| self.unknown.get(address));
         let remember = |answer: &DirectoryAnswer| self.remember(address, answer);
         let query = RecipientQuery(question);
         self.ask(&self.recipient_line, &query, cached, remember).await

@@ -81,8 +81,8 @@ pub(crate) async fn read_reply(stream: &mut (impl AsyncBufRead + Unpin), id: u32
     if fields.next().and_then(|text| text.parse::<u32>().ok()) != Some(id) {
         return Err(Failure::Malformed);
     }
-    let is_temporary = (fields.clone()).any(|field| matches!(field, "temp" | "code=temp_fail"));
-    let is_suspended = (fields.clone()).any(|field| field.split('=').next() == Some("nologin"));
+    let is_temporary = fields.clone().any(|field| matches!(field, "temp" | "code=temp_fail"));
+    let is_suspended = fields.clone().any(|field| field.split('=').next() == Some("nologin"));
     // Dovecot escapes only control characters, which no address has, so the name is not unescaped.
     match (status, fields.find_map(|field| field.strip_prefix("user="))) {
         (Some("OK"), _) if is_suspended => Ok(LoginAnswer::Rejected("Dovecot does not let this user log in")),

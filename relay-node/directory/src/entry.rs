@@ -19,7 +19,7 @@ impl Entry {
     fn find(&self, name: &str) -> impl Iterator<Item = (&str, &[String])> {
         self.attributes.iter().filter_map(move |(description, values)| {
             let (found, options) = description.split_once(';').unwrap_or((description, ""));
-            (found.eq_ignore_ascii_case(name)).then_some((options, values.as_slice()))
+            found.eq_ignore_ascii_case(name).then_some((options, values.as_slice()))
         })
     }
 
@@ -121,7 +121,7 @@ pub(crate) fn address_filter(directory: &Directory, condition: &str, address: &s
     let terms = directory.address_attributes.iter().flat_map(|name| {
         let is_typed = name.eq_ignore_ascii_case(Directory::PROXY_ADDRESSES);
         let prefix = if is_typed { "smtp:" } else { "" };
-        (spellings.iter()).map(move |text| equality(name, &format!("{prefix}{text}")))
+        spellings.iter().map(move |text| equality(name, &format!("{prefix}{text}")))
     });
     any_of(condition, terms)
 }

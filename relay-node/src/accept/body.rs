@@ -202,7 +202,7 @@ impl Body {
     async fn next_piece(&mut self) -> Result<(), Refused> {
         if !self.enqueue.has_begun()
             && self.first.is_none()
-            && let Ok(reservation) = (self.budget.reserve_within(INITIAL_CAPACITY, GROW_TIMEOUT)).await
+            && let Ok(reservation) = self.budget.reserve_within(INITIAL_CAPACITY, GROW_TIMEOUT).await
         {
             self.first = Some(mem::replace(&mut self.buffer, Buffer::initial(reservation)));
             return Ok(());
@@ -218,7 +218,7 @@ impl Body {
         for buffer in self.first.take().into_iter().chain([last]) {
             let Piece { bytes, reservation } = buffer.into_piece();
             let prefix = &mut self.prefix;
-            (self.enqueue.send_piece(bytes, reservation, prefix, deadline)).await?;
+            self.enqueue.send_piece(bytes, reservation, prefix, deadline).await?;
         }
         self.buffer = Buffer::initial(self.budget.reserve(INITIAL_CAPACITY).await?);
         Ok(())

@@ -73,7 +73,7 @@ impl RequestInbox {
             // Test this first: most rules have no service address, and a message may have thousands
             // of recipients.
             !rule.document().revocations_address.is_empty()
-                && (envelope.recipients.iter()).any(|r| is_asked(&r.mailbox) || alias(&r.orcpt))
+                && envelope.recipients.iter().any(|r| is_asked(&r.mailbox) || alias(&r.orcpt))
         });
         if envelope.reverse_path.is_empty() || !submission.entry.hold.is_empty() {
             return;
@@ -142,7 +142,7 @@ pub(crate) async fn run(
             continue;
         };
         let mut answer = submission(submit.new_id(shard), &request, &text, &relay, &hostname, world::now_ms());
-        (request.policy).plan_own_mail(&mut answer.envelope, Addressed::Named);
+        request.policy.plan_own_mail(&mut answer.envelope, Addressed::Named);
         match submit.submit(answer, Instant::now() + SUBMIT_TIMEOUT).await {
             Ok(_durable) => tracing::info!(rule, sender, "revocation lists sent"),
             Err(error) => tracing::warn!(rule, sender, %error, "revocation lists not sent"),

@@ -49,7 +49,7 @@ impl Recipient {
     /// Returns every address that its mail passes. They are found once for all rules, so no check may ask
     /// before the directories have answered.
     pub(super) fn behind(&self, policy: &PolicySnapshot) -> &[CanonicalAddress] {
-        (self.behind).get_or_init(|| self.paths.addresses_behind(policy, &self.named))
+        self.behind.get_or_init(|| self.paths.addresses_behind(policy, &self.named))
     }
 }
 
@@ -110,7 +110,7 @@ impl Envelope {
     /// Adds a recipient that passed the checks.
     pub(super) fn add(&mut self, recipient: Recipient, asked: &RcptParameters) -> Result<(), Refused> {
         let Recipient { named, mailboxes, paths, postponed, accepting_rule, behind, had_reply_address, .. } = recipient;
-        let behind = (behind.into_inner()).unwrap_or_else(|| paths.addresses_behind(&self.policy, &named));
+        let behind = behind.into_inner().unwrap_or_else(|| paths.addresses_behind(&self.policy, &named));
         let expanded = ExpandedRecipient { named: named.clone(), mailboxes, paths, behind };
         let added = self.draft.add(&self.policy, expanded, asked);
         added.map_err(|why| Refused::send_separately(&why.to_string()))?;

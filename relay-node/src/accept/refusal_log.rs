@@ -37,7 +37,7 @@ impl RefusalLog {
         // A client that has logged in, or comes from a trusted network, has no quota.
         let client = mail.client;
         let anonymous = client.submitter.is_none().then_some(client.address.ip());
-        (self.pending()).add(anonymous, Instant::now(), || mail.to_record());
+        self.pending().add(anonymous, Instant::now(), || mail.to_record());
     }
 
     /// Takes the pending refusals, and gives them ids on a shard that has a leader. Returns `None` if

@@ -190,7 +190,7 @@ impl Enqueue {
         match (self.upload.take(), message.first) {
             (Some(upload), _) => self.submit_rest(submission, upload, last).await,
             (None, Some(first)) => self.submit_at_once(submission, first, last, prefix).await,
-            (None, None) => (self.submit_at_once(submission, last, Bytes::new(), prefix)).await,
+            (None, None) => self.submit_at_once(submission, last, Bytes::new(), prefix).await,
         }
     }
 

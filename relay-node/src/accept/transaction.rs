@@ -437,7 +437,7 @@ impl Transaction {
         let summary = self.body.as_deref().map(Body::summary);
         let message_id = summary.map(|summary| summary.fields.message_id());
         self.acceptor.refusals.note(&RefusedMail {
-            recipients: (self.late.as_ref()).map_or(self.envelope.draft.named(), |late| &late.named),
+            recipients: self.late.as_ref().map_or(self.envelope.draft.named(), |late| &late.named),
             rule: &self.refusing_rule,
             message_id: &message_id.unwrap_or_default(),
             subject: &summary.map(subject).unwrap_or_default(),

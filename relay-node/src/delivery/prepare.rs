@@ -109,7 +109,7 @@ impl<'a> Prepared<'a> {
     /// Returns what was done to the content for the recipient with this number, apart from DKIM.
     fn handling(&self, number: u32) -> v1::Handling {
         let mut handling = self.handling.get(&number).cloned().unwrap_or_default();
-        let was_planned = (self.queued.plan.as_ref()).is_some_and(|plan| !plan.protecting_domain.is_empty());
+        let was_planned = self.queued.plan.as_ref().is_some_and(|plan| !plan.protecting_domain.is_empty());
         if was_planned && handling == v1::Handling::default() {
             handling.set_no_signature(Omission::NotAsked);
             handling.set_no_encryption(Omission::NotAsked);

@@ -131,7 +131,7 @@ impl Connection {
         if self.session.tls().is_none() && !self.hidden {
             let attempt = std::mem::take(&mut self.refusals.attempt);
             if let Some(refusal) = attempt.refusal(self.listener, self.session.helo()) {
-                (self.context.tls_refusals).note(self.peer.ip(), refusal);
+                self.context.tls_refusals.note(self.peer.ip(), refusal);
             }
         }
     }

@@ -210,7 +210,7 @@ impl Relay {
                 ..SessionLimits::default()
             },
             login,
-            checks: (checks.clone()).map_or_else(|| fakes::config().checks, |(checks, _)| checks),
+            checks: checks.clone().map_or_else(|| fakes::config().checks, |(checks, _)| checks),
             delivery: Default::default(),
             resolver: ResolverConfig {
                 nameservers: checks.iter().map(|(_, server)| *server).collect(),

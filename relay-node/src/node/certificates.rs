@@ -37,7 +37,9 @@ impl OwnCertificates {
     pub(super) fn load(config: &RelayNodeConfig, identity: &Identity, registry: &mut Registry) -> anyhow::Result<Self> {
         let figures = identity.figures().clone();
         figures.add_to(registry);
-        let peer = (config.client_certificate.as_ref())
+        let peer = config
+            .client_certificate
+            .as_ref()
             .map(|files| PeerCertificate::load(files, figures.clone()))
             .transpose()
             .context("clientCertificate")?;

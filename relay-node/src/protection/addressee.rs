@@ -83,7 +83,7 @@ impl Addressee {
     pub(super) fn lookup_addresses(&self) -> Vec<Mailbox> {
         let local_part = self.mailbox.local_part_unquoted();
         let unquoted = self.mailbox.domain().map(|d| format!("{local_part}@{d}"));
-        let others = (unquoted.into_iter()).chain([self.address.text(), self.address.base()]);
+        let others = unquoted.into_iter().chain([self.address.text(), self.address.base()]);
         let mut all = vec![self.mailbox.clone()];
         all.extend(others.filter_map(|name| Mailbox::parse(&name).ok()));
         all.dedup();

@@ -86,11 +86,11 @@ impl KeyCache {
 impl MessageKeys {
     /// Returns the documents that may have a key of `recipient`, the best first.
     fn of<'a>(&'a self, recipient: &'a Addressee) -> impl Iterator<Item = &'a Keys> {
-        (recipient.owed.documents.iter()).filter_map(|domain| Some(&**self.0.get(domain)?))
+        recipient.owed.documents.iter().filter_map(|domain| Some(&**self.0.get(domain)?))
     }
 
     fn find<'a, T>(&'a self, recipient: &'a Addressee, find: impl Fn(&'a Keys, &str) -> Option<T>) -> Option<T> {
-        (self.of(recipient)).find_map(|keys| recipient.key_names().find_map(|name| find(keys, &name)))
+        self.of(recipient).find_map(|keys| recipient.key_names().find_map(|name| find(keys, &name)))
     }
 
     /// Chooses the keys of `recipient` that are valid at `now`: those of the policy, or else a learnt

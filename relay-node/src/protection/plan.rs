@@ -105,7 +105,7 @@ impl MessageFacts {
     /// inside a longer address does not count.
     fn shows(&self, recipient: &Addressee) -> bool {
         let (named, mailbox) = (&recipient.named, recipient.mailbox.as_given().to_lowercase());
-        let mut names = (recipient.owed.names.iter().map(|name| &**name)).chain([&**named, &*mailbox]);
+        let mut names = recipient.owed.names.iter().map(|name| &**name).chain([&**named, &*mailbox]);
         let has_quotes = named.contains(|c| c != '@' && !is_of_address(c));
         let is_whole = |(at, _): (usize, &str)| {
             let (before, after) = (&self.visible[..at], &self.visible[at + named.len()..]);
@@ -241,7 +241,7 @@ impl OutboundMessage {
 
     /// Whether encryption is required for any of the recipients.
     pub(crate) fn requires_encryption(&self) -> bool {
-        (self.recipients.iter()).any(|r| r.owed.encryption == Encryption::Required)
+        self.recipients.iter().any(|r| r.owed.encryption == Encryption::Required)
     }
 
     /// Whether any document may sign the message.
@@ -252,7 +252,7 @@ impl OutboundMessage {
     /// Returns the name of the document that signs the message, if any does.
     pub(super) fn signer(&self, facts: &MessageFacts) -> &DomainName {
         let author = facts.from.iter().flatten().find_map(|from| from.mailbox()?.domain());
-        (self.signers.iter().find(|own| Some(*own) == author)).unwrap_or(&self.domain)
+        self.signers.iter().find(|own| Some(*own) == author).unwrap_or(&self.domain)
     }
 
     /// Splits the recipients by domain, as delivery does.
@@ -370,7 +370,7 @@ impl OutboundMessage {
         }
         // Only rejecting rules count here. Unsigned mail that a rule held may be delivered once an
         // operator has released it.
-        let mut rejecting = (demands.iter()).filter(|d| d.rule.otherwise() == Otherwise::Reject);
+        let mut rejecting = demands.iter().filter(|d| d.rule.otherwise() == Otherwise::Reject);
         let unsigned = rejecting.find(|d| !d.accepts_signed(plan.sign)).map(|d| {
             ProtectionFailure::temporary(format!(
                 "Content rule {}: mail to {} has to be signed, and Protection of {} does not sign \

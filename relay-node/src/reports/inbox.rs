@@ -111,8 +111,7 @@ fn addressed_domain(policy: &PolicySnapshot, envelope: &v1::Envelope, kind: Repo
         Some(domain?.as_str().to_owned())
     };
     // If the report address is an alias, it has been expanded and remains only in ORCPT.
-    (envelope.recipients.iter())
-        .find_map(|r| domain(&r.mailbox).or_else(|| domain(&xtext::original_address(&r.orcpt)?)))
+    envelope.recipients.iter().find_map(|r| domain(&r.mailbox).or_else(|| domain(&xtext::original_address(&r.orcpt)?)))
 }
 
 /// Returns the registered domain for which a message has passed DMARC. Our own result is the first.

@@ -87,7 +87,7 @@ impl Site {
     /// Returns the content that leaves, or the outcome.
     async fn deliver(&self, (lease, body): &(Lease, Bytes)) -> Result<String, RecipientOutcome> {
         let (mut leaving, mut outcomes) = Box::pin(self.relay.delivery.deliver(lease, body)).await;
-        (leaving.pop().map(|left| left.content)).ok_or_else(|| outcomes.remove(0))
+        leaving.pop().map(|left| left.content).ok_or_else(|| outcomes.remove(0))
     }
 }
 
@@ -150,7 +150,7 @@ async fn a_rule_for_a_nested_group_sees_the_inner_subject() {
         groups: vec![Mailbox::parse("finance@corp.example").unwrap()],
         ..Listing::default()
     }));
-    (site.relay.acceptor.directories).assume(&policy, &question, &listing);
+    site.relay.acceptor.directories.assume(&policy, &question, &listing);
 
     let mut message = site.accept(Some("Pay"), "text").await;
     site.deliver(&message).await.unwrap();

@@ -98,7 +98,7 @@ impl Site {
     }
 
     fn yaml(&self, rules: &Rules) -> String {
-        let aliases = (rules.aliases.iter()).map(|(alias, to)| format!("u{alias}: {}", list(to.clone())));
+        let aliases = rules.aliases.iter().map(|(alias, to)| format!("u{alias}: {}", list(to.clone())));
         let certificates = rules.keys.iter().map(|a| &*self.identities[*a].0.certificate);
         let mut yaml = format!(
             "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nforwards: {}\n\

@@ -51,7 +51,7 @@ impl Judges {
 
     /// Whether `signer` has signed the message.
     pub(super) fn verifies(&self, message: &str, signer: &Identity) -> bool {
-        (self.openssl("-verify -noverify -nointern -certfile own.pem", message, signer)).is_some()
+        self.openssl("-verify -noverify -nointern -certfile own.pem", message, signer).is_some()
     }
 
     pub(super) fn gpg(&self, arguments: &str, input: &str) -> String {

@@ -35,7 +35,7 @@ fn some(random: &mut impl Rng, share: f64) -> Addresses {
 }
 
 fn maybe(random: &mut impl Rng, share: f64) -> Option<Address> {
-    (random.random_bool(share)).then(|| random.random_range(0..ADDRESSES))
+    random.random_bool(share).then(|| random.random_range(0..ADDRESSES))
 }
 
 /// A policy.
@@ -124,8 +124,8 @@ impl Letter {
             is_submission: random.random_bool(0.85),
             sender: [ANN, ANN, ANN, ANN_ELSEWHERE, OUTSIDER, ""][random.random_range(0..6)],
             author: [ANN, ANN, ANN, OUTSIDER][random.random_range(0..4)],
-            shown: (all.iter().copied()).filter(|_| random.random_bool(0.7)).collect(),
-            recipients: (all.into_iter()).map(|a| (a, orcpts[random.random_range(0..4)])).collect(),
+            shown: all.iter().copied().filter(|_| random.random_bool(0.7)).collect(),
+            recipients: all.into_iter().map(|a| (a, orcpts[random.random_range(0..4)])).collect(),
         }
     }
 

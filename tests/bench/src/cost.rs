@@ -122,13 +122,14 @@ pub(crate) fn run(names: &[String], percent: u16, bytes_only: bool, build: &Path
 /// Returns the case of this name, with as little load as Callgrind needs. It has one relay node, which
 /// therefore delivers every message from its cache.
 fn shortened(name: &str) -> Result<Case> {
-    let case = (cases::all().into_iter())
+    let case = cases::all()
+        .into_iter()
         .find(|case| case.name == name)
         .with_context(|| format!("no case of the main table is called {name:?}"))?;
     ensure!(case.limited.is_none(), "{name} is too slow to be counted");
     Ok(Case {
         messages: case.messages / DIVISOR,
-        connections: (case.connections.min(MAX_BYTES_IN_FLIGHT / case.size)).clamp(1, MAX_CONNECTIONS),
+        connections: case.connections.min(MAX_BYTES_IN_FLIGHT / case.size).clamp(1, MAX_CONNECTIONS),
         relays: 1,
         shards: case.shards.min(SHARDS),
         ..case
@@ -164,7 +165,7 @@ fn count(bed: &Testbed, probe: &Probe, case: &Case, sender: &Sender, folder: &Pa
 /// Returns the number of entries that have been appended to the logs of all groups.
 fn entries(bed: &Testbed) -> Result<u64> {
     let status = || bed.cluster.admin_json(&["cluster", "status"]);
-    let status = (bed.main).block_on(wait::until("the status", STATUS_TIMEOUT, status))?;
+    let status = bed.main.block_on(wait::until("the status", STATUS_TIMEOUT, status))?;
     let groups = status["groups"].as_array().context("no groups")?;
     Ok(groups.iter().map(|group| number(group, "lastLogIndex")).sum())
 }

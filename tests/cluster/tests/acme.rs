@@ -119,7 +119,9 @@ async fn records_are_found(cluster: &Cluster, nsd: &Nsd, folder: &Path, key: &st
     fs::write(folder.join("zone"), format!("{APEX}{HOSTS}{records}"))?;
     nsd.reload();
     wait::until("the findings of doctor", TIMEOUT, || async {
-        let output = (cluster.layout.admin())
+        let output = cluster
+            .layout
+            .admin()
             .args(["doctor", none, "--control-plane=/nonexistent", "-o", "json"])
             .args(["--name-server", &nsd.address.to_string()])
             .output()?;

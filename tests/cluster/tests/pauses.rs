@@ -44,7 +44,7 @@ async fn send(cluster: &Cluster, Mail(listener, from, to): Mail<'_>) -> Result<(
 /// Waits until a queued message waits for this reason.
 async fn until_queued(cluster: &Cluster, reason: &str) -> Result<()> {
     wait::until(reason, TIMEOUT, || async {
-        let list = (cluster.admin_json(&["queue", "list", "--reason", reason])).await?;
+        let list = cluster.admin_json(&["queue", "list", "--reason", reason]).await?;
         ensure!(list.to_string().contains("\"reasonKind\""), "{list}");
         Ok(())
     })

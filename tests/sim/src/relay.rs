@@ -252,7 +252,10 @@ impl Process {
         let raw = *id.as_bytes();
         let serial = self.serial.get();
         self.serial.set(serial + 1);
-        let mailboxes: Vec<String> = (draft.destinations.iter().enumerate())
+        let mailboxes: Vec<String> = draft
+            .destinations
+            .iter()
+            .enumerate()
             .map(|(k, domain)| format!("u{}-{}-{serial}-{k}@{domain}", self.relay.n, self.life))
             .collect();
         let mut body = format!("Subject: {serial}\r\nMessage-ID: <{id}@sim>\r\n\r\n").into_bytes();

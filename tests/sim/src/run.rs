@@ -374,7 +374,7 @@ impl Simulation<'_> {
         waiting.retain(|(_, mailbox)| mailbox.ends_with("@hole.example"));
         self.report.count("recipients that waited at the scan", waiting.len() as u64);
         // Scan each volume only once, however many messages are queued.
-        let (flipped, sound): (Vec<_>, Vec<_>) = (self.hosts.iter()).partition(|h| h.disk.counts().flips > 0);
+        let (flipped, sound): (Vec<_>, Vec<_>) = self.hosts.iter().partition(|h| h.disk.counts().flips > 0);
         let volumes: Vec<_> = sound.iter().map(|h| Audit::whole(&h.disk)).collect();
         let damaged = !flipped.is_empty();
         let majority = usize::try_from(self.plan.replicas).unwrap_or(1) / 2 + 1;

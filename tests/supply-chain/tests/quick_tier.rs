@@ -45,7 +45,7 @@ fn every_invariant_and_every_page_has_a_test_in_the_quick_tier() {
     let config: Value = basic_toml::from_str(&read(".config/nextest.toml")).unwrap();
     let filter = config["profile"]["quick"]["default-filter"].as_str().unwrap();
     let listed: BTreeSet<&str> =
-        (filter.lines()).filter_map(|line| line.strip_prefix("| test(")?.strip_suffix(')')).collect();
+        filter.lines().filter_map(|line| line.strip_prefix("| test(")?.strip_suffix(')')).collect();
     let marked = ["browser/test_first_message.py", "postfix/test_reports.py"];
     let marked = marked.map(|file| read(&format!("tests/interop/{file}"))).concat();
     let is_quick = |test: &&str| listed.contains(test) || marked.contains(&format!("@pytest.mark.quick\ndef {test}("));

@@ -12,7 +12,7 @@ pub(super) fn event(f: &Outcome<'_>) -> Option<Event> {
     let reply = f.reply?;
     let letter = reply.to_letter()?;
     match f.end {
-        Disposition::Relayed => (reply.is_pickup()).then(|| Event::PickedUp(pickup_cause(&letter))),
+        Disposition::Relayed => reply.is_pickup().then(|| Event::PickedUp(pickup_cause(&letter))),
         Disposition::Delayed(_) if !letter.is_certified || letter.state() == State::Accepted => None,
         Disposition::Delayed(_) => match letter.obstacle() {
             Some(LetterObstacle::Offer) => Some(Event::OfferDelayed),

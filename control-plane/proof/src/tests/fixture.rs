@@ -145,7 +145,7 @@ pub(super) fn receipt_with(
         false => steps.push(("refuse", hash)),
     }
     let entries: Vec<String> =
-        (steps.iter()).map(|(step, value)| certified::entry(&offer.tx, step, value, NOW * 1000)).collect();
+        steps.iter().map(|(step, value)| certified::entry(&offer.tx, step, value, NOW * 1000)).collect();
     receipt_of(offer, answer, entries)
 }
 

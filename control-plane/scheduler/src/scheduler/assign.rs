@@ -174,7 +174,7 @@ impl Scheduler {
         let destination = self.names.get(item.destination);
         let sender = self.senders.get(item.sender);
         let suits = |relay: &str| limits.suits(relay, destination, sender);
-        (self.relays).choose(prefer, limiter.last_worker, limiter.refuses(), suits)
+        self.relays.choose(prefer, limiter.last_worker, limiter.refuses(), suits)
     }
 
     /// Spends the relay's credit and the rate tokens for a delivery, and notes who makes it.

@@ -154,7 +154,7 @@ impl Scheduler {
     /// the destination alone is in backoff.
     pub fn hop_block(&mut self, destination: &str, now_ms: u64, limits: &impl Limits) -> Option<HopBlock<'_>> {
         let target = self.names.find(destination).map(Target::Domain);
-        let domain_refuses = (target.and_then(|t| self.limiter(t))).is_some_and(|l| l.refuses());
+        let domain_refuses = target.and_then(|t| self.limiter(t)).is_some_and(|l| l.refuses());
         let due = target.and_then(|t| self.due(t)).unwrap_or_default();
         let id = self.hop_by_name(destination)?;
         let limit = self.limit(Target::Hop(id), limits)?;

@@ -222,7 +222,7 @@ impl Scheduler {
             return;
         }
         let is_limited = |hop: &Target| self.limit(*hop, limits) != Some(Limit::NONE);
-        let target = (charge.keys.hop.filter(is_limited)).unwrap_or(Target::Domain(name));
+        let target = charge.keys.hop.filter(is_limited).unwrap_or(Target::Domain(name));
         let limit = self.limit(target, limits);
         if let Some((limiter, limit)) = self.limiter_mut(target).zip(limit) {
             limiter.backoff.no_connection_slot(limit.leases, now_ms);

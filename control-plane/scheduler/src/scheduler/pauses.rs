@@ -71,7 +71,7 @@ impl Scheduler {
     /// Returns how many more leases a pause allows, or `None` if it does not exist.
     fn pause_room(&self, key: PauseKey, class: Class, now_ms: u64, limits: &impl Limits) -> Option<u32> {
         let pause = self.pauses.get(key)?;
-        Some((pause.limiter).room(class, self.limit(key.0, limits)?, now_ms))
+        Some(pause.limiter.room(class, self.limit(key.0, limits)?, now_ms))
     }
 
     /// Returns a pause that allows the item no lease now.
@@ -180,7 +180,7 @@ impl Scheduler {
 
     fn release(&mut self, key: PauseKey, now_ms: u64, limits: &impl Limits) {
         // A pause whose hop has left the policy holds nothing back.
-        let room = |class| (self.pause_room(key, class, now_ms, limits)).unwrap_or(u32::MAX);
+        let room = |class| self.pause_room(key, class, now_ms, limits).unwrap_or(u32::MAX);
         let (any, bulk) = (room(Class::Normal), room(Class::Bulk));
         let mut released = Vec::new();
         let mut probes = 0;
@@ -208,7 +208,7 @@ impl Scheduler {
 
     /// Whether a destination is held or in backoff, so that its mail cannot probe for another pause.
     fn is_stopped(&self, name: Name, limits: &impl Limits) -> bool {
-        let refuses = (self.limiter(Target::Domain(name))).is_some_and(|l| l.refuses());
+        let refuses = self.limiter(Target::Domain(name)).is_some_and(|l| l.refuses());
         refuses || limits.of(self.names.get(name)).leases == 0
     }
 

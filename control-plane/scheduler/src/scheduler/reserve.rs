@@ -24,8 +24,8 @@ impl Scheduler {
         };
         let name = self.names.take(mail.destination);
         let charge = self.charge(name, mail.sender, mail.traits);
-        let is_free = (charge.keys.iter()).all(|(_, key)| self.pauses.get(key).is_none())
-            && (charge.keys.targets()).all(|t| self.is_free(t, charge, now_ms, limits));
+        let is_free = charge.keys.iter().all(|(_, key)| self.pauses.get(key).is_none())
+            && charge.keys.targets().all(|t| self.is_free(t, charge, now_ms, limits));
         if is_free {
             self.begin(charge, relay, now_ms, limits);
             self.occupy_slot(id, name, UNCOMMITTED_LEASE, charge);

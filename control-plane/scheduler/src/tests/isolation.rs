@@ -215,7 +215,7 @@ proptest! {
         let is_forgeable = |f: &Fault| f.scope == PauseScope::Sender && SENDERS[f.like.sender].0.is_empty();
         for fault in faults.iter().filter(|fault| !is_forgeable(fault)) {
             let meets = |n: &u64| fault.refuses(&all[n]) && failure(&faults, &all[n]) == Some(fault.scope);
-            let attempts: Vec<u64> = (beside.failed.iter()).filter(|(_, n)| meets(n)).map(|(at, _)| *at).collect();
+            let attempts: Vec<u64> = beside.failed.iter().filter(|(_, n)| meets(n)).map(|(at, _)| *at).collect();
             let probes = attempts.iter().filter(|at| Some(*at) > attempts.first()).count();
             prop_assert!(probes <= MAX_PROBES, "{probes} probes for {fault:?}");
         }

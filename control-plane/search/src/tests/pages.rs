@@ -67,7 +67,7 @@ fn an_index_without_room_for_all_comes_to_rest_and_still_finds_the_oldest() {
         shard.index.catch_up(&tables, &|| true).unwrap();
         assert_eq!(tables.1.take(), 0, "evicted records are not read again");
         let query = query(&filter(&[("to", "m1@")]));
-        let page = (shard.index).search(&tables, &query, &Everything, None, 9, &|| true);
+        let page = shard.index.search(&tables, &query, &Everything, None, 9, &|| true);
         assert_eq!(numbers(&page.unwrap().messages), [1]);
         let reads = tables.1.take();
         assert!((1000..2000).contains(&reads), "{reads}");
@@ -130,7 +130,7 @@ fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
     let ann = crate::Address::parse("ann@a.example").unwrap();
     let (mut found, mut position) = (FoundRecords::default(), Vec::new());
     while found.redactions.is_empty() {
-        position = (found.read_page(&shard.tables, &position, &ann, Granularity::Parts)).unwrap();
+        position = found.read_page(&shard.tables, &position, &ann, Granularity::Parts).unwrap();
         assert!(!position.is_empty());
     }
     shard.commit(Op::ForgetRecords(v1::ForgetRecordsOp { redactions: found.redactions, ..Default::default() }));
@@ -139,7 +139,7 @@ fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
     assert_eq!(summary, (1, MailState::Delivered));
     // An index that still had the address would propose the record, which would then be read.
     let (tables, query) = (Counting(&shard.tables, Cell::new(0)), query(&to_ann));
-    let page = (shard.index).search(&tables, &query, &Everything, None, 9, &|| true);
+    let page = shard.index.search(&tables, &query, &Everything, None, 9, &|| true);
     assert_eq!((page.unwrap().messages.len(), tables.1.get()), (0, 0));
 }
 

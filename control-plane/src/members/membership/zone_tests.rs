@@ -31,7 +31,7 @@ impl Model {
     /// there was one.
     fn step(&mut self, wanted: &BTreeSet<u64>, lagging: &[u64]) -> bool {
         let matched: BTreeMap<u64, u64> =
-            (self.voters.union(&self.learners)).map(|n| (*n, if lagging.contains(n) { 1 } else { LAST_LOG })).collect();
+            self.voters.union(&self.learners).map(|n| (*n, if lagging.contains(n) { 1 } else { LAST_LOG })).collect();
         let view = GroupView {
             voters: self.voters.clone(),
             learners: self.learners.clone(),

@@ -79,7 +79,7 @@ impl ResultRecorder {
         let is_secret = || {
             let submitter = message.record.entry.as_ref().map_or("", |e| &e.submitter);
             envelope.is_some_and(|e| policy.has_to_be_encrypted(e, submitter))
-                || (message.recipients.iter()).any(v1::RecipientRecord::awaits_pickup)
+                || message.recipients.iter().any(v1::RecipientRecord::awaits_pickup)
         };
         let whole = (is_returned_whole(&message.record, outcomes) && !is_secret())
             .then(|| self.content(group, message, usize::MAX));

@@ -27,7 +27,7 @@ impl ResultRecorder {
         if let Some(mail) = m.record.envelope.as_ref().and_then(|e| e.letter.as_deref()) {
             return Box::pin(self.tell_of_mail(mail, mail_steps(m, mail, epoch, results))).await;
         }
-        let own: Vec<_> = (results.iter_mut()).filter(|r| is_current(m, epoch, r) && is_letter(m, r)).collect();
+        let own: Vec<_> = results.iter_mut().filter(|r| is_current(m, epoch, r) && is_letter(m, r)).collect();
         if own.is_empty() || !Letters::of(&self.proposer, m.id).are_stored() {
             return Ok(());
         }
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_certified_message_that_ends_before_its_offer_is_not_unanswered() {
         let mut m = message("", "boss@a.example");
-        (m.record.envelope.get_or_insert_default()).set_certified(v1::CertifiedMail::Request);
+        m.record.envelope.get_or_insert_default().set_certified(v1::CertifiedMail::Request);
         for (returned, expected) in [(true, LetterState::Withdrawn), (false, LetterState::Undeliverable)] {
             m.record.returned = returned;
             let letter = letter_for(&m, &result(Outcome::Failed), &mut LetterMap::new(), 5);

@@ -165,7 +165,7 @@ impl ResultRecorder {
                 result.outcome = Outcome::Deferred.into();
                 result.hold = true;
                 // This ends a pick-up that nobody has opened, so that the copy is sent once it has a key.
-                (result.reply.iter_mut()).for_each(|reply| reply.protection.clear());
+                result.reply.iter_mut().for_each(|reply| reply.protection.clear());
             } else if result.outcome() == Outcome::Deferred {
                 keep_pickup(stored, &mut result);
             }
@@ -288,7 +288,7 @@ impl ResultRecorder {
                 let effective = matches!(c.reply.result, Some(Answer::Counted(n)) if n.effective > 0);
                 if effective {
                     failures.log();
-                    let is_dsn = (message.record.entry.as_ref()).is_some_and(|entry| entry.listener == "dsn");
+                    let is_dsn = message.record.entry.as_ref().is_some_and(|entry| entry.listener == "dsn");
                     if is_dsn && outcomes.contains(&Outcome::Failed) {
                         self.metrics.dsn_lost();
                     }
@@ -371,7 +371,7 @@ fn is_lost_copy(envelope: &v1::Envelope, report: &v1::RecipientReport) -> bool {
     envelope.is_held_on_failure(report.recipient)
         && match report.outcome() {
             Outcome::Failed => true,
-            Outcome::Deferred => (report.reply.as_ref()).is_some_and(|r| envelope.lacks_required_tls(r)),
+            Outcome::Deferred => report.reply.as_ref().is_some_and(|r| envelope.lacks_required_tls(r)),
             Outcome::Delivered | Outcome::Unspecified => false,
         }
 }

@@ -119,7 +119,7 @@ impl Dispatch {
             if known.had.get(relay).is_some_and(|(of, _)| *of == session) {
                 known.had.remove(relay);
             }
-            (known.versions).retain(|name, (of, _)| name != relay || *of != session);
+            known.versions.retain(|name, (of, _)| name != relay || *of != session);
         });
     }
 }

@@ -62,7 +62,7 @@ fn failure(index: &Index, destination: &str, parked: Option<MessageId>, now: Now
         return Some(Failure { cause: Cause::Unreachable, at_ms: now.wall_ms, text: stall.to_owned() });
     }
     let pause = parked.and_then(|id| index.scheduler.parked(id, destination, now.steady_ms));
-    let last = (index.scheduler.last_failure(destination)).or(pause.map(|(_, error)| error));
+    let last = index.scheduler.last_failure(destination).or(pause.map(|(_, error)| error));
     let cause = match last.and_then(|error| error.fault) {
         Some(HopFault::Login) => Cause::Login,
         Some(HopFault::Unreachable) => Cause::Unreachable,
@@ -90,7 +90,7 @@ impl Routes {
         let document = match rule {
             Some(rule) => format!("Flow/{}", rule.split('/').next().unwrap_or(rule)),
             None if !served && policy.destination(name).is_mx_only() => return,
-            None => (policy.route_document(name)).unwrap_or_else(|| policy.domains().key(name)),
+            None => policy.route_document(name).unwrap_or_else(|| policy.domains().key(name)),
         };
         let entry = self.0.entry((document, served, failure.cause));
         let route = entry.or_insert_with_key(|(document, served, cause)| v1::FailingRoute {

@@ -86,7 +86,10 @@ impl Grant {
             let domain = destination_domain(&item.destination);
             let envelope = message.record.envelope.as_ref();
             let is_there = |n| envelope.is_some_and(|e| routing::destination(e, n) == item.destination);
-            let recipients: Vec<u32> = (message.recipients.iter().enumerate())
+            let recipients: Vec<u32> = message
+                .recipients
+                .iter()
+                .enumerate()
                 .filter(|(n, r)| {
                     (r.state() == State::Waiting || (r.state() == State::Leased && mutant!(OffersLeased)))
                         && is_there(*n)

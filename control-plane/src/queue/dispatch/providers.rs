@@ -22,7 +22,7 @@ impl Dispatch {
         if index.policy_revision != policy.revision() {
             index.policy_revision = policy.revision();
             let is_eligible = |domain: &str| policy.may_have_provider(domain);
-            (index.scheduler).set_providers(policy.destinations().providers(), is_eligible);
+            index.scheduler.set_providers(policy.destinations().providers(), is_eligible);
             index.scheduler.set_bulk_senders(policy.submitters().bulk());
             index.scheduler.set_routing(Arc::new(PolicyRouting(policy)));
         }
@@ -38,7 +38,7 @@ impl Dispatch {
             false => "",
         };
         let now = self.steady_ms();
-        (self.index().scheduler).learn_provider(&found.destination, provider, now);
+        self.index().scheduler.learn_provider(&found.destination, provider, now);
         self.0.work.notify_one();
     }
 

@@ -87,11 +87,11 @@ impl Explainer<'_> {
             return;
         };
         let mut open = FinalRecipient::all(&envelope.recipients);
-        open.retain(|r| (shown.recipients.get(r.number as usize)).is_some_and(|r| r.reason_kind() != Reason::Finished));
+        open.retain(|r| shown.recipients.get(r.number as usize).is_some_and(|r| r.reason_kind() != Reason::Finished));
         open.truncate(MAX_PLANS);
         for (number, mut plan) in self.rules.policy.recipient_plans(envelope, open) {
             let index = number as usize;
-            if (m.recipients[index].last_reply.as_ref()).is_some_and(|reply| reply.is_secret) {
+            if m.recipients[index].last_reply.as_ref().is_some_and(|reply| reply.is_secret) {
                 plan.bounce_to.clear();
             }
             shown.recipients[index].plan = Some(plan);
@@ -160,7 +160,7 @@ impl Explainer<'_> {
         destination: &str,
         reason: Option<Reason>,
     ) -> Option<Vec<MessageId>> {
-        let all = (self.dispatch.index()).candidates(self.group, wanted, destination, self.now.steady_ms)?;
+        let all = self.dispatch.index().candidates(self.group, wanted, destination, self.now.steady_ms)?;
         let mut ids: Vec<MessageId> = all
             .into_iter()
             .filter(|c| reason.is_none_or(|r| self.may_wait_for(r, &c.destination, c.wait_state)))
@@ -229,7 +229,7 @@ impl Explainer<'_> {
             let text = "all relay nodes that are connected are too old for the policy: upgrade one";
             return Some((Reason::Relays, text.to_owned()));
         }
-        if (relays.iter()).all(|relay| self.rules.would_misread(&relay.name, &key)) {
+        if relays.iter().all(|relay| self.rules.would_misread(&relay.name, &key)) {
             let text = format!(
                 "it needs a relay node of cluster version {}, and all that are connected are older: upgrade one",
                 key.needed_version

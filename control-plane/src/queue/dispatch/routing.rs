@@ -72,7 +72,7 @@ impl Routing for PolicyRouting {
     }
 
     fn source(&self, destination: &str, sender: &SenderKey) -> &str {
-        let egress = (self.0).egress(&sender.submitter, destination_domain(destination));
+        let egress = self.0.egress(&sender.submitter, destination_domain(destination));
         egress.map_or("", source_of)
     }
 }

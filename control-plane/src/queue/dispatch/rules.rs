@@ -59,7 +59,7 @@ impl Limits for Rules {
         let Some(egress) = self.egress(submitter, domain) else {
             return true;
         };
-        if (self.capabilities).is_spent(relay, source_of(egress), domain, self.now_ms) {
+        if self.capabilities.is_spent(relay, source_of(egress), domain, self.now_ms) {
             return false;
         }
         // Mail beyond a warming address's daily limit falls back to another address, so a relay

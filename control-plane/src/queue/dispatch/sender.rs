@@ -12,8 +12,8 @@ use sealane_wire::{
 pub(super) fn key(m: &StoredMessage) -> SenderKey {
     let submitter = m.record.entry.as_ref().map_or("", |e| e.submitter.as_str());
     let mut key = SenderKey::of_submitter(submitter);
-    key.is_own_bulk = (m.record.entry.as_ref()).is_some_and(|e| e.listener == DMARC_LISTENER);
-    key.is_suspect = (m.recipients.iter()).any(|r| r.dead_holders > 0 && r.state() == State::Waiting);
+    key.is_own_bulk = m.record.entry.as_ref().is_some_and(|e| e.listener == DMARC_LISTENER);
+    key.is_suspect = m.recipients.iter().any(|r| r.dead_holders > 0 && r.state() == State::Waiting);
     let Some(envelope) = &m.record.envelope else {
         return key;
     };

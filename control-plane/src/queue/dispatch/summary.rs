@@ -142,7 +142,7 @@ impl Dispatch {
     /// Adds the latest failure or stall at a destination to a reason that names none, if it is recent.
     fn with_recent_trouble(&self, (kind, text): WaitReason, destination: &str, now: Now) -> (WaitReason, String) {
         let index = self.index();
-        let stall = (index.stalls).get(destination_domain(destination), now.steady_ms);
+        let stall = index.stalls.get(destination_domain(destination), now.steady_ms);
         let error = index.scheduler.last_failure(destination);
         let error = error.filter(|error| error.at_ms >= now.wall_ms.saturating_sub(RECENT_MS));
         let (trouble, cause) = match (stall, error) {

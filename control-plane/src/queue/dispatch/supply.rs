@@ -53,7 +53,7 @@ impl Dispatch {
     /// [`Self::steady_ms`].
     fn supply(&self, demands: &[TokenDemand], granted: &[Tokens], until_ms: u64) {
         for (demand, tokens) in demands.iter().zip(granted) {
-            (self.index().scheduler).grant(demand, tokens.count, until_ms);
+            self.index().scheduler.grant(demand, tokens.count, until_ms);
             self.0.work.notify_one();
         }
     }

@@ -67,7 +67,7 @@ impl Dispatch {
         };
         let attempt = Attempt { id, epoch: report.epoch, verdict, provider: provider(&rules.policy, report) };
         let jitter = rand::rng().random_range(0..1000);
-        (self.index().scheduler).report(attempt, now.steady_ms, jitter, &rules);
+        self.index().scheduler.report(attempt, now.steady_ms, jitter, &rules);
     }
 }
 

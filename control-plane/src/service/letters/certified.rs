@@ -253,7 +253,7 @@ impl Certified for CertifiedRpc {
         request: Request<v1::FindOffersRequest>,
     ) -> Result<Response<v1::FindOffersReply>, Status> {
         let (mailbox, now_ms) = (request.into_inner().mailbox, self.groups.clock().wall_ms());
-        let shards: Vec<_> = (self.groups.iter().filter_map(|g| ShardId::new(g.id().0))).collect();
+        let shards: Vec<_> = self.groups.iter().filter_map(|g| ShardId::new(g.id().0)).collect();
         let meta = self.groups.meta().store().reader();
         let find = || certified::recent::open_offers(&meta, &shards, &mailbox, now_ms);
         let found = blocking::in_place(find).map_err(unreadable)?;

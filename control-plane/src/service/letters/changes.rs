@@ -160,7 +160,7 @@ impl AdminRpc {
         target: Target<'_>,
     ) -> Result<Withdrawal, Status> {
         numbers.retain(|n| letters::is_certified(m, *n));
-        let is_leased = (target.recipients(m).iter()).any(|(_, state)| *state == State::Leased);
+        let is_leased = target.recipients(m).iter().any(|(_, state)| *state == State::Leased);
         if is_leased && !numbers.is_empty() {
             return Ok(Withdrawal::Busy);
         }

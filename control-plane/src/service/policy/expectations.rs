@@ -31,7 +31,7 @@ pub(super) fn check(
         Some(Halves { removal: edited(current, is_removed_submitter, &[]).ok()?, rest: rest.ok()? })
     };
     let change = Change { before: &current.parsed, after: &after, is_rollback };
-    (change.check(world::now_ms() / 1000, halves)).map_err(Status::failed_precondition)
+    change.check(world::now_ms() / 1000, halves).map_err(Status::failed_precondition)
 }
 
 /// Returns the `current` policy without the documents whose keys `is_dropped` selects, and with those `added`.

@@ -17,7 +17,7 @@ impl PolicyRpc {
             return Ok(());
         };
         let old: HashSet<Vec<u8>> = old.iter().map(Message::encode_to_vec).collect();
-        let encoded = (documents.iter()).map(|d| (document_key(d).into_bytes(), d.encode_to_vec()));
+        let encoded = documents.iter().map(|d| (document_key(d).into_bytes(), d.encode_to_vec()));
         let needed = NeededVersion::of(encoded.filter(|(_, new)| !old.contains(new)));
         match needed.objection(version) {
             None => Ok(()),

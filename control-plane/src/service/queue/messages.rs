@@ -214,7 +214,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
             failure_offset: why.failure_offset,
             hold_cause: why.hold_cause.into(),
             expires_at_ms: why.expires_at_ms,
-            owed: (envelope.plan.as_ref()).and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
+            owed: envelope.plan.as_ref().and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
             plan: None,
             is_held_by_recovery: r.is_held_by_recovery,
             is_held_after_attempt: r.state() == State::Leased

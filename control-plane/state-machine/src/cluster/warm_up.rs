@@ -40,7 +40,7 @@ pub(crate) fn count<T: WriteTables>(
     }
     // Keep yesterday's rows, because a relay's clock may still be on that day.
     let yesterday = u32::try_from(today.saturating_sub(1)).unwrap_or(u32::MAX);
-    for (old, _) in (s.tables).scan(Table::WarmUp, b"", &yesterday.to_be_bytes(), ROWS_PER_SWEEP)? {
+    for (old, _) in s.tables.scan(Table::WarmUp, b"", &yesterday.to_be_bytes(), ROWS_PER_SWEEP)? {
         s.tables.delete(Table::WarmUp, &old);
     }
     let key = key(o);

@@ -29,7 +29,7 @@ impl Replaced {
     pub(crate) fn add(&mut self, key: &str, old: Option<Bytes>) {
         let old = old.unwrap_or_default();
         let size = key.len().saturating_add(old.len());
-        self.bytes = (self.bytes).saturating_add(u64::try_from(size).unwrap_or(u64::MAX));
+        self.bytes = self.bytes.saturating_add(u64::try_from(size).unwrap_or(u64::MAX));
         if self.bytes > MAX_BYTES {
             // The history would drop this much at once, so do not keep a second copy of a large
             // policy in memory.

@@ -91,7 +91,7 @@ fn recent_mail(
 }
 
 fn accepted(buckets: &[TrafficBucket]) -> u64 {
-    (buckets.iter()).fold(0, |sum, bucket| sum.saturating_add(bucket.accepted))
+    buckets.iter().fold(0, |sum, bucket| sum.saturating_add(bucket.accepted))
 }
 
 /// Returns `value` × `numerator` / `denominator`, rounded to the nearest number, or `None` if

@@ -36,7 +36,7 @@ pub(crate) fn replan<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReplanO
     if let Err(a) = check_envelope(o.envelope.as_ref()) {
         return Ok(a);
     }
-    if (m.envelope.as_ref()).is_none_or(|old| envelope_digest(old)[..] != o.replaces[..]) {
+    if m.envelope.as_ref().is_none_or(|old| envelope_digest(old)[..] != o.replaces[..]) {
         return Ok(refused("replan.replaces", "the envelope has changed"));
     }
     let count = |m: &v1::MessageRecord| u32::try_from(recipient_count(m)).unwrap_or(u32::MAX);

@@ -105,19 +105,21 @@ fn one<T: WriteTables>(
     let all = recipients(s.tables, id, recipient_count(&m))?;
     let given = m.envelope.iter().flat_map(|e| &e.recipients);
     let is_spared = |n: usize| spared.get(n / 8).is_some_and(|byte| *byte & (1 << (n % 8)) != 0);
-    let there: Vec<bool> = (given.zip(&all).enumerate())
+    let there: Vec<bool> = given
+        .zip(&all)
+        .enumerate()
         .map(|(n, (g, r))| {
             !is_spared(n) && (o.destination.is_empty() || g.domain() == o.destination) && concerns(o, &m, r)
         })
         .collect();
     let hold_is_needed =
-        (all.iter().enumerate()).any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
-    let open = |at: bool| (all.iter().zip(&there)).any(|(r, there)| *there == at && is_open(r));
+        all.iter().enumerate().any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
+    let open = |at: bool| all.iter().zip(&there).any(|(r, there)| *there == at && is_open(r));
     let (concerned, whole) = (open(true), !open(false));
     if !concerned {
         return Ok(None);
     }
-    let awaited = (all.iter().zip(&there)).find(|(r, there)| **there && waits(o, r));
+    let awaited = all.iter().zip(&there).find(|(r, there)| **there && waits(o, r));
     let epoch = awaited.map(|(r, _)| r.epoch);
     let mut loses_protection = vec![false; all.len()];
     if let Some(plan) = m.envelope.as_mut().and_then(|e| e.plan.as_mut())

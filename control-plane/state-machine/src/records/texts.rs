@@ -31,8 +31,8 @@ pub(crate) fn of_reply(reply: Option<&mut v1::Reply>) -> impl Iterator<Item = &m
 }
 
 fn of_decryption(decryption: &mut v1::Decryption) -> impl Iterator<Item = &mut String> {
-    let verdicts = (decryption.verdicts.iter_mut()).flat_map(|c| [&mut c.about, &mut c.reason]);
-    let content = (decryption.content.iter_mut()).flat_map(|c| [&mut c.signer, &mut c.reason]);
+    let verdicts = decryption.verdicts.iter_mut().flat_map(|c| [&mut c.about, &mut c.reason]);
+    let content = decryption.content.iter_mut().flat_map(|c| [&mut c.signer, &mut c.reason]);
     verdicts.chain(content).chain([&mut decryption.overruled])
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn of_mail<'a>(
 }
 
 pub(crate) fn of_event(event: &mut v1::Event) -> Vec<&mut String> {
-    let labels = (event.mail.as_mut()).and_then(|mail| mail.labels.as_deref_mut());
+    let labels = event.mail.as_mut().and_then(|mail| mail.labels.as_deref_mut());
     let reply = of_reply(event.reply.as_mut());
     reply.chain(of_labels(labels)).collect()
 }

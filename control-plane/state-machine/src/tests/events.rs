@@ -25,7 +25,7 @@ fn all(log: &Log) -> Vec<v1::Event> {
 fn lines(log: &Log) -> Vec<String> {
     let line = |event: v1::Event| {
         let mut words = vec![event.kind().word()];
-        words.extend((event.recipients.iter()).map(|r| r.trim_end_matches("@c.example")));
+        words.extend(event.recipients.iter().map(|r| r.trim_end_matches("@c.example")));
         words.extend(event.expired.then_some("expired"));
         words.extend(event.copies.then_some("copies"));
         words.extend(Some(event.reason.as_str()).filter(|reason| !reason.is_empty()));

@@ -39,7 +39,7 @@ fn walked(log: &Log) -> (Vec<Bytes>, u64) {
     let (mut found, mut position) = (FoundRecords::default(), Vec::new());
     loop {
         let sender = leader::Exact("a@b.example");
-        position = (found.read_page(&log.tables, &position, &sender, Granularity::Parts)).unwrap();
+        position = found.read_page(&log.tables, &position, &sender, Granularity::Parts).unwrap();
         if position.is_empty() {
             return (found.ids, found.queued);
         }

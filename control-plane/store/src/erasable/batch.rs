@@ -32,7 +32,7 @@ impl<'a> ErasableBatch<'a> {
     fn is_erasable(&self) -> bool {
         let has_begun = self.engine.has_begun();
         if !has_begun {
-            (self.engine.has_used_old_layout).store(true, Ordering::Relaxed);
+            self.engine.has_used_old_layout.store(true, Ordering::Relaxed);
         }
         has_begun
     }
@@ -105,7 +105,7 @@ impl Batch for ErasableBatch<'_> {
         }
         let (sealed, body_key) = body_key::seal(key, &payload.bytes);
         self.inner.put_body(key, sealed);
-        (self.inner).put_transient(SM, &body_key::row_key(key), &body_key);
+        self.inner.put_transient(SM, &body_key::row_key(key), &body_key);
     }
     fn delete(&mut self, family: Family, key: &[u8]) {
         if family == SM {
@@ -120,7 +120,7 @@ impl Batch for ErasableBatch<'_> {
     fn delete_range(&mut self, family: Family, from: &[u8], to: &[u8]) {
         self.inner.delete_range(family, from, to);
         if family == BODY && self.engine.has_begun() {
-            (self.inner).delete_range(SM, &body_key::row_key(from), &body_key::row_key(to));
+            self.inner.delete_range(SM, &body_key::row_key(from), &body_key::row_key(to));
         }
     }
     fn write(self: Box<Self>, when_stalled: WhenStalled) -> Result<Written, StoreError> {

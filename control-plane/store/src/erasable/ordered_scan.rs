@@ -210,7 +210,8 @@ impl OrderedScan<'_> {
         bucket.filled.get_or_init(fill).clone()?;
         let mut from = self.start.key.to_vec();
         loop {
-            let page: Vec<(Box<[u8]>, KeyHash)> = (bucket.keys())
+            let page: Vec<(Box<[u8]>, KeyHash)> = bucket
+                .keys()
                 .range::<[u8], _>((Included(from.as_slice()), Unbounded))
                 .take_while(|(key, _)| self.is_before_end(key))
                 .take(PAGE_KEYS)

@@ -43,7 +43,7 @@ impl Store {
         let staged = snapshot::staged_files(files)?;
         let erasure = self.core.erasable.erase_deleted(bytes)?;
         // A snapshot that is still arriving may hold a message that its sender has deleted since.
-        let is_staging = (snapshot::staged_files(files)?.iter()).any(|name| staged.contains(name));
+        let is_staging = snapshot::staged_files(files)?.iter().any(|name| staged.contains(name));
         Ok(match erasure {
             Erasure::Done if is_staging => Erasure::InUse,
             erasure => erasure,

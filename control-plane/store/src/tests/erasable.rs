@@ -240,7 +240,7 @@ fn an_old_volume_is_converted_whenever_it_crashes_and_then_names_nobody() {
     let assert_readable = |s: &Store| {
         let body = s.group(SHARD).read_body(3).unwrap();
         assert_eq!(body.unwrap(), erasure::values("queued")[0]);
-        let entry = (s.group(GroupId::META).reader()).get(Table::Suppression, &key);
+        let entry = s.group(GroupId::META).reader().get(Table::Suppression, &key);
         assert_eq!(entry.unwrap().unwrap(), "entry");
     };
     for steps in [0, 3, 6, 18, 19] {

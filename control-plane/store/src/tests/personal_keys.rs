@@ -108,7 +108,7 @@ fn a_long_list_is_paged_in_order_while_it_changes() {
     (0..5000).for_each(|number| t.put(Table::Suppression, &key(2 * number), b"entry"));
     t.commit().unwrap();
     let page = |first| {
-        let rows = (g.reader()).scan(Table::Suppression, &key(first), b"shop\x01", 3);
+        let rows = g.reader().scan(Table::Suppression, &key(first), b"shop\x01", 3);
         Vec::from_iter(rows.unwrap().into_iter().map(|(key, _)| key))
     };
     assert_eq!(page(101), [102, 104, 106].map(key));

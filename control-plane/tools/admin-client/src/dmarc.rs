@@ -28,7 +28,7 @@ impl Received {
     /// Keeps only what one reporter has sent. `name` may lie below the reporter's registered domain.
     pub fn keep_reporter(&mut self, name: &str) {
         let name = stored(name);
-        (self.days).retain(|day| day.reporter == registered_domain(&name));
+        self.days.retain(|day| day.reporter == registered_domain(&name));
     }
 }
 

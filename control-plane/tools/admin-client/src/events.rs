@@ -31,7 +31,7 @@ pub fn detail(event: &v1::Event) -> String {
         (!reason.is_empty(), reason),
         (!reply.is_empty(), reply.as_str()),
     ];
-    let parts: Vec<&str> = (parts.into_iter()).filter_map(|(applies, text)| applies.then_some(text)).collect();
+    let parts: Vec<&str> = parts.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect();
     match event.cause_name() {
         "" | "other" => parts.join(": "),
         cause => format!("{} ({cause})", parts.join(": ")),

@@ -113,7 +113,7 @@ pub fn reverse_path(m: &v1::MessageHistory) -> &str {
 
 /// Returns the address of recipient number `n`.
 pub fn mailbox(m: &v1::MessageHistory, n: u32) -> &str {
-    let recipient = (m.envelope.as_ref()).and_then(|e| e.recipients.get(usize::try_from(n).ok()?));
+    let recipient = m.envelope.as_ref().and_then(|e| e.recipients.get(usize::try_from(n).ok()?));
     recipient.map_or("", |r| r.mailbox.as_str())
 }
 
@@ -131,7 +131,7 @@ pub fn handling_facts(reply: Option<&v1::Reply>) -> Vec<(&'static str, String)> 
         other => other,
     };
     let lines = reply.and_then(|reply| reply.handling.as_deref()).map(v1::Handling::lines);
-    (lines.into_iter().flatten()).map(|(name, text)| (label(name), text)).collect()
+    lines.into_iter().flatten().map(|(name, text)| (label(name), text)).collect()
 }
 
 /// Describes the TLS of an attempt. A relay that recorded no handling adds the protection that it applied.

@@ -62,7 +62,7 @@ impl<'a> Policy<'a> {
 /// Whether every address that the domain accepts is an alias, so that no mail needs its route.
 /// The aliases in a socketmap cannot be listed, and are assumed to lead to other domains.
 pub fn has_only_aliases(domain: &v1::DomainDocument, policy: &[v1::Document]) -> bool {
-    let names: BTreeSet<String> = (domain.aliases.iter()).map(|alias| alias.local_part.to_ascii_lowercase()).collect();
+    let names: BTreeSet<String> = domain.aliases.iter().map(|alias| alias.local_part.to_ascii_lowercase()).collect();
     let is_alias = |user: &str| names.contains(&user.to_ascii_lowercase());
     // An alias that is its own member means the real mailbox.
     let has_mailbox_here = |alias: &v1::Alias| {

@@ -58,7 +58,7 @@ fn is_default_smart_host(document: &v1::Document) -> bool {
     let Some(Kind::Destination(d)) = &document.kind else {
         return false;
     };
-    d.name == "*" && (d.route.iter()).any(|route| route.entries().any(|entry| !entry.mx))
+    d.name == "*" && d.route.iter().any(|route| route.entries().any(|entry| !entry.mx))
 }
 
 /// The sources that the `egress` settings of a policy name.

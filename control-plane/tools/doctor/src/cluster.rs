@@ -200,7 +200,9 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
     }
     all.extend(replicas::check(view, nodes, &unreachable));
     all.push(policy_or_restore(&view.head));
-    let off: Vec<String> = (view.clock_skews.iter())
+    let off: Vec<String> = view
+        .clock_skews
+        .iter()
         .filter(|(_, skew_ms)| *skew_ms > MAX_CLOCK_SKEW_MS)
         .map(|(address, skew_ms)| format!("{address} by {} s", skew_ms / 1000))
         .collect();

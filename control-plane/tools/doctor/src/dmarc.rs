@@ -88,7 +88,7 @@ pub async fn check(
     policy: &v1::PolicySet,
 ) -> Vec<Finding> {
     let any_domain = |has: fn(&v1::DomainDocument) -> bool| {
-        (policy.documents.iter()).any(|d| matches!(&d.kind, Some(Kind::Domain(d)) if has(d)))
+        policy.documents.iter().any(|d| matches!(&d.kind, Some(Kind::Domain(d)) if has(d)))
     };
     let (sends, reads) = (any_domain(|d| d.sends_dmarc_reports), any_domain(|d| !d.dmarc_reports.is_empty()));
     let mut all = Vec::from_iter(sends.then(|| unsigned(relays, policy)).flatten());

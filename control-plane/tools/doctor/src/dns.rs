@@ -279,7 +279,7 @@ mod tests {
         let yaml = "kind: Domain\nname: .a.example\n---\nkind: Domain\nname: b.example\naliasOf: c.example\n";
         let policy =
             v1::PolicySet { revision: 1, documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0 };
-        let found: Vec<_> = (served(&policy).into_iter().map(|d| (d.name, d.has_route))).collect();
+        let found: Vec<_> = served(&policy).into_iter().map(|d| (d.name, d.has_route)).collect();
         assert_eq!(found, [("b.example".to_owned(), true)]);
     }
 

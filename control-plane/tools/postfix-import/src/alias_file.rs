@@ -76,7 +76,7 @@ fn special(text: &str) -> Option<Member> {
     let text = text.trim_matches('"');
     match text.strip_prefix(":include:") {
         Some(path) => Some(Member::Include(path.trim_ascii().to_owned())),
-        None => (text.starts_with(['|', '/', ':'])).then(|| Member::Delivery(text.to_owned())),
+        None => text.starts_with(['|', '/', ':']).then(|| Member::Delivery(text.to_owned())),
     }
 }
 

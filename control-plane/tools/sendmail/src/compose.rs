@@ -153,9 +153,9 @@ fn is_empty_id(field: &Field<'_>) -> bool {
 
 fn check_dsn(dsn: &Dsn) -> Result<(), Failure> {
     let is_envid = |id: &str| id.len() <= MAX_ENVID_BYTES && id.bytes().all(|b| b == b' ' || b.is_ascii_graphic());
-    let fault = if (dsn.notify.as_deref()).is_some_and(|text| Notify::parse(text).is_none()) {
+    let fault = if dsn.notify.as_deref().is_some_and(|text| Notify::parse(text).is_none()) {
         "-N takes never, or a list of success, delay and failure"
-    } else if (dsn.ret.as_deref()).is_some_and(|text| Returned::parse(text).is_none()) {
+    } else if dsn.ret.as_deref().is_some_and(|text| Returned::parse(text).is_none()) {
         "-R takes full or hdrs"
     } else if dsn.envid.as_deref().is_some_and(|id| !is_envid(id)) {
         "-V takes up to 100 printable ASCII characters"

@@ -225,7 +225,8 @@ impl TryFrom<String> for SenderPattern {
         let pattern = match text.strip_prefix('@') {
             _ if text == "*" => Some(Self::Any),
             Some(domain) => DomainName::parse(domain).ok().map(Self::Domain),
-            None => (Mailbox::parse(&text).ok())
+            None => Mailbox::parse(&text)
+                .ok()
                 .filter(|mailbox| mailbox.domain().is_some())
                 .map(|mailbox| Self::Address(mailbox.as_given().to_owned())),
         };

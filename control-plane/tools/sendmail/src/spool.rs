@@ -52,7 +52,7 @@ impl Entry {
     }
 
     fn is_pending(&self) -> bool {
-        (self.envelope.as_ref()).is_some_and(|envelope| !envelope.pending.is_empty())
+        self.envelope.as_ref().is_some_and(|envelope| !envelope.pending.is_empty())
     }
 }
 
@@ -113,7 +113,7 @@ impl Spool {
         due.sort_unstable();
         let mut turns = BTreeMap::<u32, usize>::new();
         let mut turn = |owner| *turns.entry(owner).and_modify(|n| *n += 1).or_default();
-        let mut due: Vec<_> = (due.into_iter().map(|(_, owner, id)| (turn(owner), id))).collect();
+        let mut due: Vec<_> = due.into_iter().map(|(_, owner, id)| (turn(owner), id)).collect();
         due.sort_by_key(|(turn, _)| *turn);
         due.into_iter().map(|(_, id)| id).collect()
     }
@@ -196,7 +196,7 @@ impl Spool {
         let visible = self.entries.iter().filter(|(_, e)| e.is_visible_to(caller));
         let selected = visible.filter(|(id, entry)| match selection {
             Selection::One(wanted) => **id == wanted,
-            Selection::Refused => (entry.envelope.as_ref()).is_some_and(|e| !e.refused.is_empty()),
+            Selection::Refused => entry.envelope.as_ref().is_some_and(|e| !e.refused.is_empty()),
         });
         let ids: Vec<SpoolId> = selected.map(|(id, _)| *id).collect();
         match selection {

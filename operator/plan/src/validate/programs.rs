@@ -63,7 +63,7 @@ pub(super) fn check<T: Config>(e: &mut Errors, field: &str, config: &BTreeMap<St
                 continue;
             }
             Value::Object(section) if !section.is_empty() && is_divisible => {
-                (section.iter()).map(|(name, value)| (format!("{key}.{name}"), json!({ name: value }))).collect()
+                section.iter().map(|(name, value)| (format!("{key}.{name}"), json!({ name: value }))).collect()
             }
             _ => vec![(key.clone(), value.clone())],
         };

@@ -31,7 +31,7 @@ impl Head {
         Some(Self {
             origin: lines.next().filter(|line| !line.is_empty())?.to_owned(),
             size: lines.next()?.parse().ok()?,
-            root: (BASE64.decode(lines.next()?.as_bytes()).ok()?).try_into().ok()?,
+            root: BASE64.decode(lines.next()?.as_bytes()).ok()?.try_into().ok()?,
         })
     }
 }

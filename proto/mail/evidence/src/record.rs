@@ -39,7 +39,7 @@ fn with_salt(salt: &[u8], id: &str, e: &v1::EntryRecord, envelope: &v1::Envelope
     }
     line("id", id);
     line("from", e.original_sender().unwrap_or(&envelope.reverse_path));
-    for r in (envelope.requested_recipients()).filter(|r| !r.is_forgotten()) {
+    for r in envelope.requested_recipients().filter(|r| !r.is_forgotten()) {
         line("to", &r.mailbox);
     }
     line("listener", &e.listener);

@@ -202,7 +202,7 @@ impl Statement {
 
     fn names_other(&self, text: &str) -> bool {
         let lower = text.to_ascii_lowercase();
-        (self.hidden.iter()).any(|other| !other.is_empty() && lower.contains(other))
+        self.hidden.iter().any(|other| !other.is_empty() && lower.contains(other))
     }
 
     /// Writes the results of the acceptance checks, and the rules that applied to the message.

@@ -76,7 +76,7 @@ impl Verdict {
 /// This holds also if the relay has signed, encrypted or re-encoded the content.
 pub fn is_sent_copy(copy: &[u8], id: &str, keys: &Keys) -> bool {
     let is_own = |hop: &Hop| hop.tags.get("id").is_some_and(|own| own == id);
-    (verify(copy, keys).hops.iter()).any(|hop| hop.status == Status::Verified && is_own(hop))
+    verify(copy, keys).hops.iter().any(|hop| hop.status == Status::Verified && is_own(hop))
 }
 
 /// Verifies the trace fields of a message with CRLF line ends, offline.

@@ -133,7 +133,7 @@ fn a_second_implementation_says_who_cosigned() {
     let entry = proof::entry(4, 9, 3, &batch.root());
     let log = Batch::new(vec![[3; 32], leaf(entry.as_bytes()), [4; 32]]);
     let head = Head { origin: "mail.example/trace".into(), size: 3, root: log.root() };
-    let cosigned: String = (nodes.iter().zip(7..)).map(|(node, at)| cosign(&head.text(), node, at) + "\n").collect();
+    let cosigned: String = nodes.iter().zip(7..).map(|(node, at)| cosign(&head.text(), node, at) + "\n").collect();
     let made = v1::TraceProof {
         shard: 4,
         batch: 9,
@@ -145,7 +145,7 @@ fn a_second_implementation_says_who_cosigned() {
         checkpoint: note::sign(&head.text(), &key) + &cosigned,
     };
     let shown = proof::check_hop(&hop, &made, &keys).unwrap();
-    let expected: String = (shown.cosigned.iter()).map(|c| format!("{} {}\n", c.by, c.at)).collect();
+    let expected: String = shown.cosigned.iter().map(|c| format!("{} {}\n", c.by, c.at)).collect();
     assert_eq!(expected.lines().count(), 2);
     let file = serde_json::to_vec(&proof::File::new(&made, &shown)).unwrap();
     let folder = tempfile::tempdir().unwrap();

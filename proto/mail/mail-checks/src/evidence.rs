@@ -162,7 +162,7 @@ fn is_cheap(message: &AuthenticatedMessage<'_>) -> bool {
     message.ams_headers.is_empty()
         && message.headers.len() <= MAX_CHEAP_FIELDS
         && signatures.len() <= MAX_CHEAP_SIGNATURES
-        && (signatures.iter()).all(|s| s.header.b.len() <= MAX_CHEAP_SIGNATURE_BYTES)
+        && signatures.iter().all(|s| s.header.b.len() <= MAX_CHEAP_SIGNATURE_BYTES)
 }
 
 /// Turns encoded-words into plain text in the From fields beyond [`MAX_ENCODED_FROM_BYTES`]: for

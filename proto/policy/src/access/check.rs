@@ -103,7 +103,7 @@ pub(super) fn conditions(x: &v1::AccessRule) -> Result<(), FieldError> {
             return err(field, format!("has {n} entries, at most {MAX_ENTRIES} are taken"));
         }
     }
-    if let Some(unknown) = (x.empty_conditions.iter()).find(|name| !super::LIST_CONDITIONS.contains(&name.as_str())) {
+    if let Some(unknown) = x.empty_conditions.iter().find(|name| !super::LIST_CONDITIONS.contains(&name.as_str())) {
         return err("emptyConditions", format!("{unknown:?} is no condition with a list"));
     }
     listeners::check(x)?;

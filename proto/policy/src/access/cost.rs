@@ -23,7 +23,7 @@ pub(super) fn bytes(condition: &Expr, names: u64) -> u64 {
 /// `long_texts` have these lengths in bytes. Reading such a text is not charged, because that takes linear time.
 pub(super) fn allocated_bytes(condition: &Expr, names: u64, long_texts: &[(&str, u64)]) -> u64 {
     let mut scope = Scope::new(Charges::Allocations, names);
-    (scope.variables).extend(long_texts.iter().map(|(name, bytes)| (*name, Size::text(*bytes))));
+    scope.variables.extend(long_texts.iter().map(|(name, bytes)| (*name, Size::text(*bytes))));
     scope.estimate(condition).cost
 }
 

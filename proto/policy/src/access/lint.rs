@@ -130,7 +130,7 @@ fn collect<'a>(expression: &'a Expr, out: &mut Vec<Comparison<'a>>) {
         Expr::Comprehension(each) => return collect(&each.loop_step.expr, out),
         _ => return,
     };
-    let operands: Vec<&Expr> = (call.target.as_deref().into_iter().chain(&call.args)).map(|o| &o.expr).collect();
+    let operands: Vec<&Expr> = call.target.as_deref().into_iter().chain(&call.args).map(|o| &o.expr).collect();
     operands.iter().for_each(|operand| collect(operand, out));
     let extent = match call.func_name.as_str() {
         operators::EQUALS | operators::NOT_EQUALS | operators::IN => Extent::Whole,

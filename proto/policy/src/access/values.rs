@@ -42,12 +42,15 @@ impl Values {
         let named = addresses.to.first().filter(|_| compares.to);
         let to = match named {
             None => vec![(0, names(None))],
-            Some(_) => (rule.visible(&addresses.to).iter().enumerate())
+            Some(_) => rule
+                .visible(&addresses.to)
+                .iter()
+                .enumerate()
                 .filter(|(_, to)| rule.recipients().allows(Some(to)))
                 .map(|(position, to)| (position, names(Some(to))))
                 .collect(),
         };
-        let facts = (condition.facts()).map(|name| (name, value(name, facts, findings)));
+        let facts = condition.facts().map(|name| (name, value(name, facts, findings)));
         Self {
             facts: facts.collect(),
             from: names(from),

@@ -205,7 +205,9 @@ fn every_kind_of_rule_applies_to_every_spelling_of_its_address() {
                 document = format!("kind: Access\nname: a\nrules: [{document}]");
             }
             let policy = policy(&document);
-            let cases = (SPELLINGS.map(|a| (a, true)).into_iter())
+            let cases = SPELLINGS
+                .map(|a| (a, true))
+                .into_iter()
                 .chain(ALIASES.map(|a| (a, *covers_aliases)))
                 .chain(OTHERS.map(|a| (a, false)));
             for (address, expected) in cases {

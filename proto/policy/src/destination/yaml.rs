@@ -127,7 +127,7 @@ impl YamlLimits {
         let default = super::Limits::default();
         v1::Limits {
             connections: self.connections.unwrap_or(default.connections),
-            messages_per_connection: (self.messages_per_connection).unwrap_or(default.messages_per_connection),
+            messages_per_connection: self.messages_per_connection.unwrap_or(default.messages_per_connection),
             messages_per_minute: self.messages_per_minute,
             connections_per_minute: self.connections_per_minute,
         }

@@ -72,7 +72,7 @@ fn foreign_field(x: &v1::DirectoryDocument) -> Option<&'static str> {
         ("userSenders", x.user_senders != 0, !is_socketmap),
         ("owners", !x.owners.is_empty(), !is_socketmap),
     ];
-    (fields.into_iter()).find_map(|(field, is_set, is_used)| (is_set && !is_used).then_some(field))
+    fields.into_iter().find_map(|(field, is_set, is_used)| (is_set && !is_used).then_some(field))
 }
 
 /// Checks the names of socketmaps. They are single words, so a policy cannot compose a request of

@@ -240,8 +240,8 @@ impl<'a> Walk<'a> {
         let real = listing.groups.is_empty().then(|| mailbox.clone());
         self.visited.insert(policy.domains().identity(mailbox), real);
         self.steps.push(Step::Leave(policy.domains().identity(mailbox)));
-        (self.path).extend(listing.groups.iter().map(|group| policy.domains().canonical(group)));
-        (self.primary).extend(listing.mailboxes.iter().map(|m| policy.domains().identity(m)));
+        self.path.extend(listing.groups.iter().map(|group| policy.domains().canonical(group)));
+        self.primary.extend(listing.mailboxes.iter().map(|m| policy.domains().identity(m)));
         let own_names = self.own_names(mailbox);
         for member in listing.mailboxes.iter().chain(&listing.forwards).rev() {
             if own_names.contains(&CanonicalAddress::without_extensions(member).text()) {

@@ -46,7 +46,7 @@ fn rewriting(name: &str, policy: &PolicySnapshot) -> Option<&'static str> {
     let directory = policy.directories().get(name)?;
     let is_implied = directory.protocol == DirectoryProtocol::Ldap
         && directory.deliver_to == DeliverTo::Unspecified
-        && (policy.domains().iter()).any(|(_, domain)| domain.directory == name);
+        && policy.domains().iter().any(|(_, domain)| domain.directory == name);
     is_implied.then_some(match directory.reads_proxy_addresses() {
         true => {
             "deliverTo: mail goes to an entry's first address, even if that is a private one in \

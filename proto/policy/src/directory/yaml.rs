@@ -244,7 +244,7 @@ impl YamlDirectory {
             deliver_to: written_keyword(x.deliver_to(), DELIVER_TO),
             maps: DirectoryMaps { aliases: Words::of(&x.alias_maps), recipients: Words::of(&x.recipient_maps) },
             user_senders: written_keyword(x.user_senders(), USER_SENDERS),
-            owners: (x.owners.iter()).map(|o| (o.address.clone(), Words::of(&o.logins))).collect(),
+            owners: x.owners.iter().map(|o| (o.address.clone(), Words::of(&o.logins))).collect(),
             timeout: x.timeout_ms.map(ms),
             cache: x.cache_ms.map(ms),
         }

@@ -59,7 +59,7 @@ impl PolicySnapshot {
         let sending = self.domains().iter().filter(|(_, d)| d.sends_dmarc_reports);
         let mut sending = sending.map(|(name, _)| name.trim_start_matches('.')).peekable();
         sending.peek()?;
-        let mut documents = (with_parents(hostname).chain(sending)).filter_map(|name| self.dkim_keys().of(name));
+        let mut documents = with_parents(hostname).chain(sending).filter_map(|name| self.dkim_keys().of(name));
         let signing = documents.find(|document| document.keys.iter().any(in_use))?;
         Some(&signing.name)
     }

@@ -67,7 +67,9 @@ impl ServedDomain {
             let parsed = alias.mailboxes.iter().filter_map(|m| Mailbox::parse(m).ok());
             parsed.filter(|m| m.domain().is_some()).collect()
         };
-        let mut aliases: HashMap<_, _> = (document.aliases.iter())
+        let mut aliases: HashMap<_, _> = document
+            .aliases
+            .iter()
             .map(|alias| (lower(&alias.local_part), mailboxes(alias)))
             .filter(|(_, mailboxes)| !mailboxes.is_empty())
             .collect();
@@ -129,7 +131,7 @@ impl ServedDomain {
     /// Checks whether the MX listener accepts mail for this mailbox of the domain.
     pub(crate) fn accepts(&self, mailbox: &Mailbox) -> Result<(), RecipientRefusal> {
         if self.is_srs(mailbox) {
-            return (srs::original(mailbox).map(drop)).ok_or(RecipientRefusal::Unknown);
+            return srs::original(mailbox).map(drop).ok_or(RecipientRefusal::Unknown);
         }
         if self.alias_of.is_some() && self.in_target(mailbox).is_none() {
             return Err(RecipientRefusal::Unknown);

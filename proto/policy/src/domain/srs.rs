@@ -119,7 +119,7 @@ impl ServedDomains {
     /// Whether [`Self::verify_srs`] has anything to verify for this recipient.
     pub(crate) fn is_srs(&self, recipient: &Mailbox) -> bool {
         let mut path = self.path(recipient);
-        path.any(|address| (self.of(&address)).is_some_and(|d| d.is_srs(&address)))
+        path.any(|address| self.of(&address).is_some_and(|d| d.is_srs(&address)))
     }
 }
 

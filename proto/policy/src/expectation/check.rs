@@ -70,7 +70,9 @@ fn case(x: &v1::ExpectationCase) -> Result<(), FieldError> {
 
 fn facts(x: &v1::StatedFacts) -> Result<(), FieldError> {
     let name = x.client_name.as_deref().filter(|name| !name.is_empty());
-    for (field, name) in (name.map(|name| ("given.clientName", name)).into_iter())
+    for (field, name) in name
+        .map(|name| ("given.clientName", name))
+        .into_iter()
         .chain(x.lists.iter().map(|list| ("given.lists", &*list.zone)))
     {
         DomainName::parse(name).or_else(|e| err(field, format!("{name:?}: {e}")))?;
@@ -79,8 +81,7 @@ fn facts(x: &v1::StatedFacts) -> Result<(), FieldError> {
     one_of("given.dmarcPolicy", &x.dmarc_policy, &["none", "quarantine", "reject"])?;
     one_line("given.sealer", &x.sealer)?;
     at_most("given", x.lists.len().max(x.results.len()).max(x.recipients.len()))?;
-    if let Some(list) = (x.lists.iter()).find(|list| !list.answer.is_empty() && list.answer.parse::<IpAddr>().is_err())
-    {
+    if let Some(list) = x.lists.iter().find(|list| !list.answer.is_empty() && list.answer.parse::<IpAddr>().is_err()) {
         return err(
             "given.lists",
             format!("{}: write true, false, or the list's answer, such as 127.0.0.4", list.zone),
@@ -102,7 +103,7 @@ fn outcome(x: &v1::ExpectedOutcome) -> Result<(), FieldError> {
         return err("expect", "refused mail has no other outcome");
     }
     mailboxes("expect.mailboxes", &x.mailboxes)?;
-    (x.copies.iter()).try_for_each(|copies| mailboxes("expect.copies", &copies.mailboxes))?;
+    x.copies.iter().try_for_each(|copies| mailboxes("expect.copies", &copies.mailboxes))?;
     one_line("expect.route", &x.route)?;
     one_of("expect.tls", &x.tls_level, &LEVELS.map(|(name, _)| name))?;
     one_of("expect.origin", &x.origin, &["submitted", "forwarded", "incoming"])?;

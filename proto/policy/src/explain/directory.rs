@@ -44,7 +44,7 @@ pub(super) fn expand(
     taken: AcceptedRecipient,
     given: &Given<'_>,
 ) -> Result<(ExpandedRecipient, Option<String>), Refusal> {
-    if (taken.mailboxes.iter()).all(|mailbox| policy.domains().directory_of(mailbox).is_none()) {
+    if taken.mailboxes.iter().all(|mailbox| policy.domains().directory_of(mailbox).is_none()) {
         return Ok((ExpandedRecipient::without_directories(policy, taken), None));
     }
     let mut answers = DirectoryAnswers::new();
@@ -77,7 +77,7 @@ pub(super) fn resolve_copies(
     out: &mut Explanation,
 ) {
     let mut copies = FinalRecipient::all(&envelope.recipients);
-    copies.retain(|copy| (envelope.plan.iter()).any(|plan| plan.unresolved.contains(&copy.number)));
+    copies.retain(|copy| envelope.plan.iter().any(|plan| plan.unresolved.contains(&copy.number)));
     for FinalRecipient { number, mailbox, .. } in copies {
         let taken = AcceptedRecipient { named: mailbox.clone(), mailboxes: vec![mailbox.clone()] };
         match expand(policy, ListenerRole::Submission, taken, given) {

@@ -60,7 +60,7 @@ pub(super) fn explain(
 ) -> Result<Applied, Refusal> {
     let described = draft
         .store_protection(policy, authors, envelope, |mail, plan| describe(policy, mail, &plan, author, given, out));
-    let is_required = |number| (envelope.plan.as_ref()).is_some_and(|plan| plan.requires_encryption(number));
+    let is_required = |number| envelope.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));
     let reads_author = draft.may_be_protected(policy) && policy.protections().requires_encryption();
     if reads_author && author.is_none() && !(0..).take(out.deliveries.len()).all(is_required) {
         let text = "the From field, for encrypt.require of its domain".to_owned();

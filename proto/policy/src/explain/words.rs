@@ -61,7 +61,7 @@ impl fmt::Display for Delivery {
         if let Some(owed) = &self.protection {
             let encryption = format!("encryption {}", owed.encryption);
             let encryption = Some(&*encryption).filter(|_| owed.encryption != "never");
-            let both: Vec<_> = (encryption.into_iter()).chain(owed.signature.then_some("signed")).collect();
+            let both: Vec<_> = encryption.into_iter().chain(owed.signature.then_some("signed")).collect();
             write!(f, "\nprotection {} ({})", both.join(", "), owed.document)?;
         }
         if let Some(setting) = &self.pickup {

@@ -58,7 +58,7 @@ impl<'a> FlowPlan<'a> {
         }
         if !plan.copies.is_empty() {
             let mut known: HashSet<_> = mailboxes.iter().map(|m| policy.domains().identity(m)).collect();
-            (plan.copies).retain(|(mailbox, _)| known.insert(policy.domains().identity(mailbox)));
+            plan.copies.retain(|(mailbox, _)| known.insert(policy.domains().identity(mailbox)));
         }
         plan
     }
@@ -91,7 +91,7 @@ fn without_limits(route: &v1::Route) -> v1::Route {
 /// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
 /// passed on as it is, so that a fault of the copy does not refuse the message.
 fn expanded(policy: &PolicySnapshot, named: &Mailbox) -> Vec<Mailbox> {
-    (policy.domains().mailboxes(named)).unwrap_or_else(|_| vec![named.clone()])
+    policy.domains().mailboxes(named).unwrap_or_else(|_| vec![named.clone()])
 }
 
 /// A queued message needs a route with a login, which is no longer in the policy.

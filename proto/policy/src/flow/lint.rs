@@ -132,7 +132,7 @@ fn about_route(route: &v1::Route, when: &v1::AccessRule, policy: &PolicySnapshot
     let mut out = Vec::new();
     for named in mailboxes(&when.to) {
         let is_itself = |m: &Mailbox| policy.domains().identity(m) == policy.domains().identity(&named);
-        if (policy.domains().mailboxes(&named)).is_ok_and(|all| !all.iter().any(is_itself)) {
+        if policy.domains().mailboxes(&named).is_ok_and(|all| !all.iter().any(is_itself)) {
             out.push(format!("{named} is an alias, and routes go by the final mailbox: name its members in `to`"));
         }
     }

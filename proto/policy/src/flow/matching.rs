@@ -131,7 +131,7 @@ impl Candidate {
             (combinations - 1).saturating_mul(once.sum())
         };
         let total = candidates.iter().map(cost).fold(0, u64::saturating_add);
-        (RuleBudget::covers_repetitions(total).then_some(())).ok_or(Undecided::RepeatedFields)
+        RuleBudget::covers_repetitions(total).then_some(()).ok_or(Undecided::RepeatedFields)
     }
 
     /// Evaluates the rule's `if`, given check results such as `("spf", "fail")`. Where fields are

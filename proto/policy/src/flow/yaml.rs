@@ -262,7 +262,9 @@ impl YamlFlowRule {
             keep_reply_to: rule.keep_reply_to,
             own_mail: rule.own_mail,
             certified: rule.certified,
-            encrypt: (ENCRYPT.iter().find(|(_, asked)| *asked == rule.encrypt()))
+            encrypt: ENCRYPT
+                .iter()
+                .find(|(_, asked)| *asked == rule.encrypt())
                 .map(|(name, _)| Word((*name).to_owned())),
             sign: rule.sign.then(|| Word("required".to_owned())),
             copy_to: words(&rule.copy_to),

@@ -249,7 +249,7 @@ impl PolicySnapshot {
         {
             author.clone_into(&mut envelope.flow.get_or_insert_default().author);
         }
-        let is_routed = (envelope.flow.as_ref()).is_some_and(|f| f.route_of(number).is_some());
+        let is_routed = envelope.flow.as_ref().is_some_and(|f| f.route_of(number).is_some());
         let rule = own_rules().find(|rule| rule.route().is_some());
         let rule = rule.or_else(|| self.rule_routing(mailbox));
         let Some(rule) = rule.filter(|_| !is_routed && !mutant!(LeavesOwnMailUnplanned)) else {

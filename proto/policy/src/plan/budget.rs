@@ -48,7 +48,7 @@ impl AddressCosts {
     pub(crate) fn new(policy: &PolicySnapshot) -> Self {
         let cost = |role| {
             let access = policy.access_rules().iter().map(|rule| rule.address_cost(role));
-            let flow = (policy.flow_rules().iter()).map(|rule| rule.selector().address_cost(role));
+            let flow = policy.flow_rules().iter().map(|rule| rule.selector().address_cost(role));
             access.chain(flow).sum::<u64>() + policy.contents().iter().len() as u64
         };
         Self { mx: cost(ListenerRole::Mx), submission: cost(ListenerRole::Submission) }

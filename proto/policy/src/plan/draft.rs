@@ -126,7 +126,7 @@ impl Draft {
             self.named_aliases.insert(named.to_string());
         }
         let rules = policy.content_rules_along(&self.sender, behind);
-        (self.content_rules).extend(rules.map(|rule| rule.document().name.clone()));
+        self.content_rules.extend(rules.map(|rule| rule.document().name.clone()));
         if self.manifest_keeper.is_none() {
             let mut parties =
                 self.sender.mailbox().into_iter().chain([&named]).chain(new.iter().map(|(_, mailbox)| mailbox));

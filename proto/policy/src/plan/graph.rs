@@ -95,8 +95,7 @@ impl AddressGraph {
 
     /// Returns, for each recipient, whether an address that `matches` is on a path to it.
     pub(super) fn covered(&self, matches: impl Fn(&CanonicalAddress) -> bool) -> Vec<bool> {
-        let mut is_covered: Vec<bool> =
-            (self.nodes.iter()).map(|node| node.canonical().is_some_and(&matches)).collect();
+        let mut is_covered: Vec<bool> = self.nodes.iter().map(|node| node.canonical().is_some_and(&matches)).collect();
         let mut pending: Vec<usize> = (0..self.nodes.len()).filter(|n| is_covered[*n]).collect();
         if mutant!(PlansFinalAddressOnly) {
             pending.clear();

@@ -50,7 +50,7 @@ impl Protections {
             self.reply_domains.extend([document.name.clone(), answers.domain.clone()]);
         }
         let decrypting = DomainName::parse(&document.name).ok();
-        (self.decrypting).extend(decrypting.filter(|_| document.decrypt));
+        self.decrypting.extend(decrypting.filter(|_| document.decrypt));
         self.has_pickup |= document.pickup;
         self.has_learning |= document.learning.is_some();
         self.requires_encryption |= !document.require.is_empty();
@@ -89,7 +89,7 @@ impl Protections {
 
     /// Returns the rules that have `decrypt`, with their domains.
     pub(crate) fn decrypting(&self) -> impl Iterator<Item = (&DomainName, &ProtectionRule)> {
-        (self.decrypting.iter()).filter_map(|domain| Some((domain, self.of(domain)?)))
+        self.decrypting.iter().filter_map(|domain| Some((domain, self.of(domain)?)))
     }
 
     /// Returns all Protection rules, in name order.

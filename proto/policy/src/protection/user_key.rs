@@ -56,5 +56,5 @@ pub(crate) fn check(x: &UserKeyDocument) -> Result<(), FieldError> {
     if x.smime.is_empty() {
         return err("smime", "has no key: give a certificate and its key, or remove the document");
     }
-    (x.smime.iter()).try_for_each(|key| SmimeEntry { key, user: None }.check("smime"))
+    x.smime.iter().try_for_each(|key| SmimeEntry { key, user: None }.check("smime"))
 }

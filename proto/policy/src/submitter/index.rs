@@ -80,7 +80,7 @@ impl Submitters {
 
     /// Whether the submitter has `skipSuppressed: true`.
     pub fn skips_suppressed(&self, submitter: &str) -> bool {
-        (self.documents.get(submitter)).is_some_and(|s| s.skip_suppressed)
+        self.documents.get(submitter).is_some_and(|s| s.skip_suppressed)
     }
 
     pub(crate) fn any(&self) -> bool {

@@ -61,7 +61,7 @@ impl Gaps {
         if message.returned || stored <= start {
             return stored;
         }
-        let deadline = (message.envelope.as_ref()).and_then(v1::Envelope::bounce_at_ms);
+        let deadline = message.envelope.as_ref().and_then(v1::Envelope::bounce_at_ms);
         let postponed = self.after(start, stored - start);
         deadline.map_or(postponed, |at| postponed.min(at.max(stored)))
     }

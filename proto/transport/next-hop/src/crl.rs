@@ -54,7 +54,7 @@ impl Resolver {
         let addresses = &match host.parse::<IpAddr>() {
             Ok(address) => vec![address],
             Err(_) if is_configured => Vec::new(),
-            Err(_) => (self.host_addresses(&host).await).map_err(|_| format!("DNS gives no address for {host}"))?,
+            Err(_) => self.host_addresses(&host).await.map_err(|_| format!("DNS gives no address for {host}"))?,
         };
         let allow_private = web.guard.allow_private;
         let route = match (is_configured, is_tls) {

@@ -88,7 +88,7 @@ impl Runner {
             let ended = self.members.while_admitted(&self.address, stream).await;
             if !matches!(ended, Ok(End::Redundant)) && !self.members.is_foreign(&self.address) {
                 let cause =
-                    (ended.as_ref().err()).map_or_else(|| "it closed the stream".to_owned(), |e| format!("{e:#}"));
+                    ended.as_ref().err().map_or_else(|| "it closed the stream".to_owned(), |e| format!("{e:#}"));
                 self.members.lose(&self.address, cause);
             }
             let pause = match ended {
@@ -113,9 +113,9 @@ impl Runner {
         if hello.now_ms > 0 {
             clock.record_reading(hello.node_id, hello.now_ms, (asked, clock.steady_ms()));
         }
-        (self.submitter.shards).fetch_max(hello.shards, Ordering::Relaxed);
+        self.submitter.shards.fetch_max(hello.shards, Ordering::Relaxed);
         self.submitter.note_shortage(&hello.shortage);
-        (self.submitter).note_subjects(hello.node_id, hello.keeps_subjects);
+        self.submitter.note_subjects(hello.node_id, hello.keeps_subjects);
     }
 
     async fn run_stream(&self, backoff: &mut Backoff) -> anyhow::Result<End> {

@@ -106,7 +106,7 @@ impl Staging {
             let limit = budget.staging_quota() / 4;
             if self.began.elapsed() > MAX_OPTIONAL_TIME
                 || length > limit
-                || (self.grow_body(length, limit, budget, Duration::ZERO).await).is_err()
+                || self.grow_body(length, limit, budget, Duration::ZERO).await.is_err()
             {
                 return Ok(Pushed::NoRoom);
             }

@@ -24,7 +24,7 @@ impl Check for DirectoryCheck {
 
     async fn rcpt(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
         let policy = &cx.envelope.policy;
-        if (recipient.mailboxes.iter()).all(|mailbox| policy.domains().directory_of(mailbox).is_none()) {
+        if recipient.mailboxes.iter().all(|mailbox| policy.domains().directory_of(mailbox).is_none()) {
             return Ok(());
         }
         let taken =

@@ -227,8 +227,7 @@ impl Run {
         forget_removed_requests(cx, &matches, &mut message.envelope);
         let (envelope, size) = (cx.envelope, message.size());
         let original_sender = self.rewrite.address().map(|_| message.envelope.reverse_path.clone());
-        let applied =
-            (envelope.draft).apply_flow(&envelope.policy, &matches, &self.rewrite, size, &mut message.envelope);
+        let applied = envelope.draft.apply_flow(&envelope.policy, &matches, &self.rewrite, size, &mut message.envelope);
         let mut plan = applied.map_err(|refusal| {
             refusal.rule.key().clone_into(&mut message.results.refusing_rule);
             refused(refusal)

@@ -246,7 +246,7 @@ fn is_signed_type(value: &[u8]) -> bool {
     types
         .into_iter()
         .map(str::as_bytes)
-        .any(|kind| (value.get(..kind.len())).is_some_and(|start| start.eq_ignore_ascii_case(kind)))
+        .any(|kind| value.get(..kind.len()).is_some_and(|start| start.eq_ignore_ascii_case(kind)))
 }
 
 /// Parses an MT-Priority value: a number from -9 to 9, optionally followed by a comment.

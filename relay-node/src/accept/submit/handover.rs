@@ -27,7 +27,7 @@ impl Handover {
         !self.deliver.is_paused()
             && submission.entry.hold.is_empty()
             // Only a lease from the leader shows whether the cluster can complete a plan.
-            && (submission.envelope.plan.as_ref()).is_none_or(|plan| plan.unresolved.is_empty())
+            && submission.envelope.plan.as_ref().is_none_or(|plan| plan.unresolved.is_empty())
             && submission.envelope.destination().is_some()
     }
 

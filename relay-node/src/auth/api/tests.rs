@@ -132,6 +132,6 @@ async fn a_key_that_is_revoked_while_the_body_arrives_is_refused() {
     let relay = Relay::new();
     let login = relay.head(HOME, &format!("Bearer {SECRET}")).await.unwrap();
     let without_key = PolicySnapshot::default();
-    let checked = (relay.authenticator).check_api_body(Some(&without_key), login, &[0; 32]);
+    let checked = relay.authenticator.check_api_body(Some(&without_key), login, &[0; 32]);
     assert_eq!(checked, Err(ApiAuthError::UnknownKey));
 }

@@ -267,6 +267,6 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     fn take_idle(&self, envelope: &Envelope, cx: &AttemptContext<'_>, turn: &Turn, hops: &[Hop]) -> Option<Idle> {
         let key = |hop: &Hop| pool_key(hop, cx.requirements.of(hop));
-        (self.pool).take_any(hops, key, turn.destination(), &envelope.destination)
+        self.pool.take_any(hops, key, turn.destination(), &envelope.destination)
     }
 }

@@ -203,7 +203,7 @@ impl SlotTable {
 
     /// Records whether the relay is cut off from the quota coordinator. Returns whether that is news.
     pub(crate) fn set_cut_off(&self, is_cut_off: bool) -> bool {
-        (self.0.cut_off).send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off)
+        self.0.cut_off.send_if_modified(|was| std::mem::replace(was, is_cut_off) != is_cut_off)
     }
 
     /// Waits until a quota request should be sent ahead of schedule.

@@ -51,7 +51,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         for named in entitlements.open_addresses() {
             let mailboxes = policy.domains().mailboxes(&named).unwrap_or_default();
             let address = AcceptedRecipient { named, mailboxes };
-            let expanding = (self.acceptor.directories).expand(policy, ListenerRole::Submission, &address);
+            let expanding = self.acceptor.directories.expand(policy, ListenerRole::Submission, &address);
             match Box::pin(expanding).await {
                 Ok((mailboxes, _)) => entitlements.expanded(policy, &address.named, &mailboxes),
                 Err(NotExpanded::Refused(_)) => {}

@@ -59,7 +59,7 @@ impl Form {
         Self {
             wanted: lease.content.long_lines && !lease.envelope.parameters.smtputf8,
             found: None,
-            signatures: (prepared.signatures.clone()).map(|fields| (false, Ok(fields))),
+            signatures: prepared.signatures.clone().map(|fields| (false, Ok(fields))),
             trace: None,
             sealing_domain: destination.seal().filter(|_| seal::is_incoming(lease)).map(str::to_owned),
             seal: None,

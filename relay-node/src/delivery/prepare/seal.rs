@@ -65,10 +65,12 @@ fn seal(
         return Err(Omission::AuthorChanged);
     }
     let has_sender = !lease.envelope.reverse_path.is_null();
-    let findings = (arrival.checks.iter())
+    let findings = arrival
+        .checks
+        .iter()
         .filter_map(|check| Finding::of_recorded(&check.method, &check.result, &check.about, has_sender));
     let results: String = findings.map(|finding| finding.to_string()).collect();
-    let has_passed = (arrival.checks.iter()).any(|check| check.method == "arc" && check.result == "pass");
+    let has_passed = arrival.checks.iter().any(|check| check.method == "arc" && check.result == "pass");
     match signer.seal(&content, &chain, has_passed, &format!("{hostname}{results}"), world::now_ms() / 1000) {
         Ok(fields) => Ok(Seal { fields, key: key_name(signer) }),
         Err(NotSealed::ChainEnded) => Err(Omission::ChainEnded),

@@ -315,10 +315,10 @@ impl<C> Request<'_, C> {
             orcpt: r.orcpt.clone(),
         });
         Transaction {
-            reverse_path: (new_sender.clone()).unwrap_or_else(|| reverse_path.to_string()),
+            reverse_path: new_sender.clone().unwrap_or_else(|| reverse_path.to_string()),
             recipients: recipients.collect(),
             needs: self.needs(),
-            exact: (self.content.as_ref()).is_none_or(|(_, content)| content.plan.is_none()),
+            exact: self.content.as_ref().is_none_or(|(_, content)| content.plan.is_none()),
             is_callout: self.content.is_none(),
             envid: parameters.envid.clone(),
             returned: parameters.returned,

@@ -160,7 +160,7 @@ async fn a_warm_up_counts_all_domains_of_a_host_and_keeps_what_a_domain_has_had(
     setup.egress =
         Some(v1::Egress { address: "127.0.0.9".into(), warm_up: Some(warm_up.into()), ..Default::default() });
     let bench = setup.build();
-    (bench.control.warmed.lock().unwrap()).insert("full.example".into(), 2);
+    bench.control.warmed.lock().unwrap().insert("full.example".into(), 2);
     for domain in ["full.example", "a.example", "b.example", "c.example"] {
         bench.deliver(to(domain)).await;
     }

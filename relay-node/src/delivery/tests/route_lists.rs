@@ -42,7 +42,7 @@ async fn list(authority: &Authority, scripts: Vec<Script>) -> (Vec<FakeServer>, 
 }
 
 fn is_from(outcome: &RecipientOutcome, server: &FakeServer) -> bool {
-    (outcome.remote).ends_with(&format!(":{}", server.address.port()))
+    outcome.remote.ends_with(&format!(":{}", server.address.port()))
 }
 
 #[tokio::test]
@@ -59,7 +59,7 @@ async fn every_kind_of_temporary_failure_leads_to_the_next_entry() {
         |s| s.dot = "451 4.3.0 later",
     ];
     let mut scripts = vec![good(); changes.len() + 2];
-    (scripts.iter_mut().zip(changes)).for_each(|(script, change)| change(script));
+    scripts.iter_mut().zip(changes).for_each(|(script, change)| change(script));
     let (servers, bench) = list(&authority, scripts).await;
     let outcomes = bench.deliver(lease(&[BOB])).await;
     assert_eq!(outcomes.len(), 1);
@@ -97,7 +97,7 @@ async fn only_deferred_recipients_go_on_and_the_first_entry_stays_first() {
         let message = lease(&[BOB, "gone@dest.example", "later@dest.example"]);
         let outcomes = bench.deliver(message).await;
         let at_first = |o| is_from(o, &servers[0]);
-        let results: Vec<_> = (outcomes.iter().map(|o| (o.number, o.kind, at_first(o)))).collect();
+        let results: Vec<_> = outcomes.iter().map(|o| (o.number, o.kind, at_first(o))).collect();
         let expected = [(0, Delivered, true), (1, Failed, true), (2, Delivered, false)];
         assert_eq!(results, expected);
     }

@@ -39,7 +39,7 @@ fn mentioned_names(detail: &str) -> impl Iterator<Item = &str> {
 /// Returns whether a rate limit applies to `name`. CAs count certificates by registered domain, so
 /// the problem may give a parent of the name.
 fn limits(problem: &Problem, name: &str) -> bool {
-    let identifiers = (problem.subproblems.iter()).filter_map(|sub| match &sub.identifier {
+    let identifiers = problem.subproblems.iter().filter_map(|sub| match &sub.identifier {
         Some(Identifier::Dns(domain)) => Some(domain.as_str()),
         _ => None,
     });

@@ -139,7 +139,7 @@ impl Connection {
 
     fn refuse(&mut self, refused: Refused) -> Verdict {
         let listener = self.listener.as_str();
-        (self.refusals).refuse(refused, listener, &self.context.metrics)
+        self.refusals.refuse(refused, listener, &self.context.metrics)
     }
 
     /// Logs the commands that the session has refused since the last call.
@@ -156,7 +156,7 @@ impl Connection {
         for command in refused.iter().skip(recorded) {
             self.note_refused_command(command, &client);
         }
-        (self.refusals).log(refused, &client, sender, &self.context.metrics);
+        self.refusals.log(refused, &client, sender, &self.context.metrics);
     }
 
     /// Records for the search that the session has refused a sender, a recipient or the size of a

@@ -48,7 +48,7 @@ impl OutboundMessage {
             Omission::Forwarded
         } else if !matches!(facts.from, Ok(Some(_))) {
             Omission::NoAuthor
-        } else if (facts.from.iter().flatten()).any(|from| !policy.may_send_as(&self.submitter, from)) {
+        } else if facts.from.iter().flatten().any(|from| !policy.may_send_as(&self.submitter, from)) {
             Omission::AuthorNotAllowed
         } else {
             Omission::NoSigningKey

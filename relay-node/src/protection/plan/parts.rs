@@ -77,7 +77,7 @@ impl OutboundMessage {
         // Acceptance stores as required what a Content rule has relied on. Delivery must still split alike.
         let is_only_preferred = others.iter().any(is_encrypted)
             && others.iter().all(|r| r.owed.encryption < Encryption::Required || r.owed.is_required_by_plan_only);
-        let (shared, in_clear) = (others.into_iter()).partition(|r| !is_only_preferred || facts.shows(r));
+        let (shared, in_clear) = others.into_iter().partition(|r| !is_only_preferred || facts.shows(r));
         let parts = [shared, in_clear].into_iter().chain(apart.into_iter().map(|r| vec![r]));
         parts.filter(|part: &Vec<_>| !part.is_empty()).map(|part| self.to(part)).collect()
     }

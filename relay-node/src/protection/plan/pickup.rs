@@ -13,7 +13,7 @@ impl OutboundMessage {
     /// Whether a document of any recipient has `encrypt.otherwise: pickup`.
     pub(crate) fn allows_pickup(&self, policy: &PolicySnapshot) -> bool {
         let documents = self.recipients.iter().flat_map(|r| &r.owed.documents);
-        (documents.filter_map(|domain| policy.protections().of(domain))).any(|rule| rule.document().pickup)
+        documents.filter_map(|domain| policy.protections().of(domain)).any(|rule| rule.document().pickup)
     }
 
     /// Returns the indexes of the recipients whose missing key would make the message fail.

@@ -11,7 +11,7 @@ fn parse(text: &str) -> Message<'_> {
 }
 
 fn subtype<'a>(message: &'a Message<'_>) -> &'a str {
-    (message.content_type().and_then(|own| own.subtype())).unwrap_or_default()
+    message.content_type().and_then(|own| own.subtype()).unwrap_or_default()
 }
 
 /// Returns the DNS names of the keys in the DKIM-Signature fields.

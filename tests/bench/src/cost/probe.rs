@@ -84,7 +84,8 @@ impl Probe {
         monitor(pid, &["dump"])?;
         // Callgrind numbers the dumps of a process.
         let prefix = format!("{pid}.profile.");
-        let dump = (fs::read_dir(self.programs())?.flatten())
+        let dump = fs::read_dir(self.programs())?
+            .flatten()
             .find(|file| file.file_name().to_string_lossy().starts_with(&prefix))
             .context("Callgrind wrote no profile")?;
         let text = fs::read_to_string(dump.path())?;

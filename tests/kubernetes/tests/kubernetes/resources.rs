@@ -193,7 +193,7 @@ async fn takes_the_manual(cluster: &Cluster) -> Result<()> {
         let path = format!("{all}/{}", text(policy, "/metadata/name"));
         let stored = cluster.api.get(&path).await?;
         ensure!(stored["spec"]["documents"] == policy["spec"]["documents"], "{stored}");
-        (cluster.api.delete_now(&path, text(&stored, "/metadata/uid"))).await?;
+        cluster.api.delete_now(&path, text(&stored, "/metadata/uid")).await?;
     }
     Ok(())
 }

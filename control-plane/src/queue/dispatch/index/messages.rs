@@ -173,7 +173,7 @@ impl Index {
                         end,
                     });
                     let mail = Mail { destination: &destination, sender: &sender, traits };
-                    (self.scheduler).leased_for(mail, m.id, known.epoch, known.end);
+                    self.scheduler.leased_for(mail, m.id, known.epoch, known.end);
                     if !leases.iter().any(|k| k.epoch == known.epoch) {
                         leases.push(known);
                     }
@@ -188,7 +188,7 @@ impl Index {
             self.scheduler.upsert(NewItem { destination, ..*item });
         }
         for (destination, (at_ms, reply)) in last {
-            (self.scheduler).record_error(&destination, at_ms, || last_error(reply, at_ms));
+            self.scheduler.record_error(&destination, at_ms, || last_error(reply, at_ms));
         }
     }
 

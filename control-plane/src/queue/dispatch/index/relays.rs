@@ -65,7 +65,7 @@ impl Index {
 
     /// Returns whether several streams have this name.
     pub(crate) fn has_namesakes(&self, name: &str) -> bool {
-        (self.relays.get(name)).is_some_and(|relay| !relay.displaced.is_empty())
+        self.relays.get(name).is_some_and(|relay| !relay.displaced.is_empty())
     }
 
     pub(crate) fn clock_sample(&mut self, name: &str, session: u64, clock_sample: (u64, u64)) {

@@ -47,7 +47,7 @@ impl Index {
         now_ms: u64,
     ) -> Option<Vec<Candidates>> {
         let shard = self.shards.get(&group).filter(|s| s.building.is_none())?;
-        let mut all = (self.scheduler).search(ShardId::new(group.0)?, wanted, destination, now_ms);
+        let mut all = self.scheduler.search(ShardId::new(group.0)?, wanted, destination, now_ms);
         all.push(Candidates {
             destination: String::new(),
             wait_state: WaitState::Unknown,

@@ -199,7 +199,7 @@ fn write_off<T: WriteTables>(
         history::unlist(s, id, m);
         // No sweep would find the steps of a message that has no record.
         let steps_end = prefix_end(id.as_bytes());
-        for (key, _) in (s.tables).scan(Table::History, id.as_bytes(), &steps_end, usize::MAX)? {
+        for (key, _) in s.tables.scan(Table::History, id.as_bytes(), &steps_end, usize::MAX)? {
             s.tables.delete(Table::History, &key);
         }
         s.tables.delete(Table::Notice, id.as_bytes());
@@ -235,7 +235,7 @@ fn check(record: Option<v1::MessageRecord>, recipients: &[v1::RecipientRecord]) 
         let why = format!("{}, but the envelope has {named}", recipients.len());
         return Err(refused("message.recipients", why));
     }
-    if let Some(n) = (recipients.iter()).position(|r| r.state() == State::Unspecified) {
+    if let Some(n) = recipients.iter().position(|r| r.state() == State::Unspecified) {
         return Err(refused(&format!("message.recipients[{n}].state"), "missing or unknown"));
     }
     if !recipients.iter().any(is_open) {

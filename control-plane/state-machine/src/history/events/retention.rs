@@ -79,7 +79,7 @@ pub(crate) fn forget<T: WriteTables>(
                 redact(event, part);
             }
         }
-        (s.tables).redact(Table::Event, &row.key(), &stored.encode_to_vec());
+        s.tables.redact(Table::Event, &row.key(), &stored.encode_to_vec());
         position = row.last;
     }
     Ok(counted(erased))

@@ -132,7 +132,7 @@ impl Groups {
             let mut position = Some(0);
             while let Some(after) = position {
                 let mut found = FoundEvents::default();
-                position = (found.read_page(self.of(shard), after, person, granularity)).unwrap();
+                position = found.read_page(self.of(shard), after, person, granularity).unwrap();
                 self.commit_twice(shard, Op::ForgetEvents(found.op), person);
             }
             if granularity == Granularity::Parts {
@@ -164,7 +164,7 @@ impl Groups {
         let mut position = Vec::new();
         loop {
             let mut found = FoundRecords::default();
-            position = (found.read_page(self.of(shard), &position, person, by)).unwrap();
+            position = found.read_page(self.of(shard), &position, person, by).unwrap();
             all.deleted += found.ids.len();
             all.shared += found.shared;
             all.mentions += found.mentions;

@@ -163,7 +163,7 @@ impl Tables {
         // Let automatic compactions continue, or writes would stall.
         options.set_exclusive_manual_compaction(false);
         let family = handle(&self.db, family);
-        (self.db).compact_range_cf_opt(family, Some(first), Some(last), &options);
+        self.db.compact_range_cf_opt(family, Some(first), Some(last), &options);
     }
 
     /// Makes RocksDB begin a new MANIFEST, and deletes its old log files. Both list the first and

@@ -124,7 +124,7 @@ impl Summary {
         }
         summary.count_overlaps(days);
         summary.sources = sources.into_values().collect();
-        (summary.sources).sort_by_key(|s| (s.passes, !s.is_own, Reverse(s.messages)));
+        summary.sources.sort_by_key(|s| (s.passes, !s.is_own, Reverse(s.messages)));
         let unread =
             unread.into_iter().map(|((reporter, cause), count)| Unread { reporter: reporter.clone(), cause, count });
         summary.unread = unread.collect();

@@ -181,7 +181,7 @@ fn common_age(records: &[ShardRecords<'_>], ages: impl Iterator<Item = Option<u6
 impl ShardRecords<'_> {
     /// Whether the shard has `limit` records. `message forget` may have removed the oldest few.
     fn has(&self, limit: u64) -> bool {
-        (self.kept).is_some_and(|kept| kept.count >= limit - limit / 100)
+        self.kept.is_some_and(|kept| kept.count >= limit - limit / 100)
     }
 
     /// Returns how a limit of `limit` records shortens their time, if it does.

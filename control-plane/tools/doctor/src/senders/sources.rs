@@ -98,7 +98,7 @@ impl<'a> Sources<'a> {
         for egress in with_overflow(egress) {
             let source = named_source(egress);
             // Without `otherwise`, relays that lack the address send the mail above its limit.
-            let overflows = (egress.warm_up.as_ref()).is_some_and(|w| w.otherwise.is_none());
+            let overflows = egress.warm_up.as_ref().is_some_and(|w| w.otherwise.is_none());
             if source.is_none() || overflows {
                 all.extend(self.relays.iter().cloned());
             }

@@ -117,11 +117,12 @@ impl Layout {
             "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
              lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
              shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{history}{raft}{telemetry}{more}",
-            raft = (self.settings.keep_entries)
+            raft = self
+                .settings
+                .keep_entries
                 .map(|entries| format!("raft: {{ keepEntries: {entries} }}\n"))
                 .unwrap_or_default(),
-            history =
-                (self.settings.history.as_ref()).map(|section| format!("history: {section}\n")).unwrap_or_default(),
+            history = self.settings.history.as_ref().map(|section| format!("history: {section}\n")).unwrap_or_default(),
             encryption = self.encryption_yaml(&node.name),
             more = self.settings.control_lines.get(&node.name).map_or("", String::as_str),
             name = node.name,

@@ -58,7 +58,9 @@ impl Connection {
             return;
         }
         let temporary = file.with_extension(std::process::id().to_string());
-        let written = (file.parent().map_or(Ok(()), fs::create_dir_all))
+        let written = file
+            .parent()
+            .map_or(Ok(()), fs::create_dir_all)
             .and_then(|()| fs::write(&temporary, known.encode_to_vec()))
             .and_then(|()| fs::rename(&temporary, file));
         // A Job or a service may have no writable home. It asks the nodes anew each time.

@@ -49,7 +49,7 @@ pub(super) fn parse(program: Program, arguments: impl Iterator<Item = String>) -
                 value = letters.by_ref().collect();
             }
             if WITH_VALUE.contains(letter) && value.is_empty() {
-                value = (arguments.next()).ok_or_else(|| format!("-{letter} needs a value"))?;
+                value = arguments.next().ok_or_else(|| format!("-{letter} needs a value"))?;
             }
             match (letter, value.as_str()) {
                 ('t', _) => call.reads_recipients = true,

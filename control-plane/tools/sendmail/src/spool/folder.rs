@@ -22,7 +22,7 @@ impl Folder {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
         let handle = File::open(path)?;
-        (handle.try_lock()).map_err(|_| io::Error::other("another service uses this spool"))?;
+        handle.try_lock().map_err(|_| io::Error::other("another service uses this spool"))?;
         // The folder may be new, and its messages are safe only once its own entry is.
         File::open(path.join(".."))?.sync_all()?;
         remove_if_present(&path.join(UNFINISHED))?;

@@ -145,7 +145,7 @@ impl AgreementKey {
         // The cofactor of the NIST curves is 1, so both variants give the same secret.
         let hash = match scheme.expect(ber::OBJECT_ID).ok()?.content {
             oid::ECDH_SHA1 | oid::ECDH_COFACTOR_SHA1 => &SHA1_FOR_LEGACY_USE_ONLY,
-            id => match (id.strip_prefix(oid::ECDH)).or(id.strip_prefix(oid::ECDH_COFACTOR))? {
+            id => match id.strip_prefix(oid::ECDH).or(id.strip_prefix(oid::ECDH_COFACTOR))? {
                 [0] => &SHA224,
                 [1] => &SHA256,
                 [2] => &SHA384,

@@ -41,7 +41,7 @@ pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Option<(String, Certifi
     let content = detached.xor(data.content.as_deref())?;
     let context = Context { trust, sender: Ok(&author), now };
     let signer =
-        (data.signers.iter()).find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
+        data.signers.iter().find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
     let certificate = match signer.encryption_certificate(&data.certificates) {
         Some(named) => named?,
         None => signer.certificate(&data.certificates)?,

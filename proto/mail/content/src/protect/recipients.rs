@@ -172,12 +172,12 @@ impl Recipients {
     /// Whether an encryption certificate for a mailbox has expired by `now`.
     pub fn has_expired(&self, mailbox: &str, now: u64) -> bool {
         let now = i64::try_from(now).unwrap_or(i64::MAX);
-        (self.of(mailbox)).any(|r| r.suitability.is_some() && r.certificate.not_after < now)
+        self.of(mailbox).any(|r| r.suitability.is_some() && r.certificate.not_after < now)
     }
 
     fn of(&self, mailbox: &str) -> impl Iterator<Item = &Recipient> {
         let of_domain = format!("{DOMAIN_AUTHORITY}{}", address::domain(mailbox));
-        (self.0.iter()).filter(move |r| r.has_address(mailbox) || r.has_address(&of_domain))
+        self.0.iter().filter(move |r| r.has_address(mailbox) || r.has_address(&of_domain))
     }
 
     /// Returns the mailboxes, in lower case, that have certificates but none for encryption, not

@@ -58,7 +58,7 @@ impl SigningCertificate {
         let all = read_certificates(certificates)?;
         let all: Vec<_> = all.iter().flat_map(|der| X509Certificate::from_der(der)).map(|(_, parsed)| parsed).collect();
         let is_issuer = |one: &X509Certificate<'_>| {
-            (all.iter()).any(|other| other.issuer() == one.subject() && other.subject() != one.subject())
+            all.iter().any(|other| other.issuer() == one.subject() && other.subject() != one.subject())
         };
         match all.iter().find(|one| !is_issuer(one)) {
             Some(own) => Ok(Self::of(own)),

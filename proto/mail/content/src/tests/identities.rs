@@ -112,7 +112,7 @@ fn mail_with_an_unquoted_comma_in_from_passes_once_it_is_signed() {
 fn is_decrypted(all: &Identities, message: &[u8], recipients: &[&str]) -> bool {
     let recipients: Vec<_> = recipients.iter().map(|name| addresses(&[name])).collect();
     let message = as_sent(message);
-    let decrypted = (all.decrypt_for_domain(&message)).or_else(|| all.decrypt_for_users(&message, &recipients));
+    let decrypted = all.decrypt_for_domain(&message).or_else(|| all.decrypt_for_users(&message, &recipients));
     decrypted.is_some_and(|decrypted| decrypted.ends_with(b"The verdict\r\n"))
 }
 

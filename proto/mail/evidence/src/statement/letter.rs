@@ -12,7 +12,7 @@ use sealane_types::MessageId;
 /// Whether an attempt with this result only looked at the state of a letter.
 pub(super) fn is_wait(reply: &v1::Reply) -> bool {
     let is_due = |letter: Letter| letter.accepted_at_ms > 0 && !letter.is_open() && !letter.is_kept;
-    reply.remote.is_empty() && (reply.to_letter()).is_some_and(|letter| reply.enhanced == "4.7.0" || !is_due(letter))
+    reply.remote.is_empty() && reply.to_letter().is_some_and(|letter| reply.enhanced == "4.7.0" || !is_due(letter))
 }
 
 impl Statement {

@@ -73,8 +73,8 @@ fn record(row: &v1::DmarcRow) -> String {
     let result = |name, of: &v1::DmarcAuthResult, detail| {
         element(name, [value("domain", &of.domain), detail, value("result", &of.result)])
     };
-    let dkim = (row.dkim.iter()).map(|of| result("dkim", of, value("selector", &of.selector)));
-    let spf = (row.spf.iter()).map(|of| result("spf", of, value("scope", "mfrom")));
+    let dkim = row.dkim.iter().map(|of| result("dkim", of, value("selector", &of.selector)));
+    let spf = row.spf.iter().map(|of| result("spf", of, value("scope", "mfrom")));
     let children =
         [element("row", counted), element("identifiers", identifiers), element("auth_results", dkim.chain(spf))];
     element("record", children)

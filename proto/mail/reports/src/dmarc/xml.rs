@@ -153,7 +153,7 @@ impl Draft {
                 row.source_ip = address.map(|a| a.to_canonical().to_string()).unwrap_or_default();
             }
             ["count"] if !value.is_empty() => {
-                row.messages = (value.parse()).map_err(|_| invalid("a count is not a number"))?;
+                row.messages = value.parse().map_err(|_| invalid("a count is not a number"))?;
             }
             ["policy_evaluated", "disposition"] => row.disposition = keyword(value, &DISPOSITIONS),
             ["policy_evaluated", "dkim"] => row.is_dkim_aligned = passes,

@@ -41,7 +41,7 @@ const UNKNOWN_RESULT: &str = "not said";
 /// neither the report nor its message names one.
 pub fn read(message: &[u8]) -> Result<Vec<v1::ReceivedTlsReport>, ReadError> {
     let mut search = Search::of(message, candidate);
-    (search.candidates).sort_by_key(|attachment| !attachment.part.subtype.starts_with("tlsrpt"));
+    search.candidates.sort_by_key(|attachment| !attachment.part.subtype.starts_with("tlsrpt"));
     search.candidates.truncate(MAX_CANDIDATES);
     let mut first_error = None;
     for attachment in search.candidates {

@@ -11,7 +11,7 @@ impl Draft {
     pub fn is_protected(&self, policy: &PolicySnapshot, authors: &[DomainName]) -> bool {
         self.may_be_protected(policy) && {
             let envelope = self.to_envelope(policy);
-            (policy.plan_protection(&self.mail(&self.sender, authors, &envelope))).is_some()
+            policy.plan_protection(&self.mail(&self.sender, authors, &envelope)).is_some()
         }
     }
 
@@ -91,14 +91,14 @@ impl Draft {
         policy: &PolicySnapshot,
         envelope: &v1::Envelope,
     ) -> Vec<v1::CoveredRecipients> {
-        let rules = (self.content_rules.iter()).filter_map(|name| policy.contents().get(name));
+        let rules = self.content_rules.iter().filter_map(|name| policy.contents().get(name));
         let mut rules = rules.filter(|rule| rule.document().signed_inside).peekable();
         if rules.peek().is_none() {
             return Vec::new();
         }
         let mail = self.mail(&self.sender, &[], envelope);
         let graph = AddressGraph::new(policy, &mail);
-        let sender = (self.sender.mailbox()).map(|from| policy.domains().canonical(from));
+        let sender = self.sender.mailbox().map(|from| policy.domains().canonical(from));
         let covered = |rule: &ContentRule| {
             let is_covered = graph.covered(|to| rule.applies(sender.as_ref(), slice::from_ref(to)));
             let all = mail.recipients.iter().zip(is_covered);

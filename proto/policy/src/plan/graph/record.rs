@@ -46,9 +46,9 @@ impl AddressGraph {
             let node = &self.nodes[*index];
             let ends = node.next.iter().filter_map(|next| end(*next));
             v1::PathNode {
-                address: (node.address.iter()).map(|(address, _)| address.as_given()).collect(),
+                address: node.address.iter().map(|(address, _)| address.as_given()).collect(),
                 is_named: node.is_named,
-                next: (node.next.iter()).filter_map(|n| positions.get(n).copied()).collect(),
+                next: node.next.iter().filter_map(|n| positions.get(n).copied()).collect(),
                 recipients: ends.chain([*index]).flat_map(|n| &numbers[n]).copied().collect(),
             }
         };

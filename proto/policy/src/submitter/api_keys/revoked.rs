@@ -104,7 +104,7 @@ impl RevokedApiKeys {
     pub fn unrevoke(&self, id: &str, policy: impl IntoIterator<Item = v1::Document>) -> Option<v1::ApiKeyRevocation> {
         let found = match listed(policy).find(|(_, key)| key.id == id && self.contains(key)) {
             Some((_, key)) => fingerprint(&key).into(),
-            None => (self.keys.iter().rfind(|key| key.id == id)?.fingerprint).clone(),
+            None => self.keys.iter().rfind(|key| key.id == id)?.fingerprint.clone(),
         };
         Some(v1::ApiKeyRevocation { revoke: None, unrevoke: vec![found] })
     }

@@ -47,7 +47,8 @@ pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) 
 
 fn overlaps(network: &str, provider: &Provider) -> bool {
     let mut shared = provider.networks.split_whitespace().flat_map(str::parse::<Network>);
-    (network.parse::<Network>())
+    network
+        .parse::<Network>()
         .is_ok_and(|own| shared.any(|other| other.contains(own.base()) || own.contains(other.base())))
 }
 

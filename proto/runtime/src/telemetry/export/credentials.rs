@@ -62,7 +62,7 @@ impl Credentials {
     pub(super) fn tls(&self) -> anyhow::Result<ClientConfig> {
         let roots = match &self.ca {
             Some(file) => {
-                (Roots::default().with(file.certificates()?)).with_context(|| file.path().display().to_string())?
+                Roots::default().with(file.certificates()?).with_context(|| file.path().display().to_string())?
             }
             None => Roots::public(),
         };

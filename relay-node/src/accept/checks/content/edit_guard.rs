@@ -37,9 +37,9 @@ pub(in crate::accept::checks) async fn demanded_signature(
     let trusts: Vec<_> = blocking::in_place(|| trusts.collect());
     let (content, now) = (staged.clone(), world::now_ms() / 1000);
     // An inner signature cannot be verified yet, but a false one ends in quarantine.
-    let asks_inside = (rules.iter()).any(|rule| rule.signed_inside && rule.otherwise() != Otherwise::Tag);
+    let asks_inside = rules.iter().any(|rule| rule.signed_inside && rule.otherwise() != Otherwise::Tag);
     let verified = blocking::run(move || {
-        let mut findings = (trusts.iter()).flat_map(|t| sealane_content::check(&content, t, now));
+        let mut findings = trusts.iter().flat_map(|t| sealane_content::check(&content, t, now));
         if !findings.any(|finding| finding.signed == Signed::Pass) {
             match asks_inside && super::inner::is_postponed(&content) {
                 true => DemandedSignature::OverBody,

@@ -53,7 +53,7 @@ impl Promises {
         }
         plan.had_key = self.keys.into_iter().collect();
         plan.signature_required = self.signature.into_iter().collect();
-        (plan.encryption_preferred).retain(|number| !self.encryption.contains(number));
+        plan.encryption_preferred.retain(|number| !self.encryption.contains(number));
         self.encryption.extend(&plan.encryption_required);
         plan.encryption_required = self.encryption.into_iter().collect();
     }
@@ -94,7 +94,7 @@ impl Protection {
         let mut out = Protected::default();
         // Recipients who will pick the message up need no key.
         let sent = |outbound: OutboundMessage| {
-            let mut pickups = (self.protector).pickups(policy, &outbound, discovered, now);
+            let mut pickups = self.protector.pickups(policy, &outbound, discovered, now);
             if facts.is_encrypted {
                 pickups.clear();
             }
@@ -102,9 +102,9 @@ impl Protection {
                 !pickups.is_empty() || outbound.recipients.iter().any(|r| r.relies_on_learning());
             outbound.without(&pickups)
         };
-        let parts = |outbound| (self.protector).parts(policy, outbound, &facts, discovered, now);
+        let parts = |outbound| self.protector.parts(policy, outbound, &facts, discovered, now);
         let messages: Vec<_> = self.messages.iter().flat_map(parts).filter_map(sent).collect();
-        let plan = |outbound| (self.protector).plan(policy, outbound, &facts, discovered, now);
+        let plan = |outbound| self.protector.plan(policy, outbound, &facts, discovered, now);
         let plans: Result<Vec<_>, _> = messages.iter().map(plan).collect();
         let plans = plans.map_err(refused)?;
         for (plan, outbound) in plans.iter().zip(&messages) {
@@ -113,10 +113,10 @@ impl Protection {
             out.promises.encryption.extend(&plan.encrypted_for_rules);
             if plan.encryption.is_some() && (outbound.requires_encryption() || !plan.encrypted_for_rules.is_empty()) {
                 let checked = outbound.recipients.iter().filter(|r| !r.relies_on_learning());
-                (out.promises.keys).extend(checked.map(|r| r.number));
+                out.promises.keys.extend(checked.map(|r| r.number));
             }
         }
-        (out.promises.keys).extend(self.protector.with_given_keys(policy, &self.copies, now));
+        out.promises.keys.extend(self.protector.with_given_keys(policy, &self.copies, now));
         let Some(first) = plans.first().filter(|_| has_rules) else {
             return Ok(out);
         };

@@ -63,7 +63,7 @@ impl Site {
     /// Returns the author of a message, and the addresses that stand for the visitor, if the author takes answers.
     pub(super) fn addresses(&self, conversation: &Conversation, visit: &Visit) -> Option<(Mailbox, ReplyAddress)> {
         let author = Mailbox::parse(conversation.author.as_ref()?).ok()?;
-        let link = (visit.reply.registration.as_ref()).filter(|link| !link.is_forwarded)?;
+        let link = visit.reply.registration.as_ref().filter(|link| !link.is_forwarded)?;
         let recipient = Mailbox::parse(&link.mailbox).ok()?;
         let address = self.policy.borrow().as_ref()?.reply_address(&author, &recipient)?;
         Some((author, address))

@@ -85,7 +85,7 @@ async fn a_copy_for_a_group_waits_for_its_directory_and_its_message_does_not() -
     let archive = format!("kind: Flow\nname: copy\nrules: [{{ name: all, listener: submission, copyTo: {GROUP} }}]");
     let mut clinic = Clinic::start(&archive).await?;
     clinic.slapd.stop();
-    let id = (clinic.site).send(SENDER, &["<kim@c.example>"], "kim@c.example").await?;
+    let id = clinic.site.send(SENDER, &["<kim@c.example>"], "kim@c.example").await?;
     let copy = clinic.site.waits(&id, "directory does not answer").await?;
     ensure!(copy["mailbox"] == GROUP, "{copy}");
     clinic.site.waits(&id, "delivered").await?;

@@ -24,7 +24,7 @@ pub(super) fn read_counts(path: &Path) -> Option<Counts> {
     let file = File::open(path).ok()?;
     let mut footer = [0; FOOTER_BYTES];
     let length = file.metadata().ok()?.len();
-    (file.read_exact_at(&mut footer, length.checked_sub(FOOTER_BYTES as u64)?)).ok()?;
+    file.read_exact_at(&mut footer, length.checked_sub(FOOTER_BYTES as u64)?).ok()?;
     // The handle of the index of meta blocks follows the type of the checksums.
     let meta_index = read_block(&file, &footer[1..])?;
     let properties = read_block(&file, find(&meta_index, b"rocksdb.properties")?)?;

@@ -38,7 +38,10 @@ fn logins(documents: &[v1::Document]) -> BTreeMap<&String, BTreeSet<(&str, &str)
             continue;
         };
         let keys = s.api_keys.iter().flat_map(|all| &all.keys);
-        let ways = (s.certificates.iter().map(|name| ("certificates", &**name)))
+        let ways = s
+            .certificates
+            .iter()
+            .map(|name| ("certificates", &**name))
             .chain(s.token_subjects.iter().map(|name| ("tokens", &**name)))
             .chain(keys.map(|key| ("apiKeys", &*key.id)))
             .chain((!s.directory.is_empty()).then_some(("directory", &*s.directory)))

@@ -171,7 +171,7 @@ fn attempted(attempt: Attempt, at: Time) -> Item {
         ("TLS", attempt.tls.as_str()),
         ("Relay", attempt.relay.as_str()),
     ]);
-    session.extend((attempt.handling.into_iter()).map(|(label, value)| Fact { label, value }));
+    session.extend(attempt.handling.into_iter().map(|(label, value)| Fact { label, value }));
     let is_deferred = attempt.outcome == AttemptOutcome::Deferred;
     let retry_at_ms = attempt.retry_at_ms.filter(|_| is_deferred);
     Item {

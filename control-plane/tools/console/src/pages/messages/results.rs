@@ -48,7 +48,7 @@ impl Results {
         let token = page.next_page_token.as_str();
         let is_whole = token.is_empty() && search.page.is_empty();
         let place = if is_whole { "" } else { " on this page" };
-        let may_be_refused = search.state.is_empty() || (search.state).eq_ignore_ascii_case(MailState::Refused.name());
+        let may_be_refused = search.state.is_empty() || search.state.eq_ignore_ascii_case(MailState::Refused.name());
         let dropped = page.dropped_refusals;
         Self {
             gaps: Gaps::new(page.gaps.as_ref()),

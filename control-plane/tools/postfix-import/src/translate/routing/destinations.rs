@@ -34,7 +34,8 @@ fn sections_by_name(router: &Router<'_>, domains: &Domains) -> BTreeMap<String, 
         _ => None,
     });
     let names = router.names().into_iter().chain(with_tls);
-    let mut all: BTreeMap<String, Sections> = (names.chain(domains.names().cloned()))
+    let mut all: BTreeMap<String, Sections> = names
+        .chain(domains.names().cloned())
         .chain(["*".to_owned()])
         .filter(|name| domains.class(name) != Class::VirtualAlias && domains.forwarding_host.as_ref() != Some(name))
         .filter_map(|name| Some((name.clone(), sections(router, &router.hop(domains, &name))?)))

@@ -319,7 +319,8 @@ fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<C
     }
     let elements = elements(main.postfix, &list.origin, &words.join(" "));
     // By default, the tables of addresses also list the domains.
-    let mentioned: BTreeSet<&str> = (elements.iter())
+    let mentioned: BTreeSet<&str> = elements
+        .iter()
         .filter_map(|element| match &element.key {
             Some(Key::Exact(key)) => Some(key.rsplit_once('@')?.1),
             _ => None,

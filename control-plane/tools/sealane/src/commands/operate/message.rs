@@ -176,7 +176,7 @@ fn format_text(m: &v1::MessageHistory) -> String {
     fact("sent as", entry.original_sender().unwrap_or_default().to_owned());
     let checks: Vec<String> = entry.checks.iter().map(mail_check_text).collect();
     fact("checks at acceptance", checks.join(", "));
-    let content = (m.content_checks()).map(|(check, is_planned)| content_check_text(check, is_planned));
+    let content = m.content_checks().map(|(check, is_planned)| content_check_text(check, is_planned));
     fact("content at acceptance", content.collect::<Vec<_>>().join("\n"));
     fact("state", summary(m));
     if m.forgotten_recipients() > 0 {

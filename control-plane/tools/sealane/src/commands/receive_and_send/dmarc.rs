@@ -132,7 +132,7 @@ fn read_file(path: &Path, days: &mut Vec<v1::ReceivedDmarcDay>) -> anyhow::Resul
 fn as_json(summary: &Summary) -> Value {
     let tally = |t: Tally| json!({ "passing": t.passing, "failing": t.failing });
     let days =
-        (summary.days.iter()).map(|(day, t)| json!({ "day": date(*day), "passing": t.passing, "failing": t.failing }));
+        summary.days.iter().map(|(day, t)| json!({ "day": date(*day), "passing": t.passing, "failing": t.failing }));
     let sources = summary.sources.iter().map(|s| {
         json!({
             "address": s.address, "name": s.name, "own": s.is_own, "domain": s.domain, "messages": s.messages,

@@ -370,7 +370,7 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
         stage,
         dry_run: site.dry_run,
         records: dns_records(&machine, &first.domains, &documents),
-        tenant_steps: (first.tenant.as_ref()).map(|tenant| tenant.steps(&machine.hostname, &policy)),
+        tenant_steps: first.tenant.as_ref().map(|tenant| tenant.steps(&machine.hostname, &policy)),
         restored,
         replicas,
         login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),

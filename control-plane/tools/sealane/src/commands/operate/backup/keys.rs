@@ -81,7 +81,7 @@ pub(crate) fn restore_keys(
     let passphrase = file.passphrase()?;
     let is_encrypted = summary.file.is_encrypted();
     let wrong_passphrase = || file.mismatch(is_encrypted);
-    let (acme, sealed): (Vec<_>, Vec<_>) = (summary.sealed.iter()).partition(|(name, _)| name == ACME_NAME);
+    let (acme, sealed): (Vec<_>, Vec<_>) = summary.sealed.iter().partition(|(name, _)| name == ACME_NAME);
     let sealed: Vec<_> = sealed.iter().map(|(_, bytes)| bytes).collect();
     let documents = decrypt_documents(&sealed, passphrase).with_context(wrong_passphrase)?;
     if let Some((_, bytes)) = acme.first() {

@@ -23,7 +23,7 @@ pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Resu
         bail!("no node has accepted a new time, and these refused or did not answer:{causes}");
     }
     let dates = accepted.map(|jump| (date(jump.from_ms), date(jump.to_ms)));
-    let value = (dates.as_ref()).map(|(from, to)| json!({ "from": from, "to": to }));
+    let value = dates.as_ref().map(|(from, to)| json!({ "from": from, "to": to }));
     print(output, &json!({ "accepted": value }), || match &dates {
         Some((from, to)) => format!("The cluster's time has moved from {from} to {to}."),
         None => "There is nothing to confirm: all nodes follow their clocks.".to_owned(),

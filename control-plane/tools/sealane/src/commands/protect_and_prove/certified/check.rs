@@ -147,7 +147,7 @@ fn unproven(copy: Option<ReceiptMatch>) -> Option<&'static str> {
             "the copy's rarer fields, such as Bcc or Content-Disposition: the receipt is too old to cover them",
         );
     }
-    (copy?.without_bcc).then_some("the copy's Bcc field, which the server removed")
+    copy?.without_bcc.then_some("the copy's Bcc field, which the server removed")
 }
 
 /// Replaces control characters, so that untrusted text cannot send escape sequences to the

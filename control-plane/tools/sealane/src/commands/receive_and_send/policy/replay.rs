@@ -27,7 +27,7 @@ pub(super) fn as_json(replay: &Replay) -> Value {
         json!({ "count": g.count, "before": g.before, "after": g.after, "document": g.document, "rule": g.rule, "example": example(&g.example) })
     });
     let unknowns =
-        (replay.unknowns.iter()).map(|u| json!({ "count": u.count, "fact": u.fact, "example": example(&u.example) }));
+        replay.unknowns.iter().map(|u| json!({ "count": u.count, "fact": u.fact, "example": example(&u.example) }));
     json!({
         "days": DAYS, "recipients": replay.recipients, "changed": replay.changed, "undetermined": replay.undetermined,
         "groups": Vec::from_iter(groups), "unknowns": Vec::from_iter(unknowns), "omitted": replay.omitted,
@@ -38,7 +38,7 @@ pub(super) fn as_json(replay: &Replay) -> Value {
 pub(super) fn text(replay: &Replay) -> String {
     let width = Count(replay.recipients).to_string().len() + 2;
     let count = |count| format!("{:>width$}", Count(count).to_string());
-    let rows: Vec<_> = (replay.groups.iter()).map(|g| (g, format!("{} -> {}", g.before, g.after), g.cause())).collect();
+    let rows: Vec<_> = replay.groups.iter().map(|g| (g, format!("{} -> {}", g.before, g.after), g.cause())).collect();
     let changes = rows.iter().map(|(_, change, _)| change.chars().count()).max().unwrap_or(0);
     let causes = rows.iter().map(|(.., cause)| cause.chars().count()).max().unwrap_or(0);
     let mut lines = vec![replay.headline()];

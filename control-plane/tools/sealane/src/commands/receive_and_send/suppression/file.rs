@@ -73,7 +73,7 @@ fn table(text: &str) -> anyhow::Result<Vec<Entry>> {
 fn delimiter(text: &str) -> u8 {
     let is_address = |cell: &str| address(cell.trim().trim_matches('"')).is_ok();
     let mut rows = text.lines().filter(|line| !is_address(line));
-    let found = rows.find_map(|row| (DELIMITERS.into_iter()).find(|d| row.split(char::from(*d)).any(is_address)));
+    let found = rows.find_map(|row| DELIMITERS.into_iter().find(|d| row.split(char::from(*d)).any(is_address)));
     found.unwrap_or(b',')
 }
 

@@ -191,7 +191,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         .context("the new machine gets the hostname and the certificate of this one")?;
     let text = |path: &Path| fs::read_to_string(path).with_context(|| path.display().to_string());
     let acme = relay.certificate.acme().map(AcmeSettings::of).transpose()?;
-    let hostname = (args.hostname.as_deref().map(|name| full_name("--hostname", name))).transpose()?;
+    let hostname = args.hostname.as_deref().map(|name| full_name("--hostname", name)).transpose()?;
     let settings = SharedSettings::read()?;
     let public = match (relay.certificate.all().first(), &hostname) {
         (Some(shown), Some(name)) => Some(public_pair(&shown.certificate, Some(&shown.key), name)?),
@@ -214,7 +214,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         relay_node: issue(format!("relay-node-{}", args.name), Role::Relay)?,
         public,
         acme,
-        pickup_url: (relay.pickup.url).filter(|_| relay.listeners.https.is_some_and(|address| address.port() == 443)),
+        pickup_url: relay.pickup.url.filter(|_| relay.listeners.https.is_some_and(|address| address.port() == 443)),
         name: args.name.clone(),
         encrypted: local_config::read(Path::new(CONFIG))
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),

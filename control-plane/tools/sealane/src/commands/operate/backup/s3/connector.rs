@@ -98,11 +98,11 @@ fn prepare(head: &mut Parts) -> Result<ServiceUrl, Failure> {
     // The signature covers the host in its normal form.
     let authority = url.authority.to_ascii_lowercase();
     let host = HeaderValue::from_str(authority.strip_suffix(":443").unwrap_or(&authority));
-    (head.headers).insert(HOST, host.map_err(|_| Failure::NotHttps)?);
+    head.headers.insert(HOST, host.map_err(|_| Failure::NotHttps)?);
     if is_completion(head) {
         // The server must not replace an object. `object_store` offers this condition only for
         // single requests and copies, where it also adds the field after signing.
-        (head.headers).insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
+        head.headers.insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
     }
     head.uri = url.target().parse().map_err(|_| Failure::NotHttps)?;
     Ok(url)

@@ -27,7 +27,7 @@ const RETRIES: RetryConfig = RetryConfig {
 pub(super) fn client(bucket: &str, variable: impl Fn(&str) -> Option<String>) -> anyhow::Result<AmazonS3> {
     let environment = Environment(variable);
     let roots = match environment.get("AWS_CA_BUNDLE") {
-        Some(file) => (Roots::default().with_file(Path::new(&file))).context("AWS_CA_BUNDLE")?,
+        Some(file) => Roots::default().with_file(Path::new(&file)).context("AWS_CA_BUNDLE")?,
         None => Roots::public(),
     };
     let builder = environment.builder()?.with_bucket_name(bucket);

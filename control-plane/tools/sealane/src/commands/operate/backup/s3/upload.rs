@@ -123,7 +123,7 @@ impl Upload {
         };
         // If only the response was lost, the retry was refused because of our own object.
         let found = attributes(&self.object).await.unwrap_or_default();
-        if (found.get(&MARKER)).is_some_and(|marker| marker.as_ref() == self.marker) {
+        if found.get(&MARKER).is_some_and(|marker| marker.as_ref() == self.marker) {
             return Ok(self.size);
         }
         Err(match Failure::of(&error) {

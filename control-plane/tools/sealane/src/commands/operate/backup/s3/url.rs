@@ -35,7 +35,7 @@ impl S3Url {
         // The bucket becomes a segment of each request's path, without being escaped.
         ensure!(
             bucket.starts_with(|c: char| c.is_ascii_alphanumeric())
-                && (bucket.chars()).all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)),
+                && bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)),
             "{name}: write s3://BUCKET/KEY, with only letters, digits, dots and hyphens in BUCKET"
         );
         let key = Key::parse(key).ok().filter(|_| !key.starts_with('/'));
