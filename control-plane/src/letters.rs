@@ -154,7 +154,8 @@ impl<'a> Letters<'a> {
 
     /// Reads the message, if it is queued and this node has a replica of its shard.
     pub(crate) fn message(self) -> Result<Option<StoredMessage>, Status> {
-        let (groups, shard) = (&self.proposer.groups, self.id.shard().group());
+        let groups = &self.proposer.groups;
+        let shard = self.id.shard().group();
         let Some(group) = groups.group(shard).filter(|_| groups.holds(shard)) else {
             return Ok(None);
         };

@@ -225,7 +225,8 @@ async fn serve_log(
     let shown = public_files::load(&certificate, identity.figures().clone()).context("trace.certificate")?;
     let listener = Listener::bind(address).await;
     let listener = listener.with_context(|| format!("trace.listen: {address}"))?;
-    let (renewing, stopped) = (shown.clone(), stop.clone());
+    let renewing = shown.clone();
+    let stopped = stop.clone();
     tasks.spawn("log certificate", async move {
         stopped.run_until_cancelled(renewing.keep()).await;
     });

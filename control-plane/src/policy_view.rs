@@ -138,7 +138,8 @@ impl PolicyView {
         let Some(changed) = queries::policy_before(&self.store.reader(), revision, now)? else {
             return Ok(None);
         };
-        let (mut documents, mut remove) = (Vec::new(), Vec::new());
+        let mut documents = Vec::new();
+        let mut remove = Vec::new();
         for (key, document) in changed {
             if document.is_empty() {
                 remove.push(key);

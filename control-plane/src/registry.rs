@@ -78,7 +78,8 @@ impl Registry {
 
     /// Describes, for operators, a shortage of nodes for the desired replication factor.
     pub(crate) fn shortage(&self) -> Option<String> {
-        let (wanted, nodes) = (self.wanted_replicas(), self.living_nodes());
+        let wanted = self.wanted_replicas();
+        let nodes = self.living_nodes();
         (nodes < wanted).then(|| {
             let s = if nodes == 1 { "" } else { "s" };
             format!("{wanted} copies wanted, {nodes} node{s}")

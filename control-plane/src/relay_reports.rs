@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn reports_are_bounded_in_number_and_age() {
-        let (reports, start) = (RelayReports::default(), Instant::now());
+        let reports = RelayReports::default();
+        let start = Instant::now();
         let put = |n: usize, now| {
             let report = v1::RelayReport { relay: n.to_string(), ..Default::default() };
             reports.put(report, now);

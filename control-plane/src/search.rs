@@ -122,7 +122,8 @@ impl SearchIndexes {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut pause = UPDATE_INTERVAL;
         while stop.run_until_cancelled(sleep(pause)).await.is_some() {
-            let (indexes, began_ms) = (self.clone(), self.now_ms());
+            let indexes = self.clone();
+            let began_ms = self.now_ms();
             pause = match blocking::run(move || indexes.update()).await {
                 Ok(Ok(true)) => UPDATE_INTERVAL,
                 Ok(Ok(false)) => {
@@ -166,7 +167,8 @@ impl SearchIndexes {
     /// Returns a shard's index, which knows of every change so far. It begins a new one if there is
     /// none, or if effects were missed, as they are when a snapshot is installed or a backup is restored.
     fn follow<'a>(&self, slot: &'a mut Slot, shard: ShardId, group: &Group) -> Result<&'a mut ShardIndex, TableError> {
-        let (feed, reader) = (group.effect_feed(), group.store().reader());
+        let feed = group.effect_feed();
+        let reader = group.store().reader();
         let queued = queries::count(&reader)?;
         let shards = u64::from(self.groups.shards());
         let limit = max_bytes(self.history_messages, shards, queued);

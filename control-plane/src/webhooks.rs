@@ -154,7 +154,8 @@ impl Supervisor {
     fn update_gauges(&self, led: &[(Group, u64)]) -> Result<(), TableError> {
         let now_ms = self.groups.clock().wall_ms();
         for (name, endpoint) in &self.endpoints {
-            let (mut backlog, mut oldest_age_ms) = (0, 0);
+            let mut backlog = 0;
+            let mut oldest_age_ms = 0;
             for (shard, _) in led {
                 let state = webhooks::state(&shard.store().reader(), &endpoint.webhook, now_ms)?;
                 let state = state.unwrap_or_default();

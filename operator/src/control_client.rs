@@ -139,7 +139,8 @@ impl ControlPlane {
             for (address, answer) in round.iter().zip(join_all(round.iter().map(|a| self.query_node(a))).await) {
                 match answer {
                     Ok((_, status)) if all.is_of_other_cluster(&status) => {
-                        let (ours, other) = (&all.cluster_id, &status.cluster_id);
+                        let ours = &all.cluster_id;
+                        let other = &status.cluster_id;
                         let why = format!("it belongs to the cluster {other}, and not to {ours}");
                         all.unreachable.push((address.clone(), why));
                     }

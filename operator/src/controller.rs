@@ -145,7 +145,8 @@ fn from_inventories(scope: &Scope, client: &Client, clusters: Store<ClusterMeta>
 pub(crate) fn clusters(scope: &Scope, context: Arc<Context>, stop: CancellationToken) -> BoxFuture<'static, ()> {
     let client = &context.client;
     let (reader, writer) = store();
-    let (mut tombstones, stored) = (Tombstones::default(), reader.clone());
+    let mut tombstones = Tombstones::default();
+    let stored = reader.clone();
     let own = watcher(scope.api::<ClusterMeta>(client), watcher::Config::default())
         .default_backoff()
         .map_ok(move |event| stream::iter(tombstones.rewrite(event, &stored)).map(Ok::<_, watcher::Error>))

@@ -150,7 +150,8 @@ where
         + DeserializeOwned,
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), names.namespace());
-    let (cluster, component) = (names::CLUSTER_LABEL, names::LABEL_COMPONENT);
+    let cluster = names::CLUSTER_LABEL;
+    let component = names::LABEL_COMPONENT;
     let chosen = ListParams::default().labels(&format!("{cluster}={},{component}={part}", names.cluster()));
     let found = api.list(&chosen).await.map_err(Failure::api(doing))?;
     Ok(found.items)

@@ -310,7 +310,8 @@ async fn update_statuses(
 
 /// Checks whether a RelayPolicy's cluster exists, and updates the policy's status if it does not.
 pub(crate) async fn orphan(found: Arc<PolicyMeta>, context: Arc<Context>) -> Result<Action, Failure> {
-    let (namespace, name) = (found.namespace().unwrap_or_default(), found.name_any());
+    let namespace = found.namespace().unwrap_or_default();
+    let name = found.name_any();
     let api: Api<RelayPolicy> = Api::namespaced(context.client.clone(), &namespace);
     let policy = api.get_opt(&name).await;
     let Some(policy) = policy.map_err(Failure::api("read the RelayPolicy"))? else {
@@ -336,7 +337,8 @@ pub(crate) async fn mark_orphaned(context: &Context, policy: &RelayPolicy) -> Re
 /// Records in a cluster's unapplied RelayPolicies that it is stalled. Helm would otherwise wait for
 /// them until its timeout, although the cluster has failed.
 pub(crate) async fn mark_stalled(context: &Context, cluster: &RelayCluster, why: &str) -> Result<(), Failure> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     let wanted = readiness::cluster_stalled(&name, why);
     for policy in of_cluster(context, &namespace, &name).await? {
         if !readiness::is_ready(&policy) {

@@ -45,7 +45,8 @@ const KEY_LOST: &str = "VolumeKeyLost";
 /// Runs one reconciliation pass, with a timeout, and records its outcome.
 pub(crate) async fn pass(cluster: Arc<ClusterMeta>, context: Arc<Context>) -> Result<Action, Failure> {
     let begun = Instant::now();
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     let span = tracing::info_span!(target: "sealane_operator", "pass", %namespace, %name);
     let made = timeout(PASS_TIMEOUT, Box::pin(reconcile(&cluster, &context)).instrument(span)).await;
     match made.unwrap_or(Err(Failure::TimedOut(PASS_TIMEOUT))) {
@@ -66,7 +67,8 @@ pub(crate) async fn pass(cluster: Arc<ClusterMeta>, context: Arc<Context>) -> Re
 }
 
 async fn reconcile(cluster: &ClusterMeta, context: &Context) -> Result<(Outcome, Action), Failure> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     let api: Api<RelayCluster> = Api::namespaced(context.client.clone(), &namespace);
     let fresh = api.get_opt(&name).await;
     let Some(fresh) = fresh.map_err(Failure::api("read the RelayCluster"))? else {
@@ -119,7 +121,8 @@ async fn reconcile_cluster(
         Some(failure) => Err(failure),
         None if is_idle => Ok(None),
         None => {
-            let (certs, has_key) = (&certificates.plan.state, key.is_some());
+            let certs = &certificates.plan.state;
+            let has_key = key.is_some();
             let change = change(context, cluster, valid, &seen, &mut plan, certs, has_key);
             Box::pin(change).await.map(Some)
         }
@@ -140,7 +143,8 @@ async fn reconcile_cluster(
     if let Some(key) = wrong_key {
         plan.step = None;
         plan.refused(key.message.clone());
-        let (events, note) = (&context.events, key.message.clone());
+        let events = &context.events;
+        let note = key.message.clone();
         events.refused(cluster, "Reconcile", KEY_LOST, note).await;
     } else {
         context.events.clear_refusal(cluster, KEY_LOST);
@@ -287,7 +291,8 @@ async fn publish(
     old: &RelayClusterStatus,
     new: &RelayClusterStatus,
 ) -> Result<(), Failure> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     for c in &new.conditions {
         let metrics = &context.metrics;
         metrics.condition(&namespace, &name, &c.type_, &c.status);

@@ -86,7 +86,8 @@ async fn answer(context: &Context, name: &str) -> Result<(), Failure> {
     let Some(open) = OpenRequest::new(&request) else {
         return Ok(());
     };
-    let (user, cluster) = (open.user(), open.names().trust_domain());
+    let user = open.user();
+    let cluster = open.names().trust_domain();
     let mut answered = request.clone();
     match decide(context, &open, &request.spec.request.0).await? {
         Ok((role, chain)) => {

@@ -66,7 +66,8 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
     tasks.spawn(readiness::run(cluster.clone(), is_fetched, set_ready, stop.clone()));
 
     // The transports: SMTP, and the HTTPS port with the API and the pick-up pages.
-    let (tls, acceptor) = (certificates.public, delivery.acceptor.clone());
+    let tls = certificates.public;
+    let acceptor = delivery.acceptor.clone();
     let ingress = Arc::new(IngressContext::new(config, tls.clone(), acceptor, metrics.ingress)?);
     tasks.spawn(ingress.tls_refusals().upload(cluster.transport, tasks.end()));
     let api_requests = TaskTracker::new();

@@ -278,7 +278,8 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Result<Plan, ProtectionFailure> {
-        let (keys, signer) = (self.message_keys(policy, outbound)?, outbound.signer(facts));
+        let keys = self.message_keys(policy, outbound)?;
+        let signer = outbound.signer(facts);
         let own =
             policy.protections().of(signer).filter(|_| outbound.has_signers()).map(|rule| self.keys(policy, rule));
         let own = own.transpose()?;

@@ -176,7 +176,8 @@ impl Relay {
     /// Sends a message to `recipients`, each of which is an address and its ORCPT.
     async fn send(&self, client: Arc<Client>, sender: &str, recipients: &[(String, &str)], content: &str) -> Replies {
         let mut replies = Replies { mail: None, recipients: Vec::new(), end: None, queued: None };
-        let (acceptor, sender) = (self.acceptor.clone(), ReversePath::parse(sender).unwrap());
+        let acceptor = self.acceptor.clone();
+        let sender = ReversePath::parse(sender).unwrap();
         let begun = Transaction::mail(acceptor, client, sender, MailParameters::default()).await;
         let mut transaction = match begun {
             Ok(transaction) => transaction,
@@ -215,7 +216,8 @@ impl Relay {
         let submitter = &queued.enqueue.entry.as_ref().unwrap().submitter;
         let count = |envelope: &v1::Envelope| u32::try_from(envelope.recipients.len()).unwrap();
         let mut due: Vec<u32> = (0..count(&envelope)).collect();
-        let (mut leaving, mut others) = (Vec::new(), Vec::new());
+        let mut leaving = Vec::new();
+        let mut others = Vec::new();
         while !due.is_empty() {
             let mut by_domain = BTreeMap::<_, Vec<_>>::new();
             for n in due.drain(..) {
@@ -227,7 +229,8 @@ impl Relay {
                 let (left, outcomes) = Box::pin(self.delivery.deliver(&lease, &queued.body)).await;
                 leaving.extend(left);
                 for outcome in outcomes {
-                    let (number, before) = (outcome.number, count(&envelope));
+                    let number = outcome.number;
+                    let before = count(&envelope);
                     if let Deferral::Replace(members) = outcome.deferral {
                         policy.resolve(&mut envelope, submitter, number, *members).unwrap();
                         due.extend([number].into_iter().chain(before..count(&envelope)));

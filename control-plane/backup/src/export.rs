@@ -153,7 +153,8 @@ impl<'a, M: ReadTables> Exporter<'a, M> {
         if m.has_pickup_code() {
             let parts = m.body.drain(..).map(|part| part.log_index);
             self.codes.borrow_mut().extend(parts);
-            (m.sha256, m.crc32c) = (Bytes::copy_from_slice(&sha256(b"")), None);
+            m.sha256 = Bytes::copy_from_slice(&sha256(b""));
+            m.crc32c = None;
             return Some(m.encode_to_vec());
         }
         if m.sha256.is_empty() {

@@ -151,7 +151,8 @@ fn a_truncated_or_extended_backup_is_refused() {
 fn frames_that_were_moved_lost_or_repeated_are_refused() {
     let whole = small();
     let mut frames = Vec::new();
-    let (mut rest, mut at) = (&whole[12..], 12);
+    let mut rest = &whole[12..];
+    let mut at = 12;
     while let Some(f) = frame::read(&mut rest, at).unwrap() {
         at += f.raw.len() as u64;
         frames.push(f.raw.to_vec());

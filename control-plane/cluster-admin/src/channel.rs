@@ -36,7 +36,8 @@ impl NodeChannel {
     /// Returns a channel on which a console calls in the name of `person`. It shares the connection
     /// of `self`, and is cheap enough to be made for each request.
     pub fn acting_for(&self, person: &Person) -> Self {
-        let (channel, person) = (self.clone(), person.header_value());
+        let channel = self.clone();
+        let person = person.header_value();
         Self::from_fn(move |mut request| {
             request.headers_mut().insert(PERSON_KEY, person.clone());
             channel.send(request)

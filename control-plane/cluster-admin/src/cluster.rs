@@ -65,7 +65,8 @@ impl Cluster {
             calls.push(within(timeout, call(channel.clone())));
         }
         let outcomes = join_all(calls).await;
-        let (mut replies, mut unreached) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut unreached = Vec::new();
         for ((address, _), outcome) in self.nodes.iter().zip(outcomes) {
             match outcome {
                 Ok(reply) => replies.push(reply),

@@ -44,7 +44,8 @@ pub fn merge_failing_routes(replies: Vec<v1::ListFailingRoutesReply>) -> (Vec<v1
                 route.destinations.sort_unstable();
                 route.destinations.dedup();
                 if known.failed_at_ms > route.failed_at_ms {
-                    (route.failed_at_ms, route.failure) = (known.failed_at_ms, known.failure);
+                    route.failed_at_ms = known.failed_at_ms;
+                    route.failure = known.failure;
                 }
             }
             routes.insert(key, route);

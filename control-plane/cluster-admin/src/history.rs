@@ -38,7 +38,9 @@ impl Cluster {
             let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
             async move { client.find(request).await }
         });
-        let (mut newest, mut searched, mut more) = (BTreeMap::new(), BTreeSet::new(), false);
+        let mut newest = BTreeMap::new();
+        let mut searched = BTreeSet::new();
+        let mut more = false;
         let mut refusal = None;
         for reply in replies.await? {
             refusal = refusal.or(reply.refusal);
@@ -106,7 +108,9 @@ impl Cluster {
             let asked = by_node.entry(node.address.clone());
             asked.or_insert((node.channel.clone(), Vec::new())).1.push(shard);
         }
-        let (mut counts, mut searched, mut more) = (BTreeMap::new(), Vec::new(), false);
+        let mut counts = BTreeMap::new();
+        let mut searched = Vec::new();
+        let mut more = false;
         for (address, (channel, shards)) in by_node {
             let client = HistoryClient::new(channel);
             let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);

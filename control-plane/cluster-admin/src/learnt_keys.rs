@@ -6,7 +6,8 @@ use tonic::Code;
 impl Cluster {
     /// Returns the entries of an address, or all if that is empty. It needs no leader.
     pub async fn learnt_keys(&self, address: &str) -> Result<Vec<v1::LearntKey>, CallError> {
-        let (mut all, mut page_token) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut page_token = 0;
         loop {
             let page = self.ask_first(|channel| async move {
                 let request = v1::ListLearntKeysRequest { address: address.to_owned(), page_token };

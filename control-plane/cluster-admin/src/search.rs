@@ -19,7 +19,8 @@ type ShardOutcome<T> = (u32, String, Result<T, Status>);
 /// Returns the replies by shard, and adds the nodes that failed to the survey. A node that refuses
 /// only leaves a gap while another one answers, because an older node refuses what it does not know.
 fn replies<T>(survey: &mut Survey, outcomes: Vec<ShardOutcome<T>>) -> Result<BTreeMap<u32, T>, CallError> {
-    let (mut replies, mut refusal) = (BTreeMap::new(), None);
+    let mut replies = BTreeMap::new();
+    let mut refusal = None;
     for (shard, address, outcome) in outcomes {
         let status = match outcome {
             Ok(reply) => {

@@ -90,7 +90,8 @@ impl ClusterAdmin for ClusterAdminRpc {
 
     async fn change_queue(&self, request: Request<v1::ChangeQueueRequest>) -> Reply<Self::ChangeQueueStream> {
         let caller = Peer::of(request.extensions())?;
-        let (role, scope) = (caller.workload.role, caller.scope().clone());
+        let role = caller.workload.role;
+        let scope = caller.scope().clone();
         let (cluster, request) = self.parts(request)?;
         let change = change(&request)?;
         access::check_action(role, &scope, change.action)?;

@@ -177,7 +177,8 @@ impl Survey {
     /// Describes each node whose key file would no longer open its volume.
     pub fn lost_keys(&self) -> Vec<String> {
         let describe = |node: &SurveyedNode| {
-            let (key, problem) = (&node.status.volume_key_fingerprint, &node.status.volume_key_problem);
+            let key = &node.status.volume_key_fingerprint;
+            let problem = &node.status.volume_key_problem;
             (!problem.is_empty())
                 .then(|| format!("{} cannot start again without the key {key}: {problem}", node.address))
         };
@@ -261,8 +262,10 @@ mod tests {
     fn electing(id: u64, quorum_at: Instant, reply_at: Instant) -> NodeChannel {
         NodeChannel::from_fn(move |_| {
             let mut status = status(id, &[(0, 1, 2)]);
-            let (group, now) = (&mut status.groups[0], Instant::now());
-            (group.voters, group.quorum) = (vec![1, 2, 3], now >= quorum_at);
+            let group = &mut status.groups[0];
+            let now = Instant::now();
+            group.voters = vec![1, 2, 3];
+            group.quorum = now >= quorum_at;
             group.replicas.extend((now < reply_at).then(|| v1::ReplicaStatus {
                 node_id: 3,
                 state: State::Pending.into(),

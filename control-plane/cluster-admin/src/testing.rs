@@ -85,8 +85,10 @@ pub(crate) fn queued(shard: u32, at_ms: u64) -> v1::QueuedMessage {
 /// two of them per request, as a node does whose time budget runs out.
 pub(crate) fn leader(shard: u32, messages: Vec<v1::QueuedMessage>) -> NodeChannel {
     NodeChannel::from_fn(move |request| {
-        let (id, messages) = (u64::from(shard), messages.clone());
-        let (waiting, shards) = (messages.len() as u64, vec![shard]);
+        let id = u64::from(shard);
+        let messages = messages.clone();
+        let waiting = messages.len() as u64;
+        let shards = vec![shard];
         async move {
             Ok(match request.uri().path().rsplit('/').next().unwrap() {
                 "ClusterStatus" => reply(&status(id, &[(shard, id, 1)])),

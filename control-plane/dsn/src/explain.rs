@@ -51,7 +51,9 @@ pub(crate) fn explanation(r: &Dsn<'_>) -> Explanation {
         diagnostics: &diagnostics(r, MAX_QUOTED_RECIPIENTS),
         ..report
     };
-    let (mut from_field, mut subject_field, mut part) = (String::new(), String::new(), String::new());
+    let mut from_field = String::new();
+    let mut subject_field = String::new();
+    let mut part = String::new();
     line(&mut from_field, &format!("From: Mail Delivery System <{daemon}>"));
     line(&mut subject_field, &format!("Subject: {}", report.classic_subject()));
     line(&mut part, "Content-Type: text/plain; charset=us-ascii");

@@ -102,7 +102,8 @@ impl Dsn<'_> {
     /// Whether the message is the offer of a certified message that this cluster holds. The offers
     /// of other clusters pass through as ordinary mail.
     fn is_about_own_offer(&self) -> bool {
-        let (envelope, entry) = (self.record.envelope.as_ref(), self.record.entry.as_ref());
+        let envelope = self.record.envelope.as_ref();
+        let entry = self.record.entry.as_ref();
         envelope.is_some_and(|e| e.certified() == CertifiedMail::Offer)
             && entry.is_some_and(|e| e.listener == "certified")
     }

@@ -46,7 +46,8 @@ pub(crate) fn is_late(f: &Outcome<'_>, r: &Dsn<'_>) -> bool {
 }
 
 fn recipient(out: &mut String, f: &Outcome<'_>, r: &Dsn<'_>) {
-    let (mailbox, orcpt) = (&f.recipient.mailbox, &f.recipient.orcpt);
+    let mailbox = &f.recipient.mailbox;
+    let orcpt = &f.recipient.orcpt;
     if !orcpt.is_empty() {
         let original = address::original(orcpt);
         line(out, &format!("Original-Recipient: {original}"));
@@ -131,7 +132,8 @@ pub(crate) fn diagnostic(f: &Outcome<'_>) -> String {
         };
         return end.to_owned();
     };
-    let (remote, text) = (&reply.remote, format_reply(reply));
+    let remote = &reply.remote;
+    let text = format_reply(reply);
     match reply.effective_origin() {
         _ if remote.is_empty() => text,
         Origin::Host => format!("{remote} said: {text}"),

@@ -79,7 +79,11 @@ fn report(outcomes: &[Outcome<'_>], header: &[u8]) -> String {
 fn report_is_as_in_the_golden_file() {
     let to = |name: &str| recipient(&format!("{name}@Far.example"));
     let unknown = v1::Recipient { orcpt: "rfc822;bob+2Bx@alias.example".into(), ..to("Bob") };
-    let (full, away, late, held, dropped) = (to("full"), to("away"), to("late"), to("held"), to("dropped"));
+    let full = to("full");
+    let away = to("away");
+    let late = to("late");
+    let held = to("held");
+    let dropped = to("dropped");
     let no_user = "no such user\r\nInjected: yes";
     let no_user = reply(550, "5.1.1", no_user, Origin::Host);
     let is_full = reply(452, "4.2.2", "mailbox full", Origin::Host);
@@ -247,7 +251,8 @@ fn build_dsn(sender: &str, outcomes: &[Outcome<'_>], original: Option<&[u8]>) ->
 
 #[test]
 fn a_delay_says_what_is_the_matter_who_wants_it_so_and_until_when_it_is_tried() {
-    let (ann, bob) = (recipient("ann@far.example"), recipient("bob@far.example"));
+    let ann = recipient("ann@far.example");
+    let bob = recipient("bob@far.example");
     let no_tls = "certificate not accepted: expired";
     let no_tls = reply(0, "4.7.5", no_tls, Origin::Tls);
     let greeting = reply(554, "5.7.1", "not now", Origin::Host);
@@ -369,12 +374,14 @@ print(original.get_content_type())
 
 #[test]
 fn python_reads_notices_of_failure_delay_and_success() {
-    let (ann, bob) = (recipient("ann@far.example"), recipient("bob@far.example"));
+    let ann = recipient("ann@far.example");
+    let bob = recipient("bob@far.example");
     let unknown = reply(550, "5.1.1", "no such user\r\nInjected: yes", Origin::Host);
     let expired = reply(0, "4.7.5", "certificate not accepted: expired", Origin::Tls);
     let taken = reply(250, "2.0.0", "queued", Origin::Host);
     let delayed = Disposition::Delayed(ACCEPTED + DAY);
-    let (header, whole) = ("text/rfc822-headers", "message/rfc822");
+    let header = "text/rfc822-headers";
+    let whole = "message/rfc822";
     for (reply, end, fields, last) in [
         (&unknown, Disposition::Refused, "failed|5.1.1", header),
         (&expired, Disposition::Expired, "failed|4.7.5", whole),

@@ -20,8 +20,10 @@ pub fn dropped_keys<'a>(
 ) -> Vec<String> {
     let certificate = |key: &v1::SmimeKey| SigningCertificate::from_pem(key.certificate_pem.as_bytes()).ok();
     let kept_texts: HashSet<&str> = new.iter().flat_map(smime_keys).map(|key| key.certificate_pem.as_str()).collect();
-    let (mut others, mut kept) = (Some(others), HashSet::new());
-    let (mut warnings, mut room) = (Vec::new(), MAX_NAMED);
+    let mut others = Some(others);
+    let mut kept = HashSet::new();
+    let mut warnings = Vec::new();
+    let mut room = MAX_NAMED;
     for document in old {
         let missing = smime_keys(document)
             .filter(|key| !key.key_pem.is_empty() && !kept_texts.contains(key.certificate_pem.as_str()));

@@ -41,12 +41,14 @@ impl Change<'_> {
                 "documents: the policy would have {count} cases in its Expectations, and may have {MAX_CASES}"
             ));
         }
-        let (old_keys, new_keys) = (PolicyKeys::at(now), PolicyKeys::at(now));
+        let old_keys = PolicyKeys::at(now);
+        let new_keys = PolicyKeys::at(now);
         let known = LazyCell::new(|| {
             HashSet::<Vec<u8>>::from_iter(self.before.trials().map(|trial| trial.case.encode_to_vec()))
         });
         let halves = LazyCell::new(halves);
-        let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
+        let mut refusals = Vec::new();
+        let mut warnings = Vec::new();
         for trial in self.after.trials() {
             let Err(failure) = trial.run(self.after, &new_keys) else {
                 continue;

@@ -36,7 +36,8 @@ pub fn check(document: &v1::Document, stored: &[v1::Document], now: u64) -> Resu
         Some(Kind::Content(content)) => check_trust(content),
         Some(Kind::Protection(protection)) => {
             check_own_keys(protection, now)?;
-            let (certificates, keys) = (&protection.recipients_pem, &protection.recipient_keys);
+            let certificates = &protection.recipients_pem;
+            let keys = &protection.recipient_keys;
             readable("encrypt.certificates", certificates, Recipients::from_pem)?;
             let trust = || Trust::new(SignerRule::Address);
             readable("encrypt.revocationsPem", &protection.revocations_pem, |text| trust().with_revocations(text))?;
@@ -74,7 +75,8 @@ pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
     let Some(Ok(policy)) = has_protection.then(|| PolicySnapshot::new(0, documents.iter().cloned())) else {
         return Vec::new();
     };
-    let (mut keys, mut warnings) = (BTreeMap::new(), Vec::new());
+    let mut keys = BTreeMap::new();
+    let mut warnings = Vec::new();
     for (rule, mailbox, protection) in policy.encrypted_copies() {
         let protection = protection.document();
         let (certificates, keyring) = keys.entry(&protection.name).or_insert_with(|| {
@@ -147,7 +149,8 @@ fn check_own_keys(protection: &v1::ProtectionDocument, now: u64) -> Result<(), F
 
 /// Returns the entry's identity, or `None` if it has no key.
 fn check_smime(entry: SmimeEntry<'_>, domain: &str) -> Result<Option<Identity>, FieldError> {
-    let (certificates, key) = (entry.key.certificate_pem.as_bytes(), &entry.key.key_pem);
+    let certificates = entry.key.certificate_pem.as_bytes();
+    let key = &entry.key.key_pem;
     let unusable = |why| entry.error("sign.smime", why);
     let identity = (!key.is_empty()).then(|| Identity::from_pem(certificates, key.as_bytes()));
     let identity = identity.transpose().map_err(unusable)?;

@@ -28,7 +28,8 @@ fn entry(certificates: &str, key: &KeyPair) -> String {
 #[test]
 fn certificates_are_taken_in_any_order_and_keys_may_be_left_out() {
     let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
-    let (ann, issuer) = (certificate("Ann@law.example", &key), certificate("ca@ca.example", &other));
+    let ann = certificate("Ann@law.example", &key);
+    let issuer = certificate("ca@ca.example", &other);
     for chain in [format!("{ann}{issuer}"), format!("{issuer}{ann}")] {
         for entry in [entry(&chain, &key), format!("{{certificate: {chain:?}}}")] {
             for smime in [format!("[{entry}]"), entry] {
@@ -44,7 +45,8 @@ fn what_relays_could_not_use_is_refused_unless_it_is_stored() {
     let [key, other] = [(); 2].map(|()| KeyPair::generate().unwrap());
     let only_signs = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let ann = certificate("ann@law.example", &key);
-    let (good, mismatched) = (entry(&ann, &key), entry(&ann, &other));
+    let good = entry(&ann, &key);
+    let mismatched = entry(&ann, &other);
     let foreign = entry(&certificate("ann@outlaw.example", &key), &key);
     let signer = entry(&certificate("ann@law.example", &only_signs), &only_signs);
     let sign = |smime: &str| protection(&format!("sign: {{smime: {smime}}}"));

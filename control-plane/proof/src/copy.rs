@@ -66,7 +66,8 @@ pub fn compare(statement: &Statement, file: &[u8]) -> Result<Comparison, CopyErr
     let edits = header_match(statement, &header, &signed);
     let (without_bcc, with_added_fields) = edits.unwrap_or_default();
 
-    let (id, keys) = (statement.message.get("id"), statement.trace_keys());
+    let id = statement.message.get("id");
+    let keys = statement.trace_keys();
     if !(body && edits.is_some()) && wholes(&header, file).any(|copy| is_sent_copy(&copy, id, &keys)) {
         return Ok(Comparison { header: true, body: true, is_as_sent: true, ..Default::default() });
     }

@@ -227,7 +227,8 @@ fn the_reply_the_tls_and_the_protection_must_be_those_that_were_stamped() {
         peer_certificate_sha256: vec![6].into(),
         ..Default::default()
     });
-    let (stamps, statement) = ([folder.stamp_of(&m)], statement_of(&m, ""));
+    let stamps = [folder.stamp_of(&m)];
+    let statement = statement_of(&m, "");
     assert!(verify(page_with(&statement, &stamps, &[]).as_bytes(), None).is_ok());
     for (old, new) in [
         ("250 filed", "251 filed"),

@@ -194,7 +194,8 @@ fn has_same_reply(stamped: &Section, stated: &Section) -> bool {
         "" => !long.split(' ').next().is_some_and(is_code),
         _ => short.split(' ').all(is_code) && long.starts_with(&format!("{short} ")),
     };
-    let (logged, shown) = (stamped.get("reply"), stated.get("reply"));
+    let logged = stamped.get("reply");
+    let shown = stated.get("reply");
     stated.all("reply").len() <= 1
         && (logged == shown || lacks_text(shown, logged) || (shown.contains('@') && lacks_text(logged, shown)))
 }

@@ -85,9 +85,11 @@ impl Items {
     /// Removes and returns a message's item for one destination.
     pub(crate) fn remove(&mut self, id: MessageId, destination: Name) -> Option<Item> {
         let shard = self.shards.get_mut(&id.shard())?;
-        let (mut before, mut slot) = (NONE, *shard.get(&id)?);
+        let mut before = NONE;
+        let mut slot = *shard.get(&id)?;
         while slot != NONE && self.slots[slot as usize].item.destination != destination {
-            (before, slot) = (slot, self.slots[slot as usize].next);
+            before = slot;
+            slot = self.slots[slot as usize].next;
         }
         if slot == NONE {
             return None;

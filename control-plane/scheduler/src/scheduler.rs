@@ -285,7 +285,8 @@ impl Scheduler {
 
     /// Like [`Self::leased`], for a lease that this scheduler may not have assigned.
     pub fn leased_for(&mut self, mail: Mail<'_>, id: MessageId, epoch: u64, until_ms: u64) {
-        let (name, lease) = (self.names.take(mail.destination), Lease { epoch, until_ms });
+        let name = self.names.take(mail.destination);
+        let lease = Lease { epoch, until_ms };
         if !self.leases.replace(id, name, lease) {
             let charge = self.charge(name, mail.sender, mail.traits);
             self.occupy_slot(id, name, lease, charge);

@@ -87,7 +87,8 @@ impl Address {
     /// may stand inside an address as well as before it, so it counts as a boundary.
     fn stands_in(&self, word: &str) -> bool {
         word.match_indices(self.0.as_str()).any(|(at, found)| {
-            let (before, behind) = (word[..at].trim_end_matches('.'), &word[at + found.len()..]);
+            let before = word[..at].trim_end_matches('.');
+            let behind = &word[at + found.len()..];
             let behind = behind.strip_prefix('.').unwrap_or(behind);
             !before.ends_with(|c: char| c.is_alphanumeric() || "-_+".contains(c))
                 && !behind.starts_with(|c: char| c.is_alphanumeric() || c == '-')

@@ -81,7 +81,8 @@ pub(crate) struct Document {
 
 impl Document {
     pub(crate) fn new(record: &Record) -> Self {
-        let (envelope, entry) = (&record.envelope, &record.entry);
+        let envelope = &record.envelope;
+        let entry = &record.entry;
         let mut texts: [String; Field::COUNT] = Default::default();
         let senders = &mut texts[Field::Senders as usize];
         push_sender(senders, &envelope.reverse_path);

@@ -51,7 +51,8 @@ impl<'a, V: Fn(v1::Event) -> Option<v1::Event>> EventScan<'a, V> {
             Some(position) => position,
             None => events::position_at(t, self.query.since_ms)?,
         };
-        (self.found.start, self.found.end) = (start, start);
+        self.found.start = start;
+        self.found.end = start;
         while self.found.end < last && !self.is_full() {
             let page = events::read(t, self.found.end, WINDOW.into())?;
             if page.missed > 0 && (position.is_some() || self.examined > 0) {
@@ -82,7 +83,8 @@ impl<'a, V: Fn(v1::Event) -> Option<v1::Event>> EventScan<'a, V> {
         let last = events::range(t)?.ok_or(ScanError::NoLog)?.last;
         let oldest = events::position_at(t, self.query.since_ms)?;
         let start = position.map_or(last, |position| position.min(last));
-        (self.found.start, self.found.end) = (start, start);
+        self.found.start = start;
+        self.found.end = start;
         // Tables can only be scanned forwards, so this reads windows that move backwards.
         'scan: while self.found.end > oldest && !self.is_full() {
             let after = self.found.end.saturating_sub(WINDOW.into()).max(oldest);

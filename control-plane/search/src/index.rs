@@ -165,7 +165,8 @@ impl ShardIndex {
         limit: usize,
         has_time: &impl Fn() -> bool,
     ) -> Result<Page, TableError> {
-        let (oldest, until) = (self.id_at(query.since_ms), self.id_at(query.until_ms));
+        let oldest = self.id_at(query.since_ms);
+        let until = self.id_at(query.until_ms);
         let mut end = before.map_or(until, |before| before.min(until));
         let mut terms: Vec<&Term> = query.terms.iter().collect();
         let mut page = Page::default();
@@ -224,7 +225,8 @@ impl ShardIndex {
         range: Range<MessageId>,
         has_time: &impl Fn() -> bool,
     ) -> Result<Range<MessageId>, TableError> {
-        let (mut start, mut count) = (range.start, 0);
+        let mut start = range.start;
+        let mut count = 0;
         while let Some((&id, _)) = self.pending.range(range.clone()).next_back() {
             self.read(t, id)?;
             count += 1;

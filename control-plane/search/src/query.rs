@@ -108,7 +108,8 @@ fn address_term(fields: &[Field], pattern: Pattern<'_>) -> Term {
             }
         }
         Pattern::Part(part) => {
-            let (mut forms, name) = (canonical_parts(part), fold_text(part));
+            let mut forms = canonical_parts(part);
+            let name = fold_text(part);
             if !name.is_empty() && fields.contains(&Field::Senders) {
                 term.or_contains(&[Field::Name], &name);
             }

@@ -50,7 +50,8 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
         letter: letter(Some(reply)).map(Box::new),
         ..reply.clone()
     });
-    let (entry, client) = (&record.entry, document::client(&record.entry));
+    let entry = &record.entry;
+    let client = document::client(&record.entry);
     Some(v1::MessageSummary {
         id: record.id.to_string(),
         at_ms: record.id.time_ms(),

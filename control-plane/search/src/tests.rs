@@ -44,8 +44,10 @@ impl Shard {
     fn commit(&mut self, op: Op) {
         self.log_index += 1;
         let command = v1::Command { now_ms: 1_000_000 + self.log_index, settled: 0, op: Some(op) };
-        let (header, mut effects) = (command.encode_to_vec(), Vec::new());
-        let (group, index) = (shard_id().group(), self.log_index);
+        let header = command.encode_to_vec();
+        let mut effects = Vec::new();
+        let group = shard_id().group();
+        let index = self.log_index;
         apply(&mut self.tables, group, index, &header, 0, &mut effects).unwrap();
         self.index.note(&effects);
     }
@@ -90,7 +92,8 @@ impl Shard {
     }
 
     fn search(&mut self, filter: &MessageFilter) -> Vec<v1::MessageSummary> {
-        let (tables, query) = (&self.tables, query(filter));
+        let tables = &self.tables;
+        let query = query(filter);
         let page = self.index.search(tables, &query, &Everything, None, usize::MAX, &|| true);
         page.unwrap().messages
     }

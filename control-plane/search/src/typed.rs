@@ -84,7 +84,8 @@ pub(crate) fn words(text: &str) -> Vec<Word<'_>> {
     let plain = |text| Word { text, phrase: None };
     let mut words: Vec<Word<'_>> = Vec::new();
     // The indexes in `words` at which an open quotation and a possible display name begin.
-    let (mut quotation, mut name) = (None, None);
+    let mut quotation = None;
+    let mut name = None;
     for word in text.split_whitespace() {
         if whole_address(word).is_some_and(|address| address.contains('@')) {
             words.truncate(name.take().unwrap_or(words.len()));
@@ -94,7 +95,8 @@ pub(crate) fn words(text: &str) -> Vec<Word<'_>> {
         }
         let opens = quotation.is_none() && word.starts_with(is_quote);
         if opens {
-            (quotation, name) = (Some(words.len()), Some(words.len()));
+            quotation = Some(words.len());
+            name = Some(words.len());
         } else if quotation.is_none() && word.contains('@') {
             name = None;
         } else if word.contains(|c: char| c.is_alphabetic() && !c.is_lowercase()) {

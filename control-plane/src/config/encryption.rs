@@ -31,7 +31,8 @@ pub(crate) async fn volume_keys(config: &EncryptionConfig) -> Result<Option<Wrap
     };
     // Ask twice: a command that makes a new key each time would work until the next start, and
     // the volume would then be lost.
-    let (keys, again) = (ask().await.map_err(wrong)?, ask().await.map_err(wrong)?);
+    let keys = ask().await.map_err(wrong)?;
+    let again = ask().await.map_err(wrong)?;
     if keys.fingerprint() != again.fingerprint() {
         let why = "printed another key when it was run again: it must fetch a key that is kept";
         return Err(wrong(why.to_owned()));
@@ -117,7 +118,8 @@ mod tests {
         assert!(empty.contains("encryption.keyFile") && empty.contains("no key"), "{empty}");
         std::fs::write(&file, "0".repeat(64) + "\r\n").unwrap();
         let command = shell("printf %064d 0");
-        let (read, printed) = (volume_keys(&config).await.unwrap(), volume_keys(&command).await.unwrap());
+        let read = volume_keys(&config).await.unwrap();
+        let printed = volume_keys(&command).await.unwrap();
         assert_eq!(read.unwrap().fingerprint(), printed.unwrap().fingerprint());
     }
 

@@ -79,7 +79,8 @@ fn add_increase(sums: &mut Accounts, before: &Accounts, now: &Accounts) {
 
 /// Reads all shards that this node leads, replaces `readings`, and returns the sums.
 fn read_led(groups: &Groups, readings: &mut BTreeMap<GroupId, Reading>) -> Accounts {
-    let (before, mut sums) = (std::mem::take(readings), Accounts::new());
+    let before = std::mem::take(readings);
+    let mut sums = Accounts::new();
     for shard in led_shards(groups) {
         let id = shard.id();
         match read(&shard.store().reader(), before.get(&id), &mut sums) {
@@ -129,7 +130,8 @@ mod tests {
 
     fn commit(shard: &mut MemoryTables, index: u8, now_ms: u64, op: Op) {
         let command = v1::Command { now_ms, settled: 0, op: Some(op) };
-        let (header, mut effects) = (command.encode_to_vec(), Vec::new());
+        let header = command.encode_to_vec();
+        let mut effects = Vec::new();
         sealane_state_machine::apply(shard, GroupId(1), index.into(), &header, 5, &mut effects).unwrap();
     }
 

@@ -42,7 +42,8 @@ impl Cosigner {
     /// Publishes and co-signs checkpoints until `stop`. Nothing is written while the log does not
     /// grow.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let (mut published, mut refused) = (None, None);
+        let mut published = None;
+        let mut refused = None;
         loop {
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -134,7 +135,8 @@ impl Cosigner {
             Ok(seen) => seen,
             Err(why) => return Ok(Err((head.size, why))),
         };
-        (own.size, own.root) = (seen.size, seen.root.to_vec().into());
+        own.size = seen.size;
+        own.root = seen.root.to_vec().into();
         self.store.set_cosigner(&own.encode_to_vec())?;
         Ok(Ok(Some(v1::CosignOp {
             size: head.size,

@@ -149,7 +149,8 @@ mod tests {
         let mut tables = MemoryTables::default();
         let mut apply = |index, op| {
             let command = v1::Command { now_ms: 1, op: Some(op), ..Default::default() };
-            let (group, header) = (GroupId::META, command.encode_to_vec());
+            let group = GroupId::META;
+            let header = command.encode_to_vec();
             sealane_state_machine::apply(&mut tables, group, index, &header, 0, &mut Vec::new()).unwrap();
         };
         let key =

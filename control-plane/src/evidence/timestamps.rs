@@ -72,7 +72,8 @@ impl Timestamper {
     }
 
     async fn follow(&self, authority: &Authority, groups: &Groups, proposer: &Proposer) {
-        let (mut due, mut pause) = (Instant::now(), PAUSE);
+        let mut due = Instant::now();
+        let mut pause = PAUSE;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             if !groups.meta().is_leader() {
@@ -91,7 +92,8 @@ impl Timestamper {
                     }
                 }
                 Err(e) => {
-                    let (authority, error) = (authority.name(), format!("{e:#}"));
+                    let authority = authority.name();
+                    let error = format!("{e:#}");
                     tracing::warn!(authority, error, "the head of the log got no time stamp");
                     self.error.send_replace(error);
                     due = Instant::now() + pause;

@@ -66,7 +66,8 @@ impl WitnessFollower {
             match self.ask().await {
                 Ok(()) => pause = PAUSE,
                 Err(e) => {
-                    let (witness, error) = (self.witness.key.id(), format!("{e:#}"));
+                    let witness = self.witness.key.id();
+                    let error = format!("{e:#}");
                     tracing::warn!(witness, error, "a witness did not sign the head of the log");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(MAX_PAUSE);

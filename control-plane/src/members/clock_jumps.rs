@@ -34,7 +34,8 @@ pub(super) fn inherit(store: &Store, member: Option<v1::ClockState>) -> Result<(
 /// Audits a jump, and then follows it. The audit needs a quorum, so a node that is cut off accepts
 /// no time on its own.
 pub(crate) async fn accept(proposer: &Proposer, jump: v1::ClockJump, actor: String) -> Result<(), Status> {
-    let (from, to) = (date(jump.from_ms), date(jump.to_ms));
+    let from = date(jump.from_ms);
+    let to = date(jump.to_ms);
     let op = Op::Audit(v1::AuditOp {
         actor,
         action: "clock.confirm".to_owned(),

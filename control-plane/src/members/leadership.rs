@@ -97,7 +97,8 @@ pub(crate) async fn run(
 /// Hands over every group in which a voter has better links than this node. Of the other groups, at
 /// most one goes to the voter that the placement prefers.
 async fn transfer(groups: &Groups, since: &BTreeMap<GroupId, (u64, tokio::time::Instant)>, standings: &Standings) {
-    let (me, mut may_balance) = (groups.node_id(), true);
+    let me = groups.node_id();
+    let mut may_balance = true;
     for (id, (_, at)) in since {
         let Some(group) = groups.group(*id).filter(|_| at.elapsed() >= MIN_TENURE) else {
             continue;

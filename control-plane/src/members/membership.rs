@@ -84,9 +84,11 @@ async fn reconcile(groups: &Groups, standings: &Standings) -> bool {
         return false;
     }
     let zones = registry.zones();
-    let (mut busy, mut moving) = (false, false);
+    let mut busy = false;
+    let mut moving = false;
     for group in groups.iter().filter(Group::is_leader) {
-        let (wanted, view) = (registry.wanted(group.id()), group.view());
+        let wanted = registry.wanted(group.id());
+        let view = group.view();
         let task = next(groups.node_id(), &wanted, &zones, &view);
         // Exempt two cases from moving one replica at a time: the metadata group is small, and a
         // group that lacks voters is at risk.

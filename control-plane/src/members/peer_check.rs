@@ -109,7 +109,8 @@ pub(crate) async fn check_alone(
     node: &NodeIdentity,
 ) -> anyhow::Result<()> {
     let clock = Arc::new(Clock::new(CLOCK_SAMPLE_LIFETIME));
-    let (cluster_id, me) = (&node.cluster_id, node.node_id);
+    let cluster_id = &node.cluster_id;
+    let me = node.node_id;
     let asked = ask(addresses, tls, cluster_id, me, &clock, DUPLICATE_TIMEOUT).await;
     if let Some(successor) = asked.successor {
         anyhow::bail!("another node already continues this cluster as {successor}");
@@ -152,7 +153,8 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let Results { checked_peers, reachability, metrics } = results;
-    let (clock, began) = (groups.shared_clock(), tokio::time::Instant::now());
+    let clock = groups.shared_clock();
+    let began = tokio::time::Instant::now();
     loop {
         // Ask more often until a peer has answered and the clock has been compared.
         let alone = checked_peers.is_alone() || !clock.is_compared();
@@ -266,7 +268,9 @@ async fn ask(
     let mut questions = JoinSet::new();
     for address in addresses {
         let request = v1::IdentifyRequest { node_id, cluster_id: cluster_id.to_owned() };
-        let (tls, cluster_id, clock) = (tls.clone(), cluster_id.to_owned(), clock.clone());
+        let tls = tls.clone();
+        let cluster_id = cluster_id.to_owned();
+        let clock = clock.clone();
         questions.spawn(async move {
             let mut client = cluster_client(&address, &tls).ok()?;
             let asked = clock.steady_ms();

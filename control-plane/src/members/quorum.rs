@@ -70,7 +70,8 @@ impl QuorumWatch {
 fn led_groups(groups: &Groups) -> Vec<(GroupId, bool)> {
     let me = groups.node_id();
     let led = groups.iter().filter_map(|group| {
-        let (id, view) = (group.id(), group.view());
+        let id = group.id();
+        let view = group.view();
         let member = groups.holds(id) || (id == GroupId::META && view.learners.contains(&me));
         member.then_some((id, view.quorum || view.leader_contact))
     });

@@ -257,7 +257,8 @@ mod tests {
     #[test]
     fn a_peer_that_answers_but_never_calls_is_not_linked() {
         let reachability = Reachability::default();
-        let (registry, members) = (Registry::default(), BTreeSet::from([2, 3]));
+        let registry = Registry::default();
+        let members = BTreeSet::from([2, 3]);
         for second in [100, 105, 110, 115] {
             reachability.record(&registry, &members, &members, at(second));
             reachability.called_by(2, at(second));
@@ -281,7 +282,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_caller_gets_a_fresh_round_or_nothing() {
         let reachability = Reachability::default();
-        let (registry, members) = (Registry::default(), BTreeSet::from([2]));
+        let registry = Registry::default();
+        let members = BTreeSet::from([2]);
         reachability.record(&registry, &members, &members, at(0));
         let peer_check = async {
             reachability.wanted().await;

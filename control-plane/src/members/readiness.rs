@@ -54,7 +54,8 @@ impl CaughtUpGroups {
 /// applied nearly all entries. A shard that is still being moved to this node only needs enough live
 /// replicas elsewhere.
 fn is_ready(groups: &Groups, current: &mut CaughtUpGroups) -> bool {
-    let (me, registry) = (groups.node_id(), groups.registry());
+    let me = groups.node_id();
+    let registry = groups.registry();
     let full = |voters: usize| voters >= usize::try_from(groups.needed_replicas()).unwrap_or(usize::MAX);
     if groups.removed() || registry.state(me) == State::Unspecified {
         return false;
@@ -129,7 +130,8 @@ mod tests {
 
     #[test]
     fn only_an_interruption_of_a_second_ends_readiness() {
-        let (mut debounce, start) = (Debounce::default(), Instant::now());
+        let mut debounce = Debounce::default();
+        let start = Instant::now();
         let mut note = |is_ready, ms| debounce.note(is_ready, start + Duration::from_millis(ms));
         assert!(!note(false, 0));
         assert!(note(true, 200));

@@ -51,7 +51,8 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
 /// Returns whether this node stores data of a group that it no longer belongs to, according to both
 /// the registry and its own log.
 fn is_obsolete(groups: &Groups, id: GroupId) -> bool {
-    let (me, registry) = (groups.node_id(), groups.registry());
+    let me = groups.node_id();
+    let registry = groups.registry();
     let Some(view) = groups.group(id).map(|g| g.view()) else {
         return false;
     };

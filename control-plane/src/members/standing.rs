@@ -114,7 +114,8 @@ mod tests {
     /// Returns who outranks node 1 of three in `group`, and whether it abstains, after two such rounds.
     fn judged(group: u32, nodes: &[NodeLinks]) -> (Vec<u64>, bool) {
         let mut standings = Standings::default();
-        let (group, voters) = (GroupId(group), &BTreeSet::from([1, 2, 3]));
+        let group = GroupId(group);
+        let voters = &BTreeSet::from([1, 2, 3]);
         let of = Electorate { group, voters };
         standings.push((1..).zip(nodes.iter().cloned()).collect());
         assert!(standings.better_than(of, 1).is_empty(), "one round is no proof");

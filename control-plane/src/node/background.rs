@@ -65,9 +65,11 @@ pub(super) fn start(tasks: &Tasks, common: NodeHandles, mail: MailPath, changes:
 
 /// Spawns the tasks for membership, leadership and the evidence log.
 fn keep_members(tasks: &Tasks, common: &NodeHandles, mail: &MailPath, stop: &CancellationToken) {
-    let (groups, proposer) = (|| common.groups.clone(), || common.proposer.clone());
+    let groups = || common.groups.clone();
+    let proposer = || common.proposer.clone();
     let stop = || stop.clone();
-    let (reachability, dispatch) = (|| common.reachability.clone(), mail.dispatch.clone());
+    let reachability = || common.reachability.clone();
+    let dispatch = mail.dispatch.clone();
     let leading = leadership::run(groups(), mail.advertisements.clone(), reachability(), stop());
     tasks.spawn("leadership", leading);
     tasks.spawn("membership", membership::run(groups(), reachability(), stop()));
@@ -119,7 +121,8 @@ fn keep_members(tasks: &Tasks, common: &NodeHandles, mail: &MailPath, stop: &Can
 
 fn keep_volume(tasks: &Tasks, common: &NodeHandles, stop: &CancellationToken) {
     let NodeHandles { config, groups, store, metrics, .. } = common;
-    let (history, trace) = (config.history.clone(), config.trace.clone());
+    let history = config.history.clone();
+    let trace = config.trace.clone();
     let compaction = compaction::run(groups.clone(), history, config.events, trace, stop.clone());
     tasks.spawn("compaction", compaction);
     let space = disk::Space::new(config.disk_reserve.0, config.disk_ballast.0);

@@ -56,7 +56,9 @@ pub(super) struct MailPath {
 
 impl MailPath {
     pub(super) fn new(common: &NodeHandles) -> Self {
-        let (groups, policy, metrics) = (&common.groups, &common.policy, &common.metrics);
+        let groups = &common.groups;
+        let policy = &common.policy;
+        let metrics = &common.metrics;
         let dispatch = Dispatch::new(
             groups.clone(),
             policy.clone(),

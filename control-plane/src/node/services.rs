@@ -102,8 +102,10 @@ fn with_reflection(routes: Routes) -> Routes {
 
 /// Builds the routes of Sealane's services that answer from this node's state.
 fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
-    let (config, proposer) = (&common.config, &common.proposer);
-    let (groups, policy) = (&common.groups, &common.policy);
+    let config = &common.config;
+    let proposer = &common.proposer;
+    let groups = &common.groups;
+    let policy = &common.policy;
     let cluster = ClusterServer::new(ClusterRpc {
         reachability: common.reachability.clone(),
         store: common.store.clone(),
@@ -213,7 +215,8 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
 }
 
 fn queue(common: &NodeHandles, mail: &MailPath) -> QueueRpc {
-    let (groups, lease) = (&common.groups, common.config.lease.0);
+    let groups = &common.groups;
+    let lease = common.config.lease.0;
     let admission = Admission {
         in_flight: usize::try_from(common.config.in_flight.0).unwrap_or(usize::MAX),
         keeps_subjects: common.config.history.subjects,

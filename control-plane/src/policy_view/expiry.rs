@@ -22,13 +22,15 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let mut revisions = policy.subscribe();
-    let (mut logged, mut next) = (Vec::new(), Instant::now());
+    let mut logged = Vec::new();
+    let mut next = Instant::now();
     loop {
         if Instant::now() >= next {
             logged.clear();
             next = Instant::now() + DAY;
         }
-        let (revision, now) = (revisions.borrow_and_update().clone(), clock.wall_ms() / 1000);
+        let revision = revisions.borrow_and_update().clone();
+        let now = clock.wall_ms() / 1000;
         if let Ok(found) = blocking::run(move || expiring(&revision, now)).await {
             metrics.expiring(found.len());
             if groups.group(GroupId::META).is_some_and(|g| g.is_leader()) {

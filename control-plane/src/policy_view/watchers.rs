@@ -27,7 +27,8 @@ impl Watchers {
     pub(crate) fn watch<S>(&self, name: String, stream: S) -> Watched<S> {
         let mut known = self.known();
         let (streams, revision) = known.watchers.entry(name.clone()).or_default();
-        (*streams, *revision) = (*streams + 1, 0);
+        *streams += 1;
+        *revision = 0;
         drop(known);
         Watched { stream, name, all: self.clone() }
     }

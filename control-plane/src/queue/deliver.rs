@@ -186,7 +186,8 @@ impl Session {
     async fn spawn_recording(&self, report: v1::Report) {
         let permit = self.reports.clone().acquire_owned().await;
         let recorder = self.streams.recorder.clone();
-        let (events, relay) = (self.events.clone(), self.relay.clone());
+        let events = self.events.clone();
+        let relay = self.relay.clone();
         self.tasks.spawn(async move {
             // Send no acknowledgement if the commit failed, so that the relay reports again.
             if let Some(ack) = recorder.report(&relay, report).await {
@@ -203,7 +204,8 @@ impl Session {
                 continue;
             };
             let streams = self.streams.clone();
-            let (events, relay) = (self.events.clone(), self.relay.clone());
+            let events = self.events.clone();
+            let relay = self.relay.clone();
             self.tasks.spawn(async move {
                 for ack in streams.renew(&shard, &relay, leases, sent_ms).await {
                     send_event(&events, Event::Renewed(ack)).await;

@@ -255,7 +255,8 @@ impl Dispatch {
     /// Tells the scheduler that a relay returned these leases because it got no connection slot for
     /// their destinations.
     pub(crate) fn no_connection_slot(&self, leases: &[(MessageId, u64)]) {
-        let (now, rules) = (self.steady_ms(), self.rules());
+        let now = self.steady_ms();
+        let rules = self.rules();
         let mut index = self.index();
         for (id, epoch) in leases {
             index.scheduler.no_connection_slot(*id, *epoch, now, &rules);
@@ -451,7 +452,8 @@ impl Dispatch {
             tokio::spawn(self.clone().revoke(group, leases));
         }
         for id in messages {
-            let (expire, dispatch) = (expire.clone(), self.clone());
+            let expire = expire.clone();
+            let dispatch = self.clone();
             tokio::spawn(async move {
                 if !expire.expire(id).await {
                     // Back off: the shard cannot commit right now, or its time is still behind our

@@ -144,7 +144,9 @@ impl SubmitStreams {
                     frame = frames.message() => {
                         let Ok(Some(v1::SubmitRequest { frame: Some(frame) })) = frame else { break };
                         let Some(permit) = self.acquire_budget(bytes(&frame)).await else { break };
-                        let (streams, tx, relay) = (self.clone(), tx.clone(), relay.clone());
+                        let streams = self.clone();
+                        let tx = tx.clone();
+                        let relay = relay.clone();
                         tasks.spawn(async move {
                             let outcome = match frame {
                                 Frame::Hello(_) => return,

@@ -96,8 +96,10 @@ async fn run<F: Future<Output = ()>>(
     timeout: Duration,
     propose: impl Fn(Proposal, Responder) -> F,
 ) {
-    let (mut batch, mut crowded_until) = (Vec::new(), Instant::now());
-    let (mut last_mail, mut mail_expected_until) = (None, Instant::now());
+    let mut batch = Vec::new();
+    let mut crowded_until = Instant::now();
+    let mut last_mail = None;
+    let mut mail_expected_until = Instant::now();
     while gathered.recv_many(&mut batch, MAX_QUEUED_PROPOSALS).await > 0 {
         gather_until_urgent(&mut gathered, &mut batch, mail_expected_until).await;
         let began = Instant::now();
@@ -226,7 +228,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_small_batch_is_followed_by_a_pause_only_soon_after_a_crowded_one() {
-        let (batcher, took) = (batcher(Duration::from_secs(3600)), Duration::from_millis(8));
+        let batcher = batcher(Duration::from_secs(3600));
+        let took = Duration::from_millis(8);
         rest_after(&batcher, CROWDED_BATCH, 0, took).await;
         tokio::time::sleep(MAX_PAUSE).await;
         assert!(rest_after(&batcher, 1, 0, took).await >= took);
@@ -237,7 +240,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn results_wait_for_the_next_message_only_while_mail_keeps_arriving() {
         let (batcher, written) = batcher(BATCH_TIMEOUT);
-        let (mail, results) = ((1, Urgency::Immediate), (0, Urgency::Deferrable));
+        let mail = (1, Urgency::Immediate);
+        let results = (0, Urgency::Deferrable);
         let moment = Duration::from_millis(1);
         for ((bytes, urgency), wait, proposed) in [
             (mail, moment, 1),

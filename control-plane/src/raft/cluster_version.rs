@@ -141,7 +141,8 @@ impl Group {
     fn lowest_member_version(&self) -> Option<(u32, String)> {
         let m = self.inner.raft().metrics();
         let m = m.borrow_watched();
-        let (mut older, mut silent) = (Vec::new(), Vec::new());
+        let mut older = Vec::new();
+        let mut silent = Vec::new();
         let mut lowest = CLUSTER_VERSION;
         for (id, peer) in m.membership_config.membership().nodes() {
             let name = || format!("node {id} ({})", peer.name);

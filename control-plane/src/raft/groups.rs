@@ -168,7 +168,8 @@ impl Groups {
         for id in (0..=config.shards).map(GroupId) {
             let group_store = store.group(id);
             cluster_version::check(id, &group_store)?;
-            let (retention, sync) = (Arc::default(), Arc::default());
+            let retention = Arc::default();
+            let sync = Arc::default();
             let instance = factory.start(id, &group_store, &retention, &sync).await?;
             groups.insert(id, RaftGroup::new(id, instance, group_store, retention, sync));
         }

@@ -42,7 +42,8 @@ impl Groups {
     }
     /// Completes when [`Self::removed`] becomes true.
     pub(crate) async fn until_removed(&self) {
-        let (mut expelled, mut registry) = (self.expelled.subscribe(), self.follow_registry());
+        let mut expelled = self.expelled.subscribe();
+        let mut registry = self.follow_registry();
         while !self.removed() {
             let changed = tokio::select! {
                 c = expelled.changed() => c,
@@ -61,7 +62,8 @@ impl Groups {
         let Some(group) = self.group(id) else {
             return false;
         };
-        let (me, registry) = (self.config.node_id, self.registry());
+        let me = self.config.node_id;
+        let registry = self.registry();
         let reported = registry.reports.get(&id);
         group.view().voters.contains(&me) && (group.is_leader() || reported.is_none_or(|r| r.voters.contains(&me)))
     }

@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_term_ages_from_its_first_heartbeat() {
-        let (sync, start) = (ReplicaSync::default(), Instant::now());
+        let sync = ReplicaSync::default();
+        let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
         for (second, term) in [(0, 1), (1, 2), (2, 2)] {
             sync.record(GroupView { term, ..GroupView::default() }, at(second));
@@ -198,7 +199,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_due_five_seconds_after_it_was_appended() {
-        let (sync, start) = (ReplicaSync::default(), Instant::now());
+        let sync = ReplicaSync::default();
+        let start = Instant::now();
         for second in 0..100 {
             let view = GroupView { last_log: 1000 + second, ..GroupView::default() };
             sync.record(view, start + Duration::from_secs(second));
@@ -208,7 +210,8 @@ mod tests {
 
     #[test]
     fn a_report_holds_until_it_is_replaced_or_old() {
-        let (sync, now) = (ReplicaSync::default(), Instant::now());
+        let sync = ReplicaSync::default();
+        let now = Instant::now();
         let max_age = Duration::from_secs(4);
         assert!(!sync.is_reported_out_of_sync(max_age, now));
         sync.note_report(State::Lagging, now);

@@ -237,7 +237,8 @@ mod tests {
     #[test]
     fn failed_snapshots_for_a_dead_member_do_not_keep_the_log() {
         let retention = Retention::default();
-        let (begin, members) = (Instant::now(), [(2, 990), (3, 100)]);
+        let begin = Instant::now();
+        let members = [(2, 990), (3, 100)];
         for second in 0..30 {
             let now = begin + Duration::from_secs(second);
             retention.copying(3, 950);

@@ -116,8 +116,10 @@ impl Raft for FakeMember {
         &self,
         requests: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let (log, level) = (self.log.clone(), self.level.clone());
-        let (heartbeat, mut heartbeats) = (self.heartbeat.clone(), 0);
+        let log = self.log.clone();
+        let level = self.level.clone();
+        let heartbeat = self.heartbeat.clone();
+        let mut heartbeats = 0;
         let replies = requests.into_inner().map(move |request| {
             let request = request?;
             if request.entries.is_empty() {

@@ -185,7 +185,9 @@ impl RaftService for RaftTransport {
         let groups = self.groups.clone();
         let from = address.as_ref().map_or(0, |a| a.from);
         let admit = {
-            let (groups, sync, metrics) = (groups.clone(), group.sync.clone(), raft.metrics());
+            let groups = groups.clone();
+            let sync = group.sync.clone();
+            let metrics = raft.metrics();
             move |frame: &v1::AppendRequest| {
                 // Entries may have been under way for long, and a deposed leader may still send.
                 if frame.entries.is_empty()

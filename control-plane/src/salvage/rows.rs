@@ -37,7 +37,8 @@ impl<'a, T: ReadTables> IntactRows<'a, T> {
     fn resume_after(&self, failed: &[u8]) -> Option<Vec<u8>> {
         let reads = |key: u128| self.tables.scan(self.table, &key.to_be_bytes(), b"", 1).is_ok();
         let padded = std::array::from_fn(|at| failed.get(at).copied().unwrap_or(0));
-        let (mut bad, mut step) = (u128::from_be_bytes(padded), 1u128);
+        let mut bad = u128::from_be_bytes(padded);
+        let mut step = 1u128;
         let mut good = loop {
             let next = bad.saturating_add(step);
             if next == bad {
@@ -46,7 +47,8 @@ impl<'a, T: ReadTables> IntactRows<'a, T> {
             if reads(next) {
                 break next;
             }
-            (bad, step) = (next, step.saturating_mul(2));
+            bad = next;
+            step = step.saturating_mul(2);
         };
         while good - bad > 1 {
             let middle = bad.midpoint(good);
@@ -74,7 +76,8 @@ impl<T: ReadTables> Iterator for IntactRows<'_, T> {
                 Err(_) if self.page_rows > 1 => self.page_rows = 1,
                 Err(_) => {
                     self.start = self.resume_after(start);
-                    (self.page_rows, self.skipped) = (PAGE_ROWS, true);
+                    self.page_rows = PAGE_ROWS;
+                    self.skipped = true;
                 }
             }
         }

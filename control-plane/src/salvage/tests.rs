@@ -88,7 +88,8 @@ impl Node {
     }
 
     fn apply_last(&self, id: GroupId) {
-        let (group, last) = (self.store.group(id), self.last[id.0 as usize]);
+        let group = self.store.group(id);
+        let last = self.last[id.0 as usize];
         for entry in group.read_entries(last, last + 1, 0).unwrap() {
             let mut tables = group.transaction();
             if let StoredPayload::Command { header, body } = &entry.payload {
@@ -211,7 +212,8 @@ impl Volume {
     }
 
     fn damage_content(&self, n: u8) {
-        let (wal, body) = (fs::read(self.0.path().join(WAL)).unwrap(), content(n));
+        let wal = fs::read(self.0.path().join(WAL)).unwrap();
+        let body = content(n);
         let offset = wal.windows(body.len()).position(|at| at == body.as_bytes());
         self.flip(WAL, offset.unwrap());
     }
@@ -233,7 +235,8 @@ impl Volume {
 
         let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
         let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
-        let (mut messages, mut saved) = (archive.messages(SHARD.0).unwrap(), Vec::new());
+        let mut messages = archive.messages(SHARD.0).unwrap();
+        let mut saved = Vec::new();
         while let Some(message) = messages.next(&mut archive).unwrap() {
             let n = message.id.as_bytes()[15];
             let body = archive.read_chunk(message.id, &message.parts()[0]).unwrap();
@@ -307,7 +310,8 @@ fn the_idempotency_key_of_a_lost_message_is_left_out() {
     let catalog = Catalog::read(&mut backup.as_slice(), |_| ()).unwrap();
     let mut archive = Archive::new(Cursor::new(backup), Arc::new(catalog));
     let table = Some(sealane_state_machine::Table::Idempotency);
-    let (mut rows, mut keys) = (archive.scan(SHARD.0, table, b"").unwrap(), Vec::new());
+    let mut rows = archive.scan(SHARD.0, table, b"").unwrap();
+    let mut keys = Vec::new();
     while let Some(row) = rows.next(&mut archive).unwrap() {
         keys.push(row.key[0]);
     }

@@ -252,7 +252,8 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::ChangeMessagesRequest>,
     ) -> Result<Response<v1::ChangeMessagesReply>, Status> {
-        let (actor, view) = (actor(&request), CallerView::of(&request)?);
+        let actor = actor(&request);
+        let view = CallerView::of(&request)?;
         let changed = self.change(request.into_inner(), &actor, &view).await;
         changed.map(Response::new)
     }
@@ -272,7 +273,8 @@ impl AdminService for AdminRpc {
         &self,
         request: Request<v1::ReadMessageRequest>,
     ) -> Result<Response<Self::ReadMessageStream>, Status> {
-        let (actor, view) = (actor(&request), CallerView::of(&request)?);
+        let actor = actor(&request);
+        let view = CallerView::of(&request)?;
         let content = self.content(request.into_inner(), actor, &view).await;
         content.map(Response::new)
     }

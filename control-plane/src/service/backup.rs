@@ -125,7 +125,8 @@ impl BackupRpc {
             }
         };
         let convert = |record: &mut SnapshotRecord, read_body: &ReadBody<'_>| {
-            let (table, value) = (Table::from_number(record.table), record.value.clone());
+            let table = Table::from_number(record.table);
+            let value = record.value.clone();
             record.value = exporter.convert(table, &record.key, value, read_body);
         };
         let left_out: Vec<Table> = Table::ALL.into_iter().filter(|t| !scope.holds(*t)).collect();

@@ -166,7 +166,8 @@ impl EvidenceRpc {
         reply.ended_at_ms = m.ended_at_ms;
         let id_text = id.to_string();
         let now = self.groups.clock().confirmed_ms()? / 1000;
-        let (server, gaps) = (&self.cluster_name, self.groups.clock().gaps());
+        let server = &self.cluster_name;
+        let gaps = self.groups.clock().gaps();
         let jumps = restore::caveats(&meta, gaps.jumps()).map_err(unreadable)?.clock_jumps;
         let mut stated = m.clone();
         if !request.decryption {

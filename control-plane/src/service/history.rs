@@ -53,7 +53,8 @@ impl HistoryRpc {
 
     /// Summarises the TLS of past deliveries, over those requested shards that this node holds.
     fn deliveries(&self, r: &v1::TlsHistoryRequest) -> Result<v1::TlsHistoryReply, Status> {
-        let (mut all, mut shards) = (Deliveries::default(), Vec::new());
+        let mut all = Deliveries::default();
+        let mut shards = Vec::new();
         let wanted = |id: &GroupId| r.shards.is_empty() || r.shards.contains(&id.0);
         for id in self.shards(None).into_iter().filter(wanted) {
             let (Some(group), Some(shard)) = (self.groups.group(id), ShardId::new(id.0)) else {
@@ -73,7 +74,8 @@ impl HistoryRpc {
         view: &CallerView,
     ) -> Result<v1::MessageHistoryReply, Status> {
         let storage = |e| Status::internal(format!("state unreadable: {e}"));
-        let (mut reply, mut bytes) = (v1::MessageHistoryReply::default(), 0);
+        let mut reply = v1::MessageHistoryReply::default();
+        let mut bytes = 0;
         for shard in self.shards(id) {
             let Some(group) = self.groups.group(shard) else {
                 continue;
@@ -147,7 +149,8 @@ impl HistoryService for HistoryRpc {
         &self,
         request: Request<v1::TlsHistoryRequest>,
     ) -> Result<Response<v1::TlsHistoryReply>, Status> {
-        let (history, r) = (self.clone(), request.into_inner());
+        let history = self.clone();
+        let r = request.into_inner();
         let read = blocking::run(move || history.deliveries(&r)).await;
         read.map_err(|e| Status::internal(e.to_string()))?.map(Response::new)
     }

@@ -55,7 +55,8 @@ impl PolicyService for PolicyRpc {
     type WatchStream = readers::Sets;
 
     async fn watch(&self, request: Request<v1::PolicyWatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (reader, version) = (role(&request), relay_version(&request));
+        let reader = role(&request);
+        let version = relay_version(&request);
         let r = request.into_inner();
         let stream = sets(&self.view, &r, reader, version);
         let stream = self.view.watchers.watch(r.watcher, stream);

@@ -57,7 +57,8 @@ impl QueueService for QueueRpc {
         &self,
         request: Request<Streaming<v1::SubmitRequest>>,
     ) -> Result<Response<Self::SubmitStream>, Status> {
-        let (relay, version) = (relay_name(&request)?, relay_version(&request));
+        let relay = relay_name(&request)?;
+        let version = relay_version(&request);
         let replies = self.submit.clone().serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(replies))))
     }
@@ -66,7 +67,8 @@ impl QueueService for QueueRpc {
         &self,
         request: Request<Streaming<v1::DeliverRequest>>,
     ) -> Result<Response<Self::DeliverStream>, Status> {
-        let (relay, version) = (relay_name(&request)?, relay_version(&request));
+        let relay = relay_name(&request)?;
+        let version = relay_version(&request);
         let events = self.deliver.clone().serve(relay, version, request.into_inner());
         Ok(Response::new(Box::pin(batched(events))))
     }

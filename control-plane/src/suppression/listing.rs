@@ -57,7 +57,8 @@ impl Listing {
         let wanted = &self.request.submitter;
         names.retain(|name| (wanted.is_empty() || name == wanted) && is_in_scope(scope, name));
         let mut page = v1::SuppressionPage::default();
-        let (mut examined, mut last) = (0, self.after.clone());
+        let mut examined = 0;
+        let mut last = self.after.clone();
         for name in names.iter().filter(|name| **name >= self.after.0) {
             loop {
                 let after = if last.0 == *name { last.1.as_str() } else { "" };
@@ -142,14 +143,16 @@ mod tests {
             })),
             ..Default::default()
         };
-        let (mut tables, header) = (MemoryTables::default(), command.encode_to_vec());
+        let mut tables = MemoryTables::default();
+        let header = command.encode_to_vec();
         sealane_state_machine::apply(&mut tables, GroupId::META, 1, &header, 0, &mut Vec::new()).unwrap();
         tables
     }
 
     /// Returns all pages, separated by "|".
     fn pages(scope: &AccessScope, change: fn(&mut v1::ListSuppressionsRequest)) -> String {
-        let (tables, mut pages) = (tables(), Vec::new());
+        let tables = tables();
+        let mut pages = Vec::new();
         let mut request = v1::ListSuppressionsRequest::default();
         change(&mut request);
         loop {

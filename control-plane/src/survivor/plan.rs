@@ -38,14 +38,16 @@ impl Plan {
     /// Reads the volume of the node `name`, and changes no file.
     pub(super) fn read(volume: &Path, options: Options, name: &str) -> anyhow::Result<Self> {
         let (view, identity) = Salvage::open_intact(volume, options)?;
-        let (registry, me) = (Registry::read(&view.group(GroupId::META))?, identity.node_id);
+        let registry = Registry::read(&view.group(GroupId::META))?;
+        let me = identity.node_id;
         belongs_to(name, me, &registry)?;
         registry.nodes.get(&me).context("this node never finished joining: use another one")?;
         ensure!(
             !registry.refused(me),
             "this node was removed from its cluster: use another one, or control-plane salvage"
         );
-        let (mut replicas, mut missing) = (Vec::new(), Vec::new());
+        let mut replicas = Vec::new();
+        let mut missing = Vec::new();
         for group in (0..=identity.shards).map(GroupId) {
             let store = view.group(group);
             let Some(last) = store.applied()?.last else {

@@ -8,7 +8,8 @@ use std::{fmt, io};
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for replica in &self.replicas {
-            let (group, last) = (replica.group, replica.last);
+            let group = replica.group;
+            let last = replica.last;
             let what = match group {
                 GroupId::META => "group 0 with the policy".to_owned(),
                 _ => format!("shard {group} with {} queued messages", replica.messages),

@@ -52,7 +52,8 @@ pub(super) fn rewrite(store: &Store, plan: &Plan, request: &Request) -> anyhow::
     let (mut cluster, mut survivor) = records.context("group 0 does not know this node")?;
     cluster.cluster_id.clone_from(&identity.cluster_id);
     survivor.address.clone_from(&request.address);
-    let (start, membership) = (start_of_logs(plan), sole_voter(&survivor));
+    let start = start_of_logs(plan);
+    let membership = sole_voter(&survivor);
     let new = NewIncarnation {
         cluster,
         survivor,

@@ -31,7 +31,8 @@ pub(crate) async fn encrypt(volume: Volume, rate: u64, stop: CancellationToken) 
 /// Waits until all nodes are upgraded, and then gives the volume the erasable layout at no more than
 /// `rate` bytes per second, until that is done or until `stop`.
 pub(crate) async fn make_erasable(volume: Volume, rate: u64, stop: CancellationToken) {
-    let (groups, store) = (&volume.groups, &volume.store);
+    let groups = &volume.groups;
+    let store = &volume.store;
     let converted = async {
         while blocking::in_place(|| groups.recorded_version()) < gates::ERASABLE_LAYOUT {
             groups.metronome().sleep(VERSION_POLL_INTERVAL).await;
@@ -54,7 +55,8 @@ pub(crate) async fn make_erasable(volume: Volume, rate: u64, stop: CancellationT
 }
 
 async fn convert(volume: &Volume, mut conversion: Conversion, rate: u64) -> anyhow::Result<()> {
-    let (mut total, mut next_report) = (0u64, Instant::now() + PROGRESS_INTERVAL);
+    let mut total = 0u64;
+    let mut next_report = Instant::now() + PROGRESS_INTERVAL;
     loop {
         // Every step needs space until the old copies are collected.
         while volume.groups.is_full() {

@@ -36,7 +36,8 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub(crate) fn new(webhook: Webhook, hostname: &str) -> Self {
-        let (roots, identity) = (&webhook.document.roots_pem, &webhook.document.server_identity);
+        let roots = &webhook.document.roots_pem;
+        let identity = &webhook.document.server_identity;
         let trust = ServerTrust::of_document(roots, identity.as_ref(), &Roots::public());
         let https = https::Client::new(trust.client_config());
         Self { webhook, https, hostname: hostname.to_owned(), paused_until: Mutex::new(Instant::now()) }

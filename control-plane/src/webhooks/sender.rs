@@ -56,7 +56,8 @@ impl Sender {
     /// Sends events until `stop`, or until the term ends.
     pub(super) async fn run(self, stop: CancellationToken) {
         if let Err(e) = Box::pin(self.resume_and_send(&stop)).await {
-            let (webhook, group) = (self.name(), self.shard.id());
+            let webhook = self.name();
+            let group = self.shard.id();
             tracing::warn!(webhook, %group, error = %e, "the events of a webhook cannot be read");
         }
     }
@@ -75,7 +76,8 @@ impl Sender {
     /// Reads the stored progress, or begins at the webhook's creation. Returns `None` if the
     /// progress belongs to a later webhook of this name, which our policy does not have yet.
     fn resume(&self) -> Result<Option<SenderState>, TableError> {
-        let (tables, origin) = (self.shard.store().reader(), self.endpoint.webhook.origin);
+        let tables = self.shard.store().reader();
+        let origin = self.endpoint.webhook.origin;
         let committed = webhooks::progress(&tables, self.name())?;
         let committed = committed.filter(|stored| stored.revision >= origin.revision);
         let progress = match &committed {
@@ -145,7 +147,8 @@ impl Sender {
             return Ok(false);
         }
         let page = blocking::in_place(|| events::read(&tables, after, PAGE_EVENTS))?;
-        let (document, now) = (&self.endpoint.webhook.document, self.now());
+        let document = &self.endpoint.webhook.document;
+        let now = self.now();
         outbox.skip_to(after + page.missed + 1, now);
         for event in &page.events {
             outbox.add(event, webhook_wants(document, event), now);
@@ -176,7 +179,8 @@ impl Sender {
     }
 
     fn finish(&self, outbox: &mut Outbox, (sequence, outcome): (u64, Outcome)) {
-        let (webhook, group) = (self.name(), self.shard.id());
+        let webhook = self.name();
+        let group = self.shard.id();
         if let Some(failure) = outcome.failure() {
             tracing::debug!(webhook, %group, sequence, failure, "an event was not delivered");
         }
@@ -200,7 +204,8 @@ impl Sender {
         }
         let before = state.committed.as_ref().map_or(0, lost_events);
         let events = lost_events(&progress).saturating_sub(before);
-        let (webhook, group) = (self.name(), self.shard.id());
+        let webhook = self.name();
+        let group = self.shard.id();
         self.metrics.webhooks.lost(webhook, events);
         if events > 0 && Instant::now() >= state.log_loss_at {
             state.log_loss_at = Instant::now() + LOSS_LOG_INTERVAL;

@@ -249,7 +249,8 @@ pub(crate) fn sweep<T: WriteTables>(
     // log index.
     let first = [BY_END];
     let start = cursor.swept_to.as_ref().max(&first);
-    let (mut room, mut last) = (limit, None);
+    let mut room = limit;
+    let mut last = None;
     for (key, value) in s.tables.scan(Table::HistoryIndex, start, &[BY_END + 1], limit)? {
         let end: v1::MessageHistoryEnd = decode(Table::HistoryIndex, value)?;
         let old = end.ended_at_ms < before_ms;

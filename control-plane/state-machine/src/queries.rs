@@ -172,7 +172,8 @@ pub fn oldest(t: &impl ReadTables, floor: Option<MessageId>) -> Result<Option<Me
 /// An empty result means that there are no more.
 pub fn audit(t: &impl ReadTables, after: u64) -> Result<Vec<(u64, v1::AuditRecord)>, TableError> {
     let from = after.saturating_add(1).to_be_bytes();
-    let (mut out, mut bytes) = (Vec::new(), 0);
+    let mut out = Vec::new();
+    let mut bytes = 0;
     for (key, value) in t.scan(Table::Audit, &from, b"", MAX_AUDIT_RECORDS)? {
         bytes += value.len();
         if bytes > MAX_AUDIT_BYTES && !out.is_empty() {
@@ -300,7 +301,8 @@ pub fn received_tls_reports(t: &impl ReadTables, domain: &str) -> Result<Vec<v1:
         (prefix, end)
     };
     let rows = t.scan(Table::TlsReceived, &start, &end, MAX_TLS_REPORTS)?;
-    let (mut out, mut bytes) = (Vec::new(), 0);
+    let mut out = Vec::new();
+    let mut bytes = 0;
     for (_, value) in rows {
         bytes += value.len();
         if bytes > MAX_TLS_REPORT_BYTES {

@@ -372,7 +372,8 @@ proptest! {
     /// the same tables.
     #[test]
     fn random_logs_agree_with_the_model(steps in prop::collection::vec(step(), 0..60)) {
-        let (mut log, mut twin) = (Log::default(), Log::default());
+        let mut log = Log::default();
+        let mut twin = Log::default();
         let mut model: BTreeMap<u8, Vec<Plain>> = BTreeMap::new();
         let mut void: BTreeSet<u8> = BTreeSet::new();
         let mut ever: BTreeSet<u8> = BTreeSet::new();

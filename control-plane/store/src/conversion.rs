@@ -33,7 +33,8 @@ struct KeyRange {
 
 impl KeyRange {
     fn whole(family: Family) -> Self {
-        let (from, to) = (Key::new(), Key::from_slice(&[u8::MAX; 32]));
+        let from = Key::new();
+        let to = Key::from_slice(&[u8::MAX; 32]);
         Self { family, from, to }
     }
 }
@@ -74,10 +75,13 @@ impl Conversion {
         let Some(KeyRange { family, from, to }) = self.remaining.front_mut() else {
             return Ok(None);
         };
-        let (core, family) = (&self.core, *family);
+        let core = &self.core;
+        let family = *family;
         core.syncer.check()?;
         let range = Range { family, from, to, cache: false };
-        let (mut old, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut old = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         let mut note = |key: &[u8], value: &[u8], is_old: bool| {
             bytes += key.len() + value.len();
             old.extend(is_old.then(|| key.to_vec()));

@@ -213,11 +213,13 @@ impl GroupStore {
         *self.shared.sizes.lock().expect("no panic while held") = LogSizes::default();
         self.shared.invalidate_clock();
         self.core.write_once(|batch| {
-            let (start, end) = (index_key(self.id(), 0), index_key(self.id(), u64::MAX));
+            let start = index_key(self.id(), 0);
+            let end = index_key(self.id(), u64::MAX);
             for family in [LOG, BODY, BODY_GC] {
                 batch.delete_range(family, &start, &end);
             }
-            let (start, end) = (sm_key(self.id(), 0, b""), sm_key(self.id(), u8::MAX, b""));
+            let start = sm_key(self.id(), 0, b"");
+            let end = sm_key(self.id(), u8::MAX, b"");
             batch.delete_range(SM, &start, &end);
             for field in [
                 MetaField::Purged,

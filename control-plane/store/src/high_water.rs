@@ -284,13 +284,15 @@ impl HighWaterMark {
         };
         let lost = |what| Err(StoreError::Lost { group: group.0, what });
         if vote < mark.vote {
-            let (has, had) = (or_none(vote), or_none(mark.vote));
+            let has = or_none(vote);
+            let had = or_none(mark.vote);
             return lost(format!("its vote (has {has}; had {had})"));
         }
         // This holds even with a newer vote, because the mark is always lowered before a log is
         // truncated.
         if last < mark.last {
-            let (has, had) = (or_none(last), or_none(mark.last));
+            let has = or_none(last);
+            let had = or_none(mark.last);
             return lost(format!("log entries (has {has}; had {had})"));
         }
         Ok(())

@@ -159,11 +159,13 @@ impl RocksBatch<'_> {
 
 impl Batch for RocksBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        let (key, value) = (Key::from_slice(key), self.keep(value));
+        let key = Key::from_slice(key);
+        let value = self.keep(value);
         self.changes.push(Change::put(family, key, value));
     }
     fn put_transient(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        let (key, value) = (Key::from_slice(key), self.keep(value));
+        let key = Key::from_slice(key);
+        let value = self.keep(value);
         self.changes.push(Change::Put { family, key, value, transient: true });
     }
     fn put_body(&mut self, key: &[u8], payload: Payload) {
@@ -179,7 +181,8 @@ impl Batch for RocksBatch<'_> {
     }
     fn delete_range(&mut self, family: Family, from: &[u8], to: &[u8]) {
         if from < to {
-            let (from, to) = (Key::from_slice(from), Key::from_slice(to));
+            let from = Key::from_slice(from);
+            let to = Key::from_slice(to);
             self.changes.push(Change::DeleteRange { family, from, to });
         }
     }

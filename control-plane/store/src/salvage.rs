@@ -149,8 +149,10 @@ impl Recovery {
     /// Returns a new store on the scratch database. One store would not do, because it caches rows
     /// that replay changes, and refuses writes after its first failed read.
     fn store(&self) -> Result<Store, StoreError> {
-        let (scratch, files) = (self.scratch.clone(), self.files.clone());
-        let (keyring, hwm) = (self.keyring.clone(), self.hwm.clone());
+        let scratch = self.scratch.clone();
+        let files = self.files.clone();
+        let keyring = self.keyring.clone();
+        let hwm = self.hwm.clone();
         Store::assemble(scratch, keyring, files, hwm, None, self.options.clone())
     }
 
@@ -208,7 +210,8 @@ impl Recovery {
         match caught_up {
             Ok(log) => Some(log.last.or(log.purged).map_or(0, |last| last.index + 1)),
             Err(e) => {
-                let (group, cause) = (id, cause(&e));
+                let group = id;
+                let cause = cause(&e);
                 self.findings.push(Finding::NotApplied { group, cause });
                 None
             }

@@ -122,8 +122,10 @@ impl GroupStore {
             .unwrap_or_default();
         let last = applied.last.map_or(0, |p| p.index);
         sink(Export::Start(applied))?;
-        let (mut count, mut digest) = (0u64, Sha256::new());
-        let (mut batch, mut size) = (Vec::new(), 0usize);
+        let mut count = 0u64;
+        let mut digest = Sha256::new();
+        let mut batch = Vec::new();
+        let mut size = 0usize;
         let bytes_read = Cell::new(0);
         // A body that cannot be read fails the export later, when the scan reaches it.
         let read_body = |index| {
@@ -244,10 +246,12 @@ impl GroupStore {
         let purged = self.core.check_read(self.purged())?;
         let behind = applied.last.filter(|last| purged < Some(*last));
         self.core.write_once(|wipe| {
-            let (start, end) = (sm_key(group, 0, b""), sm_key(group, u8::MAX, b""));
+            let start = sm_key(group, 0, b"");
+            let end = sm_key(group, u8::MAX, b"");
             wipe.delete_range(SM, &start, &end);
             // Keep the bodies of log entries that come after the snapshot.
-            let (start, end) = (index_key(group, 0), index_key(group, last.saturating_add(1)));
+            let start = index_key(group, 0);
+            let end = index_key(group, last.saturating_add(1));
             wipe.delete_range(BODY, &index_key(group, source.kept + 1), &end);
             wipe.delete_range(BODY_GC, &start, &end);
             // Delete the covered entries together with their bodies. Raft would purge them only

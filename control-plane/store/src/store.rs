@@ -203,7 +203,8 @@ impl Store {
     /// Checks a group's vote and log against the high-water mark. `installing` is the position of a
     /// snapshot that is about to replace the log.
     fn check_mark(&self, group: &GroupStore, installing: Option<LogPosition>) -> Result<(), StoreError> {
-        let (state, vote) = (group.log_state()?, group.read_vote()?);
+        let state = group.log_state()?;
+        let vote = group.read_vote()?;
         let last = state.last.or(state.purged).max(installing);
         let hwm = self.core.hwm.lock().expect("no panic while held");
         hwm.check(group.id(), vote, last)

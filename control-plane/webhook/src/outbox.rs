@@ -187,12 +187,14 @@ impl Outbox {
         };
         match outcome {
             Outcome::Delivered => {
-                (self.unavailable, self.outage) = (0, None);
+                self.unavailable = 0;
+                self.outage = None;
                 self.totals.delivered += 1;
                 self.totals.last_delivery_ms = now.wall_ms;
             }
             Outcome::Refused(failure) => {
-                (self.unavailable, self.outage) = (0, None);
+                self.unavailable = 0;
+                self.outage = None;
                 self.retry(sequence, event, failure, now);
             }
             Outcome::Unavailable(failure) => {

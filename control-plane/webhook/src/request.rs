@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn the_signature_is_that_of_the_python_package_standardwebhooks() {
         let key = BASE64.decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
+        let body = r#"{"test": 2432232314}"#;
         assert_eq!(signature(&key, id, "1614265330", body), "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
@@ -127,7 +128,8 @@ mod tests {
     fn a_retry_has_the_same_id_and_body_and_a_new_signature() {
         let webhook = v1::WebhookDocument::default();
         let attempt = |now_ms| Request::new(&webhook, b"key", "id", &test_event(7), "mx", now_ms);
-        let (first, second) = (attempt(1_999), attempt(60_000));
+        let first = attempt(1_999);
+        let second = attempt(60_000);
         assert_eq!(first.body, second.body);
         assert_eq!(
             second.fields,

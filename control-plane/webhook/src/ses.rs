@@ -57,11 +57,13 @@ pub(crate) fn timestamp(ms: u64) -> String {
 }
 
 fn mail(event: &v1::Event) -> Value {
-    let (no_mail, no_labels) = (v1::EventMail::default(), v1::MessageLabels::default());
+    let no_mail = v1::EventMail::default();
+    let no_labels = v1::MessageLabels::default();
     let mail = event.mail.as_ref().unwrap_or(&no_mail);
     let labels = mail.labels.as_deref().unwrap_or(&no_labels);
     let header = |name: &str, value: &str| json!({ "name": name, "value": value });
-    let (mut headers, mut common_headers) = (Vec::new(), Map::new());
+    let mut headers = Vec::new();
+    let mut common_headers = Map::new();
     if !mail.message_id.is_empty() {
         let value = format!("<{}>", mail.message_id);
         headers.push(header("Message-ID", &value));

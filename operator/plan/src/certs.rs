@@ -116,15 +116,18 @@ pub fn workloads_of(cluster: &ValidCluster, ordinals: u32) -> Vec<Workload> {
     let names = cluster.names();
     let mut all = workloads(names, ordinals);
     if cluster.spec().backup.is_some() {
-        let (name, secret) = (names.backup(), names.backup_identity());
+        let name = names.backup();
+        let secret = names.backup_identity();
         all.push(workload(names, WorkloadRole::Backup, name, secret, "tls"));
     }
     if cluster.active_restore().is_some() {
-        let (name, secret) = (names.restore(), names.restore_identity());
+        let name = names.restore();
+        let secret = names.restore_identity();
         all.push(workload(names, WorkloadRole::Admin, name, secret, "tls"));
     }
     if cluster.spec().console.is_some() {
-        let (name, secret) = (names.console(), names.console_identity());
+        let name = names.console();
+        let secret = names.console_identity();
         all.push(workload(names, WorkloadRole::Console, name, secret, "tls"));
     }
     all

@@ -28,7 +28,8 @@ pub fn check(
     is_mounted: bool,
     members: &[MemberStatus],
 ) -> Option<DesiredCondition> {
-    let (name, namespace) = (names.volume_key(), names.namespace());
+    let name = names.volume_key();
+    let namespace = names.namespace();
     let is = |status, reason, message: String| Some(wanted(condition::VOLUME_KEY_READY, status, reason, message));
     let needed: Vec<(&String, &String)> = members
         .iter()

@@ -226,7 +226,8 @@ fn over(old: Option<&Secret>, meta: ObjectMeta, data: Data) -> Secret {
 
 /// Whether writing `new` over `old` would change nothing.
 pub(super) fn is_same(old: &Secret, new: &Secret) -> bool {
-    let (o, n) = (&old.metadata, &new.metadata);
+    let o = &old.metadata;
+    let n = &new.metadata;
     old.data == new.data
         && o.labels == n.labels
         && o.annotations == n.annotations

@@ -171,7 +171,8 @@ mod tests {
     fn a_mismatched_key_or_a_foreign_issuer_is_detected() {
         let w = &workloads(&Names::new("ns", "mail"), 1)[0];
         let (ca, other) = (ca(), ca());
-        let (a, b) = (issue_for(&ca, w), issue_for(&ca, w));
+        let a = issue_for(&ca, w);
+        let b = issue_for(&ca, w);
         assert!(!read(w, &a, &b, &[&ca]).fits);
         assert_eq!(read(w, &a, &a, &[&other]).issuer, None);
         assert!(leaf(w, b"", a.key.as_bytes(), &[]).is_none());
@@ -186,7 +187,8 @@ mod tests {
             rcgen::generate_simple_self_signed(names).unwrap()
         };
         let key = made(&["*.example.org"]);
-        let (pem, secret) = (key.cert.pem(), key.signing_key.serialize_pem());
+        let pem = key.cert.pem();
+        let secret = key.signing_key.serialize_pem();
         let is_for = |host: &str| match public(Some(pem.as_bytes()), Some(secret.as_bytes()), host) {
             ServerCertFacts::Present { matches_hostname, .. } => matches_hostname,
             other => panic!("{other:?}"),

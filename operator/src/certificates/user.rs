@@ -60,9 +60,11 @@ mod tests {
 
     /// Returns the Secret of a CA that is being replaced, so that two are trusted.
     fn secret() -> Secret {
-        let (now, until) = (NOW, NOW + 86_400);
+        let now = NOW;
+        let until = NOW + 86_400;
         let [ca, next] = [(); 2].map(|()| issue::authority("mail.ns", Validity { now, until }));
-        let (ca, next) = (ca.unwrap(), next.unwrap());
+        let ca = ca.unwrap();
+        let next = next.unwrap();
         let bundle = format!("{}{}", ca.certificate, next.certificate);
         let data = [(CERTIFICATE, ca.certificate), (KEY, ca.key), (BUNDLE, bundle)];
         let data = data.map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));

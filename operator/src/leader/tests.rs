@@ -20,7 +20,8 @@ fn quick() -> LeaseTiming {
 #[tokio::test(start_paused = true)]
 async fn the_second_waits_until_the_first_lets_go() {
     let api = FakeApi::new();
-    let (mut a, mut b) = (candidate(&api, "a", quick()), candidate(&api, "b", quick()));
+    let mut a = candidate(&api, "a", quick());
+    let mut b = candidate(&api, "b", quick());
     a.acquire(|| {}).await;
     let lease = api.get(LEASE).expect("made");
     assert_eq!(lease["spec"]["holderIdentity"], "a");

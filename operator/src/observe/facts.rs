@@ -233,7 +233,8 @@ mod tests {
             let p: Pod = serde_json::from_value(p).unwrap();
             pod(&names(), &p, now.parse().unwrap()).unwrap()
         };
-        let (soon, late) = ("2026-12-17T10:01:00Z", "2026-12-17T10:11:00Z");
+        let soon = "2026-12-17T10:01:00Z";
+        let late = "2026-12-17T10:11:00Z";
         assert!(waits("ImagePullBackOff", soon).stuck);
         assert!(waits("CrashLoopBackOff", late).stuck);
         let f = waits("CrashLoopBackOff", soon);
@@ -364,7 +365,8 @@ mod tests {
                 replicas: states.into_iter().zip(1..).map(replica).collect(),
                 ..Default::default()
             };
-            let (mut replies, by_leader) = (ClusterReplies::default(), true);
+            let mut replies = ClusterReplies::default();
+            let by_leader = true;
             replies.groups.insert(0, GroupReply { status, by_leader });
             let group = cluster(&replies).groups.remove(0);
             (group.quorum, group.out_of_sync)

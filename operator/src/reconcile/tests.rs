@@ -40,7 +40,8 @@ fn condition_of(object: &Value, name: &str) -> (String, String) {
 
 #[tokio::test]
 async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -79,7 +80,8 @@ async fn the_first_pass_makes_everything_and_the_next_one_writes_nothing_new() {
 
 #[tokio::test]
 async fn a_spec_that_is_refused_changes_nothing() {
-    let (api, mut spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let mut spec = spec();
     spec["relay"]["hostname"] = "mx".into();
     put(&api, &spec);
     let context = api.context();
@@ -94,7 +96,8 @@ async fn a_spec_that_is_refused_changes_nothing() {
 
 #[tokio::test]
 async fn certificates_and_status_are_maintained_while_the_spec_is_invalid() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -132,7 +135,8 @@ async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
         (SMTP, DOWN, "Missing", "Missing"),
         ("/secrets", DOWN, "Missing", "Issuing"),
     ] {
-        let (api, spec) = (FakeApi::new(), spec());
+        let api = FakeApi::new();
+        let spec = spec();
         put(&api, &spec);
         let policy = json!({
             "apiVersion": "sealane.io/v1alpha1", "kind": "RelayPolicy",
@@ -171,7 +175,8 @@ async fn a_rejected_object_stops_neither_the_policy_nor_the_status() {
 
 #[tokio::test]
 async fn a_blocked_eviction_makes_the_plan_wait() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -193,7 +198,8 @@ async fn a_blocked_eviction_makes_the_plan_wait() {
 
 #[tokio::test]
 async fn a_refused_volume_expansion_sets_degraded() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -218,7 +224,8 @@ async fn foreign_objects_are_not_adopted() {
         condition_of(&cluster, "Degraded")
     };
     for path in ["/api/v1/namespaces/ns/services/mail-smtp", "/api/v1/namespaces/ns/secrets/mail-ca"] {
-        let (api, spec) = (FakeApi::new(), spec());
+        let api = FakeApi::new();
+        let spec = spec();
         put(&api, &spec);
         let name = path.rsplit('/').next().unwrap();
         let theirs = json!({"metadata": {"name": name, "namespace": "ns"}, "spec": {}});
@@ -234,7 +241,8 @@ async fn foreign_objects_are_not_adopted() {
 
 #[tokio::test]
 async fn an_unparsable_policy_changes_nothing_and_is_reported() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let old = json!({
         "apiVersion": "sealane.io/v1alpha1", "kind": "RelayPolicy",
@@ -255,7 +263,8 @@ async fn an_unparsable_policy_changes_nothing_and_is_reported() {
 
 #[tokio::test]
 async fn while_it_is_paused_nothing_is_made() {
-    let (api, mut spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let mut spec = spec();
     spec["paused"] = true.into();
     put(&api, &spec);
     let context = api.context();
@@ -268,7 +277,8 @@ async fn while_it_is_paused_nothing_is_made() {
 
 #[tokio::test]
 async fn deletion_waits_for_the_relay_nodes_and_keeps_the_ca() {
-    let (api, spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let spec = spec();
     put(&api, &spec);
     let context = api.context();
     once(&api, &context).await;
@@ -368,7 +378,8 @@ async fn a_new_cluster_gets_a_volume_key_that_is_never_made_again() {
 async fn backups_that_are_switched_off_leave_no_cron_job_identity_or_condition() {
     const CRON_JOB: &str = "/apis/batch/v1/namespaces/ns/cronjobs/mail-backup";
     const IDENTITY: &str = "/api/v1/namespaces/ns/secrets/mail-backup-identity";
-    let (api, mut spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let mut spec = spec();
     let passphrase = json!({"name": "backup", "key": "passphrase"});
     spec["backup"] = json!({"schedule": "@daily", "claimName": "b", "passphraseSecretRef": passphrase});
     put(&api, &spec);
@@ -392,7 +403,8 @@ async fn backups_that_are_switched_off_leave_no_cron_job_identity_or_condition()
 
 #[tokio::test]
 async fn a_cluster_with_a_key_command_gets_no_volume_key() {
-    let (api, mut spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let mut spec = spec();
     spec["controlPlane"] = json!({"config": {"encryption": {"keyCommand": ["/tools/key"]}}});
     put(&api, &spec);
     once(&api, &api.context()).await;
@@ -455,7 +467,8 @@ async fn the_identity_of_a_console_is_withdrawn_only_if_there_was_one() {
 
 #[tokio::test]
 async fn a_finished_restore_leaves_no_key_in_its_own_secret_or_in_cert_managers() {
-    let (api, mut spec) = (FakeApi::new(), spec());
+    let api = FakeApi::new();
+    let mut spec = spec();
     spec["restore"] = json!({"backup": "a.sealane", "claimName": "backups"});
     spec["certificates"] = json!({"issuer": "CertManager", "certManager": {"issuerRef": {"name": "ca"}}});
     put(&api, &spec);

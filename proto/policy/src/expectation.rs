@@ -84,7 +84,8 @@ impl Trial<'_> {
         if !submitter.is_empty() && policy.submitters().senders(submitter).is_none() {
             return Err(Failure::Depends(format!("depends on Submitter/{submitter}, which does not exist")));
         }
-        let (explanation, expect) = (self.explain(policy, keys), self.case.expect.clone().unwrap_or_default());
+        let explanation = self.explain(policy, keys);
+        let expect = self.case.expect.clone().unwrap_or_default();
         // Mail that must be encrypted does not leave in clear, whether or not a key is found.
         let needs_no_key =
             expect.encryption == "required" && expect.is_picked_up.is_none() && explanation.refused.is_none();
@@ -108,7 +109,8 @@ impl Trial<'_> {
 
     fn explain(self, policy: &PolicySnapshot, keys: &dyn KeyLookup) -> Explanation {
         const VALID: &str = "the document has been validated";
-        let (case, nothing) = (self.case, v1::StatedFacts::default());
+        let case = self.case;
+        let nothing = v1::StatedFacts::default();
         let facts = case.given.as_ref().unwrap_or(&nothing);
         let mut given = Given {
             is_header_complete: true,

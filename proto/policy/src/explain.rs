@@ -213,7 +213,8 @@ pub fn explain_message(policy: &PolicySnapshot, question: &Question, given: &Giv
     let client = Client { port, submitter, is_directory_user: directory_login.is_some() };
     if let Err(refusal) = rehearse(policy, question, client, given, &mut out) {
         out.refused = Some(refusal.reply);
-        (out.decided_by, out.because) = (refusal.by, refusal.because);
+        out.decided_by = refusal.by;
+        out.because = refusal.because;
         out.held = None;
         out.deliveries.clear();
     }
@@ -242,7 +243,8 @@ fn rehearse(
         client.submitter.filter(|_| !out.forwarded).and_then(|_| policy.behind_unverified_reply_address(&question.to));
     let taken = admission::recipient(policy, question, answered.as_ref(), client, out)?;
     let (recipient, unanswered) = directory::expand(policy, client.role(), taken, given)?;
-    let (named, behind) = (recipient.named.clone(), recipient.behind.clone());
+    let named = recipient.named.clone();
+    let behind = recipient.behind.clone();
     let facts = access::facts(question, client, given, &named, &behind);
     out.rule = access::ask(policy, question, given, &facts, out)?;
     if let Some(address) = unanswered {

@@ -424,7 +424,8 @@ fn apply(rule: &ProtectionRule, concern: Concern, graph: &AddressGraph, owed: &m
         Concern::Sender | Concern::GivenSender => &[Encryption::Preferred, Encryption::Required],
         Concern::Author => &[Encryption::Required],
     };
-    let (mut strictest, domain) = (Encryption::Never, domain_of(rule));
+    let mut strictest = Encryption::Never;
+    let domain = domain_of(rule);
     for &setting in settings {
         let covered = graph.covered(|address| rule.encryption(address) == setting);
         for (index, owed) in owed.iter_mut().enumerate().filter(|(index, _)| covered[*index]) {

@@ -57,8 +57,10 @@ impl PolicySnapshot {
         // Sorts the Access and Flow documents by `order`, then by name.
         let mut access = BTreeMap::new();
         let mut flow = BTreeMap::new();
-        let (mut submitters, mut destinations) = (BTreeMap::new(), BTreeMap::new());
-        let (mut protections, mut user_keys) = (BTreeMap::new(), BTreeMap::new());
+        let mut submitters = BTreeMap::new();
+        let mut destinations = BTreeMap::new();
+        let mut protections = BTreeMap::new();
+        let mut user_keys = BTreeMap::new();
         for d in documents {
             Document::check(&d)?;
             match d.kind {
@@ -370,7 +372,8 @@ mod tests {
         let device = "---\nkind: Submitter\nname: b\nnetworks: 10.0.0.1\nsenders: ['*']\n";
         let v = crate::hash_password("p", &[1; 16]).unwrap();
         let old = format!("---\nkind: Submitter\nname: c\npasswordVerifier: '{v}'\nsenders: ['*']\n");
-        let (before, after) = (snapshot(new), snapshot(&format!("{new}{device}")));
+        let before = snapshot(new);
+        let after = snapshot(&format!("{new}{device}"));
         assert!(before.submitters().offers_scram() && after.submitters().offers_scram());
         assert!(!snapshot(&format!("{new}{device}{old}")).submitters().offers_scram());
         assert!(!PolicySnapshot::default().submitters().offers_scram());

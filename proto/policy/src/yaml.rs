@@ -202,7 +202,8 @@ pub(crate) fn parse_yaml_with(
             };
             at(e.line, &label, e.to_string())
         })?;
-        let (kind, label) = (identity.kind, format!("{identity}: "));
+        let kind = identity.kind;
+        let label = format!("{identity}: ");
         // A value that lacks quotes looks to the checks as if it were missing.
         let in_line = |line: Option<u64>, reason: String| {
             let unquoted = part.unquoted_values().find(|fault| fault.line == line);

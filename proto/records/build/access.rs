@@ -14,7 +14,8 @@ pub(crate) fn generate(pool: &DescriptorPool) -> Result<String> {
             methods.insert(path, access);
         }
     }
-    let (mut roles, mut limits) = (String::new(), String::new());
+    let mut roles = String::new();
+    let mut limits = String::new();
     for (path, access) in methods {
         let names = options::variants(&access, "roles").join(", Role::");
         writeln!(roles, "({path:?}, &[Role::{names}]),")?;

@@ -54,7 +54,8 @@ fn main() -> Result<()> {
     let mut compiler = Compiler::new([&root])?;
     compiler.include_source_info(true).include_imports(true).open_files(files)?;
 
-    let (pool, out) = (compiler.descriptor_pool(), PathBuf::from(env::var("OUT_DIR")?));
+    let pool = compiler.descriptor_pool();
+    let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("access.rs"), access::generate(&pool)?)?;
     fs::write(out.join("debug.rs"), debug::generate(&pool)?)?;
     fs::write(out.join("secrets.rs"), secrets::generate(&pool)?)?;

@@ -42,7 +42,8 @@ pub(crate) fn leading_to(
     is_marked: impl Fn(&FieldDescriptor) -> bool,
 ) -> Result<BTreeMap<String, MessageDescriptor>> {
     let root = pool.get_message_by_name(root).ok_or(root)?;
-    let (mut reachable, mut open) = (Vec::new(), vec![root]);
+    let mut reachable = Vec::new();
+    let mut open = vec![root];
     while let Some(message) = open.pop() {
         if !reachable.contains(&message) {
             open.extend(message.fields().filter_map(|field| inner(&field)));

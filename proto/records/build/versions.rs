@@ -21,7 +21,8 @@ fn new_values(field: &FieldDescriptor) -> Vec<String> {
         let value = value.as_message()?;
         let is_prefix = value.has_field_by_name("prefix");
         let text = value.get_field_by_name(if is_prefix { "prefix" } else { "equals" })?;
-        let (since, text) = (value.get_field_by_name("since")?.as_u32()?, text.as_str()?);
+        let since = value.get_field_by_name("since")?.as_u32()?;
+        let text = text.as_str()?;
         Some(format!("NewValue {{ since: {since}, text: b{text:?}, is_prefix: {is_prefix} }}"))
     };
     all.iter().filter_map(expression).collect()

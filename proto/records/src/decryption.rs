@@ -60,7 +60,8 @@ impl v1::RecipientRecord {
     /// Removes all facts about decryption.
     pub fn hide_decryption(&mut self) {
         if hide_in_reply(&mut self.last_reply) {
-            (self.attempts, self.last_attempt_ms) = (0, 0);
+            self.attempts = 0;
+            self.last_attempt_ms = 0;
         }
         self.is_released = false;
         hide_in_decisions(&mut self.decisions);
@@ -86,7 +87,8 @@ impl v1::MessageHistory {
             let hidden = part.recipients.first().and_then(|n| hidden_attempts.get(n));
             part.attempts = part.attempts.saturating_sub(hidden.copied().unwrap_or(0));
             if hide_in_reply(&mut part.reply) {
-                (part.attempts, part.last_attempt_ms) = (0, 0);
+                part.attempts = 0;
+                part.last_attempt_ms = 0;
             }
             hide_in_decisions(&mut part.decisions);
         }

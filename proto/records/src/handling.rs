@@ -59,7 +59,8 @@ impl v1::AppliedKey {
     }
 
     fn text(&self, verb: &str) -> String {
-        let (summary, fingerprint) = (self.summary(verb), self.fingerprint_text());
+        let summary = self.summary(verb);
+        let fingerprint = self.fingerprint_text();
         match self.format.as_str() {
             _ if fingerprint.is_empty() => summary,
             "openpgp" => format!("{summary}, fingerprint {fingerprint}"),

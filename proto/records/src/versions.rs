@@ -113,7 +113,8 @@ impl Schema {
             let Some(rule) = self.rule(&field) else {
                 continue;
             };
-            let (version, name) = (rule.version(&field), rule.name);
+            let version = rule.version(&field);
+            let name = rule.name;
             if version > newest.version {
                 newest = NewestField { version, name };
             }

@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn slots_are_limited_per_address_and_freed_on_drop() {
         let slots = PerAddress::except_loopback(2);
-        let (a, b) = ("192.0.2.1".parse().unwrap(), "::ffff:192.0.2.1".parse().unwrap());
+        let a = "192.0.2.1".parse().unwrap();
+        let b = "::ffff:192.0.2.1".parse().unwrap();
         let first = slots.take(a).unwrap();
         let _second = slots.take(b).unwrap();
         assert!(slots.take(a).is_none());

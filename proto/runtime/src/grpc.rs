@@ -144,7 +144,8 @@ async fn accept(
             }
         };
         let acceptor = TlsAcceptor::from(identity.server_config());
-        let (tx, identity) = (tx.clone(), identity.clone());
+        let tx = tx.clone();
+        let identity = identity.clone();
         tokio::spawn(async move {
             let _slot = slot;
             let accepting = acceptor.accept_with(ReadAhead::new(tcp), |tls| {

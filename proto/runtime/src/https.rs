@@ -43,7 +43,8 @@ impl<'a> From<&'a ServiceUrl> for Server<'a> {
             true => Route::Configured,
             false => Route::ConfiguredPlain,
         };
-        let (host, port) = (url.host.as_str(), url.port);
+        let host = url.host.as_str();
+        let port = url.port;
         Self { host, port, route }
     }
 }

@@ -97,7 +97,8 @@ impl PemFile {
     /// Pairs this file's certificates with the private key in `key`, which may be the same file.
     pub fn with_key(&self, key: &PemFile) -> anyhow::Result<CertifiedKey> {
         pair(self.certificates()?, key.private_key()?).map_err(|e| {
-            let (certificate, key) = (self.path.display(), key.path.display());
+            let certificate = self.path.display();
+            let key = key.path.display();
             anyhow::anyhow!("{certificate} with {key}: {e}")
         })
     }

@@ -56,7 +56,8 @@ impl Default for Roots {
 
 impl From<RootCertStore> for Roots {
     fn from(store: RootCertStore) -> Self {
-        let (store, listed) = (Arc::new(store), Vec::new());
+        let store = Arc::new(store);
+        let listed = Vec::new();
         Self { store, listed }
     }
 }
@@ -238,7 +239,8 @@ impl ServerCertVerifier for ServerTrust {
             let Some(key) = old_key(cert) else {
                 return Err(error);
             };
-            let (key, signature) = (&key.subject_public_key.data, dss.signature());
+            let key = &key.subject_public_key.data;
+            let signature = dss.signature();
             let all = ALGORITHMS.mapping.iter();
             let mut fitting = all.filter(|(scheme, _)| *scheme == dss.scheme).flat_map(|(_, algorithms)| *algorithms);
             if fitting.any(|a| a.verify_signature(key, message, signature).is_ok()) {

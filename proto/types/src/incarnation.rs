@@ -71,7 +71,8 @@ impl<'a> ClusterIncarnation<'a> {
         if self.is_first() {
             return format!("{cluster_name}/trace");
         }
-        let (number, began_ms) = (self.number, self.began_ms);
+        let number = self.number;
+        let began_ms = self.began_ms;
         format!("{cluster_name:.MAX_NAME_CHARS$}/trace/{number}.{began_ms}")
     }
 }

@@ -37,7 +37,8 @@ pub fn carrying<C>(
 
 /// Encodes requests into segments of bytes. Small requests that are ready together share a segment.
 fn segments(requests: impl Stream<Item: Splice>) -> impl Stream<Item = Bytes> {
-    let (mut requests, mut out) = (Box::pin(requests.fuse()), Segments::default());
+    let mut requests = Box::pin(requests.fuse());
+    let mut out = Segments::default();
     stream::poll_fn(move |cx| {
         while out.closed.is_empty() {
             match requests.poll_next_unpin(cx) {
@@ -212,7 +213,8 @@ mod tests {
             leader_commit: Some(v1::LogId::default()),
             ..Default::default()
         };
-        let (none, short) = (Bytes::new(), Bytes::from(vec![8; MIN_SPLICED_BYTES - 1]));
+        let none = Bytes::new();
+        let short = Bytes::from(vec![8; MIN_SPLICED_BYTES - 1]);
         let requests = [
             request(&[]),
             request(&[&none, &long, &short, &long, &none]),

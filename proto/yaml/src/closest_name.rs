@@ -25,7 +25,8 @@ fn distance(a: &[char], b: &[char]) -> usize {
     // The distances from the part of `a` read so far to each prefix of `b`.
     let mut row: Vec<usize> = (1..=b.len()).collect();
     for (read, x) in a.iter().enumerate() {
-        let (mut corner, mut left) = (read, read + 1);
+        let mut corner = read;
+        let mut left = read + 1;
         for (y, above) in b.iter().zip(&mut row) {
             let here = (corner + usize::from(x != y)).min(left.min(*above) + 1);
             corner = std::mem::replace(above, here);

@@ -68,7 +68,8 @@ impl Document<'_> {
 pub fn documents(text: &str) -> Vec<Document<'_>> {
     let mut found = Vec::new();
     // The byte offset of the current document, and the number of lines before it.
-    let (mut begin, mut above) = (0, 0);
+    let mut begin = 0;
+    let mut above = 0;
     // The current document's first line with content.
     let mut line = None;
     let mut opened = false;
@@ -84,14 +85,18 @@ pub fn documents(text: &str) -> Vec<Document<'_>> {
             Some(("---", rest)) => {
                 if opened || line.is_some() {
                     next(begin, at, above, line);
-                    (begin, above) = (at, n);
+                    begin = at;
+                    above = n;
                 }
                 opened = true;
                 line = has_content(rest).then_some(n + 1);
             }
             Some(_) => {
                 next(begin, end, above, line);
-                (begin, above, line, opened) = (end, n + 1, None, false);
+                begin = end;
+                above = n + 1;
+                line = None;
+                opened = false;
             }
             None => {
                 let directive = whole.starts_with('%') && !opened;

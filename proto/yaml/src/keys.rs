@@ -4,7 +4,8 @@
 fn keys(line: &str) -> impl Iterator<Item = (usize, &str)> {
     let text = if line.trim_start().starts_with('#') { "" } else { line };
     text.match_indices(':').filter_map(|(at, _)| {
-        let (before, after) = (text.get(..at)?, text.get(at + 1..)?);
+        let before = text.get(..at)?;
+        let after = text.get(at + 1..)?;
         let quoted = before.strip_suffix(['"', '\'']);
         let name = match quoted {
             Some(inner) => inner.rsplit(['"', '\'']).next()?,
@@ -22,10 +23,12 @@ fn keys(line: &str) -> impl Iterator<Item = (usize, &str)> {
 pub(crate) fn unquoted(line: &str) -> impl Iterator<Item = (&str, char)> {
     let line = line.trim_end();
     let comment = line.find(" #").unwrap_or(line.len());
-    let (mut scanned, mut is_open) = (0, [false; 2]);
+    let mut scanned = 0;
+    let mut is_open = [false; 2];
     let before_comment = keys(line).take_while(move |(begin, _)| *begin < comment);
     before_comment.filter_map(move |(begin, key)| {
-        let (passed, rest) = (line.get(scanned..begin)?, line.get(begin..)?);
+        let passed = line.get(scanned..begin)?;
+        let rest = line.get(begin..)?;
         scanned = begin;
         for (quote, is_open) in ['"', '\''].into_iter().zip(&mut is_open) {
             *is_open ^= passed.matches(quote).count() % 2 == 1;
@@ -68,7 +71,8 @@ pub fn line_of(text: &str, field: &str) -> Option<u64> {
 /// Returns the key whose value is at a position (line and column from 1). The key is on that line,
 /// or on the nearest less indented line above it.
 pub(crate) fn field_at(text: &str, line: u64, column: u64) -> Option<String> {
-    let (line, column) = (usize::try_from(line).ok()?, usize::try_from(column).ok()?);
+    let line = usize::try_from(line).ok()?;
+    let column = usize::try_from(column).ok()?;
     let mut above: Vec<&str> = text.lines().take(line).collect();
     let own = above.pop()?;
     let end: usize = own.chars().take(column).map(char::len_utf8).sum();

@@ -95,7 +95,8 @@ impl CoordinatorClient {
             match self.ask(&address, request).await {
                 Ok(reply) if reply.dealer && reply.term >= self.term => {
                     anyhow::ensure!(reply.shares.len() == expected, "a share per need");
-                    (self.term, self.failing_since) = (reply.term, None);
+                    self.term = reply.term;
+                    self.failing_since = None;
                     self.silent.remove(&address);
                     self.coordinator = self.usable(reply.dealer_address).or(Some(address));
                     return Ok(GrantedQuotas {

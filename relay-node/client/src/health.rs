@@ -25,7 +25,8 @@ impl HealthClient {
     pub async fn report(&self, report: &v1::RelayReport) -> bool {
         let mut calls = JoinSet::new();
         for channel in self.0.channels() {
-            let (mut client, report) = (RelayHealthClient::new(channel), report.clone());
+            let mut client = RelayHealthClient::new(channel);
+            let report = report.clone();
             calls.spawn(async move {
                 let reply = timeout(CALL_TIMEOUT, client.put_relay_report(report)).await;
                 matches!(reply, Ok(Ok(_)))

@@ -37,7 +37,8 @@ pub(crate) struct Followed {
 impl Followed {
     /// Records a hello from `address`. Returns whether that address has not sent this cluster id before.
     pub(crate) fn note(&mut self, address: &str, hello: &v1::ServerHello) -> bool {
-        let (id, contact) = (&hello.cluster_id, Contact::Greeted(hello.cluster_id.clone()));
+        let id = &hello.cluster_id;
+        let contact = Contact::Greeted(hello.cluster_id.clone());
         let is_news = self.contacts.insert(address.to_owned(), contact.clone()) != Some(contact);
         if *id != self.cluster_id && self.is_outranked_by(hello) {
             if !(self.cluster_id.is_empty() && ClusterIncarnation::of(id).is_first()) {
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn a_cluster_of_rebuilt_machines_is_followed_only_once_it_has_replaced_every_node() {
-        let (mut followed, now) = (Followed::default(), Instant::now());
+        let mut followed = Followed::default();
+        let now = Instant::now();
         greet(&mut followed, "a", "c", 0);
         followed.nodes = ["a", "b", "survivor"].map(String::from).into();
         for address in ["a", "b", "survivor"] {

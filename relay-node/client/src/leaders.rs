@@ -252,7 +252,8 @@ mod tests {
         let leaders = Leaders::default();
         let chosen = |message| leaders.view().choose(message, message, &InFlight::default());
         assert!(!leaders.view().full, "nobody leads");
-        let (one, two) = (link(1), link(2));
+        let one = link(1);
+        let two = link(2);
         assert!(leaders.join(&one) && leaders.join(&two));
         advertise(&leaders, &one, &[1, 2], true);
         advertise(&leaders, &two, &[3], false);

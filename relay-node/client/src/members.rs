@@ -168,7 +168,8 @@ impl Members {
     }
     /// Records the hello of the node at `address`. Fails if the relay follows another cluster or incarnation.
     pub(crate) fn learn(&self, address: &str, hello: &v1::ServerHello) -> anyhow::Result<()> {
-        let (mut is_news, other) = (false, &hello.cluster_id);
+        let mut is_news = false;
+        let other = &hello.cluster_id;
         if self.update(|followed| is_news = followed.note(address, hello)) {
             tracing::info!(cluster = %other, "following this incarnation of the cluster, and no earlier one");
         }

@@ -125,7 +125,8 @@ where
             }
         }
     };
-    let (deadline, mut backoff) = (Instant::now() + RETRY_FOR, Backoff::resend());
+    let deadline = Instant::now() + RETRY_FOR;
+    let mut backoff = Backoff::resend();
     loop {
         match nodes.ask(COMMIT_TIMEOUT, &settle).await {
             Ok(settled) => return settled,

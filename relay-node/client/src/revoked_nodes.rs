@@ -64,7 +64,8 @@ async fn follow(members: Members, identity: Identity) {
             if !nodes.contains_key(address)
                 && let Ok(channel) = members.dial(address)
             {
-                let (client, next_call) = (PkiClient::new(channel), Instant::now());
+                let client = PkiClient::new(channel);
+                let next_call = Instant::now();
                 nodes.insert(address.clone(), Node { client, next_call });
             }
         }

@@ -178,7 +178,8 @@ async fn ask<T, F>(nodes: &AnyNode, call: impl Fn(NodeChannel) -> F) -> Result<T
 where
     F: Future<Output = Result<Response<T>, Status>>,
 {
-    let (deadline, mut backoff) = (Instant::now() + RETRY_FOR, Backoff::resend());
+    let deadline = Instant::now() + RETRY_FOR;
+    let mut backoff = Backoff::resend();
     loop {
         match ask_once(nodes, COMMIT_TIMEOUT, &call).await {
             Err(SuppressionError::Unavailable(_)) if Instant::now() < deadline => {}

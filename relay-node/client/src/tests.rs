@@ -101,7 +101,8 @@ async fn without_a_leader_nothing_is_proposed() {
 
 #[tokio::test]
 async fn a_lost_leader_is_followed_with_the_same_id() {
-    let (first, second) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let first = FakeNode::start(1).await;
+    let second = FakeNode::start(2).await;
     first.lead(&[(1, 1)]);
     let client = client(&[&first, &second]).await;
     let id = fresh(shard(1));
@@ -118,7 +119,8 @@ async fn a_lost_leader_is_followed_with_the_same_id() {
 
 #[tokio::test]
 async fn a_higher_term_is_followed_while_the_old_leader_is_silent() {
-    let (first, second) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let first = FakeNode::start(1).await;
+    let second = FakeNode::start(2).await;
     first.lead(&[(1, 1)]);
     let client = client(&[&first, &second]).await;
     let id = fresh(shard(1));
@@ -261,7 +263,8 @@ async fn a_lease_and_its_renewal_count_from_the_echoed_send_time() {
 async fn a_retry_is_known_once_and_before_the_lease_that_follows_it() {
     let node = FakeNode::start(1).await;
     node.lead(&[(1, 1)]);
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stop = CancellationToken::new();
     let submit = client(&[&node]).await;
     let deliver = DeliverClient::start("relay-1", members(&[&node]), submit, 7, &tasks, stop);
     assert_eq!(node.receive().await, Received::Credit(7));
@@ -322,7 +325,8 @@ async fn leases_are_renewed_results_are_resent_and_credits_return() {
 
 #[tokio::test]
 async fn quota_requests_follow_the_coordinator() {
-    let (one, two) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let one = FakeNode::start(1).await;
+    let two = FakeNode::start(2).await;
     let mut client = CoordinatorClient::new(members(&[&one, &two]));
     let need = || vec![v1::ShareNeed::default()];
     client.request_quotas(need()).await.expect_err("group 0 has no leader");
@@ -357,7 +361,8 @@ async fn quota_requests_follow_the_coordinator() {
 
 #[tokio::test]
 async fn before_the_first_policy_there_is_none_and_no_node_takes_it_back() {
-    let (one, two) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let one = FakeNode::start(1).await;
+    let two = FakeNode::start(2).await;
     let mut policy =
         PolicyWatch::start("relay-1", members(&[&one, &two]), &TaskTracker::new(), CancellationToken::new());
     // Both nodes send revision 0, which means that no policy has been applied.

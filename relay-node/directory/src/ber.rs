@@ -99,7 +99,8 @@ mod tests {
     #[tokio::test]
     async fn a_message_is_read_exactly_and_only_within_the_limits() {
         let two = [nested(MAX_DEPTH), vec![SEQUENCE, 0]].concat();
-        let (mut stream, mut budget) = (two.as_slice(), 100);
+        let mut stream = two.as_slice();
+        let mut budget = 100;
         read(&mut stream, &mut budget).await.unwrap();
         assert_eq!((stream.len(), budget), (2, 100 - 6 * MAX_DEPTH));
 

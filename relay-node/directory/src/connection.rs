@@ -178,7 +178,8 @@ impl Connection {
     async fn send(&mut self, requests: Vec<Request>) -> Result<u32, Failure> {
         // Nothing is pending, so ids may be used again (RFC 4511 section 4.1.1.1).
         self.last_id %= MAX_ID;
-        let (first, mut bytes) = (self.last_id + 1, BytesMut::new());
+        let first = self.last_id + 1;
+        let mut bytes = BytesMut::new();
         for request in requests {
             self.last_id += 1;
             request.encode(self.last_id, &mut bytes)?;

@@ -189,7 +189,8 @@ impl Directories {
     fn client(&self, policy: &PolicySnapshot, name: &str) -> Result<Arc<Client>, Failure> {
         let directory = policy.directories().get(name).ok_or(Failure::Missing)?;
         Ok(self.clients.get_with_by_ref(directory, || {
-            let (tls, metrics) = (self.tls(directory).into(), self.metrics.clone());
+            let tls = self.tls(directory).into();
+            let metrics = self.metrics.clone();
             Arc::new(Client::new(directory.clone(), tls, metrics))
         }))
     }

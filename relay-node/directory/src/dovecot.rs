@@ -40,7 +40,8 @@ pub(crate) async fn log_in(
         return Ok(LoginAnswer::Rejected("the credentials are too long, or the name has a control character"));
     }
     let response = BASE64.encode(&["".as_bytes(), name.as_bytes(), query.password].join(&0));
-    let (id, client) = (connection.next_id(), query.client.to_canonical());
+    let id = connection.next_id();
+    let client = query.client.to_canonical();
     // The relay delays repeated failures itself. Dovecot's penalty would exceed the timeout.
     let request =
         format!("AUTH\t{id}\tPLAIN\tservice=smtp\tnologin\tsecured\tno-penalty\trip={client}\tresp={response}\n");
@@ -97,7 +98,8 @@ pub(crate) async fn read_reply(stream: &mut (impl AsyncBufRead + Unpin), id: u32
 }
 
 async fn read_line(stream: &mut (impl AsyncBufRead + Unpin)) -> Result<String, Failure> {
-    let (mut limited, mut line) = (stream.take(MAX_LINE_BYTES), Vec::new());
+    let mut limited = stream.take(MAX_LINE_BYTES);
+    let mut line = Vec::new();
     limited.read_until(b'\n', &mut line).await?;
     match line.strip_suffix(b"\n") {
         Some(line) => Ok(String::from_utf8_lossy(line).into_owned()),

@@ -69,7 +69,8 @@ fn shows(entry: &Entry, local_part: &str) -> bool {
 /// Replaces the placeholders by escaped values. Returns `None` if `%u` would be empty, for which
 /// Postfix suppresses the search too.
 fn fill_in(template: &str, local_part: &str, domain: &str) -> Option<String> {
-    let (mut filter, mut characters) = (String::new(), template.chars());
+    let mut filter = String::new();
+    let mut characters = template.chars();
     while let Some(character) = characters.next() {
         if character != '%' {
             filter.push(character);

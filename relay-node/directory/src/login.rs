@@ -100,7 +100,8 @@ impl Query for LoginQuery<'_> {
         };
         let mut entries = connection.search(search).await?;
         if let Some(entry) = entries.iter().find(|e| names(e, directory).is_empty()) {
-            let (dn, what) = (entry.dn.clone(), "login names");
+            let dn = entry.dn.clone();
+            let what = "login names";
             return Err(Failure::Unreadable { dn, what });
         }
         // A server may match more loosely, for example by ignoring accents. Each such spelling

@@ -128,7 +128,8 @@ impl Pool {
     }
 
     async fn attempt<Q: Query>(&self, index: usize, query: &Q) -> Result<Q::Answer, Failure> {
-        let (server, state) = (&self.directory.servers[index], &self.servers[index]);
+        let server = &self.directory.servers[index];
+        let state = &self.servers[index];
         let idle = lock(state).take_idle();
         if let Some(connection) = idle {
             match self.run_on(connection, state, query).await {

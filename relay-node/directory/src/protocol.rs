@@ -126,7 +126,8 @@ impl Request {
     /// Returns a search for up to `max_entries`, where 0 means any number.
     fn search_up_to(search: &Search<'_>, max_entries: i64) -> Result<Self, Failure> {
         let filter = ldap3::parse_filter(&search.filter).map_err(|()| Failure::Filter)?;
-        let (no_time_limit, types_only) = (integer(0), Boolean::default());
+        let no_time_limit = integer(0);
+        let types_only = Boolean::default();
         let parts = vec![
             string(search.base),
             enumerated(search.scope as i64),
@@ -203,7 +204,8 @@ impl Response {
         let mut parts = message.expect_constructed()?.into_iter();
         let id = number(parts.next()?)?;
         let operation = parts.next()?.match_class(TagClass::Application)?;
-        let (tag, controls) = (operation.id, parts.next());
+        let tag = operation.id;
+        let controls = parts.next();
         let parts = operation.expect_constructed()?.into_iter();
         let response = match tag {
             BIND_RESPONSE => Self::Bind(outcome(parts)?),

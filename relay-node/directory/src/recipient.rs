@@ -66,7 +66,8 @@ impl RecipientQuery<'_> {
         };
         let mut entries = connection.search(search).await?;
         if let Some(entry) = entries.iter().find(|e| is_unreadable(e, directory)) {
-            let (dn, what) = (entry.dn.clone(), "addresses");
+            let dn = entry.dn.clone();
+            let what = "addresses";
             return Err(Failure::Unreadable { dn, what });
         }
         entries.retain(|entry| entry.has_address(directory, address));
@@ -266,7 +267,8 @@ impl GroupExpansion<'_> {
 
     /// Returns the entries of those `members` that exist and receive mail.
     async fn read(&mut self, members: &[String]) -> Result<Vec<Entry>, Failure> {
-        let (directory, attributes) = (self.directory, self.attributes);
+        let directory = self.directory;
+        let attributes = self.attributes;
         let condition = &directory.recipient_filter;
         let searches = members.iter().map(|member| match member.contains('=') {
             true => Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes },
@@ -290,7 +292,8 @@ impl GroupExpansion<'_> {
                 }
                 // The member was deleted and the group still names it, or bind.dn may not see it.
                 code::NO_SUCH_OBJECT | code::INVALID_DN_SYNTAX => {
-                    let (directory, member) = (directory.name.as_str(), search.base);
+                    let directory = directory.name.as_str();
+                    let member = search.base;
                     tracing::warn!(directory, ?member, "a member of a group does not exist");
                 }
                 // After a referral too: leaving out a member that exists would lose its mail.

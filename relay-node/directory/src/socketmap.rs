@@ -107,7 +107,8 @@ pub(crate) fn members(value: &[u8], local_part: &str) -> Option<Vec<Mailbox>> {
     let value = std::str::from_utf8(value).ok()?;
     let prefix = if value.starts_with('@') { local_part } else { "" };
     let value = format!("{prefix}{value}");
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let words = value.split(|c: char| {
         is_quoted ^= c == '"' && !is_escaped;
         is_escaped = c == '\\' && !is_escaped;

@@ -97,7 +97,8 @@ impl Fixture {
 
     /// Returns the name of the user, or what else `corp` answered.
     async fn log_in(&self, name: &str, password: &str) -> String {
-        let (name, password) = (LoginName::new(name).unwrap(), password.as_bytes());
+        let name = LoginName::new(name).unwrap();
+        let password = password.as_bytes();
         let asked = self.directories.log_in(&self.policy, "corp", &name, password, self.client);
         match asked.await {
             Ok(LoginAnswer::Accepted(user)) => user.name().to_owned(),

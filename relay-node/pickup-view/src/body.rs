@@ -28,9 +28,13 @@ enum Section {
 pub(crate) fn render(outline: &Outline<'_>) -> MessageView {
     let mut view = MessageView { omissions: outline.omissions.clone(), ..MessageView::default() };
     let omissions = &mut view.omissions;
-    let (mut images, mut budget) = (Images::new(&outline.files), Budget::FULL);
-    let (mut plain_room, mut html_room) = (Room(MAX_PLAIN_BYTES), Room(MAX_HTML_BYTES));
-    let (mut sections, mut alternatives, mut needs_quirks) = (Vec::new(), Vec::new(), None);
+    let mut images = Images::new(&outline.files);
+    let mut budget = Budget::FULL;
+    let mut plain_room = Room(MAX_PLAIN_BYTES);
+    let mut html_room = Room(MAX_HTML_BYTES);
+    let mut sections = Vec::new();
+    let mut alternatives = Vec::new();
+    let mut needs_quirks = None;
     for (number, block) in outline.blocks.iter().enumerate() {
         match block {
             Block::Plain(part) => sections.push(Section::Text(plain_room.decode(part, omissions))),
@@ -83,7 +87,8 @@ fn document(sections: Vec<Section>, outline: &Outline<'_>) -> String {
         }
         Section::Image(index) => {
             let name = outline.files.get(index).map(|file| file.file_name(index));
-            let (url, name) = (placeholder(index), escape(&name.unwrap_or_default()));
+            let url = placeholder(index);
+            let name = escape(&name.unwrap_or_default());
             format!("<mail-part><img src=\"{url}\" alt=\"{name}\"></mail-part>")
         }
     }));

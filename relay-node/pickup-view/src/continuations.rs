@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 /// Returns the parameters of a field's value, without quotes.
 fn parameters(value: &[u8]) -> Vec<Vec<u8>> {
-    let (mut all, mut is_quoted, mut bytes) = (vec![Vec::new()], false, value.iter().copied());
+    let mut all = vec![Vec::new()];
+    let mut is_quoted = false;
+    let mut bytes = value.iter().copied();
     while let Some(byte) = bytes.next() {
         let kept = match byte {
             b'"' => {
@@ -41,7 +43,8 @@ pub(crate) fn joined(value: &[u8], name: &str) -> Option<String> {
         }
     }
     pieces.values().find(|(is_encoded, _)| *is_encoded)?;
-    let (mut encoding, mut bytes) = (UTF_8, Vec::new());
+    let mut encoding = UTF_8;
+    let mut bytes = Vec::new();
     for (index, (is_encoded, piece)) in pieces.values().enumerate() {
         let mut parts = piece.splitn(3, |byte| *byte == b'\'');
         match (parts.next(), parts.nth(1)) {

@@ -97,7 +97,8 @@ impl<'a> Outline<'a> {
             "message/rfc822" | "message/global" | "message/news" => {
                 let content = part.content(&mut self.omissions);
                 self.list(part);
-                (inside.is_forwarded, inside.scope.message) = (true, self.parts);
+                inside.is_forwarded = true;
+                inside.scope.message = self.parts;
                 self.visit_layer(content, inside);
                 self.blocks.push(Block::EndOfForwarded);
             }
@@ -126,7 +127,8 @@ impl<'a> Outline<'a> {
             _ => {}
         }
         let before = std::mem::take(&mut self.blocks);
-        let (mut children, mut last_end) = (Vec::new(), None);
+        let mut children = Vec::new();
+        let mut last_end = None;
         for (raw, end) in multipart::parts(part.body, part.parameter("boundary")).take(MAX_PARTS) {
             self.visit(raw, inside);
             children.push(std::mem::take(&mut self.blocks));
@@ -171,7 +173,8 @@ impl<'a> Outline<'a> {
     }
 
     fn leaf(&mut self, part: Part<'a>) {
-        let (is_named, is_attached) = (!part.given_name.is_empty(), part.disposition == "attachment");
+        let is_named = !part.given_name.is_empty();
+        let is_attached = part.disposition == "attachment";
         let is_body = !is_attached && (!is_named || part.disposition == "inline");
         let text = match part.media_type.as_str() {
             "text/html" if is_body => Block::Html(part.clone()),

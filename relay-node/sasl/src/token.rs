@@ -92,7 +92,8 @@ fn public_key(jwk: &Map<String, Value>) -> Option<PublicKey> {
                 "P-384" => (Algorithm::Es384, 48),
                 _ => return None,
             };
-            let (x, y) = (base64url_member(jwk, "x")?, base64url_member(jwk, "y")?);
+            let x = base64url_member(jwk, "x")?;
+            let y = base64url_member(jwk, "y")?;
             let whole = x.len() == length && y.len() == length;
             whole.then(|| PublicKey::Ec(algorithm, [vec![4], x, y].concat()))
         }
@@ -210,7 +211,8 @@ impl<'a> Jwt<'a> {
     fn parse(token: &'a str) -> Result<Self, &'static str> {
         let (signing_input, signature) = token.rsplit_once('.').ok_or("the token is not a JWT")?;
         let (header, claims) = signing_input.split_once('.').ok_or("the token is not a JWT")?;
-        let (header, claims) = (decode_segment(header), decode_segment(claims));
+        let header = decode_segment(header);
+        let claims = decode_segment(claims);
         let (header, claims) = header.zip(claims).ok_or("the token is not a signed JWT")?;
         let signature = BASE64URL_NOPAD.decode(signature.as_bytes());
         let signature = signature.map_err(|_| "the token is not a signed JWT")?;
@@ -238,7 +240,8 @@ impl<'a> Jwt<'a> {
         if !issuer.algorithms.contains(&self.alg) {
             return Err("its algorithm is not in the configured list");
         }
-        let (kid, signing_input) = (string_member(&self.header, "kid"), self.signing_input.as_bytes());
+        let kid = string_member(&self.header, "kid");
+        let signing_input = self.signing_input.as_bytes();
         if !keys.verifies(kid, self.alg, signing_input, &self.signature) {
             return Err("no key of its issuer signed it");
         }
@@ -277,7 +280,9 @@ pub fn subject<'a>(
     let token = Jwt::parse(token)?;
     let iss = string_member(&token.claims, "iss").unwrap_or_default();
     // The candidate error messages, from the most to the least specific.
-    let (mut invalid, mut other_audience, mut misspelt) = (None, None, None);
+    let mut invalid = None;
+    let mut other_audience = None;
+    let mut misspelt = None;
     for (issuer, keys) in issuers {
         if issuer.issuer != iss {
             let [ours, theirs] = [&issuer.issuer, iss].map(|url| url.trim_end_matches('/'));
@@ -345,8 +350,10 @@ mod tests {
 
     #[test]
     fn a_token_needs_a_valid_signature_header_and_claims() {
-        let (signer, other_signer) = (Signer::new(), Signer::new());
-        let (issuer, keys) = (issuer(), signer.keys());
+        let signer = Signer::new();
+        let other_signer = Signer::new();
+        let issuer = issuer();
+        let keys = signer.keys();
         let judge = |token: &str| subject(token, [(&issuer, &keys)], NOW);
         let header = json!({ "alg": "ES256", "kid": "1" });
         let good = json!({
@@ -385,7 +392,8 @@ mod tests {
 
     #[test]
     fn every_entry_of_an_issuer_is_tried_with_its_own_audience_keys_and_claim() {
-        let (first, second) = (Signer::new(), Signer::new());
+        let first = Signer::new();
+        let second = Signer::new();
         let entry = |audience: &str, claim: &str, signer: &Signer| {
             let issuer = Issuer { audience: audience.into(), claim: claim.into(), ..issuer() };
             (issuer, signer.keys())

@@ -83,7 +83,9 @@ fn is_encoded_word(word: &str) -> bool {
 
 /// Returns `text` without its quoted strings and comments.
 fn unprotected(text: &str) -> String {
-    let (mut rest, mut is_quoted, mut depth) = (String::new(), false, 0_usize);
+    let mut rest = String::new();
+    let mut is_quoted = false;
+    let mut depth = 0_usize;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {

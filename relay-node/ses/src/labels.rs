@@ -55,7 +55,8 @@ impl Labels {
         let mut further_tags = Vec::new();
         for field in header.fields() {
             if let Some(name) = LABEL_FIELDS.into_iter().find(|name| field.is(name)) {
-                let (name, value) = (name.to_owned(), field.text());
+                let name = name.to_owned();
+                let value = field.text();
                 labels.fields.push(Label { name, value });
             } else if field.is(CONFIGURATION_SET_FIELD) && labels.configuration_set.is_empty() {
                 labels.configuration_set = field.text();

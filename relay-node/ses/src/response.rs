@@ -128,7 +128,8 @@ fn xml(answer: &Answer, request_id: &str) -> String {
         Answer::Email(id) => ("SendEmail", format!("<MessageId>{id}</MessageId>")),
         Answer::RawEmail(id) => ("SendRawEmail", format!("<MessageId>{id}</MessageId>")),
         Answer::Account(account) => {
-            let (limit, waiting) = (account.limit(), account.waiting);
+            let limit = account.limit();
+            let waiting = account.waiting;
             let quota = format!(
                 "<Max24HourSend>{limit}</Max24HourSend><MaxSendRate>{MAX_SEND_RATE}</MaxSendRate>\
                  <SentLast24Hours>{waiting}</SentLast24Hours>"
@@ -146,7 +147,8 @@ fn xml(answer: &Answer, request_id: &str) -> String {
 }
 
 fn xml_error(error: &Error, request_id: &str) -> String {
-    let (code, status) = (error.kind().code(Version::V1), error.kind().status());
+    let code = error.kind().code(Version::V1);
+    let status = error.kind().status();
     let fault = if status < 500 { "Sender" } else { "Receiver" };
     // The text has no control characters, which XML cannot express.
     let text = error.to_string().replace('&', "&amp;");

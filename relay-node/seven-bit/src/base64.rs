@@ -103,7 +103,8 @@ impl Repairer {
         if self.digits == 4 {
             let [_, a, b, c] = self.bits.to_be_bytes();
             self.out.bytes(&[a, b, c], out);
-            (self.bits, self.digits) = (0, 0);
+            self.bits = 0;
+            self.digits = 0;
         }
     }
 
@@ -116,7 +117,8 @@ impl Repairer {
             3 => self.out.bytes(&[a, b], out),
             _ => {}
         }
-        (self.bits, self.digits) = (0, 0);
+        self.bits = 0;
+        self.digits = 0;
     }
 }
 

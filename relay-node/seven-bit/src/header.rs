@@ -216,7 +216,8 @@ fn tokens(value: &[u8]) -> Vec<(&[u8], &[u8], Token)> {
 /// Returns the length of the token that the first byte opens, including its closing byte. `closes`
 /// is called with each unescaped byte and the comment nesting depth.
 fn delimited_length(text: &[u8], closes: impl Fn(u8, u32) -> bool) -> usize {
-    let (mut escaped, mut depth) = (false, 0u32);
+    let mut escaped = false;
+    let mut depth = 0u32;
     for (n, byte) in text.iter().enumerate() {
         match byte {
             _ if escaped => {

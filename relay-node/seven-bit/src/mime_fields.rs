@@ -140,9 +140,11 @@ pub(crate) fn first_word(value: &[u8]) -> Vec<u8> {
 
 /// Splits a value at the semicolons outside quoted strings.
 pub(crate) fn split(value: &[u8]) -> Vec<&[u8]> {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     let mut parts = Vec::new();
-    let (mut start, end) = (0, value.len());
+    let mut start = 0;
+    let end = value.len();
     for (n, byte) in value.iter().enumerate() {
         match byte {
             _ if escaped => escaped = false,

@@ -68,7 +68,9 @@ fn parameters(value: &str) -> Option<[&str; 3]> {
     if !words.next()?.eq_ignore_ascii_case(ALGORITHM) {
         return None;
     }
-    let (mut credential, mut signed_headers, mut signature) = (None, None, None);
+    let mut credential = None;
+    let mut signed_headers = None;
+    let mut signature = None;
     for word in words {
         let earlier = match word.split_once('=')? {
             ("Credential", value) => credential.replace(value),

@@ -7,7 +7,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Returns the canonical request without its last line, which is the hash of the body.
 pub(crate) fn head(request: RequestHead<'_>, signed_headers: &str) -> Result<Vec<u8>, SignatureError> {
-    let (path, query) = (path(request.path), query(request.query));
+    let path = path(request.path);
+    let query = query(request.query);
     let mut out = format!("{}\n{path}\n{query}\n", request.method).into_bytes();
     for name in signed_headers.split(';') {
         if !request.headers.contains_key(name) {

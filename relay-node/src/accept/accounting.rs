@@ -64,7 +64,8 @@ pub(super) fn record(acceptor: &Acceptor, span: &Span, envelope: &Envelope, mess
     span.record("message.id", field::display(message.id));
     span.record("message.size", message.size);
     span.record("recipients", envelope.draft.recipients().len());
-    let (metrics, listener) = (&acceptor.metrics, envelope.client.listener.as_str());
+    let metrics = &acceptor.metrics;
+    let listener = envelope.client.listener.as_str();
     let outcome = match &message.result {
         Ok(Submitted::Durable(_)) => {
             metrics.accepted(listener, message.size, message.elapsed);

@@ -231,7 +231,8 @@ impl Body {
             Some(first) => (&mut first.bytes, &self.buffer.bytes[..]),
             None => (&mut self.buffer.bytes, &[][..]),
         };
-        let (fields, id) = (&self.summary.fields, self.enqueue.id());
+        let fields = &self.summary.fields;
+        let id = self.enqueue.id();
         self.size -= self.prefix.settle(piece, rest, fields, id, is_complete) as u64;
     }
 

@@ -105,7 +105,8 @@ impl Senders {
         }
         let (since, answers) = self.0.entry(sender).or_insert((now, 0));
         if now - *since >= DAY {
-            (*since, *answers) = (now, 0);
+            *since = now;
+            *answers = 0;
         }
         *answers += 1;
         *answers <= MAX_ANSWERS_PER_SENDER
@@ -157,7 +158,8 @@ fn submission(id: MessageId, request: &Request, text: &str, relay: &str, hostnam
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC);
     let date = rfc2822::to_string(&at).unwrap_or_default();
-    let (from, to) = (&request.rule.document().revocations_address, &request.sender);
+    let from = &request.rule.document().revocations_address;
+    let to = &request.sender;
     let in_reply_to = match request.message_id.as_str() {
         "" => String::new(),
         id => format!("In-Reply-To: <{id}>\r\n"),

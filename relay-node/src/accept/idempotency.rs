@@ -119,7 +119,8 @@ impl Deduplication {
         let mut recipients: Vec<String> = recipients.iter().map(|r| normalized(r)).collect();
         recipients.sort_unstable();
         recipients.dedup();
-        let (sender, count) = (normalized(sender), recipients.len().to_string());
+        let sender = normalized(sender);
+        let count = recipients.len().to_string();
         let fixed = ["deduplicate", submitter, sender.as_str(), count.as_str()];
         let parts = fixed.into_iter().chain(recipients.iter().map(String::as_str));
         let hash = hash_of(parts.map(str::as_bytes));

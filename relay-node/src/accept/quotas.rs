@@ -84,7 +84,8 @@ impl Estimate {
     /// Records a reading, which includes the mail that had been `accepted` when it began.
     fn record(&mut self, reading: &[v1::ShardUsage], accepted: WaitingMail, now: Instant) {
         for shard in reading {
-            let (messages, bytes) = (shard.messages, shard.bytes);
+            let messages = shard.messages;
+            let bytes = shard.bytes;
             let waiting = WaitingMail { messages, bytes };
             self.shards.insert(shard.shard, waiting);
         }
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn a_reading_is_used_for_a_second_even_if_the_quota_is_reached() {
-        let (mut estimate, now) = (Estimate::default(), Instant::now());
+        let mut estimate = Estimate::default();
+        let now = Instant::now();
         assert_eq!(waiting(&estimate, now), None);
         estimate.record(&[in_shard(1, 2), in_shard(2, 4)], mail(0), now);
         assert_eq!(waiting(&estimate, now + MAX_READING_AGE / 2), Some(mail(6)));
@@ -183,7 +185,8 @@ mod tests {
 
     #[test]
     fn mail_that_may_have_left_already_causes_a_reading_and_no_refusal() {
-        let (mut estimate, now) = (Estimate::default(), Instant::now());
+        let mut estimate = Estimate::default();
+        let now = Instant::now();
         estimate.record(&[in_shard(1, 1)], mail(0), now);
         estimate.accepted = mail(3);
         assert_eq!(waiting(&estimate, now), Some(mail(4)));
@@ -197,7 +200,8 @@ mod tests {
 
     #[test]
     fn a_shard_without_a_leader_keeps_its_last_reading() {
-        let (mut estimate, now) = (Estimate::default(), Instant::now());
+        let mut estimate = Estimate::default();
+        let now = Instant::now();
         estimate.record(&[in_shard(1, 2), in_shard(2, 4)], mail(0), now);
         estimate.record(&[in_shard(1, 1)], mail(0), now);
         assert_eq!(waiting(&estimate, now), Some(mail(5)));

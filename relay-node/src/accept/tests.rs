@@ -157,7 +157,8 @@ impl Fixture {
 
 /// Returns the code of a refusal as the error.
 async fn rcpt(transaction: &mut Transaction, to: &str) -> Result<(), u16> {
-    let (to, parameters) = (Mailbox::parse(to).unwrap(), RcptParameters::default());
+    let to = Mailbox::parse(to).unwrap();
+    let parameters = RcptParameters::default();
     let added = transaction.rcpt(to, &parameters).await;
     added.map_err(|refusal| refusal.refused.reply.code)
 }

@@ -493,7 +493,8 @@ pub(super) fn subject(summary: &Summary) -> String {
 
 /// Returns the author to record, who has a name only if subjects are kept.
 fn author(summary: &Summary) -> String {
-    let (value, with_name) = (summary.fields.author(), summary.fields.subject().is_some());
+    let value = summary.fields.author();
+    let with_name = summary.fields.subject().is_some();
     contain_sync(SCOPE, || header::author::text(value, with_name)).unwrap_or_default()
 }
 

@@ -52,7 +52,9 @@ impl Authenticator {
         let issuers = config.client_ca.as_deref().map(identity::certificates);
         let issuers = issuers.transpose()?;
         let mut rng = rand::rng();
-        let (mut salt, mut key, mut password) = ([0; 16], [0; 32], [0u8; 16]);
+        let mut salt = [0; 16];
+        let mut key = [0; 32];
+        let mut password = [0u8; 16];
         rng.fill(&mut salt);
         rng.fill(&mut key);
         rng.fill(&mut password);

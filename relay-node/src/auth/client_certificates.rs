@@ -140,7 +140,8 @@ impl ClientCaVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> bool {
-        let (roots, algorithms) = (&self.roots, identity::provider().signature_verification_algorithms.all);
+        let roots = &self.roots;
+        let algorithms = identity::provider().signature_verification_algorithms.all;
         ParsedCertificate::try_from(own).is_ok_and(|own| {
             verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, now, algorithms).is_ok()
         })
@@ -187,7 +188,8 @@ mod tests {
 
     #[test]
     fn names_need_a_trusted_issuer_but_the_key_does_not() {
-        let (trusted, other) = (Authority::new(), Authority::new());
+        let trusted = Authority::new();
+        let other = Authority::new();
         let client_ca = ClientCaVerifier::new(std::slice::from_ref(&trusted.der)).unwrap();
         let key = KeyPair::generate().unwrap();
         let show = |ca: &Authority, until: i32| {
@@ -209,7 +211,8 @@ mod tests {
         use ExtendedKeyUsagePurpose::{Any, ClientAuth, CodeSigning, EmailProtection, ServerAuth};
         let [root, namesake] = [(); 2].map(|()| Authority::with(|p| pki::set_common_name(p, "root")));
         let trusting = |ca: &Authority| ClientCaVerifier::new(std::slice::from_ref(&ca.der)).unwrap();
-        let (client_ca, unrelated) = (trusting(&root), trusting(&namesake));
+        let client_ca = trusting(&root);
+        let unrelated = trusting(&namesake);
         // Each case has the extended key usages of the intermediate and the leaf, and whether the
         // name is accepted for a mail server and for a submitter.
         for (of_issuer, of_leaf, expected) in [

@@ -62,7 +62,8 @@ impl Authenticator {
         if !self.throttle.delay_login(from, &counted).await {
             return AuthOutcome::Unavailable.into();
         }
-        let (mut has_failed, mut rejection) = (false, None);
+        let mut has_failed = false;
+        let mut rejection = None;
         for (submitter, directory) in policy.directories().submitters() {
             let asked = self.directories.log_in(policy, directory, name, &password.0, from);
             match asked.await {

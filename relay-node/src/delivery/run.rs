@@ -48,7 +48,8 @@ pub(crate) async fn run(config: &RelayNodeConfig, services: Services, channels: 
     let Channels { control: client, kept, .. } = channels;
     let memory = Memory::new(config.body_budget.0 / 4, services.metrics.body_bytes().clone());
     let control = QueueControl::new(client.clone(), channels.transport, memory, kept.clone());
-    let (hostname, options) = (config.hostname.clone(), config.delivery.clone());
+    let hostname = config.hostname.clone();
+    let options = config.delivery.clone();
     let engine = Arc::new(DeliveryEngine::new(hostname, options, control, services));
     let stop_quota_task = CancellationToken::new();
     // A `JoinSet` aborts the task if the shutdown times out or this future is dropped.

@@ -88,7 +88,8 @@ impl Api {
     /// API does not exist. Before the first policy that is unknown, and a client with credentials is
     /// asked to try again.
     pub(super) fn version_of(&self, request: &Request<Incoming>) -> Option<Version> {
-        let (path, query) = (request.uri().path(), request.uri().query());
+        let path = request.uri().path();
+        let query = request.uri().query();
         let version = Version::of(request.method().as_str(), path, query.unwrap_or_default())?;
         let is_open = match self.context.policy() {
             Some(policy) => policy.submitters().has_api_keys(),

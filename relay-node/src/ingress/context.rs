@@ -40,7 +40,8 @@ impl IngressContext {
         acceptor: Arc<Acceptor>,
         metrics: IngressMetrics,
     ) -> anyhow::Result<Self> {
-        let (throttle, directories) = (acceptor.throttle(), acceptor.directories.clone());
+        let throttle = acceptor.throttle();
+        let directories = acceptor.directories.clone();
         let authenticator = Authenticator::new(&config.login, throttle, directories)?;
         Ok(Self {
             acceptor,

@@ -125,7 +125,8 @@ impl HttpsServer {
         let server = Arc::new(self);
         listener::log_listening(LISTENER, &socket);
         let serve = |tcp, from| server.clone().limit_lifetime(tcp, from, stop.clone());
-        let (next, max) = (|| listener::next_client(&socket), server.max_connections);
+        let next = || listener::next_client(&socket);
+        let max = server.max_connections;
         accept::run(LISTENER, next, max, &tasks, &stop, serve).await;
     }
 
@@ -171,7 +172,8 @@ impl HttpsServer {
         if state.has_unread_body.load(Ordering::Relaxed) {
             // Unread data would turn the close into a TCP reset. Most clients read the response only
             // after they have sent everything, and would report a broken connection instead of it.
-            let (tcp, mut discard) = (tls.get_mut().0, sink());
+            let tcp = tls.get_mut().0;
+            let mut discard = sink();
             let _ = timeout(LINGER_TIMEOUT, copy(tcp, &mut discard)).await;
         }
         Ok(())

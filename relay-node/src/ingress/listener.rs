@@ -43,7 +43,8 @@ pub(super) async fn serve(
             cut.run_until_cancelled(pin!(task.take(tcp, peer))).await;
         }
     };
-    let (next, max) = (|| next_client(&socket), context.max_connections);
+    let next = || next_client(&socket);
+    let max = context.max_connections;
     accept::run(kind.as_str(), next, max, &connections, &stop, serve).await;
 }
 
@@ -72,7 +73,8 @@ impl ConnectionTask {
     /// Serves a connection to its end: reads any PROXY header, applies the per-address limit and
     /// runs the SMTP session.
     async fn take(self, mut tcp: TcpStream, from: SocketAddr) {
-        let (metrics, listener) = (&self.context.metrics, self.kind.as_str());
+        let metrics = &self.context.metrics;
+        let listener = self.kind.as_str();
         let peer = if self.context.is_proxy(from.ip()) {
             match proxy::client(&mut tcp, from).await {
                 Ok(client) => client,

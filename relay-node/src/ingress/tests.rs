@@ -150,7 +150,8 @@ impl Relay {
         checks: Option<(ChecksConfig, SocketAddr)>,
         change: impl FnOnce(&mut Services, &mut RelayNodeConfig),
     ) -> Self {
-        let (kept, aborts) = (StoredMessage::default(), Arc::<AtomicUsize>::default());
+        let kept = StoredMessage::default();
+        let aborts = Arc::<AtomicUsize>::default();
         let full = watch::Sender::new(false);
         let memory = Memory::default();
         let mut control_plane = Vec::new();
@@ -228,9 +229,12 @@ impl Relay {
         let (inbox, arrived) = Inbox::new(policy.clone());
         let (request_inbox, requests) = RequestInbox::new(policy.clone());
         let mut services = fakes::accept_services(members, policy, &CancellationToken::new());
-        (services.handover.reports, services.handover.requests) = (inbox, request_inbox);
-        let (submit, throttle) = (services.submit.clone(), services.throttle.clone());
-        let (suppressions, stop) = (services.suppressions.clone(), services.draining.clone());
+        services.handover.reports = inbox;
+        services.handover.requests = request_inbox;
+        let submit = services.submit.clone();
+        let throttle = services.throttle.clone();
+        let suppressions = services.suppressions.clone();
+        let stop = services.draining.clone();
         submit.led_shard(Instant::now() + TIMEOUT).await.unwrap();
         let mut changes = submit.changes();
         let all = async {
@@ -258,7 +262,8 @@ impl Relay {
         let mx = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submission = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let submissions = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (mx_address, submissions_address) = (mx.local_addr().unwrap(), submissions.local_addr().unwrap());
+        let mx_address = mx.local_addr().unwrap();
+        let submissions_address = submissions.local_addr().unwrap();
         let submission_address = submission.local_addr().unwrap();
         let relays = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let smtps_relay = relays.local_addr().unwrap();

@@ -88,7 +88,8 @@ pub fn public_tls(
 fn judge(files: &[PemFile], old: Option<&PublicTls>) -> anyhow::Result<PublicTls> {
     let (pairs, _) = files.as_chunks::<2>();
     let mut shown = Vec::with_capacity(pairs.len());
-    let (mut refused, mut changes) = (None, false);
+    let mut refused = None;
+    let mut changes = false;
     for (n, [certificate, key]) in pairs.iter().enumerate() {
         let before = old.and_then(|old| old.shown.get(n));
         match (OwnCertificate::read(certificate, key, before), before) {
@@ -174,7 +175,8 @@ mod tests {
             fs::write(&files.certificate, certificate).unwrap();
             fs::write(&files.key, key).unwrap();
         };
-        let (first, second) = (issued(2080), issued(2081));
+        let first = issued(2080);
+        let second = issued(2081);
         write(&first);
         let live = public_tls(std::slice::from_ref(&files), Default::default()).unwrap();
         let before = live.current();
@@ -207,7 +209,8 @@ mod tests {
             fs::write(&files[n].key, key).unwrap();
         };
         // The first certificate has already expired. That must not block the renewal of the second.
-        let (over, first) = (issued(2001), issued(2080));
+        let over = issued(2001);
+        let first = issued(2080);
         write(0, &over);
         write(1, &first);
         let live = public_tls(&files, Default::default()).unwrap();

@@ -51,7 +51,8 @@ pub(crate) fn result(to: &Mailbox, letter: &Letter, now_ms: u64) -> HopFailure {
     let topic = if is_offer { "certified" } else { "pick-up" };
     let until = date(letter.deadline_ms(now_ms));
     let opened = format!("pick-up: {to} opened it at {}", date(letter.opened_at_ms));
-    let (is_open, is_opened) = (letter.is_open(), letter.opened_at_ms > 0);
+    let is_open = letter.is_open();
+    let is_opened = letter.opened_at_ms > 0;
     let (status, text) = match letter.state() {
         State::Unspecified => ((4, 3, 0), "the control plane has no such letter".to_owned()),
         _ if is_open && is_offer => ((4, 7, 0), format!("certified: waits until {to} accepts it")),
@@ -128,7 +129,8 @@ mod tests {
 
     /// Returns the status and the text for a letter that takes `steps`, and ends by 200 ms.
     fn diagnostic(mail: LetterMailKind, steps: Vec<LetterStep>, now_ms: u64) -> String {
-        let (mut letter, first) = (Letter::default(), LetterStep::announcement(mail, 100, 200));
+        let mut letter = Letter::default();
+        let first = LetterStep::announcement(mail, 100, 200);
         let period = first.period;
         for step in [first].into_iter().chain(steps) {
             letter.advance(LetterStep { period, ..step }, 1);

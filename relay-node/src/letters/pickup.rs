@@ -103,7 +103,8 @@ impl Pickups {
     /// Returns the URL of a registered link, or `None` if this relay has no `pickup.url`.
     fn url_of(&self, subject: Subject, registration: &v1::PickupRegistration) -> Option<String> {
         let secret = registration.secret.clone();
-        let (base, link) = (self.context.url.as_ref()?, Link { subject, secret });
+        let base = self.context.url.as_ref()?;
+        let link = Link { subject, secret };
         Some(format!("{base}{}", link.path()))
     }
 

@@ -42,7 +42,8 @@ impl Collected {
         let bytes = piece.len() + pieces.iter().map(Bytes::len).sum::<usize>();
         let reserve = (bytes <= self.kept.max_body_bytes()).then(|| self.kept.reserve(piece.len()));
         let Some(more) = reserve.flatten() else {
-            (self.pieces, self.reservation) = (None, None);
+            self.pieces = None;
+            self.reservation = None;
             return;
         };
         pieces.push(piece.clone());
@@ -107,7 +108,8 @@ impl BodyCache {
     /// Resizes the reservation `reservation` for content that now has `bytes` bytes. Returns `None`
     /// if it has to grow and no memory is available.
     pub(crate) fn resize(&self, mut reservation: Reservation, bytes: usize) -> Option<Reservation> {
-        let (has, needs) = (reservation.size(), bytes.min(self.budget.size()));
+        let has = reservation.size();
+        let needs = bytes.min(self.budget.size());
         if needs > has {
             reservation.merge(self.reserve(needs - has)?);
         } else {

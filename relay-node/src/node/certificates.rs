@@ -78,7 +78,8 @@ impl OwnCertificates {
 
     /// Returns the connector for outbound TLS, which shows these certificates to servers that ask.
     pub(super) fn connector(&self, roots: RootCertStore) -> TlsConnector {
-        let (public, listed) = (self.public.clone(), self.public.clone());
+        let public = self.public.clone();
+        let listed = self.public.clone();
         TlsConnector::with_roots(roots)
             .choosing_from(Arc::new(move || listed.current().all()))
             .presenting(Arc::new(move || public.current().first()))

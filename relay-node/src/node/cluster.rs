@@ -25,7 +25,8 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Starts the streams to the control plane, and waits for none of them.
     pub(super) fn connect(config: &RelayNodeConfig, identity: Identity, tasks: &Tasks) -> anyhow::Result<Self> {
-        let (name, tracker) = (&config.name, tasks.tracker());
+        let name = &config.name;
+        let tracker = tasks.tracker();
         let members = Members::new(config.control_plane.clone(), mtls(identity.clone()));
         let members = members.called(name).context("name")?;
         RevokedNodesWatch::start(members.clone(), identity.clone(), tracker, tasks.end());

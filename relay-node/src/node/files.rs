@@ -168,7 +168,8 @@ mod tests {
             );
             complaint_without_certificate(&lines, None)
         };
-        let (https, directory) = ("https: '127.0.0.1:443'", "directory: 'https://ca.test/d'");
+        let https = "https: '127.0.0.1:443'";
+        let directory = "directory: 'https://ca.test/d'";
         assert!(with("", directory).contains("listeners.https: is needed"));
         assert!(with(https, "email: a@b.example").contains("directory"));
         let e = with(https, "directory: 'http://ca.test/d'");

@@ -240,7 +240,8 @@ fn start_reports(
 /// Starts the task that answers requests for CRLs, and returns its inbox.
 fn start_crl_answers(config: &RelayNodeConfig, cluster: &Cluster, tasks: &Tasks) -> RequestInbox {
     let (inbox, requests) = RequestInbox::new(cluster.policy.clone());
-    let (name, hostname) = (config.name.clone(), config.hostname.clone());
+    let name = config.name.clone();
+    let hostname = config.hostname.clone();
     tasks.spawn(crl_answers::run(name, hostname, cluster.submit.clone(), requests, tasks.draining()));
     inbox
 }

@@ -49,7 +49,8 @@ impl Protector {
         entitlements: &Entitlements,
         ciphertext: &[u8],
     ) -> Result<Result<(ContentFormat, Vec<u8>), NotDecrypted>, ProtectionFailure> {
-        let (mut reason, mut missing) = (NotDecrypted::NoKeyOrDamaged, None);
+        let mut reason = NotDecrypted::NoKeyOrDamaged;
+        let mut missing = None;
         let mut usable = Vec::new();
         for (domain, recipients) in entitlements.documents() {
             match policy.protections().of(domain) {

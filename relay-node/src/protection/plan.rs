@@ -104,11 +104,13 @@ impl MessageFacts {
     /// Whether the header shows this recipient, or an address by which the message was sent to it. A match
     /// inside a longer address does not count.
     fn shows(&self, recipient: &Addressee) -> bool {
-        let (named, mailbox) = (&recipient.named, recipient.mailbox.as_given().to_lowercase());
+        let named = &recipient.named;
+        let mailbox = recipient.mailbox.as_given().to_lowercase();
         let mut names = recipient.owed.names.iter().map(|name| &**name).chain([&**named, &*mailbox]);
         let has_quotes = named.contains(|c| c != '@' && !is_of_address(c));
         let is_whole = |(at, _): (usize, &str)| {
-            let (before, after) = (&self.visible[..at], &self.visible[at + named.len()..]);
+            let before = &self.visible[..at];
+            let after = &self.visible[at + named.len()..];
             !before.ends_with(is_of_address) && !after.starts_with(is_of_address)
         };
         names.any(|name| self.visible_addresses.contains(name))
@@ -441,7 +443,8 @@ impl OutboundMessage {
             }
             Err(ProtectionFailure { is_permanent, text })
         };
-        let (mut certificates, mut openpgp) = (Vec::new(), Vec::new());
+        let mut certificates = Vec::new();
+        let mut openpgp = Vec::new();
         for recipient in &self.recipients {
             let chosen = match keys.choose(recipient, discovered, now) {
                 Ok(chosen) => chosen,

@@ -135,7 +135,8 @@ impl RevocationLists {
         let begins = entry.send_if_modified(|state| {
             let is_due = state.is_due(settings, now());
             if is_due {
-                (state.is_fetching, state.tried_at) = (true, Some(Instant::now()));
+                state.is_fetching = true;
+                state.tried_at = Some(Instant::now());
             }
             is_due
         });

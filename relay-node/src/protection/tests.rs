@@ -119,7 +119,8 @@ fn the_relay_encrypts_only_in_a_way_that_the_rule_takes() {
 
 #[test]
 fn what_its_sender_encrypted_needs_no_key_at_the_relay() {
-    let (clerk, (certificate, key)) = (person(CLERK).0, person("ann@shop.example"));
+    let clerk = person(CLERK).0;
+    let (certificate, key) = person("ann@shop.example");
     let clerk = Recipients::from_pem(clerk.as_bytes()).unwrap();
     let key = SigningKey::from_pem(certificate.as_bytes(), key.as_bytes()).unwrap();
     let policy = policy("encrypt: {prefer: '*'}", "encrypted: smime");
@@ -234,7 +235,8 @@ async fn a_published_key_is_found_for_every_spelling_of_its_mailbox() {
         if has_delimiter {
             documents += "\n---\nkind: Domain\nname: law.example\nrecipientDelimiter: '+'";
         }
-        let (policy, protector) = (policy(&documents, ""), fakes::protector(None));
+        let policy = policy(&documents, "");
+        let protector = fakes::protector(None);
         let recipient = FinalRecipient::new(0, Mailbox::parse(to).unwrap(), "");
         let mut messages = [OutboundMessage::new(&policy, &Mail::new("shop", &from, vec![recipient])).unwrap()];
         let known = protector.look_up(&policy, &mut messages, Lookup::Delivery).await;
@@ -253,7 +255,8 @@ fn users(people: &[&(String, String)]) -> String {
 
 #[test]
 fn the_canonical_from_address_chooses_the_certificate() {
-    let (ann, bob) = (person("Ann@shop.example"), person("bob@shop.example"));
+    let ann = person("Ann@shop.example");
+    let bob = person("bob@shop.example");
     let send = |protection: &str, from: &str| {
         let message = format!("From: {from}\r\n\r\nDear clerk\r\n");
         leaves(&policy(protection, ""), message.as_bytes(), "", &DiscoveredKeys::default(), NOW)

@@ -232,7 +232,8 @@ mod tests {
             let lease = lease.unwrap();
             (lease.content.long_lines, lease.content.eight_bit)
         };
-        let (seven, eight) = (v1::BodyType::BodyType7bit, v1::BodyType::BodyType8bitmime);
+        let seven = v1::BodyType::BodyType7bit;
+        let eight = v1::BodyType::BodyType8bitmime;
         assert_eq!(lease(true, seven), (true, false));
         assert_eq!(lease(false, eight), (false, true));
     }

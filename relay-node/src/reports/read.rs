@@ -22,7 +22,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn keep(mut arrived: Arrived, store: &impl Store) {
     while let Some(arrival) = arrived.recv().await {
         let arrival = Arc::new(arrival);
-        let (shared, Arrival { domain, reporter, message_id, .. }) = (arrival.clone(), &*arrival);
+        let shared = arrival.clone();
+        let Arrival { domain, reporter, message_id, .. } = &*arrival;
         let reading = pin!(blocking::run(move || match shared.kind {
             ReportKind::Tls => tls_requests(&shared),
             ReportKind::Dmarc => dmarc_requests(&shared),

@@ -133,7 +133,8 @@ async fn mail(
     to: &[Mailbox],
     write: impl FnOnce(i64) -> std::io::Result<String>,
 ) -> anyhow::Result<Attempt> {
-    let (domain, kind) = (record.domain(), name(record.kind()));
+    let domain = record.domain();
+    let kind = name(record.kind());
     if to.is_empty() {
         tracing::info!(domain, "no {kind} report: the domain takes none by mail");
         return Ok(Attempt::Finished);

@@ -101,7 +101,8 @@ impl Uploader {
                 day,
                 ..Default::default()
             };
-            let (list, mut bytes) = (list(&mut request), 0);
+            let list = list(&mut request);
+            let mut bytes = 0;
             while bytes < REQUEST_BYTES
                 && list.len() < MAX_DOMAINS_PER_REQUEST
                 && let Some(domain) = domains.next()

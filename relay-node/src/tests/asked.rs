@@ -64,7 +64,8 @@ async fn in_clear(relay: &Relay, recipients: &[&str], fields: &str) -> Result<St
 
 #[tokio::test]
 async fn unprotect_leaves_the_encryption_that_the_sender_has_asked_for() {
-    let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
+    let relay = Relay::start(|_| {}).await;
+    let pia = Identity::new(PIA);
     relay.apply_yaml(&site(&format!("encrypt: {{ lookUp: false, certificates: {:?} }}", pia.certificate)));
     let mut queued = submit(&relay, &[PIA], "Subject: [secure]").await.queued.unwrap();
     let plan = queued.enqueue.envelope.as_mut().unwrap().plan.as_mut();
@@ -74,7 +75,8 @@ async fn unprotect_leaves_the_encryption_that_the_sender_has_asked_for() {
 
 #[tokio::test]
 async fn a_rule_adds_encryption_and_without_a_document_refuses_the_mail() {
-    let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
+    let relay = Relay::start(|_| {}).await;
+    let pia = Identity::new(PIA);
     relay.apply_yaml(SITE);
     for (subject, expected) in
         [("hello", Ok("pia")), ("[try]", Ok("pia")), ("[Secure]", Err(550)), ("[sign]", Err(550))]
@@ -110,7 +112,8 @@ async fn a_rule_adds_encryption_and_without_a_document_refuses_the_mail() {
 
 #[tokio::test]
 async fn what_was_asked_for_outlives_its_rule_and_its_document() {
-    let (relay, pia) = (Relay::start(|_| {}).await, Identity::new(PIA));
+    let relay = Relay::start(|_| {}).await;
+    let pia = Identity::new(PIA);
     let whole = site(&format!("encrypt: {{ certificates: {:?} }}", pia.certificate));
     relay.apply_yaml(&whole);
     let queued = submit(&relay, &[PIA], "Subject: [secure]").await.queued.unwrap();
@@ -122,7 +125,8 @@ async fn what_was_asked_for_outlives_its_rule_and_its_document() {
 
 #[tokio::test]
 async fn a_signature_on_request_is_made_or_the_mail_is_refused() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, bob] = [ANN, BOB].map(Identity::new);
     let with = |user: &str, key: &Identity| {
         site(&format!("sign: {{ when: asked }}\n---\nkind: UserKey\nname: {user}\nsmime: {}", key.entry()))
@@ -138,7 +142,8 @@ async fn a_signature_on_request_is_made_or_the_mail_is_refused() {
 
 #[tokio::test]
 async fn an_invitation_is_exempt_from_signatures_and_from_prefer_but_never_from_require() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, pia] = [ANN, PIA].map(Identity::new);
     let with = |setting: &str| {
         site(&format!(
@@ -162,7 +167,8 @@ async fn an_invitation_is_exempt_from_signatures_and_from_prefer_but_never_from_
 
 #[tokio::test]
 async fn mail_that_the_relay_would_decrypt_for_its_mailbox_is_not_encrypted_on_the_way() {
-    let (relay, bob) = (Relay::start(|_| {}).await, Identity::new(BOB));
+    let relay = Relay::start(|_| {}).await;
+    let bob = Identity::new(BOB);
     let with = |decrypts: bool, known: &Identity| {
         site(&format!(
             "decrypt: {decrypts}\nencrypt: {{ require: '*', lookUp: false, certificates: {:?} }}\n---\nkind: UserKey\nname: {BOB}\nsmime: {}",
@@ -195,7 +201,8 @@ fn rsa(judges: &Judges, address: &str) -> Identity {
 
 #[tokio::test]
 async fn only_the_partners_that_are_named_get_newer_algorithms_and_a_hidden_subject() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, pia, max] = [ANN, PIA, MAX].map(|address| rsa(&judges, address));
     relay.apply_yaml(&site(&format!(
         "{}encrypt: {{ require: '*', hideSubject: {PIA}, certificates: {:?} }}\nalgorithms: {{ aesGcm: {PIA}, rsaOaep: {PIA}, rsaPss: {PIA} }}",
@@ -215,10 +222,12 @@ async fn only_the_partners_that_are_named_get_newer_algorithms_and_a_hidden_subj
 
 #[tokio::test]
 async fn a_recipient_with_both_kinds_of_key_gets_the_kind_of_the_signature() {
-    let (relay, judges, pia) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(PIA));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let pia = Identity::new(PIA);
     let _fingerprints = [ANN, PIA].map(|address| judges.openpgp_key(address));
-    let (own, partner) =
-        (judges.gpg(&format!("--export-secret-keys {ANN}"), ""), judges.gpg(&format!("--export {PIA}"), ""));
+    let own = judges.gpg(&format!("--export-secret-keys {ANN}"), "");
+    let partner = judges.gpg(&format!("--export {PIA}"), "");
     let encrypt = format!("encrypt: {{ require: '*', certificates: {:?}, openpgpKeys: {partner:?} }}", pia.certificate);
     for (sign, expected) in [
         (format!("sign: {{ openpgp: {{ key: {own:?} }} }}\n"), "application/pgp-encrypted"),

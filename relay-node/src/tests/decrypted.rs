@@ -76,7 +76,8 @@ impl Site {
         let inner = format!("{subject}Content-Type: text/plain\r\n\r\n{text}\r\n");
         let encrypted = Judges::new().encrypt(&inner, &[&self.identity]);
         let content = format!("From: eve@far.example\r\nSubject: Hello\r\n{encrypted}");
-        let (client, to) = (accept::tests::mx_client(), [(BOB.to_owned(), "")]);
+        let client = accept::tests::mx_client();
+        let to = [(BOB.to_owned(), "")];
         let replies = Box::pin(self.relay.send(client, "eve@far.example", &to, &content)).await;
         let queued = replies.queued.unwrap();
         assert_eq!(queued.enqueue.entry.as_ref().unwrap().hold, "");
@@ -169,7 +170,8 @@ async fn hooks_keep_their_place_and_their_clients_after_decryption() {
     message.0.envelope.submitter = "lan".into();
     for (rule, is_asked) in [("Submitter/lan by network", true), ("Submitter/lan", false)] {
         let mut entry = Arc::unwrap_or_clone(message.0.arrival.take().unwrap());
-        (entry.listener, entry.rule) = ("submission".into(), rule.into());
+        entry.listener = "submission".into();
+        entry.rule = rule.into();
         message.0.arrival = Some(Arc::from(entry.arrival()));
         let content = site.deliver(&message).await.unwrap();
         assert_eq!(content.contains("x-second=fail"), is_asked, "{content}");

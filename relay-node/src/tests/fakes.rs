@@ -66,15 +66,18 @@ pub(crate) fn authenticator() -> Authenticator {
 /// Returns a protector that signs traces with `trace_key`, if there is one.
 pub(crate) fn protector(trace_key: Option<Arc<SigningKey>>) -> Protector {
     let kept = BodyCache::new(4 * MAX_MESSAGE_BYTES as u64);
-    let (finder, trace_key) = (KeyFinder::finding_nothing(), watch::channel(trace_key).1);
+    let finder = KeyFinder::finding_nothing();
+    let trace_key = watch::channel(trace_key).1;
     Protector::new("relay.example".into(), finder, kept, trace_key)
 }
 
 /// Returns the services of an acceptor in the cluster of `members`. Their tasks run until `stop`.
 pub(crate) fn accept_services(members: Members, policy: Policy, stop: &CancellationToken) -> accept::Services {
-    let (tasks, resolver) = (TaskTracker::new(), resolver());
+    let tasks = TaskTracker::new();
+    let resolver = resolver();
     let submit = SubmitClient::start("relay-1", members.clone(), &tasks, stop.clone());
-    let (nodes, stops) = (members.clone(), stop.clone());
+    let nodes = members.clone();
+    let stops = stop.clone();
     accept::Services {
         handover: Handover {
             deliver: DeliverClient::start("relay-1", nodes, submit.clone(), 1, &tasks, stops),

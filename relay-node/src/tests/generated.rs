@@ -166,7 +166,8 @@ impl Site {
         let recipients = letter.recipients.iter().map(|(a, orcpt)| (text(*a), *orcpt));
         let recipients: Vec<_> = recipients.collect();
         let shown: Vec<_> = letter.shown.iter().map(|a| text(*a)).collect();
-        let (author, shown) = (letter.author, shown.join(", "));
+        let author = letter.author;
+        let shown = shown.join(", ");
         let content = format!("From: {author}\r\nTo: {shown}\r\nSubject: Offer\r\n\r\n{TEXT}\r\n");
         Box::pin(self.relay.send(client, letter.sender, &recipients, &content)).await
     }
@@ -274,7 +275,8 @@ impl Case {
         let (fates, _) = site.deliver(&queued).await;
         for delivery in shown {
             let address = address(&delivery.mailbox);
-            let (arrival, owed) = (fates[&address].as_ref().unwrap(), delivery.protection.as_ref());
+            let arrival = fates[&address].as_ref().unwrap();
+            let owed = delivery.protection.as_ref();
             let host = delivery.next_hop.as_ref().map(|hop| hop.trim_end_matches(":25").to_owned());
             assert_eq!(arrival.way, (host, delivery.connections), "{explanation}");
             assert_eq!(arrival.has_smime_signature, owed.is_some_and(|owed| owed.signature), "{explanation}");
@@ -381,7 +383,10 @@ fn seeds() -> Range<u64> {
 #[tokio::test]
 async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
     let site = Site::start().await;
-    let (mut accepted, mut encrypted, mut waiting, mut compared) = (0, 0, 0, 0);
+    let mut accepted = 0;
+    let mut encrypted = 0;
+    let mut waiting = 0;
+    let mut compared = 0;
     for seed in seeds().chain(RARE_SEEDS.into_iter().filter(|_| seeds() == SEEDS)) {
         let case = Case::new(seed);
         let _report = Report(seed, &case);
@@ -389,7 +394,8 @@ async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
         let mut reversed = case.letter.clone();
         reversed.recipients.reverse();
         site.relay.apply(&before);
-        let (replies, mut other) = (site.send(&case.letter).await, site.send(&reversed).await);
+        let replies = site.send(&case.letter).await;
+        let mut other = site.send(&reversed).await;
         case.judge_explanation(&site, &before).await;
         other.recipients.reverse();
         assert_eq!(replies.recipients, other.recipients);

@@ -45,7 +45,8 @@ async fn readers(relay: &Relay, replies: Replies) -> String {
 
 #[tokio::test]
 async fn a_key_decrypts_for_the_mailboxes_that_its_address_leads_to_and_for_no_other() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, desk, alias, second] =
         [ANN, "desk@law.example", "bob@kanzlei.example", "a.lee@corp.example"].map(Identity::new);
     let both = Identity::with(&["joe@law.example", "joe@other.example"], 4000);
@@ -89,8 +90,10 @@ async fn a_key_decrypts_for_the_mailboxes_that_its_address_leads_to_and_for_no_o
 
 #[tokio::test]
 async fn up_to_three_signatures_around_the_encryption_are_opened_and_count_as_encrypted() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
-    let (ann, pia) = (Identity::new(ANN), Identity::new(PIA));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let ann = Identity::new(ANN);
+    let pia = Identity::new(PIA);
     let submitter = "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n";
     let own = decrypting("law.example", &[&ann]);
     relay.apply_yaml(&format!("{DOMAINS}{DIRECTORY}{submitter}{own}encrypt: {{ require: '*' }}"));
@@ -103,7 +106,8 @@ async fn up_to_three_signatures_around_the_encryption_are_opened_and_count_as_en
             let is_opened = content.contains("secret") && judges.verifies(&content, &pia);
             assert_eq!(is_opened, signatures < 4, "{signatures} {options}");
 
-            let (client, to) = (accept::tests::submitter(), [(PIA.to_owned(), "")]);
+            let client = accept::tests::submitter();
+            let to = [(PIA.to_owned(), "")];
             let content = format!("From: {ANN}\r\n{entity}");
             let replies = Box::pin(relay.send(client, ANN, &to, &content)).await;
             assert_eq!(replies.queued.is_some(), signatures < 4, "{:?}", replies.end);
@@ -116,7 +120,8 @@ async fn up_to_three_signatures_around_the_encryption_are_opened_and_count_as_en
 
 #[tokio::test]
 async fn what_is_not_both_opened_and_verified_goes_into_the_same_quarantine() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, pia, forger, stranger] = [ANN, PIA, PIA, ANN].map(Identity::new);
     let site = format!("{DOMAINS}{DIRECTORY}{}", decrypting("law.example", &[&ann]));
     let rule = format!(
@@ -164,7 +169,8 @@ async fn what_is_not_both_opened_and_verified_goes_into_the_same_quarantine() {
 
 #[tokio::test]
 async fn a_signature_that_gpg_made_inside_the_encryption_is_verified() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let _fingerprints = [ANN, PIA].map(|address| judges.openpgp_key(address));
     let own = judges.gpg(&format!("--export-secret-keys {ANN}"), "");
     let partner = judges.gpg(&format!("--export {PIA}"), "");
@@ -188,7 +194,9 @@ async fn a_signature_that_gpg_made_inside_the_encryption_is_verified() {
 
 #[tokio::test]
 async fn encrypted_mail_waits_for_the_keys_that_a_restore_has_left_out() {
-    let (relay, judges, ann) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(ANN));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let ann = Identity::new(ANN);
     let of_domain = format!("kind: Protection\nname: law.example\ndecrypt: true\n{}", ann.sign_field());
     for own in [decrypting("law.example", &[&ann]), of_domain] {
         let whole = documents(&format!("{DOMAINS}{DIRECTORY}{own}"));
@@ -206,16 +214,18 @@ async fn encrypted_mail_waits_for_the_keys_that_a_restore_has_left_out() {
 
 #[tokio::test]
 async fn only_the_archives_that_the_document_names_get_their_copy_decrypted() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
-    let (ann, vault) = (Identity::new(ANN), Identity::new("vault@far.example"));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let ann = Identity::new(ANN);
+    let vault = Identity::new("vault@far.example");
     let site = format!(
         "{DOMAINS}{DIRECTORY}kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
          kind: Flow\nname: f\nrules: [{{ name: r, listener: [mx, submission], \
          copyTo: [archive@law.example, boss@law.example, vault@far.example] }}]\n---\n{}",
         decrypting("law.example", &[&ann])
     );
-    let (entity, named) =
-        (judges.encrypt(PLAIN, &[&ann]), "decryptCopiesTo: [archive@law.example, vault@far.example]\n");
+    let entity = judges.encrypt(PLAIN, &[&ann]);
+    let named = "decryptCopiesTo: [archive@law.example, vault@far.example]\n";
     for (setting, to, expected) in [
         ("", ANN, ANN),
         (named, ANN, "vault@far.example ann@law.example archive@law.example"),
@@ -227,7 +237,8 @@ async fn only_the_archives_that_the_document_names_get_their_copy_decrypted() {
 
     let require = format!("encrypt: {{ require: '@far.example', certificates: {:?} }}", vault.certificate);
     relay.apply_yaml(&format!("{site}{named}{require}"));
-    let (client, to) = (accept::tests::submitter(), [(ANN.to_owned(), "")]);
+    let client = accept::tests::submitter();
+    let to = [(ANN.to_owned(), "")];
     let content = format!("From: bob@law.example\r\n{entity}");
     let replies = Box::pin(relay.send(client, "bob@law.example", &to, &content)).await;
     let copy = relay.deliver(&replies.queued.unwrap()).await.0.remove(0).content;

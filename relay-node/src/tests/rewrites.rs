@@ -29,7 +29,9 @@ async fn fate(relay: &Relay, queued: &Queued, mailbox: &str) -> Result<Leaving, 
 
 #[tokio::test]
 async fn a_copy_is_encrypted_as_without_the_rewrite() {
-    let (relay, judges, bob) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(BOB));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let bob = Identity::new(BOB);
     let rule = flow(&format!("copyTo: {BOB}, rewriteFrom: it@host.example"));
     let other = protection("host.example", "require: kim@c.example", &[&Identity::new("kim@c.example")]);
     for (sender, setting, other) in
@@ -56,7 +58,9 @@ async fn an_overlong_from_field_is_refused_although_a_rule_would_replace_it() {
 
 #[tokio::test]
 async fn the_members_behind_a_copy_are_owed_what_the_policy_of_the_acceptance_asked() {
-    let (relay, judges, bob) = (Relay::start(|_| {}).await, Judges::new(), Identity::new(BOB));
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
+    let bob = Identity::new(BOB);
     let site = format!(
         "{SUBMITTER}{DIRECTORY}kind: Domain\nname: corp.example\nrecipients: {{ directory: corp }}\n---\n{}",
         flow("copyTo: audit@corp.example")
@@ -78,9 +82,11 @@ async fn the_members_behind_a_copy_are_owed_what_the_policy_of_the_acceptance_as
 
 #[tokio::test]
 async fn mail_without_a_sender_has_the_keys_of_its_authors_domain() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [first, second] = ["a.example", "z.example"].map(|domain| {
-        let (signer, bob) = (Identity::new(&format!("ann@{domain}")), Identity::new(BOB));
+        let signer = Identity::new(&format!("ann@{domain}"));
+        let bob = Identity::new(BOB);
         let yaml = protection(domain, "require: '*'", &[&bob]) + &signer.sign_field();
         (domain, yaml, signer, bob)
     });
@@ -95,7 +101,9 @@ async fn mail_without_a_sender_has_the_keys_of_its_authors_domain() {
 #[tokio::test]
 async fn mail_whose_key_is_removed_or_expires_is_deferred_and_never_becomes_a_link() {
     let relay = Relay::start(|_| {}).await;
-    let (bob, expired, kim) = (Identity::new(BOB), Identity::with(&[BOB], 2020), Identity::new("kim@c.example"));
+    let bob = Identity::new(BOB);
+    let expired = Identity::with(&[BOB], 2020);
+    let kim = Identity::new("kim@c.example");
     for otherwise in ["reject", "pickup"] {
         let fields = format!("require: '*', lookUp: false, otherwise: {otherwise}");
         let apply = |key| relay.apply_yaml(&format!("{SUBMITTER}{}", protection("law.example", &fields, &[key])));
@@ -119,7 +127,8 @@ async fn a_proof_does_not_give_planned_encryption_as_the_outcome() {
     let rule = "kind: Content\nname: court\nencrypted: smime\notherwise: tag\n---\n";
     let apply =
         |key| relay.apply_yaml(&format!("{SUBMITTER}{rule}{}", protection("law.example", "prefer: '*'", &[key])));
-    let (bob, expired) = (Identity::new(BOB), Identity::with(&[BOB], 2020));
+    let bob = Identity::new(BOB);
+    let expired = Identity::with(&[BOB], 2020);
     apply(&bob);
     let queued = submit(&relay, ANN, ANN, BOB).await.queued.unwrap();
     apply(&expired);
@@ -138,7 +147,8 @@ async fn a_proof_does_not_give_planned_encryption_as_the_outcome() {
 
 #[tokio::test]
 async fn the_recorded_fingerprints_are_those_that_gpg_knows() {
-    let (relay, judges) = (Relay::start(|_| {}).await, Judges::new());
+    let relay = Relay::start(|_| {}).await;
+    let judges = Judges::new();
     let [ann, bob] = [ANN, BOB].map(|address| judges.openpgp_key(address));
     let own = judges.gpg(&format!("--export-secret-keys {ANN}"), "");
     let partner = judges.gpg(&format!("--export {BOB}"), "");
@@ -158,7 +168,8 @@ async fn the_recorded_fingerprints_are_those_that_gpg_knows() {
 
 #[tokio::test]
 async fn rewriting_the_author_does_not_drop_the_encryption_that_their_domain_requires() {
-    let (relay, bob) = (Relay::start(|_| {}).await, "bob@b.example");
+    let relay = Relay::start(|_| {}).await;
+    let bob = "bob@b.example";
     let yaml = format!(
         "kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
          kind: Flow\nname: cron\nrules: [{{ name: r, listener: submission, rewriteFrom: it@host.example }}]\n---\n\
@@ -167,7 +178,8 @@ async fn rewriting_the_author_does_not_drop_the_encryption_that_their_domain_req
     );
     relay.apply(&Arc::new(PolicySnapshot::new(1, documents(&yaml)).unwrap()));
     for (author, is_protected) in [("ann@law.example", true), ("root@host.example", false)] {
-        let (client, to) = (accept::tests::submitter(), [(bob.to_owned(), "")]);
+        let client = accept::tests::submitter();
+        let to = [(bob.to_owned(), "")];
         let content = format!("From: {author}\r\n\r\nsecret\r\n");
         let replies = Box::pin(relay.send(client, "root@host.example", &to, &content)).await;
         let (leaving, _) = relay.deliver(&replies.queued.unwrap()).await;

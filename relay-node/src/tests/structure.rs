@@ -22,7 +22,8 @@ const ORDER: [&[&str]; 10] = [
 /// Returns the files under `src/` with their code, without comments and tests.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let (mut pending, mut found) = (vec![root.clone()], Vec::new());
+    let mut pending = vec![root.clone()];
+    let mut found = Vec::new();
     while let Some(path) = pending.pop() {
         if path.file_stem().is_some_and(|stem| stem == "tests") {
             continue;

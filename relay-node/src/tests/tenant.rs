@@ -41,7 +41,8 @@ async fn site() -> Relay {
         ..Default::default()
     };
     let dkim = v1::DkimKeyDocument { name: "clinic.example".into(), keys: vec![key], ..Default::default() };
-    let (relay, mut all) = (Relay::start(|_| {}).await, documents(SITE));
+    let relay = Relay::start(|_| {}).await;
+    let mut all = documents(SITE);
     all.push(v1::Document { kind: Some(v1::document::Kind::DkimKey(dkim)) });
     relay.apply_documents(all);
     relay
@@ -79,7 +80,8 @@ async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
     const MICROSOFT: &str = "mail.protection.outlook.com";
     const REFUSED: &str = "550 after the content";
     let relay = site().await;
-    let (own, other) = (format!("{ID}{WRITTEN_THERE}"), format!("{OTHER_ID}{WRITTEN_THERE}"));
+    let own = format!("{ID}{WRITTEN_THERE}");
+    let other = format!("{OTHER_ID}{WRITTEN_THERE}");
     let secret = format!("{TENANT_SECRET_FIELD}: {SECRET}\r\n");
     let filler = format!("X-Filler: {}\r\n", "x".repeat(900)).repeat(300);
     for (provider, sender, recipient, fields, expected) in [

@@ -46,7 +46,8 @@ pub(crate) async fn seconds(bed: &Testbed, count: usize) -> Result<BTreeMap<Stri
 
 /// Runs a command of `sealane` several times. Returns the median of its run time, and its answer.
 pub(crate) async fn ask(bed: &Testbed, name: &str, args: &[&str]) -> Result<(f64, Value)> {
-    let (mut taken, mut answer) = (Vec::new(), Value::Null);
+    let mut taken = Vec::new();
+    let mut answer = Value::Null;
     for _ in 0..TIMES {
         let began = Instant::now();
         answer = bed.cluster.admin_json(args).await?;

@@ -65,7 +65,8 @@ impl Connection {
         let mut hash = prefix.hash.clone();
         hash.update(suffix.as_bytes());
         let length = (prefix.json.len() + suffix.len()).to_string();
-        let (id, now) = (uuid(invocation), Timestamp::now());
+        let id = uuid(invocation);
+        let now = Timestamp::now();
         let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
         let headers = [
             ("amz-sdk-invocation-id", id.as_str()),

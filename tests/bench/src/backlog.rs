@@ -112,14 +112,16 @@ async fn submit_backlog(backlog: Arc<Backlog>, number: usize) -> Result<()> {
 pub(crate) async fn attempted(bed: &Testbed, count: usize) -> Result<()> {
     // Each sender starts with destination 0, so round its share of that up.
     let holed: usize = shares(count).map(|n| n.div_ceil(DESTINATIONS)).iter().sum();
-    let (mut last, mut since) = (0, Instant::now());
+    let mut last = 0;
+    let mut since = Instant::now();
     loop {
         let now = bed.sink.deferred();
         if now >= (count - holed) as u64 {
             return Ok(());
         }
         if now > last {
-            (last, since) = (now, Instant::now());
+            last = now;
+            since = Instant::now();
         }
         ensure!(since.elapsed() < STALL_TIMEOUT, "{now} of {count} attempted, then nothing for {STALL_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;

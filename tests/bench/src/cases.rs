@@ -293,7 +293,8 @@ impl Case {
 
     /// Returns the aspects in which the case differs from `base`.
     pub(crate) fn differences(&self) -> Vec<String> {
-        let (mut aspects, base) = (self.aspects(), BASE.aspects());
+        let mut aspects = self.aspects();
+        let base = BASE.aspects();
         aspects.retain(|aspect| !base.contains(aspect));
         aspects
     }
@@ -365,7 +366,8 @@ impl Case {
         self.messages = self.messages.min(200);
         self.connections = self.connections.min(20);
         if let Rules::Keys { users, learnt } = &mut self.rules {
-            (*users, *learnt) = (10, self.messages);
+            *users = 10;
+            *learnt = self.messages;
         }
         self
     }

@@ -79,7 +79,8 @@ pub(crate) fn run(idle: usize, messages: usize) -> Result<Figures> {
 
 async fn connect(relay: SocketAddr, count: usize) -> Result<Vec<Connection>> {
     let tls = sealane_tests::tls::unverified_client()?;
-    let (mut opening, mut open) = (JoinSet::new(), Vec::new());
+    let mut opening = JoinSet::new();
+    let mut open = Vec::new();
     while open.len() < count {
         while opening.len() < CONCURRENT_CONNECTS.min(count - open.len()) {
             let tls = Arc::clone(&tls);
@@ -95,7 +96,8 @@ async fn connect(relay: SocketAddr, count: usize) -> Result<Vec<Connection>> {
 /// Spawns a task per connection that sends slowly until the connection fails. Their writes are
 /// staggered evenly.
 async fn slow_down(open: Vec<Connection>) -> Result<JoinSet<Result<()>>> {
-    let (count, mut drips) = (u32::try_from(open.len())?, JoinSet::new());
+    let count = u32::try_from(open.len())?;
+    let mut drips = JoinSet::new();
     let began = Instant::now();
     for (number, mut connection) in (0..).zip(open) {
         let drop = if number % 2 == 0 {

@@ -143,7 +143,8 @@ fn count(bed: &Testbed, probe: &Probe, case: &Case, sender: &Sender, folder: &Pa
         let first = Case { messages: 1, connections: 1, ..case.clone() };
         bed.send(&first, sender.messages(case)?)?;
     }
-    let (pids, entries_before) = (bed.pids()?, entries(bed)?);
+    let pids = bed.pids()?;
+    let entries_before = entries(bed)?;
     for pid in pids.values() {
         probe.reset(*pid)?;
     }

@@ -98,7 +98,8 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let (mut bed, writes) = measure_writes(plan, *last)?;
     backlogs.push(writes);
 
-    let (mut on, mut off) = (Vec::new(), Vec::new());
+    let mut on = Vec::new();
+    let mut off = Vec::new();
     for pair in 0..plan.repeat {
         let mut turns = [(plan.within, &mut on), (Duration::ZERO, &mut off)];
         turns.rotate_left(pair % 2);
@@ -126,7 +127,8 @@ fn setting(within: Duration) -> String {
 
 /// Starts a cluster with a backlog, and takes the steps 1 to 3.
 fn measure_writes(plan: &Plan, megabytes: u32) -> Result<(Testbed, Writes)> {
-    let (nodes, count) = (plan.base.nodes, megabytes as usize * MB / SIZE);
+    let nodes = plan.base.nodes;
+    let count = megabytes as usize * MB / SIZE;
     let mut bed = Testbed::start_with(nodes, plan.base.shards, false, |cluster| {
         cluster.settings(|s| {
             s.encryption = true;
@@ -191,7 +193,8 @@ async fn next_round(bed: &Testbed) -> Result<()> {
 fn windows(bed: &Testbed, what: &str, plan: &Plan, period: impl AsyncFn(usize) -> Result<()>) -> Result<Vec<Window>> {
     let pid = bed.cluster.pid(NODE)?;
     let measure_one = |turn| {
-        let (began, before) = (Instant::now(), measure::usage(pid)?);
+        let began = Instant::now();
+        let before = measure::usage(pid)?;
         bed.main.block_on(period(turn))?;
         let written = measure::usage(pid)?.since(before).written;
         let seconds = began.elapsed().as_secs_f64();
@@ -209,7 +212,8 @@ fn most(windows: &[Window]) -> f64 {
 
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (turns, period) = (self.with_erasure.len(), self.erase_within_seconds / 2);
+        let turns = self.with_erasure.len();
+        let period = self.erase_within_seconds / 2;
         for writes in &self.backlogs {
             let after_deletion = most(&writes.after_deletion);
             writeln!(

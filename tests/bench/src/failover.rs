@@ -56,7 +56,8 @@ fn one(bed: &mut Testbed, shard: u64) -> Result<Duration> {
     bed.sink.record(Arc::clone(&times));
     times.begin();
     let loads = runtime("load", 1)?;
-    let (table, targets) = (Arc::clone(&times), bed.targets(ListenerKind::Mx));
+    let table = Arc::clone(&times);
+    let targets = bed.targets(ListenerKind::Mx);
     let messages = load::messages(case.size);
     let load = loads.spawn(async move { load::run(&case, messages, targets, table).await });
     std::thread::sleep(WARM_UP);

@@ -37,9 +37,11 @@ pub(crate) fn run(period: Duration) -> Result<Figures> {
 pub(crate) async fn cores(bed: &Testbed, period: Duration) -> Result<BTreeMap<String, f64>> {
     let pids = bed.pids()?;
     let spent = || -> Result<Vec<f64>> { pids.values().map(|pid| Ok(measure::usage(*pid)?.cpu_seconds)).collect() };
-    let (began, before) = (Instant::now(), spent()?);
+    let began = Instant::now();
+    let before = spent()?;
     tokio::time::sleep(period).await;
-    let (seconds, after) = (began.elapsed().as_secs_f64(), spent()?);
+    let seconds = began.elapsed().as_secs_f64();
+    let after = spent()?;
     let used = after.iter().zip(before).map(|(a, b)| (a - b) / seconds);
     Ok(pids.keys().cloned().zip(used).collect())
 }

@@ -42,8 +42,10 @@ impl Authority {
 /// Adds this many `users`, among them the sender, and this many `learnt` certificates, which begin with those of the
 /// recipients of scattered mail. Prints how long `sealane keys add` takes for the last user.
 pub(crate) async fn install(bed: &Testbed, users: usize, learnt: usize) -> Result<()> {
-    let (authority, layout) = (Authority::new()?, &bed.cluster.layout);
-    let (root, key) = (authority.issuer.pem(), authority.key.serialize_pem());
+    let authority = Authority::new()?;
+    let layout = &bed.cluster.layout;
+    let root = authority.issuer.pem();
+    let key = authority.key.serialize_pem();
     let mut policy = format!(
         "kind: Protection\nname: {DOMAIN}\nencrypt: {{ require: '*', lookUp: false, learn: {{ rootsPem: {root:?} }} }}\n"
     );

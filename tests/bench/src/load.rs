@@ -163,7 +163,8 @@ fn spawn_workers<T: Transport>(shared: &Arc<Shared>, messages: &[Vec<u8>]) -> Jo
     let contents: Arc<[T::Content]> = messages.iter().map(|message| T::encode(message)).collect();
     let mut workers = JoinSet::new();
     for number in 0..shared.case.connections {
-        let (shared, contents) = (Arc::clone(shared), Arc::clone(&contents));
+        let shared = Arc::clone(shared);
+        let contents = Arc::clone(&contents);
         workers.spawn(worker::<T>(shared, contents, number));
     }
     workers
@@ -194,7 +195,8 @@ fn message(size: usize) -> Vec<u8> {
 
 async fn worker<T: Transport>(shared: Arc<Shared>, contents: Arc<[T::Content]>, number: usize) -> Result<()> {
     let mut connection: Option<T> = None;
-    let (mut at, mut sent) = (number, 0);
+    let mut at = number;
+    let mut sent = 0;
     loop {
         let n = shared.next.fetch_add(1, Relaxed);
         if n >= shared.case.messages {
@@ -211,7 +213,8 @@ async fn worker<T: Transport>(shared: Arc<Shared>, contents: Arc<[T::Content]>, 
                 Ok(open) => break open,
                 Err(error) => ensure!(attempts < MAX_ATTEMPTS, "message {n}: {error:#}"),
             }
-            (at, sent) = (at + 1, 0);
+            at += 1;
+            sent = 0;
             sleep(Duration::from_millis(100)).await;
         };
         shared.times.accepted(n);

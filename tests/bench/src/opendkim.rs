@@ -46,7 +46,8 @@ impl OpenDkim {
     /// When it is not installed or does not start.
     pub(crate) async fn verifying(name_server: SocketAddr) -> Result<Self> {
         // Its own cache of keys is off by default, and is faster than that of its resolver.
-        let (ip, port) = (name_server.ip(), name_server.port());
+        let ip = name_server.ip();
+        let port = name_server.port();
         let settings = format!("Mode v\nNameservers {ip}@{port}\nQueryCache yes\n");
         Self::start(&settings).await
     }

@@ -38,7 +38,8 @@ pub(crate) async fn measure(bed: &Testbed, cases: usize) -> Result<Figures> {
     ensure!(answer["replay"]["changed"].as_u64() > Some(0), "{answer}");
 
     let documents = cases * DOCUMENTS_PER_CASE;
-    let (mut domains, mut expectation) = (String::new(), "kind: Expectation\nname: all\ncases:\n".to_owned());
+    let mut domains = String::new();
+    let mut expectation = "kind: Expectation\nname: all\ncases:\n".to_owned();
     for n in 0..documents {
         let domain = format!("d{n}.policy.example");
         writeln!(

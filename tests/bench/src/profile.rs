@@ -70,7 +70,8 @@ impl Profile {
 }
 
 fn draw(folder: &Path, name: &str) -> Result<PathBuf> {
-    let (data, folded) = (folder.join(format!("{name}.perf")), folder.join(format!("{name}.folded")));
+    let data = folder.join(format!("{name}.perf"));
+    let folded = folder.join(format!("{name}.folded"));
     // Skip inlined calls, because resolving them for every address takes minutes.
     let mut script = Command::new("perf")
         .args(["script", "--no-inline", "-i"])

@@ -47,8 +47,10 @@ pub(crate) fn signatures_per_second(period: Duration) -> Result<f64> {
 }
 
 fn rate_of_one_thread(key: &RsaKeyPair, period: Duration) -> Result<f64> {
-    let (random, mut signature) = (SystemRandom::new(), vec![0; key.public_modulus_len()]);
-    let (began, mut count) = (Instant::now(), 0_u32);
+    let random = SystemRandom::new();
+    let mut signature = vec![0; key.public_modulus_len()];
+    let began = Instant::now();
+    let mut count = 0_u32;
     while began.elapsed() < period {
         key.sign(&RSA_PKCS1_SHA256, &random, &INPUT, &mut signature)?;
         count += 1;

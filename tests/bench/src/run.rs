@@ -143,7 +143,8 @@ impl Testbed {
                     *led.entry(number(group, "leader")).or_default() += 1;
                 }
             }
-            let (max, min) = (led.values().max(), led.values().min());
+            let max = led.values().max();
+            let min = led.values().min();
             let spread = led.len() >= nodes.min(led.values().sum()) && max.zip(min).is_some_and(|(m, l)| m - l <= 1);
             ensure!(spread, "shards led by node: {led:?}");
             Ok(())
@@ -187,7 +188,8 @@ impl Testbed {
     pub(crate) fn restart_with(&mut self, lines: &str) -> Result<()> {
         let nodes = self.cluster.layout.control_planes.clone();
         for node in &nodes {
-            let (name, cluster) = (&node.name, &mut self.cluster);
+            let name = &node.name;
+            let cluster = &mut self.cluster;
             let all_lines = &mut cluster.layout.settings.control_lines;
             all_lines.insert(name.clone(), lines.to_owned());
             cluster.layout.write_control_plane(node)?;
@@ -242,7 +244,8 @@ impl Testbed {
             }
         };
         let wide = case.slow_host.then(|| {
-            let (host, port) = (self.sink.address.ip(), self.sink.address.port());
+            let host = self.sink.address.ip();
+            let port = self.sink.address.port();
             format!(
                 "kind: Destination\nname: {}\nroute: {{ host: {host}, port: {port} }}\n\
                  tls: {{ level: encrypt }}\nlimits: {{ connections: 3000 }}\n",
@@ -318,7 +321,8 @@ impl Testbed {
 
 /// Returns the document of the demo submitter, with the checks that `sealane setup` writes.
 fn strict_submitter(case: &Case) -> String {
-    let (name, password) = (policy::SUBMITTER, policy::PASSWORD);
+    let name = policy::SUBMITTER;
+    let password = policy::PASSWORD;
     let key = if case.api { policy::api_key_line() } else { String::new() };
     format!(
         "kind: Submitter\nname: {name}\npassword: {password}\n{key}\
@@ -400,7 +404,8 @@ pub(crate) fn measure_and_inspect(case: &Case, build: &Path) -> Result<Figures> 
 /// When there is no profiler, or mail is lost.
 pub(crate) fn profiled(case: &Case, build: &Path, folder: &Path, keep_samples: bool) -> Result<Vec<PathBuf>> {
     let sender = Sender::new(case)?;
-    let (bed, messages) = (prepare(case, build, &sender)?, sender.messages(case)?);
+    let bed = prepare(case, build, &sender)?;
+    let messages = sender.messages(case)?;
     let profile = Profile::start(folder, &bed.pids()?)?;
     bed.measure_with(case, messages)?;
     let graphs = profile.finish(keep_samples)?;
@@ -426,30 +431,36 @@ impl<'a> Work<'a> {
 
     pub(crate) fn measure(mut self, main: &Runtime, meter: &impl Meter) -> Result<Figures> {
         let loads = runtime("load", 1)?;
-        let (before, own_before) = (main.block_on(meter.read())?, measure::threads()?);
+        let before = main.block_on(meter.read())?;
+        let own_before = measure::threads()?;
         self.run(main, &loads)?;
-        let (after, own_after) = (main.block_on(meter.read())?, measure::threads()?);
+        let after = main.block_on(meter.read())?;
+        let own_after = measure::threads()?;
         Ok(self.figures(&before, &after, &own_before, &own_after))
     }
 
     fn run(&mut self, main: &Runtime, loads: &Runtime) -> Result<()> {
         self.times.begin();
-        let (case, targets) = (self.case.clone(), self.targets.clone());
-        let (messages, table) = (std::mem::take(&mut self.messages), Arc::clone(&self.times));
+        let case = self.case.clone();
+        let targets = self.targets.clone();
+        let messages = std::mem::take(&mut self.messages);
+        let table = Arc::clone(&self.times);
         loads.block_on(async move { load::run(&case, messages, targets, table).await })?;
         self.sink.open();
         main.block_on(self.delivered())
     }
 
     async fn delivered(&self) -> Result<()> {
-        let (mut last, mut since) = (0, Instant::now());
+        let mut last = 0;
+        let mut since = Instant::now();
         loop {
             let now = self.times.delivered_count();
             if now >= self.case.messages {
                 return Ok(());
             }
             if now > last {
-                (last, since) = (now, Instant::now());
+                last = now;
+                since = Instant::now();
             }
             if since.elapsed() > STALL_TIMEOUT {
                 bail!("{} of {} delivered, then nothing for {STALL_TIMEOUT:?}", now, self.case.messages);

@@ -29,7 +29,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Has `ended` messages delivered, each with a recipient, a subject and a Message-ID of its own.
 pub(crate) async fn fill_history(bed: &Testbed, ended: usize) -> Result<()> {
     let targets = bed.targets(ListenerKind::Mx);
-    let (loads, next) = (runtime("load", 1)?, Arc::new(AtomicUsize::new(0)));
+    let loads = runtime("load", 1)?;
+    let next = Arc::new(AtomicUsize::new(0));
     let mut workers = JoinSet::new();
     for target in targets.iter().cycle().take(CONNECTIONS) {
         workers.spawn_on(submit(*target, Arc::clone(&next), ended), loads.handle());
@@ -57,9 +58,11 @@ async fn submit(target: SocketAddr, next: Arc<AtomicUsize>, ended: usize) -> Res
             connection.quit().await;
             return Ok(());
         }
-        let (sender, domain) = (n % SENDERS, policy::SERVED);
+        let sender = n % SENDERS;
+        let domain = policy::SERVED;
         let envelope = format!("MAIL FROM:<billing@shop{sender}.example>\r\nRCPT TO:<m{n}@{domain}>\r\nDATA\r\n");
-        let (kind, order) = (["Invoice", "Reminder"][n % 2], n * 7919 % 1_000_003);
+        let kind = ["Invoice", "Reminder"][n % 2];
+        let order = n * 7919 % 1_000_003;
         let fields = format!("Subject: {kind} {n} for your order {order}\r\nMessage-ID: <{n}@shop.example>\r\n");
         connection.send(envelope.as_bytes()).await?;
         for code in [b"250", b"250", b"354"] {
@@ -96,7 +99,8 @@ fn searches(waiting: usize, ended: usize) -> [(&'static str, &'static [&'static 
 
 /// Returns the run time of each search's command in seconds, by name.
 pub(crate) async fn seconds(bed: &Testbed, waiting: usize, ended: usize) -> Result<BTreeMap<String, f64>> {
-    let (mut out, page) = (BTreeMap::new(), PAGE.to_string());
+    let mut out = BTreeMap::new();
+    let page = PAGE.to_string();
     for (name, filter, all) in searches(waiting, ended) {
         let args = [&["message", "list", "--limit", &page], filter].concat();
         let (seconds, answer) = ask(bed, name, &args).await?;

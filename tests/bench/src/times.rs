@@ -125,7 +125,8 @@ impl Times {
             .rows
             .iter()
             .filter_map(|row| {
-                let (from, to) = (row.dot.load(Relaxed), end(row).load(Relaxed));
+                let from = row.dot.load(Relaxed);
+                let to = end(row).load(Relaxed);
                 (from != NEVER && to != NEVER).then(|| to.saturating_sub(from))
             })
             .collect();

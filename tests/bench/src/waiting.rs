@@ -134,7 +134,8 @@ fn resident(bed: &Testbed) -> Result<BTreeMap<String, u64>> {
 /// in that order.
 fn measure_alternately(backlog: &Testbed, case: &Case) -> Result<(Vec<report::Figures>, Vec<report::Figures>)> {
     let fresh = Testbed::start_with(3, 8, false, |cluster| with_history(cluster, 0))?;
-    let (mut empty, mut crowded) = (Vec::new(), Vec::new());
+    let mut empty = Vec::new();
+    let mut crowded = Vec::new();
     for pair in 0..PAIRS {
         for turn in 0..2 {
             let on_backlog = (pair + turn) % 2 == 1;

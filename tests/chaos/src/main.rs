@@ -91,7 +91,8 @@ async fn main() -> Result<ExitCode> {
             let stats =
                 Box::pin(power::run(&power::Plan { rounds, together: together.clone(), lie: args.lie, seed })).await?;
             if args.lie {
-                let (lost, lies) = (stats.verdict.lost.len(), stats.disks.lies);
+                let lost = stats.verdict.lost.len();
+                let lies = stats.disks.lies;
                 if lost == 0 || lies == 0 {
                     eprintln!("NO LOSS SEEN: disks lied {lies} times and all nodes lost power, so the judge is blind");
                     return Ok(ExitCode::from(2));

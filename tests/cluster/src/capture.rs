@@ -34,7 +34,8 @@ impl Capture {
     /// When tcpdump is missing or may not capture (it needs root).
     pub async fn on(interface: &str, folder: &Path, ports: &[u16]) -> Result<Self> {
         let program = tools::find("tcpdump").context("tcpdump is missing (make packages-test installs it)")?;
-        let (file, log) = (folder.join("capture.pcap"), folder.join("tcpdump.log"));
+        let file = folder.join("capture.pcap");
+        let log = folder.join("tcpdump.log");
         let filter: Vec<String> = ports.iter().map(|port| format!("tcp port {port}")).collect();
         let child = Command::new(program)
             .args(["-i", interface, "-s", "0", "-B", "65536", "-U", "-Z", "root", "-w"])
@@ -79,7 +80,8 @@ impl Capture {
 pub fn occurrences(bytes: &[u8], needle: &str) -> usize {
     // This crate is not optimised, so a comparison at every byte would take seconds.
     let first = needle.bytes().next().unwrap_or_default();
-    let (lower, upper) = (first.to_ascii_lowercase(), first.to_ascii_uppercase());
+    let lower = first.to_ascii_lowercase();
+    let upper = first.to_ascii_uppercase();
     memchr::memchr2_iter(lower, upper, bytes)
         .filter_map(|at| bytes.get(at..at + needle.len()))
         .filter(|window| window.eq_ignore_ascii_case(needle.as_bytes()))

@@ -127,7 +127,8 @@ impl Cluster {
     /// When it does not end within `limit`, or ends with a failure.
     pub async fn terminate(&mut self, name: &str, limit: Duration) -> Result<()> {
         let mut running = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
-        let (began, mut is_signalled) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut is_signalled = false;
         loop {
             // The programs install the handler for SIGINT once that for SIGTERM is complete.
             if !is_signalled && process::catches(running.pid(), Signal::SIGINT) {
@@ -223,7 +224,8 @@ impl Cluster {
     /// # Errors
     /// When the cluster refuses them.
     pub async fn apply_policy(&self, text: &str) -> Result<()> {
-        let (layout, text) = (self.layout.clone(), text.to_owned());
+        let layout = self.layout.clone();
+        let text = text.to_owned();
         tokio::task::spawn_blocking(move || layout.apply_policy(&text)).await??;
         Ok(())
     }

@@ -69,7 +69,8 @@ impl Diagnosis {
 async fn is_flowing(cluster: &Cluster, ledger: &Ledger) -> Result<bool> {
     let from_ms = now_ms();
     tokio::time::sleep(SAMPLE).await;
-    let (until_ms, deadline) = (now_ms(), Instant::now() + DELIVERY_TIMEOUT);
+    let until_ms = now_ms();
+    let deadline = Instant::now() + DELIVERY_TIMEOUT;
     // The chaos load also has recipients that the sink defers on purpose.
     let is_ordinary = |offer: &Offer| {
         let is_plain = |to: &String| to.starts_with("user") && to.ends_with(SERVED);

@@ -244,12 +244,14 @@ impl Ledger {
     /// # Errors
     /// When a file of the sink cannot be read.
     pub async fn settle(&self, sink: &Store, limit: Duration) -> Result<Verdict> {
-        let (mut progress, mut min_missing) = (Instant::now(), usize::MAX);
+        let mut progress = Instant::now();
+        let mut min_missing = usize::MAX;
         loop {
             let look = Instant::now();
             let verdict = self.judge(sink)?;
             if verdict.lost.len() < min_missing {
-                (progress, min_missing) = (Instant::now(), verdict.lost.len());
+                progress = Instant::now();
+                min_missing = verdict.lost.len();
             }
             if verdict.lost.is_empty() || awake::since(progress) >= limit {
                 return Ok(verdict);

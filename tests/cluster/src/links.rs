@@ -70,7 +70,8 @@ impl Links {
     /// When the address is taken.
     pub async fn open(&mut self, name: &str, at: SocketAddr, to: SocketAddr) -> Result<()> {
         let listener = TcpListener::bind(at).await?;
-        let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let name = name.to_owned();
         self.tasks.spawn(async move {
             let mut connections = JoinSet::new();
             loop {
@@ -190,7 +191,8 @@ async fn copy(
 /// Returns the inode of the loopback socket that is connected from one port to the other. Both
 /// ports are compared, because connections to different servers may share a source port.
 fn inode_of(from_port: u16, to_port: u16) -> Option<String> {
-    let (from, to) = (format!("0100007F:{from_port:04X}"), format!(":{to_port:04X}"));
+    let from = format!("0100007F:{from_port:04X}");
+    let to = format!(":{to_port:04X}");
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
     table.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);

@@ -107,8 +107,8 @@ pub async fn balanced(cluster: &Cluster, names: &[&str]) -> Result<()> {
             }
             *leaders.get_mut(&number(group, "leader")).context("its leader")? += 1;
         }
-        let (replicas, leaders): (Vec<u64>, Vec<u64>) =
-            (replicas.into_values().collect(), leaders.into_values().collect());
+        let replicas: Vec<u64> = replicas.into_values().collect();
+        let leaders: Vec<u64> = leaders.into_values().collect();
         ensure!(even(&replicas) && even(&leaders), "{replicas:?} {leaders:?}");
         let shards = u64::from(cluster.layout.settings.shards);
         ensure!(replicas.iter().sum::<u64>() == 3 * shards);

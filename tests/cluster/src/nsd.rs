@@ -32,7 +32,9 @@ impl Nsd {
     /// When nsd is not installed, or does not listen in time.
     pub async fn start(folder: &Path, zone: &str) -> Result<Self> {
         let address = ports::free()?;
-        let (ip, port, here) = (address.ip(), address.port(), folder.display());
+        let ip = address.ip();
+        let port = address.port();
+        let here = folder.display();
         let config = format!(
             "server:\n  ip-address: {ip}\n  port: {port}\n  username: \"\"\n  zonesdir: \"{here}\"\n  \
              database: \"\"\n  pidfile: \"{here}/pid\"\n  zonelistfile: \"{here}/list\"\n  \

@@ -36,8 +36,10 @@ impl Pebble {
     /// # Errors
     /// When pebble is not installed, or does not answer in time.
     pub async fn start(folder: &Path, name_server: SocketAddr, tls_port: u16) -> Result<Self> {
-        let (listen, management) = (ports::free()?, ports::free()?);
-        let (server_ca, root) = (folder.join("pebble.crt"), folder.join("pebble-root.crt"));
+        let listen = ports::free()?;
+        let management = ports::free()?;
+        let server_ca = folder.join("pebble.crt");
+        let root = folder.join("pebble-root.crt");
         let (certificate, key) = tls::self_signed_pem(&[listen.ip().to_string()])?;
         fs::write(&server_ca, certificate)?;
         fs::write(folder.join("pebble.key"), key)?;

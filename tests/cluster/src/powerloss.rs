@@ -80,7 +80,8 @@ impl Disk {
             name.push(ending);
             mount.with_file_name(name)
         };
-        let (backing, control) = (sibling(".durable"), sibling(".control"));
+        let backing = sibling(".durable");
+        let control = sibling(".control");
         let log = std::fs::File::create(sibling(".log"))?;
         // The file system unmounts on SIGTERM, so have that signal sent when this process dies.
         let child = Command::new("setpriv")

@@ -67,7 +67,8 @@ impl Record {
     /// Opens the payload, if it is sealed and there is a key.
     pub(crate) fn opened(mut self, data_key: Option<&DataKey>) -> Result<Self> {
         if let (SEALED, Some(data_key)) = (self.encoding, data_key) {
-            let (family, key) = (self.family, &self.key);
+            let family = self.family;
+            let key = &self.key;
             let value = data_key.open(family, key, &self.payload);
             self.payload = value.with_context(|| format!("{family} {key:02x?} does not open"))?;
             self.encoding = PLAIN;
@@ -108,7 +109,8 @@ impl VolumeCopy {
     }
 
     fn read(volume: &Path, data_key: Option<&DataKey>) -> Result<Self> {
-        let (mut parts, mut records) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut records = Vec::new();
         for path in files(volume)? {
             let name = path.strip_prefix(volume)?.display().to_string();
             ensure!(!name.starts_with("snapshot-"), "{name} is not installed yet");

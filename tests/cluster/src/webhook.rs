@@ -89,7 +89,8 @@ impl Endpoint {
     /// Returns a Webhook document for this endpoint, to which further fields can be appended.
     #[must_use]
     pub fn document(&self, name: &str) -> String {
-        let (address, roots) = (self.address, &self.certificate_pem);
+        let address = self.address;
+        let roots = &self.certificate_pem;
         format!(
             "kind: Webhook\nname: {name}\nurl: https://{CREDENTIALS}@{address}/events\n\
              tls: {{ rootsPem: {roots:?} }}\nsecret: whsec_{SECRET}\n"
@@ -221,7 +222,8 @@ impl Request {
     fn verify(&self) -> Result<(&str, Value)> {
         let basic = format!("Basic {}", BASE64.encode(CREDENTIALS.as_bytes()));
         ensure!(self.field("authorization")? == basic, "a wrong password");
-        let (id, timestamp) = (self.field("webhook-id")?, self.field("webhook-timestamp")?);
+        let id = self.field("webhook-id")?;
+        let timestamp = self.field("webhook-timestamp")?;
         let mut signed = format!("{id}.{timestamp}.").into_bytes();
         signed.extend_from_slice(&self.body);
         let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64.decode(SECRET.as_bytes())?);

@@ -93,7 +93,8 @@ async fn logged(cluster: &Cluster, text: &str, count: usize) -> Result<()> {
 /// Lets the first relay begin a renewal. The control plane is down when that relay stores the
 /// challenges. It restarts again while the CA asks the second relay, which may or may not notice.
 async fn renew_through_restarts(cluster: &mut Cluster, pebble: &Pebble) -> Result<()> {
-    let (ordering, answered) = ("ordering a certificate", "challenge answered");
+    let ordering = "ordering a certificate";
+    let answered = "challenge answered";
     let log = cluster.log("relay-node-1");
     cluster.signal("relay-node-2", Signal::SIGSTOP)?;
     pebble.signal(Signal::SIGSTOP);
@@ -142,7 +143,9 @@ async fn records_are_found(cluster: &Cluster, nsd: &Nsd, folder: &Path, key: &st
 /// Backs up `source`, and returns the state of a cluster that is restored from it.
 async fn restored(source: Cluster, folder: &Path) -> Result<Value> {
     let file = |name: &str| folder.join(name).display().to_string();
-    let (plain, sealed, passphrase) = (file("plain"), file("sealed"), file("passphrase"));
+    let plain = file("plain");
+    let sealed = file("sealed");
+    let passphrase = file("passphrase");
     fs::write(&passphrase, "correct horse\n")?;
     let create = ["backup", "create", "--to", &plain];
     let made = source.admin_json(&create).await?;

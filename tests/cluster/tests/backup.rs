@@ -176,7 +176,8 @@ async fn park(cluster: &Cluster, ledger: &Ledger) -> Result<BTreeMap<String, Val
         offer(cluster, ledger, &[&format!("deferred{n}")], 2000 + n * 50).await?;
     }
     for n in 0..HALF {
-        let (ok, not) = (format!("fine{n}"), format!("deferred-too{n}"));
+        let ok = format!("fine{n}");
+        let not = format!("deferred-too{n}");
         offer(cluster, ledger, &[&ok, &not], 3000).await?;
     }
     for n in 0..LARGE {

@@ -11,7 +11,8 @@ async fn private_keys_come_back_from_a_backup_with_its_passphrase_only() -> Resu
         let path = folder.path().join(name);
         Ok(path.to_str().context("a name in UTF-8")?.to_owned())
     };
-    let (good, bad) = (file("good")?, file("bad")?);
+    let good = file("good")?;
+    let bad = file("bad")?;
     std::fs::write(&good, "correct horse\n")?;
     std::fs::write(&bad, "battery staple\n")?;
     let source = Cluster::builder().control_planes(1).relays(0).start().await?;
@@ -19,7 +20,8 @@ async fn private_keys_come_back_from_a_backup_with_its_passphrase_only() -> Resu
     source.apply_policy(&key).await?;
     let named = json!([format!("DkimKey/{SERVED}")]);
     let without = |answer: &Value| answer.get("withoutKeys").cloned().unwrap_or_default();
-    let (sealed, plain) = (file("sealed")?, file("plain")?);
+    let sealed = file("sealed")?;
+    let plain = file("plain")?;
     let made = source.admin_json(&["backup", "create", "--to", &plain]).await?;
     ensure!(without(&made) == named, "{made}");
     let create = ["backup", "create", "--to", &sealed, "--passphrase-file"];

@@ -113,13 +113,15 @@ async fn node_ids_stay_on_the_volume_and_are_never_reused() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_configured_to_bootstrap_create_no_cluster() -> Result<()> {
     let mut cluster = Cluster::builder().control_planes(3).relays(1).prepare().await?;
-    let (first, second) = ("control-plane-1", "control-plane-2");
+    let first = "control-plane-1";
+    let second = "control-plane-2";
     let file = cluster.layout.config(second);
     let text = std::fs::read_to_string(&file)?;
     std::fs::write(&file, text.replace("bootstrap: false", "bootstrap: true"))?;
     cluster.start(first)?;
     cluster.start(second)?;
-    let (mut ended, mut printed) = (Vec::new(), String::new());
+    let mut ended = Vec::new();
+    let mut printed = String::new();
     for _ in 0..200 {
         for name in [first, second] {
             if !ended.contains(&name) && cluster.has_ended(name)? {

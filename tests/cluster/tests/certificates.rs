@@ -181,7 +181,8 @@ async fn every_certificate_is_replaced_while_mail_flows() -> Result<()> {
     let layout = cluster.layout.clone();
     let mut volume = Volume::of(&layout.root.join("pki"))?;
     let successor = NewCa::of(&layout)?;
-    let (old_ca, new_ca) = (volume.read("ca.crt")?, successor.read("ca.crt")?);
+    let old_ca = volume.read("ca.crt")?;
+    let new_ca = successor.read("ca.crt")?;
     let old_admin = layout.root.join("old-admin");
     fs::create_dir(&old_admin)?;
     for file in ["admin.crt", "admin.key"] {

@@ -49,7 +49,8 @@ async fn random_faults_lose_nothing() -> Result<()> {
     for round in 0..FAULTS {
         tokio::time::sleep(Duration::from_millis(rng.random_range(300..1500))).await;
         let at = rng.random_range(0..names.len());
-        let (name, other) = (&names[at], &names[(at + 1) % names.len()]);
+        let name = &names[at];
+        let other = &names[(at + 1) % names.len()];
         let fault = match rng.random_range(0..4) {
             0 => Fault::Kill,
             1 => Fault::Terminate,

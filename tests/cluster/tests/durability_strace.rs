@@ -25,7 +25,8 @@ struct Trace {
 impl Trace {
     async fn attach(pid: u32, folder: &Path) -> Result<Self> {
         let strace = tools::find("strace").context("strace is missing (make packages-test installs it)")?;
-        let (file, log) = (folder.join(format!("strace.{pid}")), folder.join(format!("strace.{pid}.log")));
+        let file = folder.join(format!("strace.{pid}"));
+        let log = folder.join(format!("strace.{pid}.log"));
         let child = Command::new(strace)
             .args(["-f", "-ttt", "-T", "-e", "trace=fdatasync,fsync,sync_file_range,sendto,sendmsg,write,writev", "-o"])
             .arg(&file)

@@ -211,7 +211,8 @@ async fn delivered_mail_and_removed_secrets_leave_every_idle_volume_though_a_mem
     };
     until_revealed(&cluster, &running, &[BODY, PASSWORD, DKIM_KEY]).await?;
     deliver(&cluster, &ledger).await?;
-    let (key, login) = (format!("DkimKey/{SERVED}"), "Destination/unused.example");
+    let key = format!("DkimKey/{SERVED}");
+    let login = "Destination/unused.example";
     let remove = ["policy", "apply", "--remove", &key, "--remove", login];
     let removed = cluster.admin_json(&remove).await?["revision"].as_u64();
     let before = removed.context("a revision")? - 1;

@@ -38,7 +38,8 @@ async fn a_wiped_node_cannot_come_back_under_its_old_id_and_replace_heals_it() -
     };
 
     // With an empty volume it is a new node, which takes over the replicas of the old one.
-    let (data, kept) = (cluster.layout.data(name), cluster.layout.root.join("old-volume"));
+    let data = cluster.layout.data(name);
+    let kept = cluster.layout.root.join("old-volume");
     cluster.kill(name)?;
     std::fs::rename(&data, &kept)?;
     cluster.start(name)?;

@@ -56,7 +56,8 @@ async fn send(relay: Target, message: &Message) -> Result<String> {
 /// agree.
 async fn send_twice(cluster: &Cluster, messages: &[Message]) -> Result<Vec<String>> {
     let relays = cluster.targets(ListenerKind::Submissions);
-    let (first, last) = (relays[0], relays[relays.len() - 1]);
+    let first = relays[0];
+    let last = relays[relays.len() - 1];
     let mut ids = Vec::new();
     for message in messages {
         let (one, other) = tokio::try_join!(Box::pin(send(first, message)), Box::pin(send(last, message)))?;
@@ -76,7 +77,8 @@ async fn a_retry_gets_the_first_id_on_any_relay_after_a_failover_and_after_a_res
     std::fs::write(&policy, submitter)?;
     let policy = policy.to_str().context("a path")?;
     cluster.admin_json(&["policy", "apply", "--wait", "-f", policy]).await?;
-    let (early, late) = (messages("early"), messages("late"));
+    let early = messages("early");
+    let late = messages("late");
     let early_ids = send_twice(&cluster, &early).await?;
     // A delivery that the failover interrupts could be repeated, which is not the subject here.
     cluster.drained(TIMEOUT).await?;

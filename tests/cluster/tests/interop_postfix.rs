@@ -21,7 +21,8 @@ const MECHANISMS: [&str; 3] = ["plain", "login", "scram-sha-256"];
 /// sends other mail to the MX listener.
 fn postfix_before(cluster: &Cluster) -> Result<Postfix> {
     let relay = &cluster.layout.relays[0];
-    let (host, port) = (relay.submission.ip(), relay.submission.port());
+    let host = relay.submission.ip();
+    let port = relay.submission.port();
     let routes = MECHANISMS.map(|name| format!("{name}@remote.example={name}:[{host}]:{port}"));
     let extra = format!(
         "transport_maps = inline:{{ {} }}\nsmtp_sasl_security_options = noanonymous\n\
@@ -79,7 +80,8 @@ async fn postfix_alone_passes_the_same_checks() -> Result<()> {
 async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
     let cluster = Cluster::builder().relays(1).start().await?;
     let postfix = postfix_before(&cluster)?;
-    let (host, port) = (postfix.address.ip(), postfix.address.port());
+    let host = postfix.address.ip();
+    let port = postfix.address.port();
     cluster
         .apply_policy(&format!(
             "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\ntls: {{ level: encrypt }}\n"

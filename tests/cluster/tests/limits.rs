@@ -101,7 +101,8 @@ async fn limits_hold_across_the_cluster_and_when_the_coordinator_dies() -> Resul
     let served = flow(&cluster, sealane_tests::policy::SERVED, 4, 300);
 
     wait::until("mail at every destination", TIMEOUT, || async {
-        let (a, b) = (narrow.store().count()?, paced.store().count()?);
+        let a = narrow.store().count()?;
+        let b = paced.store().count()?;
         ensure!(a >= 30 && b >= 5, "{a} and {b}");
         Ok(())
     })

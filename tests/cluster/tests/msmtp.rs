@@ -59,7 +59,8 @@ async fn cron_sends_through_the_msmtp_that_setup_configures() -> Result<()> {
     })
     .await?;
     for received in delivered {
-        let (envelope, text) = (&received.envelope, String::from_utf8(received.bytes()?)?);
+        let envelope = &received.envelope;
+        let text = String::from_utf8(received.bytes()?)?;
         ensure!(envelope.reverse_path == "root@clinic.example", "{envelope:?}");
         ensure!(envelope.recipients == ["root@clinic.example"], "{envelope:?}");
         ensure!(text.contains("From: root@clinic.example (Cron Daemon)"), "{text}");

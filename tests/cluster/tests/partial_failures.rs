@@ -25,7 +25,8 @@ fn steady_mail(cluster: &Cluster, ledger: &Arc<Ledger>) -> Running {
 
 /// Sends a few messages through the first relay, and requires that they arrive within `limit`.
 async fn delivers_within(cluster: &Cluster, limit: Duration) -> Result<()> {
-    let (ledger, before) = (Arc::new(Ledger::default()), cluster.sink.store().count()?);
+    let ledger = Arc::new(Ledger::default());
+    let before = cluster.sink.store().count()?;
     let first = cluster.targets(ListenerKind::Mx)[..1].to_vec();
     load::run(Load::new(first, 1).messages(5), &ledger).await;
     wait::until("five deliveries", limit, || async {

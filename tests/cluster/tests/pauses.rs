@@ -30,7 +30,8 @@ async fn start() -> Result<Cluster> {
 
 async fn send(cluster: &Cluster, Mail(listener, from, to): Mail<'_>) -> Result<()> {
     let mut client = load::connect(cluster.targets(listener)[0], SUBMITTER, PASSWORD).await?;
-    let (mail, rcpt) = (format!("MAIL FROM:{from}"), format!("RCPT TO:<{to}>"));
+    let mail = format!("MAIL FROM:{from}");
+    let rcpt = format!("RCPT TO:<{to}>");
     client.command_expecting(&mail, 250).await?;
     client.command_expecting(&rcpt, 250).await?;
     client.command_expecting("DATA", 354).await?;
@@ -139,7 +140,8 @@ async fn users_on_a_new_server_get_mail_while_the_old_one_is_down() -> Result<()
     let rule = format!("{{ name: moved, to: [new@{SERVED}], route: '{new}' }}");
     let documents = format!("kind: Flow\nname: move\nrules: [{rule}]\n{down}");
     cluster.apply_policy_and_wait(&documents).await?;
-    let (stays, moved) = (format!("old@{SERVED}"), format!("new@{SERVED}"));
+    let stays = format!("old@{SERVED}");
+    let moved = format!("new@{SERVED}");
     let to = |to| Mail(ListenerKind::Mx, "<eve@else.example>", to);
     let row = overtake(&cluster, to(&stays), &[to(&moved)]).await?;
     ensure!(row["cause"] == "unreachable", "{row}");

@@ -38,7 +38,8 @@ fn acknowledged_and_lost(program: Program) -> Result<usize> {
     let disk = Disk::mount(&scratch.path().join("disk"))?;
     let root = disk.path();
     for number in 0..RECORDS {
-        let (path, text) = (root.join(number.to_string()), number.to_string());
+        let path = root.join(number.to_string());
+        let text = number.to_string();
         let mut options = OpenOptions::new();
         options.write(true).create(true);
         if program == Program::WritesSynchronously {

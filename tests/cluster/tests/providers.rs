@@ -74,13 +74,15 @@ async fn name_server() -> Result<SocketAddr> {
 fn response(query: &[u8]) -> Option<Vec<u8>> {
     const TYPE_A: u8 = 1;
     const TYPE_MX: u8 = 15;
-    let (mut labels, mut at) = (Vec::new(), 12);
+    let mut labels = Vec::new();
+    let mut at = 12;
     while *query.get(at)? != 0 {
         let end = at + 1 + usize::from(query[at]);
         labels.push(String::from_utf8_lossy(query.get(at + 1..end)?).to_lowercase());
         at = end;
     }
-    let (question, kind) = (query.get(12..at + 5)?, query[at + 2]);
+    let question = query.get(12..at + 5)?;
+    let kind = query[at + 2];
     let is_named = |provider: &&Provider| labels.get(1).is_some_and(|l| l == provider.name);
     let data = match (PROVIDERS.iter().find(is_named), kind) {
         (Some(provider), TYPE_A) => provider.address.octets().to_vec(),
@@ -111,7 +113,8 @@ fn policy() -> String {
         format!("kind: Submitter\nname: {BULK_SUBMITTER}\npassword: {PASSWORD}\nsenders: ['*']\npriority: bulk\n"),
     ];
     for provider in &PROVIDERS {
-        let (name, connections) = (provider.name, provider.connections);
+        let name = provider.name;
+        let connections = provider.connections;
         let rate = provider.messages_per_minute;
         let rate = rate.map_or(String::new(), |n| format!(", messagesPerMinute: {n}"));
         documents.push(format!(
@@ -201,7 +204,8 @@ async fn overtake(cluster: &Cluster, provider: &Provider, messages: usize) -> Re
             Ok(())
         })
         .await?;
-        let (delay, sent) = (accepted.elapsed(), sink.store().count()?);
+        let delay = accepted.elapsed();
+        let sent = sink.store().count()?;
         println!("{to}: after {delay:?}, with {sent} of {messages} messages sent");
         ensure!(delay < MAX_DELAY, "{to} took {delay:?}");
         ensure!(sent < messages, "no bulk mail was left to overtake");

@@ -131,7 +131,8 @@ async fn an_old_relay_blocks_a_new_field_and_handles_no_mail_once_the_policy_has
     // A message becomes due while the old relay is the only one.
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-    let (from, to) = (format!("{SUBMITTER}@{SERVED}"), ["you@remote.example".to_owned()]);
+    let from = format!("{SUBMITTER}@{SERVED}");
+    let to = ["you@remote.example".to_owned()];
     let reply = client.transaction(&from, &to, b"Subject: x\r\n\r\n").await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;

@@ -117,7 +117,8 @@ where
     grpc.ready().await?;
     let path = format!("/sealane.v1.ClusterAdmin/{method}").parse()?;
     let response = grpc.server_streaming(request, path, ProstCodec::default());
-    let (mut stream, mut replies) = (response.await?.into_inner(), Vec::new());
+    let mut stream = response.await?.into_inner();
+    let mut replies = Vec::new();
     while let Some(reply) = stream.message().await? {
         replies.push(reply);
     }
@@ -243,7 +244,8 @@ async fn a_helpdesk_of_one_domain_sees_and_changes_nothing_of_another() -> Resul
     let apply = ["policy", "apply", "--wait", "-f"];
     tools::run(cluster.layout.admin().args(apply).arg(policy))?;
     let issue = "pki issue --role helpdesk --name desk --domain A.Example. --dir";
-    let (mut command, pki) = (cluster.layout.admin(), cluster.layout.root.join("pki"));
+    let mut command = cluster.layout.admin();
+    let pki = cluster.layout.root.join("pki");
     tools::run(command.args(issue.split(' ')).arg(pki))?;
     receive(&cluster, "own", "eve@client.example", &[ANN]).await?;
     let shared = receive(&cluster, "shared", "eve@client.example", &[BOB, ANN]).await?;

@@ -34,7 +34,8 @@ async fn submit(target: Target, recipients: &[String]) -> Result<()> {
 async fn a_smart_host_gets_three_connections_for_thirty_domains() -> Result<()> {
     let builder = Cluster::builder().control_planes(1).relays(2);
     let cluster = builder.start().await?;
-    let (sink, address) = (&cluster.sink, cluster.sink.address());
+    let sink = &cluster.sink;
+    let address = cluster.sink.address();
     // Slow the host down, so that the domains and the relays compete for its connections.
     sink.script().add(Rule {
         stage: Stage::Data,
@@ -42,7 +43,8 @@ async fn a_smart_host_gets_three_connections_for_thirty_domains() -> Result<()> 
         act: Action::Delay(Duration::from_millis(150)),
         times: None,
     });
-    let (host, port) = (address.ip(), address.port());
+    let host = address.ip();
+    let port = address.port();
     let document = format!(
         "kind: Destination\nname: '*'\nretry: {{ delays: {NO_RETRY} }}\n\
          route: {{ host: {host}, port: {port}, limits: {{ connections: {MAX_CONNECTIONS} }} }}\n"
@@ -58,7 +60,8 @@ async fn a_smart_host_gets_three_connections_for_thirty_domains() -> Result<()> 
 
     let arrived = sink.store().count()?;
     ensure!(arrived == DOMAINS, "{arrived} messages");
-    let (peak, opened) = (sink.traffic().peak(), sink.traffic().connections().len());
+    let peak = sink.traffic().peak();
+    let opened = sink.traffic().connections().len();
     ensure!(peak <= MAX_CONNECTIONS, "{peak} connections at once");
     ensure!(opened < DOMAINS, "none of {opened} connections was reused");
 

@@ -71,7 +71,8 @@ impl Site {
     async fn cluster(&self, shards: u32, messages: usize) -> Result<Cluster> {
         let cluster = small(shards).next_hop(self.sink.address()).start().await?;
         for n in 0..messages {
-            let (token, to) = (load::token(), [format!("deferred{n}@{SERVED}")]);
+            let token = load::token();
+            let to = [format!("deferred{n}@{SERVED}")];
             let content = load::content(&token, FROM, &to, MESSAGE_BYTES);
             self.ledger.offer(Offer::of(&token, FROM, &to, &content));
             let target = cluster.targets(ListenerKind::Mx)[0];
@@ -110,7 +111,8 @@ impl Site {
     }
 
     fn holds_only(&self, keys: &[&str]) -> Result<()> {
-        let (objects, uploads) = (self.server.objects()?, self.server.uploads()?);
+        let objects = self.server.objects()?;
+        let uploads = self.server.uploads()?;
         ensure!(objects == keys, "the bucket has {objects:?}");
         ensure!(uploads.is_empty(), "{uploads:?} were not aborted");
         Ok(())
@@ -145,7 +147,8 @@ async fn a_backup_in_s3_is_restored_whole_although_connections_break() -> Result
     let Some(site) = Site::start().await? else {
         return Ok(());
     };
-    let (key, passphrase) = ("mail/a b+ü.sealane", site.passphrase_option.as_str());
+    let key = "mail/a b+ü.sealane";
+    let passphrase = site.passphrase_option.as_str();
     let source = site.cluster(2, 4).await?;
     site.proxy.set(Fault::BreakOnce);
     let (made, _) = succeeds(spawn(site.create(&source, key))?).await?;

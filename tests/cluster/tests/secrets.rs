@@ -109,7 +109,9 @@ impl Secret {
 
 /// Reads the schema, and returns its secret fields and the paths of its methods.
 fn schema() -> Result<(Vec<Secret>, Vec<String>)> {
-    let (mut secrets, mut methods, mut owner) = (Vec::new(), Vec::new(), String::new());
+    let mut secrets = Vec::new();
+    let mut methods = Vec::new();
+    let mut owner = String::new();
     for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/sealane/v1"))? {
         for line in fs::read_to_string(file?.path())?.lines() {
             let words: Vec<&str> = line.split([' ', '(', ']']).collect();
@@ -199,8 +201,10 @@ impl Decoder for Raw {
 }
 
 async fn connect(cluster: &Cluster, role: &str) -> Result<Channel> {
-    let (layout, name) = (&cluster.layout, format!("a-{role}"));
-    let (certificate, key) = (layout.certificate(&name), layout.key(&name));
+    let layout = &cluster.layout;
+    let name = format!("a-{role}");
+    let certificate = layout.certificate(&name);
+    let key = layout.key(&name);
     let tls = ClientTlsConfig::new()
         .domain_name("control.sealane.internal")
         .ca_certificate(Certificate::from_pem(fs::read(layout.ca())?))
@@ -238,11 +242,14 @@ async fn outputs(cluster: &Cluster, role: &str, methods: &[String]) -> Result<Ve
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         all.push((line.to_owned(), printed));
     }
-    let (channel, mut calls) = (connect(cluster, role).await?, JoinSet::new());
+    let channel = connect(cluster, role).await?;
+    let mut calls = JoinSet::new();
     // An empty request, and one whose first field is the revision with the secrets.
     for request in [vec![], vec![0x08, 2]] {
         for path in methods {
-            let (channel, path, request) = (channel.clone(), path.clone(), request.clone());
+            let channel = channel.clone();
+            let path = path.clone();
+            let request = request.clone();
             calls.spawn(async move { (path.clone(), call(channel, &path, request).await) });
         }
     }

@@ -28,7 +28,8 @@ struct Machine {
 impl Machine {
     async fn start() -> Result<Self> {
         let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
-        let (layout, folder) = (&cluster.layout, cluster.layout.root.join("image"));
+        let layout = &cluster.layout;
+        let folder = cluster.layout.root.join("image");
         let mut setup = Command::new(layout.sealane());
         setup.args(["setup", "--hostname=mx.clinic.example", "--domain=clinic.example"]);
         tools::run(setup.args(["--sendmail", "--root"]).arg(&folder))?;

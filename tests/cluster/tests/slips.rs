@@ -115,7 +115,8 @@ async fn the_spam_of_a_stolen_password_is_selected_and_the_password_rotated() ->
 #[tokio::test(flavor = "multi_thread")]
 async fn extended_mail_outlives_its_lifetime_held_or_not() -> Result<()> {
     let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
-    let (host, port) = (cluster.sink.address().ip(), cluster.sink.address().port());
+    let host = cluster.sink.address().ip();
+    let port = cluster.sink.address().port();
     let destination = |name| {
         format!(
             "kind: Destination\nname: {name}\nroute: {{host: {host}, port: {port}}}\nretry: {{delays: [1s], lifetime: 12s}}\n"
@@ -191,7 +192,8 @@ async fn a_rebuilt_cluster_keeps_the_old_backups_and_releases_only_what_its_rest
     changed(&cluster, "hold --destination partly.example --reason r").await?;
     changed(&cluster, "hold --destination closed.example --new --reason r").await?;
     let folder = tempfile::tempdir()?;
-    let (dir, passphrase) = (folder.path().display().to_string(), folder.path().join("passphrase"));
+    let dir = folder.path().display().to_string();
+    let passphrase = folder.path().join("passphrase");
     std::fs::write(&passphrase, "a passphrase that is long enough\n")?;
     let passphrase = passphrase.display().to_string();
     let rotate = ["backup", "rotate", "--dir", &dir, "--keep", "1", "--passphrase-file", &passphrase];
@@ -264,7 +266,8 @@ async fn doctor_sees_a_dead_hook_a_bad_edit_and_silent_name_servers() -> Result<
     diagnosis.shows("configuration", &["warn", "next start would fail", "maxMesageSize"])?;
 
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await?;
-    let (server, began) = (silent.local_addr()?.to_string(), Instant::now());
+    let server = silent.local_addr()?.to_string();
+    let began = Instant::now();
     let diagnosis = Diagnosis::with(&cluster, &["--name-server", &server]).await?;
     diagnosis.shows("DNS", &["fail"])?;
     ensure!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());

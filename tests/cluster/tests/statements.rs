@@ -98,7 +98,8 @@ async fn fill_the_quota(cluster: &Cluster) -> Result<()> {
 
 /// Checks that today's statement verifies with the cluster's keys, and a changed one does not.
 fn verify_offline(cluster: &Cluster) -> Result<()> {
-    let (file, keys) = (cluster.layout.root.join("statement"), cluster.layout.root.join("trace-keys"));
+    let file = cluster.layout.root.join("statement");
+    let keys = cluster.layout.root.join("trace-keys");
     let fetch = ["statement", "--day", "today", "--submitter", SHOP, "--out"];
     tools::run(cluster.layout.admin().args(fetch).arg(&file))?;
     let listed = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;

@@ -88,7 +88,9 @@ async fn each_trace_is_a_message_and_its_logs_and_metrics_are_exported() -> Resu
     })
     .await?;
 
-    let (spans, logs, log) = (collector.spans(), collector.logs(), cluster.log(&relay));
+    let spans = collector.spans();
+    let logs = collector.logs();
+    let log = cluster.log(&relay);
     let roots: Vec<&Span> = spans.iter().filter(|span| span.parent.is_empty()).collect();
     let [submitted, relayed] = roots[..] else {
         anyhow::bail!("two messages, but these traces:\n{}", tree(&spans));

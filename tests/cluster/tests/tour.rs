@@ -70,7 +70,8 @@ fn same_line(shown: &str, printed: &str) -> bool {
         let words: Vec<_> = line.split_whitespace().map(normalise).collect();
         words.join(" ")
     };
-    let (shown, printed) = (plain(shown), plain(printed));
+    let shown = plain(shown);
+    let printed = plain(printed);
     let mut parts = shown.split('…');
     let Some(mut rest) = parts.next().and_then(|start| printed.strip_prefix(start)) else {
         return false;
@@ -181,7 +182,8 @@ async fn the_tour_of_the_manual_is_true() -> Result<()> {
         wait::until("docs/tour.md is true", timeout, || async {
             let printed = shell.lock().await.run(commands).await?;
             let Some(shown) = shown else { return Ok(()) };
-            let (expected, got): (Vec<_>, Vec<_>) = (shown.lines().collect(), printed.lines().collect());
+            let expected: Vec<_> = shown.lines().collect();
+            let got: Vec<_> = printed.lines().collect();
             ensure!(same(&expected, &got), "the page shows\n{shown}\nand printed is\n{printed}");
             Ok(())
         })

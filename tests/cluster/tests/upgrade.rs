@@ -78,7 +78,8 @@ impl Build {
             self.start(cluster, name)?;
             cluster.ready(name, TIMEOUT).await?;
             let sink = cluster.sink.store();
-            let (accepted, delivered) = (ledger.accepted(), sink.count()?);
+            let accepted = ledger.accepted();
+            let delivered = sink.count()?;
             wait::until(&format!("mail after {name}'s restart"), TIMEOUT, || async {
                 ensure!(ledger.accepted() >= accepted + 20, "too little is accepted");
                 ensure!(sink.count()? >= delivered + 20, "too little is delivered");
@@ -288,7 +289,8 @@ async fn an_upgrade_and_a_rollback_keep_mail_and_evidence_intact() -> Result<()>
 #[ignore = "needs an older build: make test-upgrade"]
 async fn every_command_gives_scripts_what_it_gave_before() -> Result<()> {
     use Build::{New, Old};
-    let (mut cluster, ledger) = (old_cluster()?.start().await?, Arc::new(Ledger::default()));
+    let mut cluster = old_cluster()?.start().await?;
+    let ledger = Arc::new(Ledger::default());
     let held = hold_mail(&cluster, &ledger).await?;
     let delivered = SavedEvidence::collect(&cluster, &ledger).await?;
     leaders_in_place(&mut cluster).await?;

@@ -17,7 +17,8 @@ pub(crate) fn offer(bytes: &[u8]) {
         return;
     };
     assert_eq!(Offer::parse(&note), None);
-    let (domain, recipient) = ("b.example", "bob@b.example");
+    let domain = "b.example";
+    let recipient = "bob@b.example";
     let mut again = DomainAcceptance { domain, recipient }.compose(&Style::default());
     again.attach(OFFER_FILE, note.clone().into_bytes());
     again.attach(SEALED_FILE, sealed.clone());

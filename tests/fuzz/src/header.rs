@@ -11,8 +11,10 @@ pub(crate) fn readers(message: &[u8]) {
     let header = Header::parse(message);
     let names: Vec<_> = header.fields().map(|field| field.name().to_vec()).collect();
 
-    let (mut scanner, mut buffer) = (Scanner::default(), HeaderBuffer::new(Limits::DEFAULT));
-    let (mut streamed_names, mut body) = (Vec::new(), Vec::new());
+    let mut scanner = Scanner::default();
+    let mut buffer = HeaderBuffer::new(Limits::DEFAULT);
+    let mut streamed_names = Vec::new();
+    let mut body = Vec::new();
     let mut visit = |event: Event<'_>| {
         if let Event::Name(name) = event {
             streamed_names.push(name.to_vec());

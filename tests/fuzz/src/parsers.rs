@@ -111,7 +111,8 @@ pub(crate) fn seven_bit(bytes: &[u8]) {
     let Ok(plan) = survey.finish() else {
         return;
     };
-    let (size, mut out) = (plan.size(), Vec::new());
+    let size = plan.size();
+    let mut out = Vec::new();
     let mut converter = sealane_seven_bit::Converter::new(plan);
     message.chunks(13).for_each(|piece| converter.push(piece, &mut out));
     converter.finish(&mut out);

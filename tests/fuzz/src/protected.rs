@@ -55,7 +55,8 @@ pub(crate) fn cms(input: &[u8]) {
     let entity =
         |subtype| format!("Content-Type: application/{subtype}\r\nContent-Transfer-Encoding: base64\r\n\r\n{object}");
     open(format!("From: {MAILBOX}\r\n{}", entity("pkcs7-mime")).as_bytes());
-    let (protocol, signature) = ("application/pkcs7-signature", entity("pkcs7-signature"));
+    let protocol = "application/pkcs7-signature";
+    let signature = entity("pkcs7-signature");
     open(&two_parts("signed", protocol, SIGNED_PART, &signature));
 }
 
@@ -68,7 +69,8 @@ pub(crate) fn packets(input: &[u8]) {
         )
     };
     let version = "Content-Type: application/pgp-encrypted\r\n\r\nVersion: 1\r\n";
-    let (protocol, message) = ("application/pgp-encrypted", part("octet-stream", "MESSAGE"));
+    let protocol = "application/pgp-encrypted";
+    let message = part("octet-stream", "MESSAGE");
     open(&two_parts("encrypted", protocol, version, &message));
     let signature = part("pgp-signature", "SIGNATURE");
     let protocol = "application/pgp-signature";

@@ -257,7 +257,8 @@ pub(crate) fn client(bytes: &[u8]) {
 pub(crate) fn delivery(bytes: &[u8]) {
     let mut content = clean(&bytes[..bytes.len().min(MAX_CONTENT_BYTES)]);
     let cut = bytes.len() % 50 + 1;
-    let (mut client, mut server) = (Client::new(false, content.clone()), Server::new(Listener::Mx, !0));
+    let mut client = Client::new(false, content.clone());
+    let mut server = Server::new(Listener::Mx, !0);
     let mut replies = server.run();
     while !replies.is_empty() {
         client.session.input(&replies);

@@ -32,7 +32,8 @@ impl Socketmap {
         let replies: HashMap<_, _> = replies.collect();
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                let (mut stream, replies) = (BufReader::new(stream), replies.clone());
+                let mut stream = BufReader::new(stream);
+                let replies = replies.clone();
                 thread::spawn(move || (0..count).try_for_each(|_| answer(&mut stream, &replies)));
             }
         });

@@ -103,7 +103,8 @@ impl Cluster {
     }
 
     fn etcd(&mut self) -> Result<String> {
-        let (clients, peers) = (format!("http://{}", ports::free()?), format!("http://{}", ports::free()?));
+        let clients = format!("http://{}", ports::free()?);
+        let peers = format!("http://{}", ports::free()?);
         let args = [
             format!("--data-dir={}", self.root.join("etcd").display()),
             format!("--listen-client-urls={clients}"),

@@ -129,7 +129,8 @@ fn difference(path: &str, expected: &Value, found: &Value, out: &mut Vec<String>
             keys.sort();
             keys.dedup();
             for key in keys {
-                let (a, b) = (a.get(key).unwrap_or(&Value::Null), b.get(key).unwrap_or(&Value::Null));
+                let a = a.get(key).unwrap_or(&Value::Null);
+                let b = b.get(key).unwrap_or(&Value::Null);
                 difference(&format!("{path}.{key}"), a, b, out);
             }
         }

@@ -59,7 +59,8 @@ fn container_faults(container: &Value) -> Vec<String> {
         }
     };
     let security = container.get("securityContext").cloned().unwrap_or_default();
-    let (yes, no) = (Value::Bool(true), Value::Bool(false));
+    let yes = Value::Bool(true);
+    let no = Value::Bool(false);
     demand(is(&security, "/allowPrivilegeEscalation", &no), "may escalate privileges");
     demand(is(&security, "/readOnlyRootFilesystem", &yes), "may write its root file system");
     demand(is(&security, "/runAsNonRoot", &yes), "may run as root");

@@ -324,7 +324,8 @@ impl Rotation {
             verdict.temporary + verdict.permanent + verdict.unknown + verdict.broken == 0,
             "a session failed: {verdict}"
         );
-        let (before, after) = (self.pods, running(kubelet).await);
+        let before = self.pods;
+        let after = running(kubelet).await;
         ensure!(after == before, "a pod was restarted: {before:?}, {after:?}");
         Ok(())
     }

@@ -35,7 +35,8 @@ impl MembershipHistory {
         let mut active = 0;
         let mut leaving = Vec::new();
         for node in items(list, "/nodes").filter(|n| text(n, "/kind") == "control-plane") {
-            let (id, name) = (number(node, "id"), text(node, "/name").to_owned());
+            let id = number(node, "id");
+            let name = text(node, "/name").to_owned();
             let state = text(node, "/state").split(' ').next().unwrap_or_default().to_owned();
             let known = self.ids.entry(id).or_insert_with(|| name.clone());
             if *known != name {

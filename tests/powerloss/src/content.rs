@@ -161,7 +161,8 @@ impl Content {
     /// Writes the dirty sectors for whose offset `reached` is true, and updates the durable size.
     fn persist(&mut self, mut reached: impl FnMut(u64) -> bool) -> io::Result<u64> {
         let mut written = 0;
-        let (size, floor) = (self.size, self.floor.min(self.durable_size));
+        let size = self.size;
+        let floor = self.floor.min(self.durable_size);
         let mut blocks = std::mem::take(&mut self.blocks);
         let mut durable = floor;
         let file = self.file()?;

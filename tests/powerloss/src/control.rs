@@ -73,7 +73,8 @@ pub fn execute(line: &str, volume: &Shared) -> Result<Statistics> {
         ["space", free] => volume.limit(Some(free.parse().context("bytes")?)),
         ["slow", time] => volume.slow(Duration::from_millis(time.parse().context("time")?)),
         ["flip", path, offset, bit] => {
-            let (offset, bit) = (offset.parse().context("offset")?, bit.parse().context("bit")?);
+            let offset = offset.parse().context("offset")?;
+            let bit = bit.parse().context("bit")?;
             volume.flip(Path::new(path), offset, bit).with_context(|| format!("{path} at {offset}"))?;
         }
         ["sync"] => volume.sync_all().context("sync")?,

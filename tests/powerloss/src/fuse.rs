@@ -273,7 +273,8 @@ impl Filesystem for Driver {
         if !flags.is_empty() && !keep {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to) = ((parent.0, name), (to.0, new));
+        let from = (parent.0, name);
+        let to = (to.0, new);
         empty(self.0.lock().rename(from, to, !keep), reply);
     }
 

@@ -58,7 +58,8 @@ impl Disk {
 
     fn rename(&mut self, from: (Ino, &str), to: (Ino, &str)) {
         let name = |place: &(Ino, &str)| (place.0, OsStr::new(place.1).to_owned());
-        let (from, to) = (name(&from), name(&to));
+        let from = name(&from);
+        let to = name(&to);
         self.volume.rename((from.0, &from.1), (to.0, &to.1), true).unwrap();
     }
 }
@@ -120,7 +121,8 @@ fn a_rename_is_durable_by_the_folder_or_by_the_file_and_never_by_half() {
             disk.sync(ROOT).unwrap();
         }
         disk.cut(PowerCut::Lose);
-        let (now, temporary) = (disk.read("CURRENT").unwrap(), disk.read("CURRENT.tmp"));
+        let now = disk.read("CURRENT").unwrap();
+        let temporary = disk.read("CURRENT.tmp");
         if by_folder {
             assert_eq!((now.as_slice(), temporary), (&b"new"[..], None));
         } else {
@@ -212,7 +214,8 @@ fn a_full_disk_refuses_growth_and_takes_what_is_deleted_back() {
 
 #[test]
 fn a_torn_cut_keeps_a_prefix_and_a_reordered_cut_leaves_holes() {
-    let (mut beginnings, mut holes) = (0, 0);
+    let mut beginnings = 0;
+    let mut holes = 0;
     for seed in 0..40 {
         for cut in [PowerCut::Torn(seed), PowerCut::Reordered(seed)] {
             let mut disk = disk();
@@ -272,7 +275,8 @@ proptest! {
     fn content_is_an_array_that_falls_back_to_its_last_sync(steps in prop::collection::vec(step(), 1..40)) {
         let folder = tempfile::tempdir().unwrap();
         let mut content = Content::new(folder.path().join("1"));
-        let (mut now, mut durable) = (Vec::new(), Vec::new());
+        let mut now = Vec::new();
+        let mut durable = Vec::new();
         let mut rng = rand::SeedableRng::seed_from_u64(1);
         for step in steps {
             match step {

@@ -207,7 +207,8 @@ impl Volume {
             if there == ino {
                 return Ok(());
             }
-            let (old, new) = (self.get(there)?.kind, self.get(ino)?.kind);
+            let old = self.get(there)?.kind;
+            let new = self.get(ino)?.kind;
             match (old, new) {
                 (FileKind::Folder, FileKind::Folder) if !self.names.is_empty(there) => {
                     return Err(Errno::ENOTEMPTY);

@@ -176,7 +176,8 @@ impl Audit {
     /// Checks that every queued message has its body, and that no body or key of one is orphaned.
     /// Returns the violations.
     fn bodies(&mut self, volume: &Volume, id: GroupId, group: &GroupData) -> Vec<String> {
-        let (node, mut wrong) = (volume.name.as_str(), Vec::new());
+        let node = volume.name.as_str();
+        let mut wrong = Vec::new();
         for (message, record) in &group.messages {
             let key = (node.to_owned(), message.clone());
             if self.verified.contains(&key) {

@@ -241,7 +241,9 @@ impl Disk {
         let mut v = self.lock();
         let v = &mut *v;
         v.generation += 1;
-        let (waiting, mut kept, mut lost) = (v.wal.len(), 0, 0);
+        let waiting = v.wal.len();
+        let mut kept = 0;
+        let mut lost = 0;
         let bytes: usize = v.wal.iter().map(|(_, bytes)| bytes).sum();
         let cut = if v.rng.random_bool(0.5) { 0 } else { v.rng.random_range(0..=bytes) };
         let mut end = 0;

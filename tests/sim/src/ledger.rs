@@ -265,7 +265,9 @@ impl Ledger {
         };
         r.reports.insert(report);
         r.returned |= delivered;
-        let (reports, delivered, failed) = (r.reports.len(), r.delivered, r.failed);
+        let reports = r.reports.len();
+        let delivered = r.delivered;
+        let failed = r.failed;
         if !failed {
             // No simulated message reaches its lifetime, so this bounce is wrong even if a node's
             // clock is skewed.

@@ -120,7 +120,8 @@ fn one(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
     }
     let worker = std::thread::Builder::new().stack_size(64 << 20);
     let run = worker.spawn(move || run::run(plan))?;
-    let (mut steps, mut silent) = (0, 0);
+    let mut steps = 0;
+    let mut silent = 0;
     let report = loop {
         if run.is_finished() {
             break run.join().map_err(|_| anyhow::anyhow!("the simulation panicked"))??;

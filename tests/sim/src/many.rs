@@ -119,7 +119,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let count = seeds.len();
     println!("{count} seeds, each {}; new ones begin at {first}", if arguments.once { "once" } else { "twice" });
     let started = Instant::now();
-    let (queue, done) = (Mutex::new(seeds), Mutex::new(Vec::new()));
+    let queue = Mutex::new(seeds);
+    let done = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
@@ -169,7 +170,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
 
 /// Returns a violation if there were too many duplicate deliveries.
 fn repeated(sum: &Report) -> Option<String> {
-    let (again, all) = (sum.number("duplicates"), sum.number("recipients delivered"));
+    let again = sum.number("duplicates");
+    let all = sum.number("recipients delivered");
     let most = FEW + all / REPEATED_ONE_IN;
     (again > most).then(|| format!("I4: {again} of {all} deliveries were repeated, {most} at most"))
 }

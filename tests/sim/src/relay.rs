@@ -122,7 +122,8 @@ impl Relay {
         note!("{} starts", name(self.n));
         let seeds = (0..self.plan.nodes).map(node::address).collect();
         let members = Members::new(seeds, mtls(self.identity.clone()));
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         let name = name(self.n);
         let submit = SubmitClient::start(&name, members.clone(), &tasks, stop.clone());
         let deliver = DeliverClient::start(&name, members.clone(), submit.clone(), CREDITS, &tasks, stop.clone());

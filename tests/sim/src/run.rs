@@ -171,10 +171,12 @@ impl Simulation<'_> {
             });
         }
         let (admin, _) = pki.issue(Role::Admin, "admin")?;
-        let (nodes, shards) = (plan.nodes, plan.shards);
+        let nodes = plan.nodes;
+        let shards = plan.shards;
         let shared = outside.clone();
         sim.host("admin", move || {
-            let (admin, outside) = (admin.clone(), shared.clone());
+            let admin = admin.clone();
+            let outside = shared.clone();
             async move {
                 crate::admin::run(admin.clone(), nodes).await;
                 tokio::join!(
@@ -210,7 +212,9 @@ impl Simulation<'_> {
             let Some(host) = self.hosts.get(n).cloned() else {
                 continue;
             };
-            let (cut, dying, ended) = (host.disk.take_cut(), host.take_dying(), host.take_ended());
+            let cut = host.disk.take_cut();
+            let dying = host.take_dying();
+            let ended = host.take_ended();
             if cut {
                 self.report.count("installs cut by a power loss", 1);
             } else if dying {

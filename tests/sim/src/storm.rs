@@ -139,7 +139,8 @@ impl Storm {
             FaultKind::Split => {
                 for a in 0..self.plan.nodes {
                     for b in a + 1..self.plan.nodes {
-                        let (a, b) = (node::name(a), node::name(b));
+                        let a = node::name(a);
+                        let b = node::name(b);
                         s.sim.partition(a.as_str(), b.as_str());
                         s.report.count("links cut", 1);
                         self.active_fault(fault, ActiveFault::Cut(a, b));

@@ -7,7 +7,8 @@ use tokio::sync::mpsc;
 /// Sends a delivery result, and returns whether the node accepted it, or `None` if there was no
 /// reply.
 pub(crate) async fn tell(identity: Identity, address: String, report: v1::Report) -> Option<bool> {
-    let (id, epoch) = (report.id.clone(), report.epoch);
+    let id = report.id.clone();
+    let epoch = report.epoch;
     let mut client = QueueClient::new(grpc::channel(&address, &identity).ok()?);
     let (frames, queued) = mpsc::channel(4);
     let relay = "zombie".to_owned();

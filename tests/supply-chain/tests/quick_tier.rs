@@ -26,7 +26,8 @@ fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
 /// Returns the invariants and pages that need a test. An invariant without a number is known by its
 /// first words. The pages on Kubernetes need an API server, which only the full tier has.
 fn subjects() -> Vec<String> {
-    let (architecture, manual) = (read("ARCHITECTURE.md"), read("docs/README.md"));
+    let architecture = read("ARCHITECTURE.md");
+    let manual = read("docs/README.md");
     let invariants = rows(section(&architecture, "## Invariants", "## Storage rules")).skip(2);
     let invariants = invariants.map(|cells| match cells[0] {
         "" => Vec::from_iter(cells[1].split(' ').take(4)).join(" "),

@@ -21,7 +21,8 @@ fn trace_key() -> v1::TraceKeyRecord {
 
 /// Returns a record as a backup of all records has it, and as it is restored with its passphrase.
 fn backed_up<R: Message + Default>(table: Table, key: &[u8], record: &R) -> (R, R) {
-    let (cipher, mut meta) = (cipher(), MemoryTables::default());
+    let cipher = cipher();
+    let mut meta = MemoryTables::default();
     meta.put(Table::TraceKey, &[1], &trace_key().encode_to_vec());
     let exporter = Exporter::new(Scope::AllRecords(&cipher), &meta).unwrap();
     let row = Row {
@@ -85,7 +86,8 @@ fn even_the_passphrase_gives_no_code_and_no_session_of_a_link() {
 
 #[test]
 fn no_kind_of_backup_has_the_content_of_a_mail_with_a_code() {
-    let (cipher, meta) = (cipher(), MemoryTables::default());
+    let cipher = cipher();
+    let meta = MemoryTables::default();
     for scope in [Scope::Queue(None), Scope::AllRecords(&cipher)] {
         let exporter = Exporter::new(scope, &meta).unwrap();
         for (log_index, rule, has_content) in [(1, "pick-up code x-1", false), (2, "pick-up x-1", true)] {
@@ -104,7 +106,8 @@ fn no_kind_of_backup_has_the_content_of_a_mail_with_a_code() {
 
 #[test]
 fn a_message_gets_the_sha_256_of_its_body_unless_that_is_damaged() {
-    let (meta, both) = (MemoryTables::default(), sealane_records::BodyCheck::of(b"mail"));
+    let meta = MemoryTables::default();
+    let both = sealane_records::BodyCheck::of(b"mail");
     let exporter = Exporter::new(Scope::Queue(None), &meta).unwrap();
     let part = |log_index| v1::BodyPart { log_index, length: 2 };
     let mail = v1::MessageRecord { body: vec![part(0), part(1)], crc32c: both.crc32c, ..Default::default() };

@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn each_role_has_the_abilities_that_the_manual_lists() {
-        let (all, team) = (AccessScope::UNLIMITED, AccessScope::new([""; 0], ["app"]).unwrap());
+        let all = AccessScope::UNLIMITED;
+        let team = AccessScope::new([""; 0], ["app"]).unwrap();
         let roles = [(Role::Admin, 'a'), (Role::Viewer, 'v'), (Role::Helpdesk, 'h'), (Role::Console, 'c')];
         for (ability, who) in EXPECTED {
             for (role, letter) in roles {

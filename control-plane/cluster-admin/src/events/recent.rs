@@ -24,7 +24,8 @@ impl Cluster {
             0 => DEFAULT_LIMIT,
             limit => limit.min(MAX_EVENTS),
         };
-        let (filter, token) = (request.filter.clone(), &request.page_token);
+        let filter = request.filter.clone();
+        let token = &request.page_token;
         let reader = ShardReader::open(self, Order::NewestFirst, filter, "page_token", token);
         let mut reader = reader.await?;
         let deadline = Instant::now() + SEARCH_TIME;

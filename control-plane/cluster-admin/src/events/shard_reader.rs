@@ -82,7 +82,8 @@ impl ShardReader {
 
     /// Asks each wanted shard for up to `limit` events, and adds them to the merge.
     pub(super) async fn fetch(&mut self, limit: u32) -> Result<Vec<Failure>, CallError> {
-        let (mut calls, mut failures) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut failures = Vec::new();
         let holders = self.survey.holders();
         for (shard, position) in self.merge.wanted() {
             let Some(holder) = holders.get(&shard) else {

@@ -28,7 +28,8 @@ fn page(state: &State, node: u64, r: &v1::ListShardEventsRequest) -> Result<v1::
     if state.leaders[index] != node {
         return Err(Code::Unavailable);
     }
-    let (log, last) = (&state.logs[index], state.logs[index].len() as u64);
+    let log = &state.logs[index];
+    let last = state.logs[index].len() as u64;
     let (start, end, sequences): (u64, u64, Vec<u64>) = if r.newest_first {
         let start = r.position.unwrap_or(last);
         let end = start.saturating_sub(PAGE);
@@ -162,7 +163,8 @@ async fn recent(cluster: &Cluster, token: &str, limit: u32) -> v1::RecentEvents 
 async fn pages_list_each_event_once_and_newest_first_while_more_arrive() {
     for limit in [1, 2, 3, 7, 100] {
         let (cluster, state) = three_nodes();
-        let (mut listed, mut token) = (Vec::new(), String::new());
+        let mut listed = Vec::new();
+        let mut token = String::new();
         loop {
             let page = recent(&cluster, &token, limit).await;
             assert!(page.events.len() <= limit as usize);

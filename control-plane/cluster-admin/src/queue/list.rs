@@ -174,7 +174,8 @@ fn merge(
     fn age(message: &v1::QueuedMessage) -> (u64, &str) {
         (message.accepted_at_ms, &message.id)
     }
-    let (mut messages, mut bytes) = (Vec::new(), 0);
+    let mut messages = Vec::new();
+    let mut bytes = 0;
     while messages.len() < limit && bytes < max_bytes {
         let begun = readers.iter_mut().filter(|r| !r.buffer.is_empty());
         let oldest = begun.min_by(|a, b| a.buffer.front().map(age).cmp(&b.buffer.front().map(age)));
@@ -228,7 +229,8 @@ mod tests {
 
     #[tokio::test]
     async fn pages_of_any_size_list_each_message_once_and_oldest_first() {
-        let (cluster, all) = (cluster(three_shards()), Vec::from_iter(1..=9));
+        let cluster = cluster(three_shards());
+        let all = Vec::from_iter(1..=9);
         for limit in 1..=10 {
             let pages = pages(&cluster, String::new(), limit).await;
             assert_eq!(pages.concat(), all, "pages of {limit}");

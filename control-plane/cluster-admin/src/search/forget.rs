@@ -22,7 +22,8 @@ impl Cluster {
     /// A cancelled call may have deleted some of the records. Repeating it deletes the rest.
     pub async fn forget_address(&self, request: &v1::ForgetAddressRequest) -> Result<v1::ForgottenRecords, CallError> {
         let mut survey = self.reach().await?;
-        let (mut total, mut outcomes) = (v1::ForgottenRecords::default(), Vec::new());
+        let mut total = v1::ForgottenRecords::default();
+        let mut outcomes = Vec::new();
         for (shard, node) in survey.shard_holders(&[]) {
             let forgetting = self.forget_in(node.channel.clone(), shard, request, &mut total);
             outcomes.push((shard, node.address.clone(), Box::pin(forgetting).await));
@@ -49,7 +50,8 @@ impl Cluster {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             let done = self.ask_first(|channel| {
-                let (mut client, request) = (SuppressionsClient::new(channel), request.clone());
+                let mut client = SuppressionsClient::new(channel);
+                let request = request.clone();
                 async move { client.forget_suppressions(request).await }
             });
             match done.await {

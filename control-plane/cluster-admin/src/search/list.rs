@@ -75,7 +75,8 @@ fn bound(after: MessageId, shard: ShardId) -> MessageId {
 
 /// Takes the newest `limit` messages from the range that every shard has searched.
 fn merge(replies: impl Iterator<Item = v1::ShardMessages>, limit: usize) -> v1::MessagePage {
-    let (mut found, mut dropped_refusals) = (Vec::new(), 0_u64);
+    let mut found = Vec::new();
+    let mut dropped_refusals = 0_u64;
     let mut searched_to: Option<Position> = None;
     for reply in replies {
         dropped_refusals = dropped_refusals.saturating_add(reply.dropped_refusals);
@@ -158,7 +159,8 @@ mod tests {
                 leader(2, &[19, 17, 15, 8, 4], budget),
                 leader(3, &[8, 2, 1], 99),
             ]);
-            let (mut listed, mut token) = (Vec::new(), String::new());
+            let mut listed = Vec::new();
+            let mut token = String::new();
             loop {
                 let page = page(&nodes, &token, limit).await;
                 assert!(budget < 99 || !page.messages.is_empty());

@@ -106,7 +106,8 @@ fn the_first_sentence_says_what_became_of_the_offer_of_an_older_relay() {
         let last = v1::Reply { remote: String::new(), ..reply(0, code, diagnostic, Origin::Relay) };
         let outcomes = [outcome(&bob, Some(&last), end)];
         let dsn = |certified| styled(&record(certified, "submission"), &outcomes, &Style::default()).1;
-        let (text, ordinary) = (dsn(CertifiedMail::Request), dsn(CertifiedMail::Unspecified));
+        let text = dsn(CertifiedMail::Request);
+        let ordinary = dsn(CertifiedMail::Unspecified);
         assert!(text.contains(&format!("charset=utf-8\r\n\r\n{first}")), "{text}");
         assert!(text.contains("\r\nSubject: Certified message "), "{text}");
         assert_eq!(for_programs(&text), for_programs(&ordinary));
@@ -121,7 +122,8 @@ fn the_first_sentence_says_what_became_of_the_offer_of_an_older_relay() {
 
 #[test]
 fn only_the_failure_of_our_own_offer_is_marked_for_the_relay() {
-    let (bob, unknown) = (recipient("bob@far.example"), reply(550, "5.1.1", "no", Origin::Host));
+    let bob = recipient("bob@far.example");
+    let unknown = reply(550, "5.1.1", "no", Origin::Host);
     for (listener, end, expected) in [
         ("certified", Disposition::Refused, CertifiedMail::Answer),
         ("certified", Disposition::Expired, CertifiedMail::Answer),

@@ -31,13 +31,15 @@ fn policy(parts: &[&str], without: &str) -> PolicySnapshot {
 }
 
 fn change(before: &[&str], after: &[&str], now: u64) -> Result<Vec<String>, String> {
-    let (before, after) = (&policy(before, ""), &policy(after, ""));
+    let before = &policy(before, "");
+    let after = &policy(after, "");
     Change { before, after, is_rollback: false }.check(now, || None)
 }
 
 #[test]
 fn a_change_that_breaks_a_case_is_refused_with_both_outcomes_and_the_document() {
-    let (require, prefer) = (encrypts("require"), encrypts("prefer"));
+    let require = encrypts("require");
+    let prefer = encrypts("prefer");
     let refusal = change(&[SITE, COURT, &require], &[SITE, COURT], NOW).unwrap_err();
     let expected = "Expectation/court: cases: case 1 (ann@law.example -> clerk@court.example): gets encrypted: required now \
                     (Protection/law.example: encrypt), but would get encrypted: never (default). Nothing was changed";
@@ -57,7 +59,8 @@ fn a_new_case_must_hold_and_one_that_has_failed_since_is_a_warning() {
     let warnings = change(&site, &[SITE, &COURT.replace("name: court", "name: renamed"), site[2]], LATER).unwrap();
     assert!(matches!(&warnings[..], [only] if only.contains("does not hold")), "{warnings:?}");
     assert_eq!(failing_cases(&policy(&site, ""), LATER).len(), 1);
-    let (before, after) = (&policy(&[SITE], ""), &policy(&site, ""));
+    let before = &policy(&[SITE], "");
+    let after = &policy(&site, "");
     let rollback = Change { before, after, is_rollback: true };
     assert_eq!(rollback.check(LATER, || None).unwrap().len(), 1);
 }
@@ -67,7 +70,8 @@ fn no_case_stands_in_the_way_of_revoking_access() {
     let site = [SITE, COURT, &encrypts("require")];
     let without_password = SITE.replace("password: p", "apiKeys: []");
     assert_eq!(change(&site, &[&without_password, COURT, site[2]], NOW), Ok(Vec::new()));
-    let (before, after) = (&policy(&site, ""), &policy(&site, "Submitter/app"));
+    let before = &policy(&site, "");
+    let after = &policy(&site, "Submitter/app");
     let removal = Change { before, after, is_rollback: false };
     let warnings = removal.check(NOW, || halves(&site, &site));
     assert_eq!(warnings.unwrap().len(), 1);
@@ -80,7 +84,8 @@ fn halves(before: &[&str], rest: &[&str]) -> Option<Halves> {
 
 #[test]
 fn removing_a_submitter_and_bringing_it_back_excuses_no_other_change() {
-    let (site, unprotected) = ([SITE, COURT, &encrypts("require")], [SITE, COURT]);
+    let site = [SITE, COURT, &encrypts("require")];
+    let unprotected = [SITE, COURT];
     let without = &policy(&unprotected, "Submitter/app");
     let removal = Change { before: &policy(&site, ""), after: without, is_rollback: false };
     assert!(removal.check(NOW, || halves(&site, &unprotected)).is_err());

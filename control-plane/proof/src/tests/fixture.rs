@@ -88,7 +88,8 @@ pub(super) fn history(message: &str, states: &[State]) -> v1::MessageHistory {
 
 /// Returns the statement about the recipient `only` of a message, or about all.
 pub(super) fn statement_of(m: &v1::MessageHistory, only: &str) -> String {
-    let (id, entry) = (id().to_string(), m.entry.as_ref().unwrap());
+    let id = id().to_string();
+    let entry = m.entry.as_ref().unwrap();
     let trace = field::again(Arc::new(key()), &id, entry, m.envelope.as_ref().unwrap());
     sealane_evidence::statement::delivery(&id, "mail.example", &trace.unwrap_or_default(), only, m, &[], &[])
 }

@@ -51,7 +51,8 @@ fn the_record_of_an_earlier_release_claims_no_more_than_it_shows() {
     ] {
         let reply = v1::Reply { text: text.into(), protection: protection.into(), ..Default::default() };
         let mut m = with_letters(State::Failed, vec![reply.to_letter().unwrap()]);
-        (m.recipients[0].reply, m.recipients[0].attempts) = (Some(reply), 2);
+        m.recipients[0].reply = Some(reply);
+        m.recipients[0].attempts = 2;
         m.steps.push(v1::MessageHistoryStep {
             relay: "relay-1".into(),
             at_ms: NOW * 1000,

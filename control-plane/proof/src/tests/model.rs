@@ -66,11 +66,13 @@ fn check_page(text: &str, cluster: &Cluster, story: &Story) {
 
 /// Returns the number of different outcomes that were stated.
 fn explore(way: Way) -> usize {
-    let (mut seen, mut outcomes) = (HashSet::<(Facts, _)>::new(), BTreeSet::new());
+    let mut seen = HashSet::<(Facts, _)>::new();
+    let mut outcomes = BTreeSet::new();
     let mut pending = VecDeque::from([(Story::new(way), Cluster::new(way))]);
     while let Some((before, cluster)) = pending.pop_front() {
         for event in EVENTS.into_iter().filter(|e| before.facts.allows(*e)) {
-            let (mut story, mut cluster) = (before.clone(), cluster.clone());
+            let mut story = before.clone();
+            let mut cluster = cluster.clone();
             story.add(event);
             cluster.run(event, &story);
             let (text, letter) = cluster.statement(&story.facts);

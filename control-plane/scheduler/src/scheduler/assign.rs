@@ -109,7 +109,9 @@ impl Scheduler {
     /// which a pause holds back, and gives up after [`MAX_MOVES`] of them.
     fn pop_unpaused(&mut self, name: Name, lowest: Class, now_ms: u64, limits: &impl Limits) -> Option<Item> {
         for _ in 0..MAX_MOVES {
-            let (items, relays, senders) = (&self.items, &self.relays, &self.senders);
+            let items = &self.items;
+            let relays = &self.relays;
+            let senders = &self.senders;
             let destination = self.names.get(name);
             let ticket = self.destinations.get_mut(&name)?.pop(
                 lowest,

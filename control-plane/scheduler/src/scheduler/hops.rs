@@ -60,7 +60,8 @@ impl Scheduler {
     /// Records a relay's finding that `domain` is hosted by `provider`. An empty or unknown name
     /// means that the domain counts alone.
     pub fn learn_provider(&mut self, domain: &str, provider: &str, now_ms: u64) {
-        let (id, names) = (self.hops.named(provider), &self.names);
+        let id = self.hops.named(provider);
+        let names = &self.names;
         let has_mail = |domain: &str| names.find(domain).is_some();
         self.hops.learn(domain, id, now_ms, has_mail);
         if let Some(name) = self.names.find(domain) {

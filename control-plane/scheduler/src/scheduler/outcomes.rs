@@ -75,7 +75,8 @@ impl Scheduler {
             })
         });
         let keys = PauseKeys { hop: hop.map(Target::Hop), ..charge.keys };
-        let (domain, widest) = (keys.domain, keys.hop.unwrap_or(keys.domain));
+        let domain = keys.domain;
+        let widest = keys.hop.unwrap_or(keys.domain);
         let timing = Timing { now_ms, jitter };
         let success = match attempt.verdict {
             Verdict::Delivered => Outcome::Delivered,

@@ -181,7 +181,8 @@ impl Scheduler {
     fn release(&mut self, key: PauseKey, now_ms: u64, limits: &impl Limits) {
         // A pause whose hop has left the policy holds nothing back.
         let room = |class| self.pause_room(key, class, now_ms, limits).unwrap_or(u32::MAX);
-        let (any, bulk) = (room(Class::Normal), room(Class::Bulk));
+        let any = room(Class::Normal);
+        let bulk = room(Class::Bulk);
         let mut released = Vec::new();
         let mut probes = 0;
         for _ in 0..MAX_MOVES {

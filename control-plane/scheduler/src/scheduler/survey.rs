@@ -128,7 +128,8 @@ impl Scheduler {
         let known = self.names.find(destination);
         let d = known.and_then(|name| self.destinations.get_mut(&name));
         let d = d.unwrap_or(&mut unknown);
-        let (relays, senders) = (&self.relays, &self.senders);
+        let relays = &self.relays;
+        let senders = &self.senders;
         let served = |sender: Name| {
             let sender = senders.get(sender);
             relays.some(false, |relay| limits.suits(relay, destination, sender))

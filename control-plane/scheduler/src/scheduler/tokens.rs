@@ -13,7 +13,8 @@ impl Scheduler {
         }
         let mut short: Vec<Target> = self.short.iter().take(max).copied().collect();
         short.sort_by_key(|target| self.limiter(*target).map(|limiter| limiter.last_grant));
-        let (mut out, mut limits_asked) = (Vec::new(), BTreeSet::new());
+        let mut out = Vec::new();
+        let mut limits_asked = BTreeSet::new();
         for target in short {
             match self.demand(target, now_ms, limits) {
                 Some(demand) if demand.tokens > 0 => {

@@ -24,7 +24,8 @@ fn rated(_: &str) -> Limit {
 #[test]
 fn other_mail_is_leased_at_once_although_bulk_mail_has_all_leases_of_the_provider() {
     for domains in [1, 1_000] {
-        let (mut s, limits) = (newsletter(100, 100_000, domains), free_slots(4));
+        let mut s = newsletter(100, 100_000, domains);
+        let limits = free_slots(4);
         s.next(0, 1, &limits);
         s.outcome("d0", Outcome::Delivered, 0, 0, &limits);
         assert_eq!(taken(s.next(0, 100, &limits)).len(), 3);
@@ -85,7 +86,8 @@ fn bulk_mail_is_not_starved_by_credit_leases_or_tokens() {
 
 #[test]
 fn a_sender_that_becomes_bulk_or_ceases_to_takes_its_due_mail_along() {
-    let (mut s, limits) = (newsletter(100, 10, 1), free_slots(100));
+    let mut s = newsletter(100, 10, 1);
+    let limits = free_slots(100);
     for n in 0..10 {
         s.upsert(item(RESET + n, "d0", 0));
     }

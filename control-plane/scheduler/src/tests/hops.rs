@@ -64,7 +64,8 @@ fn a_hold_of_the_provider_stops_all_its_domains_and_that_of_a_domain_no_other() 
 
 #[test]
 fn a_refusal_pauses_the_provider_which_is_then_probed_with_one_message() {
-    let (mut s, limits) = (hosted(100), free_slots(4));
+    let mut s = hosted(100);
+    let limits = free_slots(4);
     assert_eq!(taken(s.next(0, 1, &limits)), [0]);
     s.finish(0, refused(PauseScope::Hop), 0, &limits);
     assert!(s.next(999, 100, &limits).is_empty());
@@ -78,7 +79,8 @@ fn a_refusal_pauses_the_provider_which_is_then_probed_with_one_message() {
 
 #[test]
 fn a_domain_in_backoff_does_not_pause_its_provider() {
-    let (mut s, limits) = (hosted(20), free_slots(100));
+    let mut s = hosted(20);
+    let limits = free_slots(100);
     assert_eq!(taken(s.next(0, 1, &limits)), [0]);
     // No host of the provider has replied.
     let attempt = Attempt { id: id(0), epoch: 1, verdict: refused(PauseScope::Hop), provider: None };
@@ -133,7 +135,8 @@ fn the_limits_of_a_route_hold_for_all_its_domains_beside_their_own() {
 
 #[test]
 fn the_rate_tokens_of_a_route_are_those_of_its_first_host() {
-    let (mut s, limits) = (with_relay(100), free_slots(9));
+    let mut s = with_relay(100);
+    let limits = free_slots(9);
     let rated = Limit { rated: true, ..limits("") };
     s.set_routing(routes(&[("a", "smart"), ("b", "smart")], rated));
     s.upsert(item(1, "a", 0));
@@ -147,7 +150,8 @@ fn the_rate_tokens_of_a_route_are_those_of_its_first_host() {
 
 #[test]
 fn a_route_without_limits_is_paused_as_a_whole_and_resumes_slowly() {
-    let (mut s, limits) = (with_relay(100), free_slots(8));
+    let mut s = with_relay(100);
+    let limits = free_slots(8);
     s.set_routing(routes(&[("a", "smart"), ("b", "smart")], Limit::NONE));
     for n in 0..40 {
         s.upsert(item(n, if n % 2 == 0 { "a" } else { "b" }, 0));
@@ -164,7 +168,8 @@ fn a_route_without_limits_is_paused_as_a_whole_and_resumes_slowly() {
 #[test]
 fn destinations_that_share_a_rate_limit_take_turns() {
     let rated = |name: &str| Limit { rated: true, ..free_slots(9)(name) };
-    let (mut s, routed) = (with_relay(100), destination_via("a", "move/users"));
+    let mut s = with_relay(100);
+    let routed = destination_via("a", "move/users");
     for n in 0..5 {
         s.upsert(item(n, "a", 0));
         s.upsert(item(10 + n, &routed, 0));
@@ -181,7 +186,8 @@ fn destinations_that_share_a_rate_limit_take_turns() {
 
 #[test]
 fn an_attempt_that_hangs_does_not_keep_its_route_from_being_probed() {
-    let (mut s, limits) = (with_relay(100), free_slots(8));
+    let mut s = with_relay(100);
+    let limits = free_slots(8);
     s.set_routing(routes(&[("a", "smart")], Limit::NONE));
     (0..9).for_each(|n| s.upsert(item(n, "a", 0)));
     assert_eq!(taken(s.next(0, 2, &limits)), [0, 1]);
@@ -194,7 +200,8 @@ fn an_attempt_that_hangs_does_not_keep_its_route_from_being_probed() {
 
 #[test]
 fn the_hold_of_a_provider_reaches_mail_that_a_flow_rule_sends_to_its_mx_hosts() {
-    let (mut s, routed) = (hosted(0), destination_via("new", "direct/mx"));
+    let mut s = hosted(0);
+    let routed = destination_via("new", "direct/mx");
     (0..2).for_each(|n| s.upsert(item(n, &routed, 0)));
     assert_eq!(taken(s.next(0, 1, &holding("p"))), [0]);
     s.learn_provider("new", "p", 0);

@@ -114,7 +114,8 @@ struct History {
 
 /// Runs numbered messages until all are delivered, which those that fail are after the repair.
 fn run(messages: &BTreeMap<u64, Message>, faults: &[Fault], leases: u32) -> History {
-    let (mut s, limits) = (Scheduler::new(), free_slots(leases));
+    let mut s = Scheduler::new();
+    let limits = free_slots(leases);
     s.set_providers(["big"], |_| true);
     s.set_routing(Arc::new(World));
     s.learn_provider("hosted-1", "big", 0);
@@ -131,7 +132,8 @@ fn run(messages: &BTreeMap<u64, Message>, faults: &[Fault], leases: u32) -> Hist
     for (n, m) in messages {
         queue(&mut s, *n, m.arrives_ms);
     }
-    let (mut history, mut now) = (History::default(), 0);
+    let mut history = History::default();
+    let mut now = 0;
     while history.delivered_ms.len() < messages.len() {
         assert!(now < 3 * REPAIR_MS, "mail is stuck: {history:?}");
         s.worker("r", 10_000);
@@ -192,10 +194,12 @@ proptest! {
         let all: BTreeMap<u64, Message> = (0..).zip(messages).collect();
         let mut deliverable = all.clone();
         deliverable.retain(|_, m| failure(&faults, m).is_none());
-        let (alone, beside) = (run(&deliverable, &[], leases), run(&all, &faults, leases));
+        let alone = run(&deliverable, &[], leases);
+        let beside = run(&all, &faults, leases);
 
         for (n, m) in &deliverable {
-            let (expected, delivered) = (alone.delivered_ms[n], beside.delivered_ms[n]);
+            let expected = alone.delivered_ms[n];
+            let delivered = beside.delivered_ms[n];
             if leases as usize >= all.len() {
                 prop_assert_eq!(delivered, expected, "message {}", n);
                 continue;

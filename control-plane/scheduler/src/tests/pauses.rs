@@ -21,7 +21,8 @@ fn with_paused_sender(messages: u64) -> Scheduler {
 
 #[test]
 fn mail_that_requires_tls_pauses_no_other_mail_for_its_domain() {
-    let (mut s, limits) = (with_relay(100), free_slots(8));
+    let mut s = with_relay(100);
+    let limits = free_slots(8);
     for n in 0..12 {
         s.upsert(from("s", TlsDemand::Required, n, "a"));
     }
@@ -39,7 +40,8 @@ fn mail_that_requires_tls_pauses_no_other_mail_for_its_domain() {
 
 #[test]
 fn a_paused_sender_is_probed_with_one_message_and_resumes_slowly_in_order() {
-    let (mut s, limits) = (with_paused_sender(20), free_slots(8));
+    let mut s = with_paused_sender(20);
+    let limits = free_slots(8);
     let mail = Mail { traits: from("bad", TlsDemand::Policy, 0, "a").traits, ..to("a") };
     assert!(!s.reserve(id(50), mail, "r", 0, &limits));
     let reason = |s: &Scheduler, now| s.parked(id(9), "a", now).map(|(reason, _)| reason);
@@ -66,7 +68,8 @@ fn parked_mail_is_counted_and_a_retry_releases_a_probe() {
 
 #[test]
 fn a_parked_backlog_costs_other_mail_no_steps() {
-    let (mut s, limits) = (with_paused_sender(20_000), free_slots(8));
+    let mut s = with_paused_sender(20_000);
+    let limits = free_slots(8);
     for _ in 0..5 {
         s.limits_changed();
         s.next(0, 100, &limits);
@@ -80,7 +83,8 @@ fn a_parked_backlog_costs_other_mail_no_steps() {
 
 #[test]
 fn a_forged_sender_pauses_nobody() {
-    let (mut s, limits) = (with_relay(100), free_slots(8));
+    let mut s = with_relay(100);
+    let limits = free_slots(8);
     (0..2).for_each(|n| s.upsert(from("", TlsDemand::Policy, n, "a")));
     assert_eq!(taken(s.next(0, 1, &limits)), [0]);
     s.finish(0, refused(PauseScope::Sender), 0, &limits);
@@ -95,7 +99,8 @@ fn parked_mail_expires() {
 
 #[test]
 fn the_mail_of_a_held_domain_does_not_keep_a_pause_from_being_probed() {
-    let (mut s, limits) = (with_relay(1_000), free_slots(8));
+    let mut s = with_relay(1_000);
+    let limits = free_slots(8);
     s.set_routing(routes(&[("held", "smart"), ("open", "smart")], Limit::NONE));
     for n in 0..100 {
         s.upsert(from("bad", TlsDemand::Policy, n, "held"));
@@ -112,7 +117,8 @@ fn the_mail_of_a_held_domain_does_not_keep_a_pause_from_being_probed() {
 #[test]
 fn mail_leaves_a_pause_with_its_route() {
     for scope in [PauseScope::Hop, PauseScope::Source, PauseScope::Sender] {
-        let (mut s, limits) = (with_relay(100), free_slots(8));
+        let mut s = with_relay(100);
+        let limits = free_slots(8);
         s.set_routing(routes(&[("a", "broken")], Limit::NONE));
         (0..4).for_each(|n| s.upsert(from("bad", TlsDemand::Policy, n, "a")));
         assert_eq!(taken(s.next(0, 1, &limits)), [0]);
@@ -129,7 +135,8 @@ fn mail_leaves_a_pause_with_its_route() {
 
 #[test]
 fn the_number_of_pauses_is_bounded() {
-    let (mut s, limits) = (with_relay(1_000_000), free_slots(8));
+    let mut s = with_relay(1_000_000);
+    let limits = free_slots(8);
     for n in 0..MAX_PAUSES as u64 + 5 {
         s.upsert(from(&format!("s{n}"), TlsDemand::Policy, n, "a"));
         assert_eq!(taken(s.next(0, 1, &limits)), [n]);

@@ -52,7 +52,8 @@ fn attempts_without_a_greeting_leave_a_shared_limit_to_other_sources() {
 
 #[test]
 fn one_connection_that_hangs_does_not_stop_its_source() {
-    let (mut s, limits) = (with_relay(100), free_slots(4));
+    let mut s = with_relay(100);
+    let limits = free_slots(4);
     s.upsert(item(1, "a", 0));
     assert_eq!(taken(s.next(0, 100, &limits)), [1]);
     s.stalled(id(1), 1);

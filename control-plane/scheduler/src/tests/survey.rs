@@ -12,7 +12,8 @@ fn last_error(s: &Scheduler) -> Option<&str> {
 }
 
 fn all(s: &Scheduler, part: usize) -> HashMap<String, QueueCounts> {
-    let (mut all, mut from) = (HashMap::new(), Some(0));
+    let mut all = HashMap::new();
+    let mut from = Some(0);
     while let Some(at) = from {
         from = s.tally(at, part, &mut all);
     }
@@ -72,7 +73,8 @@ fn a_search_names_what_may_be_wanted_and_all_that_is_under_way() {
         all.sort_by_key(|(n, _)| *n);
         all
     };
-    let (under_way, due) = ((1, WaitState::Unknown), (2, WaitState::Due));
+    let under_way = (1, WaitState::Unknown);
+    let due = (2, WaitState::Due);
     let [a, b] = [3, 4].map(|n| (n, WaitState::Deferred));
     assert_eq!(found(""), [under_way, due, a, b]);
     assert_eq!(found("b"), [under_way, b]);

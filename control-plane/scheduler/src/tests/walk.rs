@@ -53,7 +53,8 @@ proptest! {
             match step {
                 Do::New { n, destination, sender, delay } => {
                     if held.iter().any(|(h, _)| *h == n) { continue; }
-                    let (destination, sender) = (format!("d{destination}"), format!("s{sender}"));
+                    let destination = format!("d{destination}");
+                    let sender = format!("s{sender}");
                     // Each message has one destination in this test, so remove its earlier item
                     // first.
                     s.remove(id(n));

@@ -60,7 +60,8 @@ fn a_filter_takes_addresses_as_people_write_them() {
 
 #[test]
 fn only_the_events_of_a_whole_address_are_to_be_forgotten() {
-    let (shard, ann) = (two_messages(), Address::parse("ann@A.example").unwrap());
+    let shard = two_messages();
+    let ann = Address::parse("ann@A.example").unwrap();
     let mut found = FoundEvents::default();
     let next = found.read_page(&shard.tables, 0, &ann, Granularity::Parts);
     assert_eq!((next.unwrap(), found.op.sequences), (Some(4), vec![1, 2]));
@@ -68,7 +69,8 @@ fn only_the_events_of_a_whole_address_are_to_be_forgotten() {
 
 #[test]
 fn a_position_outside_the_kept_events_is_an_error() {
-    let (mut shard, all) = (two_messages(), EventFilter::default());
+    let mut shard = two_messages();
+    let all = EventFilter::default();
     shard.commit(Op::SweepEvents(v1::SweepEventsOp { max_events: 2, limit: 9, ..Default::default() }));
     for position in [None, Some(2)] {
         let page = oldest(&shard, &all, position).unwrap();
@@ -90,7 +92,8 @@ fn pages_in_either_direction_list_each_visible_event_once() {
     let query = EventQuery::new(&EventFilter::default()).unwrap();
     let view = |event: v1::Event| event.sequence.is_multiple_of(3).then_some(event);
     for (newest_first, limit) in [(false, 7), (true, 7), (false, 500), (true, 500)] {
-        let (mut listed, mut position) = (Vec::new(), None);
+        let mut listed = Vec::new();
+        let mut position = None;
         loop {
             let scan = EventScan::new(&query, view, limit);
             let page = if newest_first {

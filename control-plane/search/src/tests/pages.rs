@@ -128,7 +128,8 @@ fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
     let to_ann = filter(&[("to", "<ann@a.example>")]);
     assert_eq!(shard.find(&to_ann), [1]);
     let ann = crate::Address::parse("ann@a.example").unwrap();
-    let (mut found, mut position) = (FoundRecords::default(), Vec::new());
+    let mut found = FoundRecords::default();
+    let mut position = Vec::new();
     while found.redactions.is_empty() {
         position = found.read_page(&shard.tables, &position, &ann, Granularity::Parts).unwrap();
         assert!(!position.is_empty());
@@ -138,7 +139,8 @@ fn a_forgotten_recipient_leaves_the_index_and_the_others_stay() {
     let summary = (left[0].recipient_count, left[0].state());
     assert_eq!(summary, (1, MailState::Delivered));
     // An index that still had the address would propose the record, which would then be read.
-    let (tables, query) = (Counting(&shard.tables, Cell::new(0)), query(&to_ann));
+    let tables = Counting(&shard.tables, Cell::new(0));
+    let query = query(&to_ann);
     let page = shard.index.search(&tables, &query, &Everything, None, 9, &|| true);
     assert_eq!((page.unwrap().messages.len(), tables.1.get()), (0, 0));
 }
@@ -170,7 +172,8 @@ proptest! {
         has_time: bool,
     ) {
         let mut shard = Shard::with_memory(max_bytes);
-        let (mut used, mut kept) = (BTreeSet::new(), BTreeSet::new());
+        let mut used = BTreeSet::new();
+        let mut kept = BTreeSet::new();
         for (n, action) in steps {
             let stays_queued = n.is_multiple_of(2);
             if used.insert(n) {
@@ -189,9 +192,11 @@ proptest! {
             }
         }
         let query = query(&filter(&[("to", &part)]));
-        let (mut found, mut before) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut before = None;
         loop {
-            let (index, tables) = (&mut shard.index, &shard.tables);
+            let index = &mut shard.index;
+            let tables = &shard.tables;
             let page = index.search(tables, &query, &Everything, before, limit, &|| has_time);
             let page = page.unwrap();
             prop_assert!(page.messages.len() <= limit);
@@ -209,7 +214,8 @@ proptest! {
 
 #[test]
 fn a_recipient_that_a_directory_has_replaced_is_found_by_its_new_address() {
-    let (mut shard, bounce) = (Shard::new(), envelope("", &["old@a.example"]));
+    let mut shard = Shard::new();
+    let bounce = envelope("", &["old@a.example"]);
     shard.accept(1, bounce.clone(), v1::EntryRecord::default(), &[]);
     assert_eq!(shard.find(&filter(&[("to", "old@a.example")])), [1]);
     shard.commit(Op::Replan(v1::ReplanOp {

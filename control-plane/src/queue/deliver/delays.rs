@@ -72,7 +72,8 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64, gaps: &Gaps) ->
             return None;
         }
         let domain = given.domain();
-        let (retry, notice) = (policy.destinations().retry(&domain), policy.destinations().delay_notice(&domain));
+        let retry = policy.destinations().retry(&domain);
+        let notice = policy.destinations().delay_notice(&domain);
         let last = stored.last_reply.as_ref();
         let tls = last.filter(|reply| reply.effective_origin() == Origin::Tls);
         let (after, lifetime) = match tls {
@@ -212,7 +213,8 @@ impl ResultRecorder {
             .iter()
             .filter_map(|l| {
                 let n = usize::try_from(l.number).ok()?;
-                let (recipient, stored) = (envelope.recipients.get(n)?, message.recipients.get(n)?);
+                let recipient = envelope.recipients.get(n)?;
+                let stored = message.recipients.get(n)?;
                 Some(sealane_dsn::Outcome {
                     recipient,
                     reply: stored.last_reply.as_ref(),

@@ -36,7 +36,8 @@ impl ResultRecorder {
         let now = self.groups.clock().wall_ms();
         let outcome = |r: &'_ v1::RecipientResult| {
             let n = usize::try_from(r.recipient).ok()?;
-            let (recipient, stored) = (envelope.recipients.get(n)?, message.recipients.get(n)?);
+            let recipient = envelope.recipients.get(n)?;
+            let stored = message.recipients.get(n)?;
             Some((recipient, stored, end(r, recipient, &message.record)?))
         };
         let outcomes: Vec<sealane_dsn::Outcome<'_>> = results

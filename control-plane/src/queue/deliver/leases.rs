@@ -81,7 +81,8 @@ impl DeliverStreams {
     /// Returns the timestamp for renewing `leases`. The state machine renews none after its message's
     /// stored expiry, so the command is dated before each expiry that a clock jump has postponed.
     fn renewal_time(&self, group: &Group, leases: &[v1::LeaseRef]) -> u64 {
-        let (now, gaps) = (self.groups.clock().wall_ms(), self.groups.clock().gaps());
+        let now = self.groups.clock().wall_ms();
+        let gaps = self.groups.clock().gaps();
         if gaps.jumps().is_empty() {
             return now;
         }
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn a_shard_with_too_many_pending_requests_holds_up_no_other() {
-        let (stuck, other) = (GroupId(1), GroupId(2));
+        let stuck = GroupId(1);
+        let other = GroupId(2);
         let mut permits = ShardPermits::default();
         let requests = (0..2 * MAX_PENDING_PER_SHARD).map(|_| permits.take(stuck));
         let mut pending: Vec<_> = requests.flatten().collect();

@@ -62,7 +62,8 @@ impl ResultRecorder {
         let latest = letters.message()?;
         let mut steps = Vec::new();
         for result in &results {
-            let (n, is_final) = (result.recipient, result.outcome() != Outcome::Deferred);
+            let n = result.recipient;
+            let is_final = result.outcome() != Outcome::Deferred;
             let step = LetterStep::from(if is_final {
                 ending(m)
             } else {

@@ -329,7 +329,8 @@ impl Expire for ResultRecorder {
         // Check the wall clock again. The index only counted down on the monotonic clock from when
         // it read the message.
         let clock = self.groups.clock();
-        let (now, end) = (clock.wall_ms(), clock.gaps().expiry(&message.record));
+        let now = clock.wall_ms();
+        let end = clock.gaps().expiry(&message.record);
         if !self.groups.may_expire() {
             return false;
         }

@@ -22,7 +22,8 @@ impl ResultRecorder {
         let mut envelope = message.record.envelope?;
         let replaces = Bytes::copy_from_slice(&envelope_digest(&envelope));
         let submitter = message.record.entry.unwrap_or_default().submitter;
-        let (policy, epoch) = (self.policy.current().parsed, report.epoch);
+        let policy = self.policy.current().parsed;
+        let epoch = report.epoch;
         let mut recipients = Vec::new();
         let resolve = |r: &mut v1::RecipientReport| {
             if r.mailboxes.is_empty() {

@@ -14,7 +14,8 @@ impl Dispatch {
         let id = group.id();
         let done = blocking::run(move || -> anyhow::Result<Option<usize>> {
             let reader = group.store().reader();
-            let (mut after, mut count) = (None, 0);
+            let mut after = None;
+            let mut count = 0;
             loop {
                 let page = queries::list(&reader, after, PAGE, None)?;
                 if !dispatch.at(|at| dispatch.index().page(id, build, &page, at)) {

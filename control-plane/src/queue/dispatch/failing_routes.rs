@@ -105,7 +105,8 @@ impl Routes {
         route.destinations.dedup();
         route.destinations.truncate(MAX_DESTINATIONS);
         if failure.at_ms >= route.failed_at_ms {
-            (route.failed_at_ms, route.failure) = (failure.at_ms, failure.text);
+            route.failed_at_ms = failure.at_ms;
+            route.failure = failure.text;
         }
     }
 
@@ -122,7 +123,8 @@ impl Dispatch {
     /// because it waits for an operator and not for the next hop.
     pub(crate) fn failing_routes(&self) -> v1::ListFailingRoutesReply {
         let shards = self.index().built_shards();
-        let (rules, now) = (self.rules(), self.now());
+        let rules = self.rules();
+        let now = self.now();
         let mut routes = Routes::default();
         for (name, counts) in self.queue_counts() {
             let waiting = QueueCounts { held: 0, ..counts }.waiting();
@@ -206,7 +208,8 @@ mod tests {
             let error = || LastError { fault, ..LastError::default() };
             index.scheduler.record_error(NAME, at_ms, error);
         };
-        let (id, epoch) = (MessageId::from_slice(&[2; 16]).unwrap(), 1);
+        let id = MessageId::from_slice(&[2; 16]).unwrap();
+        let epoch = 1;
         index.scheduler.leased(id, NAME, epoch, 60_000);
         let report = |index: &mut Index, verdict| {
             let attempt = Attempt { id, epoch, verdict, provider: None };
@@ -248,7 +251,8 @@ mod tests {
 
     #[test]
     fn the_failing_route_of_a_flow_rule_names_its_document() {
-        let (mut routes, routed) = (Routes::default(), destination_via(NAME, "move/users"));
+        let mut routes = Routes::default();
+        let routed = destination_via(NAME, "move/users");
         routes.add(&PolicySnapshot::default(), &routed, 1, failed(Cause::Unreachable, 1));
         let route = routes.largest().remove(0);
         assert_eq!((&*route.document, &*route.destinations[0]), ("Flow/move", NAME));

@@ -58,7 +58,8 @@ impl Grant {
         let relay = self.batch.relay.clone();
         let offered = self.batch.items.len();
         let ids: Vec<MessageId> = self.batch.items.iter().map(|i| i.id).collect();
-        let (dispatch, group) = (self.dispatch.clone(), self.group.id());
+        let dispatch = self.dispatch.clone();
+        let group = self.group.id();
         let granted = self.propose().await;
         let left: Vec<MessageId> = ids.into_iter().filter(|id| !granted.contains(id)).collect();
         let unused = u32::try_from(offered.saturating_sub(granted.len())).unwrap_or(0);
@@ -218,7 +219,8 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
         .into_iter()
         .filter_map(|n| {
             let i = usize::try_from(n).ok()?;
-            let (e, r) = (envelope.recipients.get(i)?, m.recipients.get(i)?);
+            let e = envelope.recipients.get(i)?;
+            let r = m.recipients.get(i)?;
             Some(v1::LeasedRecipient {
                 recipient: n,
                 mailbox: e.mailbox.clone(),

@@ -107,7 +107,8 @@ impl Explainer<'_> {
         let Some(r) = m.recipients.get(n) else {
             return Explanation::default();
         };
-        let (gaps, schedule) = (self.dispatch.gaps(), self.rules.policy.destinations().retry(domain));
+        let gaps = self.dispatch.gaps();
+        let schedule = self.rules.policy.destinations().retry(domain);
         let mut expires = expires_at(&gaps, &m.record, r, || schedule.tls_lifetime_ms);
         if r.state() != State::Held {
             // The message stays for the longest lifetime of its destinations. An attempt that fails after
@@ -117,7 +118,8 @@ impl Explainer<'_> {
             let own = gaps.after(m.record.begins_at_ms(), lifetime_ms);
             expires = expires.min(m.record.steered_expiry(r, own));
         }
-        let (hold_cause, mut failure_offset) = (hold_cause(&m.record, n, r), 0);
+        let hold_cause = hold_cause(&m.record, n, r);
+        let mut failure_offset = 0;
         let why = match r.state() {
             State::Held if hold_cause == HoldCause::Copy => {
                 let last = r.last_reply.as_ref().map(format_reply);
@@ -220,7 +222,8 @@ impl Explainer<'_> {
     /// Returns a reason if no connected relay can send this mail, because none understands the policy
     /// and the message, has the required source address, or supports the required content protection.
     fn stranded(&self, domain: &str, m: &StoredMessage) -> Option<WaitReason> {
-        let (relays, key) = (self.dispatch.relays(), sender::key(m));
+        let relays = self.dispatch.relays();
+        let key = sender::key(m);
         let suits = |relay: &RelayInfo| self.rules.suits(&relay.name, domain, &key);
         if !self.leads || relays.is_empty() || relays.iter().any(suits) {
             return None;

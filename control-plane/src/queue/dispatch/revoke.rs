@@ -59,7 +59,8 @@ impl Dispatch {
     /// Revokes these leases. If that fails, the index reports them as expired again ten seconds
     /// later.
     pub(super) async fn revoke(self, group: Group, leases: Vec<LeaseToRevoke>) {
-        let (mut silent, mut dead) = (Vec::new(), Vec::new());
+        let mut silent = Vec::new();
+        let mut dead = Vec::new();
         for lease in &leases {
             match self.judge(&group, lease) {
                 Verdict::Silent => silent.push(lease.reference()),

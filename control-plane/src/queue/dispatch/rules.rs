@@ -52,7 +52,8 @@ impl Limits for Rules {
     }
 
     fn suits(&self, relay: &str, destination: &str, sender: &SenderKey) -> bool {
-        let (submitter, domain) = (sender.submitter.as_str(), destination_domain(destination));
+        let submitter = sender.submitter.as_str();
+        let domain = destination_domain(destination);
         if self.is_outdated(relay) || self.would_misread(relay, sender) || !self.may_have(relay, submitter) {
             return false;
         }

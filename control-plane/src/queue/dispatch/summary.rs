@@ -42,7 +42,8 @@ fn by_domain(destinations: HashMap<String, QueueCounts>) -> HashMap<String, Doma
 impl Dispatch {
     /// Counts the mail in the delivery index by destination.
     pub(super) fn queue_counts(&self) -> HashMap<String, QueueCounts> {
-        let (mut all, mut from) = (HashMap::new(), Some(0));
+        let mut all = HashMap::new();
+        let mut from = Some(0);
         while let Some(at) = from {
             from = self.index().scheduler.tally(at, PART, &mut all);
         }
@@ -52,7 +53,8 @@ impl Dispatch {
     /// Summarises the queue for the `limit` domains with the most mail, and for all held ones.
     pub(crate) fn summary(&self, limit: usize) -> v1::SummarizeQueueReply {
         let mut all = by_domain(self.queue_counts());
-        let (rules, now) = (self.rules(), self.now());
+        let rules = self.rules();
+        let now = self.now();
         let total_destinations = all.len() as u64;
         let waiting = all.values().map(|domain| domain.all.waiting()).sum();
         for name in rules.holds.keys() {

@@ -61,7 +61,8 @@ impl Dispatch {
     /// Tells the scheduler how an attempt went, so that it can start or end a pause. The report's replies
     /// must be classified.
     pub(crate) fn report(&self, id: MessageId, report: &v1::Report) {
-        let (rules, now) = (self.rules(), self.now());
+        let rules = self.rules();
+        let now = self.now();
         let Some(verdict) = verdict(&rules.policy, report, now.wall_ms) else {
             return;
         };
@@ -102,7 +103,8 @@ mod tests {
     #[test]
     fn a_deferral_pauses_the_mail_of_its_scope() {
         use PauseScope::{Destination, Hop, Sender, Source, TlsDemand};
-        let (one_source, several) = (PolicySnapshot::default(), policy(EGRESS));
+        let one_source = PolicySnapshot::default();
+        let several = policy(EGRESS);
         for (origin, scope, expected) in [
             (Origin::Host, Scope::Recipient, [None; 2]),
             (Origin::Broken, Scope::Message, [None; 2]),

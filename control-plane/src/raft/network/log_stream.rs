@@ -25,7 +25,8 @@ impl Network {
         &mut self,
         input: Requests,
     ) -> Result<BoxStream<'_, AppendOutcome>, RPCError<TypeConfig>> {
-        let (to, sync) = (self.to.clone(), self.sync.clone());
+        let to = self.to.clone();
+        let sync = self.sync.clone();
         // Only shards delay commit notifications. Group 0 does not, so that a policy takes effect at
         // once.
         let mut commits = (to.group != GroupId::META.0).then(Commits::default);

@@ -54,7 +54,8 @@ impl CapacityRpc {
                 ..queries::capacity(&group.store().reader(), shard, now_ms).map_err(storage)?
             });
         }
-        let (shards, volume_full) = (self.groups.shards(), self.groups.is_full());
+        let shards = self.groups.shards();
+        let volume_full = self.groups.is_full();
         let free = self.store.free_bytes().map_err(storage)?;
         let missing_ballast = self.store.missing_ballast();
         Ok(v1::NodeCapacity {

@@ -80,7 +80,8 @@ impl BooksRpc {
     /// Returns a day's accounts in every shard, or fails with the shards that are missing.
     async fn read_everywhere(&self, day: Day) -> Result<Vec<v1::ShardDay>, Status> {
         let mut missing: Vec<u32> = (1..=self.groups.shards()).collect();
-        let (mut found, mut failures) = (BTreeMap::new(), BTreeMap::new());
+        let mut found = BTreeMap::new();
+        let mut failures = BTreeMap::new();
         for round in 0..MAX_ROUNDS {
             if round > 0 {
                 sleep(ROUND_PAUSE).await;

@@ -25,7 +25,9 @@ impl EventLog for EventLogRpc {
     ) -> Result<Response<v1::ShardEvents>, Status> {
         let view = CallerView::of(&request)?;
         let r = request.into_inner();
-        let (shard, position, newest_first) = (r.shard, r.position, r.newest_first);
+        let shard = r.shard;
+        let position = r.position;
+        let newest_first = r.newest_first;
         let limit = r.limit.min(MAX_LIMIT) as usize;
         let query = EventQuery::new(&r.filter.unwrap_or_default());
         let query = query.map_err(|e| Status::invalid_argument(e.to_string()))?;

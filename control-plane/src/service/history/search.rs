@@ -56,7 +56,8 @@ impl SearchRpc {
 
     /// Builds the command that stores a relay's batch.
     fn refusals_op(&self, relay: &str, batch: v1::RecordRefusalsRequest) -> v1::RecordRefusalsOp {
-        let (mut refusals, mut dropped) = (batch.refusals, batch.dropped);
+        let mut refusals = batch.refusals;
+        let mut dropped = batch.dropped;
         if self.groups.is_full() {
             // What space is left belongs to accepted mail.
             dropped = dropped.saturating_add(refusals.len() as u64);
@@ -114,7 +115,8 @@ impl Search for SearchRpc {
     ) -> Result<Response<v1::ForgetInShardReply>, Status> {
         let actor = Peer::of(request.extensions())?.workload.to_string();
         let r = request.into_inner();
-        let (shard, proposer) = (self.shard(r.shard)?, self.proposer.clone());
+        let shard = self.shard(r.shard)?;
+        let proposer = self.proposer.clone();
         let reply = Box::pin(forget::run(shard, proposer, r, actor)).await?;
         Ok(Response::new(reply))
     }

@@ -79,7 +79,8 @@ impl Webhooks for WebhooksRpc {
         let now_ms = self.groups.clock().wall_ms();
         // Group 0 has no events, so this is not the id of a real one.
         let id = event_id(self.groups.cluster_id(), GroupId::META.0, rand::random());
-        let (endpoint, event) = (Endpoint::new(webhook, &self.hostname), test_event(now_ms));
+        let endpoint = Endpoint::new(webhook, &self.hostname);
+        let event = test_event(now_ms);
         let outcome = Box::pin(endpoint.post(&id, &event, now_ms)).await;
         Ok(Response::new(v1::TestWebhookReply {
             node: self.node.clone(),

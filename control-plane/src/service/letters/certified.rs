@@ -86,7 +86,8 @@ pub(crate) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<S
     let signers = [&r.offer, &head].map(|signed| keys.signer_of(signed));
     let mut lines: Vec<String> = signers.into_iter().flatten().map(PublicKey::line).collect();
     lines.dedup();
-    let (offer, answer) = (r.offer.clone(), r.answer.clone());
+    let offer = r.offer.clone();
+    let answer = r.answer.clone();
     Ok(Proof::new(offer, answer, logged, head, lines.join("\n")).write())
 }
 
@@ -155,7 +156,8 @@ impl CertifiedRpc {
     /// Returns whether the delivery exists. Only a confirmed leader denies it, because the relay
     /// then treats a recipient's answer as ordinary mail. Other nodes fail, so that it asks the next.
     async fn knows(&self, o: &v1::FollowOfferOp) -> Result<bool, Status> {
-        let (id, meta) = (message(&o.message)?, self.groups.meta());
+        let id = message(&o.message)?;
+        let meta = self.groups.meta();
         let is_known = || certified::is_known(&meta.store().reader(), id, o.recipient).map_err(unreadable);
         if is_known()? {
             return Ok(true);
@@ -222,7 +224,8 @@ impl Certified for CertifiedRpc {
         if !self.knows(&request).await? {
             return Ok(Response::new(v1::CertifiedRecord::default()));
         }
-        let (id, is_bounce) = (message(&request.message)?, request.bounce.is_some());
+        let id = message(&request.message)?;
+        let is_bounce = request.bounce.is_some();
         let record = self.commit(Op::FollowOffer(request)).await?;
         if is_bounce && record.bounce.is_some() {
             let letters = Letters::of(&self.proposer, id);
@@ -252,7 +255,8 @@ impl Certified for CertifiedRpc {
         &self,
         request: Request<v1::FindOffersRequest>,
     ) -> Result<Response<v1::FindOffersReply>, Status> {
-        let (mailbox, now_ms) = (request.into_inner().mailbox, self.groups.clock().wall_ms());
+        let mailbox = request.into_inner().mailbox;
+        let now_ms = self.groups.clock().wall_ms();
         let shards: Vec<_> = self.groups.iter().filter_map(|g| ShardId::new(g.id().0)).collect();
         let meta = self.groups.meta().store().reader();
         let find = || certified::recent::open_offers(&meta, &shards, &mailbox, now_ms);
@@ -274,7 +278,8 @@ impl Certified for CertifiedRpc {
         let has_link = |r: &&v1::CertifiedRecord| pickup::has_link(&meta, r).unwrap_or(false);
         let with_link = found.iter().filter(has_link).map(|r| r.offer_id.clone());
         let offers_with_link: Vec<_> = blocking::in_place(|| with_link.collect());
-        let (mut records, mut may_write) = (Vec::with_capacity(found.len()), true);
+        let mut records = Vec::with_capacity(found.len());
+        let mut may_write = true;
         for mut record in found {
             if may_write {
                 match self.settled(&record).await {
@@ -324,18 +329,18 @@ mod tests {
 
     fn apply(tables: &mut MemoryTables, index: u64, op: Op) {
         let command = v1::Command { now_ms: 1000, op: Some(op), ..Default::default() };
-        let (group, header) = (GroupId::META, command.encode_to_vec());
+        let group = GroupId::META;
+        let header = command.encode_to_vec();
         sealane_state_machine::apply(tables, group, index, &header, 0, &mut Vec::new()).unwrap();
     }
 
     /// The proof under test is that of an offer which the recipient refused.
     #[test]
     fn every_replica_gives_the_same_proof_at_any_time() {
-        let (id, key) = (
-            MessageId::new(ShardId::new(1).unwrap(), 1, [1; 9]),
-            SigningKey::new("mail.example/trace", &[4; 32]).unwrap(),
-        );
-        let (name, secret) = (tx(id, 0), Secret::of(&key, &tx(id, 0)));
+        let id = MessageId::new(ShardId::new(1).unwrap(), 1, [1; 9]);
+        let key = SigningKey::new("mail.example/trace", &[4; 32]).unwrap();
+        let name = tx(id, 0);
+        let secret = Secret::of(&key, &tx(id, 0));
         let offered = Offer {
             tx: name,
             from: "a@a.example".into(),

@@ -106,7 +106,8 @@ impl AdminRpc {
         if !letters.are_stored() {
             return self.withdraw_offers(&m, numbers, target).await;
         }
-        let (mut steps, mut is_accepted) = (Vec::new(), false);
+        let mut steps = Vec::new();
+        let mut is_accepted = false;
         for n in numbers {
             if letters::is_certified(&m, n) && !certified::withdraw(&self.groups, &self.proposer, id, &[n]).await? {
                 is_accepted = true;

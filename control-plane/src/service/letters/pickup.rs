@@ -64,9 +64,11 @@ impl Pickup for PickupRpc {
         if matches!(op.step, None | Some(Step::ForgetBeforeMs(_))) {
             return Err(Status::invalid_argument("step: register, notified, visit or keep"));
         }
-        let (meta, now) = (self.led(GroupId::META)?, self.groups.clock().confirmed_ms()?);
+        let meta = self.led(GroupId::META)?;
+        let now = self.groups.clock().confirmed_ms()?;
         let unchanged = blocking::in_place(|| pickup::preview(&meta.store().reader(), &op, now));
-        let (letters, recipient) = (Letters::of(&self.proposer, id), op.recipient);
+        let letters = Letters::of(&self.proposer, id);
+        let recipient = op.recipient;
         let action = match &op.step {
             Some(Step::Visit(visit)) => visit.action(),
             _ => PickupAction::Look,

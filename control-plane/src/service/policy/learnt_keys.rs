@@ -37,7 +37,8 @@ fn canonical(address: &str) -> Result<String, Status> {
 impl LearntKeysRpc {
     /// Returns group 0, if this node's replica is recent enough to answer.
     fn replica(&self, leader_only: bool) -> Result<Group, Status> {
-        let (groups, meta) = (&self.proposer.groups, self.proposer.groups.meta());
+        let groups = &self.proposer.groups;
+        let meta = self.proposer.groups.meta();
         let may_lag = !leader_only && (groups.holds(GroupId::META) || meta.view().leader_contact);
         match meta.leads().is_some() || may_lag {
             true => Ok(meta.clone()),
@@ -55,7 +56,8 @@ impl LearntKeysRpc {
 
     /// Removes the entries of an address for `message forget`, and returns their number.
     pub(super) async fn forget(&self, request: &v1::ForgetAddressRequest, actor: String) -> Result<u32, Status> {
-        let (meta, address) = (self.replica(true)?, canonical(&request.address)?);
+        let meta = self.replica(true)?;
+        let address = canonical(&request.address)?;
         let found = blocking::in_place(|| learnt_keys::of_address(&meta.store().reader(), &address));
         match found.map_err(unreadable)?.len() {
             count if count == 0 || request.dry_run => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
@@ -67,7 +69,9 @@ impl LearntKeysRpc {
 #[tonic::async_trait]
 impl LearntKeys for LearntKeysRpc {
     async fn learn(&self, request: Request<LearntKey>) -> Reply<v1::LearntKeysChanged> {
-        let (new, meta, now_ms) = (request.into_inner(), self.replica(true)?, self.proposer.groups.clock().wall_ms());
+        let new = request.into_inner();
+        let meta = self.replica(true)?;
+        let now_ms = self.proposer.groups.clock().wall_ms();
         // Most signed mail brings a certificate that is known.
         let learning = blocking::in_place(|| learnt_keys::learning(&meta.store().reader(), &new, now_ms));
         let changed = match learning.map_err(unreadable)? {
@@ -82,7 +86,8 @@ impl LearntKeys for LearntKeysRpc {
         if request.keys.len() > LearntKey::MAX_BATCH {
             return Err(Status::invalid_argument("keys: too many"));
         }
-        let (meta, now_ms) = (self.replica(request.leader_only)?, self.proposer.groups.clock().wall_ms());
+        let meta = self.replica(request.leader_only)?;
+        let now_ms = self.proposer.groups.clock().wall_ms();
         let found = blocking::in_place(|| {
             let tables = meta.store().reader();
             request.keys.iter().map(|wanted| learnt_keys::entry(&tables, wanted)).collect::<Result<Vec<_>, _>>()
@@ -99,12 +104,14 @@ impl LearntKeys for LearntKeysRpc {
     }
 
     async fn list_learnt_keys(&self, request: Request<v1::ListLearntKeysRequest>) -> Reply<v1::LearntKeyPage> {
-        let (request, meta) = (request.into_inner(), self.replica(false)?);
+        let request = request.into_inner();
+        let meta = self.replica(false)?;
         let address = (!request.address.is_empty()).then(|| canonical(&request.address)).transpose()?;
         let first = u16::try_from(request.page_token).unwrap_or(learnt_keys::BUCKETS);
         let end = first.saturating_add(PAGE_BUCKETS).min(learnt_keys::BUCKETS);
         let page = blocking::in_place(|| {
-            let (tables, mut page) = (meta.store().reader(), v1::LearntKeyPage::default());
+            let tables = meta.store().reader();
+            let mut page = v1::LearntKeyPage::default();
             let without_chain = |entry| LearntKey { chain: Vec::new(), ..entry };
             if let Some(address) = address {
                 page.keys.extend(learnt_keys::of_address(&tables, &address)?.into_iter().map(without_chain));
@@ -120,7 +127,8 @@ impl LearntKeys for LearntKeysRpc {
     }
 
     async fn block_learnt_keys(&self, request: Request<v1::BlockLearntKeysRequest>) -> Reply<v1::LearntKeysChanged> {
-        let (actor, mut block) = (actor(&request), request.into_inner());
+        let actor = actor(&request);
+        let mut block = request.into_inner();
         block.address = canonical(&block.address)?;
         let changed = self.change(Change::Block(block), actor).await?;
         Ok(Response::new(v1::LearntKeysChanged { changed }))

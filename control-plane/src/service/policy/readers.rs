@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn every_secret_field_reaches_only_its_readers_and_no_log_or_diff() {
-        let (marked, others) = (with_each_secret(MARKER), with_each_secret("other"));
+        let marked = with_each_secret(MARKER);
+        let others = with_each_secret("other");
         let names: BTreeSet<&String> = marked.iter().map(|(name, ..)| name).collect();
         assert!(names.len() >= 13, "a field is no longer secret: {names:?}");
         for ((name, kind, document), (.., other)) in marked.into_iter().zip(others) {

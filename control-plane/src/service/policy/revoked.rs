@@ -63,7 +63,8 @@ impl PolicyRpc {
         old: &[v1::Document],
     ) -> Result<Vec<String>, Status> {
         let mut all = current.revoked_api_keys.warnings(documents);
-        let (mut changed, old) = (verifiers(documents), verifiers(old));
+        let mut changed = verifiers(documents);
+        let old = verifiers(old);
         for (name, verifiers) in &mut changed {
             verifiers.retain(|verifier| old.get(name).is_none_or(|old| !old.contains(verifier)));
         }

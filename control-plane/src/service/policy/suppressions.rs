@@ -66,7 +66,8 @@ fn check_count(count: usize) -> Result<(), Status> {
 
 /// Returns a note as the `detail` of an entry. One that would be cut is refused.
 fn note(text: &str) -> Result<String, Status> {
-    let (bytes, max) = (displayable(text).len(), Suppression::MAX_DETAIL_BYTES);
+    let bytes = displayable(text).len();
+    let max = Suppression::MAX_DETAIL_BYTES;
     if bytes > max {
         let why = format!("the note has {bytes} bytes: shorten it to {max}");
         return Err(Status::invalid_argument(why));
@@ -217,10 +218,12 @@ impl Suppressions for SuppressionsRpc {
         if r.reason() == Reason::Unspecified {
             return Err(Status::invalid_argument("reason: missing or unknown"));
         }
-        let (at_ms, note) = (self.groups.clock().wall_ms(), note(&r.detail)?);
+        let at_ms = self.groups.clock().wall_ms();
+        let note = note(&r.detail)?;
         let mut entries = keys(&r.submitter, &r.addresses)?;
         for entry in &mut entries {
-            (entry.reason, entry.at_ms) = (r.reason, at_ms);
+            entry.reason = r.reason;
+            entry.at_ms = at_ms;
             entry.detail.clone_from(&note);
         }
         let done = self.change(Change::Add, entries, actor).await?;

@@ -175,7 +175,8 @@ impl AdminRpc {
                 };
                 list.push(id.to_string());
             }
-            let (waits, none) = (!waiting.is_empty(), chosen.is_empty());
+            let waits = !waiting.is_empty();
+            let none = chosen.is_empty();
             if waits && self.recorder.bounce_recipients(group, m, &waiting, actor).await? || is_pending {
                 reply.changed.push(id.to_string());
             } else if none || waits {
@@ -235,7 +236,9 @@ fn operation(
     actor: &str,
     now_ms: u64,
 ) -> Result<Op, Status> {
-    let (action, reason, destination) = (r.action(), &r.reason, target.destination);
+    let action = r.action();
+    let reason = &r.reason;
+    let destination = target.destination;
     let spared_of = |id: &MessageId| spared.get(id).cloned().unwrap_or_default();
     let mut spared: Vec<Bytes> = ids.iter().map(spared_of).collect();
     // Without this field, the command also works while the cluster has older nodes.

@@ -20,7 +20,8 @@ impl AdminRpc {
         actor: String,
         view: &CallerView,
     ) -> Result<Pieces, Status> {
-        let (id, part) = (super::messages::id("id", &r.id)?, r.part());
+        let id = super::messages::id("id", &r.id)?;
+        let part = r.part();
         let what = match part {
             Part::Header => "header",
             Part::Text => "text",

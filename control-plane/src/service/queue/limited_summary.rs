@@ -74,7 +74,8 @@ impl AdminRpc {
         limit: usize,
     ) -> Result<v1::SummarizeQueueReply, Status> {
         let begin = self.groups.clock().now();
-        let (mut tallies, mut shards) = (BTreeMap::<String, Tally>::new(), Vec::new());
+        let mut tallies = BTreeMap::<String, Tally>::new();
+        let mut shards = Vec::new();
         for group in self.shards().filter(|group| group.leads().is_some()) {
             shards.push(group.id().0);
             let reader = group.store().reader();

@@ -113,7 +113,8 @@ impl AdminRpc {
                         reply.messages.push(found);
                     }
                     if reply.messages.len() >= limit || bytes >= MAX_REPLY_BYTES {
-                        (full, last) = (true, Some(m.id));
+                        full = true;
+                        last = Some(m.id);
                         break;
                     }
                 }

@@ -73,7 +73,9 @@ pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AcmeOp) 
             state.backoff = None;
             state.failing_names.clear();
             if new_keys {
-                (record.keys, state.certificate, state.order) = (None, None, None);
+                record.keys = None;
+                state.certificate = None;
+                state.order = None;
                 state.public_key.clear();
             } else if let Some(certificate) = &mut state.certificate {
                 certificate.renew_at_ms = s.now;
@@ -111,7 +113,8 @@ fn sync(record: &mut v1::AcmeRecord, request: v1::AcmeSync, relay: &str, index: 
     announce_hosts(state, &request, now);
     announce_directory(state, &request, now);
     if record.keys.is_none() && request.keys.is_some() {
-        (record.keys, state.public_key) = (request.keys, request.public_key);
+        record.keys = request.keys;
+        state.public_key = request.public_key;
     }
     if let Some(order) = state.order.take_if(|order| is_expired(order, now)) {
         let error = format!("{} did not finish its order", order.relay);
@@ -174,7 +177,8 @@ fn announce_directory(state: &mut v1::AcmeState, request: &v1::AcmeSync, now: u6
     } else if request.is_starting || state.directory.is_empty() || age >= DIRECTORY_LIFETIME_MS {
         state.directory.clone_from(&request.directory);
         state.directory_seen_ms = now;
-        (state.order, state.backoff) = (None, None);
+        state.order = None;
+        state.backoff = None;
         state.failing_names.clear();
     }
 }
@@ -200,7 +204,9 @@ fn finish(state: &mut v1::AcmeState, result: v1::AcmeOrderResult, now: u64) {
 
     let failing = &mut state.failing_names;
     for rejection in result.rejected {
-        let (name, error, delay) = (rejection.name, rejection.error, rejection.retry_after_ms);
+        let name = rejection.name;
+        let error = rejection.error;
+        let delay = rejection.retry_after_ms;
         if order.names.contains(&name) {
             let at = failing.iter().position(|f| f.name == name);
             let previous = at.and_then(|at| failing.remove(at).backoff);

@@ -99,8 +99,10 @@ impl Registry {
 
     /// Recomputes the placement, and writes it together with the changed node records.
     pub(super) fn write<T: WriteTables>(self, s: &mut ApplyContext<'_, T>) {
-        let (shards, replicas) = (self.cluster.shards, self.cluster.replicas);
-        let (holders, zones) = (holders(&self.nodes), Zones::of(&self.nodes));
+        let shards = self.cluster.shards;
+        let replicas = self.cluster.replicas;
+        let holders = holders(&self.nodes);
+        let zones = Zones::of(&self.nodes);
         let placement = place(&holders, &zones, shards, replicas, &self.placement);
         for n in self.nodes.iter().filter(|n| self.changed.contains(&n.id)) {
             put(s.tables, Table::Node, &n.id.to_be_bytes(), n);

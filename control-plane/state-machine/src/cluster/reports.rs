@@ -114,15 +114,18 @@ pub(crate) enum DueWork {
 
 pub(crate) fn find(t: &impl ReadTables, kind: ReportKind, now: u64) -> Result<DueWork, TableError> {
     let end = day_of(now.saturating_sub(GRACE_MS)).to_be_bytes();
-    let (mut rest, mut waiting) = (Vec::new(), false);
-    let (mut start, mut scanned) = (Vec::new(), 0);
+    let mut rest = Vec::new();
+    let mut waiting = false;
+    let mut start = Vec::new();
+    let mut scanned = 0;
     // Records are large and the first one is usually due, so read few at a time.
     while scanned < MAX_SCANNED_ROWS {
         let rows = t.scan(table(kind), &start, &end, SCAN_ROWS)?;
         let Some((last, _)) = rows.last() else {
             break;
         };
-        (start, scanned) = ([last, &[0][..]].concat(), scanned + rows.len());
+        start = [last, &[0][..]].concat();
+        scanned += rows.len();
         for (key, value) in rows {
             if !key.get(4..).is_some_and(is_domain) {
                 rest.push(key.to_vec());
@@ -170,7 +173,8 @@ pub(crate) fn finish<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: &v1::FinishTlsReportOp,
 ) -> Result<Answer, TableError> {
-    let (table, key) = (table(o.kind()), key(o.day, &o.domain));
+    let table = table(o.kind());
+    let key = key(o.day, &o.domain);
     let known = is_domain(&o.domain) && s.tables.get(table, &key)?.is_some();
     if known {
         s.tables.delete(table, &key);

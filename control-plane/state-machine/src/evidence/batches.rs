@@ -191,7 +191,8 @@ pub(crate) fn sweep<T: WriteTables>(
     limit: u32,
     is_expired: impl Fn(&v1::TraceBatchRecord) -> bool,
 ) -> Result<u32, TableError> {
-    let (mut deleted, mut behind) = (0_u32, 0);
+    let mut deleted = 0_u32;
+    let mut behind = 0;
     while let Some(batch) = next_batch(s.tables, behind)?.filter(&is_expired) {
         deleted = deleted.saturating_add(delete(s, &batch)?);
         behind = batch.last;

@@ -47,7 +47,8 @@ pub(super) fn of_record(
         for sibling in &joined.path {
             path.push(hash(Table::TraceLog, Some(sibling))?);
         }
-        (shown.shard, shown.batch) = (ALL_SHARDS, joined.batch);
+        shown.shard = ALL_SHARDS;
+        shown.batch = joined.batch;
         shown.record = joined.first.saturating_add(found.number);
         shown.records = joined.records;
     }

@@ -95,7 +95,8 @@ fn set_end(t: &mut impl WriteTables, name: &str, size: u64) {
 fn rename_uncertain(t: &mut impl WriteTables, certain: u64, first_key: &v1::TraceKeyRecord) -> Result<u64, TableError> {
     // A checkpoint gets cosignatures and time stamps only after it is committed.
     let mut committed = timestamps::last(t)?.map_or(0, |(size, _)| size).max(certain);
-    let (mut after, mut uncertain) = (committed, Vec::new());
+    let mut after = committed;
+    let mut uncertain = Vec::new();
     while let Some(record) = checkpoints::next(t, after)? {
         let head = Head::parse(&record.text).ok_or_else(|| broken(TABLE))?;
         after = head.size;

@@ -158,7 +158,8 @@ pub(super) fn forget(t: &mut impl WriteTables, o: &v1::ForgetTraceBatchesOp) -> 
     if o.before <= from {
         return Ok(0);
     }
-    let (from, to) = (by_batch(o.shard, from), by_batch(o.shard, o.before));
+    let from = by_batch(o.shard, from);
+    let to = by_batch(o.shard, o.before);
     let mut rows = t.scan(TABLE, &from, &to, MAX_FORGOTTEN + 1)?;
     let before = match rows.get(MAX_FORGOTTEN) {
         Some((first_left, _)) => number(TABLE, first_left.last_chunk::<8>().map(|n| &n[..]))?,

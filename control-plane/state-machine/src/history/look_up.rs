@@ -78,7 +78,8 @@ pub fn by_message_id(t: &impl ReadTables, message_id: &str) -> Result<(Vec<v1::M
     first.extend_from_slice(&hash(message_id).to_be_bytes());
     let behind = prefix_end(&first);
     let rows = t.scan(Table::HistoryIndex, &first, &behind, MAX_MESSAGES + 1)?;
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
     let more = rows.len() > MAX_MESSAGES;
     for (key, _) in rows.into_iter().take(MAX_MESSAGES) {
         let Some(m) = message(t, id_of(&key)?)? else {

@@ -65,12 +65,15 @@ pub fn newest_queued_ids(
     let table = Table::Message;
     let lowest = u128::from_be_bytes(*range.start.as_bytes());
     let mut end = u128::from_be_bytes(*range.end.as_bytes());
-    let (mut ids, mut width, mut is_bisecting) = (Vec::new(), ONE_SECOND, false);
+    let mut ids = Vec::new();
+    let mut width = ONE_SECOND;
+    let mut is_bisecting = false;
     while end > lowest && width > 0 && ids.len() < PAGE / 2 {
         let start = end.saturating_sub(width).max(lowest);
         let rows = t.scan(table, &start.to_be_bytes(), &end.to_be_bytes(), PAGE)?;
         if rows.len() == PAGE {
-            (width, is_bisecting) = ((end - start) / 2, true);
+            width = (end - start) / 2;
+            is_bisecting = true;
             continue;
         }
         for (key, _) in &rows {

@@ -48,7 +48,9 @@ pub(crate) fn record<T: WriteTables>(
         return Ok(refused("record_refusals.refusals", "too many"));
     }
     let mut counts = counts(s.tables)?;
-    let (mut stored, mut dropped, mut is_repeated) = (0_u32, o.dropped, false);
+    let mut stored = 0_u32;
+    let mut dropped = o.dropped;
+    let mut is_repeated = false;
     for refusal in o.refusals {
         let fits = refusal.encoded_len() <= RefusalRecord::MAX_BYTES;
         let Some(id) = parse_id(s, &refusal.id).ok().filter(|_| fits) else {

@@ -30,7 +30,8 @@ pub struct Webhook {
 // ---- group 0
 
 fn documents(t: &impl ReadTables) -> Result<Vec<v1::WebhookDocument>, TableError> {
-    let (start, end) = (PREFIX.as_bytes(), prefix_end(PREFIX.as_bytes()));
+    let start = PREFIX.as_bytes();
+    let end = prefix_end(PREFIX.as_bytes());
     let mut documents = Vec::new();
     for (_, row) in t.scan(Table::Policy, start, &end, usize::MAX)? {
         let document: v1::Document = decode(Table::Policy, row)?;
@@ -66,7 +67,8 @@ pub(crate) fn refuse_excess(
     applied: &BTreeSet<String>,
     removed: &[String],
 ) -> Result<Option<Answer>, TableError> {
-    let (applied, removed) = (names(applied), names(removed));
+    let applied = names(applied);
+    let removed = names(removed);
     if applied.is_empty() {
         return Ok(None);
     }

@@ -163,7 +163,8 @@ pub(crate) fn restore_open<T: WriteTables>(
     backup_at_ms: u64,
     lacks_message: bool,
 ) -> Result<(), TableError> {
-    let (offered_at_ms, mut letter) = (record.changed_at_ms, record.to_letter());
+    let offered_at_ms = record.changed_at_ms;
+    let mut letter = record.to_letter();
     note_restore(s, &mut record, backup_at_ms)?;
     if reached(s.tables)? >= gates::KEPT_OFFER_TIME {
         record.changed_at_ms = offered_at_ms;
@@ -347,7 +348,8 @@ fn remember_end<T: WriteTables>(s: &mut ApplyContext<'_, T>, r: &v1::CertifiedRe
 /// Returns a limited number of deliveries whose answer deadline and last change both precede
 /// `before_ms`.
 fn old(t: &impl ReadTables, before_ms: u64) -> Result<Vec<v1::CertifiedRecord>, TableError> {
-    let (mut found, mut from) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut from = Vec::new();
     // Keys begin with the shard and the message's time, so only the old part of each shard's range
     // is read.
     while let Some((first, _)) = t.scan(TABLE, &from, b"", 1)?.pop() {

@@ -48,7 +48,8 @@ pub(crate) fn keep<T: WriteTables>(
     actor: &str,
     reason: String,
 ) -> Result<(), TableError> {
-    let (old, new) = (reply.revision.saturating_sub(1), reply.revision);
+    let old = reply.revision.saturating_sub(1);
+    let new = reply.revision;
     let mut history = queries::policy_history(s.tables)?.unwrap_or_default();
     if history.latest != old {
         // The previous revision was applied by a release without policy history. Older revisions
@@ -95,7 +96,8 @@ pub(crate) fn keep<T: WriteTables>(
 
 /// Deletes the old documents that were kept for the revisions `first..=last`.
 fn delete<T: WriteTables>(s: &mut ApplyContext<'_, T>, first: u64, last: u64) -> Result<(), TableError> {
-    let (from, to) = (replaced_key(first, b""), replaced_key(last + 1, b""));
+    let from = replaced_key(first, b"");
+    let to = replaced_key(last + 1, b"");
     let rows = s.tables.scan(Table::PolicyHistory, &from, &to, usize::MAX)?;
     for (key, _) in rows {
         s.tables.delete(Table::PolicyHistory, &key);

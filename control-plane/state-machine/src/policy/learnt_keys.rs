@@ -122,7 +122,8 @@ fn victim(bucket: &[LearntKey], now_ms: u64) -> Option<&LearntKey> {
 /// Applies a change, and replies with the number of entries that it has changed. The audit record omits the
 /// address, because `message forget` cannot reach it.
 pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: v1::LearntKeyOp) -> Result<Answer, TableError> {
-    let (mut changed, mut action) = (0, None);
+    let mut changed = 0;
+    let mut action = None;
     let mut redact = |t: &mut T, row: &LearntKey| {
         t.redact(TABLE, &row_key(row), &row.encode_to_vec());
         changed += 1;

@@ -119,7 +119,8 @@ pub fn check(
     let is_changed = |key: &&String| written.contains(*key) || removed.contains(*key);
     for owner in &record.owners {
         if let Some(key) = owner.documents.iter().find(is_changed) {
-            let (key, owner) = (key.clone(), owner.name.clone());
+            let key = key.clone();
+            let owner = owner.name.clone();
             return Err(Objection::Owned { key, owner });
         }
     }

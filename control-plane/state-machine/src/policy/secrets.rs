@@ -163,7 +163,8 @@ fn key_after(through: u64) -> Vec<u8> {
 }
 
 fn replaced_up_to(t: &impl ReadTables, through: u64) -> Result<Vec<(Bytes, Bytes)>, TableError> {
-    let (from, to) = (replaced_key(0, b""), key_after(through));
+    let from = replaced_key(0, b"");
+    let to = key_after(through);
     t.scan(Table::PolicyHistory, &from, &to, usize::MAX)
 }
 
@@ -206,7 +207,8 @@ pub(crate) fn erase<T: WriteTables>(
             put(s.tables, Table::PolicyHistory, &key, &document);
         }
     }
-    let (count, through) = (removed.len(), o.through);
+    let count = removed.len();
+    let through = o.through;
     let what = format!("keys and passwords removed up to revision {through}: {count}");
     audit(s, "control-plane", "policy.erase", &what);
     Ok(Answer::Counted(v1::Counted { effective: u32::try_from(count).unwrap_or(u32::MAX), ..Default::default() }))

@@ -187,7 +187,8 @@ fn add(
         }
         (None, _) => {
             let key = count_key(&new.submitter);
-            let (own, total) = (count(t, &key)?, count(t, TOTAL_KEY)?);
+            let own = count(t, &key)?;
+            let total = count(t, TOTAL_KEY)?;
             if own >= MAX_ENTRIES_PER_LIST || total >= MAX_ENTRIES {
                 done.dropped += 1;
                 return Ok(());

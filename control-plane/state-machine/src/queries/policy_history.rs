@@ -56,7 +56,8 @@ pub fn policy_before(t: &impl ReadTables, old: u64, new: u64) -> Result<Option<B
     if old > new || !known()? {
         return Ok(None);
     }
-    let (from, to) = (replaced_key(old + 1, b""), replaced_key(new + 1, b""));
+    let from = replaced_key(old + 1, b"");
+    let to = replaced_key(new + 1, b"");
     let mut all = BTreeMap::new();
     for (key, document) in t.scan(Table::PolicyHistory, &from, &to, usize::MAX)? {
         let name = key.get(from.len()..).map(<[u8]>::to_vec);

@@ -69,7 +69,8 @@ fn lease_epoch<T: WriteTables>(
 /// resets their counts of lost and dead relays. Attempts in progress are not interrupted.
 pub(crate) fn hold<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::HoldOp) -> Result<Answer, TableError> {
     let reason = o.reason;
-    let (now, decider) = (s.now, Decider::new(s, &o.actor)?);
+    let now = s.now;
+    let decider = Decider::new(s, &o.actor)?;
     let done = each(s, o.ids, |s, id, m| {
         m.hold.clone_from(&reason);
         // An operator's release does not override the future release time that the sender requested

@@ -196,7 +196,8 @@ pub fn may_be_home(key: &v1::RestoredKey, (from, shards_before): (u32, u32), (to
     if let Some(hash) = key.digest.first_chunk().filter(|_| is_chosen) {
         return u32::from_be_bytes(*hash).checked_rem(shards) == to.checked_sub(1);
     }
-    let (mut divisor, mut rest) = (shards, shards_before);
+    let mut divisor = shards;
+    let mut rest = shards_before;
     while rest > 0 {
         (divisor, rest) = (rest, divisor % rest);
     }
@@ -210,7 +211,8 @@ pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, limit: usize) -
     let cursor = s.tables.get(Table::IdempotencyIndex, CURSOR)?;
     // Every id sorts after a zero byte, and the cursor's own row before it.
     let start = cursor.as_deref().unwrap_or(&[0]);
-    let (mut deleted, mut last) = (0, None);
+    let mut deleted = 0;
+    let mut last = None;
     for (key, digest) in s.tables.scan(Table::IdempotencyIndex, start, b"", limit)? {
         let id = MessageId::from_slice(&key)
             .map_err(|e| TableError { table: Table::IdempotencyIndex, reason: e.to_string() })?;

@@ -109,7 +109,8 @@ pub(crate) fn wait(m: &v1::MessageRecord, r: &mut v1::RecipientRecord, due_ms: u
 /// Extends a holder's leases. A lease is not extended once its message has expired, so that no
 /// attempt runs forever.
 pub(crate) fn renew<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RenewOp) -> Result<Answer, TableError> {
-    let (holder, until) = (o.holder, o.until_ms);
+    let holder = o.holder;
+    let until = o.until_ms;
     each_leased(s, o.leases, |m, r, now| {
         // An attempt for which a deletion or a return waits runs to its end.
         let expiry = m.steered_expiry(r, m.expires_at_ms).max(m.expires_at_ms);

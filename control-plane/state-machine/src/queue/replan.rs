@@ -59,7 +59,8 @@ pub(crate) fn replan<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReplanO
         wait(&m, &mut r, s.now);
         put(s.tables, Table::Recipient, &recipient_key(id, n), &r);
     }
-    let (added, mut record) = (before..count(&m), inherited.unwrap_or_default());
+    let added = before..count(&m);
+    let mut record = inherited.unwrap_or_default();
     wait(&m, &mut record, s.now);
     for n in added.clone() {
         insert(s.tables, Table::Recipient, &recipient_key(id, n), &record);

@@ -115,7 +115,8 @@ fn one<T: WriteTables>(
     let hold_is_needed =
         all.iter().enumerate().any(|(n, r)| is_spared(n) && matches!(r.state(), State::Held | State::Leased));
     let open = |at: bool| all.iter().zip(&there).any(|(r, there)| *there == at && is_open(r));
-    let (concerned, whole) = (open(true), !open(false));
+    let concerned = open(true);
+    let whole = !open(false);
     if !concerned {
         return Ok(None);
     }

@@ -26,7 +26,8 @@ pub(crate) fn sweep<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::SweepOp)
     // If trace records have their own retention period, a message's `MessageHistory` stays as long
     // as its trace record. Only its steps and index rows are deleted here.
     let stays = |t: &T, id| Ok(o.trace_before_ms > 0 && batches::has(t, id)?);
-    let (before, messages) = (o.history_before_ms, o.history_messages);
+    let before = o.history_before_ms;
+    let messages = o.history_messages;
     let history_rows = history::sweep(s, before, messages, limit, stays)?;
     let proven = sweep_batches(s, &o)?;
     let effective = uploads.saturating_add(fates).saturating_add(history_rows);

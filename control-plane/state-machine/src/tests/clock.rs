@@ -53,7 +53,8 @@ fn a_message_id_confirms_its_leaders_stamp() {
 
 #[test]
 fn the_first_message_of_a_group_is_not_as_old_as_its_leaders_clock() {
-    let (mut log, years) = (Log::default(), 90_000 * HOUR);
+    let mut log = Log::default();
+    let years = 90_000 * HOUR;
     log.now = HOUR;
     let Op::Enqueue(mut o) = enqueue(1, 1, 5, 0) else { panic!() };
     let id = MessageId::new(ShardId::new(1).unwrap(), years, [7; 9]);

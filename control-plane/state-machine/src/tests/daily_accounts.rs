@@ -139,7 +139,8 @@ fn the_members_of_a_resolved_group_are_accepted_once_and_only_from_the_present_e
     let mut log = at_version(12);
     submit(&mut log, "app", 1, 2);
     log.commit(lease(1, vec![1]), 0);
-    let (epoch, old) = (log.index, log.message(1).unwrap().record.envelope.unwrap());
+    let epoch = log.index;
+    let old = log.message(1).unwrap().record.envelope.unwrap();
     let mut new = old.clone();
     new.recipients.extend(old.recipients.clone());
     let replan = |from: &v1::Envelope, epoch| {

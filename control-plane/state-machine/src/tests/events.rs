@@ -54,7 +54,8 @@ fn attempt(log: &mut Log, n: u8, outcomes: &[(u32, Outcome)], dsn: Option<v1::En
 
 #[test]
 fn only_a_shard_with_cluster_version_8_has_events() {
-    let (mut log, mut meta) = (Log::default(), Log::default());
+    let mut log = Log::default();
+    let mut meta = Log::default();
     record_version(&mut meta, GroupId::META, 8);
     record_version(&mut log, SHARD, 7);
     accept(&mut log, 1, 1);

@@ -81,7 +81,8 @@ fn the_log_takes_each_batch_once_and_only_grows() {
         tree.root(size).unwrap()
     };
     assert_eq!((log_batch(&mut log, 1, 5), log_batch(&mut log, 2, 5)), (1, 1));
-    let (size, before) = (evidence::size(&log.tables).unwrap(), root(&log, 2));
+    let size = evidence::size(&log.tables).unwrap();
+    let before = root(&log, 2);
     assert_eq!(size, 2);
     assert_eq!((log_batch(&mut log, 1, 5), log_batch(&mut log, 1, 4)), (0, 0));
     assert_eq!((log_batch(&mut log, 1, 6), evidence::logged(&log.tables, 1).unwrap()), (1, 6));

@@ -36,7 +36,8 @@ fn history_rows(log: &Log) -> usize {
 /// Returns the records that a walk finds for the sender of all messages, and the number of her queued
 /// messages.
 fn walked(log: &Log) -> (Vec<Bytes>, u64) {
-    let (mut found, mut position) = (FoundRecords::default(), Vec::new());
+    let mut found = FoundRecords::default();
+    let mut position = Vec::new();
     loop {
         let sender = leader::Exact("a@b.example");
         position = found.read_page(&log.tables, &position, &sender, Granularity::Parts).unwrap();

@@ -65,7 +65,8 @@ impl Groups {
             let reduced = for_version(self.version, &header).unwrap();
             header = reduced.unwrap_or(header);
         }
-        let (tables, id) = (&mut self.tables[group as usize], GroupId(group));
+        let tables = &mut self.tables[group as usize];
+        let id = GroupId(group);
         let reply = apply(tables, id, self.index, &header, body_len, &mut Vec::new());
         let answer = reply.unwrap().result.unwrap();
         assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");

@@ -114,7 +114,9 @@ fn check_400_days(retention: Retention) {
         };
         let excess = later.iter().find(|s| s.bytes[&table] > allowed(s));
         faults.extend(excess.map(|sample| {
-            let (day, bytes, allowed) = (sample.day, sample.bytes[&table], allowed(sample));
+            let day = sample.day;
+            let bytes = sample.bytes[&table];
+            let allowed = allowed(sample);
             format!("{table:?} has {bytes} bytes on day {day}, and may have {allowed}")
         }));
     }

@@ -198,7 +198,8 @@ fn a_delivered_message_costs_less_than_a_kilobyte() {
         let rows = log.tables.scan(t, b"", b"", 9).unwrap();
         rows.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
     };
-    let (record, index) = (bytes(Table::History), bytes(Table::HistoryIndex));
+    let record = bytes(Table::History);
+    let index = bytes(Table::HistoryIndex);
     println!("{record} bytes, {index} of the index");
     assert!(record + index < 1000, "{record} {index}");
 }

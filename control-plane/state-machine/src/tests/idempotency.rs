@@ -120,7 +120,8 @@ fn no_order_of_entries_queues_twice_or_contradicts_a_reply() {
     const CHOICES: u32 = 6;
     for sequence in 0..CHOICES.pow(5) {
         let mut log = Log::default();
-        let (mut promised, mut denied) = (BTreeSet::new(), BTreeSet::new());
+        let mut promised = BTreeSet::new();
+        let mut denied = BTreeSet::new();
         for position in 0..5 {
             let choice = sequence / CHOICES.pow(position) % CHOICES;
             let (n, answer) = match choice {
@@ -256,7 +257,8 @@ proptest! {
     #[test]
     fn a_key_is_moved_to_wherever_its_home_can_be(hash: u32, before in 1_u32..20, more in 0_u32..20) {
         let shards = before + more;
-        let (from, home) = (hash % before + 1, hash % shards + 1);
+        let from = hash % before + 1;
+        let home = hash % shards + 1;
         let homes = |digest: [u8; 4], fingerprint: &'static [u8]| -> Vec<u32> {
             let key = v1::RestoredKey {
                 digest: digest.repeat(4).into(),

@@ -8,7 +8,8 @@ use sealane_evidence::{Keys, SigningKey, checkpoint::Head, hex, merkle::Tree, no
 
 /// Returns a message's proof under its first checkpoint, after verifying it as `sealane` does.
 fn proven(groups: &Groups, id: MessageId) -> Option<v1::TraceProof> {
-    let (meta, shard) = (groups.of(0), groups.of(id.shard().group().0));
+    let meta = groups.of(0);
+    let shard = groups.of(id.shard().group().0);
     let mut shown = evidence::inclusion(meta, shard, id).unwrap()?;
     let head = checkpoints::covering(meta, shown.index).unwrap().unwrap();
     let size = Head::parse(&head.text).unwrap().size;

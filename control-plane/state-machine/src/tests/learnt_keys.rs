@@ -33,7 +33,8 @@ fn block(groups: &mut Groups, address: &str) -> bool {
 
 #[test]
 fn a_replay_brings_back_no_certificate_that_is_older_revoked_or_blocked() {
-    let (groups, pat) = (&mut Groups::new(1), "pat@lab.example");
+    let groups = &mut Groups::new(1);
+    let pat = "pat@lab.example";
     let stored = |groups: &Groups| {
         of_address(groups.of(0), pat).unwrap().pop().map(|key| (key.fingerprint[0], key.state())).unwrap()
     };

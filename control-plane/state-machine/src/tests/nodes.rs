@@ -104,7 +104,8 @@ impl Log {
 /// Returns a cluster of three active nodes, and their ids in the order a, b, c.
 fn three() -> (Log, [u64; 3]) {
     let mut log = bootstrapped();
-    let (b, c) = (log.join("b", 2), log.join("c", 3));
+    let b = log.join("b", 2);
+    let c = log.join("c", 3);
     (log, [1, b, c])
 }
 
@@ -218,7 +219,8 @@ fn a_lost_node_waits_for_the_next_that_joins() {
 #[test]
 fn without_a_name_the_oldest_spare_takes_the_replicas() {
     let (mut log, [_, b, _]) = three();
-    let (d, e) = (log.join("d", 4), log.join("e", 5));
+    let d = log.join("d", 4);
+    let e = log.join("e", 5);
     assert_eq!(log.change(Action::Replace, &b.to_string(), ""), d, "named by its id");
     assert_eq!(log.state(e), State::Spare);
 }
@@ -308,7 +310,8 @@ fn a_second_volume_that_is_lost_before_the_first_is_replaced_everywhere_does_not
     log.all_report();
     log.join("b", 12);
     // The new b has not replaced the old one in every group yet.
-    let (nodes, placed) = (queries::nodes(&log.tables).unwrap(), log.placed());
+    let nodes = queries::nodes(&log.tables).unwrap();
+    let placed = log.placed();
     let refused = |log: &mut Log| match log.joins("c", 13) {
         Answer::Refused(r) => r.reason,
         other => panic!("{other:?}"),

@@ -35,7 +35,8 @@ fn attempt(groups: &mut Groups, outcomes: &[Outcome]) -> (MessageId, v1::Results
     let (id, mut op) = groups.new_message(1);
     let Op::Enqueue(several) = enqueue(0, outcomes.len(), 5, 0) else { panic!() };
     op.envelope = several.envelope;
-    (op.holder, op.lease_until_ms) = ("relay-1".into(), groups.now + HOUR);
+    op.holder = "relay-1".into();
+    op.lease_until_ms = groups.now + HOUR;
     groups.commit_with(1, Op::Enqueue(op), 5);
     let results = (0..).zip(outcomes).map(|(n, outcome)| v1::RecipientResult {
         recipient: n,

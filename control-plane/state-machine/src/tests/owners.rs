@@ -64,7 +64,8 @@ fn the_protection_ends_five_minutes_after_its_renewal_whichever_clock_is_wrong()
 
 #[test]
 fn unchanged_owners_are_renewed_seldom_and_without_their_list() {
-    let (listed, released) = (record(Scope::Listed, 1), record(Scope::Nothing, 1));
+    let listed = record(Scope::Listed, 1);
+    let released = record(Scope::Nothing, 1);
     let list = |stored, wanted: &v1::PolicyOwners, age| command(stored, wanted.clone(), NOW + age).map(|op| op.owners);
     assert_eq!(list(&listed, &listed, 89_999), None);
     assert_eq!(list(&listed, &listed, 90_000), Some(None));

@@ -154,7 +154,8 @@ fn the_list_continues_where_a_page_ended() {
     for n in 1..=7 {
         log.commit(enqueue(n, 1, 5, 0), 5);
     }
-    let (mut seen, mut after) = (Vec::new(), None);
+    let mut seen = Vec::new();
+    let mut after = None;
     loop {
         let page = queries::list(&log.tables, after, 3, None).unwrap();
         seen.extend(page.iter().map(|m| m.id));

@@ -104,7 +104,8 @@ fn left_by(log: &mut Log, op: v1::SweepOp) -> Vec<u8> {
 #[test]
 fn one_sweep_deletes_expired_batches_up_to_its_limit_and_reports_that_it_reached_it() {
     let (mut log, mut op) = delivered(23);
-    (op.trace_before_ms, op.limit) = (21_500, 15);
+    op.trace_before_ms = 21_500;
+    op.limit = 15;
     let reply = log.commit(Op::Sweep(op), 0);
     assert!(matches!(reply, Answer::Counted(c) if c.effective == 15));
     assert_eq!(left_by(&mut log, op), [22, 23]);
@@ -120,7 +121,8 @@ fn the_limit_on_the_number_of_messages_in_the_history_bounds_the_batches() {
 #[test]
 fn a_retention_of_their_own_keeps_batches_however_short_the_history_is() {
     let (mut log, mut op) = delivered(4);
-    (op.history_messages, op.trace_before_ms) = (1, 1500);
+    op.history_messages = 1;
+    op.trace_before_ms = 1500;
     assert_eq!(left_by(&mut log, op), [2, 3, 4]);
 }
 
@@ -128,7 +130,8 @@ fn a_retention_of_their_own_keeps_batches_however_short_the_history_is() {
 fn a_batch_is_kept_until_group_0_has_received_it() {
     let (mut log, mut op) = delivered(4);
     let second = evidence::find(&log.tables, id(2)).unwrap().unwrap();
-    (op.history_messages, op.history_before_ms) = (1, u64::MAX);
+    op.history_messages = 1;
+    op.history_before_ms = u64::MAX;
     op.last_logged_batch = Some(second.batch.last);
     assert_eq!(left_by(&mut log, op), [3, 4]);
 }
@@ -136,7 +139,8 @@ fn a_batch_is_kept_until_group_0_has_received_it() {
 #[test]
 fn a_sweep_of_cluster_version_3_deletes_one_batch_and_only_by_its_age() {
     let (mut log, mut op) = delivered(4);
-    (op.history_messages, op.last_logged_batch) = (1, None);
+    op.history_messages = 1;
+    op.last_logged_batch = None;
     assert_eq!(left_by(&mut log, op), [1, 2, 3, 4]);
     op.history_before_ms = u64::MAX;
     assert_eq!(left_by(&mut log, op), [2, 3, 4]);

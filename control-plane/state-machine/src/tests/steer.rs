@@ -144,7 +144,8 @@ fn a_destination_is_held_until_it_is_released() {
         }
     };
     let names = |all: &[&str]| all.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-    let (a, b) = ("a.example", "b.example");
+    let a = "a.example";
+    let b = "b.example";
     assert_eq!(hold(a, "mended"), (names(&[a]), names(&[a])));
     assert_eq!(hold(b, "mended"), (names(&[b]), names(&[a, b])));
     assert_eq!(hold("", "mended"), (names(&["refused"]), names(&[a, b])));

@@ -140,7 +140,8 @@ fn distributed_password_guessing_does_not_lock_out_the_user() {
 #[test]
 fn one_password_guesser_gets_few_attempts_an_hour() {
     let mut log = start();
-    let (end, mut tried) = (log.now + HOUR, 0);
+    let end = log.now + HOUR;
+    let mut tried = 0;
     while log.now < end {
         let wait = begins(&mut log, CAFE, ALICE);
         if wait > 30_000 {

@@ -71,7 +71,8 @@ struct Pair {
 impl Pair {
     fn commit(&mut self, s: &Do, op: Op, body: usize) -> Result<(), TestCaseError> {
         self.model.index += 1;
-        (self.log.now, self.twin.now) = (self.model.now, self.model.now);
+        self.log.now = self.model.now;
+        self.twin.now = self.model.now;
         let answer = self.log.commit(op.clone(), body);
         prop_assert_eq!(&self.twin.commit(op.clone(), body), &answer);
         if let Some(expected) = self.model.step(s, &op) {

@@ -128,7 +128,8 @@ impl Cipher {
             let (id, rest) = sealed.split_first_chunk()?;
             let (counter, rest) = rest.split_first_chunk()?;
             let (ciphertext, tag) = rest.split_last_chunk::<TAG_BYTES>()?;
-            let (mut value, data) = (ciphertext.to_vec(), associated_data(family, key));
+            let mut value = ciphertext.to_vec();
+            let data = associated_data(family, key);
             self.subkey(id).open_in_place_separate_tag(nonce(*counter), data, tag, &mut value).ok()?;
             Some(value)
         };

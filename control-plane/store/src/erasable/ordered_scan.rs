@@ -109,7 +109,8 @@ impl OrderedScan<'_> {
         };
         while let Some(first) = self.first_row(&from, &to)? {
             from = behind(&first.0[..public_bytes]);
-            let (mut next, mut buckets) = (Some(first), BTreeMap::new());
+            let mut next = Some(first);
+            let mut buckets = BTreeMap::new();
             while let Some((mut prefix, key)) = next {
                 prefix.truncate(public_bytes + BUCKET_HASH_BYTES);
                 next = self.first_row(&behind(&prefix), &from)?;

@@ -124,7 +124,8 @@ impl<'a> View<'a> {
         let to = range.to.min(own_rows.as_slice());
         let mut from = Key::from_slice(range.from);
         for table in range.from.get(4).copied().unwrap_or(0)..CONCEALED_TABLE {
-            let (first, end) = (sm_key(group, table, b""), sm_key(group, table + 1, b""));
+            let first = sm_key(group, table, b"");
+            let end = sm_key(group, table + 1, b"");
             let first = range.from.max(first.as_slice());
             if first >= to {
                 break;

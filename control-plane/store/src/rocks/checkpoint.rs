@@ -96,10 +96,13 @@ fn move_bodies(database: &Database, boundary: u64) -> Result<usize, StoreError> 
     let bodies = database.state().overlay.layer(BODY).clone();
     let old = bodies.logged_before(boundary);
     drop(bodies);
-    let (mut read, mut bytes, mut all) = (Vec::new(), 0, 0);
+    let mut read = Vec::new();
+    let mut bytes = 0;
+    let mut all = 0;
     for (key, location) in old {
         let record = Bytes::from(location.read()?);
-        (bytes, all) = (bytes + record.len(), all + record.len());
+        bytes += record.len();
+        all += record.len();
         read.push((key, location, record));
         if bytes >= MOVE_BATCH_BYTES {
             store(database, std::mem::take(&mut read))?;

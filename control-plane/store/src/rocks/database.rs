@@ -103,7 +103,8 @@ impl Database {
             Some(known) => Wal::replay(dir, sizes.segment, known, |changes, logged| {
                 // RocksDB may already have some of these changes. That is harmless, because replay
                 // is idempotent.
-                let (stored, end) = (logged.end, logged.end.max(known.end));
+                let stored = logged.end;
+                let end = logged.end.max(known.end);
                 if stored > known.stored {
                     tables.write(&changes, Some(Extent { stored, end, ..known }))?;
                 }

@@ -67,7 +67,8 @@ impl HeldRows {
     /// Removes and returns all rows, sorted by key because RocksDB inserts them fastest in that
     /// order.
     pub(super) fn release(&mut self) -> Vec<Change> {
-        (self.bytes, self.since) = (0, None);
+        self.bytes = 0;
+        self.since = None;
         let mut changes = Vec::new();
         for (family, rows) in FAMILIES.into_iter().zip(&mut self.rows) {
             let mut rows: Vec<_> = rows.drain().collect();

@@ -116,7 +116,8 @@ struct ScratchBatch<'a> {
 
 impl Batch for ScratchBatch<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        let (key, value) = (Key::from_slice(key), Bytes::copy_from_slice(value));
+        let key = Key::from_slice(key);
+        let value = Bytes::copy_from_slice(value);
         self.changes.push(Change::put(family, key, value));
     }
     fn delete(&mut self, family: Family, key: &[u8]) {
@@ -124,7 +125,8 @@ impl Batch for ScratchBatch<'_> {
         self.changes.push(Change::Delete { family, key });
     }
     fn delete_range(&mut self, family: Family, from: &[u8], to: &[u8]) {
-        let (from, to) = (Key::from_slice(from), Key::from_slice(to));
+        let from = Key::from_slice(from);
+        let to = Key::from_slice(to);
         self.changes.push(Change::DeleteRange { family, from, to });
     }
     fn write(self: Box<Self>, _: WhenStalled) -> Result<Written, StoreError> {

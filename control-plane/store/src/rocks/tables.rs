@@ -173,7 +173,8 @@ impl Tables {
             return Ok(None);
         };
         let mut fields = FieldReader::new(META, unframe(META, &extent_key(), record)?);
-        let (begin, stored) = (fields.u64()?, fields.u64()?);
+        let begin = fields.u64()?;
+        let stored = fields.u64()?;
         // A release without held rows stores only `begin` and `stored`.
         let end = if fields.is_empty() { stored } else { fields.u64()? };
         Ok(Some(Extent { begin, stored, end }))
@@ -374,7 +375,8 @@ mod tests {
     #[test]
     fn recovery_of_a_format_1_log_stops_at_a_truncated_earlier_file() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (live, left) = (dir.path().join("live"), dir.path().join("left"));
+        let live = dir.path().join("live");
+        let left = dir.path().join("left");
         let (db, _) = Tables::open(&live, &Options::default(), true).expect("new");
         write(&db, LOG, b"first");
         write(&db, SM, b"first");

@@ -81,7 +81,8 @@ fn assert_reads(reads: &dyn Reads, model: &Model) {
             }
         }
         for (from, to) in &RANGES {
-            let (range, mut found) = (range(family, from, to), Vec::new());
+            let range = range(family, from, to);
+            let mut found = Vec::new();
             let mut note = |key: &[u8], value: &[u8]| {
                 found.push((key.to_vec(), value.to_vec()));
                 Ok(true)
@@ -173,9 +174,12 @@ proptest! {
     ) {
         let dir = tempfile::tempdir().unwrap();
         let mut rocks = open_intact(dir.path());
-        let (mut now, mut durable, mut fill) = (Model::new(), Model::new(), 0);
+        let mut now = Model::new();
+        let mut durable = Model::new();
+        let mut fill = 0;
         for some in operations {
-            let (pinned, then) = (rocks.pin(), now.clone());
+            let pinned = rocks.pin();
+            let then = now.clone();
             let end = some.iter().position(|s| matches!(s, Operation::Crash | Operation::Close));
             for operation in &some[..end.unwrap_or(some.len())] {
                 fill += 1;
@@ -392,7 +396,8 @@ fn p4_nothing_is_written_after_a_failed_wal_append() {
     let dir = tempfile::tempdir().unwrap();
     let rocks = open_intact(dir.path());
     long_body(&rocks, 0);
-    let (wal, away) = (dir.path().join("wal"), dir.path().join("away"));
+    let wal = dir.path().join("wal");
+    let away = dir.path().join("away");
     // Move the WAL's directory away, so that the next segment cannot be created.
     fs::rename(&wal, &away).unwrap();
     write(&rocks, |b| b.put(LOG, b"lost", b""));

@@ -88,7 +88,9 @@ pub(super) fn read(
         starts => starts?,
     };
     let (retired, starts) = starts.split_at(starts.partition_point(|at| *at < known.begin));
-    let (mut segments, mut end, mut cut) = (VecDeque::new(), known.begin, None);
+    let mut segments = VecDeque::new();
+    let mut end = known.begin;
+    let mut cut = None;
     for start in starts {
         if *start != end || cut.is_some() {
             return Err(cut.unwrap_or_else(|| lacks(end)));
@@ -104,7 +106,8 @@ pub(super) fn read(
                 bodies: end + record.head as u64,
                 end: end + record.length as u64,
             };
-            (end, rest) = (logged.end, rest.slice(record.length..));
+            end = logged.end;
+            rest = rest.slice(record.length..);
             each(record.changes, logged)?;
         }
         let how = format!("is damaged from byte {} on", end - start);

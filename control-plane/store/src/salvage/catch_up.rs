@@ -51,7 +51,8 @@ fn read_unapplied(group: &GroupStore, entries: &mut Vec<(StoredEntry, u32)>) -> 
 fn apply(group: &GroupStore, entry: &StoredEntry, body_length: u32) -> bool {
     let mut transaction = group.transaction();
     if let StoredPayload::Command { header, .. } = &entry.payload {
-        let (id, index) = (group.id(), entry.position.index);
+        let id = group.id();
+        let index = entry.position.index;
         let body_length = usize::try_from(body_length).unwrap_or(usize::MAX);
         let effects = &mut Vec::new();
         if sealane_state_machine::apply(&mut transaction, id, index, header, body_length, effects).is_err() {

@@ -36,7 +36,8 @@ impl GroupStore {
         };
         let range =
             Range { family: BODY, from: &index_key(self.id(), 0), to: &index_key(self.id(), last + 1), cache: false };
-        let (mut missing, mut released) = (referenced.iter().peekable(), Vec::new());
+        let mut missing = referenced.iter().peekable();
+        let mut released = Vec::new();
         let read = self.core.engine.scan(range, &mut |key, _| {
             if let Some(index) = key_index(self.id(), key)
                 && missing.next_if_eq(&&index).is_none()

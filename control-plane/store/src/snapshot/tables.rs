@@ -86,7 +86,8 @@ mod tests {
             &Table::ALL,
         ];
         for left_out in cases {
-            let (reads, mut found) = (CountingReads::default(), Vec::new());
+            let reads = CountingReads::default();
+            let mut found = Vec::new();
             scan_without(&reads, GROUP, left_out, &mut |key, _| {
                 found.push(Key::from_slice(key));
                 Ok(true)

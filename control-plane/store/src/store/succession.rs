@@ -55,7 +55,8 @@ impl Store {
     ) -> Result<(), StoreError> {
         let applied = Applied { last: Some(start), membership_at: Some(start), membership };
         let vote = VoteRecord { term: start.term, node: start.node, committed: false };
-        let (groups, meta) = (self.groups()?, self.group(GroupId::META));
+        let groups = self.groups()?;
+        let meta = self.group(GroupId::META);
         changes.commit_with(|batch| {
             for group in &groups {
                 group.put_meta(batch, MetaField::Applied, &applied.encode());

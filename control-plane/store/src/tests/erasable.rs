@@ -92,7 +92,8 @@ fn one_deletion_replaces_a_small_part_of_the_files_and_none_replaces_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let s = open_erasable(dir.path());
     let g = s.group(SHARD);
-    let (body, messages) = (noise("body", 5000), 5000u64);
+    let body = noise("body", 5000);
+    let messages = 5000u64;
     let entries = (1..=messages).map(|index| command(index, Bytes::new(), body.clone()));
     append(&g, entries.collect());
     change(&g, |t| {
@@ -113,7 +114,8 @@ fn one_deletion_replaces_a_small_part_of_the_files_and_none_replaces_nothing() {
     change(&s.group(GroupId::META), |t| t.put(Table::Clock, b"", b"now"));
     erase(&s);
 
-    let (before, deletions) = (data_files(dir.path()), s.erasure_work());
+    let before = data_files(dir.path());
+    let deletions = s.erasure_work();
     change(&g, |t| t.put(Table::Clock, b"", b"later"));
     assert_eq!(s.erasure_work(), deletions);
     change(&g, |t| {
@@ -125,7 +127,8 @@ fn one_deletion_replaces_a_small_part_of_the_files_and_none_replaces_nothing() {
     erase(&s);
     let mut new = data_files(dir.path());
     new.retain(|name, _| !before.contains_key(name));
-    let (new, all) = (new.values().sum::<u64>(), before.values().sum::<u64>());
+    let new = new.values().sum::<u64>();
+    let all = before.values().sum::<u64>();
     assert!(new < all / 50, "{new} of {all} bytes");
     assert!(!holds(dir.path(), &noise("2500", 60)[20..]));
 }

@@ -148,7 +148,8 @@ fn staged(dir: &Path) -> usize {
 
 #[test]
 fn a_snapshot_that_is_not_installed_leaves_no_file() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, _) = filled(a.path());
     let to = open(b.path());
     let g = to.group(GroupId(1));

@@ -15,7 +15,8 @@ fn an_orderly_stop_leaves_format_1_and_what_an_older_version_then_writes_is_read
     assert!(!dir.path().join("db/wal").exists());
 
     let db = plain(dir.path());
-    let (bodies, key) = (db.cf_handle(BODY).unwrap(), index_key(GroupId(1), 20));
+    let bodies = db.cf_handle(BODY).unwrap();
+    let key = index_key(GroupId(1), 20);
     let found = db.get_cf(bodies, key).unwrap();
     assert_eq!(found, Some(frame(&[b"a body of some length"])));
     // This write stays in RocksDB's own log, as it would if that release were killed.

@@ -34,8 +34,10 @@ fn assert_only_missing_bodies_came(group: &GroupStore) {
 
 #[test]
 fn a_snapshot_brings_only_the_bodies_that_are_missing() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (from, to) = (filled(a.path()).0, behind(b.path()));
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
+    let from = filled(a.path()).0;
+    let to = behind(b.path());
     let group = to.group(GroupId(1));
     let (staged, applied) = transfer_behind(10, &from.group(GroupId(1)), &group).unwrap();
     group.install(staged, applied).unwrap();
@@ -44,8 +46,10 @@ fn a_snapshot_brings_only_the_bodies_that_are_missing() {
 
 #[test]
 fn p11_an_interrupted_install_keeps_the_bodies_that_were_not_sent() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (from, to) = (filled(a.path()).0, behind(b.path()));
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
+    let from = filled(a.path()).0;
+    let to = behind(b.path());
     let group = to.group(GroupId(1));
     let (staged, applied) = transfer_behind(10, &from.group(GroupId(1)), &group).unwrap();
     group.mark_installing(staged, &applied).unwrap();
@@ -55,9 +59,12 @@ fn p11_an_interrupted_install_keeps_the_bodies_that_were_not_sent() {
 
 #[test]
 fn a_snapshot_that_counts_on_an_entry_that_is_not_applied_is_refused() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (from, to) = (filled(a.path()).0, behind(b.path()));
-    let (from, group) = (from.group(GroupId(1)), to.group(GroupId(1)));
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
+    let from = filled(a.path()).0;
+    let to = behind(b.path());
+    let from = from.group(GroupId(1));
+    let group = to.group(GroupId(1));
     let refused = transfer_behind(11, &from, &group).unwrap_err();
     assert!(refused.to_string().contains("may lack"), "{refused}");
     // The refusal does not harm the volume, so a valid snapshot can still be installed.
@@ -67,8 +74,10 @@ fn a_snapshot_that_counts_on_an_entry_that_is_not_applied_is_refused() {
 
 #[test]
 fn a_replica_that_lost_the_body_of_an_applied_entry_is_damaged() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (from, to) = (filled(a.path()).0, behind(b.path()));
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
+    let from = filled(a.path()).0;
+    let to = behind(b.path());
     let group = to.group(GroupId(1));
     let lose = group.core.write_once(|batch| {
         batch.delete(BODY, &index_key(GroupId(1), 7));

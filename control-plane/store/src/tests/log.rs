@@ -169,7 +169,8 @@ proptest! {
         let dir = tempfile::tempdir().unwrap();
         let s = open(dir.path());
         let g = s.group(GroupId(1));
-        let (mut first, mut next) = (1u64, 1u64);
+        let mut first = 1u64;
+        let mut next = 1u64;
         for (what, n) in steps {
             match what {
                 0 => {

@@ -56,7 +56,8 @@ proptest! {
         let s = open(dir.path());
         let g = s.group(GroupId::META);
         let mut model = MemoryTables::default();
-        let (mut conversion, third) = (None, steps.len() / 3);
+        let mut conversion = None;
+        let third = steps.len() / 3;
         for (number, step) in steps.into_iter().enumerate() {
             if number == third {
                 s.begin_erasable_layout().unwrap();

@@ -17,7 +17,9 @@ pub(super) fn transfer_behind(
     from: &GroupStore,
     to: &GroupStore,
 ) -> Result<(StagedSnapshot, Applied), StoreError> {
-    let (mut stage, mut applied, mut done) = (Some(to.stage_snapshot()?), None, None);
+    let mut stage = Some(to.stage_snapshot()?);
+    let mut applied = None;
+    let mut done = None;
     from.export::<StoreError>(has, |part| {
         match part {
             Export::Start(a) => applied = Some(a),
@@ -31,7 +33,8 @@ pub(super) fn transfer_behind(
 
 #[test]
 fn p11_a_snapshot_carries_state_and_live_bodies() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, applied) = filled(a.path());
     let to = open(b.path());
     let g = to.group(GroupId(1));
@@ -48,7 +51,8 @@ fn p11_a_snapshot_carries_state_and_live_bodies() {
 
 #[test]
 fn p11_an_interrupted_install_is_finished_at_the_next_start() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, applied) = filled(a.path());
     {
         let to = open(b.path());
@@ -70,7 +74,8 @@ fn p11_an_interrupted_install_is_finished_at_the_next_start() {
 
 #[test]
 fn orphaned_staging_files_are_removed_before_an_install_resumes() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, _) = filled(a.path());
     let name = {
         let to = open(b.path());
@@ -93,7 +98,8 @@ fn orphaned_staging_files_are_removed_before_an_install_resumes() {
 
 #[test]
 fn an_install_marker_without_a_file_length_is_refused() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, _) = filled(a.path());
     {
         let to = open(b.path());
@@ -117,7 +123,8 @@ fn an_install_marker_without_a_file_length_is_refused() {
 #[test]
 fn an_install_does_not_resume_from_a_truncated_or_missing_file() {
     for left in [Some(0), Some(8), None] {
-        let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let a = tempfile::tempdir().unwrap();
+        let b = tempfile::tempdir().unwrap();
         let (from, _) = filled(a.path());
         let name = {
             let to = open(b.path());
@@ -143,7 +150,8 @@ fn an_install_does_not_resume_from_a_truncated_or_missing_file() {
 
 #[test]
 fn an_installed_snapshot_counts_as_the_log_that_it_replaced() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, applied) = filled(a.path());
     let last = applied.last.unwrap();
     let to = open(b.path());
@@ -161,7 +169,8 @@ fn an_installed_snapshot_counts_as_the_log_that_it_replaced() {
 
 #[test]
 fn entries_after_an_installed_snapshot_can_be_read_at_the_next_start() {
-    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
     let (from, applied) = filled(a.path());
     let last = applied.last.unwrap();
     {
@@ -184,7 +193,9 @@ fn entries_after_an_installed_snapshot_can_be_read_at_the_next_start() {
 
 #[test]
 fn two_snapshots_that_come_at_once_do_not_mix() {
-    let (a, b, c) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let a = tempfile::tempdir().unwrap();
+    let b = tempfile::tempdir().unwrap();
+    let c = tempfile::tempdir().unwrap();
     let (full, applied) = filled(a.path());
     let empty = open(b.path());
     let to = open(c.path());

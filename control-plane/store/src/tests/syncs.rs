@@ -23,7 +23,8 @@ fn p3_callbacks_run_in_the_order_of_submission_over_all_groups() {
     let order = Arc::new(Mutex::new(Vec::new()));
     let (tx, rx) = mpsc::channel();
     for n in 0..200u64 {
-        let (order, tx) = (order.clone(), tx.clone());
+        let order = order.clone();
+        let tx = tx.clone();
         let g = s.group(GroupId(u32::try_from(n % 3).unwrap()));
         g.append(
             vec![entry(n / 3 + 1, b"x")],

@@ -45,7 +45,8 @@ pub async fn in_use(cluster: &Cluster, usage: Usage) -> Result<Option<v1::AcmeSt
 
 /// Describes the last failure, and when the next attempt is.
 pub fn describe(backoff: &v1::AcmeBackoff) -> String {
-    let (error, failures) = (&backoff.error, backoff.failures);
+    let error = &backoff.error;
+    let failures = backoff.failures;
     let retry = date(backoff.retry_at_ms / 1000 * 1000);
     format!("{error} (failure {failures}; next attempt at {retry})")
 }

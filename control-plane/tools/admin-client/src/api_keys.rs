@@ -256,7 +256,8 @@ mod tests {
 
     #[test]
     fn a_repeated_revocation_succeeds_and_an_unknown_key_is_an_error() {
-        let (before, after) = (policy_with("[{ id: old }]"), policy_with("[]"));
+        let before = policy_with("[{ id: old }]");
+        let after = policy_with("[]");
         let revoked = submitter_named(&after, "web").unwrap();
         let mut owner = None;
         for policy in [&before, &after] {

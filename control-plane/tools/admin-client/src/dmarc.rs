@@ -53,7 +53,8 @@ pub fn keep_domain(days: &mut Vec<v1::ReceivedDmarcDay>, domain: &str) {
 pub async fn fetch(cluster: &Cluster, domain: Option<&str>, days: u32) -> Result<Received, CallError> {
     let mut request =
         v1::ListDmarcReportsRequest { domain: domain.map(stored).unwrap_or_default(), days, ..Default::default() };
-    let (mut all, mut own_sources) = (Vec::new(), BTreeSet::new());
+    let mut all = Vec::new();
+    let mut own_sources = BTreeSet::new();
     loop {
         let page = cluster.ask_first(|channel| {
             let request = request.clone();

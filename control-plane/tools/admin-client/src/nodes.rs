@@ -7,7 +7,8 @@ pub fn describe(node: &v1::NodeInfo, since_ms: Option<u64>, now_ms: u64) -> Stri
     let v1::NodeInfo { name, address, .. } = node;
     match since_ms {
         Some(at) => {
-            let (date, age) = (date(at), age(now_ms.saturating_sub(at)));
+            let date = date(at);
+            let age = age(now_ms.saturating_sub(at));
             format!("{name} ({address}) has been unreachable since {date} ({age})")
         }
         None => format!("{name} ({address}) is unreachable; no other node reports since when"),

@@ -66,7 +66,8 @@ impl OutOfSync {
 
     /// Returns a sentence about the node `name`, with the groups and the cause.
     pub fn describe(&self, name: &str) -> String {
-        let (groups, (cause, _)) = (self.groups.join(", "), self.cause_and_advice());
+        let groups = self.groups.join(", ");
+        let (cause, _) = self.cause_and_advice();
         format!("{name} is not in sync in {groups}: {cause}")
     }
 

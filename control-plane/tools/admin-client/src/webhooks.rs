@@ -42,7 +42,8 @@ impl fmt::Display for Problem {
 /// Returns the problems of a webhook at `now_ms`. A healthy one has none.
 pub fn problems(state: &v1::WebhookState, now_ms: u64) -> Vec<Problem> {
     let totals = state.totals.clone().unwrap_or_default();
-    let (backlog, oldest_age_ms) = (state.backlog, state.oldest_age_ms);
+    let backlog = state.backlog;
+    let oldest_age_ms = state.oldest_age_ms;
     let is_behind = oldest_age_ms >= MAX_LAG_MS;
     let has_failed_meanwhile = now_ms.saturating_sub(totals.last_failure_ms) <= oldest_age_ms;
     let has_just_failed = backlog > 0 && totals.last_failure_ms > totals.last_delivery_ms;

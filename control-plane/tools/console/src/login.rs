@@ -145,7 +145,8 @@ fn start_session(console: &Console, headers: &HeaderMap, person: Person, next: &
         tracing::warn!(person = person.name(), "login refused: too many sessions");
         return Err(StatusPage::busy("The console has too many sessions."));
     };
-    let (role, scope) = (person.role().as_str(), person.scope());
+    let role = person.role().as_str();
+    let scope = person.scope();
     tracing::info!(person = person.name(), role, %scope, "signed in");
     let mut response = Redirect::to(next).into_response();
     cookies::set(&mut response, &console.site.cookie, token.as_str(), None);

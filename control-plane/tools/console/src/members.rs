@@ -75,7 +75,8 @@ impl Members {
         let lists = join_all(calls).await;
 
         let mut latest = lock(&self.latest);
-        let (mut nodes, mut silent) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut silent = Vec::new();
         for (node, list) in self.configured.iter().cloned().zip(&lists) {
             match list {
                 Some(_) => nodes.push(node),

@@ -52,7 +52,8 @@ impl Visit {
         if self.may(ability) {
             return Ok(());
         }
-        let (role, scope) = (self.person().role().as_str(), self.person().scope());
+        let role = self.person().role().as_str();
+        let scope = self.person().scope();
         let detail = format!("Your role is {role}, for {scope}.");
         Err(StatusPage::forbidden(detail))
     }

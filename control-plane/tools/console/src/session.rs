@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_person_who_signs_in_again_and_again_ends_only_their_own_oldest_session() {
-        let (sessions, mut now) = (Sessions::new(SessionLimits::default()), Instant::now());
+        let sessions = Sessions::new(SessionLimits::default());
+        let mut now = Instant::now();
         let bob = sessions.start(person("bob"), now).unwrap();
         let mut ann = Vec::new();
         for _ in 0..=MAX_SESSIONS_PER_PERSON {
@@ -145,7 +146,8 @@ mod tests {
     #[test]
     fn a_full_table_refuses_logins_until_sessions_expire() {
         let limits = SessionLimits::default();
-        let (sessions, now) = (Sessions::new(limits), Instant::now());
+        let sessions = Sessions::new(limits);
+        let now = Instant::now();
         let bob = sessions.session(person("bob"), now);
         lock(&sessions.table).extend((0..MAX_SESSIONS).map(|n| (n.to_string(), bob.clone())));
         assert!(sessions.start(person("ann"), now).is_none());

@@ -162,7 +162,8 @@ impl Local {
         let printed = Arc::new(Mutex::new(Vec::new()));
         let terminal = printed.clone();
         let print = move |link: &str| lock(&terminal).push(Url::parse(link).unwrap());
-        let (identity, stop) = (Pki::new().identity("admin"), CancellationToken::new());
+        let identity = Pki::new().identity("admin");
+        let stop = CancellationToken::new();
         let dns = DnsSettings::default();
         let console = local::console(&identity, Vec::new(), port, dns, print, stop).unwrap();
         Self { console, printed }

@@ -42,7 +42,8 @@ fn evaluate(replies: &[v1::NodeCapacity]) -> Vec<Finding> {
 }
 
 fn records(assessment: &Assessment) -> Vec<Finding> {
-    let (measured, shards) = (assessment.measured_shards, assessment.shards);
+    let measured = assessment.measured_shards;
+    let shards = assessment.shards;
     if measured == 0 {
         return Vec::new();
     }
@@ -79,7 +80,8 @@ fn reach(subject: &str, reach: &Reach, settings: Settings) -> Finding {
     let Some(shortfall) = &reach.shortfall else {
         return ok(subject, format!("{found}; {keep}"));
     };
-    let (mut cause, mut advice) = (format!("{} ({})", settings.count, reach.count), Vec::new());
+    let mut cause = format!("{} ({})", settings.count, reach.count);
+    let mut advice = Vec::new();
     if !shortfall.full_nodes.is_empty() {
         let nodes = shortfall.full_nodes.join(", ");
         cause = format!("the full volume of {nodes}");

@@ -21,7 +21,8 @@ pub(super) async fn check(cluster: &Cluster, policy: &v1::PolicySet) -> Option<F
 
 /// Returns the open offers that have no link, and whether any offer has one.
 async fn open_offers(cluster: &Cluster) -> (Vec<Offer>, bool) {
-    let (mut offers, mut behind) = (Vec::new(), bytes::Bytes::new());
+    let mut offers = Vec::new();
+    let mut behind = bytes::Bytes::new();
     let mut uses_pickup = false;
     for _ in 0..MAX_PAGES {
         let request = v1::ListCertifiedRequest { behind };
@@ -108,7 +109,8 @@ mod tests {
             KEYS.replace('\n', "\n    ")
         );
         let text = |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open, false).map(|f| f.text);
-        let (nothing, both) = (v1::PolicySet::default(), policy(&format!("{flow}---\n{content}")));
+        let nothing = v1::PolicySet::default();
+        let both = policy(&format!("{flow}---\n{content}"));
         assert_eq!(text(&nothing, &[]), None);
         assert!(text(&policy(flow), &[]).unwrap().starts_with("Flow/f asks"));
         assert!(evaluate(&policy(flow), &[], true).is_none());

@@ -307,7 +307,8 @@ pub(crate) mod tests {
         let mut view = healthy();
         view.head.replicas = 3;
         for group in &mut view.groups {
-            (group.voters, group.wanted) = (vec![1, 2, 3], vec![1, 2, 3]);
+            group.voters = vec![1, 2, 3];
+            group.wanted = vec![1, 2, 3];
         }
         let peers = [(2, 1_000_000, 0), (3, 820_000, 825_000)];
         let reports = PeerReports(vec![reply(1, &peers)]);

@@ -50,7 +50,8 @@ pub async fn own_addresses(
         );
     }
     let found = run_until(Instant::now() + DEADLINE, pending).await;
-    let (mut addresses, mut unknown) = (BTreeSet::new(), Vec::new());
+    let mut addresses = BTreeSet::new();
+    let mut unknown = Vec::new();
     for (source, found) in sources.iter().zip(found) {
         match found.flatten().filter(|found| !found.is_empty()) {
             Some(found) => addresses.extend(found),
@@ -90,7 +91,8 @@ pub async fn check(
     let any_domain = |has: fn(&v1::DomainDocument) -> bool| {
         policy.documents.iter().any(|d| matches!(&d.kind, Some(Kind::Domain(d)) if has(d)))
     };
-    let (sends, reads) = (any_domain(|d| d.sends_dmarc_reports), any_domain(|d| !d.dmarc_reports.is_empty()));
+    let sends = any_domain(|d| d.sends_dmarc_reports);
+    let reads = any_domain(|d| !d.dmarc_reports.is_empty());
     let mut all = Vec::from_iter(sends.then(|| unsigned(relays, policy)).flatten());
     if reads {
         match fetch(cluster, None, DAYS).await {

@@ -70,7 +70,8 @@ pub async fn check(
         let help = "is the server in /etc/resolv.conf reachable? Without DNS no mail goes out";
         fail("DNS", e, help)
     };
-    let (deadline, domains) = (Instant::now() + DEADLINE, policy.map(served).unwrap_or_default());
+    let deadline = Instant::now() + DEADLINE;
+    let domains = policy.map(served).unwrap_or_default();
     let names: Vec<String> = domains.iter().map(|domain| domain.name.clone()).collect();
     let own = Vec::from_iter(hostname.map(|name| host(&resolver, name).boxed()));
     let mut pending = Vec::new();

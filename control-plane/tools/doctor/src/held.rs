@@ -47,7 +47,8 @@ impl HoldCause {
     }
 
     fn finding(self, message: &v1::QueuedMessage) -> Option<Finding> {
-        let (id, from) = (&message.id, &message.reverse_path);
+        let id = &message.id;
+        let from = &message.reverse_path;
         let v1::QueuedRecipient { mailbox, reason, .. } = self.recipient(message)?;
         let (text, advice) = match self {
             Self::RelayDeaths => {
@@ -87,7 +88,8 @@ pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>)
 
 async fn search(cluster: &Cluster, cause: HoldCause) -> Result<(Vec<Finding>, Option<v1::Gaps>), String> {
     // Filter here as well, because older nodes ignore the conditions on the hold.
-    let (filter, is_held) = (cause.filter(), |m: &_| cause.recipient(m).is_some());
+    let filter = cause.filter();
+    let is_held = |m: &_| cause.recipient(m).is_some();
     let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held);
     // Allow twice the per-node timeout, because the search may spend one on an unresponsive node.
     match tokio::time::timeout(2 * NODE_TIMEOUT, search).await {

@@ -77,7 +77,8 @@ fn finding(route: &v1::FailingRoute) -> Finding {
     let mut text = format!("{count} queued for {destinations}: {cause}");
     if !route.failure.is_empty() {
         // The quotes show where the next hop's words end, so that they cannot pose as our advice.
-        let (at, failure) = (date(route.failed_at_ms), printable(&route.failure));
+        let at = date(route.failed_at_ms);
+        let failure = printable(&route.failure);
         text = format!("{text}\nlast failure at {at}: {failure:?}");
     }
     let selection = selection(&route.destinations);

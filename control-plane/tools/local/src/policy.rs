@@ -33,7 +33,8 @@ pub fn api_key_line() -> String {
 }
 
 fn demo_with(next_hop: SocketAddr, delays: &str, submitter_lines: &str) -> String {
-    let (host, port) = (next_hop.ip(), next_hop.port());
+    let host = next_hop.ip();
+    let port = next_hop.port();
     format!(
         "# Mail that others send to us: any recipient of this domain.
 kind: Domain
@@ -60,7 +61,8 @@ limits: {{ connections: 20, messagesPerConnection: 100 }}
 /// Returns an additional policy document that routes mail for `domain` to another next hop.
 #[must_use]
 pub fn elsewhere(domain: &str, next_hop: SocketAddr, delays: &str) -> String {
-    let (host, port) = (next_hop.ip(), next_hop.port());
+    let host = next_hop.ip();
+    let port = next_hop.port();
     format!(
         "---
 kind: Destination

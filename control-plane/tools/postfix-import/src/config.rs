@@ -137,7 +137,8 @@ impl<'a> Postfix<'a> {
 fn define(settings: &mut Settings, name: &str, value: &str, origin: Origin, report: &Report) {
     report.expect(&origin);
     report.uses(&origin, &format!("parameter {name}"));
-    let (line, value) = (origin.line, value.to_owned());
+    let line = origin.line;
+    let value = value.to_owned();
     if let Some(earlier) = settings.insert(name.to_owned(), Setting { origin, value })
         && earlier.origin.line != line
     {

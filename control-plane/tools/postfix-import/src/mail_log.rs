@@ -100,7 +100,9 @@ impl MailLog {
     pub(crate) fn findings(&self, main: &TlsSettings, policy: &PolicySnapshot) -> Vec<Finding> {
         let mut all = Vec::new();
         let mut add = |outcome, item: &str, note: &str| {
-            let (file, item, note) = (LOG_FILE.to_owned(), printable(item), printable(note));
+            let file = LOG_FILE.to_owned();
+            let item = printable(item);
+            let note = printable(note);
             all.push(Finding { file, line: 0, item, outcome, note, features: Vec::new() });
         };
         if !self.has_lines {

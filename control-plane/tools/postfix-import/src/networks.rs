@@ -94,7 +94,8 @@ pub(crate) fn are_equal(left: &[Network], right: &[Network]) -> bool {
 
 /// Returns the addresses that are in both sets.
 pub(crate) fn intersect(left: &[Network], right: &[Network]) -> Vec<Network> {
-    let (in_left, in_right) = (NetworkSet::new(left), NetworkSet::new(right));
+    let in_left = NetworkSet::new(left);
+    let in_right = NetworkSet::new(right);
     let from_left = left.iter().filter(|network| in_right.covers(network));
     let from_right = right.iter().filter(|network| in_left.covers(network));
     let mut seen = HashSet::new();

@@ -19,7 +19,8 @@ use site::Site;
 /// Returns the policy and the relay configuration.
 pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (String, String) {
     let main = postfix.main();
-    let (site, listeners) = (Site::read(main), Listeners::find(main));
+    let site = Site::read(main);
+    let listeners = Listeners::find(main);
     let mut policy = PolicyFile::default();
 
     let router = Router::new(main, passwords);

@@ -69,7 +69,8 @@ impl Fields {
     fn write_block(&self, out: &mut String, first: &str, indent: &str) {
         for (n, (name, value)) in self.0.iter().enumerate() {
             let head = format!("{}{}:", if n == 0 { first } else { indent }, Scalar(name));
-            let (line, inner) = (format!("{head} {value}\n"), format!("{indent}  "));
+            let line = format!("{head} {value}\n");
+            let inner = format!("{indent}  ");
             match value {
                 Value::Map(fields) if line.len() > LINE_WIDTH => {
                     *out += &format!("{head}\n");

@@ -59,7 +59,8 @@ impl Connection {
 
     /// Returns whether the nodes would tell this identity their cluster id.
     fn may_see_status(&self) -> anyhow::Result<bool> {
-        let (identity, path) = (self.identity()?, "/sealane.v1.Admin/ClusterStatus");
+        let identity = self.identity()?;
+        let path = "/sealane.v1.Admin/ClusterStatus";
         let allowed = access::TABLE.check(path, identity.workload().role, &identity.scope());
         Ok(allowed.is_ok())
     }

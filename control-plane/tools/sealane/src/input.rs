@@ -5,7 +5,8 @@ use std::{io::Read, path::Path};
 /// Reads a whole file, or standard input for "-". Fails if it is longer than `max_bytes`.
 pub(crate) fn read(path: &Path, max_bytes: usize) -> anyhow::Result<Vec<u8>> {
     let named = || path.display().to_string();
-    let (mut bytes, limit) = (Vec::new(), max_bytes as u64 + 1);
+    let mut bytes = Vec::new();
+    let limit = max_bytes as u64 + 1;
     if path == Path::new("-") {
         std::io::stdin().take(limit).read_to_end(&mut bytes)
     } else {

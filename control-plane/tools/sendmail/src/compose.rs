@@ -111,7 +111,8 @@ pub(crate) fn compose(
     let (pending, warnings) = aliases::expand(site, &recipients(call, &fields)?)?;
 
     let date = stamp.time.strftime("%a, %d %b %Y %H:%M:%S +0000");
-    let (id, host) = (stamp.id, site.names.first().map_or("localhost", |n| n));
+    let id = stamp.id;
+    let host = site.names.first().map_or("localhost", |n| n);
     let mut content =
         format!("Received: by {host} (Sealane sendmail, from userid {})\r\n\tid {id}; {date}\r\n", user.uid.0)
             .into_bytes();
@@ -127,7 +128,8 @@ pub(crate) fn compose(
         content.extend(format!("Date: {date}\r\n").bytes());
     }
     if lacks("Message-ID") {
-        let (seconds, domain) = (stamp.time.as_second(), site.config.domain.0.as_str());
+        let seconds = stamp.time.as_second();
+        let domain = site.config.domain.0.as_str();
         content.extend(format!("Message-ID: <{seconds}.{id}@{domain}>\r\n").bytes());
     }
     content.extend(b"\r\n");

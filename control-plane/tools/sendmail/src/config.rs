@@ -64,7 +64,8 @@ impl Config {
             Some(line) => format!("line {line}: {error}"),
             None => error.to_string(),
         })?;
-        let (limits, names) = (&config.limits, &config.tls.names);
+        let limits = &config.limits;
+        let names = &config.tls.names;
         let fault = if config.relays.is_empty() {
             "relays: name at least one"
         } else if !config.domain.0.is_fully_qualified() {

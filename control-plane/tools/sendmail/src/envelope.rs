@@ -86,7 +86,8 @@ pub(crate) struct Attempt {
 impl Envelope {
     /// Applies the outcomes of a transaction, which are in the order of the pending recipients.
     pub(crate) fn record(&mut self, outcomes: Vec<RecipientOutcome>) -> Attempt {
-        let (mut attempt, mut outcomes) = (Attempt::default(), outcomes.into_iter());
+        let mut attempt = Attempt::default();
+        let mut outcomes = outcomes.into_iter();
         for recipient in std::mem::take(&mut self.pending) {
             match outcomes.next() {
                 Some(RecipientOutcome::Delivered(reply)) => {

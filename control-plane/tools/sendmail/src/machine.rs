@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn only_a_regular_file_that_everybody_can_read_is_included() {
         let folder = tempfile::tempdir().unwrap();
-        let (list, fifo) = (folder.path().join("list"), folder.path().join("fifo"));
+        let list = folder.path().join("list");
+        let fifo = folder.path().join("fifo");
         fs::write(&list, "ann").unwrap();
         for (mode, is_read) in [(0o644, true), (0o640, false)] {
             fs::set_permissions(&list, fs::Permissions::from_mode(mode)).unwrap();

@@ -152,7 +152,8 @@ impl Connection {
     }
 
     async fn write_content(&mut self, content: &[u8]) -> io::Result<()> {
-        let (mut stuffer, mut stuffed) = (DotStuffer::default(), BytesMut::new());
+        let mut stuffer = DotStuffer::default();
+        let mut stuffed = BytesMut::new();
         for piece in content.chunks(PIECE_BYTES) {
             self.write(&stuffed.split()).await?;
             stuffer.stuff(piece, &mut stuffed);
@@ -165,7 +166,8 @@ impl Connection {
 
     /// Reads until a reply is complete. The timeout is for all of it, so a peer cannot drag it out.
     async fn read_reply(&mut self) -> io::Result<()> {
-        let (before, mut buffer) = (self.session.replies(), vec![0; 4096]);
+        let before = self.session.replies();
+        let mut buffer = vec![0; 4096];
         within(self.timeout, async {
             while self.session.replies() == before && !self.session.is_closed() {
                 match self.stream.read(&mut buffer).await? {

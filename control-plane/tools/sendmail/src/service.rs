@@ -49,7 +49,8 @@ pub(crate) async fn run(config: Config, folder: &Path) -> Result<(), Failure> {
         .map_err(|error| Exit::IoErr.because(format!("{}: {error}", folder.display())))?;
     let service = Arc::new(Service { config, spool: SharedSpool::new(spool), wake: Notify::new() });
     let delivery = tokio::spawn(delivery::run(service.clone()));
-    let (mut callers, mut turns) = (JoinSet::new(), Turns::default());
+    let mut callers = JoinSet::new();
+    let mut turns = Turns::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => break,

@@ -84,7 +84,8 @@ impl Spool {
 
     /// Adds a message if its owner's share has room. When this returns, the message survives a power loss.
     pub(crate) fn add(&mut self, id: SpoolId, message: &Message, now: Instant) -> Result<(), Failure> {
-        let (owner, bytes) = (&message.envelope.owner, file::encode(message));
+        let owner = &message.envelope.owner;
+        let bytes = file::encode(message);
         let own = self.entries.values();
         let own = own.filter(|entry| entry.owner() == Some(owner.uid));
         let (count, used) = own.fold((0, 0), |(count, used), e| (count + 1, used + e.size));

@@ -145,8 +145,11 @@ proptest! {
                 (after + 1..=LAST).take(7).for_each(|n| outbox.add(&event(n), true, at(0)));
             }
         };
-        let (mut outbox, mut stored) = (Outbox::default(), v1::WebhookProgress::default());
-        let (mut in_flight, mut received, mut ms) = (Vec::new(), BTreeSet::new(), 0);
+        let mut outbox = Outbox::default();
+        let mut stored = v1::WebhookProgress::default();
+        let mut in_flight = Vec::new();
+        let mut received = BTreeSet::new();
+        let mut ms = 0;
         for (step, choice) in steps {
             ms += 300;
             read(&mut outbox);

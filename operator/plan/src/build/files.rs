@@ -73,7 +73,8 @@ impl Files {
 
     /// Adds a key of a Secret, and returns its path in the container.
     pub(super) fn add_secret(&mut self, name: &str, key: &str) -> String {
-        let (name, key) = (name.to_owned(), key.to_owned());
+        let name = name.to_owned();
+        let key = key.to_owned();
         self.add(FileReference::SecretKeyRef { name, key })
     }
 

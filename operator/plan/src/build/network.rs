@@ -27,7 +27,9 @@ pub(super) fn all(c: &ValidCluster) -> Vec<NetworkPolicy> {
         return Vec::new();
     }
     let mut all = vec![deny(c), control(c), relay(c)];
-    let (n, backup, restore) = (c.names(), c.spec().backup.as_ref(), c.active_restore());
+    let n = c.names();
+    let backup = c.spec().backup.as_ref();
+    let restore = c.active_restore();
     all.extend(backup.map(|b| backup_job(c, n.backup(), BACKUP, &b.job)));
     all.extend(restore.map(|r| backup_job(c, n.restore(), RESTORE, &r.job)));
     all.extend(c.spec().console.as_ref().map(|spec| console(c, spec)));

@@ -156,7 +156,8 @@ pub(super) struct Listener {
 
 /// Returns the enabled listeners.
 pub(super) fn listeners(r: &Relay) -> Vec<Listener> {
-    let (on, fixed) = (&r.listeners, r.expose.node_ports.unwrap_or_default());
+    let on = &r.listeners;
+    let fixed = r.expose.node_ports.unwrap_or_default();
     let mx = Listener { field: "mx", port_name: "mx", container_port: MX_PORT, public_port: 25, node_port: fixed.mx };
     let submission = Listener {
         field: "submission",

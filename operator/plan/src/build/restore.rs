@@ -13,7 +13,8 @@ use sha2::{Digest, Sha256};
 /// Builds the restore's Job, if it may run. It is not one of the [`Children`](super::Children) that
 /// every pass applies, because a Job's template is immutable.
 pub fn job(i: &BuildInput<'_>) -> Option<Job> {
-    let (n, r) = (i.cluster.names(), i.cluster.active_restore()?);
+    let n = i.cluster.names();
+    let r = i.cluster.active_restore()?;
     let mut files = Files::default();
     let location = backup_job::directory(&r.job) + &r.backup;
     let mut args = vec!["restore".to_owned(), location, "--yes".to_owned()];

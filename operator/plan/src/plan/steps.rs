@@ -253,7 +253,8 @@ fn delete_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
 fn replace_retired_volume(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision> {
     let wanted = v.o.wanted.replicas.min(set.replicas);
     let n = (0..wanted).find(|n| v.has_retired_volume(*n))?;
-    let (old, pod) = (v.volumes.get(&n)?, v.pods.get(&n)?);
+    let old = v.volumes.get(&n)?;
+    let pod = v.pods.get(&n)?;
     if old.terminating {
         return Some(restart_pod(v, pod));
     }

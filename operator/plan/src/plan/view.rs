@@ -123,7 +123,8 @@ impl<'a> View<'a> {
     /// Whether the pod is ready, and no leader reports its member as not in sync. The pod's
     /// readiness alone follows the leaders late, and not at all in an older release.
     pub(super) fn is_ready(&self, ordinal: u32) -> bool {
-        let (pod, member) = (self.pods.get(&ordinal), self.member(ordinal));
+        let pod = self.pods.get(&ordinal);
+        let member = self.member(ordinal);
         pod.is_some_and(|p| p.ready && !p.terminating) && member.is_none_or(|m| self.out_of_sync(m.id).is_none())
     }
 
@@ -264,7 +265,8 @@ impl<'a> View<'a> {
     fn bootstrap_mismatch(&self) -> Option<Problem> {
         let cluster = self.o.cluster.as_ref().filter(|c| c.settled)?;
         let shards = cluster.groups.iter().map(|g| g.group).max()?;
-        let (wanted, copies) = (&self.o.wanted, cluster.replication_factor);
+        let wanted = &self.o.wanted;
+        let copies = cluster.replication_factor;
         let message = if shards != 0 && shards != wanted.shards {
             format!(
                 "spec.controlPlane.shards is {}, but the cluster on these volumes was bootstrapped with {shards}, which cannot be changed. Delete the RelayCluster (its volumes are kept) and create it again with shards: {shards}",
@@ -287,7 +289,8 @@ impl<'a> View<'a> {
         let mut all: Vec<Problem> = first.into_iter().collect();
         for (n, m) in self.current() {
             if m.state == MemberState::Lost {
-                let (name, volume) = (&m.name, self.o.names.volume(n));
+                let name = &m.name;
+                let volume = self.o.names.volume(n);
                 all.push(Problem {
                     reason: reason::MEMBER_LOST,
                     message: format!(
@@ -312,7 +315,8 @@ impl<'a> View<'a> {
                 .map(|why| Problem { reason: reason::PODS_STUCK, message: format!("control-plane nodes: {why}") }),
         );
         for n in self.pods.keys().filter(|n| self.is_volume_deletion_pending(**n)) {
-            let (name, volume) = (self.name(*n), self.o.names.volume(*n));
+            let name = self.name(*n);
+            let volume = self.o.names.volume(*n);
             let then = if self.has_single_replicas() {
                 "It holds the only replica of some mail, so keep the pod running, and back up now (`sealane backup create`)"
             } else {
@@ -329,7 +333,8 @@ impl<'a> View<'a> {
         let kept = self.o.wanted.on_scale_down == OnScaleDown::Retain;
         let wanted = self.o.wanted.replicas.min(replicas);
         for n in (0..wanted).filter(|n| kept && self.has_retired_volume(*n)) {
-            let (name, volume) = (self.name(n), self.o.names.volume(n));
+            let name = self.name(n);
+            let volume = self.o.names.volume(n);
             all.push(Problem {
                 reason: reason::VOLUME_IN_THE_WAY,
                 message: format!(

@@ -59,7 +59,8 @@ mod tests {
         let domain = |name| json!({ "kind": "Domain", "name": name });
         let documents: Vec<_> = domains.iter().map(domain).collect();
         let spec = json!({ "clusterRef": { "name": "mail" }, "documents": documents });
-        let (name, spec) = (name.to_owned(), serde_json::from_value(spec).unwrap());
+        let name = name.to_owned();
+        let spec = serde_json::from_value(spec).unwrap();
         [PolicyInput { name, spec }]
     }
 

@@ -70,9 +70,11 @@ mod tests {
     /// Updates the status as a pass does, in which the control plane answers with `revision` or not
     /// at all. Returns the types of the conditions that are True.
     fn pass(policy: &mut RelayPolicy, revision: Option<u64>) -> Vec<String> {
-        let (name, spec) = ("p".to_owned(), policy.spec.clone());
+        let name = "p".to_owned();
+        let spec = policy.spec.clone();
         let merged = merge(&[PolicyInput { name, spec }], &Verifiers::new());
-        let (verdict, why) = (merged.verdicts[0].clone(), "paused".to_owned());
+        let verdict = merged.verdicts[0].clone();
+        let why = "paused".to_owned();
         let state = match revision {
             _ if merged.documents.is_none() => PolicyState::Refused(merged),
             Some(revision) => PolicyState::Live { merged, revision },

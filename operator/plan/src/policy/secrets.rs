@@ -11,7 +11,8 @@ const SUFFIX: &str = "SecretRef";
 fn reference<'a>(field: &'a str, value: &Value) -> Option<(&'a str, SecretKey)> {
     let of = field.strip_suffix(SUFFIX).filter(|of| !of.is_empty())?;
     let part = |name: &str| value.get(name)?.as_str().map(str::to_owned);
-    let (name, key) = (part("name")?, part("key")?);
+    let name = part("name")?;
+    let key = part("key")?;
     Some((of, SecretKey { name, key }))
 }
 

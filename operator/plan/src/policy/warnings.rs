@@ -12,7 +12,8 @@ pub(super) fn of(policy: &PolicyInput, hints: &[String]) -> Vec<String> {
     for document in &policy.spec.documents {
         let text = json!(document).to_string();
         all.extend(sealane_policy::text_hints(&text));
-        let (prefix, has_secrets) = (format!("{}: ", key_of(document)), !secrets::references_of(document).is_empty());
+        let prefix = format!("{}: ", key_of(document));
+        let has_secrets = !secrets::references_of(document).is_empty();
         for hint in hints.iter().filter_map(|hint| hint.strip_prefix(&prefix)) {
             // Any field may come from a Secret, and a hint quotes values.
             let field = hint.split(':').next().unwrap_or_default();

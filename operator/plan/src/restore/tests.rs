@@ -68,7 +68,8 @@ impl World {
 
     /// Carries out one decision. Returns its phase, its reason and its action.
     fn pass(&mut self) -> String {
-        let (cluster, runs) = (self.cluster(), self.runs.clone());
+        let cluster = self.cluster();
+        let runs = self.runs.clone();
         let wanted = build::restore_job(&input(&cluster));
         let (progress, action) = decide(&RestoreInput {
             cluster: &cluster,
@@ -101,7 +102,8 @@ fn a_backup_is_restored_once_however_long_it_stays_in_the_spec() {
     assert!(w.is_blocked(), "until the success is stored");
     assert_eq!(w.pass(), "Completed Ready");
     assert!(!w.is_blocked());
-    (w.has_relays, w.contents) = (true, Unknown);
+    w.has_relays = true;
+    w.contents = Unknown;
     w.resource["spec"]["restore"]["backup"] = json!("other.sealane");
     let finished = std::mem::take(&mut w.runs);
     assert_eq!(w.pass(), "Completed Ready");

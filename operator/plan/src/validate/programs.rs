@@ -85,7 +85,8 @@ pub(super) fn check<T: Config>(e: &mut Errors, field: &str, config: &BTreeMap<St
 /// Parses `fields` together with the `owned` ones, from the YAML that a pod would get. The error names
 /// the wrong key unless `path` ends with it.
 fn parse<T: Config>(owned: &Value, fields: impl IntoIterator<Item = (String, Value)>, path: &str) -> Result<T, String> {
-    let (mut all, mut references): (Map<_, _>, _) = (fields.into_iter().collect(), 0);
+    let mut all: Map<_, _> = fields.into_iter().collect();
+    let mut references = 0;
     for value in all.values_mut() {
         references += replace_references(value)?;
     }

@@ -52,7 +52,8 @@ impl TraceConfig {
 
     /// Returns the address and the files of the public listener, if it is configured.
     pub fn listener(&self) -> Option<(SocketAddr, PublicCertificate)> {
-        let (certificate, key) = (self.certificate.clone()?, self.key.clone()?);
+        let certificate = self.certificate.clone()?;
+        let key = self.key.clone()?;
         Some((self.listen?, PublicCertificate { certificate, key }))
     }
 

@@ -220,7 +220,8 @@ impl HookConfig {
     }
 
     fn validate_clients(&self) -> Result<(), ConfigError> {
-        let (trusted, logins) = (self.filters_trusted_clients(), self.submissions);
+        let trusted = self.filters_trusted_clients();
+        let logins = self.submissions;
         let why = "the hook would check no mail: set submissions: true, or remove it";
         check(self.mx || trusted || logins, "checks.hooks.mx", why)?;
         let has_clients = |listener: &HookListener| match listener {

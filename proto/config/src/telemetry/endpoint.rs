@@ -30,7 +30,8 @@ impl FromStr for Endpoint {
             _ => return Err(InvalidEndpoint),
         };
         let authority = uri.authority().ok_or(InvalidEndpoint)?;
-        let (host, port) = (authority.host(), authority.port_u16());
+        let host = authority.host();
+        let port = authority.port_u16();
         // `Uri` reports an invalid port as absent.
         let has_no_port = authority.as_str().trim_end_matches(':').ends_with(host);
         if host.is_empty() || (port.is_none() && !has_no_port) {

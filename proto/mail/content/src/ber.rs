@@ -207,18 +207,22 @@ pub(crate) fn begin(tag: u8, front: &[u8], more: usize) -> Vec<u8> {
 pub(crate) fn encode_time(seconds: u64) -> Vec<u8> {
     const UTC_TIME: u8 = 0x17;
     const GENERALIZED_TIME: u8 = 0x18;
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let rest = seconds % 86_400;
     // Years begin in March here, so that a leap day is the last day of its year. An era has 400
     // years.
     let shifted = days + 719_468;
-    let (era, day) = (shifted / 146_097, shifted % 146_097);
+    let era = shifted / 146_097;
+    let day = shifted % 146_097;
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let date = day - (153 * month + 2) / 5 + 1;
     let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
     let year = era * 400 + year + next;
-    let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
+    let hour = rest / 3600;
+    let minute = rest / 60 % 60;
+    let second = rest % 60;
     let text = format!("{month:02}{date:02}{hour:02}{minute:02}{second:02}Z");
     if year < 2050 {
         encode(UTC_TIME, format!("{:02}{text}", year % 100).as_bytes())

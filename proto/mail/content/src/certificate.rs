@@ -79,7 +79,8 @@ fn intermediates(others: &[&[u8]]) -> Vec<Certificate> {
 /// Returns a path for mail from `certificate` to a trusted one, through `others`, that is valid at `now`.
 pub(crate) fn valid_path(certificate: &[u8], others: &[&[u8]], trust: &Trust, now: u64) -> Option<Vec<Certificate>> {
     let certificate = Some(certificate).filter(|der| der.len() <= MAX_CERTIFICATE_BYTES)?;
-    let (certificate, others) = (Certificate::parse(certificate).ok()?, intermediates(others));
+    let certificate = Certificate::parse(certificate).ok()?;
+    let others = intermediates(others);
     let time = i64::try_from(now).unwrap_or(i64::MAX);
     let path = path::validate(&certificate, &others, trust, time, Purpose::Mail).ok()?;
     Some(path.certificates.into_iter().cloned().collect())

@@ -18,7 +18,8 @@ const MAX_LAYERS: usize = 4;
 ///
 /// Only the outermost signature counts. Encryption inside it is reported too.
 pub fn check(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
-    let (raw, message) = (message, Entity::parse(message));
+    let raw = message;
+    let message = Entity::parse(message);
     let sender = address::sender(&message);
     let sender = sender.as_deref().map_err(|why| *why);
     let context = Context { trust, sender, now };

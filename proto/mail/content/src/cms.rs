@@ -242,7 +242,8 @@ pub(crate) fn covered<'c>(
         }
         return Ok(Covered::Bytes(Cow::Borrowed(content)));
     };
-    let (mut kind, mut digest) = (None, None);
+    let mut kind = None;
+    let mut digest = None;
     let mut all = attributes.inside();
     while !all.is_empty() {
         let mut attribute = all.expect(ber::SEQUENCE)?.inside();

@@ -5,7 +5,9 @@ use sealane_message::unfold;
 /// Returns the text of a field's value as a mail program shows it.
 pub fn decode_field_text(value: &[u8]) -> String {
     let value = unfold(value);
-    let (mut text, mut plain_from, mut at) = (String::new(), 0, 0);
+    let mut text = String::new();
+    let mut plain_from = 0;
+    let mut at = 0;
     while let Some(rest) = value.get(at..).filter(|rest| !rest.is_empty()) {
         let Some((word, length)) = encoded_word(rest) else {
             at += 1;

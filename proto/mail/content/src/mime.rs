@@ -213,7 +213,9 @@ impl Tokens<'_> {
     /// unquoted white space, together with the character that ended it.
     fn until(&mut self, ends: &str) -> (String, Option<char>) {
         let mut out = String::new();
-        let (mut quoted, mut comments, mut escaped) = (false, 0u32, false);
+        let mut quoted = false;
+        let mut comments = 0u32;
+        let mut escaped = false;
         for (at, c) in self.0.char_indices() {
             if escaped {
                 escaped = false;

@@ -192,7 +192,8 @@ impl Split {
                 }
             }
             repeat_fields(&mut out, &outer, b"HP-Outer: ");
-            (self.message, parameter) = (outer, b";\r\n\thp=\"cipher\"\r\n");
+            self.message = outer;
+            parameter = b";\r\n\thp=\"cipher\"\r\n";
         }
         let mut fields = Fields::new(&self.content);
         for field in fields.by_ref() {

@@ -70,7 +70,8 @@ impl Collector {
     /// Reads the next bytes of the message, whose lines end in CRLF.
     pub fn push(&mut self, chunk: &[u8]) {
         let was_in_header = !self.scanner.is_terminated();
-        let (field, is_inside) = (&mut self.content_type, &mut self.is_in_content_type);
+        let field = &mut self.content_type;
+        let is_inside = &mut self.is_in_content_type;
         let body = self.scanner.push(chunk, |event| match event {
             Event::Name(name) => {
                 *is_inside = field.is_empty() && name.eq_ignore_ascii_case(b"Content-Type");
@@ -207,7 +208,8 @@ fn failure(fields: &Header<'_>) -> Option<Failure> {
     }
     let recipient = text(fields, "Final-Recipient");
     let recipient = Mailbox::parse(untyped(&recipient).trim_matches(['<', '>'])).ok()?;
-    let (diagnostic, status) = (text(fields, "Diagnostic-Code"), text(fields, "Status"));
+    let diagnostic = text(fields, "Diagnostic-Code");
+    let status = text(fields, "Status");
     let (code, quoted, rest) = split_reply(untyped(&diagnostic));
     let status = first_word(&status).parse::<EnhancedStatus>().ok();
     // Status is often just 5.0.0, so the quoted status comes first. It must not hide that Status

@@ -77,7 +77,8 @@ pub(crate) fn read(pem: &[u8]) -> Result<Vec<Crl>, TrustError> {
 /// for a certificate that is trusted itself: its lists are then believed like the certificate,
 /// because the operator gave both.
 pub(crate) fn status<'a>(lists: &'a [Crl], certificate: &Certificate, above: &[&Certificate]) -> Status<'a> {
-    let (mut covering, mut of_other_key) = (None, None);
+    let mut covering = None;
+    let mut of_other_key = None;
     for list in lists.iter().filter(|l| l.issuer == certificate.issuer) {
         let is_listed = list.serials.contains(&certificate.serial);
         if !is_listed && !list.scope.covers(certificate) {
@@ -109,7 +110,8 @@ impl Crl {
             let why = "it is of version 1, and RFC 5280 asks for version 2: have it issued with a CRL number (`crlnumber` in the configuration of `openssl ca`)";
             return Err(why.to_owned());
         }
-        let (mut key_id, mut scope) = (None, Scope::default());
+        let mut key_id = None;
+        let mut scope = Scope::default();
         for extension in parsed.extensions() {
             match identify_extension(extension)? {
                 Some(Extension::AuthorityKeyId) => key_id = authority_key_id(extension.value),

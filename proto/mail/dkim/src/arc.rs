@@ -86,7 +86,8 @@ impl Signer {
         if chain.has_failed || chain.len() == MAX_INSTANCE {
             return Err(NotSealed::ChainEnded);
         }
-        let (instance, status) = (format!("i={}", chain.len() + 1), chain.status(has_passed));
+        let instance = format!("i={}", chain.len() + 1);
+        let status = chain.status(has_passed);
         let results = format!("{results_name}: {instance}; {results}\r\n");
         let signature = self.message_signature(signature_name, &instance, &format!("t={now}"), content);
         let signature = signature.ok_or(NotSealed::Unusable)?;
@@ -97,7 +98,9 @@ impl Signer {
             relaxed(field.name(), field.value(), &mut text);
             text.extend_from_slice(b"\r\n");
         }
-        let (algorithm, domain, selector) = (self.algorithm(), &self.domain, &self.selector);
+        let algorithm = self.algorithm();
+        let domain = &self.domain;
+        let selector = &self.selector;
         let value = format!(" {instance}; a={algorithm}; cv={status};\r\n\td={domain}; s={selector}; t={now};\r\n\tb=");
         let seal = self.complete(seal_name, value, text).ok_or(NotSealed::Unusable)?;
         Ok([seal, signature, results].concat())

@@ -51,7 +51,8 @@ pub(crate) fn relaxed(name: &[u8], value: &[u8], out: &mut Vec<u8>) {
 /// from the bottom up (RFC 6376 section 5.4.2).
 pub(crate) fn signed(header: Header<'_>) -> (Vec<&'static str>, Vec<u8>) {
     let all: Vec<Field<'_>> = header.fields().collect();
-    let (mut names, mut text) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut text = Vec::new();
     for name in ALWAYS_OVERSIGNED.into_iter().chain(OVERSIGNED_IF_PRESENT).chain(SIGNED_IF_PRESENT) {
         let before = names.len();
         for field in all.iter().rev().filter(|field| field.is(name)) {

@@ -199,7 +199,8 @@ fn dkimpy_accepts_a_chain_of_seals_although_the_message_was_edited_between_them(
     let seal = |message: &str, has_passed| {
         let mut reader = Reader::default();
         reader.push(message.as_bytes());
-        let (chain, content) = (reader.chain().unwrap(), reader.finish().unwrap());
+        let chain = reader.chain().unwrap();
+        let content = reader.finish().unwrap();
         let fields = signer.seal(&content, &chain, has_passed, "mx.news.example;\r\n\tspf=pass", 1_700_000_000);
         fields.map(|fields| fields + message)
     };

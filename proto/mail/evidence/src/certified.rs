@@ -55,7 +55,8 @@ pub fn parse_tx(text: &str) -> Option<(MessageId, u32)> {
 /// | `release` | the key |
 /// | `restore` | when the backup was made, in seconds since 1970 (u64 BE) |
 pub fn entry(tx: &str, step: &str, value: &[u8], at_ms: u64) -> String {
-    let (value, at) = (hex(value), at_ms / 1000);
+    let value = hex(value);
+    let at = at_ms / 1000;
     format!("sealane-certified/v1\ntx: {tx}\nstep: {step}\nvalue: {value}\nat: {at}\n")
 }
 

@@ -63,7 +63,8 @@ pub fn check<E>(
     seen: Option<VerifiedHead>,
     tree: &mut Tree<impl FnMut(u8, u64) -> Result<Hash, E>>,
 ) -> Result<Result<VerifiedHead, Refusal>, E> {
-    let (size, root) = (head.size, tree.root(head.size)?);
+    let size = head.size;
+    let root = tree.root(head.size)?;
     if root != head.root {
         return Ok(Err(Refusal::Forked));
     }

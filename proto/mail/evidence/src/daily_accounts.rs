@@ -146,7 +146,8 @@ impl Statement {
             line("counted-from", &date(from_ms));
         }
         for period in &self.unknown {
-            let (from, until) = (date(period.from_ms), date(period.until_ms));
+            let from = date(period.from_ms);
+            let until = date(period.until_ms);
             line("unknown", &format!("{from}/{until}"));
         }
         for submitter in &self.only {

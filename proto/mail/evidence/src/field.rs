@@ -184,7 +184,8 @@ pub fn again(key: Arc<SigningKey>, id: &str, entry: &v1::EntryRecord, envelope: 
 fn unsigned_again(key: &PublicKey, who: &str, id: &str, entry: &v1::EntryRecord) -> Option<String> {
     let kept = entry.relay_trace.as_ref()?;
     let entry = v1::EntryRecord { accepted_at_ms: kept.at_ms, ..entry.clone() };
-    let (record, covered) = (kept.hashes.first_chunk()?, Covered::from_record(kept)?);
+    let record = kept.hashes.first_chunk()?;
+    let covered = Covered::from_record(kept)?;
     Some(unsigned(&parts(key, who, &entry), id, record, &covered))
 }
 
@@ -237,7 +238,8 @@ mod tests {
         let mut entry = v1::EntryRecord { accepted_at_ms: 5000, submitter: "ann".into(), ..Default::default() };
         let seal = Seal::new(key.clone(), entry.clone(), envelope.clone());
         let (field, kept) = seal.write("0abc", &Covered::new(b"From: a\r\n\r\nx", false));
-        (entry.relay_trace, entry.accepted_at_ms) = (Some(kept), 9000);
+        entry.relay_trace = Some(kept);
+        entry.accepted_at_ms = 9000;
         assert_eq!(restored(key.public(), "0abc", &entry), None);
         back_up(&key, "0abc", &mut entry, &envelope);
         assert_eq!(restored(key.public(), "0abc", &entry), Some(value(&field)));

@@ -163,7 +163,9 @@ impl PublicKey {
     pub fn parse(line: &str) -> Result<Self, &'static str> {
         let mut parts = line.splitn(3, '+');
         let mut part = || parts.next().unwrap_or_default();
-        let (name, id, key) = (part(), part(), part());
+        let name = part();
+        let id = part();
+        let key = part();
         if key.is_empty() {
             return Err("is no key: it has three parts, as name+1a2b3c4d+AbCd");
         }

@@ -22,10 +22,13 @@ pub fn append<E>(
     mut read: impl FnMut(u8, u64) -> Result<Hash, E>,
 ) -> Result<Vec<(u8, u64, Hash)>, E> {
     let mut full = vec![(0, size, leaf)];
-    let (mut level, mut number, mut hash) = (0, size, leaf);
+    let mut level = 0;
+    let mut number = size;
+    let mut hash = leaf;
     while number % 2 == 1 {
         hash = parent(&read(level, number - 1)?, &hash);
-        (level, number) = (level + 1, number / 2);
+        level += 1;
+        number /= 2;
         full.push((level, number, hash));
     }
     Ok(full)
@@ -70,7 +73,9 @@ impl<E, F: FnMut(u8, u64) -> Result<Hash, E>> Tree<F> {
     /// Returns the inclusion proof of leaf `index` in the tree of `size` leaves, from the bottom up
     /// (RFC 6962 section 2.1.1).
     pub fn inclusion(&mut self, index: u64, size: u64) -> Result<Vec<Hash>, E> {
-        let (mut first, mut n, mut path) = (0, size, Vec::new());
+        let mut first = 0;
+        let mut n = size;
+        let mut path = Vec::new();
         while n > 1 {
             let k = split(n);
             if index - first < k {
@@ -78,7 +83,8 @@ impl<E, F: FnMut(u8, u64) -> Result<Hash, E>> Tree<F> {
                 n = k;
             } else {
                 path.push(self.range(first, k)?);
-                (first, n) = (first + k, n - k);
+                first += k;
+                n -= k;
             }
         }
         path.reverse();
@@ -88,7 +94,9 @@ impl<E, F: FnMut(u8, u64) -> Result<Hash, E>> Tree<F> {
     /// Returns the consistency proof between the trees of `old` and `new` leaves (RFC 6962 section
     /// 2.1.2).
     pub fn consistency(&mut self, old: u64, new: u64) -> Result<Vec<Hash>, E> {
-        let (mut m, mut first, mut n) = (old, 0, new);
+        let mut m = old;
+        let mut first = 0;
+        let mut n = new;
         let mut path = Vec::new();
         if old == 0 || old >= new {
             return Ok(path);
@@ -100,7 +108,9 @@ impl<E, F: FnMut(u8, u64) -> Result<Hash, E>> Tree<F> {
                 n = k;
             } else {
                 path.push(self.range(first, k)?);
-                (m, first, n) = (m - k, first + k, n - k);
+                m -= k;
+                first += k;
+                n -= k;
             }
         }
         // If the remaining subtree is the whole old tree, the verifier already has its hash.
@@ -123,20 +133,24 @@ pub fn root_from_path(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Optio
     if index >= size {
         return None;
     }
-    let (mut at, mut last, mut hash) = (index, size - 1, leaf);
+    let mut at = index;
+    let mut last = size - 1;
+    let mut hash = leaf;
     for other in path {
         if last == 0 {
             return None;
         }
         if at % 2 == 1 || at == last {
             hash = parent(other, &hash);
-            while at % 2 == 0 && at != 0 {
-                (at, last) = (at / 2, last / 2);
+            while at.is_multiple_of(2) && at != 0 {
+                at /= 2;
+                last /= 2;
             }
         } else {
             hash = parent(&hash, other);
         }
-        (at, last) = (at / 2, last / 2);
+        at /= 2;
+        last /= 2;
     }
     (last == 0).then_some(hash)
 }
@@ -144,21 +158,25 @@ pub fn root_from_path(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Optio
 /// Whether `path` proves that the `old` tree is a prefix of the `new` one (RFC 9162 section
 /// 2.1.4.2). Each tree is given as its size and root hash.
 pub fn is_consistent(old: (u64, &Hash), new: (u64, &Hash), path: &[Hash]) -> bool {
-    let ((old, old_root), (new, new_root)) = (old, new);
+    let (old, old_root) = old;
+    let (new, new_root) = new;
     if old == new || old == 0 {
         return path.is_empty() && (old == 0 || old_root == new_root);
     }
     if old > new {
         return false;
     }
-    let (mut at, mut last) = (old - 1, new - 1);
+    let mut at = old - 1;
+    let mut last = new - 1;
     while at % 2 == 1 {
-        (at, last) = (at / 2, last / 2);
+        at /= 2;
+        last /= 2;
     }
     let mut path = path.iter();
     let begin = if old.is_power_of_two() { Some(old_root) } else { path.next() };
     let Some(begin) = begin else { return false };
-    let (mut in_old, mut in_new) = (*begin, *begin);
+    let mut in_old = *begin;
+    let mut in_new = *begin;
     for other in path {
         if last == 0 {
             return false;
@@ -167,12 +185,14 @@ pub fn is_consistent(old: (u64, &Hash), new: (u64, &Hash), path: &[Hash]) -> boo
             in_old = parent(other, &in_old);
             in_new = parent(other, &in_new);
             while at % 2 == 0 && at != 0 {
-                (at, last) = (at / 2, last / 2);
+                at /= 2;
+                last /= 2;
             }
         } else {
             in_new = parent(&in_new, other);
         }
-        (at, last) = (at / 2, last / 2);
+        at /= 2;
+        last /= 2;
     }
     last == 0 && in_old == *old_root && in_new == *new_root
 }
@@ -305,7 +325,8 @@ mod tests {
             let all = batch(new);
             for old in 1..=new {
                 let before = batch(old);
-                let (old, new) = (before.size(), all.size());
+                let old = before.size();
+                let new = all.size();
                 let path = all.tree().consistency(old, new).ok().unwrap();
                 let holds = |root| is_consistent((old, &root), (new, &all.root()), &path);
                 assert!(holds(before.root()), "{old} of {new}");

@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn a_modified_or_untrusted_note_is_rejected() {
-        let (key, other) = (SigningKey::new("a", &[1; 32]), SigningKey::new("a", &[2; 32]));
+        let key = SigningKey::new("a", &[1; 32]);
+        let other = SigningKey::new("a", &[2; 32]);
         let note = sign("one\n\ntwo\n", &key.unwrap());
         let keys = Keys::from(other.unwrap().public().clone());
         assert_eq!(open(&note, &keys), None, "nobody whom we trust");

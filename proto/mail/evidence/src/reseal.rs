@@ -92,7 +92,8 @@ impl<'a> StoredField<'a> {
 pub fn reseal(key: &SigningKey, id: &str, message: &[u8]) -> Option<Vec<u8>> {
     let stored = StoredField::find(message)?;
     let Range { start, end } = stored.range();
-    let (above, below) = (message.get(..start)?, message.get(end..)?);
+    let above = message.get(..start)?;
+    let below = message.get(end..)?;
     let field = stored.resign(key, id, &Covered::new(below, true), None)?;
     Some([above, field.as_bytes(), below].concat())
 }

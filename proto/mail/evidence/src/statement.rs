@@ -112,7 +112,8 @@ pub fn select(envelope: &v1::Envelope, only: &str) -> impl Fn(&v1::Recipient) ->
 
 /// Returns what a statement says about anything that was open when a backup was made.
 pub fn restore_caveat(period: v1::UnknownPeriod) -> String {
-    let (from, until) = (date(period.from_ms), date(period.until_ms));
+    let from = date(period.from_ms);
+    let until = date(period.until_ms);
     format!("from a backup: it is unknown what happened between {from} and {until}")
 }
 
@@ -155,7 +156,8 @@ impl Statement {
         let of_letters = letters.flat_map(|l| &l.steps).map(|step| step.at_ms);
         let mut times = last_attempts.chain(m.steps.iter().map(|step| step.at_ms)).chain(of_letters);
         if times.any(|at| (jump.noticed_ms..jump.to_ms).contains(&at)) {
-            let (from, to) = (date(jump.noticed_ms), date(jump.to_ms));
+            let from = date(jump.noticed_ms);
+            let to = date(jump.to_ms);
             let text = format!("was behind from {from}: an attempt dated since then may have been as late as {to}");
             self.line("clock", &text);
         }

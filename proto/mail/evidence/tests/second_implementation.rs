@@ -48,7 +48,8 @@ fn exit(status: Status) -> i32 {
 
 /// Runs the Python verifier on a message, and returns its exit status.
 fn other(folder: &Path, message: &[u8], keys: &str) -> Option<i32> {
-    let (file, trusted) = (folder.join("message"), folder.join("keys"));
+    let file = folder.join("message");
+    let trusted = folder.join("keys");
     fs::write(&file, message).unwrap();
     fs::write(&trusted, keys).unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/second_implementation.py");
@@ -79,7 +80,8 @@ fn a_second_implementation_agrees_on_trace_fields() {
     assert_eq!(agree(&message), Status::Verified);
     let files = [("message", &message[..]), ("keys", line.as_bytes())];
     for (changed, others) in every_byte(folder.path(), "second_implementation.py", &files, 0) {
-        let (ours, text) = (verify(&changed, &keys), String::from_utf8_lossy(&changed));
+        let ours = verify(&changed, &keys);
+        let text = String::from_utf8_lossy(&changed);
         assert_ne!(ours.status(), Status::Verified, "{text}");
         assert_eq!(format!("{} 0", exit(ours.status())), others, "{text}");
     }

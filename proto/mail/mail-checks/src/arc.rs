@@ -62,7 +62,9 @@ fn has_dmarc_pass(value: &[u8], author: &str) -> bool {
 
 /// Normalizes a field value: lower case, without comments, quotes or white space around "=".
 fn normalize_value(value: &[u8]) -> String {
-    let (mut out, mut depth, mut is_quoted) = (String::new(), 0u32, false);
+    let mut out = String::new();
+    let mut depth = 0u32;
+    let mut is_quoted = false;
     let text = String::from_utf8_lossy(value);
     let mut all = text.chars();
     while let Some(c) = all.next() {

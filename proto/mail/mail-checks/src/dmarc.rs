@@ -139,7 +139,8 @@ pub(crate) async fn assess(resolver: &Resolver, author: &str, identifiers: &[Ide
 
 /// Chooses among `p`, `sp` and `np` (section 4.10.1).
 async fn select_policy(resolver: &Resolver, author: &str, found: &PolicyRecord, policies: Policies) -> Policy {
-    let (existing, nonexistent) = (policies.subdomain, policies.nonexistent);
+    let existing = policies.subdomain;
+    let nonexistent = policies.nonexistent;
     if !found.is_inherited {
         return policies.domain;
     }

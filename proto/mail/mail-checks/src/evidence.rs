@@ -173,7 +173,8 @@ fn limit_encoded_words(header: &mut [u8]) {
     let mut rest = header;
     while let Some(next) = Fields::new(rest).next() {
         // mail-auth ignores white space anywhere in a name.
-        let (is_from, length) = (next.value_if_resembles("From").is_some(), next.raw().len());
+        let is_from = next.value_if_resembles("From").is_some();
+        let length = next.raw().len();
         let field;
         (field, rest) = rest.split_at_mut(length);
         if !is_from || memmem::find(field, b"=?").is_none() {

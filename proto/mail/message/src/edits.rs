@@ -59,7 +59,8 @@ impl<'e> Edits<'e> {
         }
         let mut unused: Vec<_> = self.replacements.iter().map(Some).collect();
         // `uncopied` starts with `kept` bytes of fields that stay.
-        let (mut uncopied, mut kept) = (message, 0);
+        let mut uncopied = message;
+        let mut kept = 0;
         let mut fields = Fields::new(message);
         while let Some(field) = fields.next() {
             // A header that begins with white space would continue the last prepended field.
@@ -72,7 +73,8 @@ impl<'e> Edits<'e> {
                 continue;
             }
             edited.extend_from_slice(uncopied.split_at(kept).0);
-            (uncopied, kept) = (fields.rest(), 0);
+            uncopied = fields.rest();
+            kept = 0;
             if !is_removed && let Some(new) = slot.and_then(|(_, unused)| unused.take()) {
                 write(new, &mut edited);
             }

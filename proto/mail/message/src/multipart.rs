@@ -83,7 +83,8 @@ mod tests {
     fn every_line_end_gives_the_same_parts() {
         let body = "front|--b |A: b||x||--bc|--b|--b||last|--b--|--b|behind";
         for end in ["\r\n", "\n"] {
-            let (body, first) = (body.replace('|', end), "A: b||x||--bc".replace('|', end));
+            let body = body.replace('|', end);
+            let first = "A: b||x||--bc".replace('|', end);
             let last = format!("{end}last");
             let expected = [(first.as_bytes(), Some(Opening)), (b"", Some(Opening)), (last.as_bytes(), Some(Closing))];
             assert_eq!(parts(body.as_bytes(), "b").collect::<Vec<_>>(), expected);

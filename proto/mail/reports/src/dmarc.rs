@@ -20,7 +20,8 @@ use std::io;
 
 /// Returns the report as a 7-bit mail message. `now` is in seconds since 1970.
 pub fn message(report: &Report<'_, DmarcCounts>, to: &[Mailbox], now: i64) -> io::Result<String> {
-    let (submitter, domain) = (report.submitter, &report.counts.domain);
+    let submitter = report.submitter;
+    let domain = &report.counts.domain;
     let contents = Contents {
         domain,
         from: format!("DMARC reports <dmarc-reports@{submitter}>"),

@@ -37,11 +37,14 @@ pub(crate) struct Contents<'a> {
 /// Returns a 7-bit mail message. `now` is in seconds since 1970.
 pub(crate) fn compose<Counts>(report: &Report<'_, Counts>, contents: Contents<'_>, to: &[Mailbox], now: i64) -> String {
     let (begin, end) = report.range();
-    let (id, submitter, domain) = (report.id, report.submitter, contents.domain);
+    let id = report.id;
+    let submitter = report.submitter;
+    let domain = contents.domain;
     let date = Timestamp::from_second(now).unwrap_or(Timestamp::UNIX_EPOCH);
     let date = date.strftime("%a, %d %b %Y %H:%M:%S +0000");
     let to: Vec<String> = to.iter().map(|m| format!("<{m}>")).collect();
-    let (compressed, extension) = (BASE64.encode(&contents.compressed), contents.extension);
+    let compressed = BASE64.encode(&contents.compressed);
+    let extension = contents.extension;
     // "=_" cannot occur in Base64 or quoted-printable text (RFC 2045 section 6.7).
     let boundary = format!("=_{id}");
     let mut lines = vec![

@@ -25,7 +25,8 @@ pub fn compressed(report: &Report<'_, TlsSessions>) -> io::Result<Vec<u8>> {
 
 /// Returns the report as a 7-bit mail message. `now` is in seconds since 1970.
 pub fn message(report: &Report<'_, TlsSessions>, to: &[Mailbox], now: i64) -> io::Result<String> {
-    let (submitter, domain) = (report.submitter, &report.counts.domain);
+    let submitter = report.submitter;
+    let domain = &report.counts.domain;
     let contents = Contents {
         domain,
         from: format!("TLS reports <tls-reports@{submitter}>"),

@@ -106,7 +106,10 @@ fn parse_v1_line(line: &[u8]) -> Result<ProxySource, Malformed> {
         let word = words.next().ok_or(Malformed::Line)?;
         std::str::from_utf8(word).map_err(|_| Malformed::Line)
     };
-    let (source, destination, port, other) = (next()?, next()?, next()?, next()?);
+    let source = next()?;
+    let destination = next()?;
+    let port = next()?;
+    let other = next()?;
     if next().is_ok() {
         return Err(Malformed::Line);
     }

@@ -16,7 +16,8 @@ impl Code<'_> {
     /// subject, which logs and locked screens show.
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
-        let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
+        let name = style.short_sender(self.sender);
+        let sender = style.sender(self.sender);
         let subject = language
             .pick(format!("Your code for the message from {name}"), format!("Ihr Code für die Nachricht von {name}"));
         let mut mail = ComposedMail::new(style, &subject);

@@ -72,7 +72,8 @@ pub(crate) fn for_people(seconds: u64, language: Language, zone: TimeZone) -> St
     let name = |(english, german): (&'static str, &'static str)| language.pick(english, german);
     let weekday = name(WEEKDAYS[local.weekday().num_days_from_monday() as usize]);
     let month = name(MONTHS[local.month0() as usize]);
-    let (day, year) = (local.day(), local.year());
+    let day = local.day();
+    let year = local.year();
     let time = format!("{:02}:{:02}", local.hour(), local.minute());
     let zone = if zone == TimeZone::default() {
         "UTC".to_owned()

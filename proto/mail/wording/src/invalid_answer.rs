@@ -87,7 +87,8 @@ pub struct InvalidAnswer<'a> {
 impl InvalidAnswer<'_> {
     /// Writes the mail. It quotes nothing of the reply, which anybody may have written.
     pub fn compose(&self, style: &Style) -> ComposedMail {
-        let (language, sender) = (style.language, style.sender(self.sender));
+        let language = style.language;
+        let sender = style.sender(self.sender);
         let subject = match self.fault {
             AnswerFault::TooLate => language.pick("Your answer came too late", "Ihre Antwort kam zu spät"),
             _ => language.pick("Your answer does not count yet", "Ihre Antwort konnte nicht berücksichtigt werden"),

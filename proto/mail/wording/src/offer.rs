@@ -25,7 +25,8 @@ impl Offer<'_> {
     /// Writes the text. The caller attaches the signed offer and the encrypted message.
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
-        let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
+        let name = style.short_sender(self.sender);
+        let sender = style.sender(self.sender);
         let subject = language
             .pick(format!("Certified message from {name}"), format!("Nachricht mit Empfangsbestätigung von {name}"));
         let mut mail = ComposedMail::new(style, &subject);
@@ -40,7 +41,8 @@ impl Offer<'_> {
             ),
         ));
         mail.own_text(&style.texts.offer);
-        let (sent, answer_by) = (style.date(self.sent), style.date(self.answer_by));
+        let sent = style.date(self.sent);
+        let answer_by = style.date(self.answer_by);
         mail.facts(&[
             (language.pick("Sender", "Absender"), self.sender),
             (language.pick("Recipient", "Empfänger"), self.recipient),

@@ -67,7 +67,8 @@ fn file_type(claimed: &str) -> &str {
 impl PickupAnswer<'_> {
     /// Writes the whole mail, with CRLF line ends. `style` is that of the author's domain.
     pub fn write(&self, style: &Style) -> Vec<u8> {
-        let (language, recipient) = (style.language, printable(self.recipient));
+        let language = style.language;
+        let recipient = printable(self.recipient);
         // Spam filters take a whole address in a display name for a forgery.
         let name = format!("{} ({})", recipient.replace('@', " at "), language.pick("pick-up", "Abruf"));
         let mut out = Vec::new();

@@ -29,7 +29,8 @@ impl PickupNotice<'_> {
     /// Writes the mail.
     pub fn compose(&self, style: &Style) -> ComposedMail {
         let language = style.language;
-        let (name, sender) = (style.short_sender(self.sender), style.sender(self.sender));
+        let name = style.short_sender(self.sender);
+        let sender = style.sender(self.sender);
         let subject =
             language.pick(format!("Protected message from {name}"), format!("Geschützte Nachricht von {name}"));
         let mut mail = ComposedMail::new(style, &subject);
@@ -56,7 +57,8 @@ impl PickupNotice<'_> {
             ),
         });
         mail.own_text(&style.texts.pickup);
-        let (sent, until) = (style.date(self.sent), style.date(self.available_until));
+        let sent = style.date(self.sent);
+        let until = style.date(self.available_until);
         mail.facts(&[
             (language.pick("Sender", "Absender"), self.sender),
             (language.pick("Recipient", "Empfänger"), self.recipient),

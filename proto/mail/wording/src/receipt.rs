@@ -83,7 +83,8 @@ pub struct Receipt<'a> {
 impl Receipt<'_> {
     /// Writes the mail, and attaches every file that its command names.
     pub fn compose(&self, style: &Style) -> ComposedMail {
-        let (language, recipient) = (style.language, self.recipient);
+        let language = style.language;
+        let recipient = self.recipient;
         let subject = language.pick(
             format!("Receipt: {recipient} accepted your message"),
             format!("Empfangsbestätigung: {recipient} hat Ihre Nachricht angenommen"),
@@ -94,7 +95,8 @@ impl Receipt<'_> {
             format!("{recipient} hat Ihre Nachricht angenommen. Diese Bestätigung belegt die Annahme, nicht die darauf folgende Zustellung."),
         ));
         mail.own_text(&style.texts.receipt);
-        let (sent, accepted) = (style.date(self.sent), style.date(self.accepted));
+        let sent = style.date(self.sent);
+        let accepted = style.date(self.accepted);
         mail.facts(&[
             (language.pick("Subject", "Betreff"), self.subject),
             ("Message-ID", self.message_id),

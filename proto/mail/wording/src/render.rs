@@ -68,7 +68,8 @@ fn table(rows: &[(&'static str, String)]) -> String {
 
 /// Breaks a line between words. A word that is longer than [`WIDTH`] stays whole.
 fn wrap(line: &str) -> String {
-    let (mut out, mut column) = (String::new(), 0);
+    let mut out = String::new();
+    let mut column = 0;
     for word in line.split(' ') {
         let length = word.chars().count();
         if column > 0 && column + 1 + length > WIDTH {

@@ -70,7 +70,8 @@ impl Report<'_> {
 
     /// Writes the text in a domain's style. Its first sentence says what happened.
     pub fn compose(&self, style: &Style) -> ComposedMail {
-        let (language, main_event) = (style.language, self.main_event());
+        let language = style.language;
+        let main_event = self.main_event();
         let wording = Wording { language, date: &|seconds| style.date(seconds), is_about_offer: self.is_about_offer };
         let mut mail = ComposedMail::new(style, main_event.subject(language));
         let named = self.recipients.get(..MAX_NAMED_RECIPIENTS);

@@ -186,7 +186,8 @@ impl Condition {
             let facts = Facts::of_addresses(ListenerRole::Mx, from, &to);
             let findings = Findings::default();
             let values = self.facts().map(|name| (name, value(name, &facts, &findings)));
-            let (from, to) = (from.to_string(), to.to_string());
+            let from = from.to_string();
+            let to = to.to_string();
             let compared = variables((&from, &to), (&from, &to));
             self.holds(values.chain(compared), &self.content.samples(), &[])?;
         }
@@ -282,7 +283,8 @@ impl Condition {
 
 /// Returns the deepest nesting of brackets, including those inside string literals.
 fn depth(text: &str) -> usize {
-    let (mut now, mut max) = (0_usize, 0);
+    let mut now = 0_usize;
+    let mut max = 0;
     for c in text.chars() {
         match c {
             '(' | '[' | '{' => now += 1,

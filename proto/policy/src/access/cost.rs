@@ -157,7 +157,8 @@ impl<'a> Scope<'a> {
     fn comprehension(&mut self, each: &'a ComprehensionExpr, cost: &mut u64) -> Size {
         let range = self.charge(&each.iter_range.expr, cost);
         let start = self.charge(&each.accu_init.expr, cost);
-        let (rounds, outer) = (range.length, self.variables.len());
+        let rounds = range.length;
+        let outer = self.variables.len();
         let item = range.item();
         if let Some(second) = &each.iter_var2 {
             self.variables.push((second, item.clone()));

@@ -91,7 +91,8 @@ pub(super) fn is_limit(spec: &AccessRule) -> bool {
 /// a value that the rule counts by, in which case the rule does not apply.
 pub(super) fn question(rule: &Rule, facts: &Facts<'_>, addresses: &Addresses<'_>, reach: &Reach) -> Option<Lookup> {
     let spec = rule.spec();
-    let (from, to) = (addresses.from.as_ref(), addresses.reached(reach)?);
+    let from = addresses.from.as_ref();
+    let to = addresses.reached(reach)?;
     let Some(rate) = &spec.rate else {
         let network = network(facts.client?);
         let sender = from.map(CanonicalAddress::base).unwrap_or_default();
@@ -119,13 +120,15 @@ pub(super) fn question(rule: &Rule, facts: &Facts<'_>, addresses: &Addresses<'_>
 /// Returns the ruling for mail that is over the rate or greylisted for another `wait_ms`.
 pub(super) fn ruling(rule: &Rule, wait_ms: u64) -> Ruling {
     let spec = rule.spec();
-    let (key, again) = (rule.key(), rounded(wait_ms));
+    let key = rule.key();
+    let again = rounded(wait_ms);
     let why = match (&spec.rate, spec.text.as_str()) {
         (None, "") => "Greylisted".to_owned(),
         (Some(rate), "") => {
             let what = if rate.recipients { "recipients" } else { "messages" };
             let per: Vec<Per> = rate.per().collect();
-            let (most, span) = (rate.most, ms(rate.per_ms));
+            let most = rate.most;
+            let span = ms(rate.per_ms);
             format!("More than {most} {what} in {span}{}", words(&per))
         }
         (_, text) => text.to_owned(),

@@ -61,7 +61,8 @@ impl Reach {
     /// Matches the rule's `to` patterns against `addresses`, whose first is the one the client
     /// named.
     pub(super) fn of(rule: &Rule, addresses: &[CanonicalAddress]) -> Self {
-        let (patterns, addresses) = (rule.recipients(), rule.visible(addresses));
+        let patterns = rule.recipients();
+        let addresses = rule.visible(addresses);
         if patterns.allows(addresses.first()) {
             return Self::Named;
         }

@@ -245,7 +245,8 @@ impl Rule {
 
     /// Returns the total weight of the blocklists that list the client's address.
     fn score(&self, findings: &Findings) -> u32 {
-        let (all, none) = (LISTED.parse::<Network>(), NO_ANSWER.parse::<Network>());
+        let all = LISTED.parse::<Network>();
+        let none = NO_ANSWER.parse::<Network>();
         let within = |n: &Result<Network, String>, a| n.as_ref().is_ok_and(|n| n.contains(a));
         let weights = self.lists.iter().map(|(lookup, answers, weight)| {
             let counts = |a: IpAddr| {

@@ -112,7 +112,8 @@ fn documents_are_asked_by_their_order_and_then_by_name() {
     let document = |name: &str, order: &str| {
         format!("kind: Access\nname: {name}\n{order}rules: [{{ name: all, then: tempfail }}]\n---\n")
     };
-    let (a, b) = (document("a", ""), document("b", ""));
+    let a = document("a", "");
+    let b = document("b", "");
     let first = |yaml: String| decided(ask(&policy(&yaml), &Findings::default(), |_| {})).0;
     assert_eq!(first(format!("{b}{a}")), "a/all");
     assert_eq!(first(format!("{a}{}", document("b", "order: 99\n"))), "b/all");

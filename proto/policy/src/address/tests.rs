@@ -316,7 +316,8 @@ fn a_rate_counts_each_extension_as_a_recipient_but_no_other_spelling() {
 
 #[test]
 fn composed_and_decomposed_letters_are_the_same_address() {
-    let (composed, decomposed) = ("j\u{f6}rg@a.example", "JO\u{308}rg@a.example");
+    let composed = "j\u{f6}rg@a.example";
+    let decomposed = "JO\u{308}rg@a.example";
     for (pattern, address) in [(composed, decomposed), (decomposed, composed)] {
         let address = CanonicalAddress::without_extensions(&Mailbox::parse(address).unwrap());
         assert!(AddressPatterns::new(&[pattern]).matches(&address));

@@ -236,7 +236,8 @@ impl<'a> Walk<'a> {
     /// Replaces `mailbox` by its listing. If that has the mailbox itself, its spelling and its
     /// extension are kept, except that a socketmap decides the spelling.
     fn replace(&mut self, mailbox: &Mailbox, listing: &Listing) -> Result<(), TooLarge> {
-        let (policy, passed) = (self.policy, self.path.len());
+        let policy = self.policy;
+        let passed = self.path.len();
         let real = listing.groups.is_empty().then(|| mailbox.clone());
         self.visited.insert(policy.domains().identity(mailbox), real);
         self.steps.push(Step::Leave(policy.domains().identity(mailbox)));

@@ -50,7 +50,8 @@ fn what_is_shown_has_no_password_and_is_applied_as_it_was() {
     let stored = documents(&format!("{CORP}{more}{DOMAIN}{STAFF}{any}"));
     let yaml = to_yaml(&stored);
     assert!(!format!("{yaml}{stored:?}").contains("s3cret"));
-    let (mut again, mut hidden) = (documents(&yaml), stored.clone());
+    let mut again = documents(&yaml);
+    let mut hidden = stored.clone();
     hide_passwords(&mut hidden);
     assert_eq!(again, hidden);
     assert!(keep_passwords(&mut again, &stored).unwrap());

@@ -87,7 +87,8 @@ fn real_mailbox(domains: &ServedDomains, (_, local): Name<'_>, entered: &Mailbox
 
 /// Returns `named`, and every address that it leads to. Each alias is expanded once.
 pub(crate) fn reachable<'a>(domains: &'a ServedDomains, named: &'a Mailbox) -> Vec<Cow<'a, Mailbox>> {
-    let (mut all, mut expanded) = (Vec::new(), HashSet::new());
+    let mut all = Vec::new();
+    let mut expanded = HashSet::new();
     let mut pending = VecDeque::new();
     let mut next = Some(named);
     while let Some(mailbox) = next {

@@ -86,7 +86,8 @@ mod tests {
             let policy = policy(&format!(
                 "kind: Domain\nname: a.example\nroute: mx\ndmarcReports: Dmarc\nrecipients: {recipients}\n"
             ));
-            let (domains, address) = (policy.domains(), Mailbox::parse("DMARC@a.example").unwrap());
+            let domains = policy.domains();
+            let address = Mailbox::parse("DMARC@a.example").unwrap();
             assert_eq!(domains.accepts(&address), Ok(()));
             assert!(!domains.asks_next_hop(&address));
             assert!(domains.takes_reports(&address, ReportKind::Dmarc));
@@ -127,8 +128,10 @@ mod tests {
 
     #[test]
     fn reports_are_sent_only_if_switched_on_and_signed() {
-        let (off, on) = ("kind: Domain\nname: a.example\n", "sendDmarcReports: true\n");
-        let (own, host) = (key("a.example"), key("host.example"));
+        let off = "kind: Domain\nname: a.example\n";
+        let on = "sendDmarcReports: true\n";
+        let own = key("a.example");
+        let host = key("host.example");
         for (yaml, submitter) in [
             (format!("{off}{own}{host}"), None),
             (format!("{off}{on}"), None),

@@ -66,7 +66,8 @@ fn every_look_up_takes_the_most_specific_domain() {
         ("a.b.lab.clinic.example", ".lab.clinic.example", Some("labs.example")),
         ("x.lab.clinic.example", "x.lab.clinic.example", None),
     ] {
-        let (key, to) = (format!("Domain/{document}"), format!("eve@{domain}"));
+        let key = format!("Domain/{document}");
+        let to = format!("eve@{domain}");
         let host = policy.destination(domain).route.map(|route| route.host);
         assert_eq!(host.as_deref(), route, "{domain}");
         assert_eq!(policy.route_document(domain), route.map(|_| key.clone()));

@@ -56,7 +56,8 @@ fn case(x: &v1::ExpectationCase) -> Result<(), FieldError> {
             return err("headers", format!("{:?} is no field name", field.name));
         }
         one_line("headers", &field.value)?;
-        let (name, value) = (&field.name, &field.value);
+        let name = &field.name;
+        let value = &field.value;
         if ["From", "Sender"].iter().any(|known| name.eq_ignore_ascii_case(known)) && author(value).is_none() {
             return err("headers", format!("{name}: write user@domain or Name <user@domain>"));
         }

@@ -61,7 +61,8 @@ fn rule(kind: &str, fields: &str) -> String {
 
 #[test]
 fn each_field_of_expect_holds_for_the_true_value_only() {
-    let (sales, court) = (format!("{STRANGER}, to: sales@law.example"), format!("{ANN}, to: clerk@court.example"));
+    let sales = format!("{STRANGER}, to: sales@law.example");
+    let court = format!("{ANN}, to: clerk@court.example");
     let more = rule("Flow", "to: sales@law.example, copyTo: file@law.example, hold: look");
     for (mail, right, wrong, failure) in [
         (&sales, "accepted", "refused", "expects refused, but gets accepted (Domain/law.example: recipients)"),

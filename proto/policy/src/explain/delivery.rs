@@ -79,7 +79,8 @@ impl PolicySnapshot {
         };
         let srs = envelope.srs.iter().find(|forward| forward.recipients.contains(number));
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
-        let (retry, limits) = (&way.retry, &way.limits);
+        let retry = &way.retry;
+        let limits = &way.limits;
         let first = NextHop::of(&way);
         Ok(Delivery {
             mailbox: mailbox.to_string(),

@@ -240,7 +240,8 @@ fn encrypts(policy: &PolicySnapshot, part: Vec<Addressee<'_>>, out: &mut Explana
             false => others.iter().all(|to| to.key == Key::Usable).then_some(true),
         });
     };
-    let (rule, name) = (needy.rule, &needy.rule.document().name);
+    let rule = needy.rule;
+    let name = &needy.rule.document().name;
     let lacking = others.iter().find(|to| matches!(to.key, Key::Missing | Key::OtherFormat));
     let unknown = others.iter().find(|to| to.key == Key::Unknown).filter(|_| lacking.is_none());
     if unknown.is_some() {

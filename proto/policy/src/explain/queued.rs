@@ -14,7 +14,8 @@ impl PolicySnapshot {
         envelope: &v1::Envelope,
         recipients: Vec<FinalRecipient>,
     ) -> Vec<(u32, v1::RecipientPlan)> {
-        let (stored, sender) = (envelope.plan.as_deref(), ReversePath::NULL);
+        let stored = envelope.plan.as_deref();
+        let sender = ReversePath::NULL;
         let mail = Mail { stored, ..Mail::new("", &sender, recipients) };
         let plan = |(recipient, via): (&FinalRecipient, _)| {
             let number = recipient.number;

@@ -212,7 +212,8 @@ fn a_content_rule_for_the_alias_of_a_copy_makes_its_members_need_keys() {
 #[test]
 fn a_device_on_port_25_is_told_which_field_its_submitter_lacks() {
     let answer = ask("scanner@example.org", "you@partner.example", |q| {
-        (q.client, q.listener) = (Some([10, 0, 8, 5].into()), Some(Listener::Mx));
+        q.client = Some([10, 0, 8, 5].into());
+        q.listener = Some(Listener::Mx);
     });
     assert_eq!(answer.decided_by.to_string(), "Submitter/printers: listener");
     assert!(answer.because.unwrap().contains("listener: [submission, mx]"));

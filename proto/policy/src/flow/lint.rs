@@ -111,7 +111,8 @@ fn about_new_sender(address: &str, when: &v1::AccessRule, policy: &PolicySnapsho
         Some(domain) => canonical(&format!("anybody@{domain}")),
         None => canonical(pattern),
     };
-    let (new, given) = (canonical(address), &when.from);
+    let new = canonical(address);
+    let given = &when.from;
     let is_evaded = |rule: &&ContentRule| {
         let covers = |pattern: &String| rule.is_about(example(pattern).as_ref());
         !rule.document().from.is_empty()

@@ -87,7 +87,8 @@ next hop   imap.clinic.example:25 (Domain/clinic.example: route)
 to         archive@vault.example, as a copy (Flow/office: archive)
 next hop   MX records of vault.example (default)"
     );
-    let (from, to) = ("root@host.clinic.example", "x@b.example");
+    let from = "root@host.clinic.example";
+    let to = "x@b.example";
     assert_eq!(
         explained(question(from, to, Listener::Submission)),
         "\

@@ -74,7 +74,8 @@ impl PolicySnapshot {
             mailbox: mailbox.clone(),
             original: Some(group.clone()),
         };
-        let (sender, recipients) = (ReversePath::NULL, (0..).zip(&mailboxes).map(recipient));
+        let sender = ReversePath::NULL;
+        let recipients = (0..).zip(&mailboxes).map(recipient);
         let mail = Mail { paths, ..Mail::new("", &sender, recipients.collect()) };
         let paths = AddressGraph::expanded(self, &mail).to_record(&mail);
         Members { mailboxes, paths }
@@ -174,7 +175,8 @@ impl PolicySnapshot {
         let mut known: HashMap<_, _> = others.map(|o| (self.domains().identity(&o.mailbox), o.number)).collect();
         let count = u32::try_from(envelope.recipients.len()).unwrap_or(u32::MAX);
         let mut free = [number].into_iter().chain(count..);
-        let (mut numbers, mut new) = (Vec::new(), Vec::new());
+        let mut numbers = Vec::new();
+        let mut new = Vec::new();
         for mailbox in mailboxes {
             let number = known.entry(self.domains().identity(mailbox)).or_insert_with(|| {
                 let number = free.next().unwrap_or(u32::MAX);
@@ -240,7 +242,8 @@ impl PolicySnapshot {
 
     /// Routes a recipient that the cluster has added. Unless it is a copy, the message is the cluster's own.
     fn add_route(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
-        let (number, mailbox) = (recipient.number, &recipient.mailbox);
+        let number = recipient.number;
+        let mailbox = &recipient.mailbox;
         let is_own = !envelope.is_copy(number);
         let own_rules = || self.own_mail_rules_for(mailbox).filter(move |_| is_own);
         // The answer to an offer goes to its sender, and is verified against its author.

@@ -13,14 +13,16 @@ impl PolicySnapshot {
         if asked == Encryption::Never {
             return stored.asked_signature.then_some(asked);
         }
-        let (mut strictest, domains) = (Encryption::Never, self.domains());
+        let mut strictest = Encryption::Never;
+        let domains = self.domains();
         for (owed, FinalRecipient { mailbox, .. }) in owed.iter_mut().zip(&mail.recipients) {
             // An exception yields to the sender, unless the mail stays with us.
             if domains.is_local(mailbox) && rule.excepts(&domains.canonical(mailbox)) {
                 owed.is_excepted = true;
                 continue;
             }
-            (owed.is_asked, strictest) = (true, asked);
+            owed.is_asked = true;
+            strictest = asked;
             if asked > owed.encryption {
                 owed.encryption = asked;
                 owed.documents = Vec::from_iter(domain_of(rule));

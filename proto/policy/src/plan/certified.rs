@@ -77,7 +77,8 @@ mod tests {
             let marked = policy.request_certified(&mut envelope, asked, size);
             (marked.map_err(|e| e.to_string()).err(), envelope.certified())
         };
-        let (alice, bob) = ("alice@a.example", "bob@b.example");
+        let alice = "alice@a.example";
+        let bob = "bob@b.example";
         let good = ask(alice, bob, 1, "Request", 9);
         assert_eq!(good, (None, CertifiedMail::Request));
         assert_eq!(ask(alice, bob, 1, "Signature", 9), good);

@@ -112,7 +112,8 @@ impl Draft {
         asked: &RcptParameters,
     ) -> Result<(), TooManyRecipients> {
         let ExpandedRecipient { named, mailboxes, paths, behind } = recipient;
-        let (is_alias, count) = (mailboxes.iter().ne([&named]), mailboxes.len());
+        let is_alias = mailboxes.iter().ne([&named]);
+        let count = mailboxes.len();
         let mailboxes = mailboxes.into_iter();
         let mut new: Vec<_> = mailboxes.map(|m| (policy.domains().identity(&m), m)).collect();
         new.retain(|(identity, _)| !self.known.contains(identity));

@@ -207,7 +207,8 @@ impl Builder<'_> {
     /// A listing does not say which member belongs to which of its nested groups, so each of them
     /// leads to all members.
     fn add_listing(&mut self, listed: &Mailbox, listing: &crate::Listing) {
-        let (listed, node) = (self.mailbox(listed), self.graph.add(self.policy, None));
+        let listed = self.mailbox(listed);
+        let node = self.graph.add(self.policy, None);
         self.graph.link(listed, node);
         self.graph.link(node, listed);
         for group in &listing.groups {

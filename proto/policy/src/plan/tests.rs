@@ -64,7 +64,8 @@ fn a_rule_follows_an_alias_into_a_group_of_a_directory_and_out_of_it() {
         groups: vec![mailbox("staff@law.example"), mailbox("board@law.example")],
         ..Listing::default()
     };
-    let (yes, no) = (Encryption::Required, Encryption::Never);
+    let yes = Encryption::Required;
+    let no = Encryption::Never;
     for (required, expected) in [
         ("top", [yes, yes, no]),
         ("staff", [yes, yes, no]),
@@ -98,7 +99,8 @@ fn a_rule_follows_an_alias_into_a_group_of_a_directory_and_out_of_it() {
 #[test]
 fn the_requirement_of_the_author_and_of_the_domain_behind_an_alias_domain_applies() {
     let policy = law("", "require: '@court.example', prefer: '*'");
-    let (yes, no) = (Encryption::Required, Encryption::Never);
+    let yes = Encryption::Required;
+    let no = Encryption::Never;
     for (sender, author, expected) in [
         ("ann@law.example", "b.example", [yes, Encryption::Preferred]),
         ("", "b.example", [yes, Encryption::Preferred]),
@@ -107,11 +109,13 @@ fn the_requirement_of_the_author_and_of_the_domain_behind_an_alias_domain_applie
         ("x@bounces.law.example", "kanzlei.example", [yes, no]),
         ("x@bounces.law.example", "b.example", [no, no]),
     ] {
-        let (sender, authors) = (path(sender), [DomainName::parse(author).unwrap()]);
+        let sender = path(sender);
+        let authors = [DomainName::parse(author).unwrap()];
         let mut mail = Mail::new("app", &sender, to(&["clerk@court.example", "bob@b.example"]));
         mail.authors = &authors;
         let record = stored(&policy, &mail);
-        (mail.authors, mail.stored) = (&[], Some(&record));
+        mail.authors = &[];
+        mail.stored = Some(&record);
         assert_eq!(encryption(&policy, &mail), expected, "{sender} {author}");
         mail.submitter = "";
         assert!(policy.plan_protection(&mail).is_none(), "it is no submission");
@@ -197,7 +201,8 @@ fn our_own_mail_is_expanded_and_routed_unless_it_goes_to_a_final_mailbox() {
 fn a_copy_that_is_resolved_late_gives_its_members_what_their_paths_are_owed() {
     let domain = "recipients: { directory: corp }\naliases: { ann: [ann@home.example] }";
     let policy = law(domain, "require: ann@law.example");
-    let (group, mut answers) = (mailbox("staff@law.example"), DirectoryAnswers::new());
+    let group = mailbox("staff@law.example");
+    let mut answers = DirectoryAnswers::new();
     let listing = Listing {
         mailboxes: vec![mailbox("bob@law.example"), mailbox("ann@law.example")],
         groups: vec![group.clone()],

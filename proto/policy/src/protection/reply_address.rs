@@ -78,7 +78,9 @@ impl PolicySnapshot {
         let domains = self.domains();
         domains.accepts(author).ok()?;
         domains.mailboxes(author).ok()?.iter().find(|mailbox| domains.is_local(mailbox))?;
-        let (hash, user, host) = (answering.hash(recipient), recipient.local_part_unquoted(), recipient.domain()?);
+        let hash = answering.hash(recipient);
+        let user = recipient.local_part_unquoted();
+        let host = recipient.domain()?;
         let at = |domain: &str| {
             joined(&format!("{PREFIX}{hash}={host}={user}"), domain)
                 .filter(|address| address.as_given().len() <= MAX_ADDRESS_BYTES)

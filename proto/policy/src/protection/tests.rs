@@ -50,7 +50,8 @@ const KEY: &str = ", key: '-----BEGIN PRIVATE KEY----- secret'";
 
 #[test]
 fn keys_of_users_are_never_shown_and_are_kept_by_their_certificates() {
-    let (bobs, default) = (KEY.replace("secret", "secret of bob"), format!("{KEY}, default: true"));
+    let bobs = KEY.replace("secret", "secret of bob");
+    let default = format!("{KEY}, default: true");
     let stored = parsed(&list(&[("ann", KEY), ("office", &default), ("bob", &bobs)])).unwrap();
     let Some(Kind::Protection(law)) = &stored[0].kind else {
         panic!("{stored:?}");
@@ -82,7 +83,8 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
     let Some(Kind::Protection(law)) = &documents[0].kind else {
         panic!("{documents:?}");
     };
-    let (rule, policy) = (ProtectionRule::new(law.clone()), PolicySnapshot::default());
+    let rule = ProtectionRule::new(law.clone());
+    let policy = PolicySnapshot::default();
     let wish = |to: &str| rule.encryption(&policy.domains().canonical(&Mailbox::parse(to).unwrap()));
     assert_eq!(wish("clerk@court.example"), Encryption::Required);
     assert_eq!(wish("bob@other.example"), Encryption::Preferred);

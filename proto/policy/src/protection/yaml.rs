@@ -257,7 +257,8 @@ impl YamlProtection {
             || self.algorithms.is_some()
             || !self.exempt.is_empty()
             || self.sign.as_ref().is_some_and(|sign| sign.when.is_some());
-        let (encrypt, sign) = (self.encrypt.unwrap_or_default(), self.sign.unwrap_or_default());
+        let encrypt = self.encrypt.unwrap_or_default();
+        let sign = self.sign.unwrap_or_default();
         let keyword =
             |field, word: Option<Word>, values| word.map_or(Ok(false), |word| parse_keyword(field, &word.0, values));
         let pickup = keyword("encrypt.otherwise", encrypt.otherwise, OTHERWISE)?;

@@ -129,9 +129,11 @@ fn mx_overrides_the_default_route_and_a_host_may_still_be_called_mx() {
 
 #[test]
 fn a_stored_secret_is_kept_only_for_its_own_host_and_token_endpoint() {
-    let (one, two) = ("one.example", "two.example");
+    let one = "one.example";
+    let two = "two.example";
     let list = |entries: &[String]| everywhere(&format!("[{}]", entries.join(", "))).unwrap();
-    let (first, second) = (password(one, "password: a"), password(two, "password: b"));
+    let first = password(one, "password: a");
+    let second = password(two, "password: b");
     let stored = list(&[first.clone(), second.clone(), oauth("clientSecret: c")]);
     let mut reordered = list(&[oauth(""), password(two, ""), password(one, "")]);
     keep_passwords(&mut reordered, &stored).unwrap();

@@ -134,7 +134,9 @@ fn missing_secret(login: &v1::RouteLogin) -> Option<&'static str> {
 /// Returns the values of each secret field in the route of a Domain or Destination, sorted. A value
 /// is empty if it was hidden from the reader or erased from the history.
 pub(crate) fn route_secrets(document: &v1::Document) -> [(&'static str, Vec<&str>); 3] {
-    let (mut passwords, mut client_secrets, mut refresh_tokens) = (vec![], vec![], vec![]);
+    let mut passwords = vec![];
+    let mut client_secrets = vec![];
+    let mut refresh_tokens = vec![];
     for login in route(document).into_iter().flat_map(v1::Route::logins) {
         let Some(client) = &login.oauth else {
             passwords.push(login.password.as_str());

@@ -134,11 +134,13 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
         items: false,
     };
     let hidden = |is: bool| is.then(|| HIDDEN.to_owned());
-    let (before, after) = (fields(old), fields(new));
+    let before = fields(old);
+    let after = fields(new);
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let mut out = Vec::new();
     for name in names {
-        let (a, b) = (before.get(name), after.get(name));
+        let a = before.get(name);
+        let b = after.get(name);
         if a == b {
             continue;
         }
@@ -147,7 +149,8 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
             out.push(change("password", hidden(a.is_some()), hidden(b.is_some())));
             continue;
         }
-        let (old, new) = (a.map(text), b.map(text));
+        let old = a.map(text);
+        let new = b.map(text);
         let long = |t: &Option<String>| t.as_ref().is_some_and(|t| t.chars().count() > MAX_VALUE_CHARS);
         out.push(match (a, b) {
             (Some(Value::Array(a)), Some(Value::Array(b))) if long(&old) || long(&new) => {
@@ -161,21 +164,25 @@ fn changes(old: &v1::Document, new: &v1::Document) -> Vec<v1::PolicyFieldChange>
         });
     }
     // The YAML form omits the secrets of routes.
-    let (before, after) = (logins::route_secrets(old), logins::route_secrets(new));
+    let before = logins::route_secrets(old);
+    let after = logins::route_secrets(new);
     for ((field, a), (_, b)) in before.iter().zip(&after) {
         if a != b {
             out.push(change(field, hidden(!a.is_empty()), hidden(!b.is_empty())));
         }
     }
-    let (a, b) = (directory::password(old), directory::password(new));
+    let a = directory::password(old);
+    let b = directory::password(new);
     if a != b {
-        let (a, b) = (hidden(a.is_some()), hidden(b.is_some()));
+        let a = hidden(a.is_some());
+        let b = hidden(b.is_some());
         out.push(change("bind.password", a, b));
     }
     if crate::submitter::api_keys::has_changed_secret(old, new) {
         out.push(change("apiKeys.secret", hidden(true), hidden(true)));
     }
-    let (before, after) = (webhook::secrets(old), webhook::secrets(new));
+    let before = webhook::secrets(old);
+    let after = webhook::secrets(new);
     for ((field, a), (_, b)) in before.into_iter().zip(after) {
         if a != b {
             out.push(change(field, hidden(a.is_some()), hidden(b.is_some())));

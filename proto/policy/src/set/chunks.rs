@@ -16,7 +16,8 @@ pub fn pieces(
         if !more {
             return None;
         }
-        let (mut piece, mut size) = (Vec::new(), 0);
+        let mut piece = Vec::new();
+        let mut size = 0;
         while size < CHUNK_BYTES
             && let Some(document) = rest.next()
         {

@@ -49,7 +49,8 @@ pub fn check_size<'a>(
     let mut all = 0usize;
     let mut replaced: BTreeSet<String> = remove.iter().cloned().collect();
     for d in documents {
-        let (key, size) = (document_key(d), bytes(d));
+        let key = document_key(d);
+        let size = bytes(d);
         if size > MAX_DOCUMENT {
             let (size, max) = format_size_and_limit(size, MAX_DOCUMENT);
             return refused(format!("{key} has {size}, and one may have {max}"));

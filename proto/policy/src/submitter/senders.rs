@@ -61,7 +61,8 @@ pub(crate) fn covers_domain(sender: &str, domain: &str) -> bool {
 
 /// Returns the warnings about `forwards` and `defaultDomain`.
 pub(crate) fn hints(document: &SubmitterDocument, policy: &PolicySnapshot) -> Vec<String> {
-    let (name, domain) = (&document.name, &document.default_domain);
+    let name = &document.name;
+    let domain = &document.default_domain;
     let mut out = Vec::new();
     if document.forwards && policy.srs_domain_of(name).is_none() {
         out.push("forwards: the mail may fail SPF at other sites: set srs: true for a Domain in senders".to_owned());
@@ -191,7 +192,8 @@ mod tests {
 
     #[test]
     fn from_strict_is_opt_in_and_is_written_back() {
-        let (default, strict) = (documents(""), documents("from: strict\n"));
+        let default = documents("");
+        let strict = documents("from: strict\n");
         assert_eq!(documents("from: any\n"), default);
         assert!(!to_yaml(&default).contains("from:"));
         let again = parse_with_passwords(to_yaml(&strict), "f").unwrap().0;

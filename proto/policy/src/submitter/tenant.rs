@@ -150,7 +150,8 @@ impl Tenants {
 
     /// Returns the Submitter whose message this is.
     pub fn identify(&self, client: ProviderClient<'_>, fields: &TenantFields) -> Option<&str> {
-        let (id, secret_hash) = (fields.value(ID_FIELD), fields.value(TENANT_SECRET_FIELD).map(hash));
+        let id = fields.value(ID_FIELD);
+        let secret_hash = fields.value(TENANT_SECRET_FIELD).map(hash);
         let found = self.0.iter().find(|(_, tenant)| {
             (tenant.is_proved(id, secret_hash.as_ref()) || mutant!(AcceptsAnotherTenant)) && tenant.is_provider(client)
         });

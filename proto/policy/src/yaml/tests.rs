@@ -201,7 +201,8 @@ fn recipients_any_and_ask_are_unambiguous() {
 #[test]
 fn a_route_may_be_a_host() {
     let route = |text: &str| domain(&format!("route: {text}")).route.unwrap();
-    let (short, long) = ("b.example:587", "{ host: b.example, port: 587 }");
+    let short = "b.example:587";
+    let long = "{ host: b.example, port: 587 }";
     assert_eq!(route(short), route(long));
     assert_eq!(route("b.example").host, "b.example");
     assert_eq!(route("10.0.0.1").host, "10.0.0.1");

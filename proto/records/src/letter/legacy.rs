@@ -91,7 +91,8 @@ impl v1::Reply {
         if self.effective_origin() == Origin::Host {
             return None;
         }
-        let (text, is_pickup) = (self.text.as_str(), self.is_pickup());
+        let text = self.text.as_str();
+        let is_pickup = self.is_pickup();
         // The reason for a bounce is foreign text and may end in anything, so prefixes come first.
         let tests = [
             (is_pickup && text.contains(" opened it at "), State::Opened),

@@ -64,7 +64,8 @@ impl Letter {
     }
 
     fn admits(&self, step: &LetterStep) -> bool {
-        let (state, is_open) = (self.state(), self.is_open());
+        let state = self.state();
+        let is_open = self.is_open();
         let is_answerable = is_open && self.is_certified && state != State::Accepted && !self.acceptance_waits;
         match (step.kind(), step.mail()) {
             (Kind::MailQueued, Mail::Offer | Mail::Notice) if state == State::Unspecified => true,
@@ -128,7 +129,9 @@ impl Letter {
             self.set_state(State::OfferQueued);
             self.is_certified = step.mail() == Mail::Offer;
         }
-        (self.period, self.elapsed_ms, self.ended_at_ms) = (step.period, 0, 0);
+        self.period = step.period;
+        self.elapsed_ms = 0;
+        self.ended_at_ms = 0;
         if step.kind() == Kind::Kept {
             self.is_kept = true;
         } else if step.period.is_some_and(|period| period.length_ms > 0) {
@@ -161,7 +164,8 @@ impl Letter {
                 self.set_state(State::Opened);
             }
             Kind::Accepted => {
-                (self.accepted_at_ms, self.ended_at_ms) = (now_ms, now_ms);
+                self.accepted_at_ms = now_ms;
+                self.ended_at_ms = now_ms;
                 self.set_state(State::Accepted);
             }
             Kind::Refused => {

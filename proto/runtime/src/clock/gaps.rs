@@ -57,7 +57,8 @@ impl Gaps {
     /// Returns when a queued message expires. Gaps postpone the stored time, but neither an
     /// administrator's bounce nor the sender's DELIVERBY deadline.
     pub fn expiry(&self, message: &v1::MessageRecord) -> u64 {
-        let (start, stored) = (message.begins_at_ms(), message.expires_at_ms);
+        let start = message.begins_at_ms();
+        let stored = message.expires_at_ms;
         if message.returned || stored <= start {
             return stored;
         }

@@ -119,7 +119,8 @@ impl JumpGuard {
     }
 
     fn trust(&mut self, reading: Now) {
-        (self.trusted, self.doubt) = (Some(reading), None);
+        self.trusted = Some(reading);
+        self.doubt = None;
     }
 
     fn continue_from(&mut self, wall_ms: u64, reading: Now) {
@@ -202,7 +203,8 @@ mod tests {
 
     #[test]
     fn an_accepted_jump_is_a_gap_on_all_nodes_until_a_jump_back_undoes_it() {
-        let (mut first, mut second) = (started(LATER), started(LATER));
+        let mut first = started(LATER);
+        let mut second = started(LATER);
         let now = at(LATER, 100);
         first.accept(LATER, now);
         assert_eq!(first.gaps().after(START, HOUR), LATER + HOUR);
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn nodes_that_jump_alike_go_by_the_latest_time_that_one_of_them_trusted() {
-        let (now, last) = (at(LATER, 0), START + 5 * HOUR);
+        let now = at(LATER, 0);
+        let last = START + 5 * HOUR;
         let peer = JumpGuard::resume(&trusting(last), now).state(now);
         for mut guard in [started(LATER), JumpGuard::default()] {
             guard.follow_peer(&peer, now);

@@ -93,7 +93,8 @@ mod tests {
             let frames = frames.map(|bytes| Ok::<_, Infallible>(Frame::data(Bytes::from(bytes))));
             let body = MessageAligned::new(StreamBody::new(stream::iter(frames)));
             let pieces: Vec<_> = body.into_data_stream().collect().await;
-            let (mut came, mut ends) = (Vec::new(), BTreeSet::new());
+            let mut came = Vec::new();
+            let mut ends = BTreeSet::new();
             for piece in pieces {
                 came.extend(piece.unwrap());
                 ends.insert(came.len());

@@ -155,7 +155,8 @@ mod tests {
             let identity = format!("{}/zoë", caller.as_str());
             let found = named(&peer(&format!("{}/x", by.as_str())), &naming(&identity));
             if by == Role::Control && !matches!(caller, Role::Relay | Role::Control | Role::Backup) {
-                let (found, expected) = (found.unwrap().unwrap(), peer(&identity));
+                let found = found.unwrap().unwrap();
+                let expected = peer(&identity);
                 assert_eq!(found.workload, expected.workload);
                 assert_eq!(found.certificate, expected.certificate);
                 assert!(!found.is_revoked);

@@ -153,7 +153,8 @@ async fn a_client_leaves_a_revoked_server() {
 
 #[tokio::test]
 async fn an_authority_is_replaced_while_connections_live() {
-    let (old, new) = (testing::authority(), testing::authority());
+    let old = testing::authority();
+    let new = testing::authority();
     let both = format!("{}{}", old.pem, new.pem);
     let served = Files::new(&testing::issue(&old, CONTROL, 2080), &old.pem);
     let calling = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
@@ -193,7 +194,8 @@ async fn an_authority_is_replaced_while_connections_live() {
 
 #[tokio::test]
 async fn a_channel_that_was_made_before_dials_with_what_is_new() {
-    let (old, new) = (testing::authority(), testing::authority());
+    let old = testing::authority();
+    let new = testing::authority();
     let served = Files::new(&testing::issue(&new, CONTROL, 2080), &new.pem);
     let calling = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
     let server = Identity::load(&served.config()).unwrap();

@@ -31,7 +31,8 @@ impl Pool {
 
     /// Takes the most recently used connection that serves `server`.
     pub(super) fn take(&self, server: Server<'_>) -> Option<Connection> {
-        let (idle, now) = (&mut self.lock().idle, Instant::now());
+        let idle = &mut self.lock().idle;
+        let now = Instant::now();
         idle.retain(|(expiry, connection)| now < *expiry && connection.is_reusable());
         let index = idle.iter().rposition(|(_, c)| c.serves(server))?;
         idle.remove(index).map(|(_, connection)| connection)
@@ -55,7 +56,8 @@ impl Pool {
 
     /// Closes the expired connections, and returns when the next one expires.
     fn expire(&self) -> Option<Instant> {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         state.idle.retain(|(expiry, _)| now < *expiry);
         state.is_swept = !state.idle.is_empty();
         state.idle.front().map(|(expiry, _)| *expiry)

@@ -225,7 +225,8 @@ mod tests {
     #[tokio::test]
     async fn a_connection_beyond_the_limit_of_its_address_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+        let address = listener.local_addr().unwrap();
+        let stop = CancellationToken::new();
         let server = WebServer {
             router: Router::new(),
             tls: None,

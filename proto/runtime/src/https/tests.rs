@@ -49,7 +49,8 @@ impl Fixture {
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 count.send_modify(|c| c.opened += 1);
-                let (acceptor, count) = (acceptor.clone(), count.clone());
+                let acceptor = acceptor.clone();
+                let count = count.clone();
                 tokio::spawn(async move {
                     let mut stream = acceptor.accept(tcp).await?;
                     let mut responses = responses.iter();
@@ -68,7 +69,8 @@ impl Fixture {
     }
 
     async fn get(&self, host: &str, route: Route<'_>, max_body: usize) -> Result<Response<Body>, Error> {
-        let (port, request) = (self.port, Request::new(Full::default()));
+        let port = self.port;
+        let request = Request::new(Full::default());
         self.client.send(Server { host, port, route }, request, max_body).await
     }
 

@@ -35,7 +35,8 @@ pub(crate) fn segments(scope: &AccessScope) -> String {
 /// Parses the segments that follow a name. A kind of limit that this build does not know is an
 /// error, so that later builds can add some.
 pub(super) fn parse<'a>(mut segments: impl Iterator<Item = &'a str>) -> Result<AccessScope, String> {
-    let (mut domains, mut submitters) = (Vec::new(), Vec::new());
+    let mut domains = Vec::new();
+    let mut submitters = Vec::new();
     while let Some(kind) = segments.next() {
         match (kind, segments.next()) {
             ("domain", Some(name)) => domains.push(decode(name)?),

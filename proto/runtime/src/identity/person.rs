@@ -60,7 +60,8 @@ impl Person {
 
     /// Returns the value of [`PERSON_KEY`].
     pub fn header_value(&self) -> HeaderValue {
-        let (role, name) = (self.role.as_str(), limits::encode(&self.name));
+        let role = self.role.as_str();
+        let name = limits::encode(&self.name);
         let text = format!("{role}/{name}{}", limits::segments(&self.scope));
         HeaderValue::from_str(&text).expect("domains are ASCII, and all else is percent-encoded")
     }
@@ -85,7 +86,8 @@ impl FromStr for Person {
         let (Some(role), Some(name)) = (segments.next(), segments.next()) else {
             return Err("write ROLE/NAME, and then any limits".into());
         };
-        let (name, scope) = (limits::decode(name)?, limits::parse(segments)?);
+        let name = limits::decode(name)?;
+        let scope = limits::parse(segments)?;
         Self::new(&name, role.parse()?, scope).map_err(|e| e.to_string())
     }
 }

@@ -21,7 +21,8 @@ fn an_instance_is_told_from_its_certificate_unless_it_is_called_like_it() {
 
 #[test]
 fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
-    let (old, new) = (testing::authority(), testing::authority());
+    let old = testing::authority();
+    let new = testing::authority();
     let files = Files::new(&testing::issue(&old, RELAY, 2080), &old.pem);
     let identity = Identity::load(&files.config()).unwrap();
     let year = |y: i64| (y - 1970) * 31_556_952;
@@ -30,7 +31,8 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
     assert!((ends("ca") - year(2090)).abs() < 86_400 * 2);
     assert_eq!(identity.reload(), ReloadOutcome::Same);
 
-    let (server, client) = (identity.server_config(), identity.client_config());
+    let server = identity.server_config();
+    let client = identity.client_config();
     let clone = identity.clone();
     files.write(&testing::issue(&new, RELAY, 2085), &format!("{}{}", old.pem, new.pem));
     assert_eq!(identity.reload(), ReloadOutcome::Renewed);
@@ -42,7 +44,8 @@ fn a_new_certificate_of_the_same_workload_is_taken_into_use() {
 
 #[test]
 fn an_unusable_renewal_is_refused_and_the_old_certificate_stays() {
-    let (ca, other) = (testing::authority(), testing::authority());
+    let ca = testing::authority();
+    let other = testing::authority();
     let good = testing::issue(&ca, RELAY, 2080);
     let files = Files::new(&good, &ca.pem);
     let identity = Identity::load(&files.config()).unwrap();

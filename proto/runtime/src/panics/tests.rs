@@ -44,7 +44,8 @@ async fn run_case(case: &str) {
         _ => return,
     };
     assert_eq!(result, Err(Panicked));
-    let (mut registry, mut text) = (Registry::default(), String::new());
+    let mut registry = Registry::default();
+    let mut text = String::new();
     register(&mut registry);
     prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
     assert!(text.contains("sealane_contained_panics_total{scope=\"delivery\"} 1\n"));

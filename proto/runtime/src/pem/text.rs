@@ -161,7 +161,8 @@ fn blocks<T>(text: &[u8], kind: BlockKind, read: impl Fn(Vec<u8>) -> Option<T>) 
         if !begin.begins || !kind.has_label(begin.label) {
             continue;
         }
-        let (what, line) = (kind.name(), || line_of(text, begin.at));
+        let what = kind.name();
+        let line = || line_of(text, begin.at);
         let Some(end) = markers.next_if(|m| !m.begins) else {
             return (found, Some(PemError::Open { line: line(), what }));
         };
@@ -189,7 +190,8 @@ fn decoded(text: &[u8], from: usize, to: usize, what: &'static str) -> Result<Op
         return Err(PemError::Encrypted);
     }
     // Label every block as a private key, because rustls decodes those in constant time.
-    let (begin, end) = ("-----BEGIN PRIVATE KEY-----\n", "\n-----END PRIVATE KEY-----");
+    let begin = "-----BEGIN PRIVATE KEY-----\n";
+    let end = "\n-----END PRIVATE KEY-----";
     let one = [begin.as_bytes(), body, end.as_bytes()].concat();
     if let Ok((_, mut der)) = <(SectionKind, Vec<u8>)>::from_pem_slice(&one) {
         let first = first_value(&der);

@@ -30,7 +30,8 @@ fn a_listed_certificate_needs_no_name_but_must_not_have_expired() {
 
 #[test]
 fn a_pin_alone_decides() {
-    let (authority, (own, pin)) = (Authority::new(), self_signed(2001));
+    let authority = Authority::new();
+    let (own, pin) = self_signed(2001);
     let identity = v1::ServerIdentity { pins: vec![pin.into()], ..Default::default() };
     let trust = ServerTrust::of_document(&authority.pem, Some(&identity), &Roots::public());
     assert!(accepts(&trust, &own, "dc.example"));

@@ -79,7 +79,8 @@ impl Pipelines {
         for target in &settings.targets {
             let counters = inputs.publisher.metrics.of(target.signal);
             let overflows = counters.queue_full.clone();
-            let (resource, stop) = (settings.resource.clone(), stop.clone());
+            let resource = settings.resource.clone();
+            let stop = stop.clone();
             let sender = Sender::new(target.clone(), resource.clone(), counters, stop.clone());
             tasks.push(match target.signal {
                 Signal::Traces => {
@@ -93,7 +94,8 @@ impl Pipelines {
                     Box::pin(send_batches(batches, sender, Batch::Logs))
                 }
                 Signal::Metrics => {
-                    let (publisher, every) = (inputs.publisher.clone(), target.batching.interval);
+                    let publisher = inputs.publisher.clone();
+                    let every = target.batching.interval;
                     Box::pin(send_metrics(publisher, every, sender, resource, stop))
                 }
             });

@@ -48,7 +48,8 @@ fn record(logger: &SdkLogger, event: &Event<'_>) -> SdkLogRecord {
         Level::DEBUG => Severity::Debug,
         Level::TRACE => Severity::Trace,
     };
-    let (mut record, now) = (logger.create_log_record(), SystemTime::now());
+    let mut record = logger.create_log_record();
+    let now = SystemTime::now();
     record.set_timestamp(now);
     record.set_observed_timestamp(now);
     record.set_severity_number(severity);

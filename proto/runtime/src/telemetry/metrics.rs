@@ -86,7 +86,8 @@ impl Bridge {
 
     /// Registers a counter or a gauge, whose values the SDK then takes from the latest snapshot.
     fn observe(&self, family: &MetricFamily) {
-        let (latest, name) = (self.snapshot.subscribe(), family.name.clone());
+        let latest = self.snapshot.subscribe();
+        let name = family.name.clone();
         let callback = move |instrument: &dyn AsyncInstrument<f64>| {
             let latest = latest.borrow();
             for series in latest.get(&name).into_iter().flat_map(|f| &f.metric) {
@@ -96,7 +97,8 @@ impl Bridge {
                 }
             }
         };
-        let (meter, name) = (self.provider.meter(SCOPE), family.name.clone());
+        let meter = self.provider.meter(SCOPE);
+        let name = family.name.clone();
         if family.r#type() == MetricType::Counter {
             let counter = meter.f64_observable_counter(name);
             counter.with_callback(callback).build();

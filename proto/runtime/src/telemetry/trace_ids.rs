@@ -39,7 +39,9 @@ where
         };
         let mut line = String::with_capacity(512);
         self.inner.format_event(cx, Writer::new(&mut line), event)?;
-        let (line, trace, span) = (line.trim_end_matches('\n'), span.trace_id(), span.span_id());
+        let line = line.trim_end_matches('\n');
+        let trace = span.trace_id();
+        let span = span.span_id();
         match self.format {
             LogFormat::Text => writeln!(out, "{line} trace_id={trace} span_id={span}"),
             LogFormat::Json => {

@@ -279,7 +279,8 @@ async fn family(dns: &Dns, name: &str, kind: RecordType, validate: Validate) -> 
 }
 
 fn interleave(v4: Vec<IpAddr>, v6: Vec<IpAddr>) -> Vec<IpAddr> {
-    let (mut v4, mut v6) = (v4.into_iter(), v6.into_iter());
+    let mut v4 = v4.into_iter();
+    let mut v6 = v6.into_iter();
     let mut out = Vec::new();
     loop {
         match (v6.next(), v4.next()) {

@@ -290,9 +290,11 @@ impl Resolver {
             }
         };
         let (all, relays) = tokio::join!(all, Box::pin(relays));
-        let (mut hops, mut evidence) = (Vec::new(), BTreeMap::new());
+        let mut hops = Vec::new();
+        let mut evidence = BTreeMap::new();
         // The lookup failures of hosts that rank before the first hop, and after it.
-        let (mut better_mx_failure, mut worse_mx_failure) = (None, None);
+        let mut better_mx_failure = None;
+        let mut worse_mx_failure = None;
         let mut refused = false;
         for (host, found) in hosts.into_iter().zip(all) {
             match found {

@@ -56,7 +56,8 @@ mod tests {
     fn records_are_ordered_by_priority_then_randomly_by_weight() {
         let mut rng = StdRng::seed_from_u64(1);
         let all = [record(2, 9, "last"), record(1, 30, "heavy"), record(1, 10, "light"), record(1, 0, "spare")];
-        let (mut heavy, mut spare) = (0, 0);
+        let mut heavy = 0;
+        let mut spare = 0;
         for _ in 0..1_000 {
             let ordered = order(all.to_vec(), &["us"], 9, &mut rng);
             assert_eq!(ordered[3].host, "last");

@@ -53,7 +53,8 @@ mod tests {
         ) {
             let start = 1_000_000;
             let mut b = Bucket::empty_at(start);
-            let (mut now, mut taken) = (start, 0u64);
+            let mut now = start;
+            let mut taken = 0u64;
             for (pause, wanted) in steps {
                 now += pause;
                 let n = b.available(rate, now).min(wanted);

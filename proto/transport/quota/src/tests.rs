@@ -134,14 +134,16 @@ impl World {
         }
         if self.rng.one_in(40) {
             let n = self.rng.roll(self.holders.len() as u64) as usize;
-            let (backlog, concurrency) = (self.rng.roll(60), 1 + self.rng.roll(8));
+            let backlog = self.rng.roll(60);
+            let concurrency = 1 + self.rng.roll(8);
             self.holders[n].backlog = backlog as u32;
             self.holders[n].concurrency = concurrency as u32;
         }
     }
 
     fn work(&mut self, n: usize) {
-        let (now, rated) = (self.now, self.limit.connections_per_minute.is_some());
+        let now = self.now;
+        let rated = self.limit.connections_per_minute.is_some();
         let h = &mut self.holders[n];
         let own = now + h.ahead;
         let before = h.busy.len();
@@ -216,7 +218,8 @@ impl World {
     }
 
     fn arrive(&mut self, packet: Packet) {
-        let (now, limit) = (self.now, self.limit);
+        let now = self.now;
+        let limit = self.limit;
         match packet {
             Packet::Request { holder, name, sequence, need, coordinator } => {
                 let Some((coordinator, end)) = self.coordinators.get_mut(coordinator) else {
@@ -276,7 +279,9 @@ proptest! {
         }
         w.stop_faults();
         for h in &mut w.holders {
-            (h.backlog, h.concurrency, h.begun) = (1_000_000, 5, 0);
+            h.backlog = 1_000_000;
+            h.concurrency = 5;
+            h.begun = 0;
         }
         // Allow one second per turn, two for the handover, and about one for a transaction.
         let rounds = (4 * holders / u64::from(limit) + 8) * 100;
@@ -312,7 +317,9 @@ proptest! {
         }
         w.stop_faults();
         for h in &mut w.holders {
-            (h.backlog, h.concurrency, h.begun) = (1_000_000, 5, 0);
+            h.backlog = 1_000_000;
+            h.concurrency = 5;
+            h.begun = 0;
             h.open = 0;
             h.quota = Quota::default();
             h.busy.clear();

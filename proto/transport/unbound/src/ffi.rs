@@ -138,7 +138,8 @@ impl RawContext {
     }
 
     fn configure(&self, config: &Config) -> Result<(), Error> {
-        let (api, ctx) = (self.api, self.ctx.as_ptr());
+        let api = self.api;
+        let ctx = self.ctx.as_ptr();
         let forwarder = format!("{}@{}", config.forwarder.ip(), config.forwarder.port());
         // SAFETY: The context is live. Each string lives until its call returns, and the library
         // copies what it keeps. A null stream is the documented way to switch the log off.
@@ -148,7 +149,8 @@ impl RawContext {
             // By default the library would fork a process for asynchronous queries.
             api.check("use a thread", (api.ctx_async)(ctx, 1))?;
             for (name, value) in &config.options {
-                let (key, value) = (c_string(&format!("{name}:"))?, c_string(value)?);
+                let key = c_string(&format!("{name}:"))?;
+                let value = c_string(value)?;
                 let code = (api.ctx_set_option)(ctx, key.as_ptr(), value.as_ptr());
                 api.check(name, code)?;
             }

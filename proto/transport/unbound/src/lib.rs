@@ -164,7 +164,8 @@ mod tests {
 
     #[test]
     fn a_wrong_setting_is_refused_at_once() {
-        let (mut option, mut anchor) = (config().0, config().0);
+        let mut option = config().0;
+        let mut anchor = config().0;
         option.options.push(("no-such-option", "yes".to_owned()));
         anchor.trust_anchors.push(". IN DNSKEY wrong".to_owned());
         let error = Context::new(&option).unwrap_err().to_string();

@@ -44,7 +44,8 @@ impl Prose {
         // `contains` rules out most phrases much faster than `match_indices` can.
         self.0.contains(words)
             && self.0.match_indices(words).any(|(start, _)| {
-                let (before, after) = (&self.0[..start], &self.0[start + words.len()..]);
+                let before = &self.0[..start];
+                let after = &self.0[start + words.len()..];
                 (phrase.starts_with('*') || !before.ends_with(is_in_word))
                     && (phrase.ends_with('*') || !after.starts_with(is_in_word))
             })

@@ -74,7 +74,8 @@ impl Upload {
         }
         let seq = self.next;
         self.next = seq.checked_add(1).ok_or_else(|| UploadError::Rejected("too many pieces".into()))?;
-        let (submitter, id) = (self.submitter.clone(), self.id);
+        let submitter = self.submitter.clone();
+        let id = self.id;
         let chunk =
             v1::Chunk { id: Bytes::copy_from_slice(id.as_bytes()), seq, data, trace: Some(self.trace.clone().into()) };
         self.pieces.spawn(async move {

@@ -20,7 +20,9 @@ async fn a_repetition_is_conclusive_even_while_an_abort_is_on_its_way() {
     let node = FakeNode::start(1).await;
     node.lead(&[(1, 1)]);
     let client = client(&[&node]).await;
-    let (id, first, key) = (fresh(shard(1)), fresh(shard(1)), key(false));
+    let id = fresh(shard(1));
+    let first = fresh(shard(1));
+    let key = key(false);
     let serve = async {
         assert_eq!(enqueue(&node).await, id);
         assert_eq!(abort(&node).await, id);
@@ -37,7 +39,8 @@ async fn an_older_leader_gets_only_messages_whose_key_it_may_ignore() {
     let node = FakeNode::start_older(1).await;
     node.lead(&[(1, 1)]);
     let client = client(&[&node]).await;
-    let (required, best_effort) = (key(false), key(true));
+    let required = key(false);
+    let best_effort = key(true);
     let soon = deadline(Duration::from_millis(50));
     let submit = client.submit_with_key(submission(fresh(shard(1))), Some(&required), soon);
     let outcome = submit.await;
@@ -57,10 +60,12 @@ async fn an_older_leader_gets_only_messages_whose_key_it_may_ignore() {
 
 #[tokio::test]
 async fn a_look_up_follows_the_leader_and_gives_no_answer_without_one() {
-    let (old, new) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let old = FakeNode::start(1).await;
+    let new = FakeNode::start(2).await;
     old.lead(&[(1, 1)]);
     let client = client(&[&old, &new]).await;
-    let (first, key) = (fresh(shard(1)), key(false));
+    let first = fresh(shard(1));
+    let key = key(false);
     let serve = async {
         let Received::Recall(id) = old.receive().await else { panic!("not a look-up") };
         new.lead(&[(1, 2)]);

@@ -5,7 +5,8 @@ use sealane_types::CHUNK_SIZE;
 
 #[tokio::test]
 async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
-    let (first, second) = (FakeNode::start(1).await, FakeNode::start(2).await);
+    let first = FakeNode::start(1).await;
+    let second = FakeNode::start(2).await;
     first.lead(&[(1, 1)]);
     let client = client(&[&first, &second]).await;
     let id = fresh(shard(1));
@@ -41,7 +42,8 @@ async fn pieces_are_acknowledged_one_by_one_and_sent_again() {
 #[tokio::test]
 async fn the_last_pieces_travel_with_the_envelope_unless_the_leader_is_older() {
     for (pieces, ahead) in [(2, 0), (3, 2)] {
-        let (newer, older) = (FakeNode::start(1).await, FakeNode::start_older(2).await);
+        let newer = FakeNode::start(1).await;
+        let older = FakeNode::start_older(2).await;
         newer.lead(&[(1, 1)]);
         let client = client(&[&newer, &older]).await;
         let id = fresh(shard(1));

@@ -72,8 +72,10 @@ async fn an_entry_that_cannot_be_resolved_fails_alone() {
 
 #[tokio::test]
 async fn a_failed_server_is_replaced_by_the_next_and_tried_again_after_the_backoff() {
-    let (mut first, mut second) = (Slapd::start(""), Slapd::start(""));
-    let (cas, more) = (first.ca.clone() + &second.ca, format!("{OPENLDAP}\ncache: 0s"));
+    let mut first = Slapd::start("");
+    let mut second = Slapd::start("");
+    let cas = first.ca.clone() + &second.ca;
+    let more = format!("{OPENLDAP}\ncache: 0s");
     let urls = [first.ldaps.as_str(), &second.ldap];
     let fixture = Fixture::new(&document("corp", &urls, &cas, &more));
     assert_eq!(fixture.behind("ann").await, "ann");
@@ -122,8 +124,10 @@ async fn a_silent_directory_holds_a_bounded_number_of_sessions_and_delays_no_oth
 
 #[tokio::test]
 async fn a_server_is_reported_from_its_failure_until_it_or_an_earlier_one_answers() {
-    let (mut first, mut second) = (Slapd::start(""), Slapd::start(""));
-    let (cas, more) = (first.ca.clone() + &second.ca, format!("{OPENLDAP}\ncache: 0s"));
+    let mut first = Slapd::start("");
+    let mut second = Slapd::start("");
+    let cas = first.ca.clone() + &second.ca;
+    let more = format!("{OPENLDAP}\ncache: 0s");
     let fixture = Fixture::new(&document("corp", &[&first.ldaps, &second.ldaps], &cas, &more));
     let failing_servers = async || {
         fixture.behind("ann").await;

@@ -174,7 +174,8 @@ async fn with_primary_smtp_a_colleagues_address_in_mail_stays_the_colleagues() {
     assert_eq!(fixture.behind("boss").await, "boss");
     assert_eq!(fixture.behind("old").await, "eve");
 
-    let (directories, policy) = (&fixture.directories, &fixture.policy);
+    let directories = &fixture.directories;
+    let policy = &fixture.policy;
     let name = LoginName::new("eve").unwrap();
     let login = directories.log_in(policy, "corp", &name, b"eve-pw", fixture.client);
     let Ok(LoginAnswer::Accepted(user)) = login.await else {

@@ -20,7 +20,8 @@ const REPLIES: &[(&str, &str)] = &[
 
 #[test]
 fn postfix_understands_the_test_server() {
-    let (server, config) = (Socketmap::start(REPLIES), tempfile::tempdir().unwrap());
+    let server = Socketmap::start(REPLIES);
+    let config = tempfile::tempdir().unwrap();
     // Postfix waits while main.cf is new.
     let main = File::create(config.path().join("main.cf")).unwrap();
     main.set_modified(SystemTime::UNIX_EPOCH).unwrap();

@@ -58,8 +58,10 @@ pub(super) fn run<'a>(source: &'a str, budget: &mut Budget) -> (&'a str, Invento
     let context = create_element(&meter, div(), Vec::new());
     let builder = TreeBuilder::new_for_fragment(meter, context, None, Default::default());
     let tokenizer = Tokenizer::new(Guard(builder), Default::default());
-    let (meter, input) = (&tokenizer.sink.0.sink, BufferQueue::default());
-    let (mut fed, mut affordable) = (0, 0);
+    let meter = &tokenizer.sink.0.sink;
+    let input = BufferQueue::default();
+    let mut fed = 0;
+    let mut affordable = 0;
     for piece in pieces(source) {
         add(&meter.token_words, piece.split_ascii_whitespace().count());
         input.push_back(piece.into());

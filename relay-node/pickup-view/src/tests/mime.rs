@@ -22,7 +22,8 @@ fn fields_are_decoded_and_attachments_are_files() {
 
 #[test]
 fn neither_alternative_hides_the_other() {
-    let (plain, rich) = ("\r\nUse HTML.", &*html("<b>Dose</b>"));
+    let plain = "\r\nUse HTML.";
+    let rich = &*html("<b>Dose</b>");
     for parts in [[plain, rich], [rich, plain]] {
         let view = MessageView::of(multipart("alternative", &parts).as_bytes());
         let document = view.document.unwrap();

@@ -129,8 +129,10 @@ fn is_message_id(value: &str) -> bool {
 
 /// Splits a list at each comma that follows an address. Other commas belong to display names.
 fn split_addresses(list: &str) -> Vec<&str> {
-    let (mut items, mut start) = (Vec::new(), 0);
-    let (mut is_quoted, mut has_address) = (false, false);
+    let mut items = Vec::new();
+    let mut start = 0;
+    let mut is_quoted = false;
+    let mut has_address = false;
     let mut bytes = list.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match byte {
@@ -141,7 +143,8 @@ fn split_addresses(list: &str) -> Vec<&str> {
             b'@' if !is_quoted => has_address = true,
             b',' if !is_quoted && has_address => {
                 items.push(&list[start..at]);
-                (start, has_address) = (at + 1, false);
+                start = at + 1;
+                has_address = false;
             }
             _ => {}
         }

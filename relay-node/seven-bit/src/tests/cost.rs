@@ -8,10 +8,12 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[test]
 fn a_long_parameter_name_is_not_repeated_for_each_piece_of_its_value() {
     for n in [3000, 30_000] {
-        let (name, value) = ("n".repeat(n), "ü".repeat(n / 2));
+        let name = "n".repeat(n);
+        let value = "ü".repeat(n / 2);
         let content = format!("Content-Disposition: a; {name}={value}\r\n").repeat(10) + "\r\n";
         let out = convert_in(content.as_bytes(), CHUNK_BYTES).unwrap();
-        let (size, written) = (content.len(), out.len());
+        let size = content.len();
+        let written = out.len();
         assert!(written < 2 * size, "{size} bytes became {written}");
         assert_fits(&out);
     }

@@ -62,7 +62,8 @@ impl AccessRules {
     /// and those that are postponed.
     async fn evaluate(&mut self, cx: Context<'_>, to: &Recipient) -> (Option<Ruling>, Postponed) {
         let Context { acceptor, envelope } = cx;
-        let (client, from) = (&envelope.client, &envelope.reverse_path);
+        let client = &envelope.client;
+        let from = &envelope.reverse_path;
         let resolver = &acceptor.resolver;
         let facts = recipient_facts(cx, to);
         loop {

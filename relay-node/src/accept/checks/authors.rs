@@ -43,7 +43,8 @@ impl Check for Authors {
 
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
         if let Some(submitter) = submitter(cx).filter(|_| self.is_strict) {
-            let (policy, user) = (&cx.envelope.policy, cx.envelope.client.user.as_deref());
+            let policy = &cx.envelope.policy;
+            let user = cx.envelope.client.user.as_deref();
             blocking::if_large(self.header_bytes, || check(policy, submitter, user, staged))?;
         }
         Ok(Verdict::Accept)
@@ -106,7 +107,8 @@ pub(crate) fn has_bare_line_end(header: &[u8]) -> bool {
 }
 
 fn too_large() -> Refused {
-    let (kib, fields) = (LIMITS.max_bytes >> 10, LIMITS.max_fields);
+    let kib = LIMITS.max_bytes >> 10;
+    let fields = LIMITS.max_fields;
     refused(&format!("The From field cannot be checked in a header of more than {kib} KiB or {fields} fields"))
 }
 

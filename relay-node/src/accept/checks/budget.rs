@@ -8,7 +8,8 @@ pub(super) struct Budget(RuleBudget);
 
 impl Check for Budget {
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
-        let (policy, role) = (&cx.envelope.policy, cx.envelope.client.role());
+        let policy = &cx.envelope.policy;
+        let role = cx.envelope.client.role();
         if self.0.try_add(policy, role, to.behind(policy).len()) {
             return Ok(());
         }

@@ -42,7 +42,8 @@ impl Check for Callout {
         if cx.envelope.client.is_submission() || !policy.domains().asks_next_hop(named) {
             return Ok(());
         }
-        let (identity, document) = (policy.domains().identity(named), policy.domains().key_of(named));
+        let identity = policy.domains().identity(named);
+        let document = policy.domains().key_of(named);
         cx.acceptor.callouts.check(named, identity, document).await
     }
 }

@@ -37,7 +37,8 @@ impl Check for Certified {
     }
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
-        let (asked, size) = (message.summary.certified_request(), message.size());
+        let asked = message.summary.certified_request();
+        let size = message.size();
         cx.envelope.policy.request_certified(&mut message.envelope, &asked, size).map_err(refused)?;
         if self.returns_offer && message.envelope.certified() == CertifiedMail::Unspecified {
             message.envelope.set_certified(CertifiedMail::Answer);

@@ -53,7 +53,8 @@ impl Check for ContentRules {
             return Ok(Verdict::Accept);
         }
         let staged = message.staged.as_ref().ok_or_else(Refused::unchecked)?;
-        let (policy, cache) = (&cx.envelope.policy, &cx.acceptor.trust);
+        let policy = &cx.envelope.policy;
+        let cache = &cx.acceptor.trust;
         let keys = match &mut protection {
             Some(protection) => Box::pin(protection.look_up(policy, has_rules(cx))).await,
             None => DiscoveredKeys::default(),
@@ -132,7 +133,9 @@ impl Job {
         };
         // The signed form is only for the rules: delivery signs the message again.
         let sent = signed.map_or_else(|| self.content.clone(), Bytes::from);
-        let (mut results, mut holds, mut checks) = (Vec::new(), Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut holds = Vec::new();
+        let mut checks = Vec::new();
         let mut rejection = None;
         for rule in self.policy.contents().iter().map(ContentRule::document) {
             if !self.demands.contains(&rule.name) {
@@ -152,7 +155,8 @@ impl Job {
             if let Err(Violation { reply, hold }) = verdict {
                 match rule.otherwise() {
                     Otherwise::Reject => {
-                        let (name, why) = (format!("Content/{}", rule.name), Refusal::Content);
+                        let name = format!("Content/{}", rule.name);
+                        let why = Refusal::Content;
                         rejection = Some((name, Refused { reply, why }));
                         break;
                     }

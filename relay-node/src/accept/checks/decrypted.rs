@@ -76,7 +76,8 @@ impl Acceptor {
         // The signature is checked before any edit.
         let mut content = Bytes::from(decrypted);
         let inner = inner_signatures(self, policy, lease, Ok(&content)).await;
-        let (mut flow, mut holds) = (FlowRules::default(), inner.holds);
+        let mut flow = FlowRules::default();
+        let mut holds = inner.holds;
         let envelope = self.envelope(policy, client, lease, &mut flow, &mut holds).await;
         let envelope = envelope.map_err(|refused| refused.reply)?;
         let cx = Context::new(self, &envelope);
@@ -137,7 +138,8 @@ impl Acceptor {
         }
         let mut budget = Budget::default();
         for named in other_addresses(lease) {
-            let (cx, mut recipient) = (Context::new(self, &envelope), Recipient::new(named));
+            let cx = Context::new(self, &envelope);
+            let mut recipient = Recipient::new(named);
             if policy.has_flow_rules() {
                 // Rules also cover the groups behind an address. One that the directory refuses has none.
                 recipient.mailboxes = policy.domains().mailboxes(&recipient.named).unwrap_or_default();

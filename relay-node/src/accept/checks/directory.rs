@@ -14,7 +14,8 @@ pub(super) struct DirectoryCheck;
 
 impl Check for DirectoryCheck {
     async fn mail(&mut self, cx: Context<'_>) -> Result<(), Refused> {
-        let (envelope, client) = (cx.envelope, &cx.envelope.client);
+        let envelope = cx.envelope;
+        let client = &cx.envelope.client;
         let (Some(user), Some(submitter)) = (&client.user, &client.submitter) else {
             return Ok(());
         };
@@ -29,7 +30,8 @@ impl Check for DirectoryCheck {
         }
         let taken =
             AcceptedRecipient { named: recipient.named.clone(), mailboxes: mem::take(&mut recipient.mailboxes) };
-        let (directories, role) = (&cx.acceptor.directories, cx.envelope.client.role());
+        let directories = &cx.acceptor.directories;
+        let role = cx.envelope.client.role();
         let expanded = Box::pin(directories.expand(policy, role, &taken)).await;
         (recipient.mailboxes, recipient.paths) = expanded.map_err(refused)?;
         Ok(())

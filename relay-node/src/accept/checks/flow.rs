@@ -94,7 +94,8 @@ impl FlowRules {
         let needed = envelope.policy.flow_lookups(&recipient_facts(cx, to));
         let missing = needed.keys().filter(|lookup| !self.findings.has(lookup));
         let missing = missing.map(|lookup| (*lookup).clone()).collect();
-        let (resolver, client) = (&acceptor.resolver, envelope.client.ip());
+        let resolver = &acceptor.resolver;
+        let client = envelope.client.ip();
         let from = &envelope.reverse_path;
         for (lookup, found) in look_up(resolver, &acceptor.throttle, missing, client, from).await {
             self.findings.add(lookup, found);
@@ -125,7 +126,8 @@ struct Run {
 
 impl Run {
     fn new(cx: Context<'_>, findings: &Findings) -> Option<Self> {
-        let (envelope, policy) = (cx.envelope, &cx.envelope.policy);
+        let envelope = cx.envelope;
+        let policy = &cx.envelope.policy;
         if !policy.has_flow_rules() {
             return None;
         }
@@ -169,7 +171,8 @@ impl Run {
             matches.collect::<Result<_, Undecided>>()
         };
         blocking::if_large(work, evaluate).map_err(|why| {
-            let (reply, why) = (why.reply(), Refusal::Content);
+            let reply = why.reply();
+            let why = Refusal::Content;
             Refused { reply, why }
         })
     }
@@ -225,7 +228,8 @@ impl Run {
             }
         }
         forget_removed_requests(cx, &matches, &mut message.envelope);
-        let (envelope, size) = (cx.envelope, message.size());
+        let envelope = cx.envelope;
+        let size = message.size();
         let original_sender = self.rewrite.address().map(|_| message.envelope.reverse_path.clone());
         let applied = envelope.draft.apply_flow(&envelope.policy, &matches, &self.rewrite, size, &mut message.envelope);
         let mut plan = applied.map_err(|refusal| {

@@ -92,7 +92,8 @@ async fn describe_with_name(cx: Context<'_>) -> Mail {
 
 /// Returns what hooks are told about the client and the sender, except for the client's host name.
 fn describe(cx: Context<'_>) -> Mail {
-    let (envelope, client) = (cx.envelope, &cx.envelope.client);
+    let envelope = cx.envelope;
+    let client = &cx.envelope.client;
     Mail {
         listener: client.listener.as_str(),
         client: client.ip().map(|ip| ip.to_canonical()),

@@ -37,7 +37,8 @@ impl Check for OwnResults {
 
 /// Returns `staged` without the Authentication-Results fields that bear our name.
 pub(super) async fn remove(cx: Context<'_>, staged: &Bytes) -> Result<Bytes, Refused> {
-    let (message, hostname) = (staged.clone(), &cx.acceptor.hostname);
+    let message = staged.clone();
+    let hostname = &cx.acceptor.hostname;
     let start = staged.get(..MAX_INLINE_HEADER);
     if start.is_some_and(|start| !Header::parse(start).is_terminated()) {
         let hostname = hostname.clone();

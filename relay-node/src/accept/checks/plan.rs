@@ -84,8 +84,10 @@ impl Check for Planning {
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         self.authors.append(&mut message.results.given_authors);
-        let (policy, envelope) = (&cx.envelope.policy, &mut message.envelope);
-        let (draft, authors) = (&cx.envelope.draft, &self.authors);
+        let policy = &cx.envelope.policy;
+        let envelope = &mut message.envelope;
+        let draft = &cx.envelope.draft;
+        let authors = &self.authors;
         let checked = draft.check_requests(policy, authors, envelope);
         checked.map_err(|reply| Refused { reply, why: Refusal::Content })?;
         let work = |envelope: &v1::Envelope| match draft.may_be_protected(policy) {
@@ -105,7 +107,8 @@ impl Check for Planning {
 
 /// Asks directories about the copies. One that gets no answer now stays unresolved until it is leased.
 async fn resolve_copies(cx: Context<'_>, envelope: &mut v1::Envelope) {
-    let (policy, directories) = (&cx.envelope.policy, &cx.acceptor.directories);
+    let policy = &cx.envelope.policy;
+    let directories = &cx.acceptor.directories;
     let submitter = cx.envelope.client.submitter.as_deref().unwrap_or_default();
     let unresolved = envelope.plan.iter().flat_map(|plan| &plan.unresolved);
     let mut deadline = None;
@@ -130,7 +133,8 @@ async fn resolve_copies(cx: Context<'_>, envelope: &mut v1::Envelope) {
 /// Returns the domains that a mail program could show as the author's. Of a field that cannot be
 /// parsed, that is whatever follows an at sign. Returns `None` if the fields are too long.
 pub(super) fn author_domains(message: &[u8]) -> Option<Vec<DomainName>> {
-    let (mut texts, mut room) = (Vec::new(), MAX_FROM_BYTES);
+    let mut texts = Vec::new();
+    let mut room = MAX_FROM_BYTES;
     for value in Fields::new(message).filter_map(|field| field.value_if_resembles("From")) {
         // An empty field counts too.
         room = room.checked_sub(value.len() + 1)?;

@@ -14,7 +14,8 @@ pub(super) struct Relay;
 
 impl Check for Relay {
     async fn mail(&mut self, cx: Context<'_>) -> Result<(), Refused> {
-        let (policy, client) = (&cx.envelope.policy, &cx.envelope.client);
+        let policy = &cx.envelope.policy;
+        let client = &cx.envelope.client;
         // The policy may have removed the client's network from its submitter since the client
         // connected.
         let is_current =
@@ -28,12 +29,14 @@ impl Check for Relay {
     }
 
     async fn rcpt(&mut self, cx: Context<'_>, to: &mut Recipient) -> Result<(), Refused> {
-        let (policy, client) = (&cx.envelope.policy, &cx.envelope.client);
+        let policy = &cx.envelope.policy;
+        let client = &cx.envelope.client;
         // From here on, every rule sees the recipient for whom a reply address stands.
         if cx.envelope.trusts_header()
             && let Some(behind) = policy.behind_reply_address(&cx.envelope.reverse_path, &to.named)
         {
-            (to.named, to.had_reply_address) = (behind, true);
+            to.named = behind;
+            to.had_reply_address = true;
         }
         let taken = recipient(policy, client.role(), &to.named)?;
         to.named = taken.named;

@@ -158,7 +158,8 @@ async fn check(
     if !wait.is_zero() {
         sleep(wait).await;
     }
-    let (reply, why) = (refusal(&entry), Refusal::Suppressed);
+    let reply = refusal(&entry);
+    let why = Refusal::Suppressed;
     // A retry gets its first answer in place of this refusal, so it must cause no event. Its first
     // message may be the very one whose bounce has listed the address.
     if let Some(key) = &cx.envelope.key
@@ -227,7 +228,8 @@ mod tests {
 
     #[test]
     fn a_submitter_gets_a_burst_then_waits_and_then_is_deferred_while_others_are_not() {
-        let (pacer, now) = (RefusalPacer::default(), Instant::now());
+        let pacer = RefusalPacer::default();
+        let now = Instant::now();
         let waits: Vec<_> = (0..2000).map(|_| pacer.take_turn("shop", now)).collect();
         assert_eq!(waits[1000], Some(Duration::ZERO));
         assert_eq!(waits[1001], Some(REFUSAL_INTERVAL));

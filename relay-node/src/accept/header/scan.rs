@@ -219,7 +219,8 @@ impl Found {
     /// Returns the transport options, including that of the current field, which may be the last
     /// one of the message.
     fn options(&self) -> TransportOptions {
-        let (mut options, value) = (self.options, self.value.trim_ascii());
+        let mut options = self.options;
+        let value = self.value.trim_ascii();
         let is_undecided = options.certified == CertifiedMail::Unspecified;
         match self.current {
             Some(Field::TlsRequired) => options.is_tls_optional |= value.eq_ignore_ascii_case(b"No"),

@@ -17,7 +17,8 @@ const HEADERS: &[&[u8]] = &[
 /// Scans `bytes` in pieces of `length` bytes, and returns all results.
 fn found(bytes: &[u8], length: usize) -> (Vec<u8>, String) {
     let mut scan = HeaderScan::new();
-    let (mut lines, mut filter) = (LongLines::default(), HeaderFilter::of_submission());
+    let mut lines = LongLines::default();
+    let mut filter = HeaderFilter::of_submission();
     let mut left = Vec::new();
     for piece in bytes.chunks(length) {
         scan.feed(piece);

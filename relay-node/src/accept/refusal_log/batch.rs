@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn one_client_exhausts_only_its_own_quota_and_only_for_an_hour() {
-        let (mut pending, now) = (Pending::default(), Instant::now());
+        let mut pending = Pending::default();
+        let now = Instant::now();
         for (client, at, expected) in [
             (Some("2001:db8::1"), now, (500, 100)),
             (Some("2001:db8::2"), now, (500, 100)),

@@ -38,7 +38,8 @@ impl<'a> RefusedMail<'a> {
     }
 
     pub(super) fn to_record(&self) -> v1::RefusalRecord {
-        let (client, reply) = (self.client, self.reply);
+        let client = self.client;
+        let reply = self.reply;
         let mut bytes = self.author.len();
         let recipients = self.recipients.iter().map_while(|mailbox| {
             let mailbox = cut(mailbox, Mailbox::MAX_BYTES);

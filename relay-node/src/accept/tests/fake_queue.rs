@@ -33,7 +33,8 @@ pub(crate) struct FakeQueue {
 
 /// Returns the answer if a stored message has `key`, and sets `first_id` to that message's id.
 fn look_up(kept: &StoredMessage, key: Option<&v1::IdempotencyKey>, first_id: &mut bytes::Bytes) -> Option<Kind> {
-    let (key, kept) = (key?, kept.lock().unwrap());
+    let key = key?;
+    let kept = kept.lock().unwrap();
     let (id, stored) = kept.iter().find_map(|(e, _)| {
         let stored = e.idempotency_key.as_deref()?;
         (stored.digest == key.digest).then_some((&e.id, stored))
@@ -52,7 +53,9 @@ impl Queue for FakeQueue {
 
     async fn submit(&self, r: Request<Streaming<v1::SubmitRequest>>) -> Result<Response<Self::SubmitStream>, Status> {
         let mut frames = r.into_inner();
-        let (kept, verdict, aborts) = (self.kept.clone(), self.verdict, self.aborts.clone());
+        let kept = self.kept.clone();
+        let verdict = self.verdict;
+        let aborts = self.aborts.clone();
         // A submission for a shard that another node leads must not be acknowledged here.
         let ours = self.leads.clone();
         let (tx, rx) = mpsc::channel(64);
@@ -66,7 +69,9 @@ impl Queue for FakeQueue {
         })))
         .await
         .unwrap();
-        let (leads, mut disk, claimed) = (self.leads.clone(), self.full.clone(), tx.clone());
+        let leads = self.leads.clone();
+        let mut disk = self.full.clone();
+        let claimed = tx.clone();
         tokio::spawn(async move {
             loop {
                 let full = *disk.borrow_and_update();

@@ -35,7 +35,8 @@ pub(super) struct Queued {
 pub(super) async fn queued(fixture: &Fixture, transaction: Transaction) -> Queued {
     assert_eq!(finish(transaction).await, 250);
     let (enqueue, stored) = fixture.kept.lock().unwrap().pop().unwrap();
-    let (envelope, entry) = (enqueue.envelope.unwrap(), enqueue.entry.unwrap());
+    let envelope = enqueue.envelope.unwrap();
+    let entry = enqueue.entry.unwrap();
     let trace = entry.relay_trace.as_ref().unwrap();
     let below = &stored[StoredField::find(&stored).unwrap().range().end..];
     assert_eq!(Covered::from_record(trace), Some(Covered::new(below, true)));
@@ -142,7 +143,8 @@ async fn signed_mail_is_marked_as_a_possible_answer_only_after_the_rules_and_sta
     use v1::CertifiedMail::{Answer, Request, Unspecified};
     let rules = flow(&["name: c, if: \"subject == 'certify'\", certified: true"]);
     let fixture = start(vec![rules]).await;
-    let (served, signed) = ("bob@served.example", "multipart/signed; boundary=b");
+    let served = "bob@served.example";
+    let signed = "multipart/signed; boundary=b";
     for (to, subject, kind, expected) in [
         (served, "a", signed, Answer),
         (served, "certify", signed, Request),

@@ -68,7 +68,8 @@ async fn a_request_with_a_used_key_gets_the_first_id_or_a_conflict() {
 #[tokio::test]
 async fn a_retry_that_would_now_be_refused_gets_the_first_answer() {
     let fixture = fixture().await;
-    let (acceptor, quota) = (&fixture.acceptor, Reply::new(452, (4, 2, 2), "Over quota"));
+    let acceptor = &fixture.acceptor;
+    let quota = Reply::new(452, (4, 2, 2), "Over quota");
     let refused_content = " begins with white space\r\n\r\n";
     let refusal = request(&fixture, key(1), refused_content).await.unwrap_err();
     assert!(refusal.code >= 500, "{refusal}");

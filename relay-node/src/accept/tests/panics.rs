@@ -30,7 +30,8 @@ async fn a_panic_on_content_is_451_frees_the_memory_and_the_next_message_is_acce
 #[tokio::test]
 async fn a_panic_on_the_envelope_defers_the_whole_transaction() {
     let fixture = Fixture::start(Vec::new()).await;
-    let (acceptor, client) = (fixture.acceptor.clone(), panicking_at("mail"));
+    let acceptor = fixture.acceptor.clone();
+    let client = panicking_at("mail");
     let from = ReversePath::parse("alice@served.example").unwrap();
     let begun = Transaction::mail(acceptor, client, from, MailParameters::default()).await;
     assert_eq!(begun.unwrap_err().reply.code, 451);

@@ -85,7 +85,8 @@ impl Undecided {
         let Ok(header) = Header::parse_within(&self.received, LIMITS) else {
             return (None, LoopMarks::default());
         };
-        let (mut fields, names) = (TenantFields::default(), Vec::from_iter(TenantFields::names()));
+        let mut fields = TenantFields::default();
+        let names = Vec::from_iter(TenantFields::names());
         for field in header.fields() {
             if let Some(name) = names.iter().find(|name| field.value_if_resembles(name).is_some()) {
                 fields.add(name, &field.text());
@@ -166,8 +167,9 @@ impl Transaction {
         };
         self.late = Some(LateRecipients::new(&undecided.recipients));
         let (fields, marks) = blocking::if_large(undecided.received.len(), || undecided.read_header());
-        let (policy, client, key) =
-            (self.envelope.policy.clone(), self.envelope.client.clone(), self.acceptor.trace_key());
+        let policy = self.envelope.policy.clone();
+        let client = self.envelope.client.clone();
+        let key = self.acceptor.trace_key();
         let is_looping = |mailbox: &Mailbox| key.as_ref().is_some_and(|key| marks.has(key, mailbox));
         let proof = client.as_provider().zip(fields.as_ref());
         match proof.and_then(|(client, fields)| Some((policy.tenants().identify(client, fields)?, fields))) {
@@ -201,7 +203,8 @@ impl Transaction {
             envelope.draft.note_forwarded();
         }
         self.span = accounting::span(&envelope.client);
-        (self.envelope, self.checks) = (envelope, Checks::default());
+        self.envelope = envelope;
+        self.checks = Checks::default();
         self.checks.mail(Context::new(&self.acceptor, &self.envelope)).await
     }
 
@@ -212,7 +215,8 @@ impl Transaction {
         recipients: &[(Mailbox, RcptParameters)],
         is_looping: impl Fn(&Mailbox) -> bool,
     ) -> Result<(), Refused> {
-        let (mut rejected, mut first_rule) = (Vec::new(), None);
+        let mut rejected = Vec::new();
+        let mut first_rule = None;
         for (mailbox, parameters) in recipients {
             let (refused, rule) = match is_looping(mailbox) {
                 true => (looping(), None),

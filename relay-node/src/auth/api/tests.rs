@@ -52,7 +52,8 @@ impl Relay {
 
 #[tokio::test(start_paused = true)]
 async fn a_signature_or_the_secret_identifies_the_submitter_without_the_cluster() {
-    let (relay, began) = (Relay::new(), Instant::now());
+    let relay = Relay::new();
+    let began = Instant::now();
     for authorization in [SIGNED.to_owned(), format!("Bearer {SECRET}"), format!("bearer  {SECRET}")] {
         assert_eq!(relay.check(&authorization, "").await.unwrap(), "web");
     }
@@ -98,7 +99,8 @@ async fn a_wrong_signature_delays_its_address_until_the_key_succeeds_there() {
 
 #[tokio::test(start_paused = true)]
 async fn guesses_are_delayed_and_a_working_key_at_the_same_address_is_not() {
-    let (relay, began) = (Relay::new(), Instant::now());
+    let relay = Relay::new();
+    let began = Instant::now();
     relay.check(SIGNED, "").await.unwrap();
     relay.check("Bearer one", "").await.unwrap_err();
     relay.check(SIGNED, "").await.unwrap();

@@ -81,7 +81,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Reports the recipients that an attempt left open when it panicked.
     async fn report_panic(&self, lease: &Lease, ledger: &Ledger) {
-        let (key, recipients) = (lease.key, ledger.outcomes_after_panic(lease));
+        let key = lease.key;
+        let recipients = ledger.outcomes_after_panic(lease);
         if !recipients.is_empty() {
             account::settle(lease, &recipients, &self.metrics);
             self.control.report(DeliveryResult { key, recipients }).await;

@@ -212,7 +212,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 if !failure.timed_out {
                     return Err(HopEnd::Next(failure));
                 }
-                let (waited, now) = (dialled.elapsed(), Instant::now());
+                let waited = dialled.elapsed();
+                let now = Instant::now();
                 Err(HopEnd::Next(self.dead_hosts.mark_dead(hop, failure, waited, now)))
             }
         }

@@ -100,7 +100,9 @@ impl<'a> Progress<'a> {
         self.entries.next();
         self.earlier = self.take_failure();
         if let Some(best) = hops.first().filter(|hop| hop.source == HopSource::Exchange) {
-            (self.best, self.unknown, self.hidden) = (best.host.clone(), unknown, hidden);
+            self.best = best.host.clone();
+            self.unknown = unknown;
+            self.hidden = hidden;
         }
         self.hops = hops;
     }

@@ -94,7 +94,8 @@ impl<'a> Turns<'a> {
             Some(provider) => (provider.into(), policy.limits(provider)),
             None => (of_flow().map_or(domain.into(), Cow::Owned), destination.limits),
         };
-        let (mut hosts, mut domain_binds_hosts) = (Vec::new(), false);
+        let mut hosts = Vec::new();
+        let mut domain_binds_hosts = false;
         if policy.hosts().are_limited() {
             hosts.extend(destination.entries().map(|entry| {
                 let key = host_key(entry.route.as_ref()?);
@@ -233,9 +234,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         host: &LimitedHost,
         warm: &[Hop],
     ) -> Option<(HostTurn, Option<Idle>)> {
-        let (turns, until) = (&cx.turns, cx.until);
+        let turns = &cx.turns;
+        let until = cx.until;
         let domain = turns.domain.as_ref().filter(|_| turns.domain_binds_hosts);
-        let (mut limits, mut domain_slot) = (host.limits, None);
+        let mut limits = host.limits;
+        let mut domain_slot = None;
         if let Some(domain) = domain {
             let per_connection = &mut limits.messages_per_connection;
             *per_connection = turns.limits.messages_per_connection.min(*per_connection);

@@ -232,7 +232,8 @@ impl SlotTable {
         let asked = millis(granted.asked.saturating_duration_since(self.0.zero));
         let valid = millis(granted.valid);
         let mut undone = Vec::new();
-        let (mut wanting, mut again) = (false, false);
+        let mut wanting = false;
+        let mut again = false;
         let mut table = self.0.lock();
         for ((name, need), share) in request.0.iter().zip(&granted.shares) {
             let Some(entry) = table.get_mut(name) else {

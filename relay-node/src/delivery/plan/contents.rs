@@ -61,7 +61,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let Some(mut outbound) = outbound.filter(|_| may_split) else {
             return Ok(Vec::new());
         };
-        let (protector, now) = (&self.protector, world::now_ms() / 1000);
+        let protector = &self.protector;
+        let now = world::now_ms() / 1000;
         let discovered = protector.look_up(policy, slice::from_mut(&mut outbound), Lookup::Delivery).await;
         if !blocking::in_place(|| protector.may_split(policy, &outbound, &discovered, now)) {
             return Ok(Vec::new());

@@ -11,7 +11,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that were
     /// refused after their 250. Returns the lease for the others.
     pub(super) async fn ask_directories(&self, lease: &Lease, policy: &PolicySnapshot, ledger: &Ledger) -> Lease {
-        let (mut others, mut replaced, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut others = Vec::new();
+        let mut replaced = Vec::new();
+        let mut failed = Vec::new();
         for recipient in &lease.envelope.recipients {
             match self.look_up(lease, recipient, policy).await {
                 None => others.push(recipient.clone()),
@@ -23,7 +25,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         // These count as no attempt, here as in the queue.
         if !replaced.is_empty() {
             ledger.note_reported(&replaced);
-            let (key, recipients) = (lease.key, replaced);
+            let key = lease.key;
+            let recipients = replaced;
             self.control.report(DeliveryResult { key, recipients }).await;
         }
         lease.with_recipients(others)
@@ -36,7 +39,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         recipient: &LeasedRecipient,
         policy: &PolicySnapshot,
     ) -> Option<RecipientOutcome> {
-        let (number, named) = (recipient.number, &recipient.mailbox);
+        let number = recipient.number;
+        let named = &recipient.mailbox;
         let outcome = |status, text: &str| HopFailure::own(status, text).for_recipient(number);
         if let Some(refusal) = lease.plan.as_ref()?.refusal(number) {
             let EnhancedStatus(_, subject, detail) = refusal.enhanced.parse().unwrap_or(EnhancedStatus(5, 7, 1));

@@ -39,7 +39,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     async fn split(&self, lease: &Lease, clock: &LeaseClock) -> Result<Vec<Lease>, Ended> {
         let mut parts = flow::parts(lease);
         if !lease.srs.is_empty() {
-            let (policy, now) = (self.current_policy().await?, world::now_ms());
+            let policy = self.current_policy().await?;
+            let now = world::now_ms();
             let whole = slice::from_ref(lease);
             let routed = if parts.is_empty() { whole } else { &parts };
             let split = |part| srs::parts(part, &policy, now);

@@ -34,7 +34,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let all = lease.envelope.recipients.iter().cloned();
         let (mut kept, recipients): (Vec<_>, Vec<_>) = all.partition(|r| r.awaits_pickup);
         let undecided = lease.with_recipients(recipients);
-        let (mut outcomes, mut others) = (Vec::new(), Vec::new());
+        let mut outcomes = Vec::new();
+        let mut others = Vec::new();
         match self.without_keys(&undecided, clock, policy).await {
             Ok(keyless) => {
                 for (n, recipient) in undecided.envelope.recipients.into_iter().enumerate() {

@@ -84,7 +84,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             (message, decrypted)
         });
         let (message, decrypted) = decrypting.await?;
-        let (id, destination) = (lease.key.id, &lease.envelope.destination);
+        let id = lease.key.id;
+        let destination = &lease.envelope.destination;
         match decrypted.map_err(failure)? {
             Ok((kind, decrypted)) => {
                 tracing::info!(message_id = %id, %destination, kind = kind.as_str(), "decrypted for its domain");
@@ -129,7 +130,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Unprepared::Inspected(Deferral::RetryInSecret)
         })?;
         record.overruled = overruled(lease, &inspection.holds)?;
-        (record.verdicts, record.content) = (inspection.verdicts, inspection.content);
+        record.verdicts = inspection.verdicts;
+        record.content = inspection.content;
         Ok(Opened::Decrypted(inspection.message, record))
     }
 }

@@ -259,7 +259,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
 
     /// Makes the loop mark and the seal that the route asks for.
     async fn add_route_fields(&self, form: &mut Form, lease: &Lease, clock: &LeaseClock) -> Result<(), Ending> {
-        let (key, policy) = (self.protector.trace_key().borrow().clone(), self.policy.borrow().clone());
+        let key = self.protector.trace_key().borrow().clone();
+        let policy = self.policy.borrow().clone();
         if let (Some(mark), Some(key)) = (form.loop_mark.as_mut().filter(|mark| mark.is_empty()), key) {
             *mark = LoopMarks::field(&key, lease.key.id, lease.envelope.recipients.iter().map(|r| &r.mailbox));
         }

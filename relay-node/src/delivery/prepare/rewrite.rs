@@ -66,7 +66,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<T, Ending> {
         let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let _permit = self.protector.permit(size).await;
-        let (protector, subject) = (self.protector.clone(), lease.clone());
+        let protector = self.protector.clone();
+        let subject = lease.clone();
         let done = blocking::run(move || work(&protector, &subject)).await;
         done.map_err(|error| {
             tracing::error!(message_id = %lease.key.id, %error, "signing, encrypting or decrypting the content failed");

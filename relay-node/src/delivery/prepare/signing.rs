@@ -153,7 +153,8 @@ impl Signing {
         let Some(document) = documents.find(|d| d.keys.iter().any(in_use)) else {
             return Ok(None);
         };
-        let (sender, plan) = (&lease.envelope.reverse_path, lease.plan.as_deref());
+        let sender = &lease.envelope.reverse_path;
+        let plan = lease.plan.as_deref();
         let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan);
         let allowed = |d: &DomainName| {
             (!is_forwarded && policy.submitters().may_send_from(&lease.envelope.submitter, d.as_str()))
@@ -222,7 +223,8 @@ fn signatures(
     content: &sealane_dkim::Content,
 ) -> Result<DkimSignatures, UnsignedCause> {
     let now = world::now_ms() / 1000;
-    let (mut fields, mut keys) = (String::new(), Vec::new());
+    let mut fields = String::new();
+    let mut keys = Vec::new();
     for signer in signers {
         match signer.sign(content, now) {
             Some(field) => {

@@ -51,7 +51,8 @@ impl TraceUpdate {
         content: &Content<'_, C>,
         plan: &Plan,
     ) -> Result<Option<Self>, Ending> {
-        let (mut converter, mut converted) = (Converter::new(plan.clone()), Vec::new());
+        let mut converter = Converter::new(plan.clone());
+        let mut converted = Vec::new();
         let mut hasher = Hasher::default();
         // The number of bytes up to the end of the trace field, which are not hashed. We wrote
         // them, so re-encoding does not change their length.

@@ -100,7 +100,8 @@ impl Connection {
     ) -> Result<Vec<RecipientOutcome>, Broken> {
         let options = request.options;
         let replies_before = self.driver.session.replies();
-        let (mut content_begun, mut dot_sent) = (false, false);
+        let mut content_begun = false;
+        let mut dot_sent = false;
         self.transactions += 1;
         let mut transaction = request.transaction();
         if flow::is_copy(request.envelope) && !self.driver.session.capabilities().dsn {
@@ -191,7 +192,8 @@ impl Connection {
         let within = content.options.block_timeout.0;
         let mut pieces = Pieces::open(lease, content).await?;
         let mut outgoing = Outgoing::new(content.fields, content.plan);
-        let (mut ends, mut out) = (LineEnds::default(), BytesMut::new());
+        let mut ends = LineEnds::default();
+        let mut out = BytesMut::new();
         loop {
             let (piece, last) = pieces.next().await?;
             for step in piece.chunks(WRITE_BYTES) {
@@ -259,7 +261,8 @@ impl Connection {
                     SessionOutcome::Failed(f) if f.permanent => (OutcomeKind::Failed, f.reply, f.tls_caused),
                     SessionOutcome::Failed(f) => (OutcomeKind::Deferred, f.reply, f.tls_caused),
                 };
-                let (remote, tls) = (self.remote.clone(), self.tls.clone());
+                let remote = self.remote.clone();
+                let tls = self.tls.clone();
                 RecipientOutcome {
                     number: recipient.number,
                     kind,
@@ -296,7 +299,8 @@ impl<C> Request<'_, C> {
             report: self.envelope.reverse_path.is_null(),
         };
         if let Some((lease, content)) = &self.content {
-            let (facts, plan) = (&lease.content, content.plan);
+            let facts = &lease.content;
+            let plan = content.plan;
             let added = content.fields.len() as u64 + content.trace.map_or(0, TraceUpdate::max_growth);
             needs.size = plan.map_or(facts.size, Plan::size) + added;
             needs.eight_bit = facts.eight_bit && plan.is_none();

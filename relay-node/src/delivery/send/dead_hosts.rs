@@ -158,7 +158,8 @@ impl DeadHosts {
 }
 
 fn considered_dead(mut failure: HopFailure, duration: Duration) -> HopFailure {
-    let (seconds, why) = (duration.as_secs().max(1), &failure.reply.text);
+    let seconds = duration.as_secs().max(1);
+    let why = &failure.reply.text;
     failure.reply.text = format!("host considered dead for {seconds} s: {why}");
     failure
 }
@@ -182,7 +183,8 @@ mod tests {
     #[test]
     fn an_address_is_dead_as_long_as_it_made_us_wait_then_suspect_then_forgotten() {
         for (waited, dead) in [(1, 30), (120, 120), (900, 300)] {
-            let (hosts, start) = (DeadHosts::default(), Instant::now());
+            let hosts = DeadHosts::default();
+            let start = Instant::now();
             let failure = hosts.mark_dead(&hop(25), timeout(), waited * SECOND, start);
             let text = format!("host considered dead for {dead} s: connection timed out");
             assert_eq!(failure.reply.text, text);
@@ -198,9 +200,11 @@ mod tests {
 
     #[test]
     fn a_response_or_a_corrected_route_ends_it_and_another_name_does_not() {
-        let (hosts, now) = (DeadHosts::default(), Instant::now());
+        let hosts = DeadHosts::default();
+        let now = Instant::now();
         hosts.mark_dead(&hop(465), timeout(), SECOND, now);
-        let (mut renamed, mut corrected) = (hop(465), hop(465));
+        let mut renamed = hop(465);
+        let mut corrected = hop(465);
         renamed.host = "mx.other.example".into();
         corrected.implicit_tls = true;
         assert!(matches!(hosts.health(&renamed, now), Health::Dead(_)));
@@ -211,7 +215,8 @@ mod tests {
 
     #[test]
     fn an_address_that_responded_to_another_connection_meanwhile_is_not_dead() {
-        let (hosts, start) = (DeadHosts::default(), Instant::now());
+        let hosts = DeadHosts::default();
+        let start = Instant::now();
         hosts.mark_alive(&hop(25), start);
         let now = start + 100 * SECOND;
         let failure = hosts.mark_dead(&hop(25), timeout(), 300 * SECOND, now);
@@ -223,7 +228,8 @@ mod tests {
 
     #[test]
     fn after_clearing_only_the_timeout_of_a_later_connection_counts() {
-        let (hosts, start) = (DeadHosts::default(), Instant::now());
+        let hosts = DeadHosts::default();
+        let start = Instant::now();
         hosts.mark_dead(&hop(25), timeout(), SECOND, start);
         hosts.mark_suspect(&hop(26), &timeout(), start);
         hosts.clear(start);
@@ -237,7 +243,8 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded_and_expired_entries_make_room() {
-        let (hosts, now) = (DeadHosts::default(), Instant::now());
+        let hosts = DeadHosts::default();
+        let now = Instant::now();
         for port in 0..10_010 {
             hosts.mark_suspect(&hop(port), &timeout(), now);
         }

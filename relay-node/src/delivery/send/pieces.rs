@@ -33,7 +33,8 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
 
     /// Returns the next piece, and whether it is the last one.
     pub(crate) async fn next(&mut self) -> Result<(Bytes, bool), Ending> {
-        let (lease, options) = (self.lease, self.content.options);
+        let lease = self.lease;
+        let options = self.content.options;
         if let Some(rest) = self.behind_trace.take() {
             return Ok((rest, self.bytes >= lease.content.size));
         }
@@ -74,7 +75,8 @@ impl<'a, C: ControlPlane> Pieces<'a, C> {
     /// Verifies that the content was complete and well-formed, and commits the lease. Call this
     /// just before sending the bytes that complete the message.
     pub(crate) async fn commit(mut self) -> Result<(), Ending> {
-        let (lease, options) = (self.lease, self.content.options);
+        let lease = self.lease;
+        let options = self.content.options;
         let over = timeout(options.block_timeout.0, self.body.next()).await;
         if self.bytes != lease.content.size || !matches!(over, Ok(None)) {
             return Err(unavailable(lease, "the stream ended early or late"));

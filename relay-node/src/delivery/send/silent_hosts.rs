@@ -96,7 +96,9 @@ mod tests {
 
     #[test]
     fn a_host_is_remembered_for_an_hour() {
-        let (hosts, now, address) = (SilentHosts::default(), Instant::now(), IpAddr::from([192, 0, 2, 1]));
+        let hosts = SilentHosts::default();
+        let now = Instant::now();
+        let address = IpAddr::from([192, 0, 2, 1]);
         hosts.add(address, now);
         assert!(hosts.has(address, now + PERIOD / 2) && !hosts.has(address, now + PERIOD));
         assert!(!hosts.has(IpAddr::from([192, 0, 2, 2]), now));

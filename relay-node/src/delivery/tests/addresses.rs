@@ -24,7 +24,8 @@ async fn exchanges(all: Vec<(u16, &'static str, Script)>, authority: &Authority)
     // The port that the first address gets may be in use on another, so retry until one is free on
     // all.
     let listeners = 'port: loop {
-        let (mut listeners, mut port) = (Vec::new(), 0);
+        let mut listeners = Vec::new();
+        let mut port = 0;
         for (_, address) in &records {
             match TcpListener::bind((*address, port)).await {
                 Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => continue 'port,

@@ -101,7 +101,8 @@ pub(super) fn mebibytes(count: u64) -> (Arc<dyn Fn() -> Body + Send + Sync>, Arc
     let piece = Bytes::from(b"0123456789012345678901234567890123456789012345678901234567890_\r\n".repeat(1 << 14));
     assert_eq!(piece.len(), 1 << 20);
     let body = move || {
-        let (counter, piece) = (Arc::clone(&counter), piece.clone());
+        let counter = Arc::clone(&counter);
+        let piece = piece.clone();
         stream::iter(0..count)
             .map(move |_| {
                 counter.fetch_add(1, Ordering::SeqCst);

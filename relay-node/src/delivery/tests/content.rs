@@ -177,7 +177,8 @@ async fn large_content_streams_in_bounded_memory() {
     let server = FakeServer::start(Script { discard: true, ..Script::good(StartTls::Good(certificate)) }).await;
     let (body, made) = mebibytes(50);
     let widest = Arc::new(AtomicU64::new(0));
-    let (seen_made, seen_widest) = (made.clone(), widest.clone());
+    let seen_made = made.clone();
+    let seen_widest = widest.clone();
     server.seen.lock().unwrap().watch = Some(Box::new(move |received| {
         seen_widest.fetch_max((seen_made.load(Ordering::SeqCst) << 20).saturating_sub(received), Ordering::SeqCst);
     }));
@@ -214,7 +215,8 @@ async fn a_flipped_bit_is_neither_delivered_nor_bounced() {
         let (front, rest) = content.leak().split_at(12);
         let setup = Setup { body: pieces(vec![front, rest]), ..Setup::route_to(server.address, &authority.roots) };
         let mut lease = lease(&[BOB]);
-        (lease.content.size, lease.content.check) = (SOUND.len() as u64, check.clone());
+        lease.content.size = SOUND.len() as u64;
+        lease.content.check = check.clone();
         setup.build().deliver(lease).await.remove(0)
     };
     let both = sealane_wire::BodyCheck::of(SOUND);

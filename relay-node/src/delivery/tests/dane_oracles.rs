@@ -225,7 +225,8 @@ impl Drop for Unbound {
 
 /// Starts a validating Unbound resolver, and writes the files that make Postfix and GnuTLS use it.
 fn unbound(folder: &Path, tree: &SignedTree) -> Unbound {
-    let (here, server) = (folder.display(), tree.address);
+    let here = folder.display();
+    let server = tree.address;
     let config = format!(
         "server:\n  interface: {RESOLVER}\n  port: 53\n  username: \"\"\n  chroot: \"\"\n  directory: \"{here}\"\n  \
          pidfile: \"\"\n  use-syslog: no\n  do-ip6: no\n  do-not-query-localhost: no\n  num-threads: 1\n  \
@@ -277,7 +278,8 @@ async fn dane_verdicts_match_postfix_and_gnutls_except_as_documented() {
     let mut zone = String::new();
     for case in cases() {
         let (server, records) = host(&case).await;
-        let (name, port) = (&case.name, server.address.port());
+        let name = &case.name;
+        let port = server.address.port();
         zone.push_str(&format!("{name}. 60 IN MX 1 mx.{name}.\nmx.{name}. 60 IN A 127.0.0.1\n"));
         for record in records {
             zone.push_str(&format!("_{port}._tcp.mx.{name}. 60 IN TLSA {record}\n"));
@@ -297,7 +299,8 @@ async fn dane_verdicts_match_postfix_and_gnutls_except_as_documented() {
         };
         let ours = outcome(setup, &case.name, lease(&[BOB])).await;
         let host = format!("mx.{}", case.name);
-        let (bracketed, port) = (format!("[{host}]:{port}"), port.to_string());
+        let bracketed = format!("[{host}]:{port}");
+        let port = port.to_string();
         let postfix = ["posttls-finger", "-c", "-l", "dane", &bracketed];
         let postfix = output_of(folder.path(), &postfix).await;
         // Without --local-dns, danetool would query the Internet instead of our resolver.

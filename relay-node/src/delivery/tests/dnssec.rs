@@ -40,7 +40,8 @@ async fn mail_is_delivered_exactly_where_unbounds_verdicts_allow_it() {
     }
     .build();
 
-    let (mut counts, mut differences) = (BTreeMap::new(), Vec::new());
+    let mut counts = BTreeMap::new();
+    let mut differences = Vec::new();
     for domain in &internet.domains {
         let mut lease = lease(&[BOB]);
         lease.envelope.destination = DomainName::parse(domain).unwrap();

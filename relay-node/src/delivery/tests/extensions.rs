@@ -140,7 +140,8 @@ async fn rfc6710_4_2_a_priority_goes_on_as_a_parameter_or_in_the_header() {
         let server = FakeServer::start(Script { secure, ..Script::good(StartTls::Good(certificate)) }).await;
         let bench = Setup::route_to(server.address, &authority.roots).build();
         let mut message = lease(&[BOB]);
-        (message.envelope.parameters.priority, message.content.priority_in_header) = (-4, in_header);
+        message.envelope.parameters.priority = -4;
+        message.content.priority_in_header = in_header;
         let outcome = bench.deliver(message).await.remove(0);
         assert_eq!(outcome.kind, OutcomeKind::Delivered, "{outcome:?}");
         server.seen(|s| {

@@ -28,7 +28,8 @@ const MAIL: &str = "MAIL FROM:<sender@origin.example>";
 
 #[tokio::test]
 async fn each_recipient_of_a_lease_takes_its_own_route() {
-    let ((usual, setup), (tenant, to_tenant)) = (server(&["DSN"]).await, server(&["DSN"]).await);
+    let (usual, setup) = server(&["DSN"]).await;
+    let (tenant, to_tenant) = server(&["DSN"]).await;
     let route = |rule: &str, recipient, route| v1::FlowRoute { rule: rule.into(), recipients: vec![recipient], route };
     let mut message = lease(&["ann@dest.example", BOB, "eve@dest.example"]);
     message.envelope.flow = Some(Arc::new(v1::FlowDelivery {
@@ -38,7 +39,8 @@ async fn each_recipient_of_a_lease_takes_its_own_route() {
     let mut outcomes = setup.build().deliver(message).await;
     outcomes.sort_by_key(|outcome| outcome.number);
     let kinds: Vec<_> = outcomes.iter().map(|outcome| outcome.kind).collect();
-    let (delivered, deferred) = (OutcomeKind::Delivered, OutcomeKind::Deferred);
+    let delivered = OutcomeKind::Delivered;
+    let deferred = OutcomeKind::Deferred;
     assert_eq!(kinds, [delivered, delivered, deferred]);
     assert_eq!(status(&outcomes[2]), "4.3.5");
     assert_eq!(envelopes(&usual), [MAIL, "RCPT TO:<bob@dest.example>"]);

@@ -206,7 +206,8 @@ async fn rejections_before_a_disconnect_stand_and_the_others_are_delivered() {
     let mut outcomes = bench.deliver(lease(&all)).await;
     outcomes.sort_by_key(|o| o.number);
     let kinds: Vec<_> = outcomes.iter().map(|o| o.kind).collect();
-    let (gone, taken) = (OutcomeKind::Failed, OutcomeKind::Delivered);
+    let gone = OutcomeKind::Failed;
+    let taken = OutcomeKind::Delivered;
     assert_eq!(kinds, [gone, taken, gone, gone, taken]);
     assert_eq!(server.seen(|s| (s.connections, s.contents.len())), (2, 1));
 }

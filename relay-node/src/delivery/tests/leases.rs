@@ -100,7 +100,8 @@ async fn a_lease_that_is_not_renewed_is_given_back_before_the_dot_and_kept_after
         // The first renewal comes after a third of the lease. Make that long enough for the final
         // dot to be sent first, even on a slow machine.
         message.length = Duration::from_secs(if dot_sent { 9 } else { 1 });
-        let (key, clock) = (message.key, LeaseClock::new(Instant::now(), message.length * 60));
+        let key = message.key;
+        let clock = LeaseClock::new(Instant::now(), message.length * 60);
         let outcomes = bench.deliver_within(message, clock).await;
         let given_back = bench.control.given_back.lock().unwrap().clone();
         if dot_sent {
@@ -128,9 +129,11 @@ async fn a_lease_is_renewed_every_third_and_without_renewal_the_attempt_ends() {
         message.length = Duration::from_millis(300);
         let clock = LeaseClock::new(Instant::now() + Duration::from_secs(1), message.length);
         let renewals = watch::Sender::new(0u64);
-        let (watched, count) = (clock.clone(), renewals.subscribe());
+        let watched = clock.clone();
+        let count = renewals.subscribe();
         let body = Arc::new(move || {
-            let (watched, mut count) = (watched.clone(), count.clone());
+            let watched = watched.clone();
+            let mut count = count.clone();
             stream::once(async move {
                 if delivered {
                     count.wait_for(|n| *n >= 3).await.unwrap();

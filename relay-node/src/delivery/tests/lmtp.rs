@@ -101,7 +101,8 @@ async fn a_socket_is_recorded_as_such_and_tls_over_tcp_must_prove_what_is_requir
     let distrustful = Authority::new();
     // The source address does not exist, and does not matter to a socket.
     let route = format!("{}\negress: {{ address: 192.0.2.77 }}", socket_route(&dovecot));
-    let (mut local, mut registry) = (bench(&distrustful, &route), Registry::default());
+    let mut local = bench(&distrustful, &route);
+    let mut registry = Registry::default();
     local.engine.metrics = DeliveryMetrics::register(&mut registry);
     let report = v1::RecipientReport::from(local.deliver(lease(&[BOB])).await.remove(0));
     assert_eq!((report.outcome(), &report.tls), (v1::Outcome::Delivered, &None));
@@ -144,7 +145,8 @@ async fn after_a_break_between_the_replies_only_a_deferred_recipient_goes_to_the
         let replies = b"250 2.0.0 saved\r\n451 4.2.0 locked\r\n";
         stream.write_all(replies).await.unwrap();
     };
-    let (first, second) = (path.display(), dovecot.socket("lmtp"));
+    let first = path.display();
+    let second = dovecot.socket("lmtp");
     let route = format!("route: [{{ socket: {first} }}, {{ socket: {second} }}]");
     let bench = bench(&authority, &route);
     let message = lease(&["ann@dest.example", BOB, "eve@dest.example"]);

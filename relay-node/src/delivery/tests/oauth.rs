@@ -40,7 +40,8 @@ async fn endpoint(certificate: ServerCertificate, respond: Respond, forms: Forms
             let Ok(stream) = acceptor.accept(stream).await else {
                 continue;
             };
-            let (mut stream, mut head) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut head = String::new();
             while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
             assert!(head.starts_with("POST /tenant/token HTTP/1.1\r\n"), "{head}");
             let length = head.lines().find_map(|l| l.strip_prefix("content-length: "));

@@ -51,7 +51,8 @@ impl OfflineDelivery {
         let policy = engine.policy.borrow().clone().unwrap();
         let clock = LeaseClock::new(Instant::now(), lease.length);
         let parts = engine.parts(lease, &clock, &Ledger::default()).await;
-        let (mut leaving, mut outcomes) = (Vec::new(), Vec::new());
+        let mut leaving = Vec::new();
+        let mut outcomes = Vec::new();
         for part in parts.ok().unwrap().unwrap_or_else(|| vec![lease.clone()]) {
             let prepared = match engine.prepare(&part, &clock, &policy).await {
                 Ok(prepared) => prepared,
@@ -61,7 +62,8 @@ impl OfflineDelivery {
                 }
             };
             let way = flow::destination(&policy, &part.envelope).unwrap();
-            let (sent, mut form) = (prepared.lease(), Form::new(&prepared, &way));
+            let sent = prepared.lease();
+            let mut form = Form::new(&prepared, &way);
             engine.sign(&mut form, sent, &clock).await.unwrap();
             let content = sent.content.made.as_ref().map_or(body, |made| &made.bytes);
             let content = String::from_utf8([&form.fields()[..], content].concat()).unwrap();

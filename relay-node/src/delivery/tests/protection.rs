@@ -103,7 +103,8 @@ async fn send(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_message_leaves_signed_and_encrypted_for_its_recipient() {
-    let (ann, bob) = (person("ann@origin.example"), person(BOB));
+    let ann = person("ann@origin.example");
+    let bob = person(BOB);
     let protection = v1::ProtectionDocument {
         name: "origin.example".into(),
         smime: smime(&ann),
@@ -231,7 +232,8 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_for_a_domain_is_decrypted_where_it_wants_that() {
-    let (court, other) = (person(BOB), person(BOB));
+    let court = person(BOB);
+    let other = person(BOB);
     let protection = |decrypt| v1::ProtectionDocument {
         name: "dest.example".into(),
         smime: smime(&court),

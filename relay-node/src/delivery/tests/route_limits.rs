@@ -26,7 +26,8 @@ async fn server() -> (FakeServer, Setup) {
 }
 
 fn entry(address: SocketAddr, limits: &str) -> String {
-    let (host, port) = (address.ip(), address.port());
+    let host = address.ip();
+    let port = address.port();
     format!("{{ host: {host}, port: {port}, limits: {{ {limits} }} }}")
 }
 
@@ -116,7 +117,8 @@ async fn a_message_token_of_the_domain_outlasts_a_failed_connection() {
 #[tokio::test]
 async fn default_limits_of_a_domain_do_not_apply_at_a_limited_host() {
     let (server, setup) = server().await;
-    let (mut bench, route) = (setup.build(), entry(server.address, "connections: 50"));
+    let mut bench = setup.build();
+    let route = entry(server.address, "connections: 50");
     let yaml = format!("kind: Destination\nname: '*'\nroute: {route}\n");
     replace_policy(&mut bench, &yaml);
     deliver_all(&bench, vec![to("dest.example")]).await;
@@ -135,7 +137,8 @@ async fn mail_that_a_flow_rule_routes_does_not_wait_for_the_domains_silent_serve
         ..Default::default()
     }));
     setup.slots = 1;
-    let (mut bench, address) = (setup.build(), old.local_addr().unwrap());
+    let mut bench = setup.build();
+    let address = old.local_addr().unwrap();
     let yaml = format!("kind: Destination\nname: '*'\nroute: '{address}'\n");
     replace_policy(&mut bench, &yaml);
     let overtake = async {

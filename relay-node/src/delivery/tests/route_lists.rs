@@ -108,8 +108,10 @@ async fn a_later_entry_neither_repeats_an_unknown_outcome_nor_overrides_a_deferr
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
     for (dot, expected, connections) in [("", "4.4.2", 0), ("451 4.3.0 later", "4.3.0", 1)] {
-        let (mut first, mut second) = (good.clone(), good.clone());
-        (first.dot, second.dot) = (dot, "550 5.1.1 unknown here");
+        let mut first = good.clone();
+        let mut second = good.clone();
+        first.dot = dot;
+        second.dot = "550 5.1.1 unknown here";
         let (servers, bench) = list(&authority, vec![first, second]).await;
         let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
         assert_eq!((outcome.kind, status(&outcome).as_str()), (Deferred, expected));
@@ -122,8 +124,10 @@ async fn a_slow_entry_makes_way_and_gets_its_time_if_the_others_fail() {
     let (authority, certificate) = valid();
     let good = Script::good(StartTls::Good(certificate));
     let failover_timeout = Duration::from_millis(100);
-    let (mut slow, mut busy) = (good.clone(), good);
-    (slow.greets_after, busy.greeting) = (3 * failover_timeout, "421 busy");
+    let mut slow = good.clone();
+    let mut busy = good;
+    slow.greets_after = 3 * failover_timeout;
+    busy.greeting = "421 busy";
     let (servers, mut bench) = list(&authority, vec![slow, busy]).await;
     bench.engine.failover_timeout = failover_timeout;
     let outcome = bench.deliver(lease(&[BOB])).await.remove(0);
@@ -136,7 +140,8 @@ async fn a_slow_entry_makes_way_and_gets_its_time_if_the_others_fail() {
 async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
     let authority = Authority::new();
     let dns = dns_server(|_, kind| Ok(Vec::from_iter((kind == RecordType::A).then(|| ip("127.0.0.1")))));
-    let (mut servers, mut entries) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut entries = Vec::new();
     for (host, certified, password) in [
         ("one.example", "three.example", "first"),
         ("two.example", "two.example", "second"),
@@ -148,7 +153,8 @@ async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
             ..Script::good(StartTls::Good(authority.server(&[certified])))
         })
         .await;
-        let (port, login) = (server.address.port(), format!("username: app, password: {password}"));
+        let port = server.address.port();
+        let login = format!("username: app, password: {password}");
         entries.push(format!("{{ host: {host}, port: {port}, login: {{ {login} }} }}"));
         servers.push(server);
     }
@@ -172,7 +178,8 @@ async fn each_entry_proves_its_own_name_and_gets_only_its_own_password() {
 async fn mx_uses_the_mx_records_in_spite_of_the_default_route() {
     let (authority, certificate) = valid();
     let script = Script::good(StartTls::Good(certificate));
-    let (default, exchange) = (FakeServer::start(script.clone()).await, FakeServer::start(script).await);
+    let default = FakeServer::start(script.clone()).await;
+    let exchange = FakeServer::start(script).await;
     let dns = exchange_server("dest.example", vec![(10, "127.0.0.1")]).await;
     let (_socket, closed) = closed_port();
     for route in ["mx".to_owned(), format!("['{closed}', {{ socket: /no/such/lmtp }}, mx]")] {
@@ -239,7 +246,8 @@ async fn a_rejection_is_a_deferral_while_the_login_of_an_earlier_entry_fails() {
     let authority = Authority::new();
     let dns = dns_server(|_, kind| Ok(Vec::from_iter((kind == RecordType::A).then(|| ip("127.0.0.1")))));
     let good = || Script::good(StartTls::Good(authority.server(&["one.example"])));
-    let (mut first, mut second) = (good(), good());
+    let mut first = good();
+    let mut second = good();
     first.secure = &["AUTH PLAIN"];
     first.login = Some(("app", "right"));
     second.dot = "550 5.7.1 not from you";

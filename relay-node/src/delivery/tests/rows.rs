@@ -215,7 +215,8 @@ fn level(level: Level) -> v1::TlsRequirement {
 async fn what_a_domain_publishes_decides_what_its_hosts_must_prove() {
     let authority = Authority::new();
     let mut running = Vec::new();
-    let (mut signed, mut plain) = (String::new(), String::new());
+    let mut signed = String::new();
+    let mut plain = String::new();
     let mut zones = Vec::new();
     let mut stored_policy = HashMap::new();
     for case in cases() {

@@ -161,7 +161,8 @@ impl Driver {
             }
             let generated = blocking::in_place(keys::generate).context("new keys");
             let (keys, public_key) = generated.map_err(StepError::Unusable)?;
-            (self.announcement.keys, self.announcement.public_key) = (Some(keys), public_key);
+            self.announcement.keys = Some(keys);
+            self.announcement.public_key = public_key;
             return Ok(Duration::ZERO);
         };
         let installed = self.install(&state, &keys);

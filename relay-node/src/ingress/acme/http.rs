@@ -103,7 +103,8 @@ impl CaConnection {
 
 impl HttpClient for CaConnection {
     fn request(&self, request: Request<BodyWrapper<Bytes>>) -> BoxFuture<'static, Result<BytesResponse, Error>> {
-        let (connection, url) = (self.clone(), request.uri().clone());
+        let connection = self.clone();
+        let url = request.uri().clone();
         Box::pin(async move {
             let response = connection.send(request).await;
             response.map_err(|e| Error::Other(format!("{url}: {e}").into()))

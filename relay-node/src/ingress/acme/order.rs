@@ -84,7 +84,8 @@ impl Ca {
         keys: &v1::AcmeKeys,
         cluster: &AcmeClient,
     ) -> v1::AcmeOrderResult {
-        let (names, directory) = (lease.names.join(","), &self.directory);
+        let names = lease.names.join(",");
+        let directory = &self.directory;
         tracing::info!(names, directory, "ACME: ordering a certificate");
         let connection = CaConnection::new(self.https.clone(), Instant::now() + RETRY_PERIOD);
         let mut result = v1::AcmeOrderResult { epoch: lease.epoch, ..Default::default() };

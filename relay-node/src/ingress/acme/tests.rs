@@ -97,7 +97,8 @@ impl ScriptedCa {
 
     /// Serves one order for [`NAMES`], and returns its result.
     async fn order(mut self) -> v1::AcmeOrderResult {
-        let (names, key) = (NAMES.map(str::to_owned), KeyPair::generate().unwrap());
+        let names = NAMES.map(str::to_owned);
+        let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(names.clone()).unwrap();
         self.chain = params.self_signed(&key).unwrap().pem();
         let (_, account) = instant_acme::Key::generate_pkcs8().unwrap();

@@ -37,7 +37,8 @@ impl Api {
         peer: &Peer,
         submitter: &mut String,
     ) -> Result<Received, Error> {
-        let (acceptor, authenticator) = (&self.context.acceptor, &self.context.authenticator);
+        let acceptor = &self.context.acceptor;
+        let authenticator = &self.context.authenticator;
         let length = self.announced_length(body, max_bytes)?;
         let no_memory = |refused: Refused| self.refuse(refused.why, ErrorKind::Unavailable, &refused.reply.text);
         // The address of a load balancer says nothing about the client.
@@ -79,8 +80,10 @@ impl Api {
 
     /// Returns the `length` bytes of a body, and their SHA-256.
     async fn read(&self, body: &mut Incoming, length: usize) -> Result<(Vec<u8>, [u8; 32]), Error> {
-        let (mut bytes, mut hash) = (Vec::with_capacity(length), Sha256::new());
-        let (began, minimum_rate) = (Instant::now(), self.context.limits.minimum_rate);
+        let mut bytes = Vec::with_capacity(length);
+        let mut hash = Sha256::new();
+        let began = Instant::now();
+        let minimum_rate = self.context.limits.minimum_rate;
         while bytes.len() < length {
             let deadline = began + allowed_time(bytes.len() as u64, length as u64, minimum_rate);
             let frame = match timeout_at(deadline, body.frame()).await {

@@ -31,7 +31,8 @@ impl Connection {
         let Some((noted, policy)) = self.passwords.as_ref().zip(self.context.policy()) else {
             return Ok(());
         };
-        let (submitters, name) = (policy.submitters(), &noted.submitter);
+        let submitters = policy.submitters();
+        let name = &noted.submitter;
         let stays = |old: &String| submitters.verifiers(name).any(|now| now == old);
         if noted.verifiers.iter().all(stays) || submitters.called(name).is_none() {
             return Ok(());

@@ -162,7 +162,8 @@ impl Connection {
     /// Records for the search that the session has refused a sender, a recipient or the size of a
     /// first chunk. Commands out of sequence are left out: they follow from an earlier refusal.
     fn note_refused_command(&self, refused: &server::Refused, client: &Client) {
-        let (command, reply) = (refused.command.as_str(), &refused.reply);
+        let command = refused.command.as_str();
+        let reply = &refused.reply;
         let reason = match reply.code {
             503 => return,
             552 => Refusal::Size.as_str(),

@@ -99,7 +99,8 @@ async fn messages_on_one_connection_are_queued_and_recorded_as_https() {
 async fn one_refused_address_refuses_the_request_and_is_named() {
     let relay = relay_with_key(Kind::Durable).await;
     let mut client = connect(&relay).await;
-    let (mut sender, mut recipient) = (raw(&body(0)), raw(&body(0)));
+    let mut sender = raw(&body(0));
+    let mut recipient = raw(&body(0));
     sender["FromEmailAddress"] = json!("boss@own.example");
     recipient["Destination"]["BccAddresses"] = json!(["nobody@served.example"]);
     for (request, named) in
@@ -161,7 +162,8 @@ async fn memory_is_reserved_before_the_body_and_a_stalled_large_request_delays_n
 async fn a_client_that_only_knows_the_id_of_a_key_takes_nothing_of_the_body_budget() {
     let relay = relay_with_key(Kind::Durable).await;
     let now = jiff::Timestamp::now();
-    let (date, time) = (now.strftime("%Y%m%d"), now.strftime("%Y%m%dT%H%M%SZ"));
+    let date = now.strftime("%Y%m%d");
+    let time = now.strftime("%Y%m%dT%H%M%SZ");
     let signature = "0".repeat(64);
     let forged = format!(
         "POST /v2/email/outbound-emails HTTP/1.1\r\nHost: relay.example\r\nX-Amz-Date: {time}\r\n\
@@ -203,7 +205,8 @@ async fn the_api_does_not_exist_while_no_submitter_has_a_key() {
 async fn return_path_is_the_sender_only_where_the_submitter_may_use_it() {
     let relay = relay_with_key(Kind::Durable).await;
     let mut client = connect(&relay).await;
-    let (web, bounces) = ("web@own.example", "b@bounces.example");
+    let web = "web@own.example";
+    let bounces = "b@bounces.example";
     for (author, path, parameter, expected) in [
         (web, bounces, None, Some(bounces)),
         (web, bounces, Some(web), Some(web)),

@@ -135,7 +135,8 @@ async fn a_user_logs_in_and_sends_from_own_addresses_only() {
     let (mut client, code) = log_in(&relay, "CLINIC\\Ann", "ann-pw").await;
     assert_eq!(code, 235);
     assert_eq!(client.say("MAIL FROM:<bob@clinic.example>").await, 550);
-    let (from, to) = ("ann.smith@clinic.example", "x@elsewhere.example");
+    let from = "ann.smith@clinic.example";
+    let to = "x@elsewhere.example";
     for (author, expected) in [("bob", 550), ("ann+x", 250)] {
         let message = format!("From: {author}@clinic.example\r\n\r\n");
         assert_eq!(client.mail(from, to, message.as_bytes()).await.0, expected);
@@ -180,7 +181,8 @@ async fn every_spelling_of_a_name_counts_in_the_throttle_even_if_another_directo
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_only_checks_leaves_the_recipient_as_it_is() {
-    let (slapd, relay) = (Slapd::start(""), Relay::start(Kind::Durable).await);
+    let slapd = Slapd::start("");
+    let relay = Relay::start(Kind::Durable).await;
     let directory = slapd.document(
         "schema: openldap\ntimeout: 20s\ndeliverTo: recipient\n\
          filters: { recipients: '(|(mail=%s)(mailLocalAddress=%s))' }",
@@ -222,7 +224,8 @@ async fn a_socketmap_gets_whole_addresses_and_its_aliases_recurse() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_of_dovecot_sends_as_the_directory_allows() {
-    let (dovecot, relay) = (Dovecot::auth(), Relay::start(Kind::Durable).await);
+    let dovecot = Dovecot::auth();
+    let relay = Relay::start(Kind::Durable).await;
     let directory = dovecot.document(&["auth-client"]);
     for (more, allowed, refused) in [
         ("", "robert", "bob"),

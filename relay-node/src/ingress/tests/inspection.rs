@@ -103,7 +103,8 @@ async fn a_rule_about_spf_decides_after_the_final_dot_unless_an_earlier_one_acce
     let relay = relay(Vec::new()).await;
     relay.obey(RULES);
     let mut client = relay.mx().await;
-    let (bank, other) = ("ann@bank.example", "x@client.example");
+    let bank = "ann@bank.example";
+    let other = "x@client.example";
     let refused = "550 5.7.1 Sign it (rule a/forged)";
     for (from, to, bytes, response) in [
         (bank, "bob@served.example", 100, refused),

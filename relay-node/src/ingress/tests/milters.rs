@@ -22,7 +22,8 @@ async fn empty_dns() -> SocketAddr {
 pub(super) async fn relay_with(hooks: Value, nameserver: SocketAddr) -> Relay {
     let listeners = Listeners { proxy_protocol_from: vec!["127.0.0.0/8".parse().unwrap()], ..Listeners::default() };
     let checks = serde_json::from_value(json!({ "hooks": hooks })).unwrap();
-    let (nodes, login) = (vec![(Kind::Durable, 1..=8)], LoginConfig::default());
+    let nodes = vec![(Kind::Durable, 1..=8)];
+    let login = LoginConfig::default();
     Relay::checking(nodes, listeners, login, Some((checks, nameserver))).await
 }
 
@@ -198,7 +199,8 @@ async fn opendkim_signs_submissions_and_its_results_for_incoming_mail_survive() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
-    let ((key, record), dns) = (dkim_key(), empty_dns().await);
+    let (key, record) = dkim_key();
+    let dns = empty_dns().await;
     let opendkim = Daemon::opendkim(&key, &record, dns, "MTA ORIGINATING").await;
     let yaml = "kind: Domain\nname: served.example\n---\n\
         kind: Submitter\nname: alice\npassword: secret\nsenders: [alice@own.example]\n---\n\
@@ -232,7 +234,8 @@ async fn opendkim_can_sign_after_flow_rules_and_only_for_logins() {
 async fn postgrey_and_dovecots_quota_status_refuse_single_recipients() {
     let mut examples = include_str!("../../../../docs/filters.md").split("```");
     let settings = examples.find(|example| example.contains("quota_status_nouser")).unwrap();
-    let (postgrey, quota) = (Daemon::postgrey().await, Dovecot::quota_status(settings));
+    let postgrey = Daemon::postgrey().await;
+    let quota = Dovecot::quota_status(settings);
     let quota_url = format!("unix:{}", quota.socket("quota-status"));
     let hooks = [("postgrey", postgrey.url()), ("quota", quota_url)]
         .map(|(name, url)| json!({ "name": name, "protocol": "policy", "url": url, "timeout": "60s" }));

@@ -8,7 +8,8 @@ use std::sync::Mutex;
 async fn the_next_hop_is_asked_before_the_250_and_only_about_what_nobody_else_knows() {
     let (call_outs, mut questions) = CalloutClient::new();
     let nodes = vec![(Kind::Durable, 1..=8)];
-    let (listeners, login) = (Listeners::default(), LoginConfig::default());
+    let listeners = Listeners::default();
+    let login = LoginConfig::default();
     let relay = Relay::changed(nodes, listeners, login, None, |services, _| {
         services.callouts = call_outs;
     })

@@ -30,7 +30,8 @@ async fn a_rate_limit_spans_all_relays_and_says_when_to_try_again() {
   - { name: many, rate: 2/h, per: toDomain, count: recipients, to: '@served.example', from: '@list.example', then: tempfail }\n",
     )
     .await;
-    let (from, to) = ("x@client.example", "bob@served.example");
+    let from = "x@client.example";
+    let to = "bob@served.example";
     for n in 0..3 {
         let response = relays[n % 2].reply_to("192.0.2.1", from, to).await;
         assert!(response.starts_with("250"), "{n}: {response}");
@@ -69,7 +70,8 @@ async fn mail_without_a_rate_asks_nobody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn greylisted_mail_passes_at_another_relay_when_it_comes_again() {
     let relays = relays("  - { name: new, then: greylist, delay: 1s }\n").await;
-    let (from, to) = ("x@client.example", "bob@served.example");
+    let from = "x@client.example";
+    let to = "bob@served.example";
     let response = relays[0].reply_to("192.0.2.1", from, to).await;
     let expected = "450 4.7.1 Greylisted, try again in 1s (rule a/new)";
     assert_eq!(response.trim_end(), expected);

@@ -47,7 +47,8 @@ pub(super) async fn submit(
         Err(problem) => return unread(answering.failed(problem, String::new())),
     };
     // The transaction must reach its end even if the browser disconnects.
-    let (tasks, fallback) = (answering.tasks().clone(), answering.failed(AnswerProblem::Deferred, String::new()));
+    let tasks = answering.tasks().clone();
+    let fallback = answering.failed(AnswerProblem::Deferred, String::new());
     let sending = tasks.spawn(async move {
         let (content, digest) = blocking::in_place(|| answering.write(&form));
         let AnswerForm { text, files } = form;

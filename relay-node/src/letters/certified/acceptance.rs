@@ -143,7 +143,8 @@ mod tests {
     /// Runs `retry` on an operation that fails `failures` times. Returns whether it succeeded, and
     /// the start of each attempt in milliseconds of paused time.
     async fn attempts(failures: usize) -> (bool, Vec<u128>) {
-        let (began, mut times) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut times = Vec::new();
         let result = retry(|| {
             times.push(began.elapsed().as_millis());
             let fails = times.len() <= failures;

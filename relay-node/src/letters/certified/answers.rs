@@ -169,7 +169,8 @@ impl Certifier {
         reply: Reply<'_>,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<Option<AnswerFault>> {
-        let (offer, now) = (&delivery.offer, world::now_ms() / 1000);
+        let offer = &delivery.offer;
+        let now = world::now_ms() / 1000;
         match blocking::in_place(|| reply.meaning(offer, policy, now)) {
             ReplyMeaning::Nothing => Ok(None),
             ReplyMeaning::Invalid(_) if delivery.record.to_letter().acceptance_waits => Ok(None),

@@ -272,7 +272,8 @@ impl Certifier {
         drop(protected);
         let sealed = sealed.context("too long to be sealed")?;
         let period = answer_period(lease, policy);
-        let (sent, answer_by) = (id.time_ms() / 1000, period.latest_end_ms / 1000);
+        let sent = id.time_ms() / 1000;
+        let answer_by = period.latest_end_ms / 1000;
         let offer = Offer {
             from: lease.envelope.reverse_path.to_string(),
             to: recipient.mailbox.to_string(),
@@ -342,7 +343,8 @@ impl Certifier {
         let Some(mut outbound) = OutboundMessage::new(policy, &alone.mail()) else {
             return Ok(None);
         };
-        let (protector, now) = (&self.context.protector, world::now_ms() / 1000);
+        let protector = &self.context.protector;
+        let now = world::now_ms() / 1000;
         let messages = slice::from_mut(&mut outbound);
         let discovered = protector.look_up(policy, messages, Lookup::Delivery).await;
         blocking::in_place(|| {

@@ -32,7 +32,8 @@ async fn a_key_that_is_out_of_use_signs_no_answer() {
         };
         policy(Kind::DkimKey(v1::DkimKeyDocument { name: "b.example".into(), subdomains: true, keys: vec![key] }))
     };
-    let (active, retired) = (with(State::Active), with(State::Retired));
+    let active = with(State::Active);
+    let retired = with(State::Retired);
     let answer = accept(&active, "x.b.example", [7; 32]).unwrap();
     let answer = DomainAnswer::parse(&answer).unwrap();
     assert!(answer.speaks_for("bob@x.b.example"));
@@ -235,7 +236,8 @@ fn a_summary_is_decoded_and_bounded() {
 
 #[test]
 fn only_a_person_who_accepts_or_refuses_causes_a_search_for_offers() {
-    let (bob, by_program) = (Bob::new(), format!("{BOB}\r\nAuto-Submitted: auto-replied"));
+    let bob = Bob::new();
+    let by_program = format!("{BOB}\r\nAuto-Submitted: auto-replied");
     for (fields, words, expected) in [
         (BOB, "I accept.", Some("bob@b.example")),
         (BOB, "See you on Monday.", None),

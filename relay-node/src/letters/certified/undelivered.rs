@@ -59,7 +59,8 @@ impl Certifier {
         let Some(mut message) = OutboundMessage::new(policy, &alone.mail()) else {
             return true;
         };
-        let (protector, now) = (&self.context.protector, world::now_ms() / 1000);
+        let protector = &self.context.protector;
+        let now = world::now_ms() / 1000;
         let discovered = protector.look_up(policy, slice::from_mut(&mut message), Lookup::Delivery).await;
         blocking::in_place(|| protector.may_show(policy, &message, &discovered, now))
     }

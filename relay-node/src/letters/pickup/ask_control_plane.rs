@@ -62,7 +62,8 @@ impl Pickups {
         let unavailable = |why: &str| PickupError::Unavailable(why.to_owned());
         let turn = timeout(TURN_TIMEOUT, self.visits.clone().acquire_owned()).await;
         let turn = turn.map_err(|_| unavailable("too many visits"))?;
-        let (this, link) = (self.clone(), link.clone());
+        let this = self.clone();
+        let link = link.clone();
         let visiting = async move {
             let _turn = turn;
             let work = contain(Scope::Connection, Box::pin(this.act(&link, action, &policy)));
@@ -100,7 +101,8 @@ impl Pickups {
         };
         let session = if action == PickupAction::Reply { session } else { new_secret() };
         reply = self.step(link, action, code, session).await?;
-        let (state, verdict) = (reply.state(), reply.verdict());
+        let state = reply.state();
+        let verdict = reply.verdict();
         if action == PickupAction::SendCode && verdict == PickupVerdict::Granted {
             let mailing = self.mail_code(link, &reply, policy).await;
             mailing.map_err(|e| PickupError::Unavailable(format!("{e:#}")))?;

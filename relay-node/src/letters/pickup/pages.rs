@@ -105,8 +105,10 @@ async fn show(State(site): State<Site>, Path(token): Path<String>, uri: Uri, fie
     if uri.query() == Some(AFTER_ANSWER) {
         return screens.answer_sent().response();
     }
-    let (writer, until_ms) = (screens.clone(), deadline_ms(&visit));
-    let (answers, session) = (site.clone(), headers::session(&fields));
+    let writer = screens.clone();
+    let until_ms = deadline_ms(&visit);
+    let answers = site.clone();
+    let session = headers::session(&fields);
     let render = move |message: Vec<u8>| {
         let mut page = writer.message(MessageView::of(&message), message.len(), until_ms);
         writer.qualify_author(&mut page, &visit);
@@ -136,7 +138,8 @@ async fn show_body(State(site): State<Site>, Path(token): Path<String>, uri: Uri
         Some("full") => Placement::FullWindow,
         _ => Placement::Framed,
     };
-    let (writer, until_ms) = (screens.clone(), deadline_ms(&visit));
+    let writer = screens.clone();
+    let until_ms = deadline_ms(&visit);
     let render = move |message: Vec<u8>| {
         let mut page = writer.message(MessageView::of(&message), message.len(), until_ms);
         writer.qualify_author(&mut page, &visit);
@@ -152,13 +155,15 @@ async fn show_body(State(site): State<Site>, Path(token): Path<String>, uri: Uri
 async fn submit(State(site): State<Site>, Path(token): Path<String>, fields: HeaderMap, body: Body) -> Response {
     let form = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await;
     let action = form.ok().and_then(Result::ok).and_then(|form| action(&form));
-    let (is_malformed, asks_for_code) = (action.is_none(), matches!(action, Some(Action::SendCode)));
+    let is_malformed = action.is_none();
+    let asks_for_code = matches!(action, Some(Action::SendCode));
     let action = action.unwrap_or(Action::Look(Bytes::new()));
     let (link, visit, screens) = match site.visit(&token, action, &fields).await {
         Ok(found) => found,
         Err(response) => return *response,
     };
-    let (path, session) = (link.path(), &visit.reply.session);
+    let path = link.path();
+    let session = &visit.reply.session;
     let problem = match visit.reply.verdict() {
         _ if is_malformed => Problem::Malformed,
         PickupVerdict::Granted if asks_for_code => {

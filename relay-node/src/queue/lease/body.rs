@@ -10,11 +10,13 @@ impl Lease {
     /// body from this relay's cache, and the next one reads it from the queue.
     pub(crate) async fn fetch<C: ControlPlane>(&self, control: &C, trace: TraceContext) -> Result<Body, BodyError> {
         let body = control.fetch_body(self, trace).await?;
-        let (id, check) = (self.key.id, self.content.check.clone());
+        let id = self.key.id;
+        let check = self.content.check.clone();
         if check.is_empty() || mutant!(SkipsBodyCheck) {
             return Ok(body);
         }
-        let (mut hasher, mut remaining) = (check.hasher(), self.content.size);
+        let mut hasher = check.hasher();
+        let mut remaining = self.content.size;
         let verified = body.map(move |piece| {
             let piece = piece?;
             hasher.update(&piece);

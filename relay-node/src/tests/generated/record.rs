@@ -31,7 +31,8 @@ fn der(certificate: &str) -> Vec<u8> {
 impl Site {
     /// `sent` is the message for `to`, and `read` what its key makes of that.
     pub(super) fn judge_record(&self, to: Address, (sent, read): (&str, &str), record: &v1::Handling, statement: &str) {
-        let (sent, read) = (parse(sent), parse(read));
+        let sent = parse(sent);
+        let read = parse(read);
         let recipient = (subtype(&sent) == "pkcs7-mime").then(|| der(&self.identities[to].0.certificate));
         let signer = (subtype(&read) == "signed").then(|| der(&self.signer.certificate));
         if let Some(signer) = &signer {

@@ -77,7 +77,8 @@ fn names_and_dates_count_only_where_the_record_is_about_a_ca() {
 
 #[test]
 fn a_ca_that_signed_nothing_here_proves_nothing() {
-    let (c, other) = (chain(&["mx.dest.example"]), chain(&[]));
+    let c = chain(&["mx.dest.example"]);
+    let other = chain(&[]);
     let shown = [c.own.clone(), other.ca.clone()];
     let why = checked(&shown, record(2, 0, 1, &other.ca), 2025).unwrap_err();
     assert!(why.starts_with("a TLSA record matches its CA, but "), "{why}");
@@ -99,7 +100,8 @@ fn another_program_publishes_the_same() {
         std::fs::write(&file, pem).unwrap();
         file
     };
-    let (own, ca) = (write("own.pem", &c.own), write("ca.pem", &c.ca));
+    let own = write("own.pem", &c.own);
+    let ca = write("ca.pem", &c.ca);
     for (file, options) in [
         (&own, &[][..]),
         (&own, &["--x509", "--hash", "sha512"]),

@@ -91,7 +91,8 @@ async fn openssl_refuses_a_server_certificate_and_accepts_the_current_client_cer
 
 #[test]
 fn each_certificate_that_excludes_clients_causes_one_warning() {
-    let (pki, warning) = (Pki::new(), UsageWarning::default());
+    let pki = Pki::new();
+    let warning = UsageWarning::default();
     for (usages, is_due) in
         [(vec![ServerAuth], true), (vec![ServerAuth], true), (vec![ServerAuth, ClientAuth], false), (vec![], false)]
     {

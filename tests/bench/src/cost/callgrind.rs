@@ -21,7 +21,10 @@ pub(super) fn counts(profile: &str) -> Result<Counts> {
     let events = profile.lines().find_map(|line| line.strip_prefix("events: "));
     ensure!(events.is_some_and(|events| events.starts_with("Ir sysCount")), "the profile has the events {events:?}");
     let number = |text: Option<&str>| text.unwrap_or("0").parse::<f64>().context("a count");
-    let (mut counts, mut object, mut function, mut callee) = (Counts::default(), "", "", "");
+    let mut counts = Counts::default();
+    let mut object = "";
+    let mut function = "";
+    let mut callee = "";
     let mut lines = profile.lines();
     while let Some(line) = lines.next() {
         match line.split_once('=') {

@@ -57,7 +57,8 @@ impl ScaleOut {
 
 /// Writes each of the two tables that has rows.
 pub(super) fn write(report: &Report, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let (mut builds, mut limited) = (Vec::new(), Vec::new());
+    let mut builds = Vec::new();
+    let mut limited = Vec::new();
     for row in &report.rows {
         let name = format!("`{}`", row.case.name);
         let other_name = format!("{name}, other build");

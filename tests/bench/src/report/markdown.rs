@@ -26,7 +26,8 @@ impl fmt::Display for Markdown<'_> {
 }
 
 fn cells(row: &Row) -> [String; 9] {
-    let (name, figures) = (row.case.name, &row.sealane);
+    let name = row.case.name;
+    let figures = &row.sealane;
     let differences = row.case.differences().join(", ");
     let reply = figures.reply_ms;
     let latencies = [reply.p50, reply.p90, reply.p99].map(milliseconds);

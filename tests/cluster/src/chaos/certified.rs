@@ -72,7 +72,8 @@ pub async fn run(plan: &Plan) -> Result<()> {
     let mut cluster = Cluster::builder().default_shards().delays("[1s]").short_logs().disks().start().await?;
     let people = Arc::new(People::new(&cluster)?);
     cluster.apply_policy(&people.policy(&cluster)).await?;
-    let (began, mut rng) = (Instant::now(), StdRng::seed_from_u64(plan.seed));
+    let began = Instant::now();
+    let mut rng = StdRng::seed_from_u64(plan.seed);
     let mut traffic = people::start(&people, &cluster);
     let mut next: Vec<Fault> = Vec::new();
     let mut injected = 0;
@@ -208,7 +209,8 @@ async fn log(cluster: &Cluster) -> Result<Vec<LogEntry>> {
     let size = size(cluster, &node.name).await?;
     let mut steps = Vec::new();
     for first in (0..size).step_by(WIDTH) {
-        let (number, width) = (first / WIDTH, (size - first).min(WIDTH));
+        let number = first / WIDTH;
+        let width = (size - first).min(WIDTH);
         let part = if width == WIDTH { String::new() } else { format!(".p/{width}") };
         let path = format!("/trace/tile/entries/{number:03}{part}");
         let bundle = http_get(node.metrics, &path).await?;

@@ -602,7 +602,8 @@ impl Run {
         let status = self.cluster.admin_json(&["cluster", "status"]).await?;
         let groups = status.get("groups").and_then(Value::as_array);
         for group in groups.context("groups")? {
-            let (id, leader) = (number(group, "group"), number(group, "leader"));
+            let id = number(group, "group");
+            let leader = number(group, "leader");
             let before = self.leaders.insert(id, leader);
             let changed = before.is_some_and(|before| before != leader);
             self.stats.leader_changes += usize::from(changed);

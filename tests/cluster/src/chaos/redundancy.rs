@@ -114,7 +114,8 @@ fn to_every_shard(cluster: &Cluster) -> Load {
 
 /// Applies the document of [`SUBMITTER`], with a new sender each time, so that group 0 must commit.
 async fn apply_submitter(cluster: &Cluster, options: &[&str]) -> Result<()> {
-    let (password, token) = (policy::PASSWORD, load::token());
+    let password = policy::PASSWORD;
+    let token = load::token();
     let document = format!(
         "kind: Submitter\nname: {SUBMITTER}\npassword: {password}\ndeduplicate: true\n\
          senders: [load@client.example, {token}@client.example]\n"

@@ -45,7 +45,8 @@ pub async fn compare_nodes(cluster: &mut Cluster, names: Vec<String>) -> Result<
     for name in &names {
         cluster.signal(name, Signal::SIGKILL)?;
     }
-    let (mut databases, mut keys) = (Vec::new(), BTreeMap::new());
+    let mut databases = Vec::new();
+    let mut keys = BTreeMap::new();
     for name in names {
         cluster.reap(&name)?;
         let volume = cluster.layout.data(&name);

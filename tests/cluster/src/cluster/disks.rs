@@ -123,7 +123,8 @@ impl Cluster {
     pub async fn out_of_space(&mut self, names: &[String], limit: Duration) -> Result<u64> {
         let mut noticed = 0;
         let began = Instant::now();
-        let (mut left, mut last) = (names.to_vec(), began);
+        let mut left = names.to_vec();
+        let mut last = began;
         while !left.is_empty() {
             let before = left.len();
             let mut running = Vec::new();

@@ -76,7 +76,8 @@ impl Namespaces {
     }
 
     fn add(&mut self, name: &str, at: u8) -> Result<()> {
-        let (bridge, namespace) = (self.bridge.clone(), format!("{}-{at}", self.bridge));
+        let bridge = self.bridge.clone();
+        let namespace = format!("{}-{at}", self.bridge);
         let [a, b, c, _] = self.host.octets();
         let address = Ipv4Addr::new(a, b, c, at);
         ip(&format!("netns add {namespace}"))?;

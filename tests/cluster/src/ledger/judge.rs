@@ -58,7 +58,8 @@ pub(super) fn judge(records: &Records) -> Verdict {
 
 /// Checks one message. `stored` is the number of distinct queue ids under which it arrived.
 fn one(entry: &Entry, arrived: &Deliveries<'_>, reported: &[&Dsn], stored: usize, verdict: &mut Verdict) {
-    let (offer, unknown) = (&entry.offer, verdict.unknown);
+    let offer = &entry.offer;
+    let unknown = verdict.unknown;
     let accepted = count_outcomes(entry, verdict);
     let unknown = verdict.unknown - unknown;
     let deliverable = |one: &&String| !offer.failing.contains(one);

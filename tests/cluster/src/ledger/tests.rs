@@ -64,7 +64,8 @@ fn two_files_for_one_250_are_one_duplicate() {
 #[test]
 fn delivery_of_a_refused_copy_is_detected_despite_a_retry() {
     let of = |id: &str| format!("Received: from x\r\n\tid {id};\r\n\tx\r\nX-Ledger: t1\r\n\r\nhello\r\n");
-    let (one, other) = (of("m1"), of("m2"));
+    let one = of("m1");
+    let other = of("m2");
     let judged = |second: &str, outcomes: &[Outcome]| {
         let arrived = [("a@b.example", one.as_bytes()), ("a@b.example", second.as_bytes())];
         let (_folder, store) = sink_with(&arrived);

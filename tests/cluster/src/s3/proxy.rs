@@ -44,8 +44,10 @@ pub struct Proxy {
 impl Proxy {
     pub async fn start(to: SocketAddr) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, state) = (listener.local_addr()?, watch::Sender::default());
-        let (shared, mut task) = (state.clone(), JoinSet::new());
+        let address = listener.local_addr()?;
+        let state = watch::Sender::default();
+        let shared = state.clone();
+        let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
@@ -71,7 +73,8 @@ impl Proxy {
 
 async fn serve(mut client: TcpStream, to: SocketAddr, state: watch::Sender<State>) -> Result<()> {
     let mut server = TcpStream::connect(to).await?;
-    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let (from_client, to_client) = client.split();
+    let (from_server, to_server) = server.split();
     tokio::select! {
         ended = forward(from_client, to_server, &state) => ended,
         ended = forward(from_server, to_client, &state) => ended,
@@ -79,7 +82,8 @@ async fn serve(mut client: TcpStream, to: SocketAddr, state: watch::Sender<State
 }
 
 async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, state: &watch::Sender<State>) -> Result<()> {
-    let (mut buffer, mut passed) = (vec![0; 64 << 10], 0);
+    let mut buffer = vec![0; 64 << 10];
+    let mut passed = 0;
     loop {
         let length = from.read(&mut buffer).await?;
         if length == 0 {

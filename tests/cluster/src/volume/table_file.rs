@@ -26,7 +26,8 @@ pub(super) fn table(file: &[u8]) -> Result<(String, Vec<Entry>)> {
     let read = || {
         // The footer begins with the type of the checksums.
         let mut footer = file.last_chunk::<FOOTER_BYTES>()?.get(1..)?;
-        let (meta_index, top_index) = (block(file, &mut footer)?, block(file, &mut footer)?);
+        let meta_index = block(file, &mut footer)?;
+        let top_index = block(file, &mut footer)?;
         let properties = value_of(&meta_index, b"rocksdb.properties")?;
         let properties = block(file, &mut properties.as_slice())?;
         let family = String::from_utf8(value_of(&properties, FAMILY_PROPERTY)?).ok()?;
@@ -48,7 +49,8 @@ pub(super) fn table(file: &[u8]) -> Result<(String, Vec<Entry>)> {
 pub(super) fn blobs(file: &[u8]) -> Result<Vec<Entry>> {
     let read = || {
         let end = file.len().checked_sub(BLOB_FOOTER_BYTES)?;
-        let (mut rest, mut records) = (file.get(BLOB_HEADER_BYTES..end)?, Vec::new());
+        let mut rest = file.get(BLOB_HEADER_BYTES..end)?;
+        let mut records = Vec::new();
         while !rest.is_empty() {
             let mut header = rest.split_off(..BLOB_RECORD_BYTES)?;
             let mut field = || {
@@ -76,7 +78,8 @@ fn varint(rest: &mut &[u8]) -> Option<usize> {
 
 /// Takes a block's offset and size from `handle`, and returns the entries part of that block.
 fn block(file: &[u8], handle: &mut &[u8]) -> Option<Vec<u8>> {
-    let (offset, size) = (varint(handle)?, varint(handle)?);
+    let offset = varint(handle)?;
+    let size = varint(handle)?;
     let (stored, trailer) = file.get(offset..)?.split_at_checked(size)?;
     let mut block = match *trailer.first()? {
         0 => stored.to_vec(),
@@ -91,9 +94,13 @@ fn block(file: &[u8], handle: &mut &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the entries of a block. Each key shares its beginning with the one before it.
 fn entries(mut block: &[u8]) -> Option<Vec<Entry>> {
-    let (rest, mut key, mut all) = (&mut block, Vec::new(), Vec::new());
+    let rest = &mut block;
+    let mut key = Vec::new();
+    let mut all = Vec::new();
     while !rest.is_empty() {
-        let (shared, unshared, length) = (varint(rest)?, varint(rest)?, varint(rest)?);
+        let shared = varint(rest)?;
+        let unshared = varint(rest)?;
+        let length = varint(rest)?;
         key.truncate(shared);
         key.extend_from_slice(rest.split_off(..unshared)?);
         all.push((key.clone(), rest.split_off(..length)?.to_vec()));
@@ -109,9 +116,11 @@ fn value_of(block: &[u8], key: &[u8]) -> Option<Vec<u8>> {
 /// Returns the blocks that an index block lists. Its entries share nothing, and do not state the
 /// length of their handles.
 fn indexed_blocks(file: &[u8], mut index: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let (rest, mut blocks) = (&mut index, Vec::new());
+    let rest = &mut index;
+    let mut blocks = Vec::new();
     while !rest.is_empty() {
-        let (_shared, unshared) = (varint(rest)?, varint(rest)?);
+        let _shared = varint(rest)?;
+        let unshared = varint(rest)?;
         rest.split_off(..unshared)?;
         blocks.push(block(file, rest)?);
     }
@@ -121,7 +130,8 @@ fn indexed_blocks(file: &[u8], mut index: &[u8]) -> Option<Vec<Vec<u8>>> {
 /// Decompresses a block in the LZ4 block format, which RocksDB prefixes with its length.
 fn decompress(mut stored: &[u8]) -> Option<Vec<u8>> {
     let rest = &mut stored;
-    let (length, mut out) = (varint(rest)?, Vec::new());
+    let length = varint(rest)?;
+    let mut out = Vec::new();
     loop {
         let token = *rest.split_off_first()?;
         let literals = lz4_length(token >> 4, rest)?;
@@ -139,7 +149,8 @@ fn decompress(mut stored: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn lz4_length(nibble: u8, rest: &mut &[u8]) -> Option<usize> {
-    let (mut length, mut continues) = (usize::from(nibble), nibble == 0xf);
+    let mut length = usize::from(nibble);
+    let mut continues = nibble == 0xf;
     while continues {
         let byte = *rest.split_off_first()?;
         length += usize::from(byte);
@@ -161,7 +172,8 @@ mod tests {
     #[test]
     fn values_that_rocksdb_has_deleted_or_overwritten_are_found() {
         let folder = tempfile::tempdir().unwrap();
-        let (mut options, mut blocks) = (Options::default(), BlockBasedOptions::default());
+        let mut options = Options::default();
+        let mut blocks = BlockBasedOptions::default();
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_metadata_block_size(256);
         blocks.set_format_version(5);

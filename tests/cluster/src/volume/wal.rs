@@ -63,9 +63,11 @@ fn changes(mut segment: &[u8]) -> impl Iterator<Item = Change<'_>> {
 
 fn record<'a>(rest: &mut &'a [u8]) -> Option<Vec<Change<'a>>> {
     let mut bodies = rest.get(4..)?;
-    let (mut list, mut changes) = (string(&mut bodies)?, Vec::new());
+    let mut list = string(&mut bodies)?;
+    let mut changes = Vec::new();
     while let Some(&[kind, family]) = list.split_off(..2) {
-        let (key, mut second) = (string(&mut list)?, string(&mut list)?);
+        let key = string(&mut list)?;
+        let mut second = string(&mut list)?;
         if body_encoding(kind).is_some() {
             second = bodies.split_off(..length(&mut second)?)?;
         }

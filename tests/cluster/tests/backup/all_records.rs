@@ -187,8 +187,10 @@ async fn write_page(cluster: &Cluster, id: &str, page: &Path) -> Result<()> {
 /// Writes the page of the message in `letter.eml`, and verifies it and its time stamp with `KEYS`.
 async fn prove(cluster: &Cluster, folder: &Path, id: &str) -> Result<()> {
     let file = |name: &str| folder.join(name);
-    let (page, keys, letter, ca) =
-        (file("proof.html"), file("KEYS"), file("letter.eml"), file("authority/authority.pem"));
+    let page = file("proof.html");
+    let keys = file("KEYS");
+    let letter = file("letter.eml");
+    let ca = file("authority/authority.pem");
     let _ = fs::remove_file(&page);
     write_page(cluster, id, &page).await?;
     let verify = [
@@ -208,7 +210,9 @@ async fn prove(cluster: &Cluster, folder: &Path, id: &str) -> Result<()> {
 /// Checks that the keys and the receipt from before the backup still do their work.
 async fn old_evidence_holds(cluster: &Cluster, folder: &Path, traced: &str) -> Result<()> {
     let file = |name: &str| folder.join(name);
-    let (old_keys, log, letter) = (file("OLD-KEYS"), file("log.json"), file("letter.eml"));
+    let old_keys = file("OLD-KEYS");
+    let log = file("log.json");
+    let letter = file("letter.eml");
     let shown = cluster.admin_json(&["trace", "show", traced]).await?;
     fs::write(&log, shown["log"].to_string())?;
     let verify =
@@ -219,7 +223,8 @@ async fn old_evidence_holds(cluster: &Cluster, folder: &Path, traced: &str) -> R
     ensure!(fs::read(file("again.json"))? == fs::read(file("receipt.json"))?);
 
     save_keys(cluster, &file("KEYS")).await?;
-    let (old, new) = (fs::read_to_string(old_keys)?, fs::read_to_string(file("KEYS"))?);
+    let old = fs::read_to_string(old_keys)?;
+    let new = fs::read_to_string(file("KEYS"))?;
     ensure!(old.lines().all(|key| new.contains(key)) && new.contains("/trace/restored."), "{new}");
     prove(cluster, folder, traced).await
 }
@@ -261,7 +266,8 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
         small(shards).api().settings(|s| s.control_lines = [(NODE.to_owned(), line.clone())].into())
     };
     let endpoint = Endpoint::start(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
-    let (backup, passphrase) = (file("backup"), file("passphrase"));
+    let backup = file("backup");
+    let passphrase = file("passphrase");
     fs::write(&passphrase, "correct horse\n")?;
     let with_passphrase = ["--passphrase-file", text(&passphrase)];
 
@@ -298,7 +304,8 @@ async fn every_record_is_restored_into_more_shards_and_open_mail_goes_on() -> Re
     // Its sink stays, and shows whether the restored cluster sends anything again.
     source.kill(RELAY)?;
     source.kill(NODE)?;
-    let (sent, posted) = (source.sink.store().count()?, endpoint.requests());
+    let sent = source.sink.store().count()?;
+    let posted = endpoint.requests();
 
     let mut target = cluster(3).bare().start().await?;
     let restore = ["restore", text(&backup), "--yes"];

@@ -32,7 +32,8 @@ const FLIPPED: u8 = b'T' ^ 1;
 
 /// Queues a message with [`MARK`] in its body. Returns its id, and what was sent.
 async fn send_marked(cluster: &Cluster, local_part: &str) -> Result<(String, Offer)> {
-    let (token, to) = (load::token(), [format!("{local_part}@{SERVED}")]);
+    let token = load::token();
+    let to = [format!("{local_part}@{SERVED}")];
     let content = [load::content(&token, FROM, &to, 3000), MARK.into(), "\r\n".into()].concat();
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
     let reply = client.transaction(FROM, &to, &content).await?;
@@ -49,7 +50,8 @@ fn flip_in_memory(pid: u32) -> Result<()> {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
     for line in maps.lines().filter(|line| line.contains(" rw-p ")) {
         let mut bounds = line.split(['-', ' ']).map(|hex| u64::from_str_radix(hex, 16));
-        let (start, end) = (bounds.next().context(line.to_owned())??, bounds.next().context(line.to_owned())??);
+        let start = bounds.next().context(line.to_owned())??;
+        let end = bounds.next().context(line.to_owned())??;
         let mut bytes = vec![0; usize::try_from(end - start)?];
         // The process runs, and may have unmapped it.
         if memory.read_exact_at(&mut bytes, start).is_ok() {
@@ -123,8 +125,10 @@ fn flip_in_backup(path: &Path, id: &str) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_body_keeps_no_other_message_from_being_restored() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (first, second) = (folder.path().join("first"), folder.path().join("second"));
-    let (sink, ledger) = (sink(folder.path()).await?, Ledger::default());
+    let first = folder.path().join("first");
+    let second = folder.path().join("second");
+    let sink = sink(folder.path()).await?;
+    let ledger = Ledger::default();
     let small = || Cluster::builder().control_planes(1).relays(1);
     let source = small().next_hop(sink.address()).start().await?;
     let (id, _) = send_marked(&source, "deferred-damaged").await?;

@@ -63,7 +63,9 @@ async fn an_encrypted_backup_reveals_nothing_and_is_restored_with_its_passphrase
     let file = |name: &str| folder.path().join(name);
     let sink = sink(folder.path()).await?;
     let ledger = Ledger::default();
-    let (backup, good, bad) = (file("backup"), file("good"), file("bad"));
+    let backup = file("backup");
+    let good = file("good");
+    let bad = file("bad");
     fs::write(&good, format!("{PASSPHRASE}\n"))?;
     fs::write(&bad, "battery staple\n")?;
     let small = || {

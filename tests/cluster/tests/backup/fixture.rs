@@ -124,7 +124,8 @@ impl Fixture {
     pub(super) fn replace_volume(self, cluster: &mut Cluster) -> Result<()> {
         cluster.kill(RELAY)?;
         cluster.kill(NODE)?;
-        let (layout, key) = (&mut cluster.layout, self.path("volume.key"));
+        let layout = &mut cluster.layout;
+        let key = self.path("volume.key");
         if key.exists() {
             layout.settings.encryption = true;
             layout.write_control_plane(&layout.control_planes[0])?;

@@ -71,7 +71,8 @@ fn inspecting_a_backup_of_format_3_gives_every_field_that_its_build_gave() -> Re
 #[tokio::test(flavor = "multi_thread")]
 async fn an_encrypted_backup_of_format_3_is_restored_with_its_mail_keys_and_suppressions() -> Result<()> {
     let cluster = fixture::cluster().await?;
-    let (backup, passphrase) = (FIXTURE.path("backup.sealane"), FIXTURE.path("passphrase"));
+    let backup = FIXTURE.path("backup.sealane");
+    let passphrase = FIXTURE.path("passphrase");
     let restore = ["restore", text(&backup), "--yes"];
     let restore = [&restore[..], &["--passphrase-file", text(&passphrase)]].concat();
     let restored = cluster.admin_json(&restore).await?;

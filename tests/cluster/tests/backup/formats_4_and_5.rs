@@ -80,7 +80,8 @@ fn saved_evidence_of_cluster_version_17_still_verifies() -> Result<()> {
 async fn a_backup_of_cluster_version_17_is_inspected_as_before_and_restored_whole() -> Result<()> {
     FORMAT_5.inspection_is_unchanged(&FORMAT_5.path(""), &["--passphrase-file", "passphrase"])?;
     let cluster = fixture::cluster().await?;
-    let (backup, passphrase) = (FORMAT_5.path("backup.sealane"), FORMAT_5.path("passphrase"));
+    let backup = FORMAT_5.path("backup.sealane");
+    let passphrase = FORMAT_5.path("passphrase");
     let restore = ["restore", text(&backup), "--yes"];
     let restore = [&restore[..], &["--passphrase-file", text(&passphrase)]].concat();
     let restored = cluster.admin_json(&restore).await?;

@@ -131,7 +131,9 @@ impl Drop for SuspendedBackup {
 async fn a_backup_while_letters_are_accepted_has_a_receipt_for_every_delivery() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = |name: &str| folder.path().join(name);
-    let (backup, passphrase, keys) = (file("backup"), file("passphrase"), file("KEYS"));
+    let backup = file("backup");
+    let passphrase = file("passphrase");
+    let keys = file("KEYS");
     fs::write(&passphrase, "correct horse\n")?;
     let with_passphrase = ["--passphrase-file", text(&passphrase)];
 

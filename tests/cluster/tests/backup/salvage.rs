@@ -53,7 +53,8 @@ pub(super) fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let sink = sink(folder.path()).await?;
-    let (backup, passphrase) = (folder.path().join("backup"), folder.path().join("secret"));
+    let backup = folder.path().join("backup");
+    let passphrase = folder.path().join("secret");
     fs::write(&passphrase, "correct horse\r\n")?;
     let with_passphrase = ["--passphrase-file", text(&passphrase)];
     let salvage = [&["salvage", "--to", text(&backup)], &with_passphrase[..]].concat();
@@ -69,7 +70,8 @@ async fn the_intact_mail_of_a_refused_volume_is_salvaged_restored_and_delivered(
     let mut source = small().next_hop(sink.address()).start().await?;
     let key = format!("kind: DkimKey\nname: {SERVED}\nkeys: [{{ selector: a, algorithm: ed25519 }}]\n");
     source.apply_policy(&key).await?;
-    let (intact, damaged) = (Ledger::default(), Ledger::default());
+    let intact = Ledger::default();
+    let damaged = Ledger::default();
     offer(&source, &intact, &["deferred-before"], 2000).await?;
     offer(&source, &damaged, &["deferred-damaged"], DAMAGED_BYTES).await?;
     offer(&source, &intact, &["deferred-large"], 3 * MIB).await?;

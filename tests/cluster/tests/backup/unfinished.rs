@@ -19,7 +19,8 @@ fn fails(command: &mut Command, expected: &str) -> Result<()> {
 async fn a_cluster_takes_no_mail_and_makes_no_backup_before_its_restore() -> Result<()> {
     let builder = Cluster::builder().control_planes(1).relays(1);
     let mut cluster = builder.settings(|s| s.shards = 1).start().await?;
-    let (layout, ledger) = (cluster.layout.clone(), Ledger::default());
+    let layout = cluster.layout.clone();
+    let ledger = Ledger::default();
     let [backup, second, passphrase] = ["backup", "second", "passphrase"].map(|name| layout.root.join(name));
     fs::write(&passphrase, "correct horse battery staple\n")?;
     let passphrase = format!("--passphrase-file={}", text(&passphrase));

@@ -19,7 +19,8 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
         ))
         .await?;
     let token = load::token();
-    let (from, to) = (format!("alice@{SERVED}"), format!("bob@{PARTNER}"));
+    let from = format!("alice@{SERVED}");
+    let to = format!("bob@{PARTNER}");
     let content = format!(
         "{}From: {from}\r\nSubject: Contract\r\nCertified-Delivery: request\r\nX-Ledger: {token}\r\n\r\nI agree.\r\n",
         complete(&token)

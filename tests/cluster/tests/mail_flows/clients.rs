@@ -130,7 +130,8 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
     let cluster = Cluster::builder().relays(1).settings(|all| all.relay_lines.push_str(&trusted)).start().await?;
     cluster.apply_policy(APP).await?;
     let relay = &cluster.layout.relays[0];
-    let (starttls, implicit) = (relay.submission.port(), relay.submissions.port());
+    let starttls = relay.submission.port();
+    let implicit = relay.submissions.port();
     let mut all = Vec::new();
     for mechanism in ["PLAIN", "LOGIN"] {
         let mut swaks = program("swaks")?;
@@ -167,7 +168,8 @@ async fn mail_clients_authenticate_with_every_mechanism_they_support() -> Result
         let (user, password) = login(mechanism);
         let mut nail = program("s-nail")?;
         if mechanism == "external" {
-            let (shown, key) = (shown.display(), key.display());
+            let shown = shown.display();
+            let key = key.display();
             nail.arg(format!("-Stls-config-pairs=Certificate={shown},PrivateKey={key}"));
         }
         nail.args(["-:/", "-Sv15-compat", "-Ssendwait", "-t"])

@@ -46,7 +46,8 @@ async fn send(cluster: &Cluster, local_part: &str) -> Result<Sent> {
 }
 
 async fn send_to(cluster: &Cluster, recipient: String) -> Result<Sent> {
-    let (token, to) = (load::token(), [recipient]);
+    let token = load::token();
+    let to = [recipient];
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
     let content = format!("X-Ledger: {token}\r\n\r\ntext\r\n");

@@ -80,7 +80,8 @@ fn published(sink: SocketAddr) -> Result<String> {
 
 /// Signs and serves a root zone with the test's domains, and writes its public key to `zone.key`.
 async fn zone(folder: &Path, sink: SocketAddr) -> Result<Nsd> {
-    let (port, digest) = (sink.port(), published(sink)?);
+    let port = sink.port();
+    let digest = published(sink)?;
     let wrong = "7".repeat(64);
     let text = format!(
         "{APEX}{GOOD}. 60 IN A 127.0.0.1\n_{port}._tcp.{GOOD}. 60 IN TLSA 3 1 1 {digest}\n\
@@ -114,7 +115,8 @@ async fn remove_record(folder: &Path, zone: &Nsd) -> Result<()> {
     fs::write(folder.join("root"), others.collect::<String>())?;
     sign(folder)?;
     zone.reload();
-    let (ip, port) = (zone.address.ip(), zone.address.port());
+    let ip = zone.address.ip();
+    let port = zone.address.port();
     wait::until("the end of the TXT record", TIMEOUT, || async {
         let mut drill = Command::new("drill");
         drill.args(["-p", &port.to_string(), &name, &format!("@{ip}"), "TXT"]);
@@ -129,7 +131,8 @@ async fn remove_record(folder: &Path, zone: &Nsd) -> Result<()> {
 async fn send(cluster: &Cluster, to: &str) -> Result<()> {
     let target = cluster.targets(load::ListenerKind::Submission).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-    let (to, content) = ([to.to_owned()], b"Subject: x\r\n\r\nx\r\n");
+    let to = [to.to_owned()];
+    let content = b"Subject: x\r\n\r\nx\r\n";
     let reply = client.transaction("demo@client.example", &to, content);
     let reply = reply.await?;
     ensure!(reply.code == 250, "{reply}");
@@ -146,7 +149,8 @@ async fn enforced_after_a_restart(cluster: &mut Cluster) -> Result<()> {
     for name in &names {
         cluster.ready(name, TIMEOUT).await?;
     }
-    let (cluster, to) = (&*cluster, format!("again@{STRICT}"));
+    let cluster = &*cluster;
+    let to = format!("again@{STRICT}");
     wait::until("a 250", TIMEOUT, || send(cluster, &to)).await?;
     wait::until("the row of the new message", TIMEOUT, || async {
         let queue = cluster.admin_json(&["queue", "list"]).await?;

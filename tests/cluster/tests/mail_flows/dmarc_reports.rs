@@ -50,7 +50,8 @@ async fn start(nodes: usize, relays: usize) -> Result<(Cluster, Nsd, TempDir)> {
 
 /// Sends a message from `author` to a mailbox of the served domain, until its reply is final.
 async fn send(cluster: &Cluster, relay: usize, author: &str, to: &str, body: &str) -> Result<u16> {
-    let (from, to) = (format!("ann@{author}"), [format!("{to}@{SERVED}")]);
+    let from = format!("ann@{author}");
+    let to = [format!("{to}@{SERVED}")];
     let content = format!("From: {from}\r\nSubject: x\r\n\r\n{body}\r\n");
     wait::until("a final reply", TIMEOUT, || async {
         let target = cluster.targets(ListenerKind::Mx)[relay];
@@ -103,7 +104,8 @@ async fn each_domain_gets_one_signed_dmarc_report_although_a_relay_and_a_leader_
     cluster.drained(TIMEOUT).await?;
     let mut totals = Vec::new();
     for report in reports()? {
-        let (file, text) = (folder.path().join("report.eml"), String::from_utf8(report.bytes()?)?);
+        let file = folder.path().join("report.eml");
+        let text = String::from_utf8(report.bytes()?)?;
         ensure!(text.contains("DKIM-Signature:") && text.contains(&format!("d={SERVED};")), "{text}");
         std::fs::write(&file, &text)?;
         let read = ["dmarc", "report", "--no-names", "--file", file.to_str().context("path")?];

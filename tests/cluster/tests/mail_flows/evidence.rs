@@ -34,7 +34,8 @@ async fn a_third_party_verifies_a_signed_trace_offline() -> Result<()> {
     let cluster = Cluster::builder().start().await?;
     let message = signed(&cluster).await?;
     let folder = tempfile::tempdir()?;
-    let (file, keys) = (folder.path().join("letter.eml"), folder.path().join("KEYS"));
+    let file = folder.path().join("letter.eml");
+    let keys = folder.path().join("KEYS");
     std::fs::write(&file, &message)?;
     let printed = tools::run(cluster.layout.admin().args(["trace", "keys"]))?;
     std::fs::write(&keys, printed.stdout)?;

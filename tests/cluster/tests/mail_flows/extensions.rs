@@ -183,7 +183,8 @@ async fn postfix_sends_the_success_dsn_that_the_sender_requested() -> Result<()>
     let cluster = Cluster::builder().relays(1).start().await?;
     let mx = cluster.layout.relays[0].mx;
     let postfix = Postfix::start(&cluster.layout.root.join("postfix"), mx, "")?;
-    let (host, port) = (postfix.address.ip(), postfix.address.port());
+    let host = postfix.address.ip();
+    let port = postfix.address.port();
     cluster
         .apply_policy(&format!(
             "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\ntls: {{ level: encrypt }}\n"

@@ -41,7 +41,8 @@ async fn a_hook_rejects_and_edits_mail_and_defers_it_while_it_is_down() -> Resul
     let send = async |subject: &str| {
         let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
         let content = format!("Subject: {subject}\r\nX-Ledger: {token}\r\n\r\nText\r\n");
-        let (from, to) = ("ann@news.example", [format!("bob@{SERVED}")]);
+        let from = "ann@news.example";
+        let to = [format!("bob@{SERVED}")];
         client.transaction(from, &to, content.as_bytes()).await
     };
 

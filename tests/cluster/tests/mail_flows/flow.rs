@@ -28,7 +28,8 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
     ensure!(explained["flow"][1]["rule"] == "office/look", "{explained}");
 
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
-    let (to, content) = ([ann.clone(), bob.clone()], b"Subject: Wire transfer\r\n\r\nx\r\n");
+    let to = [ann.clone(), bob.clone()];
+    let content = b"Subject: Wire transfer\r\n\r\nx\r\n";
     let reply = client.transaction("a@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     let text = reply.to_string();
@@ -61,7 +62,8 @@ async fn a_held_message_keeps_its_edit_its_copy_and_its_route() -> Result<()> {
 async fn a_dead_route_pauses_only_its_own_mail_and_its_correction_reaches_that_mail() -> Result<()> {
     let builder = Cluster::builder().control_planes(1).relays(1);
     let cluster = builder.start().await?;
-    let (ann, dead) = (format!("ann@{SERVED}"), sealane_tests::ports::free()?);
+    let ann = format!("ann@{SERVED}");
+    let dead = sealane_tests::ports::free()?;
     let file = cluster.layout.root.join("flow.yaml");
     let apply = ["policy", "apply", "--wait", "-f", file.to_str().context("a path")?];
     let policy = |route: &str| {
@@ -74,7 +76,8 @@ async fn a_dead_route_pauses_only_its_own_mail_and_its_correction_reaches_that_m
     cluster.admin_json(&apply).await?;
 
     let mut client = load::connect(cluster.targets(ListenerKind::Mx)[0], "", "").await?;
-    let (to, content) = ([ann.clone()], b"Subject: x\r\n\r\nx\r\n");
+    let to = [ann.clone()];
+    let content = b"Subject: x\r\n\r\nx\r\n";
     let reply = client.transaction("a@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     let other = [format!("bob@{SERVED}")];

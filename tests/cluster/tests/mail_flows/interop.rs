@@ -27,7 +27,8 @@ async fn relay_through(
         connected.map(drop).with_context(&log)
     })
     .await?;
-    let (host, port) = (server.ip(), server.port());
+    let host = server.ip();
+    let port = server.port();
     let route = format!("kind: Destination\nname: {domain}\nroute: {{ host: {host}, port: {port} }}\n");
     cluster.apply_policy(&route).await?;
     let token = load::token();

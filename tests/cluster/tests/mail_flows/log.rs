@@ -15,7 +15,8 @@ fn python(script: &str, args: &[&str]) -> Result<String> {
 
 /// Saves a message to a file, and returns the result of `sealane trace verify` for it.
 fn verify(cluster: &Cluster, folder: &Path, message: &[u8], more: &[&str]) -> Result<Value> {
-    let (file, keys) = (folder.join("letter.eml"), folder.join("trusted"));
+    let file = folder.join("letter.eml");
+    let keys = folder.join("trusted");
     std::fs::write(&file, message)?;
     let mut command = Command::new(cluster.layout.sealane());
     command.args(["trace", "verify", "-o", "json", "--keys"]);

@@ -110,7 +110,8 @@ impl Machine {
     fn start(&mut self) -> Result<()> {
         let bind = "+net_bind_service";
         for ((account, id), program) in ACCOUNTS.into_iter().zip(["control-plane", "relay-node"]) {
-            let (id, program_path) = (id.to_string(), format!("{PROGRAMS}/{program}"));
+            let id = id.to_string();
+            let program_path = format!("{PROGRAMS}/{program}");
             let config = format!("/etc/sealane/{program}.yaml");
             let mut words = vec!["setpriv", "--reuid", &id, "--regid", &id, "--clear-groups"];
             // Changing the user clears the parent-death signal, so set it again.
@@ -185,7 +186,8 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     ];
 
     // Set the first machine up from outside, as when an image is built, and then boot it.
-    let (address, route) = (one.address.to_string(), sink.address().to_string());
+    let address = one.address.to_string();
+    let route = sink.address().to_string();
     let settings = [
         "setup",
         "--hostname",
@@ -382,7 +384,8 @@ async fn too_few_nodes_for_the_replication_factor_are_reported_everywhere() -> R
 #[test]
 fn setup_checks_a_given_policy_and_settings_before_it_writes_anything() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (root, sealane) = (folder.path().join("root"), tools::folder()?.join("sealane"));
+    let root = folder.path().join("root");
+    let sealane = tools::folder()?.join("sealane");
     let setup = |policy: &str, settings: &str| {
         fs::write(folder.path().join("policy.yaml"), policy)?;
         fs::write(folder.path().join("settings.yaml"), settings)?;
@@ -391,7 +394,8 @@ fn setup_checks_a_given_policy_and_settings_before_it_writes_anything() -> Resul
         let mut command = Command::new(&sealane);
         tools::run(command.current_dir(&folder).args(words.split(' ')))
     };
-    let (policy, settings) = ("kind: Domain\nname: a.example\n", "maxMessageSize: 25MB\n");
+    let policy = "kind: Domain\nname: a.example\n";
+    let settings = "maxMessageSize: 25MB\n";
     for (policy, settings, cause) in [
         ("kind: Domain\nnme: a.example\n", settings, "policy.yaml:2"),
         (policy, "maxMesageSize: 25MB\n", "write maxMessageSize"),

@@ -109,7 +109,8 @@ fn output(command: &mut Command) -> Result<String> {
 /// Returns the proof page of a message.
 pub(crate) fn proof(cluster: &Cluster, id: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
-    let (mut write, file) = (cluster.layout.admin(), folder.path().join("proof.html"));
+    let mut write = cluster.layout.admin();
+    let file = folder.path().join("proof.html");
     output(write.args(["message", "proof", id, "--to"]).arg(&file))?;
     Ok(std::fs::read_to_string(file)?)
 }
@@ -179,7 +180,9 @@ async fn is_forgotten(cluster: &Cluster, who: &Visitor, answered: &str, open: &s
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> Result<()> {
     let mut cluster = Cluster::builder().pickup().delays("[1s]").start().await?;
-    let (to_bob, to_carol, to_dan) = ("bob@b.example", "carol@c.example", "dan@d.example");
+    let to_bob = "bob@b.example";
+    let to_carol = "carol@c.example";
+    let to_dan = "dan@d.example";
     let request = "Certified-Delivery: request\r\n\r\nI agree.\r\n";
     let token = submit(&cluster, &[to_bob, to_carol], request).await?;
     submit(&cluster, &[to_dan], &request.replace("request", "signature")).await?;
@@ -242,7 +245,8 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
     let delivery = deliveries.find(|d| d["to"] == to_bob).context("no delivery")?;
     ensure!(delivery["log"].as_array().map(Vec::len) == Some(3), "{delivery}");
     let folder = tempfile::tempdir()?;
-    let (receipt, tx) = (folder.path().join("receipt.json"), delivery["tx"].as_str());
+    let receipt = folder.path().join("receipt.json");
+    let tx = delivery["tx"].as_str();
     let mut evidence = cluster.layout.admin();
     output(evidence.args(["certified", "evidence", tx.context("tx")?, "--to"]).arg(&receipt))?;
     let message = folder.path().join("letter.eml");
@@ -275,7 +279,9 @@ async fn a_message_without_a_key_is_read_on_the_page_or_bounces() -> Result<()> 
     let file = cluster.layout.root.join("pickup.yaml");
     std::fs::write(&file, policy)?;
     output(cluster.layout.admin().args(["policy", "apply", "--wait", "-f"]).arg(&file))?;
-    let (to_bob, to_eve, to_carol) = ("bob@b.example", "eve@b.example", "carol@c.example");
+    let to_bob = "bob@b.example";
+    let to_eve = "eve@b.example";
+    let to_carol = "carol@c.example";
     let content = "Content-Type: multipart/mixed; boundary=b\r\n\r\n\
         --b\r\nContent-Type: text/html\r\n\r\n<p>The <em>diagnosis</em></p>\r\n\
         --b\r\nContent-Type: text/html; name=\"../a.html\"\r\n\r\n<p>file</p>\r\n--b--\r\n";

@@ -135,7 +135,8 @@ async fn no_path_to_a_recipient_and_no_sender_evades_encryption() -> Result<()> 
     let protection = site.protection(fields, &["ann.pem", "bob.pem", "vault.pem"])?;
     let alias = "kind: Domain\nname: laden.example\naliasOf: shop.example";
     site.apply(&[&team("ann"), alias, &protection]).await?;
-    let (ann, team) = ("<ann@b.example>", "<team@shop.example>");
+    let ann = "<ann@b.example>";
+    let team = "<team@shop.example>";
     let misnamed = "<team@shop.example> ORCPT=rfc822;x@c.example";
     let blind = ["<bob@b.example>", "<vault@b.example>", "<kim@b.example>"];
     for (sender, recipients, expected) in [
@@ -178,7 +179,8 @@ async fn a_later_policy_loosens_nothing_until_an_admin_says_so() -> Result<()> {
     let rule = "kind: Content\nname: sealed\nto: bob@b.example\nencrypted: smime";
     let both = ["ann.pem", "bob.pem"];
     let strict = site.protection("require: team@shop.example, prefer: bob@b.example", &both)?;
-    let (certificate, key) = (site.pem(&["shop.pem"])?, site.pem(&["shop.key"])?);
+    let certificate = site.pem(&["shop.pem"])?;
+    let key = site.pem(&["shop.key"])?;
     let sign = format!("sign: {{ smime: {{ certificate: {certificate}, key: {key} }} }}");
     let unprotected = site.apply(&[&team("ann"), hold]).await?;
     site.apply(&[rule, &strict]).await?;

@@ -133,8 +133,10 @@ pub(crate) async fn start_authority(folder: &Path) -> Result<(tokio::process::Ch
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<()> {
-    let (authority, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (authority, folder) = (authority.path(), folder.path());
+    let authority = tempfile::tempdir()?;
+    let folder = tempfile::tempdir()?;
+    let authority = authority.path();
+    let folder = folder.path();
     fs::write(authority.join("down"), "")?;
     let (_server, line) = start_authority(authority).await?;
     let lines = [("control-plane-1".to_owned(), line)];
@@ -171,7 +173,8 @@ async fn a_stranger_checks_a_proof_and_its_time_with_openssl_alone() -> Result<(
     for claim in ["<h1>Proof of delivery</h1>", "<td>K\u{fc}ndigung</td>", ABC] {
         ensure!(page.contains(claim), "{claim} in {page}");
     }
-    let (commands, manual) = (commands_of(&page), fs::read_to_string(MANUAL)?);
+    let commands = commands_of(&page);
+    let manual = fs::read_to_string(MANUAL)?;
     ensure!(commands.len() == 2 && commands.iter().all(|c| manual.contains(c.as_str())));
     ensure!(shell(folder, &commands[0])? == "Signature Verified Successfully\n");
     let record = shell(folder, &commands[1])?;

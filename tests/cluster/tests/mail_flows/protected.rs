@@ -104,7 +104,8 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
 /// A difference would tell senders whether the RSA padding was right (RFC 3218 section 2.3).
 async fn a_damaged_key_ends_like_damaged_content(cluster: &Cluster, folder: &Path) -> Result<()> {
     let pem = |name: &str| fs::read_to_string(folder.join(name)).map(Value::from);
-    let (certificate, key) = (pem("certificate")?, pem("key")?);
+    let certificate = pem("certificate")?;
+    let key = pem("key")?;
     let file = folder.join("decrypt.yaml");
     let document = format!(
         "kind: Protection\nname: {SERVED}\ndecrypt: true\n\
@@ -193,7 +194,8 @@ async fn imported_keys_sign_the_mail_of_their_owners() -> Result<()> {
         ("Bob@Shop.example", Some("bob.pem")),
         ("ann@shop.example, bob@shop.example", None),
     ] {
-        let (token, to) = (token(), "clerk@smime.example");
+        let token = token();
+        let to = "clerk@smime.example";
         let fields = format!("From: {from}\r\nTo: {to}\r\nX-Ledger: {token}");
         let message = format!("{}{fields}\r\n\r\n{TEXT}", complete(&token));
         let reply = client.transaction("shop@shop.example", &[to.to_owned()], message.as_bytes()).await?;

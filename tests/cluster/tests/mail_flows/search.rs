@@ -96,7 +96,8 @@ async fn finds_each_kind(cluster: &Cluster) -> Result<()> {
 
 async fn pages_and_exports(cluster: &Cluster) -> Result<()> {
     let all = run(cluster, "message list").await?;
-    let (mut paged, mut next) = (Vec::new(), String::new());
+    let mut paged = Vec::new();
+    let mut next = String::new();
     loop {
         let page = run(cluster, &format!("message list --limit 3 {next}")).await?;
         paged.extend_from_slice(page["messages"].as_array().context("messages")?);

@@ -59,7 +59,8 @@ async fn forged_mail_gets_550_and_signed_mail_arrives_with_the_result() -> Resul
     let message = format!("From: Ann <ann@{AUTHOR}>\r\nSubject: x\r\nX-Ledger: {token}\r\n\r\nHello\r\n");
     let target = cluster.targets(load::ListenerKind::Mx).remove(0);
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;
-    let (from, to) = (format!("ann@{AUTHOR}"), [format!("bob@{SERVED}")]);
+    let from = format!("ann@{AUTHOR}");
+    let to = [format!("bob@{SERVED}")];
     let reply = client.transaction(&from, &to, message.as_bytes()).await?;
     ensure!(reply.is(550, "5.7.26"), "{reply}");
     let signed = sign(&key, &message)?;

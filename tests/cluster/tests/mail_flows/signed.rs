@@ -48,7 +48,8 @@ pub(super) async fn name_server(records: Records) -> Result<SocketAddr> {
 
 /// Builds a DNS response with the question and the matching record, if any (RFC 1035 section 4.1).
 fn answer(query: &[u8], records: &Records) -> Vec<u8> {
-    let (mut labels, mut at) = (Vec::new(), 12);
+    let mut labels = Vec::new();
+    let mut at = 12;
     while query[at] != 0 {
         let end = at + 1 + usize::from(query[at]);
         labels.push(String::from_utf8_lossy(&query[at + 1..end]).to_lowercase());

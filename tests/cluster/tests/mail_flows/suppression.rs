@@ -164,7 +164,8 @@ async fn a_list_is_restored_from_a_backup_and_reached_by_forget() -> Result<()> 
     let file = folder.path().join("backup");
     let file = file.to_str().context("a name in UTF-8")?;
     let source = start(1).await?;
-    let (ann, bob) = ("ann@far.example", "bob@far.example");
+    let ann = "ann@far.example";
+    let bob = "bob@far.example";
     let without_list = ["suppression", "add", SUBMITTER, ann];
     ensure!(source.admin_json(&without_list).await.is_err());
     let add = ["suppression", "add", SHOP, ann, bob, "--note", "ticket 7"];

@@ -99,7 +99,8 @@ impl Client {
         grpc.ready().await.map_err(|e| Status::from_error(e.into()))?;
         let path = format!("/{method}").parse().expect("a path");
         let call = grpc.server_streaming(request, path, ProstCodec::default());
-        let (mut stream, mut replies) = (call.await?.into_inner(), Vec::new());
+        let mut stream = call.await?.into_inner();
+        let mut replies = Vec::new();
         while let Some(reply) = stream.message().await? {
             replies.push(reply);
         }
@@ -134,7 +135,8 @@ pub(super) async fn check(laptop: &Laptop, leader: u64, queued: &[String]) -> Re
         describes_the_services(&victor, version).await?;
     }
 
-    let (mut listed, mut page_token) = (BTreeSet::new(), String::new());
+    let mut listed = BTreeSet::new();
+    let mut page_token = String::new();
     loop {
         let request = Request::new(ListQueueRequest { limit: 3, page_token });
         let pages = victor.call("sealane.v1.ClusterAdmin/ListQueue", request);

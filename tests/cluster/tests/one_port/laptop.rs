@@ -90,7 +90,8 @@ impl Laptop {
     pub(super) async fn sees_all(&self, line: &str) -> Result<Value> {
         wait::until(line, super::TIMEOUT, || async {
             let ours = self.json(line).await?;
-            let (layout, line) = (self.layout.clone(), line.to_owned());
+            let layout = self.layout.clone();
+            let line = line.to_owned();
             let full = spawn_blocking(move || layout.admin_json(&Vec::from_iter(line.split(' '))));
             let full = full.await??;
             ensure!(ours == full, "{ours}\nis not\n{full}");

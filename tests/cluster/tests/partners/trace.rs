@@ -42,7 +42,8 @@ async fn arrived(cluster: &Cluster, token: &str) -> Result<Vec<u8>> {
 /// status, and the status of each signed hop.
 fn verified(clusters: [&Cluster; 2], message: &[u8]) -> Result<(Option<i32>, Vec<String>)> {
     let folder = tempfile::tempdir()?;
-    let (file, keys) = (folder.path().join("letter.eml"), folder.path().join("KEYS"));
+    let file = folder.path().join("letter.eml");
+    let keys = folder.path().join("KEYS");
     std::fs::write(&file, message)?;
     let mut lines = Vec::new();
     for cluster in clusters {

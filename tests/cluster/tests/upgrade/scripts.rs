@@ -189,7 +189,8 @@ pub(super) fn run(
         all.push(Outcome::new(line, output.status.code(), &output.stdout));
     }
     let successes = all.iter().filter(|o| o.shape.contains("exit code Some(0)"));
-    let (successes, values) = (successes.count(), all.iter().map(|o| o.values.len()));
+    let successes = successes.count();
+    let values = all.iter().map(|o| o.values.len());
     let values: usize = values.sum();
     println!("the {build:?} sealane: {} lines, {successes} succeed, {values} values", all.len());
     ensure!(successes > lines().count() / 2, "vacuous: most commands fail");

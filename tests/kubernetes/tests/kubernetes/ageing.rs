@@ -62,11 +62,14 @@ impl Killer {
     fn start(cluster: &Cluster, kubelet: &Arc<Kubelet>, seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let killed = Arc::new(Mutex::new(Killed::default()));
-        let (api, kubelet, shared) = (cluster.api.clone(), Arc::clone(kubelet), Arc::clone(&killed));
+        let api = cluster.api.clone();
+        let kubelet = Arc::clone(kubelet);
+        let shared = Arc::clone(&killed);
         let task = tokio::spawn(async move {
             let mut known = BTreeSet::new();
             let mut taken = BTreeSet::new();
-            let (mut life, mut due) = (FIRST, None);
+            let mut life = FIRST;
+            let mut due = None;
             loop {
                 sleep(POLL_INTERVAL).await;
                 for (event, step) in steps(&api).await {
@@ -87,7 +90,8 @@ impl Killer {
                     let mut killed = lock(&shared);
                     killed.times += 1;
                     killed.at.append(&mut taken);
-                    (life, due) = (pause(&mut rng), None);
+                    life = pause(&mut rng);
+                    due = None;
                 }
             }
         });

@@ -102,7 +102,8 @@ fn fields_of(program: &str) -> BTreeSet<String> {
     let mut pending = vec![(String::new(), String::new(), String::new())];
     while let Some((path, before, after)) = pending.pop() {
         let section = [("{", "}"), ("[{", "}]")].iter().find_map(|(open, close)| {
-            let (before, after) = (format!("{before}{open}"), format!("{close}{after}"));
+            let before = format!("{before}{open}");
+            let after = format!("{close}{after}");
             let error = refusal(program, folder.path(), &format!("{before}{UNKNOWN:?}: 0{after}"));
             let names = error.split_once(&marker)?.1.trim().trim_start_matches("one of ");
             Some((names.to_owned(), before, after))

@@ -195,7 +195,8 @@ async fn another_namespace(cluster: &Cluster) -> Result<()> {
     })
     .await?;
     let ca = "/api/v1/namespaces/mail/secrets/mail-ca";
-    let (one, two) = (cluster.api.get(ca).await?, cluster.api.get(&there(ca)).await?);
+    let one = cluster.api.get(ca).await?;
+    let two = cluster.api.get(&there(ca)).await?;
     ensure!(one.get("data") != two.get("data"), "one CA for two clusters");
     let before = cluster.api.get(DEPLOYMENT).await?;
     cluster.kubectl(&["delete", "relaycluster", NAME, "--namespace", OTHER, "--timeout=120s"]).await?;

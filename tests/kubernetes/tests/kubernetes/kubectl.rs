@@ -95,7 +95,8 @@ fn domains(names: &[&str]) -> Value {
 
 async fn roles(laptop: &Laptop<'_>) -> Result<()> {
     let cluster = laptop.cluster;
-    let (list, apply) = ("queue list", "policy apply -f cli.yaml");
+    let list = "queue list";
+    let apply = "policy apply -f cli.yaml";
     let robot = |line: &str| format!("{ROBOT} {line}");
     laptop.refused(&robot(list), "a RoleBinding to").await?;
     grant(cluster, "rolebinding robot", "viewer", ROBOT).await?;
@@ -136,7 +137,8 @@ async fn owners(laptop: &Laptop<'_>) -> Result<()> {
     const B: &str = "Domain/b.example";
     let cluster = laptop.cluster;
     let set = async |spec: Value| cluster.api.merge(PATH, &json!({ "spec": spec })).await;
-    let (create, remove) = ("policy apply -f cli.yaml", "policy apply --remove Domain/a.example");
+    let create = "policy apply -f cli.yaml";
+    let remove = "policy apply --remove Domain/a.example";
     let owned = "Domain/a.example belongs to the RelayPolicy base";
 
     cluster.apply(&[domains(&["a.example", "b.example"])]).await?;

@@ -55,7 +55,8 @@ async fn delete(cluster: &Cluster) -> Result<()> {
 
 /// Checks that a wrong passphrase stalls the cluster before anything uses it.
 async fn fails_visibly(cluster: &Cluster) -> Result<()> {
-    let (job, no_retry) = (format!("{JOBS}/mail-restore"), json!({ "spec": { "backoffLimit": 0 } }));
+    let job = format!("{JOBS}/mail-restore");
+    let no_retry = json!({ "spec": { "backoffLimit": 0 } });
     wait::until("the Job exists", TIMEOUT, || cluster.api.merge(&job, &no_retry)).await?;
     let object = mail::until(cluster, "Stalled", "True", TIMEOUT).await?;
     let (status, reason, message) = condition(&object, "Ready").context("Ready")?;

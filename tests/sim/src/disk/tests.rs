@@ -41,7 +41,8 @@ pub(crate) fn applied(membership: impl Into<Bytes>) -> Applied {
 #[test]
 fn a_death_leaves_a_beginning_of_the_log_that_may_end_anywhere() {
     let sizes = [1, 50, 2000, 10];
-    let (mut torn, mut long) = (0, 0);
+    let mut torn = 0;
+    let mut long = 0;
     for seed in 0..200 {
         let disk = disk(seed);
         let (engine, _) = disk.power_on();
@@ -74,7 +75,8 @@ fn received(to: &GroupStore) -> (StagedSnapshot, Applied) {
     (0..50u8).for_each(|n| changes.put(Table::Message, &[n], &[n; 9]));
     changes.set_applied(applied("m"));
     changes.commit().unwrap();
-    let (mut stage, mut staged) = (Some(to.stage_snapshot().unwrap()), None);
+    let mut stage = Some(to.stage_snapshot().unwrap());
+    let mut staged = None;
     from.export::<StoreError>(0, |part| {
         match part {
             Export::Start(_) => {}
@@ -89,7 +91,8 @@ fn received(to: &GroupStore) -> (StagedSnapshot, Applied) {
 
 #[test]
 fn p11_an_install_that_dies_at_any_step_is_finished_or_never_began() {
-    let (mut finished, mut never) = (0, 0);
+    let mut finished = 0;
+    let mut never = 0;
     for seed in 0..200 {
         let disk = disk(seed);
         let to = open(&disk).unwrap();

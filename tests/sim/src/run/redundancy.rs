@@ -100,7 +100,8 @@ impl Simulation<'_> {
         limit: Duration,
         mut check: impl FnMut(&Self) -> Result<(), String>,
     ) -> anyhow::Result<()> {
-        let (began, mut last) = (self.sim.elapsed(), Ok(()));
+        let began = self.sim.elapsed();
+        let mut last = Ok(());
         self.until(limit, |s| {
             last = check(s);
             last.is_ok()

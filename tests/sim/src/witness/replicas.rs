@@ -35,7 +35,8 @@ impl Witness {
         if (voters.len() as u64) < u64::from(replicas) {
             return Err(format!("group {group} has only the voters {voters:?}"));
         }
-        let (index, disks) = (at.index, self.durable(group, at.index));
+        let index = at.index;
+        let disks = self.durable(group, at.index);
         let lags = |voter: &u64| !disks.iter().any(|d| d.node == *voter && d.holds(at));
         match voters.into_iter().find(lags) {
             Some(voter) => Err(format!("node {voter} lacks entry {index} of group {group}")),

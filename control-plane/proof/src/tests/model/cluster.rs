@@ -48,7 +48,8 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(way: Way) -> Self {
-        let (mut cluster, version) = (Self::default(), gates::LETTERS);
+        let mut cluster = Self::default();
+        let version = gates::LETTERS;
         cluster.apply(Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }));
         if way != Way::Pickup {
             cluster.apply(Op::OfferMessage(v1::OfferMessageOp {
@@ -140,13 +141,15 @@ impl Cluster {
     fn apply(&mut self, op: Op) -> Answer {
         self.index += 1;
         let command = v1::Command { now_ms: at_ms(self.hour), op: Some(op), ..Default::default() };
-        let (header, effects) = (command.encode_to_vec(), &mut Vec::new());
+        let header = command.encode_to_vec();
+        let effects = &mut Vec::new();
         let reply = sealane_state_machine::apply(&mut self.tables, GroupId::META, self.index, &header, 0, effects);
         reply.unwrap().result.unwrap()
     }
 
     fn report(&mut self, step: LetterStep) {
-        let (recipient, step) = (0, Some(step));
+        let recipient = 0;
+        let step = Some(step);
         self.apply(Op::AdvanceLetters(v1::AdvanceLettersOp {
             message: QUEUED.id.clone(),
             steps: vec![v1::RecipientStep { recipient, step }],
@@ -163,7 +166,8 @@ impl Cluster {
         step.mail_id = u128::from(self.index).to_be_bytes().to_vec().into();
         step.tls.get_or_insert_default().version = "TLSv1.3".into();
         let reply = step.reply.get_or_insert_default();
-        (reply.code, reply.remote) = (code, "mx.b.example".into());
+        reply.code = code;
+        reply.remote = "mx.b.example".into();
         step
     }
 

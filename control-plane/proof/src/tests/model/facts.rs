@@ -231,7 +231,8 @@ impl Story {
             }
             Accept | Refuse if is_offer && !f.acceptance_waits => self.answer(event),
             Open if !is_offer && !f.is_opened => {
-                (f.is_opened, f.misses_code) = (true, false);
+                f.is_opened = true;
+                f.misses_code = false;
                 self.note("opened");
             }
             Hold if !f.is_held => {
@@ -246,7 +247,9 @@ impl Story {
                 }
             }
             Withdraw => {
-                (f.is_withdrawn, f.has_left_queue, f.left) = (true, true, None);
+                f.is_withdrawn = true;
+                f.has_left_queue = true;
+                f.left = None;
                 self.note("withdrawn");
             }
             Restore => {
@@ -280,12 +283,14 @@ impl Story {
 
     fn answer(&mut self, answer: Event) {
         let f = &mut self.facts;
-        (f.has_link, f.misses_code) = (true, false);
+        f.has_link = true;
+        f.misses_code = false;
         f.acceptance_waits = answer == Accept && f.is_held;
         if f.acceptance_waits {
             return self.note("acceptance given");
         }
-        (f.answer, f.left) = (Some(answer), None);
+        f.answer = Some(answer);
+        f.left = None;
         self.note(if answer == Accept { "accepted" } else { "refused" });
     }
 
@@ -293,7 +298,8 @@ impl Story {
         let f = &mut self.facts;
         f.sequel = Some(event);
         if event == Notify {
-            (f.left, f.has_code) = (Some((PERIOD_HOURS, LATEST_HOURS)), false);
+            f.left = Some((PERIOD_HOURS, LATEST_HOURS));
+            f.has_code = false;
             self.announce(Fate::Queued);
         } else if event == Reject && f.way == Way::Both {
             f.left = Some((LATEST_HOURS, LATEST_HOURS));
@@ -306,7 +312,8 @@ impl Story {
 
     fn pass_hour(&mut self) {
         let f = &mut self.facts;
-        (self.hour, f.has_code) = (self.hour + 1, false);
+        self.hour += 1;
+        f.has_code = false;
         let Some((period, latest)) = f.left else {
             return;
         };
@@ -314,7 +321,8 @@ impl Story {
         self.free_hours += free;
         f.left = Some((period - free, latest - 1));
         if period == free || latest == 1 {
-            (f.left, f.had_the_time) = (None, period == free);
+            f.left = None;
+            f.had_the_time = period == free;
             self.note("ended");
         }
     }

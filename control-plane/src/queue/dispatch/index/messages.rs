@@ -87,7 +87,8 @@ impl Index {
         let Some(envelope) = &m.record.envelope else {
             return;
         };
-        let (sender, release) = (sender::key(m), m.record.release_at_ms());
+        let sender = sender::key(m);
+        let release = m.record.release_at_ms();
         let traits = routing::traits(envelope, &sender.submitter);
         for (n, r) in m.recipients.iter().enumerate() {
             let destination = routing::destination(envelope, n);

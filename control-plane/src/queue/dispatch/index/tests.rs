@@ -14,7 +14,8 @@ fn mail() -> Mail<'static> {
 
 #[test]
 fn a_message_that_is_known_gets_no_second_reservation() {
-    let (group, id) = (GroupId(1), MessageId::from_slice(&[1; 16]));
+    let group = GroupId(1);
+    let id = MessageId::from_slice(&[1; 16]);
     let id = id.expect("16 bytes of shard 1");
     let mut index = Index::default();
     let build = index.follow(group, Some(1)).expect("a new shard");
@@ -111,7 +112,8 @@ fn reading_a_lease_again_does_not_prolong_it_and_a_renewal_does() {
 
 /// Connects a relay with credit for `credits` leases.
 fn join(index: &mut Index, credits: u32) {
-    let (session, (events, _)) = (1, tokio::sync::mpsc::channel(1));
+    let session = 1;
+    let (events, _) = tokio::sync::mpsc::channel(1);
     let relay = Relay { session, events, since_ms: 0, clock_sample: None, displaced: Vec::new() };
     index.joined("relay", relay);
     index.credit("relay", Some(session), credits);
@@ -369,7 +371,9 @@ fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
     // other messages.
     let assign = |index: &mut Index, now_ms| {
         index.scheduler.limits_changed();
-        let (mut relays, mut suspects, mut others) = (Vec::new(), Vec::new(), 0);
+        let mut relays = Vec::new();
+        let mut suspects = Vec::new();
+        let mut others = 0;
         for batch in index.assign(now_ms, 100, &limits) {
             for item in batch.items {
                 if item.id.as_bytes()[15] < 10 {

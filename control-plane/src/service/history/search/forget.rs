@@ -148,7 +148,8 @@ impl Forgetting {
         &self,
         read: impl FnOnce(&Self, &dyn Fn() -> bool) -> Result<T, TableError> + Send + 'static,
     ) -> Result<T, Status> {
-        let (task, clock) = (self.clone(), self.proposer.groups.shared_clock());
+        let task = self.clone();
+        let clock = self.proposer.groups.shared_clock();
         let found = blocking::run(move || {
             let deadline_ms = clock.steady_ms() + READ_BUDGET_MS;
             read(&task, &|| clock.steady_ms() < deadline_ms)

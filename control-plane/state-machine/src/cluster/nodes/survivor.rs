@@ -36,7 +36,8 @@ pub(crate) fn keep_only(
 
     let wanted = cluster.replicas.max(cluster.wanted_replicas);
     cluster.wanted_replicas = if wanted > 1 { wanted } else { 0 };
-    (cluster.replicas, cluster.assured_replicas) = (1, 0);
+    cluster.replicas = 1;
+    cluster.assured_replicas = 0;
     put(t, Table::Cluster, b"", &cluster);
     Ok(())
 }

@@ -124,7 +124,8 @@ fn the_most_shards_on_many_nodes_are_placed() {
 fn without_zones_the_placement_is_that_of_earlier_versions() {
     let mut checksum = 0u64;
     for (shards, replicas) in [(1, 1), (8, 1), (8, 3), (13, 3), (8, 5), (21, 7)] {
-        let (mut nodes, mut p) = (Vec::new(), Placement::new());
+        let mut nodes = Vec::new();
+        let mut p = Placement::new();
         for step in 1..30 {
             if step % 3 == 0 {
                 nodes.remove(step * 7 % nodes.len());

@@ -21,7 +21,8 @@ const MAX_RECEIVED_REPORTS: usize = 1_000;
 
 /// Adds sessions to the records of `day`, and returns the number of domains that had room.
 pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::TlsSessions>) -> Result<usize, TableError> {
-    let (mut room, mut effective) = (None, 0);
+    let mut room = None;
+    let mut effective = 0;
     for sessions in domains.into_iter().filter(|s| is_domain(&s.domain)) {
         let key = key(day, &sessions.domain);
         let mut record: v1::TlsReportRecord = match get(t, Table::TlsReport, &key)? {

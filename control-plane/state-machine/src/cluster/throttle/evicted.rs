@@ -166,7 +166,8 @@ mod tests {
     #[test]
     fn any_flood_lets_under_2_percent_pass_and_leaves_the_last_20_million_remembered() {
         const PROBES: usize = 20_000;
-        let (mut model, mut added) = (ScaleModel::default(), 0);
+        let mut model = ScaleModel::default();
+        let mut added = 0;
         for millions in [20, 33, 60, 101] {
             let total = scaled(millions * 1_000_000);
             (added..total).for_each(|n| model.add(n, u64::from(u32::MAX - n)));

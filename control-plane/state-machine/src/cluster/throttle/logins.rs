@@ -60,7 +60,8 @@ fn begins<T: ReadTables>(
     pair: Vec<u8>,
 ) -> Result<Verdict, TableError> {
     let now = memory.now;
-    let (mut wait, mut changes) = (0, Vec::new());
+    let mut wait = 0;
+    let mut changes = Vec::new();
     if let Some(own) = memory.get(RecordKind::Pair, &pair)? {
         wait = left(&own, now);
         if let Some(more) = own.failures.checked_sub(FREE) {

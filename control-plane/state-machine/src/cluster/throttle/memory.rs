@@ -141,7 +141,8 @@ fn sweep(
     count: &mut ThrottleCount,
 ) -> Result<Vec<EvictedRecord>, TableError> {
     let mut evicted = Vec::new();
-    let (first, end) = (order(kind, count.swept_s, b""), prefix_end(&[ORDER, kind as u8]));
+    let first = order(kind, count.swept_s, b"");
+    let end = prefix_end(&[ORDER, kind as u8]);
     for (index_key, _) in t.scan(Table::Throttle, &first, &end, ROWS_PER_SWEEP)? {
         let Some((filed, key)) = index_key.get(2..).and_then(|rest| rest.split_first_chunk()) else {
             continue;

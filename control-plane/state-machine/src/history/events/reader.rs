@@ -78,7 +78,8 @@ pub fn read_stored(t: &impl ReadTables, after: u64, limit: usize) -> Result<Even
 /// it only if a leader's clock was behind the group's time.
 pub fn position_at(t: &impl ReadTables, at_ms: u64) -> Result<u64, TableError> {
     let range = range(t)?.unwrap_or_default();
-    let (mut low, mut high) = (range.expired, range.last);
+    let mut low = range.expired;
+    let mut high = range.last;
     while low < high {
         let middle = low + (high - low) / 2;
         match rows_after(t, middle, 1)?.first() {

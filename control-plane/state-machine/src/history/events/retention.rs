@@ -62,7 +62,8 @@ pub(crate) fn forget<T: WriteTables>(
     let redactions = o.redactions.iter().map(|r| (r.sequence, r));
     let redactions: BTreeMap<u64, &v1::EventRedaction> = redactions.collect();
     let changed: BTreeSet<&u64> = sequences.iter().chain(redactions.keys()).collect();
-    let (mut position, mut erased) = (expired, 0);
+    let mut position = expired;
+    let mut erased = 0;
     for sequence in changed {
         if *sequence <= position {
             continue;

@@ -49,7 +49,8 @@ fn role(person: &impl Person, envelope: Option<&v1::Envelope>, entry: Option<&v1
     if senders.map(String::as_str).chain(original).any(|sender| person.has_address(sender)) {
         return Role::Owner;
     }
-    let (mut own, mut has_others) = (Vec::new(), false);
+    let mut own = Vec::new();
+    let mut has_others = false;
     for (number, recipient) in (0..).zip(envelope.iter().flat_map(|e| &e.recipients)) {
         if person.is_recipient(recipient) {
             own.push(number);
@@ -184,7 +185,8 @@ struct Redactor<'a, P> {
 
 impl<'a, P: Person> Redactor<'a, P> {
     fn new(person: &'a P, m: &v1::MessageHistory, own: &[u32]) -> Self {
-        let (mut gone, mut targets) = (Vec::new(), Vec::new());
+        let mut gone = Vec::new();
+        let mut targets = Vec::new();
         for (number, recipient) in (0..).zip(m.envelope.iter().flat_map(|e| &e.recipients)) {
             let is_own = own.binary_search(&number).is_ok();
             if is_own || recipient.is_forgotten() {

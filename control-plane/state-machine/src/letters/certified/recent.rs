@@ -24,7 +24,8 @@ pub fn open_offers(
     now_ms: u64,
 ) -> Result<Vec<v1::CertifiedRecord>, TableError> {
     let is_wanted = |offer: Offer| offer.to.eq_ignore_ascii_case(mailbox);
-    let (mut found, mut examined) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut examined = 0;
     // The first range begins now, because an id has the time of a relay's clock.
     let days = (0..=MAX_DAYS).map(|age| (now_ms + DAY_MS).saturating_sub(age * DAY_MS));
     for (end_ms, shard) in days.flat_map(|ms| shards.iter().map(move |shard| (ms, *shard))) {

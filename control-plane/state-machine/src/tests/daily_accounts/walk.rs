@@ -107,7 +107,9 @@ impl Observer {
             }
         }
         for a in accounts.values_mut() {
-            (a.waiting_after, a.waiting_messages, a.waiting_bytes) = (0, 0, 0);
+            a.waiting_after = 0;
+            a.waiting_messages = 0;
+            a.waiting_bytes = 0;
         }
         for (id, (holder, open)) in &after {
             let a = accounts.entry(holder.clone()).or_default();

@@ -143,7 +143,8 @@ impl Groups {
         let entry = |list: &String| suppressions::entry(self.of(0), list, person.0).unwrap();
         let entries = lists.iter().filter_map(entry).collect();
         let change = v1::suppression_op::Change::Remove(v1::SuppressionEntries { entries });
-        let (change, actor) = (Some(change), "admin/root".to_owned());
+        let change = Some(change);
+        let actor = "admin/root".to_owned();
         self.commit(0, Op::Suppression(v1::SuppressionOp { change, actor }));
         if !crate::policy::learnt_keys::of_address(self.of(0), person.0).unwrap().is_empty() {
             let key = learnt_keys::certificate(person.0, 0);
@@ -180,7 +181,8 @@ impl Groups {
     fn forget_in_group_zero(&mut self, shard: u32, person: &Exact, all: &mut Totals) {
         let mut rows =
             v1::ForgetInGroupZero { tls_clients: find_tls_clients(self.of(0), person).unwrap(), ..Default::default() };
-        let (id, mut position) = (ShardId::new(shard).unwrap(), Vec::new());
+        let id = ShardId::new(shard).unwrap();
+        let mut position = Vec::new();
         loop {
             let (letters, next) = find_letters(self.of(0), id, &position, person, self.now).unwrap();
             for letter in letters {

@@ -42,14 +42,16 @@ fn replies<'a>(parts: impl IntoIterator<Item = &'a v1::MessageHistoryPart>) -> V
 #[test]
 fn the_other_recipient_keeps_its_history_its_events_and_its_time_stamp() {
     let mut groups = cluster(CLUSTER_VERSION);
-    let (enabled, salt_key) = (true, vec![1; 32].into());
+    let enabled = true;
+    let salt_key = vec![1; 32].into();
     groups.commit(1, Op::LogOutcomes(v1::LogOutcomesOp { enabled, salt_key }));
     let id = groups.submit(envelope(SHOP, &[ANN, BOB]), |_| {});
     groups.answer(id, &[0], Outcome::Deferred, "she is away");
     groups.answer(id, &[0, 1], Outcome::Deferred, "busy");
     groups.answer(id, &[0, 1], Outcome::Delivered, "for ann@a.example and more");
     groups.log_traces();
-    let (size, token) = (evidence::size(groups.of(0)).unwrap(), "token".into());
+    let size = evidence::size(groups.of(0)).unwrap();
+    let token = "token".into();
     groups.commit(0, Op::AddTimestamp(v1::AddTimestampOp { size, token }));
     let time = |groups: &Groups, recipient| {
         let m = history(groups, id).unwrap();

@@ -118,7 +118,8 @@ fn send(groups: &mut Groups, seen: &mut Observed, mail: &v1::Envelope, origin: &
 }
 
 fn use_the_marker(groups: &mut Groups, seen: &mut Observed) {
-    let (enabled, salt_key) = (true, vec![1; 32].into());
+    let enabled = true;
+    let salt_key = vec![1; 32].into();
     groups.commit(1, Op::LogOutcomes(v1::LogOutcomesOp { enabled, salt_key }));
     for mail in envelopes() {
         send(groups, seen, &mail, &v1::EntryRecord::default());
@@ -141,7 +142,8 @@ fn use_the_marker(groups: &mut Groups, seen: &mut Observed) {
     groups.commit(1, Op::RecordEvent(v1::RecordEventOp { event }));
     let entries = vec![suppressions::entry("shop", MARKER, v1::suppression::Reason::Complaint)];
     let change = v1::suppression_op::Change::Add(v1::SuppressionEntries { entries });
-    let (change, actor) = (Some(change), "admin/root".to_owned());
+    let change = Some(change);
+    let actor = "admin/root".to_owned();
     groups.commit(0, Op::Suppression(v1::SuppressionOp { change, actor }));
     learnt_keys::learn(groups, learnt_keys::certificate(MARKER, 1));
     let clients = vec![v1::TlsRefusal { network: "192.0.2.9".into(), sender: MARKER.into(), ..Default::default() }];

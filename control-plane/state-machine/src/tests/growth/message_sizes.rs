@@ -63,7 +63,8 @@ fn submit(groups: &mut Groups, recipients: u32, size: usize) -> MessageId {
         }),
         ..entry
     });
-    (op.size, op.sha256) = (size as u64, vec![7; 32].into());
+    op.size = size as u64;
+    op.sha256 = vec![7; 32].into();
     groups.commit_with(1, Op::Enqueue(op), size);
     id
 }

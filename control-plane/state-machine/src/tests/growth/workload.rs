@@ -220,7 +220,8 @@ impl Workload {
             entries: vec![suppressions::entry("shop", address, Reason::Complaint)],
         };
         for change in [Change::Add(list(&new)), Change::Add(list("bob@b.example")), Change::Remove(list(&new))] {
-            let (change, actor) = (Some(change), String::new());
+            let change = Some(change);
+            let actor = String::new();
             let op = v1::SuppressionOp { change, actor };
             self.groups.commit(0, Op::Suppression(op));
         }
@@ -262,12 +263,14 @@ impl Workload {
             while let Answer::TlsReport(v1::TakeTlsReportReply { report: Some(report) }) =
                 self.groups.commit(0, take.clone())
             {
-                let (day, domain) = (report.day, report.domain().to_owned());
+                let day = report.day;
+                let domain = report.domain().to_owned();
                 let finish = v1::FinishTlsReportOp { day, domain, kind };
                 self.groups.commit(0, Op::FinishTlsReport(finish));
             }
         }
-        let (day, domain) = (self.today(), self.new_name());
+        let day = self.today();
+        let domain = self.new_name();
         let sessions = |domain: &str| v1::TlsSessions { domain: domain.into(), ..Default::default() };
         let counted = v1::CountTlsSessionsOp {
             relay: "relay-1".into(),
@@ -378,7 +381,8 @@ impl Workload {
 
     /// Sweeps with the cut-offs that the leaders derive from the configuration.
     fn sweep(&mut self) {
-        let (now, retention) = (self.groups.now, &self.retention);
+        let now = self.groups.now;
+        let retention = &self.retention;
         let days_ago = |days: u64| now - days * DAY;
         let op = v1::SweepOp {
             dedupe_before_ms: now - DEDUPE_WINDOW_MS,

@@ -50,7 +50,8 @@ fn proof(groups: &Groups, id: MessageId) -> Proof {
         }
     });
     let head = TraceKeys::read(meta).unwrap().checkpoint_of(meta, &record);
-    let (offer, answer) = (record.offer.clone(), record.answer.clone());
+    let offer = record.offer.clone();
+    let answer = record.answer.clone();
     Proof::new(offer, answer, logged.collect(), head.unwrap().unwrap(), String::new())
 }
 
@@ -66,7 +67,8 @@ fn finding(groups: &Groups, id: MessageId, trusted: &Groups) -> Result<Finding, 
 fn attempt(groups: &mut Groups, group: u32, op: Op) -> Answer {
     groups.index += 1;
     let command = v1::Command { now_ms: groups.now, settled: 0, op: Some(op) };
-    let (tables, header) = (&mut groups.tables[group as usize], command.encode_to_vec());
+    let tables = &mut groups.tables[group as usize];
+    let header = command.encode_to_vec();
     let reply = apply(tables, GroupId(group), groups.index, &header, 0, &mut Vec::new());
     reply.unwrap().result.unwrap()
 }
@@ -102,7 +104,8 @@ fn new_records_follow_the_restored_ones_also_after_a_second_restore() {
     let mut groups = old;
     for _ in 0..2 {
         groups = restored(&groups);
-        let (before, id) = (all_events(&groups, 1).len(), groups.enqueue(1));
+        let before = all_events(&groups, 1).len();
+        let id = groups.enqueue(1);
         deliver(&mut groups, id);
         groups.log_traces();
         for id in [delivered, queued, id] {
@@ -122,7 +125,8 @@ fn new_records_follow_the_restored_ones_also_after_a_second_restore() {
 fn the_log_goes_on_under_a_new_name_and_the_old_key_cannot_sign() {
     let old = Source::new().groups;
     let new = restored(&old);
-    let (meta, old_public) = (new.of(0), old_key().public().clone());
+    let meta = new.of(0);
+    let old_public = old_key().public().clone();
     let keys = TraceKeys::read(meta).unwrap();
     assert_eq!(keys.named(&old_public.id()), Some(&old_public));
     assert!(keys.private(&old_public).is_none());
@@ -162,7 +166,8 @@ fn only_a_restored_message_and_the_days_since_the_backup_get_a_caveat() {
     let not_offered = old.enqueue(1);
     let mut new = restored(&old);
     let unknown = v1::UnknownPeriod { from_ms: old.now, until_ms: new.now };
-    let (later, key) = (new.enqueue(1), signer::newest(new.of(0)).unwrap().unwrap());
+    let later = new.enqueue(1);
+    let key = signer::newest(new.of(0)).unwrap().unwrap();
     for (id, expected) in [(not_offered, Some(unknown)), (later, None)] {
         offer(&mut new, id, &key);
         assert_eq!(finding(&new, id, &new).unwrap().unknown, expected);

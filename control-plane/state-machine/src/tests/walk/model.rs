@@ -44,7 +44,8 @@ pub(super) struct Model {
 impl Model {
     fn accept(&mut self, n: u8, recipients: usize, bodies: Vec<u64>, leased: bool) {
         let one = if leased {
-            let (epoch, until) = (self.index, self.now + 500);
+            let epoch = self.index;
+            let until = self.now + 500;
             (Is::Leased { epoch, until }, 1, 0)
         } else {
             (Is::Waiting { due: self.now }, 0, 0)
@@ -148,7 +149,8 @@ impl Model {
                 None
             }
             Do::Lease { items } => {
-                let (now, index) = (self.now, self.index);
+                let now = self.now;
+                let index = self.index;
                 for (n, rs) in items {
                     for r in rs {
                         if let Some((is, attempts, _)) = self.recipient(*n, *r)
@@ -168,7 +170,8 @@ impl Model {
                     other => panic!("{other:?}"),
                 };
                 let expired = matches!(op, Op::Release(o) if o.expired);
-                let (n, at) = (number(&leases[0].id), leases[0].epoch);
+                let n = number(&leases[0].id);
+                let at = leases[0].epoch;
                 let now = self.now;
                 let Some(m) = self.mail.get_mut(&n) else {
                     return Some(0);

@@ -106,15 +106,18 @@ pub(super) fn decode(bytes: &Bytes, position: u64) -> Option<Decoded> {
 /// off.
 pub(super) fn decode_head(bytes: &Bytes, position: u64) -> Option<Decoded> {
     let mut prefix = FieldReader::new("wal", bytes.clone());
-    let (stated, list) = (prefix.u32().ok()?, prefix.bytes().ok()?);
+    let stated = prefix.u32().ok()?;
+    let list = prefix.bytes().ok()?;
     let head = PREFIX + list.len();
     (stated == crc(position, &bytes[4..head])).then_some(())?;
     let mut list = FieldReader::new("wal", list);
-    let (mut changes, mut end) = (Vec::new(), head);
+    let mut changes = Vec::new();
+    let mut end = head;
     while !list.is_empty() {
         let kind = list.u8().ok()?;
         let family = *FAMILIES.get(usize::from(list.u8().ok()?))?;
-        let (key, value) = (Key::from_slice(&list.bytes().ok()?), list.bytes().ok()?);
+        let key = Key::from_slice(&list.bytes().ok()?);
+        let value = list.bytes().ok()?;
         changes.push(match kind {
             PUT => Change::put(family, key, value),
             LOGGED_BODY | SEALED_BODY | OWN_KEY_BODY => {
@@ -124,7 +127,8 @@ pub(super) fn decode_head(bytes: &Bytes, position: u64) -> Option<Decoded> {
                     _ => Encoding::Plain,
                 };
                 let mut facts = FieldReader::new("wal", value);
-                let (length, crc) = (facts.u32().ok()?, facts.u32().ok()?);
+                let length = facts.u32().ok()?;
+                let crc = facts.u32().ok()?;
                 let begin = end;
                 end = end.checked_add(usize::try_from(length).ok()?)?;
                 let bytes = bytes.slice_ref(bytes.get(begin..end).unwrap_or_default());
@@ -164,7 +168,8 @@ mod tests {
     const POSITION: u64 = 8192;
 
     fn changes() -> Vec<Change> {
-        let (key, value) = (Key::from_slice(b"key"), Bytes::from("value"));
+        let key = Key::from_slice(b"key");
+        let value = Bytes::from("value");
         vec![
             Change::put(SM, key.clone(), value.clone()),
             Change::Body {

@@ -80,7 +80,8 @@ fn split(path: &Path, content: &Bytes, start: u64, each: &mut impl FnMut(Part)) 
             let mut blocks = (offset..content.len()).step_by(BLOCK);
             let next = blocks.find(|at| record_at(*at).is_some());
             let next = next.unwrap_or(content.len());
-            let (place, end) = (place(offset, next), position(next));
+            let place = place(offset, next);
+            let end = position(next);
             each(Part::Gap { place, end });
             offset = next;
             continue;
@@ -91,7 +92,8 @@ fn split(path: &Path, content: &Bytes, start: u64, each: &mut impl FnMut(Part)) 
             each(Part::Flaw { place });
             record.changes.retain(record::matches_checksum);
         }
-        let (changes, end) = (record.changes, position(next));
+        let changes = record.changes;
+        let end = position(next);
         each(Part::Record { changes, end });
         offset = next;
     }

@@ -102,7 +102,8 @@ impl Writer {
         let Self { direct, buffer } = self;
         let address = buffer.as_ptr().addr();
         let buffer = &mut buffer[address.next_multiple_of(BLOCK) - address..][..WRITE_BUFFER_BYTES];
-        let (mut offset, mut filled) = (position - segment.start, 0);
+        let mut offset = position - segment.start;
+        let mut filled = 0;
         let mut write = |blocks: &[u8]| {
             match direct.as_ref().map(|file| file.write_all_at(blocks, offset)) {
                 // The file system needs a different alignment and wrote nothing. Fall back to
@@ -121,7 +122,8 @@ impl Writer {
             while !part.is_empty() {
                 let (fits, rest) = part.split_at(part.len().min(WRITE_BUFFER_BYTES - filled));
                 buffer[filled..][..fits.len()].copy_from_slice(fits);
-                (filled, part) = (filled + fits.len(), rest);
+                filled += fits.len();
+                part = rest;
                 if filled == WRITE_BUFFER_BYTES {
                     write(buffer)?;
                     filled = 0;

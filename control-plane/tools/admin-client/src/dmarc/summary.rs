@@ -105,7 +105,8 @@ impl Summary {
     /// Adds up `days`. `own` are the addresses from which the cluster sends.
     pub fn of(days: &[v1::ReceivedDmarcDay], own: &BTreeSet<IpAddr>) -> Self {
         let mut summary = Self::default();
-        let (mut sources, mut unread) = (BTreeMap::new(), BTreeMap::new());
+        let mut sources = BTreeMap::new();
+        let mut unread = BTreeMap::new();
         for day in days {
             for one in &day.unread {
                 add(unread.entry((&day.reporter, one.cause())).or_default(), one.count);
@@ -172,7 +173,8 @@ impl Summary {
     /// Says what `p=reject` would have stopped. Unless the caller `knows_relays`, it says nothing of ours.
     pub fn effect_of_reject(&self, knows_relays: bool) -> String {
         let Tally { failing, .. } = self.total;
-        let (all, own) = (Count(self.total.messages()), self.own.failing);
+        let all = Count(self.total.messages());
+        let own = self.own.failing;
         if failing == 0 {
             return format!("p=reject would have stopped none of {all} reported messages.");
         }

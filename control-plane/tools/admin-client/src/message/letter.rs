@@ -23,7 +23,8 @@ pub fn status(letter: &v1::Letter) -> String {
 }
 
 fn circumstance(letter: &v1::Letter) -> Option<&'static str> {
-    let (state, is_open) = (letter.state(), letter.is_open());
+    let state = letter.state();
+    let is_open = letter.is_open();
     let is_accepted = state == LetterState::Accepted;
     Some(match letter.obstacle() {
         _ if is_sent_as_mail(letter) || state == LetterState::Opened => return None,
@@ -84,7 +85,8 @@ pub struct LetterStep {
 
 impl LetterStep {
     pub fn new(step: &v1::LetterStep) -> Self {
-        let (mail, reply) = (mail_noun(step.mail()), step.reply.as_ref());
+        let mail = mail_noun(step.mail());
+        let reply = step.reply.as_ref();
         let title: &str = match step.kind() {
             LetterStepKind::MailQueued => &format!("{mail} queued"),
             LetterStepKind::MailDeferred => &format!("{mail} deferred"),

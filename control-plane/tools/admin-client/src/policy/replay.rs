@@ -100,7 +100,8 @@ fn compare(
 ) -> Result<Replay, FieldError> {
     let changed = comparison::changed_parts(&before, &after);
     let with_fewer_logins = comparison::with_fewer_logins(&before, &after);
-    let (before, after) = (PolicySnapshot::new(0, before)?, PolicySnapshot::new(0, after)?);
+    let before = PolicySnapshot::new(0, before)?;
+    let after = PolicySnapshot::new(0, after)?;
     let mut comparison = comparison::Comparison::new([&before, &after], changed, with_fewer_logins, now);
     let mails = messages.iter().flat_map(|message| mail::of(message, &before));
     mails.take(sample::MAX_RECIPIENTS).for_each(|mail| comparison.add(&mail));

@@ -51,7 +51,8 @@ mod tests {
         };
         let protection = "kind: Protection\nname: a.example\nencrypt: { otherwise: pickup }\n";
         let flow = |action| format!("kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, {action} }}]\n");
-        let (file, stored) = (parse(protection), parse(&flow("encrypt: required")));
+        let file = parse(protection);
+        let stored = parse(&flow("encrypt: required"));
         assert_eq!(warnings(&file).len(), 1);
         assert_eq!(answered_warnings(&file, stored.clone()), warnings(&file));
         let replacing = parse(&format!("{protection}---\n{}", flow("hold: why")));

@@ -85,7 +85,8 @@ impl StatusPage {
     }
 
     pub(crate) fn busy(detail: impl Into<String>) -> Self {
-        let (title, advice) = ("A limit has been reached", "Try again in a moment.");
+        let title = "A limit has been reached";
+        let advice = "Try again in a moment.";
         Self::new(StatusCode::TOO_MANY_REQUESTS, title, advice).with_detail(detail)
     }
 

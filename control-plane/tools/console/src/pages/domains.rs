@@ -84,7 +84,8 @@ async fn list(visit: Visit, Query(search): Query<Search>) -> Result<Response, St
 
 async fn records(visit: Visit, Query(named): Query<Named>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
-    let (domain, policy) = (dns::stored(&named.name), current(&visit).await?);
+    let domain = dns::stored(&named.name);
+    let policy = current(&visit).await?;
     // Otherwise a link could make the console look up any name.
     if !dns::has_records(&policy, &domain) {
         let detail = format!("The policy has no Domain or DkimKey document for {domain}.");
@@ -112,7 +113,8 @@ fn no_name_server(cause: String) -> StatusPage {
 
 fn row(comparison: Comparison) -> Row {
     let is_acceptable = comparison.severity() == Severity::Ok;
-    let (record, mut published) = (comparison.record, comparison.published);
+    let record = comparison.record;
+    let mut published = comparison.published;
     let (tone, state) = match comparison.verdict {
         Verdict::Published => (Tone::Good, "published"),
         Verdict::Missing if is_acceptable => (Tone::Neutral, "optional"),

@@ -220,7 +220,8 @@ async fn proof(
         Err(FetchError::Unknown(_)) => Err(unknown_message()),
         Err(error @ FetchError::NotARecipient(_)) => Err(StatusPage::not_found(error.to_string())),
         Err(error @ FetchError::Invalid(_)) => {
-            let (title, advice) = ("The proof is not valid", "Tell an administrator.");
+            let title = "The proof is not valid";
+            let advice = "Tell an administrator.";
             let page = StatusPage::new(StatusCode::BAD_GATEWAY, title, advice);
             Err(page.with_detail(error.to_string()))
         }

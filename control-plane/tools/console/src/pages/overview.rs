@@ -119,7 +119,9 @@ async fn fetch_traffic(cluster: &Cluster) -> Result<Traffic, String> {
 
 impl Summary {
     fn new(findings: Vec<Finding>, traffic: Result<Traffic, String>) -> Self {
-        let (mut failures, mut warnings, mut passed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut failures = Vec::new();
+        let mut warnings = Vec::new();
+        let mut passed = Vec::new();
         for finding in findings {
             match finding.severity {
                 Severity::Fail => failures.push(Failure {

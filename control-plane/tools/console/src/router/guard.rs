@@ -95,7 +95,8 @@ fn own_host<'a>(site: &Site, headers: &'a HeaderMap) -> Option<&'a str> {
 fn is_same_origin(site: &Site, host: &str, headers: &HeaderMap) -> bool {
     let scheme = if site.is_https { "https" } else { "http" };
     let own = format!("{scheme}://{host}");
-    let (origin, fetch_site) = (headers.get(ORIGIN), headers.get("sec-fetch-site"));
+    let origin = headers.get(ORIGIN);
+    let fetch_site = headers.get("sec-fetch-site");
     origin.is_none_or(|origin| origin.as_bytes().eq_ignore_ascii_case(own.as_bytes()))
         && fetch_site.is_none_or(|value| value == "same-origin")
 }

@@ -17,7 +17,8 @@ struct Components {
 #[test]
 fn text_stays_text_in_every_component() {
     let text = "\"'><script>\u{202e}";
-    let (label, tone) = (text.to_owned(), Tone::Info);
+    let label = text.to_owned();
+    let tone = Tone::Info;
     let line = Series { label: label.clone(), tone, counts: vec![1] };
     let count = 1;
     let html = ui::render(&Components {

@@ -46,7 +46,8 @@ async fn a_change_needs_the_sessions_token_and_its_notice_is_shown_once() {
 #[tokio::test]
 async fn a_change_from_another_origin_is_refused_even_with_the_token() {
     let mut browser = Local::new(7000).signed_in().await;
-    let (form, own) = (browser.csrf().await, format!("http://{}", browser.host));
+    let form = browser.csrf().await;
+    let own = format!("http://{}", browser.host);
     let other_port = own.replace(":7000", ":7001");
     for (name, value, status) in [
         ("origin", own.as_str(), 303),

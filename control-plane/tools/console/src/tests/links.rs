@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 #[tokio::test]
 async fn a_link_signs_in_one_browser_under_the_name_in_the_certificate() {
     let local = Local::new(7000);
-    let (mut first, mut second) = (local.browser(), local.browser());
+    let mut first = local.browser();
+    let mut second = local.browser();
     for wrong in ["/login", "/login?token=", "/login?token=guess", "/cluster"] {
         second.get(wrong).await.assert_is(401, "Print a new link");
     }
@@ -40,7 +41,8 @@ async fn anybody_can_have_a_link_printed_but_can_neither_read_nor_replace_it() {
 
 #[tokio::test]
 async fn two_consoles_share_neither_a_name_nor_a_cookie() {
-    let (one, two) = (Local::new(7001), Local::new(7002));
+    let one = Local::new(7001);
+    let two = Local::new(7002);
     assert_ne!(one.links()[0].host(), two.links()[0].host());
     let mut browser = two.signed_in().await;
     browser.cookies.extend(one.signed_in().await.cookies);
@@ -50,7 +52,8 @@ async fn two_consoles_share_neither_a_name_nor_a_cookie() {
 
 #[test]
 fn the_identity_of_a_service_gets_no_link() {
-    let (identity, stop) = (Pki::new().identity("web"), CancellationToken::new());
+    let identity = Pki::new().identity("web");
+    let stop = CancellationToken::new();
     let dns = crate::DnsSettings::default();
     let error = local::console(&identity, Vec::new(), 1, dns, |_| {}, stop).unwrap_err();
     assert!(error.to_string().contains("needs your own identity"));

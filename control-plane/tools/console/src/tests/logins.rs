@@ -222,7 +222,8 @@ async fn a_provider_that_is_down_stops_only_new_logins_and_only_while_it_is_down
 
 #[tokio::test]
 async fn a_provider_with_a_certificate_from_another_ca_is_not_trusted() {
-    let (provider, other) = (Provider::start().await, Pki::new());
+    let provider = Provider::start().await;
+    let other = Pki::new();
     let mut config = provider.config();
     config.oidc.ca = Some(other.path("ca.crt"));
     let page = browser_for(&config).get("/login").await;

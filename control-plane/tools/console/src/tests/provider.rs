@@ -73,7 +73,8 @@ impl Provider {
 
     /// Returns the configuration of a console that uses this provider, and has no node.
     pub(super) fn config(&self) -> ConsoleConfig {
-        let (file, issuer) = (|name| self.pki.path(name), self.behaviour().issuer.clone());
+        let file = |name| self.pki.path(name);
+        let issuer = self.behaviour().issuer.clone();
         let config = json!({
             "url": "https://Console.Example",
             "listen": "127.0.0.1:0",

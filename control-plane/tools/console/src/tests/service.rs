@@ -44,9 +44,11 @@ async fn the_service_is_ready_without_its_provider_and_stops_when_asked() {
     let free = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let [https, probes] = free.map(|listener| listener.local_addr().unwrap());
     let mut config = provider.config();
-    (config.listen, config.metrics_listen) = (https, Some(probes));
+    config.listen = https;
+    config.metrics_listen = Some(probes);
     let client = Client::with_roots(crate::config::provider_roots(&config.oidc).unwrap());
-    let (identity, stop) = (provider.pki.identity("web"), CancellationToken::new());
+    let identity = provider.pki.identity("web");
+    let stop = CancellationToken::new();
     let running = tokio::spawn(Box::pin(service::serve(config, identity, stop.clone())));
     for (address, route, path, expected) in [
         (probes, Route::ConfiguredPlain, "/readyz", 200),

@@ -35,7 +35,8 @@ impl ShareBar {
     pub fn new(title: &str, shares: Vec<Share>) -> Self {
         let total: u128 = shares.iter().map(|share| u128::from(share.count)).sum();
         let per_mille = |count: u128| count * 1000 / total.max(1);
-        let (mut before, mut segments) = (0, Vec::new());
+        let mut before = 0;
+        let mut segments = Vec::new();
         for Share { label, tone, count } in shares {
             let after = before + u128::from(count);
             let percentage = match per_mille(count.into()) {

@@ -35,10 +35,12 @@ pub(crate) fn render(template: &impl Template) -> String {
 /// and `>` in everything that they insert, so each of these is the boundary of a tag.
 fn reveal_controls(html: &str) -> String {
     let mut revealed = String::with_capacity(html.len());
-    let (mut is_in_tag, mut is_in_textarea) = (false, false);
+    let mut is_in_tag = false;
+    let mut is_in_textarea = false;
     for (at, c) in html.char_indices() {
         if c == '<' {
-            (is_in_tag, is_in_textarea) = (true, html[at..].starts_with("<textarea"));
+            is_in_tag = true;
+            is_in_textarea = html[at..].starts_with("<textarea");
         } else if c == '>' {
             is_in_tag = false;
         }

@@ -111,7 +111,8 @@ fn intervals(start_ms: u64, step_ms: u64, length: usize, series: &[Series]) -> V
             DAY_MS => (start.day(), start.day().to_string()),
             _ => (start, start.rfc3339()),
         };
-        let (mut values, mut tooltip) = (Vec::new(), vec![heading]);
+        let mut values = Vec::new();
+        let mut tooltip = vec![heading];
         for line in series {
             let value = sum(line.counts.iter().skip(first).take(merged));
             tooltip.push(format!("{}: {value}", line.label));

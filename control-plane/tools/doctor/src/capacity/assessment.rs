@@ -143,7 +143,9 @@ fn best_replicas(replies: &[v1::NodeCapacity]) -> Vec<(&v1::NodeCapacity, &v1::S
 
 fn reach(records: &[ShardRecords<'_>], limits: v1::RetentionLimits, shards: u32) -> Reach {
     let ages = records.iter().map(|r| r.kept.map(|k| k.oldest_age_ms));
-    let (mut cuts, mut full_nodes, mut needed) = (Vec::new(), Vec::new(), None);
+    let mut cuts = Vec::new();
+    let mut full_nodes = Vec::new();
+    let mut needed = None;
     for shard in records {
         let Some(cut) = shard.cut(shard.limits.in_force(shard.node.volume_full)) else {
             continue;
@@ -198,7 +200,8 @@ impl ShardRecords<'_> {
     /// Returns the number of records in the configured time: at today's rate, or at that of the kept
     /// records if earlier days were busier.
     fn needed(&self) -> u64 {
-        let (keep_ms, kept) = (self.limits.keep_ms, self.kept.unwrap_or_default());
+        let keep_ms = self.limits.keep_ms;
+        let kept = self.kept.unwrap_or_default();
         let span_ms = kept.oldest_age_ms.max(keep_ms.min(DAY_MS));
         scale(self.today, keep_ms, DAY_MS).max(scale(kept.count, keep_ms, span_ms))
     }
@@ -220,7 +223,8 @@ fn outlook(node: &v1::NodeCapacity) -> Outlook {
     if node.volume_full {
         return Outlook::Full;
     }
-    let (mut counted, mut bytes_per_day) = (0_u64, 0_u64);
+    let mut counted = 0_u64;
+    let mut bytes_per_day = 0_u64;
     for replica in &node.replicas {
         let Some(mail) = replica.recent else {
             return Outlook::Unknown;

@@ -73,7 +73,8 @@ fn the_default_counts_cut_a_million_messages_a_day_to_24_hours() {
 #[test]
 fn following_the_advice_ends_the_warnings_at_once() {
     let mut raised = even(500_000, DAY, 500_000);
-    (raised.history, raised.events) = (limits(8_800_000), limits(18_000_000));
+    raised.history = limits(8_800_000);
+    raised.events = limits(18_000_000);
     let nodes = [raised];
     assert_eq!(Severity::worst(&evaluate(&nodes)), Severity::Ok);
     assert_has(&about(&nodes, "history"), &["records go back 24h;"]);
@@ -126,7 +127,8 @@ fn the_busiest_shard_decides_and_one_with_little_mail_shortens_nothing() {
 #[test]
 fn a_full_volume_cuts_only_the_shards_that_its_node_leads() {
     let mut full = even(50_000, 2 * DAY, 25_000);
-    (full.volume_full, full.available_bytes) = (true, 0);
+    full.volume_full = true;
+    full.available_bytes = 0;
     let found = about(std::slice::from_ref(&full), "history");
     let cut = "the full volume of n1 cuts them short → enlarge the volume of n1";
     assert!(found.ends_with(cut), "{found}");
@@ -152,7 +154,8 @@ fn no_count_cuts_proofs_that_have_a_retention_of_their_own() {
 fn free_space_lasts_by_the_mail_of_the_shards_that_a_node_holds() {
     let mut both = even(1, HOUR, 500_000);
     let mut one = node("n2", &both.replicas[..1]);
-    (both.available_bytes, one.available_bytes) = (10 * GIB, 30 * GIB);
+    both.available_bytes = 10 * GIB;
+    one.available_bytes = 30 * GIB;
     let nodes = [node("spare", &[]), one, both.clone(), both];
     let expected = "warn: \
         n1: 10.0 GiB above the reserve would last 5h without deliveries, at about 46.6 GiB a day\n\

@@ -57,7 +57,8 @@ impl<'a> Addresses<'a> {
 
     /// Returns the addresses behind `sources`.
     pub(super) fn of<'s>(&self, sources: &'s BTreeSet<Source>) -> Senders<'s> {
-        let (mut known, mut ceiling) = (BTreeMap::new(), Status::Met);
+        let mut known = BTreeMap::new();
+        let mut ceiling = Status::Met;
         for source in sources {
             match (source, self.located.get(source)) {
                 (Source::Address(_, name) | Source::Host(name), Some(Ok(addresses))) => {

@@ -99,13 +99,15 @@ impl SendingDomain<'_> {
         // A smart host may sign, but not the mail that bypasses it.
         let unsigned =
             if self.sources.iter().all(|s| *s == Source::SmartHost) { Status::Delegated } else { Status::Unmet };
-        let (mut any, mut rsa) = (unsigned, unsigned);
+        let mut any = unsigned;
+        let mut rsa = unsigned;
         let signer = self.keys.map_or(name, |document| document.name.as_str());
         let keys = self.keys.map_or(&[][..], |document| &document.keys);
         let keys: Vec<&v1::DkimKey> = keys.iter().filter(|key| in_use(key)).collect();
         let mut has_rsa = false;
         for key in &keys {
-            let (selector, algorithm) = (&key.selector, dkim_algorithm(key));
+            let selector = &key.selector;
+            let algorithm = dkim_algorithm(key);
             let record = format!("{selector}._domainkey.{signer}");
             let checked = preflight.dkim(signer, selector, algorithm, &key.public_key);
             let status = match checked.await {
@@ -127,7 +129,8 @@ impl SendingDomain<'_> {
             };
             any = any.min(status);
             if algorithm == sealane_dkim::Algorithm::Rsa {
-                (has_rsa, rsa) = (true, rsa.min(status));
+                has_rsa = true;
+                rsa = rsa.min(status);
             }
         }
         if !has_rsa && unsigned == Status::Unmet {

@@ -51,7 +51,8 @@ fn uses_mx(route: &v1::Route) -> bool {
 
 impl<'a> Sources<'a> {
     pub(super) fn new(documents: &'a [v1::Document], hosts: &[Host], relays: &[v1::RelayReport]) -> Self {
-        let (mut submitters, mut destinations) = (Vec::new(), Vec::new());
+        let mut submitters = Vec::new();
+        let mut destinations = Vec::new();
         for document in documents {
             match &document.kind {
                 Some(Kind::Submitter(d)) => submitters.push(d),

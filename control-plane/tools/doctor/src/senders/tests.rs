@@ -77,7 +77,8 @@ impl Site {
     }
 
     async fn check(&self) -> Findings {
-        let (zone, broken) = (self.zone.clone(), self.broken);
+        let zone = self.zone.clone();
+        let broken = self.broken;
         let server = dns_server(move |name, kind| {
             if name == broken {
                 return Err(ResponseCode::ServFail);

@@ -141,7 +141,8 @@ async fn arrival(sink: &Sink, token: &str) -> Result<Received> {
 /// Checks that `received` is `message` from and to `address`, unchanged behind a relay's trace fields.
 /// The sink accepts nothing without TLS.
 fn check(received: &Received, address: &str, message: &str) -> Result<()> {
-    let (from, to) = (&received.envelope.reverse_path, &received.envelope.recipients);
+    let from = &received.envelope.reverse_path;
+    let to = &received.envelope.recipients;
     ensure!(from == address && to == &[address], "envelope <{from}> {to:?}");
     ensure!(!received.envelope.bare_line_ends, "bare CR or LF");
     let bytes = received.bytes()?;

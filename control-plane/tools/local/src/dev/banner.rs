@@ -23,8 +23,9 @@ pub(super) fn welcome(state: &State, folder: &Path, detached: bool) -> String {
     let token = BASE64.encode(format!("\0{SUBMITTER}\0{PASSWORD}").as_bytes());
     let first = layout.relays.first();
     let one = |address: Option<SocketAddr>| address.map_or_else(String::new, |address| address.to_string());
-    let (first_submission, first_submissions, first_mx) =
-        (one(first.map(|r| r.submission)), one(first.map(|r| r.submissions)), one(first.map(|r| r.mx)));
+    let first_submission = one(first.map(|r| r.submission));
+    let first_submissions = one(first.map(|r| r.submissions));
+    let first_mx = one(first.map(|r| r.mx));
     let goes = if state.destination == state.sink {
         format!("the sink {}: one file per message in {}", state.sink, state.sink_folder().join("messages").display())
     } else {

@@ -54,7 +54,8 @@ impl Expansion<'_, '_> {
             Some((left, rest)) => {
                 let (operator, rest) = rest.split_at(rest.find('{').ok_or(MALFORMED)?);
                 let (right, rest) = enclosed(rest, '{', '}').ok_or(MALFORMED)?;
-                let (left, right) = (self.text(left, depth)?, self.text(right, depth)?);
+                let left = self.text(left, depth)?;
+                let right = self.text(right, depth)?;
                 let holds = compare(&left, operator.trim_ascii(), &right).ok_or(MALFORMED)?;
                 if rest.trim_ascii().is_empty() {
                     return Ok(if holds { "true" } else { "" }.to_owned());

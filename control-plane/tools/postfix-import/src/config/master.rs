@@ -44,7 +44,8 @@ pub(super) fn parse(text: &str, report: &Report) -> Result<Vec<Service>, ImportE
         report.expect(&origin);
         report.uses(&origin, &format!("service {command}"));
         if let Some(at) = services.iter().position(|s| s.origin.item == origin.item) {
-            let (earlier, note) = (services.remove(at), format!("Line {line} replaces it."));
+            let earlier = services.remove(at);
+            let note = format!("Line {line} replaces it.");
             let overrides = earlier.overrides.values().map(|setting| &setting.origin);
             for replaced in overrides.chain([&earlier.origin]) {
                 report.not_needed(replaced, &note);

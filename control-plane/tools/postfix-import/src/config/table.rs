@@ -165,7 +165,8 @@ fn read(postfix: &Postfix<'_>, origin: &Origin, name: &str) -> Result<Table, Str
         "pcre" => reader.patterns(&lines()?, Dialect::Pcre),
         "cidr" => reader.networks(&lines()?),
         _ => {
-            let (name, way_round) = (display_name(name), way_round(kind));
+            let name = display_name(name);
+            let way_round = way_round(kind);
             return Err(format!(
                 "{name} is not a text file. Export its entries to a texthash: table, and import \
                  again.{way_round}"

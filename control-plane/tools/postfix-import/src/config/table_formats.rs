@@ -57,7 +57,8 @@ impl<'a> Reader<'a> {
                 self.malformed(*line);
                 continue;
             };
-            let (origin, key) = ((self.place)(*line, key), key.to_lowercase());
+            let origin = (self.place)(*line, key);
+            let key = key.to_lowercase();
             if self.table.index.contains_key(&key) {
                 let note = "An earlier line has the same key, so Postfix ignores it too.";
                 self.report.not_needed(&origin, note);
@@ -122,7 +123,8 @@ impl<'a> Reader<'a> {
     ) {
         let mut guards: Vec<Result<T, &str>> = Vec::new();
         for (line, text) in lines {
-            let (text, note) = (text.trim_ascii(), "It applies to the lines of its block.");
+            let text = text.trim_ascii();
+            let note = "It applies to the lines of its block.";
             let guard = strip_keyword(text, "if");
             if strip_keyword(text, "endif").is_some() {
                 guards.pop();

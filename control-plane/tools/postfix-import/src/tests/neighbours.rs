@@ -53,7 +53,8 @@ fn a_policy_service_that_a_hook_cannot_replace_is_reported() {
 
 #[test]
 fn users_may_use_no_sender_that_postfix_refuses_them() {
-    let (listed, check) = ("inline:{ info=ann }", "reject_sender_login_mismatch");
+    let listed = "inline:{ info=ann }";
+    let check = "reject_sender_login_mismatch";
     for (table, restrictions, expected) in [
         (listed, "", "userSenders: any\n---\nkind: Submitter"),
         (listed, check, "userSenders: listed\nowners: { info@clinic.example: [ann] }"),

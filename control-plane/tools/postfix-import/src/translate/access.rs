@@ -129,11 +129,15 @@ impl<'a> Clients<'a> {
 
     /// Adds the Submitter for `mynetworks`, and returns its networks.
     fn add_mynetworks(&mut self, evaluator: &Evaluator<'_>, listeners: &Listeners<'_>) -> Vec<Network> {
-        let (origin, report) = (self.site.main.get("mynetworks").origin, self.site.main.report);
-        let (mut roles, mut all, mut trusted) = (Vec::new(), Vec::new(), Vec::new());
+        let origin = self.site.main.get("mynetworks").origin;
+        let report = self.site.main.report;
+        let mut roles = Vec::new();
+        let mut all = Vec::new();
+        let mut trusted = Vec::new();
         let has_doubts = |all: &[Evaluation]| all.iter().any(|e| !e.doubts.is_empty());
         for (role, servers) in [(MX, Vec::from_iter(listeners.mx())), (SUBMISSION, listeners.submission().collect())] {
-            let (mut evaluations, mut relaying) = (Vec::new(), Vec::new());
+            let mut evaluations = Vec::new();
+            let mut relaying = Vec::new();
             for server in servers {
                 let evaluation = evaluator.evaluate(Client::InMynetworks, server);
                 if evaluator.relay_permits(&evaluation).is_none_or(|permits| !permits.is_empty()) {
@@ -173,7 +177,8 @@ impl<'a> Clients<'a> {
     /// Adds a Submitter for the clients outside `mynetworks` that an access table lets relay.
     fn add_relay_clients(&mut self, evaluator: &Evaluator<'_>, mx: &Listener<'_>, trusted: &[Network]) {
         let evaluation = evaluator.evaluate(Client::Listed, mx);
-        let (mut listed, mut origin) = (Vec::new(), None);
+        let mut listed = Vec::new();
+        let mut origin = None;
         for permit in evaluator.relay_permits(&evaluation).unwrap_or_default() {
             if let Some(clients) = permit.when.clients() {
                 listed.extend(clients);
@@ -272,7 +277,8 @@ impl<'a> Clients<'a> {
     /// Adds an Access document for the submitters that `test` selects. Returns whether the policy
     /// has all that may refuse them. There is one evaluation for each of their listeners.
     fn add_rules(&mut self, name: &str, evaluations: &[Evaluation], test: &str) -> bool {
-        let (mut set, report) = (RuleSet::new("Access", name), self.site.main.report);
+        let mut set = RuleSet::new("Access", name);
+        let report = self.site.main.report;
         let mut is_complete = evaluations.iter().all(|e| e.doubts.is_empty());
         for alike in evaluations.chunk_by(Evaluation::has_same_rules) {
             let via = match alike.len() == evaluations.len() {

@@ -87,7 +87,8 @@ impl<'a> Listeners<'a> {
                 "postscreen" => main.postfix.service("smtpd").unwrap_or(server),
                 _ => server,
             };
-            let (scope, port) = (main.of(Some(smtpd)), port(&server.name));
+            let scope = main.of(Some(smtpd));
+            let port = port(&server.name);
             let note = "It selects listeners.submissions.";
             let name = match port {
                 _ if scope.take("smtpd_tls_wrappermode", note).is_yes() => SUBMISSIONS,

@@ -70,7 +70,8 @@ fn service_outcome(service: &Service) -> (Outcome, &'static str) {
 }
 
 fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
-    let (report, origin) = (scope.report, &setting.origin);
+    let report = scope.report;
+    let origin = &setting.origin;
     if report.has_outcome(origin) {
         return;
     }

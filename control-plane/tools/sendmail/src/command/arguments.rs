@@ -28,7 +28,8 @@ pub(super) fn parse(program: Program, arguments: impl Iterator<Item = String>) -
     if let Some(option) = arguments.next_if(|first| first.starts_with("--") && first != "--") {
         return long_option(&option, &Vec::from_iter(arguments));
     }
-    let (mut call, mut end) = (Call::default(), End::LoneDot);
+    let mut call = Call::default();
+    let mut end = End::LoneDot;
     let mut mode = match program {
         Program::Sendmail => None,
         Program::Mailq => Some(Mode::Manage(Request::List)),
@@ -123,7 +124,8 @@ mod tests {
             let Ok(Mode::Send(call, end)) = parsed(Program::Sendmail, line) else {
                 panic!("{line}");
             };
-            let (sender, recipients) = (call.sender.unwrap_or_default(), call.recipients.join(" "));
+            let sender = call.sender.unwrap_or_default();
+            let recipients = call.recipients.join(" ");
             assert_eq!((&*sender, &*recipients, call.reads_recipients, end), expected, "{line}");
         }
     }

@@ -21,7 +21,8 @@ pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(
     let user = machine::user(own_uid()?).await;
     let (_, composed) = machine::compose(config, &user, call, input)?;
     composed.warnings.iter().for_each(|text| super::warn(text));
-    let (mut message, mut exit) = (composed.message, Exit::Unavailable);
+    let mut message = composed.message;
+    let mut exit = Exit::Unavailable;
     // A relay limits the recipients of a transaction, so go on while it accepts some.
     while !message.envelope.pending.is_empty() {
         let opened = Connection::open(config, &machine::hostname()).await;

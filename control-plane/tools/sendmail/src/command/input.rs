@@ -11,7 +11,8 @@ pub(super) enum End {
 }
 
 pub(super) fn read(input: impl BufRead, end: End, max_bytes: u64) -> Result<Vec<u8>, Failure> {
-    let (mut input, mut message) = (input.take(max_bytes + 1), Vec::new());
+    let mut input = input.take(max_bytes + 1);
+    let mut message = Vec::new();
     loop {
         let start = message.len();
         let read = input.read_until(b'\n', &mut message);

@@ -17,7 +17,8 @@ pub(super) fn render(messages: &[Listed]) -> String {
         let mark = if envelope.refused.is_empty() { ' ' } else { '!' };
         let time = jiff::Timestamp::from_second(envelope.arrived_s).unwrap_or_default();
         let time = time.strftime("%a %b %e %H:%M:%S");
-        let (sender, owner) = (&envelope.sender, &envelope.owner.name);
+        let sender = &envelope.sender;
+        let owner = &envelope.owner.name;
         let sender = if sender.is_empty() { "<>" } else { sender };
         lines.push(format!("{id}{mark} {size:>8} {time}   {sender} ({owner})"));
         let reason = reason.filter(|_| !envelope.pending.is_empty());
@@ -31,7 +32,8 @@ pub(super) fn render(messages: &[Listed]) -> String {
         lines.push(String::new());
     }
     let kib = messages.iter().map(|message| message.size).sum::<u64>() / 1024;
-    let (count, plural) = (messages.len(), if messages.len() == 1 { "" } else { "s" });
+    let count = messages.len();
+    let plural = if messages.len() == 1 { "" } else { "s" };
     lines.push(format!("-- {kib} Kbytes in {count} Request{plural}.\n"));
     lines.join("\n")
 }

@@ -34,8 +34,11 @@ impl Reader {
 
 /// Returns the addresses without display names, comments and group names. They are not validated.
 pub(super) fn addresses(list: &str) -> Vec<String> {
-    let (mut reader, mut characters) = (Reader::default(), list.chars());
-    let (mut comment_depth, mut is_quoted, mut is_literal) = (0_usize, false, false);
+    let mut reader = Reader::default();
+    let mut characters = list.chars();
+    let mut comment_depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_literal = false;
     while let Some(c) = characters.next() {
         match c {
             '\\' if comment_depth > 0 => _ = characters.next(),

@@ -25,7 +25,8 @@ pub(super) fn repair(input: &[u8]) -> Vec<u8> {
 
 /// Returns the fields and the body. The body begins after the empty line, or at the first line that is no field.
 pub(super) fn split(text: &[u8]) -> Result<(Vec<Field<'_>>, &[u8]), Failure> {
-    let (mut fields, mut length) = (Vec::new(), 0);
+    let mut fields = Vec::new();
+    let mut length = 0;
     for field in Fields::new(text).take_while(|field| !field.is_malformed()) {
         length += field.raw().len();
         if length > HEADER_LIMITS.max_bytes || fields.len() == HEADER_LIMITS.max_fields {

@@ -43,7 +43,8 @@ async fn answer(
     request: Request,
     content: Vec<u8>,
 ) -> Result<(Success, Vec<u8>), Failure> {
-    let (spool, now) = (&service.spool, Instant::now());
+    let spool = &service.spool;
+    let now = Instant::now();
     match request {
         Request::List => {
             let listing = spool.with(move |spool| spool.list(uid)).await;
@@ -63,14 +64,16 @@ async fn answer(
 }
 
 async fn send(service: &Arc<Service>, uid: Uid, call: Call, input: Vec<u8>) -> Result<(), Failure> {
-    let (user, shared) = (machine::user(uid).await, service.clone());
+    let user = machine::user(uid).await;
+    let shared = service.clone();
     let composing = move || machine::compose(&shared.config, &user, &call, &input);
     let (id, composed) = blocking(composing).await?;
     for warning in &composed.warnings {
         tracing::warn!(%id, warning, "the aliases need a correction");
     }
     let message = composed.message;
-    let (sender, recipients) = (message.envelope.sender.clone(), message.envelope.pending.len());
+    let sender = message.envelope.sender.clone();
+    let recipients = message.envelope.pending.len();
     if recipients == 0 {
         tracing::info!(%id, uid = uid.0, "message discarded, because its aliases lead to /dev/null");
         return Ok(());

@@ -30,7 +30,8 @@ fn open(folder: &TempDir, now: Instant) -> Spool {
 
 /// Returns a spool with a message for each owner. Their ids count from 0.
 fn filled(owners: &[Uid]) -> (TempDir, Spool, Instant) {
-    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let folder = tempfile::tempdir().unwrap();
+    let now = Instant::now();
     let mut spool = open(&folder, now);
     for (id, owner) in (0..).zip(owners) {
         spool.add(SpoolId(id), &message(*owner, &["a@x", "b@x", "c@x"]), now).unwrap();
@@ -42,7 +43,8 @@ fn filled(owners: &[Uid]) -> (TempDir, Spool, Instant) {
 fn a_file_of_version_1_is_read_and_any_change_to_it_is_noticed() {
     let golden = include_bytes!("version-1");
     let mut expected = message(ANN, &["a@x"]);
-    let (recipient, reply) = ("b@x".to_owned(), "550 No".to_owned());
+    let recipient = "b@x".to_owned();
+    let reply = "550 No".to_owned();
     expected.envelope.refused.push(Refusal { recipient, reply });
     assert_eq!(file::decode(golden).unwrap(), expected);
     assert_eq!(file::encode(&expected), golden);
@@ -94,7 +96,8 @@ fn a_full_share_stops_only_its_owner() {
     let by_count = Limits { messages_per_user: 2, ..Limits::default() };
     let by_size = Limits { size_per_user: ByteSize(3 * size - 1), ..Limits::default() };
     for limits in [by_count, by_size] {
-        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let folder = tempfile::tempdir().unwrap();
+        let now = Instant::now();
         let exits = (0..).zip([ANN, ANN, ANN, BOB]).map(|(id, owner)| {
             // The share is counted anew after each restart.
             let mut spool = Spool::open(folder.path(), limits, now).unwrap();

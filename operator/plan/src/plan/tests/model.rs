@@ -396,7 +396,8 @@ impl Model {
         if !self.has_quorum(&self.groups[0]) {
             return false;
         }
-        let (active, replication_factor) = (self.active().len(), usize::try_from(self.copies).unwrap());
+        let active = self.active().len();
+        let replication_factor = usize::try_from(self.copies).unwrap();
         let Some(m) = self.find(name) else {
             return true;
         };

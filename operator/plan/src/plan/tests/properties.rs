@@ -188,7 +188,8 @@ fn inject_fault(o: &mut Observed, what: u32, n: usize) {
     let pods = o.pods.len();
     let pod = &mut o.pods[n % pods];
     let cluster = o.cluster.as_mut().unwrap();
-    let (members, groups) = (cluster.members.len(), cluster.groups.len());
+    let members = cluster.members.len();
+    let groups = cluster.groups.len();
     match what {
         0 => pod.ready = false,
         1 => (pod.ready, pod.running) = (false, false),

@@ -514,7 +514,8 @@ fn the_only_replica_is_kept_although_the_spec_asks_for_more() {
     let mut o = steady(1);
     o.wanted.replicas = 3;
     o.volumes[0].terminating = true;
-    (o.pods[0].ready, o.pods[0].running) = (false, false);
+    o.pods[0].ready = false;
+    o.pods[0].running = false;
     set(&mut o).update_revision = Some("r2".to_owned());
     o.cluster = None;
     assert_eq!(step(&o), PlanStep::RaiseReplicas { replicas: 3 });

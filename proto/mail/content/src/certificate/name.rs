@@ -33,7 +33,8 @@ impl Name {
 
 fn canonical(attribute: Value<'_>) -> Result<Vec<u8>, Malformed> {
     let mut fields = attribute.inside();
-    let (id, value) = (fields.expect(ber::OBJECT_ID)?, fields.next()?);
+    let id = fields.expect(ber::OBJECT_ID)?;
+    let value = fields.next()?;
     let Some(text) = text(value) else {
         return Ok([id.whole, value.whole].concat());
     };

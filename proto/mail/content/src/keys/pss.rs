@@ -23,7 +23,8 @@ pub(crate) struct Pss {
 /// Reads the two fields with which the parameters of both PSS and OAEP begin. Returns the object
 /// identifiers of the digest and of the digest in MGF1. The default for both is SHA-1.
 pub(crate) fn digests<'a>(fields: &mut Reader<'a>) -> Result<(&'a [u8], &'a [u8]), Malformed> {
-    let (mut message, mut mask) = (oid::SHA1, oid::SHA1);
+    let mut message = oid::SHA1;
+    let mut mask = oid::SHA1;
     if let Some(field) = fields.optional(ber::context(0))? {
         let mut algorithm = field.inside().expect(ber::SEQUENCE)?.inside();
         message = algorithm.expect(ber::OBJECT_ID)?.content;
@@ -49,7 +50,8 @@ impl Pss {
             Some(field) => field.inside().expect(ber::INTEGER)?.unsigned(),
             None => Ok(default),
         };
-        let (salt_bytes, trailer) = (number(2, 20)?, number(3, 1)?);
+        let salt_bytes = number(2, 20)?;
+        let trailer = number(3, 1)?;
         if trailer != 1 {
             return Err(Malformed);
         }

@@ -198,7 +198,8 @@ impl<'a> KeyReader<'a> {
     }
 
     fn revoke(&mut self, revocation: &Revocation) -> Result<(), &'static str> {
-        let (signature, follows) = (&revocation.signature, revocation.follows);
+        let signature = &revocation.signature;
+        let follows = revocation.follows;
         let named = signature.issuers().find_map(|id| self.index.get(id));
         let Some(issuer) = named.copied().or(follows) else {
             self.error = self.error.and(Some(ONLY_REVOCATION));

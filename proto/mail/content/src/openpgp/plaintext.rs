@@ -40,7 +40,8 @@ impl Plaintext {
     /// Accepts exactly one data packet: a reader might show a second one as if it were signed.
     fn read(bytes: &[u8], depth: usize, max_bytes: usize) -> Option<Self> {
         let mut packets = Packets::of_message(bytes);
-        let (mut content, mut signatures) = (None, Vec::new());
+        let mut content = None;
+        let mut signatures = Vec::new();
         for packet in packets.by_ref() {
             match packet.tag() {
                 Tag::CompressedData if content.is_none() => {

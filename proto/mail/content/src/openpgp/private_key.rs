@@ -50,7 +50,8 @@ impl PrivateKey {
                 let (d, p, q, u) = secret.to_bytes().ok()?;
                 let [d, p, q, _] = [d, p, q, u].map(Zeroizing::new);
                 let [d, p, q] = [d, p, q].map(|number| BigUint::from_bytes_be(&number));
-                let (n, e) = (rsa.key.n().clone(), rsa.key.e().clone());
+                let n = rsa.key.n().clone();
+                let e = rsa.key.e().clone();
                 let key = RsaPrivateKey::from_components(n, e, d, vec![p, q]).ok()?;
                 let der = key.to_pkcs8_der().ok()?;
                 let decrypting = PrivateDecryptingKey::from_pkcs8(der.as_bytes()).ok()?;
@@ -117,7 +118,8 @@ fn secret_parameters(public: &Key, fields: &[u8]) -> Option<PlainSecretParams> {
         let secret = ecdh::SecretKey::Curve25519Legacy(secret);
         return Some(PlainSecretParams::ECDH(secret));
     }
-    let (version, algorithm) = (public.version(), public.algorithm());
+    let version = public.version();
+    let algorithm = public.algorithm();
     PlainSecretParams::try_from_reader_no_checksum(fields, version, algorithm, parameters).ok()
 }
 

@@ -77,7 +77,8 @@ pub(crate) fn encrypt(content: Vec<u8>, keys: &[RecipientKey]) -> PgpResult<Vec<
     let literal = Packet::from(LiteralData::from_bytes("", content.into())?).to_bytes()?;
     let key = session_key.as_ref();
     packets.push(Packet::from(if use_v2 {
-        let (mode, chunk) = (AeadAlgorithm::Ocb, ChunkSize::C256KiB);
+        let mode = AeadAlgorithm::Ocb;
+        let chunk = ChunkSize::C256KiB;
         SymEncryptedProtectedData::encrypt_seipdv2(OsRng, CIPHER, mode, chunk, key, &literal)?
     } else {
         SymEncryptedProtectedData::encrypt_seipdv1(OsRng, CIPHER, key, &literal)?

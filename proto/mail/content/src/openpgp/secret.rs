@@ -56,7 +56,8 @@ impl OpenpgpKey {
     }
 
     fn read_text(file: &[u8]) -> Result<Self, &'static str> {
-        let (mut certificates, mut secrets) = (Vec::new(), HashMap::new());
+        let mut certificates = Vec::new();
+        let mut secrets = HashMap::new();
         let mut reader = KeyReader::new(&mut certificates, Origin::Operator);
         for block in armor::key_blocks(file, PRIVATE_KEY) {
             if !block.is_intact {

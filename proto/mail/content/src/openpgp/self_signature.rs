@@ -62,7 +62,8 @@ pub(super) fn apply(
     use SignatureType::{
         CertCasual, CertGeneric, CertPersona, CertPositive, CertRevocation, SubkeyBinding, SubkeyRevocation,
     };
-    let (primary, packet) = (&certificate.primary, &signature.0);
+    let primary = &certificate.primary;
+    let packet = &signature.0;
     let mut is_accepted = |signature: &SignaturePacket| {
         let accepts_hash = origin.accepts(signature.hash());
         if !accepts_hash {

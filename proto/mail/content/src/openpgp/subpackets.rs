@@ -49,7 +49,8 @@ fn parse_by_subpacket(body: &[u8]) -> Option<Signature> {
         let length = length.fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
         split_area(rest.split_off(..length)?)
     };
-    let (hashed, unhashed) = (area()?, area()?);
+    let hashed = area()?;
+    let unhashed = area()?;
     let bare = parse_strictly(&[start, &vec![0; 2 * length_bytes], rest].concat())?;
     let mut config = bare.config()?.clone();
     config.hashed_subpackets = hashed.iter().map(RawSubpacket::parse).collect::<Option<_>>()?;

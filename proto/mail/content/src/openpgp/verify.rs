@@ -80,7 +80,8 @@ fn verify_with(
         let why = "the content was changed, or the signature is forged";
         return Some(Signature::new(Signed::Fail, why));
     }
-    let (created, now) = (signature.created(), context.now);
+    let created = signature.created();
+    let now = context.now;
     if let Err(why) = bound.may_sign(created, now) {
         return policy(why.to_owned());
     }

@@ -109,7 +109,9 @@ impl Recipients {
     /// A certificate is damaged, names no mailbox, or has a key that is not supported while its
     /// mailbox has no other certificate.
     pub fn from_pem(pem: &[u8]) -> Result<Self, ProtectError> {
-        let (mut all, mut unsupported, mut issuer) = (Vec::new(), Vec::new(), None);
+        let mut all = Vec::new();
+        let mut unsupported = Vec::new();
+        let mut issuer = None;
         for (number, der) in (1..).zip(CertificateDer::pem_slice_iter(&saved::pem(pem))) {
             let Ok(der) = der else {
                 return error(format!("certificate {number} is damaged"));

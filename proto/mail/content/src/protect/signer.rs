@@ -67,7 +67,8 @@ impl SigningCertificate {
     }
 
     fn of(parsed: &X509Certificate<'_>) -> Self {
-        let (addresses, validity) = (addresses(parsed), parsed.validity());
+        let addresses = addresses(parsed);
+        let validity = parsed.validity();
         let owner = addresses.first().cloned();
         Self {
             owner: printable(&owner.unwrap_or_else(|| parsed.subject().to_string())),

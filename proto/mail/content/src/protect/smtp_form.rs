@@ -82,7 +82,8 @@ fn push_parts(
     out: &mut Vec<u8>,
 ) -> Option<()> {
     // The preamble and the epilogue are treated as text.
-    let (mut from, mut in_part) = (0, false);
+    let mut from = 0;
+    let mut in_part = false;
     for (line, kind) in delimiters(body, boundary) {
         let before = &body[from..line.start];
         let stripped = before.strip_suffix(end).or(before.strip_suffix(b"\n"));
@@ -95,7 +96,8 @@ fn push_parts(
         if stripped.is_some() {
             out.extend_from_slice(b"\r\n");
         }
-        (from, in_part) = (line.end, kind == Delimiter::Opening);
+        from = line.end;
+        in_part = kind == Delimiter::Opening;
         // Keep the delimiter's padding and add no line end, because it may be within a signed part.
         push_text(&body[line], out)?;
     }

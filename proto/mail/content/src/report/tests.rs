@@ -166,7 +166,8 @@ fn real_bounces_suppress_only_unknown_and_moved_addresses() {
     let labels: Vec<Labelled<'_>> = labels.lines().map(Labelled::parse).collect();
     // For each reason, the columns that are printed below.
     let mut counts: BTreeMap<&str, [usize; 5]> = BTreeMap::new();
-    let (mut wrong, mut reports) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut reports = 0;
     for rows in labels.chunk_by(|a, b| a.file == b.file) {
         let mail = fs::read(folder.join(rows[0].file)).unwrap();
         let mail = String::from_utf8_lossy(&mail).replace("\r\n", "\n");

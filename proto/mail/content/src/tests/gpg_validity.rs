@@ -36,7 +36,9 @@ fn a_revocation_counts_with_any_digest_and_in_any_place() {
         gpg.key("ann", algorithm, "cv25519");
         let message = gpg.signed("ann", "--digest-algo SHA256");
         let export = |name| gpg.run(&format!("--armor --export {name}@law.example"));
-        let (valid, other, revocation) = (export("ann"), export("bob"), gpg.revocation("ann"));
+        let valid = export("ann");
+        let other = export("bob");
+        let revocation = gpg.revocation("ann");
         let secret = gpg.run("--armor --export-secret-keys ann@law.example");
         let trust = Trust::default().with_keys(&valid).unwrap();
         assert_eq!(one(&found("", &message, &trust)).1, Signed::Pass);
@@ -72,7 +74,8 @@ fn subkeys_and_user_ids_are_revoked_with_sha1_too() {
     let fingerprint = gpg.fingerprint("ann");
     gpg.run(&format!("--quick-add-uid {fingerprint} old@law.example"));
     gpg.run(&format!("--quick-add-key {fingerprint} ed25519 sign 0"));
-    let (by_ann, by_old) = (gpg.signed("ann", ""), gpg.signed("old", ""));
+    let by_ann = gpg.signed("ann", "");
+    let by_old = gpg.signed("old", "");
     let valid = gpg.run("--export");
     let both = || [&valid[..], &gpg.run("--export")].concat();
     let sha1 = "--cert-digest-algo SHA1";
@@ -119,8 +122,10 @@ fn an_expired_self_signature_ends_what_it_binds() {
     let gpg = Gpg::new();
     gpg.key("ann", "ed25519", "cv25519");
     let message = as_sent(&gpg.signed("ann", "")).into_owned();
-    let (public, key) = (gpg.run("--export"), secret_key(&gpg, "ann"));
-    let (signer, primary) = (&key.primary_key, key.primary_key.public_key());
+    let public = gpg.run("--export");
+    let key = secret_key(&gpg, "ann");
+    let signer = &key.primary_key;
+    let primary = key.primary_key.public_key();
     let expiring = |typ| {
         let lifetime = ExpirationDuration::from_secs(NonZero::new(LIFETIME).unwrap());
         config(&key, typ, vec![SubpacketData::SignatureExpirationTime(lifetime)])
@@ -155,7 +160,8 @@ fn only_a_designated_key_can_revoke_another() {
     gpg.key("ann", "ed25519", "cv25519");
     gpg.key("bob", "ed25519", "cv25519");
     let message = gpg.signed("ann", "");
-    let (ann, bob) = (secret_key(&gpg, "ann"), secret_key(&gpg, "bob"));
+    let ann = secret_key(&gpg, "ann");
+    let bob = secret_key(&gpg, "bob");
     let revocation = config(&bob, SignatureType::KeyRevocation, Vec::new())
         .sign_key(&bob.primary_key, &Password::empty(), ann.primary_key.public_key())
         .unwrap();

@@ -33,7 +33,8 @@ impl Openssl {
 
 #[test]
 fn a_certificate_that_only_travels_with_a_signature_is_not_learnt() {
-    let (ours, foreign) = (Openssl::new(), Openssl::new());
+    let ours = Openssl::new();
+    let foreign = Openssl::new();
     for (name, extensions) in
         [("pat", BOTH), ("pat-sign", SIGNS), ("pat-other", ENCRYPTS), ("eve", BOTH), ("domain", BOTH)]
     {
@@ -73,7 +74,8 @@ fn a_certificate_that_only_travels_with_a_signature_is_not_learnt() {
 
 #[test]
 fn the_certificate_that_a_signature_names_needs_the_address_and_a_path_of_its_own() {
-    let (ours, foreign) = (Openssl::new(), Openssl::new());
+    let ours = Openssl::new();
+    let foreign = Openssl::new();
     for (name, extensions) in [("pat", BOTH), ("pat-named", ENCRYPTS), ("eve", ENCRYPTS)] {
         ours.partner(name, extensions);
     }
@@ -96,7 +98,8 @@ fn the_certificate_that_a_signature_names_needs_the_address_and_a_path_of_its_ow
 
 #[test]
 fn only_a_list_that_the_issuer_has_signed_is_read() {
-    let (ours, foreign) = (Openssl::new(), Openssl::new());
+    let ours = Openssl::new();
+    let foreign = Openssl::new();
     ours.partner("pat", &format!("{BOTH}\ncrlDistributionPoints = URI:ldap://ca.example/x"));
     assert!(ours.learnt(&ours.signed("pat", "pat", "")).is_none());
     ours.partner(
@@ -122,7 +125,8 @@ fn the_newest_certificate_that_is_not_revoked_is_chosen_and_ends_the_warning_abo
     ca.partner("pat-old", BOTH);
     let usage = format!("{BOTH}\nsubjectAltName = email:pat@lab.example");
     ca.issue("pat-new", "pat-old", "root", &usage, "-days 700");
-    let (old, new) = (ca.read("pat-old.pem"), ca.read("pat-new.pem"));
+    let old = ca.read("pat-old.pem");
+    let new = ca.read("pat-new.pem");
     let soon = now() + 350 * 86_400;
     assert_eq!(expiring(&old, soon).len(), 1);
     for both in [[&old[..], &new].concat(), [&new[..], &old].concat()] {

@@ -78,7 +78,8 @@ const SIGNED: [Mailer; 5] = [
 /// do (X.690 section 8.1.3.6).
 fn without_lengths(object: &[u8]) -> Vec<u8> {
     let mut info = Reader(object).next().unwrap().inside();
-    let (id, data) = (info.next().unwrap(), info.next().unwrap());
+    let id = info.next().unwrap();
+    let data = info.next().unwrap();
     let data = data.inside().next().unwrap().content;
     let parts: [&[u8]; 5] = [b"\x30\x80", id.whole, b"\xa0\x80\x30\x80", data, &[0; 6]];
     parts.concat()
@@ -125,7 +126,8 @@ fn encrypted_and_opaque_signed_messages_of_mail_programs_are_recognised() {
     openssl.run(&format!("{encrypt} -in text -out encrypted clerk.pem"));
     let sign = "cms -sign -binary -nodetach -outform DER -signer alice.pem -inkey alice.key";
     openssl.run(&format!("{sign} -in text -out signed"));
-    let (encrypted, signed) = ("encrypted", "signed");
+    let encrypted = "encrypted";
+    let signed = "signed";
     for (name, object, fields) in [
         (
             "Thunderbird",

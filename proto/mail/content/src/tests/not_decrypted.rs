@@ -55,7 +55,8 @@ fn a_bad_smime_key_or_padding_gives_the_reason_for_a_missing_key() {
     };
     assert_eq!(reason(&object, Some(&key)), None);
     assert_eq!(reason(&object, None), Some(NoKeyOrDamaged));
-    let (in_padding, in_rsa_ciphertext) = (object.len() - 17, 200);
+    let in_padding = object.len() - 17;
+    let in_rsa_ciphertext = 200;
     for at in [in_padding, in_rsa_ciphertext] {
         let mut changed = object.clone();
         changed[at] ^= 0x80;

@@ -79,10 +79,12 @@ fn compression_is_limited_in_depth_and_in_growth() {
 fn only_a_few_session_keys_are_decrypted() {
     let gpg = Gpg::new();
     gpg.key("ann", "ed25519", "cv25519");
-    let (secret, keyring) = (gpg.secret("ann"), Keyring::read(&gpg.run("--export")));
+    let secret = gpg.secret("ann");
+    let keyring = Keyring::read(&gpg.run("--export"));
     let key = keyring.unwrap().find("ann@law.example", now()).unwrap();
     let encrypted = || openpgp::encrypt(b"\r\ntext".to_vec(), std::slice::from_ref(&key)).unwrap();
-    let (right, mut wrong) = (encrypted(), encrypted()[0].to_bytes().unwrap());
+    let right = encrypted();
+    let mut wrong = encrypted()[0].to_bytes().unwrap();
     *wrong.last_mut().unwrap() ^= 1;
     let opens_after = |n| {
         let packets = [wrong.repeat(n), right.to_bytes().unwrap()].concat();

@@ -132,7 +132,8 @@ impl TestKey {
         let point = ecdh_secret().compute_public_key().unwrap();
         let peer = UnparsedPublicKey::new(&X25519, point.as_ref());
         let shared = agreement::agree(&ecdh_secret(), peer, (), |s| Ok(s.to_vec())).unwrap();
-        let (curve, name) = (ECCCurve::Curve25519Legacy.oid(), fingerprint(&self.subkey));
+        let curve = ECCCurve::Curve25519Legacy.oid();
+        let name = fingerprint(&self.subkey);
         let sender = b"Anonymous Sender    ";
         let input = [&[0, 0, 0, 1][..], &shared, &[10], &curve, &[18, 3, 1, 8, 7], sender, &name];
         let wrapping = digest(&SHA256, &input.concat());
@@ -183,7 +184,8 @@ fn keys_with_a_wrong_bit_count_or_the_x509_oid_work() {
     let usual = ECCCurve::Ed25519Legacy.oid();
     for (curve, bits) in [(&*usual, 263), (&usual, 264), (&usual, 257), (oid::ED25519, 263), (oid::ED25519, 264)] {
         let key = TestKey::new(curve, bits);
-        let (public, secret) = (key.public(&[]), key.secret());
+        let public = key.public(&[]);
+        let secret = key.secret();
         assert_eq!(key.check(&public, &[], &[]), Signed::Pass, "{bits}");
 
         let message = format!("From: {ADDRESS}\r\n{CONTENT}");

@@ -155,7 +155,8 @@ fn the_search_for_a_path_has_a_budget() {
         openssl.certify("ca", "ec:P-256", "root", &[]);
         issuers.push(der("ca"));
     }
-    let (signer, root) = (der("alice"), openssl.read("root.pem"));
+    let signer = der("alice");
+    let root = openssl.read("root.pem");
     let trust = Trust::default().with_roots(&root).unwrap();
     let issuers: Vec<&[u8]> = issuers.iter().map(Vec::as_slice).collect();
     let cost = allocation_counter::measure(|| {
@@ -188,7 +189,8 @@ fn named(openssl: &Openssl, issuer: &[u8], subject: &[u8]) -> Vec<u8> {
     let mut outer = ber::Reader(&der).next().unwrap().inside();
     let fields = outer.next().unwrap().items();
     let mut fields: Vec<&[u8]> = fields.map(|field| field.unwrap().whole).collect();
-    (fields[3], fields[5]) = (issuer, subject);
+    fields[3] = issuer;
+    fields[5] = subject;
     let signed = ber::encode(ber::SEQUENCE, &fields.concat());
     ber::encode(ber::SEQUENCE, &[&signed[..], outer.0].concat())
 }

@@ -86,7 +86,8 @@ fn the_mac_of_a_ber_file_is_verified() {
 #[test]
 fn base64_is_read_as_people_save_it() {
     let file = export(&with_alice("ec:P-256"), "", "");
-    let (expected, base64) = (only_key(&file, ""), BASE64_MIME.encode(&file));
+    let expected = only_key(&file, "");
+    let base64 = BASE64_MIME.encode(&file);
     let utf16 = base64.encode_utf16().flat_map(u16::to_le_bytes);
     for saved in [
         base64.clone().into_bytes(),

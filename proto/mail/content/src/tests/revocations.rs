@@ -148,7 +148,8 @@ fn certificates_and_keys_that_expire_soon_are_reported() {
 
 #[test]
 fn a_crl_counts_however_it_was_appended_to_another() {
-    let (openssl, other) = (Openssl::new(), Openssl::new());
+    let openssl = Openssl::new();
+    let other = Openssl::new();
     openssl.person("alice", "ec:P-256", "mail");
     let known = Trust::default().with_roots(&openssl.read("root.pem")).unwrap();
     let signer = "-sign -signer alice.pem -inkey alice.key";

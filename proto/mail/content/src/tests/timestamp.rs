@@ -63,7 +63,8 @@ fn a_token_counts_for_its_data_its_request_and_its_ca_only() {
 #[test]
 fn no_changed_byte_of_a_token_moves_its_time() {
     let ca = authority("ec:P-256", "");
-    let (token, trust) = (token(&respond(&ca, ""), DATA, NONCE).unwrap(), trust(&ca));
+    let token = token(&respond(&ca, ""), DATA, NONCE).unwrap();
+    let trust = trust(&ca);
     let verified = |token: &[u8]| {
         let stamp = Timestamp::read(token, DATA).ok()?;
         stamp.check_authority(&trust).ok()?;

@@ -24,7 +24,8 @@ impl DomainAnswer {
     /// Returns the signing input. It is signed with RSA and SHA-256, or with Ed25519 over its
     /// SHA-256 hash as in RFC 8463 section 3.
     pub fn unsigned(&self) -> String {
-        let (offer, key) = (hex(&self.offer), BASE64.encode(&self.key));
+        let offer = hex(&self.offer);
+        let key = BASE64.encode(&self.key);
         let names = [&self.domain, &self.selector].map(|name| plain(name, &[]));
         let [domain, selector] = names;
         format!("{HEAD}\noffer: {offer}\nanswer: accept\ndomain: {domain}\nselector: {selector}\nkey: {key}\n")
@@ -48,7 +49,8 @@ impl DomainAnswer {
             selector: tags.get("selector")?.to_string(),
             key: base64("key")?,
         };
-        let (signature, signed) = (base64("signature")?, answer.unsigned());
+        let signature = base64("signature")?;
+        let signed = answer.unsigned();
         let hash = sha256(signed.as_bytes());
         let (algorithm, bytes): (&'static dyn VerificationAlgorithm, &[u8]) = match answer.key.len() {
             32 => (&ED25519, &hash),
@@ -63,7 +65,8 @@ impl DomainAnswer {
     /// subdomains.
     pub fn speaks_for(&self, address: &str) -> bool {
         let domain = address.rsplit_once('@').map_or("", |(_, domain)| domain);
-        let (domain, own) = (domain.to_ascii_lowercase(), self.domain.to_ascii_lowercase());
+        let domain = domain.to_ascii_lowercase();
+        let own = self.domain.to_ascii_lowercase();
         let above = domain.strip_suffix(&own);
         !own.is_empty() && above.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     }

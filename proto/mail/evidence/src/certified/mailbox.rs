@@ -25,7 +25,8 @@ impl MailboxAnswer {
     /// Returns the canonical text. It must never change, because every replica derives it and logs
     /// its hash.
     pub fn text(&self) -> String {
-        let (offer, mailbox) = (hex(&self.offer), plain(&self.mailbox, &[]));
+        let offer = hex(&self.offer);
+        let mailbox = plain(&self.mailbox, &[]);
         let answer = if self.accepts { "accept" } else { "refuse" };
         let sent = self.code_sent;
         format!("{HEAD}\noffer: {offer}\nanswer: {answer}\nmailbox: {mailbox}\ncode-sent: {sent}\nmeaning: {MEANING}\n")

@@ -118,7 +118,8 @@ fn intent(text: &str) -> Option<bool> {
     let lines = own_lines(text);
     let mut numbered = lines.iter().enumerate();
     let (at, accepts) = numbered.find_map(|(at, line)| Some((at, statement(line)?)))?;
-    let (before, after) = (lines.get(..at)?, lines.get(at + 1..)?);
+    let before = lines.get(..at)?;
+    let after = lines.get(at + 1..)?;
     let is_wrapped = |line: &String| line.len() >= WRAPPED_LINE_BYTES && !line.ends_with(['.', ',', '!', ':']);
     if before.last().is_some_and(is_wrapped) || before.iter().any(|line| raises_doubt(line)) {
         return None;

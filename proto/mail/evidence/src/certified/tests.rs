@@ -71,7 +71,8 @@ fn proof(offer: &Offer, answer: &str, steps: &[(&str, &[u8], u64)]) -> Proof {
 
 /// Returns a valid proof of a received message.
 fn received() -> Proof {
-    let (offer, secret) = (offer(), secret());
+    let offer = offer();
+    let secret = secret();
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
     let steps =
@@ -105,7 +106,8 @@ fn a_receipt_names_its_signer_and_decrypts_the_message() {
 
 #[test]
 fn only_an_offer_that_has_run_its_time_is_not_answered() {
-    let (offer, backup) = (offer(), SENT.to_be_bytes());
+    let offer = offer();
+    let backup = SENT.to_be_bytes();
     let id = offer.id();
     for (is_restored, step, after, word, format) in [
         (false, "expire", 100, "not answered", "certified"),
@@ -145,7 +147,8 @@ fn there_is_no_receipt_until_the_key_is_in_the_log() {
 
 #[test]
 fn a_late_answer_or_key_invalidates_the_receipt() {
-    let (offer, secret) = (offer(), secret());
+    let offer = offer();
+    let secret = secret();
     let answer = accepted(&offer);
     let hash = sha256(answer.as_bytes());
     let at = |answered, released| {
@@ -160,7 +163,8 @@ fn a_late_answer_or_key_invalidates_the_receipt() {
 
 #[test]
 fn only_the_key_of_its_offer_decrypts_a_message() {
-    let (offer, other) = (offer(), Secret::read(&[9; 32]).unwrap());
+    let offer = offer();
+    let other = Secret::read(&[9; 32]).unwrap();
     let answer = accepted(&offer);
     let steps = [
         ("offer", &offer.id()[..], SENT),
@@ -173,7 +177,8 @@ fn only_the_key_of_its_offer_decrypts_a_message() {
 
 #[test]
 fn a_forked_checkpoint_or_untrusted_key_is_rejected() {
-    let (good, offer) = (received(), offer());
+    let good = received();
+    let offer = offer();
     let other = proof(&offer, "", &[("offer", &offer.id(), SENT)]);
     let mut forked = good.clone();
     forked.checkpoint = other.checkpoint;
@@ -356,7 +361,9 @@ fn on_the_page(accepts: bool) -> MailboxAnswer {
 
 /// Returns a proof whose log has `answer` as an acceptance.
 fn picked_up(answer: &MailboxAnswer) -> Proof {
-    let (offer, secret, answer) = (offer(), secret(), answer.text());
+    let offer = offer();
+    let secret = secret();
+    let answer = answer.text();
     let hash = sha256(answer.as_bytes());
     let steps =
         [("offer", &offer.id()[..], SENT + 1), ("accept", &hash, SENT + 3), ("release", secret.bytes(), SENT + 3)];
@@ -377,7 +384,8 @@ fn an_answer_on_the_page_has_the_weakest_assurance() {
 
 #[test]
 fn an_answer_on_the_page_cannot_pass_in_the_format_of_signed_answers() {
-    let (signed, by_code) = ("\"sealane-certified/v1\"", "\"sealane-certified-mailbox/v1\"");
+    let signed = "\"sealane-certified/v1\"";
+    let by_code = "\"sealane-certified-mailbox/v1\"";
     for (proof, from, to) in [(picked_up(&on_the_page(true)), by_code, signed), (received(), signed, by_code)] {
         let file = proof.write();
         assert!(file.contains(from), "{file}");

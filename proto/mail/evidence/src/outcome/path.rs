@@ -32,7 +32,8 @@ impl Path {
                 size = left;
             } else {
                 sides.push("left");
-                (index, size) = (index - left, size - left);
+                index -= left;
+                size -= left;
             }
         }
         for (side, sibling) in sides.iter().rev().zip(siblings) {
@@ -60,7 +61,8 @@ pub(super) fn follow(start: Hash, path: &str) -> Option<Hash> {
             ["left", other] => parent(&sibling(other)?, &hash),
             ["right", other] => parent(&hash, &sibling(other)?),
             ["batch", shard, batch, records] => {
-                let (shard, batch) = (shard.parse().ok()?, batch.parse().ok()?);
+                let shard = shard.parse().ok()?;
+                let batch = batch.parse().ok()?;
                 leaf(entry(shard, batch, records.parse().ok()?, &hash).as_bytes())
             }
             _ => return None,

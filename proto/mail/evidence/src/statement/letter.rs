@@ -121,7 +121,8 @@ pub fn describe_step(step: &LetterStep) -> String {
         Kind::Withdrawn => "withdrawn".into(),
         Kind::Ended => "ended".into(),
         Kind::Restored => {
-            let (from_ms, until_ms) = (step.backup_at_ms, step.at_ms);
+            let from_ms = step.backup_at_ms;
+            let until_ms = step.at_ms;
             format!("restored {}", restore_caveat(v1::UnknownPeriod { from_ms, until_ms }))
         }
         Kind::Unspecified => "a step that a newer release recorded".into(),

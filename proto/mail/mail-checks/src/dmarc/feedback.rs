@@ -104,7 +104,8 @@ fn published(record: &Record) -> Option<v1::DmarcPolicy> {
 /// organization must have agreed to that in DNS (RFC 9990 section 4). Returns `None` if no address is
 /// left because DNS has failed.
 pub async fn report_addresses(resolver: &Resolver, domain: &str, rua: &[String]) -> Option<Vec<Mailbox>> {
-    let (mut verified, mut has_failed) = (Vec::new(), false);
+    let mut verified = Vec::new();
+    let mut has_failed = false;
     for address in addresses(rua) {
         match verify(resolver, domain, address).await {
             Ok(agreed) => {

@@ -104,7 +104,8 @@ impl Record {
         let [mut p, mut sp, mut np] = [PolicyTag::Absent; 3];
         let mut wants_reports = false;
         for (name, given) in tags.flatten() {
-            let (name, value) = (name.to_ascii_lowercase(), given.to_ascii_lowercase());
+            let name = name.to_ascii_lowercase();
+            let value = given.to_ascii_lowercase();
             match (name.as_str(), value.as_str()) {
                 ("p", value) => p.set(value),
                 ("sp", value) => sp.set(value),

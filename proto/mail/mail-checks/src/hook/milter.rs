@@ -205,7 +205,8 @@ fn scripted_settings() -> Settings {
 
 /// Runs a conversation about `mail` in which each line of `packets` is a command byte and its data.
 pub(crate) fn replay(mail: &Mail, packets: &[u8]) -> Option<()> {
-    let (mut conversation, settings) = (Conversation::new(), scripted_settings());
+    let mut conversation = Conversation::new();
+    let settings = scripted_settings();
     let mut packets = packets.split(|byte| *byte == b'\n');
     let mut recipients = mail.original_to.iter();
     loop {

@@ -65,7 +65,8 @@ impl PolicyService {
         let mut stream = Box::pin(self.connect()).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.flush().await?;
-        let (mut stream, mut reply) = (BufReader::new(stream.take(MAX_REPLY_BYTES)), Vec::new());
+        let mut stream = BufReader::new(stream.take(MAX_REPLY_BYTES));
+        let mut reply = Vec::new();
         while !action::is_complete(&reply) && stream.read_until(b'\n', &mut reply).await? > 0 {}
         Ok(reply)
     }
@@ -86,7 +87,8 @@ impl PolicyService {
 
 fn request(mail: &Mail, settings: &Settings, to: &str, instance: u64) -> String {
     let address = mail.client.map(|ip| ip.to_string()).unwrap_or_default();
-    let (name, login) = (or(&mail.client_name, "unknown"), mail.login(settings));
+    let name = or(&mail.client_name, "unknown");
+    let login = mail.login(settings);
     let attributes: &[(&str, &str)] = &[
         ("request", "smtpd_access_policy"),
         ("protocol_state", "RCPT"),

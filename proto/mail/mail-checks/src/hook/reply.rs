@@ -10,8 +10,10 @@ pub(super) fn parse(text: &[u8]) -> Option<Reply> {
     let digits @ [class @ (b'4' | b'5'), b'0'..=b'5', b'0'..=b'9'] = text.first_chunk()? else {
         return None;
     };
-    let (class, digits) = (class - b'0', str::from_utf8(digits).ok()?);
-    let (mut status, mut lines) = (None, Vec::new());
+    let class = class - b'0';
+    let digits = str::from_utf8(digits).ok()?;
+    let mut status = None;
+    let mut lines = Vec::new();
     for line in text.trim_ascii().split(|b| *b == b'\n').take(MAX_REPLY_LINES) {
         let line = sanitize(line.trim_ascii(), MAX_TEXT_BYTES);
         let line = line.strip_prefix(digits).unwrap_or(&line);

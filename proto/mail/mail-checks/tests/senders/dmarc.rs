@@ -41,7 +41,8 @@ async fn forged(zone: Zone, author: &str) -> String {
 async fn authenticated(zone: Zone, author: &str, domain: &str) -> [String; 2] {
     let signer = signer(domain);
     let zone = zone.txt(domain, "v=spf1 +all").txt(&format!("e1._domainkey.{domain}"), &record(&signer.key));
-    let (checker, message) = (zone.checker().await, message(author));
+    let checker = zone.checker().await;
+    let message = message(author);
     [
         outcome(&checker, &format!("ann@{domain}"), &message).await,
         outcome(&checker, "ann@else.example", &signed(&signer, &message)).await,
@@ -78,7 +79,8 @@ async fn pct_0_and_test_mode_lower_the_policy_by_one_level() {
 #[tokio::test]
 async fn other_pct_values_refuse_that_share_of_failing_mail() {
     let zone = zone(&[("bank.example", "v=DMARC1; p=reject; pct=20")]);
-    let (checker, message) = (zone.checker().await, message("bank.example"));
+    let checker = zone.checker().await;
+    let message = message("bank.example");
     let mut refused = 0;
     for _ in 0..1000 {
         let outcome = outcome(&checker, "eve@else.example", &message).await;
@@ -109,7 +111,8 @@ async fn several_records_are_all_discarded_and_other_txt_records_do_not_count() 
 
 #[tokio::test]
 async fn several_records_do_not_expose_a_domain_to_a_stricter_policy_or_alignment() {
-    let (parent, child) = ("bank.example", "news.bank.example");
+    let parent = "bank.example";
+    let child = "news.bank.example";
     for (first, expected) in [(NONE, "fail none"), (REJECT, "fail reject")] {
         let second = format!("{first}; fo=1");
         let zone = zone(&[(parent, REJECT), (child, first), (child, &second)]);
@@ -165,8 +168,11 @@ async fn subdomains_get_sp_if_they_exist_and_np_if_not() {
 
 #[tokio::test]
 async fn the_policy_is_the_authors_or_the_organizations_or_the_public_suffixes() {
-    let (top, org, unit) = ("example", "bank.example", "eu.bank.example");
-    let (suffix, boundary) = ("v=DMARC1; p=reject; psd=y", "v=DMARC1; p=none; psd=n");
+    let top = "example";
+    let org = "bank.example";
+    let unit = "eu.bank.example";
+    let suffix = "v=DMARC1; p=reject; psd=y";
+    let boundary = "v=DMARC1; p=none; psd=n";
     let author = "news.eu.bank.example";
     for (records, expected) in [
         ([(org, REJECT), (author, NONE)], "fail none"),
@@ -201,7 +207,8 @@ async fn no_spelling_of_the_author_domain_escapes_its_policy() {
 
 #[tokio::test]
 async fn alignment_is_by_organizational_domain_unless_it_is_strict() {
-    let (pass, fail) = ("pass reject", "fail reject");
+    let pass = "pass reject";
+    let fail = "fail reject";
     for (tags, domain, expected) in [
         ("", "bank.example", [pass, pass]),
         ("", "mail.bank.example", [pass, pass]),
@@ -221,7 +228,9 @@ async fn alignment_is_by_organizational_domain_unless_it_is_strict() {
 
 #[tokio::test]
 async fn a_dns_failure_counts_only_where_the_result_depends_on_it() {
-    let (org, news, mail) = ("bank.example", "news.bank.example", "mail.bank.example");
+    let org = "bank.example";
+    let news = "news.bank.example";
+    let mail = "mail.bank.example";
     for (failing, author, sender, expected) in [
         ("_dmarc.example", org, org, "pass reject"),
         ("_dmarc.example", org, "else.example", "fail reject"),

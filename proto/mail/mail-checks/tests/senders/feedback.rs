@@ -15,18 +15,22 @@ async fn a_row_has_the_alignment_of_each_method_and_says_why_a_policy_was_not_ap
         .checker()
         .await;
     let row = async |client, from, message: &str, is_rejected| {
-        let (session, mut evidence) = (session(client, from), Evidence::default());
+        let session = session(client, from);
+        let mut evidence = Evidence::default();
         evidence.push(message.as_bytes()).unwrap();
         let report = Box::pin(checker.check(&mut evidence, &session, &[])).await;
         let counts = Box::pin(checker.feedback(&evidence, &session, &report, is_rejected)).await?;
         assert_eq!((&*counts.domain, &*counts.rua.join(",")), ("bank.example", "mailto:D@bank.example"));
         let row = &counts.rows[0];
-        let (dkim, spf) = (row.is_dkim_aligned, row.is_spf_aligned);
+        let dkim = row.is_dkim_aligned;
+        let spf = row.is_spf_aligned;
         let signatures = Vec::from_iter(row.dkim.iter().map(|s| format!("{}/{}", s.selector, s.result)));
-        let (disposition, reason) = (&row.disposition, &row.reason);
+        let disposition = &row.disposition;
+        let reason = &row.reason;
         Some(format!("dkim {dkim} {signatures:?}, spf {spf}, {disposition} {reason}"))
     };
-    let (ann, other) = ("ann@bank.example", "x@other.example");
+    let ann = "ann@bank.example";
+    let other = "x@other.example";
     let with_signature = signed(&bank, MESSAGE);
     let subdomain = MESSAGE.replace("@bank", "@news.bank");
     for (client, from, message, is_rejected, expected) in [

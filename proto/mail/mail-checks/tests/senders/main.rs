@@ -46,7 +46,8 @@ fn record(key: &Key) -> String {
 
 impl World {
     async fn new() -> Self {
-        let (bank, list) = (signer("bank.example"), Key::generate(Algorithm::Rsa).unwrap());
+        let bank = signer("bank.example");
+        let list = Key::generate(Algorithm::Rsa).unwrap();
         let zone = Zone::default()
             .txt("bank.example", &format!("v=spf1 ip4:{OWN} -all"))
             .txt("_dmarc.bank.example", "v=DMARC1; p=reject")

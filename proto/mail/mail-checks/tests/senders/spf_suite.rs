@@ -76,7 +76,8 @@ fn answer(zone: &ZoneData, owner: &str, kind: RecordType) -> Result<Vec<RData>, 
 async fn every_result_agrees_with_the_rfc_7208_suite() {
     let text = std::fs::read_to_string(std::env::var("SPF_SUITE").unwrap()).unwrap();
     let scenarios: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
-    let (mut total, mut differences) = (0, Vec::new());
+    let mut total = 0;
+    let mut differences = Vec::new();
     for scenario in scenarios {
         let zone: ZoneData = serde_json::from_value(scenario["zonedata"].clone()).unwrap();
         let zone: ZoneData = zone.into_iter().map(|(o, e)| (key(&o), e)).collect();

@@ -37,7 +37,8 @@ impl<'a> Parser<'a> {
                 Some('>') => return Err(Unreadable::Malformed),
                 Some(':') => {
                     require(!in_group && !run.has_at_sign)?;
-                    (in_group, self.is_plain) = (true, false);
+                    in_group = true;
+                    self.is_plain = false;
                 }
                 Some('<') => {
                     mailboxes.push(self.angle_address(&run)?);
@@ -67,7 +68,8 @@ impl<'a> Parser<'a> {
 
     fn run(&mut self) -> Result<Run<'a>, Unreadable> {
         let start = self.tokens.rest();
-        let (mut is_blank, mut has_at_sign) = (true, false);
+        let mut is_blank = true;
+        let mut has_at_sign = false;
         loop {
             let (text, _) = start.split_at(start.len() - self.tokens.rest().len());
             let delimiter = match self.tokens.next() {
@@ -120,8 +122,10 @@ impl<'a> Parser<'a> {
     }
 
     fn addr_spec(&mut self, text: &str) -> Result<Mailbox, Unreadable> {
-        let (mut local, mut part) = (None, String::new());
-        let (mut after_word, mut after_gap) = (false, false);
+        let mut local = None;
+        let mut part = String::new();
+        let mut after_word = false;
+        let mut after_gap = false;
         for token in Lexer::new(text) {
             if token == Token::Gap {
                 after_gap = local.is_some() || !part.is_empty();
@@ -151,7 +155,8 @@ impl<'a> Parser<'a> {
             }
             part.push_str(word.unwrap_or_default());
         }
-        let (local, mut domain) = (local.unwrap_or_default(), part);
+        let local = local.unwrap_or_default();
+        let mut domain = part;
         if domain.ends_with('.') {
             domain.pop();
             self.is_plain = false;

@@ -9,7 +9,8 @@ use std::{iter, mem};
 /// returned: the domain ends there, or it goes on (RFC 5322 section 4.4).
 pub fn mentioned_domains(value: &str) -> impl Iterator<Item = String> {
     let domains = value.split('@').skip(1).flat_map(|rest| {
-        let (short, long) = (leading_domain(rest, false), leading_domain(rest, true));
+        let short = leading_domain(rest, false);
+        let long = leading_domain(rest, true);
         let long = (long != short).then_some(long);
         iter::once(short).chain(long)
     });

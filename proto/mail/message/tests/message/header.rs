@@ -12,7 +12,8 @@ fn assert_readers_agree(message: &[u8], size: usize, limits: Limits) {
         Event::Value(bytes) => fields.last_mut().unwrap().1.extend(bytes),
         Event::End => {}
     };
-    let (mut scanner, mut body) = (Scanner::default(), Vec::<u8>::new());
+    let mut scanner = Scanner::default();
+    let mut body = Vec::<u8>::new();
     for chunk in message.chunks(size) {
         body.extend(scanner.push(chunk, &mut visit));
     }

@@ -87,7 +87,8 @@ impl Reader {
         let mut entries = archive.entries();
         while let Some(listed) = entries.next_entry().map_err(damaged)? {
             let entry = archive.get_entry(listed.wayfinder()).map_err(damaged)?;
-            let (data, method) = (entry.data(), listed.compression_method());
+            let data = entry.data();
+            let method = listed.compression_method();
             let document = if method == CompressionMethod::DEFLATE {
                 unpack(entry.verifying_reader(DeflateDecoder::new(data)), self.room)
             } else if method == CompressionMethod::STORE {

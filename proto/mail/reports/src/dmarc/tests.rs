@@ -53,7 +53,8 @@ fn clean() -> ReceivedDmarcReport {
 
 #[test]
 fn the_content_decides_what_a_part_is_and_not_its_media_type() {
-    let (xml, expected) = (document(RECORD), clean());
+    let xml = document(RECORD);
+    let expected = clean();
     assert_eq!((&*expected.organization, expected.day()), ("B & Co", 20_000));
     assert!(expected.rows[0].is_dkim_aligned && expected.rows[0].messages == 3);
     let trailing = [gzip(&xml).unwrap(), b"\r\n".to_vec()].concat();

@@ -49,9 +49,13 @@ pub(super) fn parse(bytes: &[u8]) -> Result<ReceivedDmarcReport, ReadError> {
     let text = decode(bytes);
     let mut reader = Reader::from_str(&text);
     let config = reader.config_mut();
-    (config.check_end_names, config.allow_unmatched_ends) = (false, true);
-    (config.allow_dangling_amp, config.expand_empty_elements) = (true, true);
-    let (mut draft, mut open, mut value) = (Draft::default(), Vec::new(), String::new());
+    config.check_end_names = false;
+    config.allow_unmatched_ends = true;
+    config.allow_dangling_amp = true;
+    config.expand_empty_elements = true;
+    let mut draft = Draft::default();
+    let mut open = Vec::new();
+    let mut value = String::new();
     loop {
         let event = reader.read_event().map_err(|e| invalid(&e.to_string()))?;
         match event {
@@ -146,7 +150,8 @@ impl Draft {
     }
 
     fn close_in_row(&mut self, path: &[&str], value: &str) -> Result<(), ReadError> {
-        let (row, passes) = (&mut self.row, value.eq_ignore_ascii_case("pass"));
+        let row = &mut self.row;
+        let passes = value.eq_ignore_ascii_case("pass");
         match path {
             ["source_ip"] => {
                 let address = value.parse::<IpAddr>();
@@ -183,7 +188,8 @@ impl Draft {
             }
             ["spf"] => {
                 // DMARC uses the result for MAIL FROM, so one for EHLO counts only if it is alone.
-                let (result, is_for_helo) = (take(&mut self.result), take(&mut self.is_for_helo));
+                let result = take(&mut self.result);
+                let is_for_helo = take(&mut self.is_for_helo);
                 if self.row.spf.is_none() || !is_for_helo {
                     self.row.spf = Some(result);
                 }

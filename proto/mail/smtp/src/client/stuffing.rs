@@ -61,7 +61,8 @@ mod tests {
         #[test]
         fn dot_stuffing_round_trips(lines in prop::collection::vec("[.a]{0,4}", 0..20), cut in 1usize..7) {
             let text: String = lines.iter().flat_map(|l| [l.as_str(), "\r\n"]).collect();
-            let (mut stuffer, mut out) = (DotStuffer::default(), BytesMut::new());
+            let mut stuffer = DotStuffer::default();
+            let mut out = BytesMut::new();
             text.as_bytes().chunks(cut).for_each(|p| stuffer.stuff(p, &mut out));
             stuffer.finish(&mut out);
             let stuffed = String::from_utf8_lossy(&out).into_owned();

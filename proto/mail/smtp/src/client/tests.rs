@@ -36,7 +36,8 @@ fn after_starttls(mut s: ClientSession, ehlo: &str) -> (ClientSession, String, V
 }
 
 fn drain(s: &mut ClientSession) -> (String, Vec<Action>) {
-    let (mut output, mut rest) = (String::new(), Vec::new());
+    let mut output = String::new();
+    let mut rest = Vec::new();
     while let Some(a) = s.poll_action() {
         match a {
             Action::Send(b) => output.push_str(std::str::from_utf8(&b).unwrap()),

@@ -89,7 +89,9 @@ fn version_2_headers_are_parsed_strictly() {
     let tlvs = [&v4[..], &[4, 0, 2, 0, 0]].concat();
     assert_eq!(whole(&binary(0x21, 0x11, &tlvs)), client("192.0.2.1:40000"));
     let mut v6 = [0; 36];
-    (v6[0], v6[15], v6[33]) = (0xfd, 1, 9);
+    v6[0] = 0xfd;
+    v6[15] = 1;
+    v6[33] = 9;
     assert_eq!(whole(&binary(0x21, 0x21, &v6)), client("[fd00::1]:9"));
     // LOCAL marks the proxy's own connection, such as a health check, whatever the address family.
     for family in [0x00, 0x11, 0x21, 0x31, 0xff] {

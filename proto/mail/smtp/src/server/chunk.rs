@@ -94,7 +94,9 @@ impl ChunkScanner {
         let mut converted = BytesMut::new();
         // Offsets into `input`: how far it is scanned, how far it is copied into `converted`, and
         // where the piece ends.
-        let (mut scanned, mut copied, mut length) = (0, 0, input.len());
+        let mut scanned = 0;
+        let mut copied = 0;
+        let mut length = input.len();
         for at in memchr3_iter(b'\r', b'\n', 0, input) {
             self.text(at - scanned, &mut converted);
             scanned = at + 1;
@@ -177,7 +179,8 @@ mod tests {
         let text = "A: b\rc\r\r\n\r\n0%\r\r50%\r\n";
         for (is_binary, expected) in [(false, "A: b c\r\n\r\n0%  50%\r\n"), (true, "A: b c\r\n\r\n0%\r\r50%\r\n")] {
             for cut in 0..text.len() {
-                let (mut scanner, mut content) = (ChunkScanner::new(is_binary), Vec::new());
+                let mut scanner = ChunkScanner::new(is_binary);
+                let mut content = Vec::new();
                 scanner.held = Some(HeldCrs::default());
                 for mut input in [&text[..cut], &text[cut..]].map(Bytes::from) {
                     while !input.is_empty() {
@@ -215,7 +218,8 @@ mod tests {
     /// (with any final CRLF appended), and the bytes over which signatures are verified.
     fn scan(binary: bool, content: &[u8], cut: usize) -> (ChunkScanner, Vec<u8>, Vec<u8>) {
         let mut scanner = ChunkScanner::new(binary);
-        let (mut stored, mut verified) = (Vec::new(), Vec::new());
+        let mut stored = Vec::new();
+        let mut verified = Vec::new();
         for mut input in content.chunks(cut).map(Bytes::copy_from_slice) {
             while !input.is_empty() {
                 let piece = scanner.scan(&mut input);

@@ -272,7 +272,8 @@ mod tests {
 
     fn run(line_end: LineEnd, pieces: &[&[u8]]) -> Found {
         let mut s = DataScanner::new(line_end);
-        let (mut content, mut used) = (Vec::new(), 0);
+        let mut content = Vec::new();
+        let mut used = 0;
         for p in pieces {
             let r = s.scan(p);
             content.extend_from_slice(&r.content);

@@ -335,7 +335,8 @@ impl ServerSession {
         let mut lines = r.text.split('\n').peekable();
         while let Some(line) = lines.next() {
             let dash = if lines.peek().is_some() { '-' } else { ' ' };
-            let (code, text) = (r.code, sanitize(line.as_bytes(), 400));
+            let code = r.code;
+            let text = sanitize(line.as_bytes(), 400);
             // Writing to a memory buffer cannot fail.
             let _ = match r.enhanced {
                 Some(enhanced) => write!(self.out, "{code}{dash}{enhanced} {text}\r\n"),

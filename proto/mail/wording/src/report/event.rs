@@ -93,7 +93,8 @@ impl Wording<'_> {
 
     /// Returns the cause, and what the sender can do.
     pub(super) fn explanation(&self, event: Event) -> String {
-        let (language, date) = (self.language, self.date);
+        let language = self.language;
+        let date = self.date;
         let no_more = language.pick(
             "You hear no more of the message,\nunless it comes back.",
             "Eine weitere Mitteilung erhalten Sie nur, falls die Zustellung scheitert.",
@@ -108,7 +109,8 @@ impl Wording<'_> {
                 format!("Die Nachricht hat dieses Mailsystem rechtzeitig verlassen. {no_more}"),
             ),
             Event::Delayed { problem, until } => {
-                let (what, until) = (problem.description(language), date(until));
+                let what = problem.description(language);
+                let until = date(until);
                 language.pick(
                     format!("{what}\nYou need not send it again: it is tried until\n{until}."),
                     format!(
@@ -118,7 +120,8 @@ impl Wording<'_> {
             }
             Event::Failed(problem) => format!("{}\n{}", problem.description(language), problem.advice(language)),
             Event::Expired { problem, attempts, since, waited, deliver_by } => {
-                let (what, advice) = (problem.description(language), problem.advice(language));
+                let what = problem.description(language);
+                let advice = problem.advice(language);
                 let tried = self.attempts(attempts, waited, since);
                 let late = deliver_by.map(date).map_or_else(String::new, |by| {
                     language.pick(
@@ -134,7 +137,8 @@ impl Wording<'_> {
     }
 
     fn attempts(&self, attempts: u32, waited: u64, since: u64) -> String {
-        let (time, since) = (self.span(waited), (self.date)(since));
+        let time = self.span(waited);
+        let since = (self.date)(since);
         let (english, german) = match attempts {
             0 => ("The message waited for".to_owned(), "keinen Zustellversuch".to_owned()),
             1 => ("We tried once in".to_owned(), "einen Zustellversuch".to_owned()),
@@ -158,7 +162,8 @@ impl Wording<'_> {
     }
 
     fn returned(&self, problem: Problem) -> String {
-        let (language, what) = (self.language, problem.description(self.language));
+        let language = self.language;
+        let what = problem.description(self.language);
         let before = match problem {
             Problem::NotTried => String::new(),
             _ => language.pick(

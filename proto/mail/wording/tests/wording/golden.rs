@@ -44,7 +44,8 @@ fn compare(file: &str, actual: &str) {
 /// Compares the plain text of all variants of a mail, and the HTML of the first.
 fn golden(name: &str, variants: impl Fn(&Style) -> Vec<ComposedMail>) {
     for style in styles() {
-        let (letters, language) = (variants(&style), style.language.tag());
+        let letters = variants(&style);
+        let language = style.language.tag();
         let text = |mail: &ComposedMail| format!("Subject: {}\n\n{}", mail.subject(), mail.text());
         let texts: Vec<String> = letters.iter().map(text).collect();
         compare(&format!("{name}.{language}.txt"), &texts.join("\n========\n\n"));

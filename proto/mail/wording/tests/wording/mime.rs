@@ -41,7 +41,8 @@ fn foreign_text_adds_no_field_no_part_and_no_markup() {
     let from = parsed.from().unwrap();
     assert_eq!(from.iter().count(), 1);
     assert_eq!(from.first().unwrap().address(), Some("MAILER-DAEMON@a.example"));
-    let (text, html) = (parsed.body_text(0).unwrap(), parsed.body_html(0).unwrap());
+    let text = parsed.body_text(0).unwrap();
+    let html = parsed.body_html(0).unwrap();
     assert_eq!(text.replace("\r\n", "\n").trim_end(), composed.text().trim_end());
     assert_eq!(html.replace("\r\n", "\n").trim_end(), composed.html().trim_end());
     assert!(!html.contains("<script") && !html.contains('\u{202e}') && !text.contains('\u{202e}'));

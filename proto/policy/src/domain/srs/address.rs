@@ -116,8 +116,10 @@ pub(super) fn rewrite(sender: &Mailbox, domain: &str, secret: &str, now_ms: u64)
         None => joined(&given, sender.domain()?.as_str())?,
     };
     let day = now_ms / DAY_MS;
-    let (hash, day) = (hash(secret, day, &original), timestamp(day));
-    let (user, host) = (original.local_part_unquoted(), original.domain()?);
+    let hash = hash(secret, day, &original);
+    let day = timestamp(day);
+    let user = original.local_part_unquoted();
+    let host = original.domain()?;
     let local = match after("SRS0", &user).and(user.get("SRS0".len()..)) {
         Some(opaque) => format!("SRS1={day}{hash}={host}={opaque}"),
         None => format!("SRS0={hash}={day}={host}={user}"),

@@ -175,7 +175,8 @@ fn without_its_secret_a_domain_neither_makes_nor_accepts_addresses() {
 #[test]
 fn only_an_outsiders_mail_to_other_sites_is_rewritten() {
     let policy = with_secret(1);
-    let (eve, ours) = ("eve@origin.example", Some("a.example"));
+    let eve = "eve@origin.example";
+    let ours = Some("a.example");
     let cases: [(_, _, _, &[_]); 9] = [
         ("", eve, "team@a.example", &[None, ours]),
         ("", eve, "team@old.example", &[None, ours]),

@@ -67,7 +67,8 @@ impl Draft {
         envelope: &mut v1::Envelope,
     ) -> Result<FlowPlan<'a>, FlowRefusal<'a>> {
         if let Some((rule, text)) = matches.iter().find_map(|found| Some((&*found.rule, found.rule.rejection()?))) {
-            let (cause, reply) = (FlowRefusalCause::Reject, Reply::new(550, (5, 7, 1), text));
+            let cause = FlowRefusalCause::Reject;
+            let reply = Reply::new(550, (5, 7, 1), text);
             return Err(FlowRefusal { rule, cause, reply });
         }
         let plan = FlowPlan::new(policy, matches, &self.mailboxes());

@@ -50,7 +50,8 @@ impl Draft {
     /// Stores the paths to the recipients, which resolving a copy then continues.
     pub fn store_paths(&self, policy: &PolicySnapshot, authors: &[DomainName], envelope: &mut v1::Envelope) {
         if self.may_be_protected(policy) {
-            let (sender, mut record) = (self.final_sender(envelope), envelope.plan.clone().unwrap_or_default());
+            let sender = self.final_sender(envelope);
+            let mut record = envelope.plan.clone().unwrap_or_default();
             policy.store_paths(&self.mail(&sender, authors, envelope), &mut record);
             if sender != self.sender {
                 record.given_sender = self.sender.to_string();
@@ -70,7 +71,8 @@ impl Draft {
         if !self.may_be_protected(policy) {
             return None;
         }
-        let (sender, mut record) = (self.final_sender(envelope), envelope.plan.clone().unwrap_or_default());
+        let sender = self.final_sender(envelope);
+        let mut record = envelope.plan.clone().unwrap_or_default();
         let mail = self.mail(&sender, authors, envelope);
         if !record.unresolved.is_empty() {
             record.pending = policy.pending_protection(&mail);

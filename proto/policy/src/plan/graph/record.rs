@@ -57,7 +57,8 @@ impl AddressGraph {
 
     /// Whether the node `to` leads nowhere, and rules cannot tell it from `from`.
     fn is_same_end(&self, from: usize, to: usize) -> bool {
-        let (from, to) = (&self.nodes[from], &self.nodes[to]);
+        let from = &self.nodes[from];
+        let to = &self.nodes[to];
         to.next.is_empty() && from.canonical() == to.canonical()
     }
 }

@@ -45,7 +45,8 @@ impl Model {
         let list = |all: &[usize]| all.iter().map(|a| text(*a)).collect::<Vec<_>>().join(", ");
         let aliases = self.aliases.iter().map(|(a, to)| format!("u{a}: [{}]", list(to)));
         let aliases = format!("aliases: {{ {} }}", aliases.collect::<Vec<_>>().join(", "));
-        let (require, prefer) = (list(&self.require), list(&self.prefer));
+        let require = list(&self.require);
+        let prefer = list(&self.prefer);
         law(&aliases, &format!("require: [{require}], prefer: [{prefer}]"))
     }
 
@@ -74,8 +75,10 @@ impl Model {
 fn generated_mail_is_owed_what_any_path_and_either_policy_asks_for() {
     for seed in 0..CASES {
         let random = &mut Random(seed);
-        let (before, after) = (Model::new(random), Model::new(random));
-        let (policy, named) = (before.policy(), random.addresses(3));
+        let before = Model::new(random);
+        let after = Model::new(random);
+        let policy = before.policy();
+        let named = random.addresses(3);
         let expanded = named.iter().flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap());
         let expanded: Vec<_> = expanded.collect();
         let mailboxes = (0..ADDRESSES).filter(|a| expanded.contains(&mailbox(&text(*a))));
@@ -91,7 +94,8 @@ fn generated_mail_is_owed_what_any_path_and_either_policy_asks_for() {
         let case = format!("seed {seed}: {named:?} {before:?} {after:?}");
         assert_eq!(encryption(&policy, &mail), owed, "{case}");
 
-        let (record, later) = (stored(&policy, &mail), after.policy());
+        let record = stored(&policy, &mail);
+        let later = after.policy();
         for ((recipient, address), owed) in recipients.into_iter().zip(mailboxes).zip(owed) {
             let mut leased = Mail::new("app", &sender, vec![recipient]);
             leased.stored = Some(&record);

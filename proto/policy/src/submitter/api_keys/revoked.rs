@@ -133,7 +133,8 @@ mod tests {
         for (name, id, secret, is_revoked) in
             [("web", "old", 'a', true), ("app", "new", 'a', true), ("web", "old", 'b', false)]
         {
-            let (record, mut policy) = (record(), policy(name, id, secret));
+            let record = record();
+            let mut policy = policy(name, id, secret);
             assert_eq!(record.warnings(&policy).len(), usize::from(is_revoked));
             let list = record.list(policy.clone());
             assert_eq!(list.out_of_force == [id], is_revoked);

@@ -28,8 +28,11 @@ fn mail_must_prove_both_the_provider_and_the_tenant() {
     let secrets = format!("secret: {SECRET}, previousSecret: {OLD_SECRET}, networks: 40.107.0.0/16");
     let by_secret = policy(&format!("provider: microsoft-365, {secrets}"));
     let by_both = policy(&format!("provider: microsoft-365, id: {ID}, secret: {SECRET}"));
-    let (microsoft, google) = (["Mail.Protection.Outlook.com".to_owned()], ["smtp.gmail.com".to_owned()]);
-    let (id, secret, upper) = ((ID_FIELD, ID), (TENANT_SECRET_FIELD, SECRET), ID.to_uppercase());
+    let microsoft = ["Mail.Protection.Outlook.com".to_owned()];
+    let google = ["smtp.gmail.com".to_owned()];
+    let id = (ID_FIELD, ID);
+    let secret = (TENANT_SECRET_FIELD, SECRET);
+    let upper = ID.to_uppercase();
     for (policy, names, address, header, expected) in [
         (&by_id, &microsoft[..], "192.0.2.1", &[id][..], true),
         (&by_id, &microsoft, "192.0.2.1", &[(ID_FIELD, &upper)], true),

@@ -28,8 +28,11 @@ fn commented(text: &str) -> String {
 
 #[test]
 fn all_certificates_are_read_whatever_is_around_them() {
-    let (a, b) = (made(), made());
-    let (first, second, key) = (a.pem.trim_end(), b.pem.trim_end(), a.key.serialize_pem());
+    let a = made();
+    let b = made();
+    let first = a.pem.trim_end();
+    let second = b.pem.trim_end();
+    let key = a.key.serialize_pem();
     let lines = format!("{first}\n{second}\n");
     let bom = "\u{feff}";
     let s_client = format!(
@@ -76,7 +79,8 @@ fn remarks_of_openssl_are_no_part_of_a_trusted_certificate() {
 #[test]
 fn a_certificate_that_cannot_be_read_is_refused_with_its_line() {
     let a = made();
-    let (good, lines) = (a.pem.as_str(), a.pem.lines().count());
+    let good = a.pem.as_str();
+    let lines = a.pem.lines().count();
     let without = |n: usize| -> String {
         let rest = good.lines().enumerate().filter(|(at, _)| *at != n);
         rest.map(|(_, l)| format!("{l}\r\n")).collect()
@@ -99,7 +103,8 @@ fn a_certificate_that_cannot_be_read_is_refused_with_its_line() {
 #[test]
 fn a_key_is_read_from_any_form_that_has_no_password() {
     let a = made();
-    let (pem, der) = (a.key.serialize_pem(), a.key.serialize_der());
+    let pem = a.key.serialize_pem();
+    let der = a.key.serialize_der();
     let parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
     let texts: [(&str, Vec<u8>); 6] = [
         ("as it should be", pem.clone().into()),

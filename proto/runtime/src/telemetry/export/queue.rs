@@ -100,7 +100,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_overflow_is_counted_and_the_rest_leaves_at_the_end() {
-        let (overflows, stop) = (Counter::default(), CancellationToken::new());
+        let overflows = Counter::default();
+        let stop = CancellationToken::new();
         let (queue, mut batches) = new(BATCHING, overflows.clone(), stop.clone());
         (1..=10).for_each(|n| queue.push(|| n));
         assert_eq!(overflows.get(), 7);

@@ -156,7 +156,8 @@ impl Sender {
         }
         self.warned_at = Some(Instant::now());
         self.is_reported_failing = true;
-        let (signal, collector) = (self.target.signal.as_str(), &self.target.endpoint);
+        let signal = self.target.signal.as_str();
+        let collector = &self.target.endpoint;
         tracing::warn!(signal, %collector, error, "telemetry export failed");
     }
 }

@@ -42,8 +42,10 @@ fn plain_config(protocol: &str, listener: &TcpListener) -> TelemetryConfig {
 
 /// Returns a sender that pauses only if the collector asks for it.
 fn sender(config: &TelemetryConfig) -> (Sender, Counters) {
-    let (mut settings, counters) = (settings(config), Counters::default());
-    let (target, stop) = (settings.targets.remove(0), CancellationToken::new());
+    let mut settings = settings(config);
+    let counters = Counters::default();
+    let target = settings.targets.remove(0);
+    let stop = CancellationToken::new();
     let mut sender = Sender::new(target, settings.resource, counters.clone(), stop);
     sender.first_pause = Duration::ZERO;
     (sender, counters)
@@ -51,7 +53,8 @@ fn sender(config: &TelemetryConfig) -> (Sender, Counters) {
 
 async fn batch_of_three(signal: Signal) -> Batch {
     let stop = CancellationToken::new();
-    let ((span_queue, mut spans), (log_queue, mut records)) = (new_queue(&stop), new_queue(&stop));
+    let (span_queue, mut spans) = new_queue(&stop);
+    let (log_queue, mut records) = new_queue(&stop);
     let subscriber = tracing_subscriber::registry()
         .with(logs::LogLayer::new(log_queue).with_filter(LevelFilter::INFO))
         .with(spans::layer(span_queue, Sampler::AlwaysOn));
@@ -120,7 +123,8 @@ async fn both_ends_must_prove_their_identity() {
         assert!(reason.contains("UnknownIssuer"), "{reason}");
 
         let mut anonymous = config(protocol, port, &files);
-        (anonymous.otlp_certificate, anonymous.otlp_key) = (None, None);
+        anonymous.otlp_certificate = None;
+        anonymous.otlp_key = None;
         failure(&mut sender(&anonymous).0).await;
         assert_eq!(collector.received.lock().unwrap().len(), 0);
     }
@@ -235,7 +239,8 @@ fn new_queue<T>(stop: &CancellationToken) -> (Queue<T>, queue::Batches<T>) {
 #[tokio::test]
 async fn log_lines_and_records_carry_the_trace_id_even_if_it_is_not_sampled() {
     let stop = CancellationToken::new();
-    let ((span_queue, mut spans), (log_queue, mut records)) = (new_queue(&stop), new_queue(&stop));
+    let (span_queue, mut spans) = new_queue(&stop);
+    let (log_queue, mut records) = new_queue(&stop);
     let file = tempfile::NamedTempFile::new().unwrap();
     let out = Arc::new(file.reopen().unwrap());
     let format = || tracing_subscriber::fmt::layer().with_ansi(false).with_writer(out.clone());

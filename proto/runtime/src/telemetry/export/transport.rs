@@ -39,7 +39,8 @@ pub(super) enum Transport {
 
 impl Transport {
     pub(super) fn new(target: &Arc<Target>, credentials: &Credentials) -> anyhow::Result<Self> {
-        let (headers, tls) = (credentials.headers(target)?, credentials.tls()?);
+        let headers = credentials.headers(target)?;
+        let tls = credentials.tls()?;
         Ok(match target.protocol {
             Protocol::Grpc => Self::Grpc(Grpc { channel: channel(target, tls)?, target: target.clone(), headers }),
             Protocol::HttpProtobuf => {
@@ -78,7 +79,8 @@ impl Grpc {
 }
 
 fn channel(target: &Target, mut tls: ClientConfig) -> anyhow::Result<Channel> {
-    let (endpoint, limit) = (&target.endpoint, target.timeout);
+    let endpoint = &target.endpoint;
+    let limit = target.timeout;
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let tls = if endpoint.is_tls {
         let name = ServerName::try_from(endpoint.host().to_owned())?;
@@ -96,7 +98,8 @@ fn channel(target: &Target, mut tls: ClientConfig) -> anyhow::Result<Channel> {
         .http2_keep_alive_interval(limit)
         .keep_alive_timeout(limit);
     let connect = tower::service_fn(move |_| {
-        let (address, tls) = (address.clone(), tls.clone());
+        let address = address.clone();
+        let tls = tls.clone();
         let connected = async move {
             let socket = Socket::connect(&address).await?;
             let stream = match tls {
@@ -135,7 +138,8 @@ impl Http {
     }
 
     async fn post(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let (endpoint, limit) = (&self.target.endpoint, self.target.timeout);
+        let endpoint = &self.target.endpoint;
+        let limit = self.target.timeout;
         let mut headers = self.headers.clone();
         headers.insert(HOST, endpoint.authority().try_into()?);
         for name in [CONTENT_TYPE, CONTENT_ENCODING] {
@@ -146,8 +150,10 @@ impl Http {
         *request.headers_mut() = headers;
         *request.uri_mut() = endpoint.path.parse()?;
         let route = if endpoint.is_tls { Route::Configured } else { Route::ConfiguredPlain };
-        let (host, port) = (endpoint.host(), endpoint.port());
-        let (server, request) = (Server { host, port, route }, request.map(Full::new));
+        let host = endpoint.host();
+        let port = endpoint.port();
+        let server = Server { host, port, route };
+        let request = request.map(Full::new);
         let sent = timeout(limit, self.client.send(server, request, MAX_RESPONSE_BYTES)).await;
         let response = sent.map_err(|_| format!("no response within {limit:?}"))??;
         // The status decides, even if the body cannot be read.

@@ -11,7 +11,8 @@ pub(super) fn bounds(histogram: &Histogram) -> impl Iterator<Item = f64> {
 /// those of `now`.
 pub(super) fn samples(before: &Histogram, now: &Histogram) -> Vec<(f64, u64)> {
     // Prometheus counts each bucket together with all lower ones.
-    let (mut low, mut below) = (f64::MIN, 0);
+    let mut low = f64::MIN;
+    let mut below = 0;
     let mut buckets = Vec::new();
     for (i, bucket) in now.bucket.iter().enumerate() {
         let known = before.bucket.get(i).map_or(0, |b| b.cumulative_count);
@@ -19,7 +20,8 @@ pub(super) fn samples(before: &Histogram, now: &Histogram) -> Vec<(f64, u64)> {
         if added > below {
             buckets.push((low, bucket.upper_bound, added - below));
         }
-        (low, below) = (bucket.upper_bound.next_up(), added);
+        low = bucket.upper_bound.next_up();
+        below = added;
     }
     // Each value begins as near to zero as its bucket allows, and then takes up as much of the
     // rest of the sum as it can.

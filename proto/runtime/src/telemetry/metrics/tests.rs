@@ -23,7 +23,8 @@ fn collector(registry: Registry) -> impl FnMut() -> (usize, HashMap<String, Data
 #[test]
 fn counters_and_gauges_keep_their_names_labels_and_values() {
     let mut registry = Registry::default();
-    let (messages, depth) = (Counters::default(), <Gauge>::default());
+    let messages = Counters::default();
+    let depth = <Gauge>::default();
     registry.register("messages", "Messages", messages.clone());
     registry.register("unused", "No series", Counters::default());
     registry.register("depth", "Depth", depth.clone());
@@ -54,7 +55,8 @@ fn counters_and_gauges_keep_their_names_labels_and_values() {
 
 #[test]
 fn a_histogram_keeps_its_buckets_and_its_sum() {
-    let (mut registry, seconds) = (Registry::default(), Histogram::new([1.0, 2.0]));
+    let mut registry = Registry::default();
+    let seconds = Histogram::new([1.0, 2.0]);
     registry.register("seconds", "Time", seconds.clone());
     let mut collect = collector(registry);
     assert_eq!(collect(), (0, HashMap::new()));

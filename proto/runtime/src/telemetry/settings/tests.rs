@@ -20,7 +20,8 @@ fn targets(yaml: &str, variables: &str) -> String {
 
 #[test]
 fn only_traces_are_exported_unless_more_is_asked_for() {
-    let (config, traces) = ("otlpEndpoint: https://c", "traces https://c/");
+    let config = "otlpEndpoint: https://c";
+    let traces = "traces https://c/";
     for (yaml, variables, expected) in [
         ("{}", "", ""),
         ("{}", "_ENDPOINT=", ""),

@@ -58,7 +58,8 @@ pub fn anchors(file: Option<&str>) -> Result<TrustAnchors, String> {
     let mut keys = Vec::new();
     for entry in entries {
         if let Entry::DNSKEY(record) = entry {
-            let (mut zone, key) = (record.name().clone(), record.data().clone());
+            let mut zone = record.name().clone();
+            let key = record.data().clone();
             zone.set_fqdn(true);
             key.key().map_err(|e| format!("has a DNSKEY record that cannot be used: {e}"))?;
             keys.push((zone, key));

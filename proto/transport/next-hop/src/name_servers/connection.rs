@@ -76,7 +76,8 @@ impl ConnectionProvider for Connector {
         config: &ConnectionConfig,
         context: &PoolContext,
     ) -> Result<Self::FutureConn, NetError> {
-        let (timeout, trusts_ad_bit) = (self.timeout, self.trusts_ad_bit);
+        let timeout = self.timeout;
+        let trusts_ad_bit = self.trusts_ad_bit;
         let liveness = self.liveness.get(&(ip, config.port).into()).cloned();
         let connecting = self.tokio.new_connection(ip, config, context)?;
         Ok(Box::pin(async move {

@@ -78,7 +78,8 @@ impl Resolver {
             Ok::<_, ResolveError>(is_confirmed.then_some(name))
         }))
         .await;
-        let (mut names, mut failed) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut failed = None;
         for one in checked {
             match one {
                 Ok(name) => names.extend(name),

@@ -79,7 +79,9 @@ impl StsPolicy {
             return Err(PolicyError::Encoding);
         }
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let (mut version, mut mode, mut max_age) = (None, None, None);
+        let mut version = None;
+        let mut mode = None;
+        let mut max_age = None;
         let mut mx = Vec::new();
         for (n, line) in text.split(['\n', '\r']).enumerate() {
             if line.trim().is_empty() {

@@ -146,7 +146,8 @@ impl SignedTree {
              server-count: 1\n  rrl-ratelimit: 0\nremote-control:\n  control-enable: no\n",
             folder.path().display()
         );
-        let (mut root_key, mut served) = (String::new(), Vec::new());
+        let mut root_key = String::new();
+        let mut served = Vec::new();
         let mut unsigned_delegations: BTreeMap<&str, String> = BTreeMap::new();
         for (name, signed) in all {
             let delegations = unsigned_delegations.remove(name).unwrap_or_default();
@@ -197,7 +198,8 @@ fn sign(folder: &Path, name: &str, signed: Signed, records: &str, unsigned_deleg
         "{name}. 60 IN SOA ns{dot}{name}. admin{dot}{name}. 1 3600 600 86400 60\n{name}. 60 IN NS ns{dot}{name}.\n\
          ns{dot}{name}. 60 IN A 127.0.0.1\n{records}{in_chain}"
     );
-    let (plain, done) = (format!("zone.{name}"), format!("zone.{name}.signed"));
+    let plain = format!("zone.{name}");
+    let done = format!("zone.{name}.signed");
     fs::write(folder.join(&plain), &zone).unwrap();
     fs::write(folder.join(&done), &zone).unwrap();
     if matches!(signed, Signed::Not | Signed::Lost) {

@@ -50,7 +50,8 @@ impl Unbound {
             folder.path().display()
         );
         // A delegation cannot name a port, so each zone is a stub.
-        let (ip, nsd) = (tree.address.ip(), tree.address.port());
+        let ip = tree.address.ip();
+        let nsd = tree.address.port();
         for zone in &tree.zones {
             write!(config, "stub-zone:\n  name: \"{zone}\"\n  stub-addr: {ip}@{nsd}\n").unwrap();
         }

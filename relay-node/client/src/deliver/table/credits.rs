@@ -19,7 +19,8 @@ impl Tables {
         let Some(held) = self.held.get(&key).filter(|h| !h.is_long_running) else {
             return;
         };
-        let (node, generation) = (held.from, held.generation);
+        let node = held.from;
+        let generation = held.generation;
         let credits = self.links.get(&node).map_or(0, |l| l.credits);
         if self.count(node, generation, true) >= credits.saturating_mul(LONG_RUNNING_PER_CREDIT) {
             return;

@@ -25,7 +25,8 @@ pub(in crate::accept::checks) async fn demanded_signature(
     cx: Context<'_>,
     staged: &Bytes,
 ) -> Result<DemandedSignature, Refused> {
-    let (envelope, policy) = (cx.envelope, &cx.envelope.policy);
+    let envelope = cx.envelope;
+    let policy = &cx.envelope.policy;
     let applying = envelope.draft.content_rules().iter().filter_map(|name| policy.contents().get(name));
     let rules: Vec<_> = applying.map(|rule| rule.document()).filter(|rule| !rule.signed.is_empty()).collect();
     if rules.is_empty() {
@@ -35,7 +36,8 @@ pub(in crate::accept::checks) async fn demanded_signature(
     let _permit = cache.permit().await;
     let trusts = rules.iter().map(|rule| cache.of(policy.cache_key(), rule));
     let trusts: Vec<_> = blocking::in_place(|| trusts.collect());
-    let (content, now) = (staged.clone(), world::now_ms() / 1000);
+    let content = staged.clone();
+    let now = world::now_ms() / 1000;
     // An inner signature cannot be verified yet, but a false one ends in quarantine.
     let asks_inside = rules.iter().any(|rule| rule.signed_inside && rule.otherwise() != Otherwise::Tag);
     let verified = blocking::run(move || {
@@ -57,7 +59,8 @@ pub(in crate::accept::checks) async fn demanded_signature(
 /// Whether the relay protects the message that begins with `staged`, but might not if it came from
 /// `sender`. The domains of the envelope sender and of the From field choose the Protection documents.
 pub(in crate::accept::checks) fn would_lose_protection(cx: Context<'_>, staged: &[u8], sender: &str) -> bool {
-    let (draft, policy) = (&cx.envelope.draft, &cx.envelope.policy);
+    let draft = &cx.envelope.draft;
+    let policy = &cx.envelope.policy;
     let authors = || blocking::if_large(staged.len(), || author_domains(staged)).unwrap_or_default();
     draft.may_be_protected(policy) && draft.would_lose_protection(policy, authors(), sender)
 }

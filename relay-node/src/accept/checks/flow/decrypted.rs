@@ -27,7 +27,8 @@ impl FlowRules {
         content: &mut Bytes,
     ) -> Result<Vec<String>, Refused> {
         let mut run = Run::new(cx, &self.findings);
-        let (mut repeated, mut new) = (Vec::new(), Vec::new());
+        let mut repeated = Vec::new();
+        let mut new = Vec::new();
         let has_acted = |rule: &FlowRule| earlier.rules.iter().any(|key| key == rule.key());
         if let Some(run) = &mut run {
             let mut outside = ReceivedMessage::default();

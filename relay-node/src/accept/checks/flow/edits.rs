@@ -107,8 +107,10 @@ impl<'a> HeaderEdits<'a> {
     /// Returns the edited message, or `None` if it stays as it is. `message` must begin with the
     /// whole header. New fields go on top, where no malformed line can hide them.
     pub(super) fn apply(&self, message: &[u8]) -> Option<Vec<u8>> {
-        let (mut kept, mut fields) = (Vec::new(), Fields::new(message));
-        let (mut has_subject, mut has_author) = (false, false);
+        let mut kept = Vec::new();
+        let mut fields = Fields::new(message);
+        let mut has_subject = false;
+        let mut has_author = false;
         let mut has_reply_to = self.added.iter().any(|field| field.name.eq_ignore_ascii_case("Reply-To"));
         let mut old_author = None;
         for field in fields.by_ref().filter(|field| !self.removes(field)) {
@@ -187,7 +189,8 @@ mod tests {
     fn actions_take_effect_in_their_order() {
         let names = ["x-a".to_owned()];
         let fields = [HeaderField { name: "X-A".into(), value: "new".into() }];
-        let (remove, add) = (Action::RemoveHeaders(&names), Action::AddHeaders(&fields));
+        let remove = Action::RemoveHeaders(&names);
+        let add = Action::AddHeaders(&fields);
         let message = "X-A: 1\r\n 2\r\nX-Ab: 3\r\nx-a : 4\r\n\r\nX-A: 5\r\n";
         let rest = "X-Ab: 3\r\n\r\nX-A: 5\r\n";
         assert_eq!(edited(&[add, remove], message).as_deref(), Some(rest));

@@ -55,7 +55,8 @@ impl<const AFTER_FLOW: bool> Filters<AFTER_FLOW> {
     }
 
     async fn ask_recipient(&mut self, cx: Context<'_>, recipient: &mut Recipient) -> Result<(), Refused> {
-        let (hooks, mail) = (Self::hooks(cx), describe_with_name(cx).await);
+        let hooks = Self::hooks(cx);
+        let mail = describe_with_name(cx).await;
         let is_first = cx.envelope.draft.named().is_empty();
         self.sessions.resize_with(hooks.len(), MilterSession::default);
         for ((hook, config), session) in hooks.into_iter().zip(&mut self.sessions) {
@@ -78,7 +79,8 @@ impl<const AFTER_FLOW: bool> Filters<AFTER_FLOW> {
         let content = message.staged.as_ref().map(|staged| staged.bytes.clone());
         let mut round = Round::new(cx, id, message.results.sender.unwrap_or_default(), content);
         round.mail.supplied_fields = message.prefix.supplied_fields(&message.summary.fields);
-        let (mut sessions, mut holds) = (mem::take(&mut self.sessions).into_iter(), Vec::new());
+        let mut sessions = mem::take(&mut self.sessions).into_iter();
+        let mut holds = Vec::new();
         for (hook, config) in Self::hooks(cx) {
             cx.acceptor.inspector.warn_of_forgeries(config, &cx.envelope.client);
             let session = sessions.next().unwrap_or_default();

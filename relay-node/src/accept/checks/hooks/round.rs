@@ -28,7 +28,8 @@ pub(in crate::accept::checks) struct HookRefusal {
 
 impl<'a> Round<'a> {
     pub(in crate::accept::checks) fn new(cx: Context<'a>, id: MessageId, facts: Facts, content: Option<Bytes>) -> Self {
-        let (acceptor, draft) = (cx.acceptor, &cx.envelope.draft);
+        let acceptor = cx.acceptor;
+        let draft = &cx.envelope.draft;
         let mail = Mail {
             queue_id: id.to_string(),
             to: draft.recipients().iter().map(|r| r.mailbox.clone()).collect(),
@@ -49,7 +50,8 @@ impl<'a> Round<'a> {
         findings: &mut Vec<Finding>,
     ) -> Result<Option<String>, HookRefusal> {
         let cx = self.cx;
-        let (name, metrics) = (&hook.settings().name, &cx.acceptor.metrics);
+        let name = &hook.settings().name;
+        let metrics = &cx.acceptor.metrics;
         if self.mail.content.is_some() && hook.needs_client_name() {
             self.mail.client_name = client_name(cx).await;
         }

@@ -25,7 +25,8 @@ impl Services {
         let mut mail = describe_with_name(cx).await;
         // A service signs nothing, and its quota for a login must cover forwarded mail too.
         mail.is_trusted = cx.envelope.client.is_trusted();
-        let (mut refusal, mut instead_of_rejection) = (None, None);
+        let mut refusal = None;
+        let mut instead_of_rejection = None;
         for (service, config) in cx.acceptor.inspector.services(&cx.envelope.client) {
             let name = config.name.as_str();
             match self.ask(cx, service, &mail, recipient.named.as_given()).await {

@@ -50,7 +50,8 @@ async fn rspamd_can_be_told_only_of_real_logins() {
         (logged_in.clone(), "alice@served.example", ["exchange"; 2]),
         (logged_in, "eve@outside.example", ["exchange", ""]),
     ] {
-        let (from, parameters) = (ReversePath::parse(from).unwrap(), MailParameters::default());
+        let from = ReversePath::parse(from).unwrap();
+        let parameters = MailParameters::default();
         let begun = Transaction::mail(fixture.acceptor.clone(), client, from, parameters);
         let mut transaction = begun.await.unwrap();
         assert_eq!(rcpt(&mut transaction, "bob@served.example").await, Ok(()));

@@ -37,7 +37,8 @@ async fn the_envelope_the_manifest_and_content_rules_see_the_new_body() {
     write(&mut transaction, MESSAGE).await;
     assert_eq!(finish(transaction).await, 250);
     let (enqueue, _) = site.kept.lock().unwrap().pop().unwrap();
-    let (envelope, entry) = (enqueue.envelope.unwrap(), enqueue.entry.unwrap());
+    let envelope = enqueue.envelope.unwrap();
+    let entry = enqueue.entry.unwrap();
     assert!(envelope.long_lines);
     assert_eq!(envelope.body_type(), v1::BodyType::BodyType8bitmime);
     assert_eq!(entry.manifest.unwrap().attachments[0].size, 1002);

@@ -25,7 +25,8 @@ async fn reply_to_rcpt(hooks: Vec<Value>) -> Result<(), u16> {
 
 #[tokio::test]
 async fn a_milter_refuses_single_recipients_and_none_after_its_250() {
-    let (refused, all) = (Err(550), [Ok(()); 3]);
+    let refused = Err(550);
+    let all = [Ok(()); 3];
     // The responses are those to MAIL, to three recipients and to the content.
     for (responses, replies, kept) in [
         ("ccrca", [Ok(()), refused, Ok(())], 2),

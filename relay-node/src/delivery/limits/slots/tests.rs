@@ -73,7 +73,9 @@ async fn first_turn(slots: &SlotTable, table: &mut Table, name: &str, limits: &L
 
 #[tokio::test]
 async fn a_destination_has_so_many_turns_and_no_more() {
-    let (slots, mut table, limits) = (relay(), Table::of(2, None), limits(2));
+    let slots = relay();
+    let mut table = Table::of(2, None);
+    let limits = limits(2);
     let first = first_turn(&slots, &mut table, "r", &limits).await;
     let mut second = Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default()));
     assert!(second.as_mut().now_or_never().is_none());
@@ -92,7 +94,9 @@ async fn a_destination_has_so_many_turns_and_no_more() {
 
 #[tokio::test]
 async fn without_a_coordinator_nothing_begins_and_what_runs_may_finish() {
-    let (slots, mut table, limits) = (relay(), Table::of(3, None), limits(3));
+    let slots = relay();
+    let mut table = Table::of(3, None);
+    let limits = limits(3);
     let turn = first_turn(&slots, &mut table, "r", &limits).await;
     let _place = turn.open().unwrap();
     table.valid = Duration::ZERO;
@@ -108,7 +112,10 @@ async fn without_a_coordinator_nothing_begins_and_what_runs_may_finish() {
 
 #[tokio::test]
 async fn a_slot_goes_to_another_relay_once_its_connection_is_closed() {
-    let (one, two, mut table, limits) = (relay(), relay(), Table::of(1, None), limits(1));
+    let one = relay();
+    let two = relay();
+    let mut table = Table::of(1, None);
+    let limits = limits(1);
     let turn = first_turn(&one, &mut table, "one", &limits).await;
     let slot = turn.open().unwrap();
     drop(turn);
@@ -130,7 +137,8 @@ async fn a_slot_goes_to_another_relay_once_its_connection_is_closed() {
 
 #[tokio::test(start_paused = true)]
 async fn relays_whose_mail_comes_in_bursts_keep_their_slots() {
-    let (mut table, limits) = (Table::of(20, None), limits(20));
+    let mut table = Table::of(20, None);
+    let limits = limits(20);
     let burst = async |slots: &SlotTable| {
         let mut attempts: Vec<_> =
             (0..40).map(|_| Box::pin(slots.enter(A, &limits, Priority::Normal, SourceKey::default()))).collect();
@@ -158,7 +166,9 @@ async fn relays_whose_mail_comes_in_bursts_keep_their_slots() {
 
 #[tokio::test]
 async fn a_new_connection_spends_a_token_that_was_asked_for() {
-    let (slots, mut table, limits) = (relay(), Table::of(5, Some(60)), limits(5));
+    let slots = relay();
+    let mut table = Table::of(5, Some(60));
+    let limits = limits(5);
     let turn = first_turn(&slots, &mut table, "r", &limits).await;
     assert!(!turn.spend(TokenKind::Connection), "nobody asked for one");
     let wants = turn.wants_token(TokenKind::Connection);
@@ -177,7 +187,9 @@ async fn a_new_connection_spends_a_token_that_was_asked_for() {
 #[tokio::test]
 async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
     const B: &str = "b.example";
-    let (slots, mut table, limits) = (relay(), Table::of(1, None), limits(1));
+    let slots = relay();
+    let mut table = Table::of(1, None);
+    let limits = limits(1);
     let named = |scope| {
         let needs = slots.request(scope).needs().into_iter();
         needs.map(|need| need.destination).collect::<Vec<_>>()
@@ -205,7 +217,9 @@ async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
 
 #[tokio::test]
 async fn other_mail_gets_the_next_turn_and_the_next_token_before_bulk_mail() {
-    let (slots, mut table, limits) = (relay(), Table::of(2, Some(60)), limits(2));
+    let slots = relay();
+    let mut table = Table::of(2, Some(60));
+    let limits = limits(2);
     let mut bulk: Vec<_> =
         (0..5).map(|_| Box::pin(slots.enter(A, &limits, Priority::Bulk, SourceKey::default()))).collect();
     assert!(bulk.iter_mut().all(|turn| turn.now_or_never().is_none()));
@@ -239,7 +253,9 @@ fn connecting(slots: &SlotTable, table: &mut Table, n: usize) -> Vec<(Turn, Slot
 #[tokio::test]
 async fn the_youngest_stalled_connection_yields_to_another_source_and_not_to_its_own() {
     for connections in [1, 3] {
-        let (slots, mut table, limits) = (relay(), Table::of(connections, None), limits(connections));
+        let slots = relay();
+        let mut table = Table::of(connections, None);
+        let limits = limits(connections);
         let held = connecting(&slots, &mut table, connections as usize);
         let mut stalled: Vec<_> = held.iter().map(|(turn, _)| Box::pin(turn.until_displaced())).collect();
         let mut displaced = || stalled.iter_mut().position(|stall| stall.now_or_never().is_some());
@@ -257,7 +273,10 @@ async fn the_youngest_stalled_connection_yields_to_another_source_and_not_to_its
 
 #[tokio::test]
 async fn a_stalled_connection_yields_to_another_relay() {
-    let (one, two, mut table, limits) = (relay(), relay(), Table::of(2, None), limits(2));
+    let one = relay();
+    let two = relay();
+    let mut table = Table::of(2, None);
+    let limits = limits(2);
     let held = connecting(&one, &mut table, 2);
     let mut stalled: Vec<_> = held.iter().map(|(turn, _)| Box::pin(turn.until_displaced())).collect();
     let mut displaced = || stalled.iter_mut().position(|stall| stall.now_or_never().is_some());

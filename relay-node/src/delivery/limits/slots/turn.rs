@@ -75,7 +75,8 @@ impl Turn {
     /// The connection no longer counts once the future is dropped.
     pub(crate) async fn until_displaced(&self) {
         let number = self.with_entry(|entry| entry.stalls.add());
-        let (_stalled, changed) = (Stalled(self, number), self.changed());
+        let _stalled = Stalled(self, number);
+        let changed = self.changed();
         loop {
             // The renewal of the quota wakes this every second, so a new waiter need not.
             let notified = changed.notified();

@@ -78,7 +78,8 @@ impl TokenState {
             self.rotated = None;
         }
         let doubled = self.failure.as_ref().map(|f| MAX_BACKOFF.min(2 * f.pause));
-        let (reason, pause) = (error.to_string(), doubled.unwrap_or(MIN_BACKOFF));
+        let reason = error.to_string();
+        let pause = doubled.unwrap_or(MIN_BACKOFF);
         self.failure = Some(Backoff { reason: reason.clone(), pause, until: now + pause });
         self.unexpired(now).ok_or(reason)
     }
@@ -106,7 +107,8 @@ mod tests {
     #[test]
     fn a_token_is_renewed_shortly_before_it_expires() {
         for (lifetime, renewal) in [(3600, 3300), (60, 30)] {
-            let (mut state, zero) = (TokenState::default(), Instant::now());
+            let mut state = TokenState::default();
+            let zero = Instant::now();
             let token = state.record(issued(lifetime, None), zero, zero);
             assert_eq!(state.cached(zero + SECOND * (renewal - 1)), Some(token));
             assert_eq!(state.cached(zero + SECOND * renewal), None);
@@ -115,7 +117,8 @@ mod tests {
 
     #[test]
     fn the_old_token_is_used_until_it_expires_while_its_renewal_fails() {
-        let (mut state, zero) = (TokenState::default(), Instant::now());
+        let mut state = TokenState::default();
+        let zero = Instant::now();
         let token = state.record(issued(3600, None), zero, zero);
         let late = zero + SECOND * 3595;
         assert_eq!(state.record(Err(TokenError::Timeout), late, late), token);
@@ -125,7 +128,8 @@ mod tests {
 
     #[test]
     fn the_pause_after_a_failure_doubles_up_to_five_minutes() {
-        let (mut state, mut now) = (TokenState::default(), Instant::now());
+        let mut state = TokenState::default();
+        let mut now = Instant::now();
         for pause in [10, 20, 40, 80, 160, 300, 300] {
             let failure = state.record(Err(TokenError::Timeout), now, now);
             assert_eq!(state.cached(now + SECOND * (pause - 1)), Some(failure));
@@ -136,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_rotated_refresh_token_is_used_until_the_endpoint_refuses_it() {
-        let (mut state, now) = (TokenState::default(), Instant::now());
+        let mut state = TokenState::default();
+        let now = Instant::now();
         let refused = TokenError::Refused { code: "invalid_grant".to_owned(), description: String::new() };
         for (response, expected) in [
             (issued(60, Some("second")), Some("second")),
@@ -151,7 +156,8 @@ mod tests {
 
     #[test]
     fn only_the_refused_token_is_forgotten() {
-        let (mut state, now) = (TokenState::default(), Instant::now());
+        let mut state = TokenState::default();
+        let now = Instant::now();
         let token = state.record(issued(60, None), now, now);
         state.forget("an older token");
         assert_eq!(state.cached(now), Some(token));

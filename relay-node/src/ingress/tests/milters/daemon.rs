@@ -48,7 +48,8 @@ impl Daemon {
         for (name, text) in files.iter().chain([&("config", config.as_str())]) {
             fs::write(path(name), text).unwrap();
         }
-        let (log_path, socket) = (path("log"), path("socket"));
+        let log_path = path("log");
+        let socket = path("socket");
         let log = File::create(&log_path).unwrap();
         let process = Command::new(Path::new("/usr/sbin").join(program))
             .args(words.map(|word| word.replace("DIR", folder.path().to_str().unwrap())))

@@ -30,7 +30,8 @@ fn copy_config(from: &Path, to: &Path) {
     }
     let entries = fs::read_dir(from).expect("rspamd is installed: run make packages-test");
     for entry in entries.map(Result::unwrap) {
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        let source = entry.path();
+        let target = to.join(entry.file_name());
         if source.is_dir() {
             copy_config(&source, &target);
         } else if source.extension().is_some_and(|e| e == "conf" || e == "inc") {

@@ -92,10 +92,12 @@ fn signatures_of(kind: &str) -> CryptoProvider {
 
 #[test]
 fn each_client_is_shown_the_first_certificate_that_it_can_use() {
-    let (rsa, ecdsa) = (made(&PKCS_RSA_SHA256), made(&PKCS_ECDSA_P256_SHA256));
+    let rsa = made(&PKCS_RSA_SHA256);
+    let ecdsa = made(&PKCS_ECDSA_P256_SHA256);
     for list in [[&rsa, &ecdsa], [&ecdsa, &rsa]] {
         let first = Ok(list[0].cert[0].clone());
-        let (rsa, ecdsa) = (Ok(rsa.cert[0].clone()), Ok(ecdsa.cert[0].clone()));
+        let rsa = Ok(rsa.cert[0].clone());
+        let ecdsa = Ok(ecdsa.cert[0].clone());
         assert_eq!(shown(&list, suites_for("RSA"), &TLS12), rsa);
         assert_eq!(shown(&list, suites_for("ECDSA"), &TLS12), ecdsa);
         assert_eq!(shown(&list, signatures_of("ECDSA_"), &TLS13), ecdsa);
@@ -124,7 +126,8 @@ fn chosen(list: &[Arc<CertifiedKey>], client: CryptoProvider, name: &str) -> usi
         .with_no_client_auth();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let mut client = ClientConnection::new(Arc::new(client), name).unwrap();
-    let (mut wire, mut server) = (Vec::new(), Acceptor::default());
+    let mut wire = Vec::new();
+    let mut server = Acceptor::default();
     while client.wants_write() {
         client.write_tls(&mut wire).unwrap();
     }

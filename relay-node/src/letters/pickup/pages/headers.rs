@@ -37,7 +37,8 @@ pub(super) fn response(status: StatusCode, content_type: &'static str, body: Byt
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     for (name, value) in PROTECTION.into_iter().chain([("content-type", content_type)]) {
-        let (name, value) = (HeaderName::from_static(name), HeaderValue::from_static(value));
+        let name = HeaderName::from_static(name);
+        let value = HeaderValue::from_static(value);
         response.headers_mut().insert(name, value);
     }
     response

@@ -97,7 +97,8 @@ impl fmt::Display for Counts {
 /// # Errors
 /// Lists the lost messages and the contradictions.
 pub(super) fn judge(observations: &Observations) -> Result<Counts> {
-    let (mut wrong, mut counts) = (Vec::new(), Counts::default());
+    let mut wrong = Vec::new();
+    let mut counts = Counts::default();
     let by_recipient: BTreeMap<&str, &Delivery> = observations.deliveries.iter().map(|d| (d.to.as_str(), d)).collect();
     let mails = &observations.mails;
     for offered in &observations.offered {
@@ -114,7 +115,8 @@ pub(super) fn judge(observations: &Observations) -> Result<Counts> {
         }
     }
     for delivery in &observations.deliveries {
-        let (to, state) = (&delivery.to, delivery.state.as_str());
+        let to = &delivery.to;
+        let state = delivery.state.as_str();
         *counts.0.entry(state.to_owned()).or_default() += 1;
         if !observations.offered.iter().any(|o| o.to == *to) {
             wrong.push(format!("nobody sent {delivery:?}"));
@@ -157,7 +159,8 @@ mod tests {
     use super::*;
 
     fn observations(behaviour: Behaviour, state: &str, steps: &[&str]) -> Observations {
-        let (to, tx) = ("a@b.example".to_owned(), "0-1".to_owned());
+        let to = "a@b.example".to_owned();
+        let tx = "0-1".to_owned();
         let mut observations = Observations {
             offered: vec![Offered { to: to.clone(), behaviour, accepted: true }],
             deliveries: vec![Delivery { tx: tx.clone(), to: to.clone(), state: state.to_owned() }],

@@ -120,7 +120,8 @@ pub(super) fn start(people: &Arc<People>, cluster: &Cluster) -> Traffic {
         let sending = offer(targets, Arc::clone(&traffic.offered), traffic.no_more.clone());
         traffic.senders.spawn(sending);
     }
-    let (messages, targets) = (cluster.sink.store().messages(), cluster.targets(ListenerKind::Mx));
+    let messages = cluster.sink.store().messages();
+    let targets = cluster.targets(ListenerKind::Mx);
     let reading = answer(Arc::clone(people), messages.to_owned(), targets);
     let stop = traffic.stop.clone();
     traffic.readers.spawn(async move {
@@ -192,7 +193,8 @@ async fn send(target: Target, from: &str, to: &str, content: &[u8]) -> Result<u1
 /// Reads offers as they arrive at the sink, and answers each, retrying until the answer is
 /// accepted.
 async fn answer(people: Arc<People>, messages: PathBuf, targets: Vec<Target>) {
-    let (mut seen, mut answers) = (BTreeSet::new(), JoinSet::new());
+    let mut seen = BTreeSet::new();
+    let mut answers = JoinSet::new();
     loop {
         for file in fs::read_dir(&messages).into_iter().flatten().flatten() {
             let mail = fs::read_to_string(file.path()).unwrap_or_default();
@@ -208,7 +210,9 @@ async fn answer(people: Arc<People>, messages: PathBuf, targets: Vec<Target>) {
                 _ => &[],
             };
             for verb in verbs {
-                let (people, offer, targets) = (Arc::clone(&people), file.path(), targets.clone());
+                let people = Arc::clone(&people);
+                let offer = file.path();
+                let targets = targets.clone();
                 answers.spawn(answer_with_retries(people, to.clone(), verb, offer, targets));
             }
         }

@@ -57,7 +57,8 @@ pub(super) fn manifest(db: &Path) -> Result<VolumeFile> {
 pub(super) fn last_record(list: &[u8]) -> u64 {
     const BLOCK: usize = 32 << 10;
     const HEAD: usize = 7;
-    let (mut at, mut last) = (0, 0);
+    let mut at = 0;
+    let mut last = 0;
     while let Some(head) = list.get(at..at + HEAD) {
         let left = BLOCK - at % BLOCK;
         if left < HEAD {

@@ -83,7 +83,8 @@ pub async fn run(plan: &Plan) -> Result<()> {
     let faults = chosen(FAULTS, |fault| format!("{fault:?}"), &plan.only)?;
     let builder = Cluster::builder().default_shards().alone().api().delays(DELAYS).short_logs();
     let cluster = builder.disks().links().namespaces().start().await?;
-    let (first_day, peers) = (observe::today(), Peers::start(&cluster).await?);
+    let first_day = observe::today();
+    let peers = Peers::start(&cluster).await?;
     let ledger = Arc::new(Ledger::pruning());
     let smtp = Load::new(cluster.all_targets(), 8).pause(Duration::from_millis(100));
     let smtp = load::start(smtp, &ledger);
@@ -148,7 +149,8 @@ impl Peers {
         let arrivals = observe::arrivals(self.next_hop.store())?;
         wait::until("a verdict without findings", SETTLE_TIMEOUT, || async {
             let statements = observe::statements(cluster, first_day).await?;
-            let (stream, webhook) = (self.follower.stream(), observe::posted(&self.endpoint));
+            let stream = self.follower.stream();
+            let webhook = observe::posted(&self.endpoint);
             let findings = judge::findings(&Observations {
                 requests,
                 arrivals: &arrivals,
@@ -166,7 +168,8 @@ impl Peers {
 
         let stream = self.follower.stream();
         let repeated = requests.iter().filter(|request| request.ids.len() > 1);
-        let (repeated, posts) = (repeated.count(), self.endpoint.requests());
+        let repeated = repeated.count();
+        let posts = self.endpoint.requests();
         let counts = judge::count_by_kind(&stream.events);
         println!(
             "API: requests={} answered-twice={repeated} events={counts:?} webhook-requests={posts} \

@@ -74,7 +74,8 @@ impl Run {
             for message in array(&list, "messages")? {
                 for recipient in array(message, "recipients")? {
                     let of = format!("{} {}", message["id"], recipient["mailbox"]);
-                    let (before, now) = (self.epochs.get(&of), number(recipient, "epoch"));
+                    let before = self.epochs.get(&of);
+                    let now = number(recipient, "epoch");
                     // This is retried, because the node that answers may lag.
                     ensure!(before.is_none_or(|before| *before <= now), "{of}: from epoch {before:?} to {now}");
                     seen.push((of, now));

@@ -29,7 +29,8 @@ async fn states(cluster: &Cluster) -> Result<Vec<(String, u64, String)>> {
         if text(node, "kind") != "control-plane" {
             continue;
         }
-        let (name, id) = (text(node, "name"), number(node, "id"));
+        let name = text(node, "name");
+        let id = number(node, "id");
         match newest.iter_mut().find(|(known, ..)| *known == name) {
             Some(older) if older.1 < id => *older = (name, id, text(node, "state")),
             Some(_) => {}

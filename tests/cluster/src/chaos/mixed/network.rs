@@ -112,7 +112,8 @@ impl Run {
         if fault == Fault::LinksMissing && self.rng.random_bool(0.5) {
             victim = self.leader_or_any().await?;
         }
-        let (nodes, mut others) = (self.cluster.disk_names(), self.cluster.layout.names());
+        let nodes = self.cluster.disk_names();
+        let mut others = self.cluster.layout.names();
         others.retain(|other| *other != victim);
         let mut calls: Vec<_> = others.iter().map(|other| (other.clone(), victim.clone())).collect();
         if fault == Fault::LinksMissing {

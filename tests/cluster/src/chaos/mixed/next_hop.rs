@@ -81,7 +81,8 @@ impl Run {
     pub(super) async fn black_hole(&mut self) -> Result<String> {
         let quiet = (Instant::now(), now_ms());
         tokio::time::sleep(MEASUREMENT_PERIOD).await;
-        let (closed, held) = ((Instant::now(), now_ms()), self.hole.held());
+        let closed = (Instant::now(), now_ms());
+        let held = self.hole.held();
         self.hole.close();
         let swallowed =
             Load::new(self.cluster.targets(ListenerKind::Submission), 4).to_domain(HOLE).messages(BLACK_HOLE_MESSAGES);
@@ -117,7 +118,8 @@ impl Run {
             Ok(())
         })
         .await?;
-        let (p99, p99_during) = (percentile(&before), percentile(&during));
+        let p99 = percentile(&before);
+        let p99_during = percentile(&during);
         let numbers = format!(
             "{held} connections held; p99 of the others {p99} ms before ({}), {p99_during} ms beside it ({})",
             before.len(),

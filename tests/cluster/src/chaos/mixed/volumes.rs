@@ -304,10 +304,12 @@ impl Run {
         self.cluster.start(&name)?;
         // First kill the sender of one of the first three snapshots. Choose at random, because the
         // very first always belongs to the same group.
-        let (mut old, mut sender) = (0, None);
+        let mut old = 0;
+        let mut sender = None;
         for _ in 0..self.rng.random_range(1..=3) {
             if let Some((file, group)) = self.receives_a_snapshot(&name, old).await? {
-                (old, sender) = (file, leaders.get(&group));
+                old = file;
+                sender = leaders.get(&group);
             }
         }
         if let Some(sender) = sender {
@@ -317,7 +319,9 @@ impl Run {
             self.start(sender, pid)?;
         }
         let wanted = self.rng.random_range(1..=3);
-        let (mut halves, mut losses, mut gone) = (0, 0, 0);
+        let mut halves = 0;
+        let mut losses = 0;
+        let mut gone = 0;
         while halves < wanted && losses < MAX_POWER_LOSSES && self.receives_a_snapshot(&name, old).await?.is_some() {
             self.pause(0..60).await;
             let how =

@@ -37,7 +37,9 @@ async fn a_bounced_offer_ends_and_a_futile_reply_is_explained_three_times() -> R
         act: Action::Reply("550 5.1.1 no such user".to_owned()),
         times: None,
     });
-    let (alice, bob, nobody) = (format!("alice@{SERVED}"), "bob@home.example", "nobody@home.example");
+    let alice = format!("alice@{SERVED}");
+    let bob = "bob@home.example";
+    let nobody = "nobody@home.example";
     let content = format!("From: {alice}\r\nSubject: [certified] Notice\r\n\r\nThe secret text.\r\n");
     let target = cluster.targets(ListenerKind::Submission)[0];
     let mut client = load::connect(target, SUBMITTER, PASSWORD).await?;

@@ -25,7 +25,8 @@ impl Site {
     }
 
     fn signing(&self) -> Result<String> {
-        let (certificate, key) = (self.pem(&["shop.pem"])?, self.pem(&["shop.key"])?);
+        let certificate = self.pem(&["shop.pem"])?;
+        let key = self.pem(&["shop.key"])?;
         Ok(format!("sign: {{ smime: {{ certificate: {certificate}, key: {key} }} }}"))
     }
 }

@@ -25,7 +25,8 @@ struct Clinic {
 
 impl Clinic {
     async fn start(documents: &str) -> Result<Self> {
-        let (site, slapd) = (Site::start().await?, Slapd::start(ENTRY));
+        let site = Site::start().await?;
+        let slapd = Slapd::start(ENTRY);
         let folder = site.folder.join("moved");
         let moved = Sink::start(SinkConfig::at("127.0.0.1:0".parse()?, folder)).await?;
         let domain = "kind: Domain\nname: clinic.example\nrecipients: { directory: corp }\n\

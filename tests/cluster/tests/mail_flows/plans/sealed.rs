@@ -27,7 +27,8 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_that_a_rule_holds_after_decryption_causes_no_bounce() -> Result<()> {
     let site = Site::start().await?;
-    let (certificate, key) = (site.pem(&["shop.pem"])?, site.pem(&["shop.key"])?);
+    let certificate = site.pem(&["shop.pem"])?;
+    let key = site.pem(&["shop.key"])?;
     let protection = format!(
         "kind: Protection\nname: shop.example\ndecrypt: true\n\
          sign: {{ smime: {{ certificate: {certificate}, key: {key} }} }}"

@@ -104,7 +104,10 @@ fn every_group_keeps_a_majority_of_nodes_that_answer() {
             _ => None,
         }
     };
-    let (stolen, renewed, other, down) = (("a", "old"), ("a", "new"), ("b", "old"), ("", ""));
+    let stolen = ("a", "old");
+    let renewed = ("a", "new");
+    let other = ("b", "old");
+    let down = ("", "");
     assert_eq!(group_without_quorum([stolen, other, other, down]), None);
     assert_eq!(group_without_quorum([down, other, other, other]), None);
     assert_eq!(group_without_quorum([stolen, down, other, other]), Some(0));

@@ -18,7 +18,8 @@ pub(super) async fn run(
     let after = after.try_into().map(u64::from_be_bytes);
     let mut after = after.map_err(|_| Status::invalid_argument("position: not from a reply"))?;
     let found = task.read(move |task, has_time| {
-        let (mut found, tables) = (FoundEvents::default(), task.shard.store().reader());
+        let mut found = FoundEvents::default();
+        let tables = task.shard.store().reader();
         loop {
             match found.read_page(&tables, after, &task.address, granularity)? {
                 Some(next) if found.count() < FoundEvents::PAGE && has_time() => after = next,

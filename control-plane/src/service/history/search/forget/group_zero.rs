@@ -109,7 +109,8 @@ async fn forget_letters(
     // Each letter is younger than its message, so from here on the queue has all that have not left.
     task.confirm_leading().await?;
     let finished = task.read(move |task, _| {
-        let (queue, mut rows) = (task.shard.store().reader(), v1::ForgetInGroupZero::default());
+        let queue = task.shard.store().reader();
+        let mut rows = v1::ForgetInGroupZero::default();
         for letter in letters {
             if !letter.is_open(&queue)? {
                 letter.add_to(&mut rows);

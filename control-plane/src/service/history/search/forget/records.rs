@@ -52,7 +52,8 @@ async fn remove(task: &Forgetting, found: &mut FoundRecords) -> Result<u64, Stat
     let mut redactions = take(&mut found.redactions).into_iter();
     let mut deleted = 0;
     loop {
-        let (mut op, mut bytes) = (task.command(), 0);
+        let mut op = task.command();
+        let mut bytes = 0;
         while bytes < FULL_COMMAND_BYTES
             && let Some(redaction) = redactions.next()
         {

@@ -42,7 +42,8 @@ pub(in super::super) fn keep(
     for (expired, _) in t.scan(TABLE, b"", &oldest, MAX_EXPIRED_ROWS)? {
         t.delete(TABLE, &expired);
     }
-    let (domain, mut reporter) = (&received.domain, received.reporter.as_str());
+    let domain = &received.domain;
+    let mut reporter = received.reporter.as_str();
     if !is_domain(domain) {
         return Ok(0);
     }
@@ -99,7 +100,8 @@ fn add(
     }
     let prefix = record_key(day, domain, "");
     let all = t.scan(TABLE, &prefix, &prefix_end(&prefix), 2 * MAX_REPORTERS)?;
-    let (used, own): (usize, _) = (all.iter().map(|(_, value)| value.len()).sum(), record.encoded_len());
+    let used: usize = all.iter().map(|(_, value)| value.len()).sum();
+    let own = record.encoded_len();
     let allowed = (SHARED_BYTES + own).saturating_sub(used);
     let allowed = allowed.clamp(OWN_BYTES, MAX_RECEIVED_BYTES);
     if own > allowed + OWN_BYTES {

@@ -18,7 +18,8 @@ fn make_key(seed: u8) -> Op {
 /// Returns a cluster whose groups know their version, and which has the trace key with this seed.
 fn cluster(shards: usize, index: u64, now: u64, seed: u8) -> Groups {
     let mut groups = Groups::new(shards);
-    (groups.index, groups.now) = (index, now);
+    groups.index = index;
+    groups.now = now;
     for group in 0..groups.shards().end {
         let version = CLUSTER_VERSION;
         groups.commit(group, Op::RecordClusterVersion(v1::RecordClusterVersionOp { version }));
@@ -34,7 +35,8 @@ pub(super) fn fresh(old: &Groups, shards: usize) -> Groups {
 
 /// Leases the message `id`, and reports the `outcome` of that attempt.
 pub(super) fn try_delivery(groups: &mut Groups, id: MessageId, outcome: Outcome) {
-    let (shard, raw) = (id.shard().get(), bytes_of(id));
+    let shard = id.shard().get();
+    let raw = bytes_of(id);
     let Op::Lease(mut op) = lease(0, vec![0]) else { panic!() };
     op.items[0].id = raw.clone();
     let Answer::Leased(leased) = groups.commit(shard, Op::Lease(op)) else { panic!() };
@@ -49,7 +51,8 @@ pub(super) fn deliver(groups: &mut Groups, id: MessageId) {
 
 /// Records and sends an offer of the message `id`.
 pub(super) fn offer(groups: &mut Groups, id: MessageId, key: &SigningKey) {
-    let (secret, answer_by) = (Secret::of(key, &tx(id, 0)), groups.now / 1000 + 72 * 3600);
+    let secret = Secret::of(key, &tx(id, 0));
+    let answer_by = groups.now / 1000 + 72 * 3600;
     let offer = Offer {
         tx: tx(id, 0),
         from: "a@b.example".into(),

@@ -52,7 +52,8 @@ fn length(rest: &mut &[u8]) -> Option<usize> {
 
 /// Reads the block whose offset and size are in `handle`. Meta blocks are never compressed.
 fn read_block(file: &File, mut handle: &[u8]) -> Option<Vec<u8>> {
-    let (offset, size) = (varint(&mut handle)?, length(&mut handle)?);
+    let offset = varint(&mut handle)?;
+    let size = length(&mut handle)?;
     let mut block = (size <= MAX_BLOCK_BYTES).then(|| vec![0; size])?;
     file.read_exact_at(&mut block, offset).ok()?;
     Some(block)
@@ -60,9 +61,12 @@ fn read_block(file: &File, mut handle: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the value under `wanted`. Each key of a block shares its beginning with the one before.
 fn find<'a>(mut block: &'a [u8], wanted: &[u8]) -> Option<&'a [u8]> {
-    let (rest, mut key) = (&mut block, Vec::new());
+    let rest = &mut block;
+    let mut key = Vec::new();
     loop {
-        let (shared, unshared, value) = (length(rest)?, length(rest)?, length(rest)?);
+        let shared = length(rest)?;
+        let unshared = length(rest)?;
+        let value = length(rest)?;
         key.truncate(shared);
         key.extend_from_slice(rest.split_off(..unshared)?);
         let value = rest.split_off(..value)?;

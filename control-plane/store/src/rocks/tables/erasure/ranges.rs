@@ -58,7 +58,8 @@ pub(super) fn covering_ranges(files: &[TableFile], is_selected: impl Fn(&TableFi
     let mut ranges: Vec<(&[u8], &[u8])> = Vec::new();
     let mut has_gap = false;
     for file in sorted {
-        let (first, last) = (file.first.as_slice(), file.last.as_slice());
+        let first = file.first.as_slice();
+        let last = file.last.as_slice();
         if !is_selected(file) {
             has_gap |= ranges.last().is_some_and(|(_, end)| first > *end);
             continue;

@@ -43,7 +43,8 @@ fn lines(history: &v1::MessageHistory) -> Vec<String> {
         EventKind::Generated { purpose, .. } => purpose,
         EventKind::Checked(check) => format!("{} {check}", check.name()),
         EventKind::Attempted(a) => {
-            let (outcome, to) = (a.outcome.as_str(), a.recipients.join(" "));
+            let outcome = a.outcome.as_str();
+            let to = a.recipients.join(" ");
             format!("{outcome} {to} at {}: {}", a.host, a.reply)
         }
         EventKind::Decided { decision, .. } => decision.text(),

@@ -18,14 +18,16 @@ type Aspect = (String, Source);
 
 /// What differs between two policies: the rules of Access and Flow documents, and other documents with an empty field.
 pub(super) fn changed_parts(before: &[v1::Document], after: &[v1::Document]) -> BTreeSet<Source> {
-    let (before, after) = (parts(before), parts(after));
+    let before = parts(before);
+    let after = parts(after);
     let all = before.keys().chain(after.keys());
     all.filter(|part| before.get(*part) != after.get(*part)).cloned().collect()
 }
 
 /// Returns the Submitters that stay, but lose a way to log in.
 pub(super) fn with_fewer_logins(before: &[v1::Document], after: &[v1::Document]) -> BTreeSet<String> {
-    let (before, after) = (logins(before), logins(after));
+    let before = logins(before);
+    let after = logins(after);
     let loses = |name: &&&String| after.get(**name).is_some_and(|new| !before[**name].is_subset(new));
     before.keys().filter(loses).map(|name| (*name).clone()).collect()
 }
@@ -176,7 +178,8 @@ impl<'a> Comparison<'a> {
                     pairs.extend(of_delivery(old).into_iter().zip(of_delivery(new)));
                 }
             }
-            let (old, new) = (of_parts(before), of_parts(after));
+            let old = of_parts(before);
+            let new = of_parts(after);
             let aspect = |parts: &BTreeMap<String, Source>, text: &String| match parts.get(text) {
                 Some(by) => (text.clone(), by.clone()),
                 None => (format!("no {text}"), Source::default()),

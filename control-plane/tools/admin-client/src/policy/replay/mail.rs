@@ -92,7 +92,8 @@ fn results(checks: &[v1::MailCheck]) -> Vec<(&str, &str)> {
 fn named_as(recipient: &v1::RecipientSummary, policy: &PolicySnapshot) -> Option<Mailbox> {
     let mailbox = Mailbox::parse(&recipient.mailbox).ok()?;
     let leads_there = |original: &Mailbox| {
-        let (domains, behind) = (policy.domains(), policy.domains().addresses_behind(original));
+        let domains = policy.domains();
+        let behind = policy.domains().addresses_behind(original);
         domains.directory_of(original).is_some() || behind.contains(&domains.canonical(&mailbox))
     };
     Some(Mailbox::parse(&recipient.original).ok().filter(leads_there).unwrap_or(mailbox))

@@ -34,7 +34,9 @@ pub(super) async fn take(cluster: &Cluster, now_ms: u64) -> Result<Sample, CallE
         page_token: String::new(),
     };
     let mut days: VecDeque<_> = (0..DAYS).map(day).collect();
-    let (mut sample, mut recipients, deadline) = (Sample::default(), 0, Instant::now() + DEADLINE);
+    let mut sample = Sample::default();
+    let mut recipients = 0;
+    let deadline = Instant::now() + DEADLINE;
     while let Some(mut request) = days.pop_front().filter(|_| recipients < MAX_RECIPIENTS && Instant::now() < deadline)
     {
         let mut page = cluster.list_messages(&request).await?;

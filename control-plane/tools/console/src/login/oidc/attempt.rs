@@ -67,7 +67,8 @@ impl Attempt {
             }
         }
         let next = BASE64URL_NOPAD.encode(self.next.as_bytes());
-        let (name, value) = (cookie_name(&self.state()), format!("{}.{next}", self.secret));
+        let name = cookie_name(&self.state());
+        let value = format!("{}.{next}", self.secret);
         cookies::set(response, &name, &value, Some(LIFETIME));
     }
 

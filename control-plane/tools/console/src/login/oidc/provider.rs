@@ -101,7 +101,8 @@ impl Provider {
     /// Returns the URL at which the person signs in.
     pub(super) async fn authorization_url(&self, attempt: &Attempt) -> anyhow::Result<Url> {
         let (client, metadata) = self.client().await?;
-        let (state, nonce) = (attempt.state(), attempt.nonce());
+        let state = attempt.state();
+        let nonce = attempt.nonce();
         let verifier = PkceCodeVerifier::new(attempt.verifier());
         let (url, _, _) = client
             .authorize_url(

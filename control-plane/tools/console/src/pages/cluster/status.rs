@@ -191,7 +191,8 @@ impl Replies {
     fn stats(&self, shows_queue: bool) -> Vec<Stat> {
         let groups = &self.status.groups;
         let good_or = |is_good: bool, tone| if is_good { Tone::Good } else { tone };
-        let (members, relays) = (self.members().count(), self.relays().count());
+        let members = self.members().count();
+        let relays = self.relays().count();
         let up = self.members().filter(|n| !self.is_down(n.node_id)).count();
         let with_quorum = groups.iter().filter(|group| can_commit(group)).count();
         let mut stats = vec![

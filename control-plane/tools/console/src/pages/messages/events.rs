@@ -100,7 +100,8 @@ pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
                 }
             }
             EventKind::Decided { recipients, decision } => {
-                let (to, text) = (abridged(&recipients), decision.text());
+                let to = abridged(&recipients);
+                let text = decision.text();
                 let what = facts([("To", to.as_str()), ("Decision", text.as_str())]);
                 Item::new(Tone::Warning, "Overruled by an operator", at, what)
             }

@@ -141,7 +141,8 @@ impl History {
             badge: Badge::of_state(MailState::Refused),
             proof_url: None,
         });
-        let (from, states) = (&envelope.reverse_path, [MailState::Refused]);
+        let from = &envelope.reverse_path;
+        let states = [MailState::Refused];
         let mut history = Self::new(id, from, &entry, rows.collect(), &states);
         history.items = events::of_refusal(refusal, history.arrived_at);
         if refusal.reply.as_ref().is_some_and(|r| r.code / 100 == 4) {
@@ -158,7 +159,8 @@ impl History {
         recipients: Vec<Recipient>,
         states: &[MailState],
     ) -> Self {
-        let (id_text, from) = (id.to_string(), sender(reverse_path));
+        let id_text = id.to_string();
+        let from = sender(reverse_path);
         let to: Vec<String> = recipients.iter().map(|r| r.mailbox.clone()).collect();
         let author = message::distinct_author(&entry.author, reverse_path);
         // The states are ordered by how much attention they need.

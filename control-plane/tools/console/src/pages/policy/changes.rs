@@ -35,7 +35,8 @@ struct Document {
 impl Changes {
     /// Shows how the documents that `reply` names as changed differ between `old` and `new`.
     pub(super) fn new(reply: &v1::PolicyApplyReply, old: &[v1::Document], new: &[v1::Document]) -> Self {
-        let (old, new) = (by_key(old), by_key(new));
+        let old = by_key(old);
+        let new = by_key(new);
         // Removals come first, so that they are the last to be omitted.
         let lists = [("Removed", &reply.removed), ("Updated", &reply.updated), ("Created", &reply.created)];
         let mut changed = Vec::new();

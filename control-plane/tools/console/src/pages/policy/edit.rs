@@ -77,7 +77,8 @@ enum EditError {
 
 pub(super) async fn open(visit: Visit, Query(named): Query<Named>) -> Result<Response, StatusPage> {
     visit.require(Ability::ChangePolicy)?;
-    let (key, policy) = (stored_key(&named.key), current(&visit).await?);
+    let key = stored_key(&named.key);
+    let policy = current(&visit).await?;
     let yaml = if key.is_empty() { String::new() } else { redacted_yaml(find(&policy, &key)?) };
     let editor = Editor::new(visit.csrf(), &key, policy.revision, &yaml);
     Ok(visit.page(&editor.title, &editor))
@@ -202,7 +203,8 @@ impl Editor {
         let detail = match meanwhile {
             Some(diff) => {
                 self.revision = diff.new.revision;
-                let (old, new) = (&diff.old.documents, &diff.new.documents);
+                let old = &diff.old.documents;
+                let new = &diff.new.documents;
                 self.changes = Some(Changes::new(&diff.changes, old, new));
                 "Your text was not applied. Below is what has changed. Add to your text what must \
                 stay, and make another dry run."

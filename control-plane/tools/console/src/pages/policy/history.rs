@@ -100,7 +100,8 @@ impl HistoryPage {
 
 pub(super) async fn show(visit: Visit, Query(numbered): Query<Numbered>) -> Result<Response, StatusPage> {
     visit.require(Ability::SeePolicy)?;
-    let (cluster, revision) = (&visit.cluster, numbered.revision);
+    let cluster = &visit.cluster;
+    let revision = numbered.revision;
     let (new, latest) =
         tokio::try_join!(Box::pin(history::revision(cluster, revision)), Box::pin(history::list(cluster, 0, 1)))?;
     let (old, subtitle) = if revision > latest.oldest.max(1) {
@@ -126,7 +127,8 @@ pub(super) async fn confirm(visit: Visit, Query(numbered): Query<Numbered>) -> R
     visit.require(Ability::ChangePolicy)?;
     let revision = numbered.revision;
     let diff = Box::pin(history::diff(&visit.cluster, revision, None)).await?;
-    let (target, current) = (diff.old, diff.new);
+    let target = diff.old;
+    let current = diff.new;
     let request = v1::PolicyRollbackRequest { revision, expected_revision: current.revision, dry_run: true };
     let reply = Box::pin(history::rollback(&visit.cluster, request)).await?;
     let changes = Changes::new(&reply, &current.documents, &target.documents);

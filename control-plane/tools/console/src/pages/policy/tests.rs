@@ -89,7 +89,8 @@ fn an_edited_webhook_or_api_key_keeps_the_secrets_that_the_editor_hides() {
 
 #[test]
 fn ten_thousand_documents_make_small_pages() {
-    let (policy, ownership) = (large_policy(), ownership(Scope::Listed));
+    let policy = large_policy();
+    let ownership = ownership(Scope::Listed);
     let list = |search| DocumentsPage::new(&policy, &ownership, search, false).to_string();
     let html = list(Search::default());
     assert!(html.contains("1 to 100 of 10,000") && html.contains("team"));

@@ -202,7 +202,8 @@ pub(super) async fn apply(visit: Visit, form: Form) -> Result<Response, StatusPa
         Err(error) if progress.changed.is_empty() => return Err(error.into()),
         Err(error) => {
             let done = counted(progress.changed.len(), "message");
-            let (outcome, cause) = (order.button.outcome, unreached::describe(&error));
+            let outcome = order.button.outcome;
+            let cause = unreached::describe(&error);
             let text = format!("At least {done} {outcome}, and then the action failed: {cause}");
             (Tone::Bad, text)
         }
@@ -214,7 +215,8 @@ async fn change_all(visit: &Visit, order: &Order, reason: &str, progress: &mut P
     let cluster = &visit.cluster;
     if order.destinations.is_empty() {
         let ids: Vec<String> = order.ids.iter().map(MessageId::to_string).collect();
-        let (change, selection) = (order.change("", reason), Selection::of_ids(&ids)?);
+        let change = order.change("", reason);
+        let selection = Selection::of_ids(&ids)?;
         return progress.apply(visit, &change, &selection).await;
     }
     for destination in &order.destinations {
@@ -256,7 +258,8 @@ impl Progress {
 
     /// Accounts for every confirmed message.
     pub(super) fn report(&self, order: &Order) -> (Tone, String) {
-        let (changed, outcome) = (self.changed.len(), order.button.outcome);
+        let changed = self.changed.len();
+        let outcome = order.button.outcome;
         if order.ids.is_empty() && !order.destinations.is_empty() {
             let destinations = counted(order.destinations.len(), "destination");
             return (Tone::Good, format!("{destinations} {outcome}."));

@@ -35,7 +35,8 @@ fn an_action_returns_only_to_a_page_of_the_console() {
 
 #[test]
 fn a_confirmation_states_the_count_and_carries_what_it_counted() {
-    let (a, b) = (id(1), id(2));
+    let a = id(1);
+    let b = id(2);
     let order = order(&format!("action=bounce&id={a}+{b}&id={a}")).unwrap();
     let html = Confirmation::new(order, false, &v1::Gaps::default(), "t").to_string();
     assert!(html.contains("Bounce 2 messages?"), "{html}");

@@ -85,7 +85,8 @@ pub(super) async fn submit(visit: Visit, form: Form) -> Result<Response, StatusP
 async fn add(visit: &Visit, submitter: &str, form: &Form) -> Result<u64, CallError> {
     let addresses = parse_addresses(form.get("addresses")).map_err(CallError::Refused)?;
     let reason = parse_reason(form.get("reason")).map_err(CallError::Refused)?;
-    let (cluster, note) = (&visit.cluster, form.get("note").trim());
+    let cluster = &visit.cluster;
+    let note = form.get("note").trim();
     Box::pin(suppression::add(cluster, submitter, &addresses, reason, note)).await
 }
 

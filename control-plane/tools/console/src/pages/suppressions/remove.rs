@@ -114,7 +114,8 @@ pub(super) async fn apply(visit: Visit, form: Form) -> Result<Response, StatusPa
             Ok(count) => removed += count,
             Err(error) if removed == 0 => return Err(error.into()),
             Err(error) => {
-                let (done, cause) = (counted_addresses(removed), unreached::describe(&error));
+                let done = counted_addresses(removed);
+                let cause = unreached::describe(&error);
                 let text = format!("At least {done} removed, and then the action failed: {cause}");
                 return Ok(visit.redirect(&removal.back, Tone::Bad, text));
             }

@@ -89,7 +89,8 @@ fn a_refused_form_keeps_what_was_typed() {
 #[test]
 fn a_removal_carries_any_address_and_accounts_for_each_entry() {
     let quoted = "\"a\\\",] <i>\"@b.example";
-    let (one, other) = (entry_key("shop", quoted), entry_key("bank", "b@b.example"));
+    let one = entry_key("shop", quoted);
+    let other = entry_key("bank", "b@b.example");
     let fields = [&one, &other, &one].map(|key| ("entry", key.as_str()));
     let removal = Removal::parse(&form(&fields)).unwrap();
     assert_eq!(removal.lists["shop"], [quoted]);

@@ -69,7 +69,8 @@ struct Row {
 impl PartnersPage {
     /// Lists the partners that match, those with the most mail first.
     pub(super) fn new(summary: Summary, search: Search) -> Self {
-        let (mut partners, is_match) = (summary.partners, matcher(&search.q));
+        let mut partners = summary.partners;
+        let is_match = matcher(&search.q);
         partners.retain(|p| is_match(&p.domain) || p.deliveries.iter().any(|d| is_match(&d.host)));
         partners.sort_by_cached_key(|partner| Reverse(partner.messages()));
         let period = search.period;

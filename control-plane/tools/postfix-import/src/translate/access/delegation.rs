@@ -62,7 +62,8 @@ pub(super) fn hook(scope: Scope<'_>, origin: &Origin, argument: &str) -> Result<
                 policy` and `url: tls:HOST:PORT`.",
     )?;
     let default = scope.take("smtpd_policy_service_default_action", "onFailure of the hooks.");
-    let (mut source, mut action) = (&default.origin, default.value.as_str());
+    let mut source = &default.origin;
+    let mut action = default.value.as_str();
     for (name, value) in settings {
         match name {
             "default_action" => (source, action) = (origin, value),

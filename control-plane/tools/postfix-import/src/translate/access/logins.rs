@@ -35,7 +35,8 @@ pub(super) struct Users {
 pub(super) fn listeners<'l, 'a>(listeners: &'l Listeners<'a>) -> Vec<&'l Listener<'a>> {
     let submission: Vec<_> = listeners.submission().filter(|l| l.offers_logins()).collect();
     for listener in listeners.all() {
-        let (origin, report) = (listener.scope.get(ENABLE).origin, listener.scope.report);
+        let origin = listener.scope.get(ENABLE).origin;
+        let report = listener.scope.report;
         let note = "Users log in on port 587 or 465, not on port 25.";
         match (listener.name == MX, listener.offers_logins()) {
             (true, true) if submission.is_empty() => report.not_possible(&origin, note),
@@ -61,7 +62,8 @@ pub(super) fn report_missing(listeners: &[&Listener<'_>], note: &str) {
 
 /// Returns the documents for Dovecot's users, if all `listeners` ask the same Unix socket.
 pub(super) fn dovecot(site: &Site<'_>, listeners: &[&Listener<'_>], evaluations: &[Evaluation]) -> Option<Users> {
-    let (scope, report) = (listeners.first()?.scope, site.main.report);
+    let scope = listeners.first()?.scope;
+    let report = site.main.report;
     let is_shared = |name: &str| listeners.iter().all(|l| l.scope.get(name).value == scope.get(name).value);
     let path = scope.get("smtpd_sasl_path").value;
     if scope.get("smtpd_sasl_type").value != "dovecot"
@@ -121,7 +123,8 @@ fn sender_check(site: &Site<'_>, evaluations: &[Evaluation]) -> Option<SenderChe
 fn owners(site: &Site<'_>, scope: Scope<'_>) -> (BTreeMap<String, Vec<String>>, bool) {
     let note = "The owners of sender addresses.";
     let tables = scope.tables("smtpd_sender_login_maps", note);
-    let (mut owners, mut is_complete) = (BTreeMap::new(), tables.is_complete());
+    let mut owners = BTreeMap::new();
+    let mut is_complete = tables.is_complete();
     let mut entries = Vec::from_iter(tables.entries());
     // A whole address is looked up before a bare user name.
     entries.sort_by_key(|entry| !matches!(&entry.key, Key::Exact(key) if key.contains('@')));

@@ -7,7 +7,8 @@ use sealane_types::Network;
 
 /// Returns the networks of `mynetworks`. What cannot be translated is left out.
 pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
-    let (list, report) = (scope.get("mynetworks"), scope.report);
+    let list = scope.get("mynetworks");
+    let report = scope.report;
     if list.origin.is_default() {
         let style = scope.get("mynetworks_style");
         let note = "Only loopback is trusted, because the machine's other addresses are not in the \
@@ -21,7 +22,8 @@ pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
     if list.origin.file == "master.cf" {
         report.translated(&list.origin, "networks of a Submitter.");
     }
-    let (mut found, mut excluded) = (Vec::new(), NetworkSet::default());
+    let mut found = Vec::new();
+    let mut excluded = NetworkSet::default();
     for element in elements(scope.postfix, &list.origin, &list.value) {
         let matched = match &element.key {
             Some(Key::Networks(all)) => Some(all.clone()),

@@ -48,7 +48,8 @@ impl Pass<'_, '_> {
             self.result.doubt(self.scope, origin, note);
             return Vec::new();
         }
-        let (mut steps, mut is_reached) = (Vec::new(), true);
+        let mut steps = Vec::new();
+        let mut is_reached = true;
         let classes = self.scope.get("smtpd_restriction_classes");
         for restriction in vocabulary::parse(list, implied, &classes.words()) {
             let origin = origin.part(&restriction.label());
@@ -92,7 +93,8 @@ impl Pass<'_, '_> {
     }
 
     fn restriction(&mut self, origin: &Origin, restriction: Restriction<'_>, depth: usize) -> Vec<Rule> {
-        let (scope, client) = (self.scope, self.client);
+        let scope = self.scope;
+        let client = self.client;
         let classes = scope.take("smtpd_restriction_classes", "Access rules.");
         for class in classes.words() {
             let note = "No restriction that a client reaches uses this class.";
@@ -212,8 +214,8 @@ impl Pass<'_, '_> {
         if name.starts_with(exempt) {
             return Vec::new();
         }
-        let (owners, report) =
-            (self.scope.tables("smtpd_sender_login_maps", "The owners of sender addresses."), self.scope.report);
+        let owners = self.scope.tables("smtpd_sender_login_maps", "The owners of sender addresses.");
+        let report = self.scope.report;
         if !owners.is_complete() {
             self.result.doubt(self.scope, origin, "smtpd_sender_login_maps cannot be read in full.");
         }
@@ -238,7 +240,8 @@ impl Pass<'_, '_> {
     }
 
     fn table(&mut self, origin: &Origin, name: &str, lookup: Lookup, depth: usize) -> Vec<Rule> {
-        let (tables, report) = (Tables::open(self.scope.postfix, origin, &[name]), self.scope.report);
+        let tables = Tables::open(self.scope.postfix, origin, &[name]);
+        let report = self.scope.report;
         if !tables.is_complete() {
             self.result.doubts.push(origin.clone());
         }

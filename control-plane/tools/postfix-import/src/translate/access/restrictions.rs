@@ -135,7 +135,8 @@ impl<'a> Evaluator<'a> {
     /// Returns the rules under which a client passes all lists of a listener.
     pub(super) fn evaluate(&self, client: Client, listener: &Listener<'_>) -> Evaluation {
         let mut result = Evaluation { listener: listener.name, ..Evaluation::default() };
-        let (scope, mut lists) = (listener.scope, Vec::new());
+        let scope = listener.scope;
+        let mut lists = Vec::new();
         let certificates = scope.get("smtpd_tls_req_ccert");
         if certificates.is_yes() {
             result.doubt(scope, &certificates.origin, "Give each Submitter its certificates.");

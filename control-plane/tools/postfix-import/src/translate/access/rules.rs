@@ -89,7 +89,8 @@ pub(super) fn is_exhaustive(rules: &[Rule]) -> bool {
 
 /// Returns the networks whose mail the rules refuse whatever its sender and recipient.
 pub(super) fn refused_clients(rules: &[Rule]) -> Vec<Network> {
-    let (mut refused, mut decided) = (Vec::new(), NetworkSet::default());
+    let mut refused = Vec::new();
+    let mut decided = NetworkSet::default();
     for rule in rules {
         let is_permit = !rule.verdict.refuses();
         let Some(clients) = rule.when.clients() else {

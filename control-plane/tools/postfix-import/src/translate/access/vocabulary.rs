@@ -44,7 +44,9 @@ pub(super) enum Meaning {
 /// Splits a list into restrictions. A bare table is searched as `implied` says. The restriction
 /// `classes` take no argument, whatever their names.
 pub(super) fn parse<'a>(list: &'a str, implied: &'static str, classes: &[&str]) -> Vec<Restriction<'a>> {
-    let (mut words, mut all, mut only_warns) = (words(list).into_iter(), Vec::new(), false);
+    let mut words = words(list).into_iter();
+    let mut all = Vec::new();
+    let mut only_warns = false;
     while let Some(word) = words.next() {
         let takes_argument = word.starts_with("check_") && word != "check_relay_domains"
             || ["_rbl", "_rhsbl", "_dnswl", "_rhswl"].iter().any(|part| word.contains(part))

@@ -90,7 +90,8 @@ fn expand_names(pattern: &str) -> Vec<String> {
 
 /// Whether a pattern has a `|` outside all parentheses.
 fn has_alternatives(pattern: &str) -> bool {
-    let (mut depth, mut is_escaped) = (0_i32, false);
+    let mut depth = 0_i32;
+    let mut is_escaped = false;
     pattern.chars().any(|c| {
         let is_special = !is_escaped;
         is_escaped = is_special && c == '\\';

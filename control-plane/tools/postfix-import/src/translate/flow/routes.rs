@@ -33,7 +33,8 @@ pub(super) fn add(site: &Site<'_>, domains: &Domains, router: &Router<'_>, flow:
 
 impl Routes<'_, '_> {
     fn by_relayhost(&mut self) {
-        let (site, router) = (self.site, self.router);
+        let site = self.site;
+        let router = self.router;
         let mut tables = site.main.tables("sender_dependent_relayhost_maps", "Flow routes.");
         let default = router.hop(self.domains, "*");
         if default.is_fixed {
@@ -60,7 +61,8 @@ impl Routes<'_, '_> {
     }
 
     fn by_default_transport(&mut self) {
-        let (site, router) = (self.site, self.router);
+        let site = self.site;
+        let router = self.router;
         let tables = site.main.tables("sender_dependent_default_transport_maps", "Flow routes.");
         let lines = select(site, &tables, Lookup::Address(Field::From));
         let default = router.class_hop(Class::Default, "*");

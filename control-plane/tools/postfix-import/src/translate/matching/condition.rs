@@ -265,7 +265,8 @@ mod tests {
             (Field::Helo, "a.example", "mx.a.example", false),
         ] {
             let of = |pattern: &str| Condition::of(field, [pattern.to_owned()]).unwrap();
-            let (wider, narrower) = (of(wider), of(narrower));
+            let wider = of(wider);
+            let narrower = of(narrower);
             let expected = is_covered.then(|| narrower.clone());
             assert_eq!(wider.and(&narrower), expected, "{wider:?}");
             assert_eq!(narrower.and(&wider), expected, "{wider:?}");

@@ -26,7 +26,8 @@ pub(super) fn all(main: Scope<'_>, listeners: &Listeners<'_>, delegations: &Dele
 }
 
 fn milters(listener: &Listener<'_>) -> Vec<Fields> {
-    let (scope, note) = (listener.scope, "checks.hooks in the relay configuration.");
+    let scope = listener.scope;
+    let note = "checks.hooks in the relay configuration.";
     let list = scope.take("smtpd_milters", note);
     if listener.has_option("no_milters") {
         return Vec::new();
@@ -61,7 +62,8 @@ fn milters(listener: &Listener<'_>) -> Vec<Fields> {
 /// `settings` are those that follow the milter's address in the list.
 fn on_failure(scope: Scope<'_>, list: &Origin, settings: &[(&str, &str)]) -> &'static str {
     let default = scope.take("milter_default_action", "onFailure of the hooks.");
-    let (mut origin, mut action) = (&default.origin, default.value.as_str());
+    let mut origin = &default.origin;
+    let mut action = default.value.as_str();
     for (name, value) in settings {
         match *name {
             "default_action" => (origin, action) = (list, *value),

@@ -11,7 +11,8 @@ use crate::{
 const MAX_MEMBERS: usize = 1000;
 
 pub(super) fn read(site: &Site<'_>, router: &Router<'_>, domains: &mut Domains) {
-    let (main, note) = (site.main, "aliases of a Domain.");
+    let main = site.main;
+    let note = "aliases of a Domain.";
     let virtual_maps = main.take("virtual_alias_maps", note);
     let mut files = virtual_maps.words();
     files.retain(|table| socketmap::parse(table).is_none());
@@ -61,7 +62,8 @@ const PATTERN: &str = "An alias has a name, not a pattern. List the addresses, o
 type Added = Result<bool, String>;
 
 fn report(site: &Site<'_>, entry: &Entry, added: Added) {
-    let (report, origin) = (site.main.report, &entry.origin);
+    let report = site.main.report;
+    let origin = &entry.origin;
     match added {
         Ok(true) => report.translated(origin, "aliases of a Domain."),
         Ok(false) => report.not_needed(origin, "Another line decides for this address."),

@@ -132,7 +132,8 @@ fn limits(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
 
 fn egress(router: &Router<'_>, hop: &Hop) -> Option<Fields> {
     let scope = router.scope(hop);
-    let (bind, helo) = (scope.get("smtp_bind_address"), scope.get("smtp_helo_name"));
+    let bind = scope.get("smtp_bind_address");
+    let helo = scope.get("smtp_helo_name");
     let address = bind.value.parse::<IpAddr>().ok().filter(|a| !a.is_unspecified());
     let hostname = names::domain(&helo.value).filter(|_| helo.value != scope.get("myhostname").value);
     let egress = Fields::default()

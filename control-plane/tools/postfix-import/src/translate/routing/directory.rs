@@ -17,7 +17,8 @@ struct LdapTable(BTreeMap<String, (Origin, String)>);
 /// Returns the Directory. With `has_bare_users`, Postfix also looks up user names without a domain.
 pub(super) fn read(router: &Router<'_>, path: &str, name: &str, has_bare_users: bool) -> Result<Fields, String> {
     let report = router.main.report;
-    let (mut table, mut origins) = (LdapTable::default(), Vec::new());
+    let mut table = LdapTable::default();
+    let mut origins = Vec::new();
     for (line, text) in logical_lines(&router.main.postfix.text(path)?) {
         let (key, value) = assignment(&text).unwrap_or(("(malformed)", ""));
         let origin = Origin::new(path, line, key);
@@ -129,7 +130,8 @@ impl LdapTable {
             true => "activeDirectory",
             false => "openldap",
         };
-        let (base, method) = (self.get("search_base", ""), self.get("bind", "yes"));
+        let base = self.get("search_base", "");
+        let method = self.get("bind", "yes");
         if base.contains('%') || method == "sasl" {
             return Err("A Directory has one fixed base, and binds with a password".to_owned());
         }

@@ -294,7 +294,8 @@ fn is_own_name(main: Scope<'_>, name: &str) -> bool {
 
 /// Returns the names in the parameter `list`, each with its origin.
 fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<Class>) -> Vec<(String, Origin)> {
-    let (list, report) = (main.take(list, "Domain documents."), main.report);
+    let list = main.take(list, "Domain documents.");
+    let report = main.report;
     if class == Class::Relay && list.origin.is_default() {
         let note = "Below compatibility level 2, Postfix also relays to the subdomains of \
                     mydestination. If you rely on that, add a Domain for them.";
@@ -326,7 +327,8 @@ fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<C
             _ => None,
         })
         .collect();
-    let (mut found, mut excluded) = (Vec::new(), BTreeSet::<String>::new());
+    let mut found = Vec::new();
+    let mut excluded = BTreeSet::<String>::new();
     for element in &elements {
         let origin = &element.origin;
         let key = match &element.key {

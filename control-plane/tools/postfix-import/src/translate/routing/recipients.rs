@@ -22,7 +22,8 @@ pub(super) fn read(
     domains: &mut Domains,
     policy: &mut PolicyFile,
 ) {
-    let (main, note) = (site.main, "recipients of a Domain.");
+    let main = site.main;
+    let note = "recipients of a Domain.";
     let server = listeners.mx().map_or(main, |mx| mx.scope);
     let is_checked =
         server.take("smtpd_reject_unlisted_recipient", note).is_yes() || rejects_unlisted_recipients(server);
@@ -157,7 +158,8 @@ fn set(domains: &mut Domains, class: Class, recipients: &Recipients) {
 /// Adds the keys of `tables` to their domains. Returns whether all keys could be expressed.
 fn add_listed(site: &Site<'_>, tables: &Tables, class: Class, domains: &mut Domains) -> bool {
     let report = site.main.report;
-    let (mut is_complete, mut accepts_all) = (true, false);
+    let mut is_complete = true;
+    let mut accepts_all = false;
     let mut users: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for entry in tables.entries() {
         let (user, names) = match &entry.key {

@@ -312,7 +312,8 @@ impl<'a> BackupJob<'a> {
             group.bytes += (r.key.len() + r.value.len()) as u64;
         }
         let line = || {
-            let (n, all) = (group.position.group, self.header.shards);
+            let n = group.position.group;
+            let all = self.header.shards;
             format!("copying: group {n} of {all}, {} of it", size(group.bytes))
         };
         self.progress.show(line);
@@ -373,8 +374,10 @@ async fn create(
 }
 
 fn print_result(output: Output, to: &Path, encrypted: bool, stored: &Stored) {
-    let (header, groups) = (&stored.header, &stored.groups);
-    let (digest, bytes) = (stored.digest, stored.bytes);
+    let header = &stored.header;
+    let groups = &stored.groups;
+    let digest = stored.digest;
+    let bytes = stored.bytes;
     let messages: u64 = groups.iter().map(|g| g.messages).sum();
     let without: Vec<&str> = groups.iter().flat_map(|g| g.without_keys.iter().map(String::as_str)).collect();
     let damaged = Damaged::of(groups.iter().map(|g| &g.damaged));

@@ -53,6 +53,7 @@ async fn local(args: &ConsoleArgs, connection: &Connection, output: Output) -> a
     };
     let port = args.port.unwrap_or(0);
     let dns = DnsSettings { hostnames: args.hostname.clone(), name_server: args.name_server };
-    let (identity, stop) = (connection.identity()?, shutdown::token());
+    let identity = connection.identity()?;
+    let stop = shutdown::token();
     sealane_console::run_local(identity, nodes.collect(), port, dns, print_link, stop).await
 }

@@ -58,7 +58,9 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
         all.extend(processes::ports(&relay.listeners).await);
         all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
     }
-    let (mut policy, mut acme_state, mut reports) = (None, None, Vec::new());
+    let mut policy = None;
+    let mut acme_state = None;
+    let mut reports = Vec::new();
     let mut appendix = Vec::new();
     match connection.cluster().await {
         Ok(cluster) => {
@@ -76,7 +78,9 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
                 all.extend(findings);
                 acme_state = state;
             }
-            (policy, reports, appendix) = (report.policy, report.relays, report.appendix);
+            policy = report.policy;
+            reports = report.relays;
+            appendix = report.appendix;
             if let Some(policy) = policy.as_ref().filter(|_| !args.no_dns) {
                 let dmarc = check_dmarc(&cluster, args.name_server, &reports, policy);
                 appendix.extend(Box::pin(dmarc).await);

@@ -203,11 +203,14 @@ fn to_json(listed: &v1::ListedEvent) -> Value {
 
 fn to_line(listed: &v1::ListedEvent) -> String {
     let event = listed.event.clone().unwrap_or_default();
-    let (time, kind) = (date(event.at_ms - event.at_ms % 1000), event.kind().word());
+    let time = date(event.at_ms - event.at_ms % 1000);
+    let kind = event.kind().word();
     let Some(mail) = &event.mail else {
         return format!("{time}  {kind}");
     };
-    let (id, sender, to) = (&listed.id, &mail.sender, event.recipients.join(", "));
+    let id = &listed.id;
+    let sender = &mail.sender;
+    let to = event.recipients.join(", ");
     let line = format!("{time}  {kind:10}  {id}  <{sender}> to {to}  {}", detail(&event));
     // Some of the text comes from other people's mail.
     line.trim_end().replace(char::is_control, " ")

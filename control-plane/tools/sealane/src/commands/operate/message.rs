@@ -192,7 +192,8 @@ fn format_text(m: &v1::MessageHistory) -> String {
 pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
     let mut states = table(&["TO", "STATE", "TRIES", "LAST TRY", "HOST", "TLS", "REPLY"]);
     for r in recipients(m) {
-        let (p, reply) = (r.part, r.part.reply.as_ref());
+        let p = r.part;
+        let reply = r.part.reply.as_ref();
         states.add_row([
             r.mailbox.to_owned(),
             r.description,

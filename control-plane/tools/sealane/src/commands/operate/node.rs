@@ -81,7 +81,8 @@ pub(crate) async fn run(command: NodeCommand, connection: &Connection, output: O
         NodeCommand::Add { node, wait } => (request(Action::Add, node), wait),
         NodeCommand::Remove { node, wait } => (request(Action::Remove, node), wait),
         NodeCommand::Replace { node, with, force, wait } => {
-            let (with, request) = (with.unwrap_or_default(), request(Action::Replace, node));
+            let with = with.unwrap_or_default();
+            let request = request(Action::Replace, node);
             (v1::ChangeNodeRequest { with, force, ..request }, wait)
         }
     };

@@ -188,7 +188,8 @@ async fn abandon(connection: &Connection, output: Output) -> anyhow::Result<()> 
 
 /// Returns how the restore of each group begins, in a cluster with `shards` shards.
 fn opens(summary: &BackupSummary, shards: u32, hold: &str) -> anyhow::Result<Vec<v1::RestoreOpen>> {
-    let (header, revision) = (&summary.catalog.header, summary.policy.revision);
+    let header = &summary.catalog.header;
+    let revision = summary.policy.revision;
     let mut archive = Archive::new(summary.file.clone(), summary.catalog.clone());
     let open = |backup_at_ms, source| v1::RestoreOpen {
         source_cluster: header.cluster_id.clone(),

@@ -138,7 +138,8 @@ pub(crate) async fn run(command: CertifiedCommand, connection: &Connection, outp
 }
 
 async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let (mut records, mut behind) = (Vec::new(), bytes::Bytes::new());
+    let mut records = Vec::new();
+    let mut behind = bytes::Bytes::new();
     loop {
         let request = v1::ListCertifiedRequest { behind };
         let page = connection.first(|channel| {
@@ -232,7 +233,8 @@ fn answer_by_ms(letter: &v1::Letter, now_ms: u64) -> Option<u64> {
 }
 
 fn json_of(record: &v1::CertifiedRecord) -> Value {
-    let (offer, letter) = (offer(record), record.to_letter());
+    let offer = offer(record);
+    let letter = record.to_letter();
     json!({
         "tx": name(record),
         "from": offer.as_ref().map(|o| &o.from),
@@ -254,7 +256,8 @@ fn format_text(record: &v1::CertifiedRecord) -> String {
         State::Released | State::Refused => "\n\nThe answer is in `-o json` and in the evidence.",
         _ => "",
     };
-    let (state, since) = (state_name(record), date(record.changed_at_ms));
+    let state = state_name(record);
+    let since = date(record.changed_at_ms);
     let steps = record.to_letter().steps;
     let steps: String = steps.iter().map(|step| describe_step(step) + "\n").collect();
     format!("{state} since {since}\n{steps}\n{}{answer}", record.offer)

@@ -152,7 +152,9 @@ fn describe(statement: &Statement) -> String {
             if a.is_balanced() { "yes" } else { "NO" }.to_owned(),
         ]);
     }
-    let (server, day, state) = (&statement.server, statement.day, state_name(statement));
+    let server = &statement.server;
+    let day = statement.day;
+    let state = state_name(statement);
     let mut lines = vec![format!("{server} · recipients on {day} (UTC) · {state}")];
     lines.push(if statement.accounts.is_empty() { "no mail".to_owned() } else { accounts.to_string() });
     if !statement.only.is_empty() {

@@ -82,7 +82,9 @@ pub(crate) async fn run(command: ApiKeyCommand, connection: &Connection, output:
             let cluster = connection.entries()?;
             let created = api_keys::create(&cluster, &submitter).await;
             let (key, change) = created.map_err(failure)?;
-            let (id, secret, revision) = (key.id, key.secret, change.revision);
+            let id = key.id;
+            let secret = key.secret;
+            let revision = change.revision;
             let value = json!({ "submitter": submitter, "id": id, "secret": secret, "revision": revision });
             print(output, &value, || {
                 format!(
@@ -119,7 +121,9 @@ pub(crate) async fn run(command: ApiKeyCommand, connection: &Connection, output:
             let cluster = connection.entries()?;
             let revoked = api_keys::revoke(&cluster, id.trim()).await;
             let change = revoked.map_err(failure)?;
-            let (id, submitter, revision) = (id.trim(), &change.submitter, change.revision);
+            let id = id.trim();
+            let submitter = &change.submitter;
+            let revision = change.revision;
             let value = json!({ "submitter": submitter, "id": id, "revision": revision });
             print(output, &value, || format!("{id} of Submitter/{submitter} revoked\nrevision {revision}"));
             warn(change.warning);

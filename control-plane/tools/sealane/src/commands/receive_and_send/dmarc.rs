@@ -71,7 +71,9 @@ pub(crate) async fn run(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (mut days, mut own, mut notes) = (Vec::new(), BTreeSet::new(), Vec::new());
+    let mut days = Vec::new();
+    let mut own = BTreeSet::new();
+    let mut notes = Vec::new();
     if args.file.is_empty() {
         let cluster = connection.entries()?;
         let received = fetch(&cluster, args.domain.as_deref(), args.period as u32).await;

@@ -122,7 +122,9 @@ pub(crate) async fn run(command: SuppressionCommand, connection: &Connection, ou
                 let reason = own.unwrap_or(reason.to_wire());
                 by_reason.entry(reason).or_default().push(address);
             }
-            let (cluster, name, mut added) = (connection.entries()?, &entries.submitter, 0_u64);
+            let cluster = connection.entries()?;
+            let name = &entries.submitter;
+            let mut added = 0_u64;
             for (reason, addresses) in by_reason {
                 let written = suppression::add(&cluster, name, &addresses, reason, &note).await;
                 added += written.map_err(call_error)?;
@@ -130,11 +132,13 @@ pub(crate) async fn run(command: SuppressionCommand, connection: &Connection, ou
             print(output, &json!({ "added": added }), || format!("Addresses added to the list of {name}: {added}."));
         }
         SuppressionCommand::Remove(entries) => {
-            let (read, cluster) = (entries.read()?, connection.entries()?);
+            let read = entries.read()?;
+            let cluster = connection.entries()?;
             let addresses: Vec<String> = read.into_iter().map(|(address, _)| address).collect();
             let name = &entries.submitter;
             let removed = suppression::remove(&cluster, name, &addresses).await;
-            let (removed, given) = (removed.map_err(call_error)?, addresses.len());
+            let removed = removed.map_err(call_error)?;
+            let given = addresses.len();
             print(output, &json!({ "removed": removed }), || {
                 format!("Addresses removed from the list of {name}: {removed} of {given}.")
             });

@@ -69,7 +69,8 @@ pub(crate) async fn run(
     let relay = args.relay_node.exists();
     let relay = relay.then(|| local_config::read::<RelayConfig>(&args.relay_node));
     let relay = relay.transpose()?;
-    let (entries, usage) = (connection.entries()?, certificate::usage(relay.as_ref()));
+    let entries = connection.entries()?;
+    let usage = certificate::usage(relay.as_ref());
     let acme = acme::in_use(&entries, usage).await.map_err(call_error)?;
     let local = relay.as_ref().map(local_host);
     let hosts = hosts(names, local.as_ref(), acme.as_ref());

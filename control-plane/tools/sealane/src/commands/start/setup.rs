@@ -201,7 +201,8 @@ fn split_route(route: &str) -> anyhow::Result<(&str, Option<u16>)> {
 /// `hostname`.
 fn public_pair(certificate: &Path, key: Option<&Path>, hostname: &str) -> anyhow::Result<CertificateAndKey> {
     let key = key.context("--certificate needs --key, the file with its key")?;
-    let (chain, secret) = (PemFile::read(certificate)?, PemFile::read(key)?);
+    let chain = PemFile::read(certificate)?;
+    let secret = PemFile::read(key)?;
     let own = chain.with_key(&secret)?;
     let first = own.cert.first().context("the chain is empty")?;
     let info = x509::info(first)?;
@@ -248,7 +249,8 @@ fn bootstrap_files(
     policy: &FirstPolicy,
 ) -> anyhow::Result<Vec<FileSet>> {
     let issued = |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
-    let (control, relay) = (machine.control_name(), machine.relay_name());
+    let control = machine.control_name();
+    let relay = machine.relay_name();
     let mut parts = Vec::from(plan::authority(&site.root, machine.hostname.clone()));
     parts.push(issued(format!("{PKI}/admin"), Owner::Root, plan::subject("admin", Role::Admin)));
     let subject = plan::subject(&control, Role::Control);
@@ -331,7 +333,8 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     let stage = start(&site, &outcomes).await?;
     // Its configuration may also be a copy from a lost machine.
     let has_sendmail = files.exists(sealane_sendmail::CONFIG_PATH);
-    let (mut restored, mut replicas) = (None, 1);
+    let mut restored = None;
+    let mut replicas = 1;
     if stage == Stage::Running {
         services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
         if args.restore.is_given() {

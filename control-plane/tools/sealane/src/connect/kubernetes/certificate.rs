@@ -53,7 +53,8 @@ pub(super) fn request(kubectl: &Kubectl, cluster: &Cluster, timeout: Duration) -
 }
 
 fn wait(kubectl: &Kubectl, cluster: &Cluster, name: &str, timeout: Duration) -> anyhow::Result<String> {
-    let (deadline, mut interval) = (Instant::now() + timeout, MIN_POLL_INTERVAL);
+    let deadline = Instant::now() + timeout;
+    let mut interval = MIN_POLL_INTERVAL;
     loop {
         let request = kubectl.call(&Call {
             purpose: "read the request for a certificate",

@@ -85,7 +85,8 @@ impl Kubectl {
 
 /// Copies `stream` to `echo` until it ends, and returns its end.
 pub(super) fn last_messages(mut stream: impl Read, mut echo: impl Write) -> String {
-    let (mut kept, mut buffer) = (Vec::new(), [0; 512]);
+    let mut kept = Vec::new();
+    let mut buffer = [0; 512];
     while let Ok(length @ 1..) = stream.read(&mut buffer) {
         let _echoed = echo.write_all(&buffer[..length]);
         kept.extend_from_slice(&buffer[..length]);
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn all_messages_are_echoed_and_only_their_end_is_kept() {
-        let (text, mut echo) = ("a".repeat(10_000) + "end\n", Vec::new());
+        let text = "a".repeat(10_000) + "end\n";
+        let mut echo = Vec::new();
         let kept = last_messages(text.as_bytes(), &mut echo);
         assert!(kept.ends_with("end") && kept.len() <= MAX_MESSAGE_BYTES);
         assert_eq!(echo, text.as_bytes());

@@ -22,7 +22,8 @@ struct Converter {
 }
 
 pub(super) fn to_text(html: &str) -> String {
-    let (mut converter, mut rest) = (Converter::default(), html);
+    let mut converter = Converter::default();
+    let mut rest = html;
     while !rest.is_empty() {
         let (text, markup) = rest.split_once('<').unwrap_or((rest, ""));
         converter.characters(text);

@@ -135,7 +135,8 @@ impl Conversation {
                     let why = format!("milter protocol version {} is too old", options.version);
                     return Err(HookError::Answer(why));
                 }
-                (self.options, self.macros) = (options, macros);
+                self.options = options;
+                self.macros = macros;
                 State::Sending
             }
             (State::Waiting(_), Response::Continue) => State::Sending,

@@ -81,7 +81,9 @@ fn invalid(command: u8) -> HookError {
 }
 
 fn negotiated(mut data: Reader<'_>) -> Option<Response> {
-    let (version, _actions, flags) = (data.number()?, data.number()?, data.number()?);
+    let version = data.number()?;
+    let _actions = data.number()?;
+    let flags = data.number()?;
     let mut macros = Box::<Macros>::default();
     while let Some(stage) = data.index() {
         macros.request(stage, &String::from_utf8_lossy(data.string()?));

@@ -46,7 +46,8 @@ fn framed(packet: &[u8]) -> Vec<u8> {
 
 /// Replays the transaction of `mail` on `stream`.
 async fn converse(stream: impl AsyncRead + AsyncWrite + Unpin, mail: &Mail) -> Result<Answer, HookError> {
-    let (mut conversation, settings) = (Conversation::new(), scripted_settings());
+    let mut conversation = Conversation::new();
+    let settings = scripted_settings();
     mail.original_to.iter().for_each(|to| conversation.add_recipient(to));
     conversation.add_content(Step::of_content(mail).unwrap());
     Exchange::new(mail, &settings).finish(stream, conversation).await
@@ -60,7 +61,8 @@ async fn run(mail: &Mail, first: Vec<u8>, responses: &[&[u8]]) -> (Result<Answer
     let mut output = Vec::new();
     let stream = tokio::io::join(&input[..], &mut output);
     let result = converse(stream, mail).await;
-    let (mut rest, mut sent) = (&output[..], Vec::new());
+    let mut rest = &output[..];
+    let mut sent = Vec::new();
     while let Ok(length) = rest.read_u32().await {
         let packet;
         (packet, rest) = rest.split_at(length as usize);
@@ -210,7 +212,8 @@ async fn a_refusal_becomes_a_valid_reply() {
 
 #[tokio::test]
 async fn a_refused_recipient_refuses_the_whole_message() {
-    let (rejected, deferred) = (&b"y550 5.1.1 No\0"[..], &b"y450 4.2.0 Later\0"[..]);
+    let rejected = &b"y550 5.1.1 No\0"[..];
+    let deferred = &b"y450 4.2.0 Later\0"[..];
     for (responses, start, to) in [
         ([rejected, b"c"], "550 5.1.1 No", "bob"),
         ([b"c", deferred], "450 4.2.0 Later", "eve"),
@@ -246,7 +249,8 @@ async fn header_changes_and_a_quarantine_are_collected() {
 
 #[tokio::test]
 async fn an_unsupported_request_is_no_failure_and_does_not_hide_a_rejection() {
-    let (body, field) = (vec![b'b'; 3 << 20], vec![b'h'; 3 << 20]);
+    let body = vec![b'b'; 3 << 20];
+    let field = vec![b'h'; 3 << 20];
     for (mut responses, expected) in [
         (vec![&b"bnew"[..]], Unsupported::Body),
         (vec![&body], Unsupported::Body),
@@ -304,7 +308,8 @@ async fn progress_restarts_the_timeout_but_not_for_ever() {
             }
             io::Result::Ok(())
         });
-        let (mail, began) = (mail(), Instant::now());
+        let mail = mail();
+        let began = Instant::now();
         let result = converse(ours, &mail).await;
         assert_eq!(result.err(), (!is_answered).then_some(HookError::TimedOut));
         assert_eq!(began.elapsed().as_secs(), seconds);

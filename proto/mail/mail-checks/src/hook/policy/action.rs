@@ -44,7 +44,8 @@ impl PolicyAction {
 
     fn read(action: &str) -> Option<Self> {
         let (word, rest) = action.split_once([' ', '\t']).unwrap_or((action, ""));
-        let (word, rest) = (word.to_ascii_uppercase(), rest.trim_start());
+        let word = word.to_ascii_uppercase();
+        let rest = rest.trim_start();
         let text = sanitize(rest.as_bytes(), MAX_TEXT_BYTES);
         let with_code = |code: &str| {
             let line = format!("{code} {}", or(&text, "Access denied"));

@@ -14,7 +14,8 @@ pub(in crate::hook) fn removal_of_spam_field() -> Change {
 }
 
 pub(super) fn requested(response: &RspamdResponse) -> Changes {
-    let (mut changes, milter) = (Changes::default(), &response.milter);
+    let mut changes = Changes::default();
+    let milter = &response.milter;
     let removal = removal_of_spam_field();
     changes.push(&removal.name, removal.operation);
     for (name, positions) in members(&milter["remove_headers"]) {

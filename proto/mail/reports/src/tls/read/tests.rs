@@ -67,7 +67,8 @@ fn shown(message: &str) -> String {
     let report = |r: v1::ReceivedTlsReport| {
         let sessions = r.sessions.unwrap();
         let policies: String = sessions.policies.iter().map(policy).collect();
-        let (domain, from) = (sessions.domain, r.organization);
+        let domain = sessions.domain;
+        let from = r.organization;
         format!("{domain} {} {from} {}:{policies}", r.day, r.report_id)
     };
     let reports = read(message.as_bytes()).unwrap().into_iter().map(report);
@@ -113,7 +114,8 @@ fn no_single_field_that_is_missing_or_null_costs_the_report() {
         let whole = document();
         let fields = whole.pointer(object).unwrap().as_object().unwrap().keys();
         for field in fields.filter(|field| *field != "policies") {
-            let (mut null, mut missing) = (document(), document());
+            let mut null = document();
+            let mut missing = document();
             null.pointer_mut(object).unwrap()[field] = Value::Null;
             let fields = missing.pointer_mut(object).unwrap().as_object_mut();
             fields.unwrap().remove(field);

@@ -199,7 +199,8 @@ fn plain(bytes: &[u8]) -> Result<AuthStep, Reply> {
     if authcid.is_empty() || password.is_empty() || password.contains(&0) {
         return Err(syntax_error("Malformed PLAIN response"));
     }
-    let (authzid, name) = (text(authzid)?, text(authcid)?);
+    let authzid = text(authzid)?;
+    let name = text(authcid)?;
     if !authzid.is_empty() && authzid != name {
         return Ok(AuthStep::Reject);
     }

@@ -74,7 +74,8 @@ impl Screens {
     }
 
     fn file(&self, segment: &str, label: String, bytes: usize) -> Anchor {
-        let (tenths, separator) = (bytes.div_ceil(100_000), self.pick('.', ','));
+        let tenths = bytes.div_ceil(100_000);
+        let separator = self.pick('.', ',');
         Anchor {
             path: format!("{}/files/{segment}", self.path),
             label,

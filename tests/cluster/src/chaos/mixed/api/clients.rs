@@ -72,7 +72,8 @@ impl Clients {
     pub(super) fn start(layout: &Layout) -> Result<Self> {
         let relays: Vec<SocketAddr> = layout.relays.iter().filter_map(|r| r.https).collect();
         let connector = TlsConnector::from(tls::unverified_client()?);
-        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
+        let mut tasks = JoinSet::new();
+        let stop = CancellationToken::new();
         for submitter in SUBMITTERS {
             for number in 0..CLIENTS_PER_SUBMITTER {
                 let client = Client { submitter, number, relays: relays.clone(), connector: connector.clone() };
@@ -155,7 +156,8 @@ impl Client {
 
     /// Returns the status and the body of a complete response.
     async fn call(&self, text: &str) -> Result<(u16, Value)> {
-        let (mut stream, mut response) = (self.post(text).await?, Vec::new());
+        let mut stream = self.post(text).await?;
+        let mut response = Vec::new();
         // A response counts however the connection ended. A truncated one is not valid JSON.
         let _ended = stream.read_to_end(&mut response).await;
         let response = String::from_utf8(response)?;

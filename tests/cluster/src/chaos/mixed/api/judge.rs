@@ -213,7 +213,8 @@ fn lost_or_invented(seen: &Observations<'_>) -> Vec<String> {
 }
 
 fn gaps(places: &[(u64, u64)]) -> Vec<String> {
-    let (mut last, mut gaps) = (BTreeMap::new(), Vec::new());
+    let mut last = BTreeMap::new();
+    let mut gaps = Vec::new();
     for &(shard, sequence) in places {
         let before = last.insert(shard, sequence).unwrap_or(0);
         if sequence != before + 1 {

@@ -77,8 +77,10 @@ pub(super) fn posted(endpoint: &Endpoint) -> Vec<Event> {
     let mut events = Vec::new();
     for (_, event_type, kind) in TYPES {
         for event in endpoint.events(event_type) {
-            let (mail, reason) = (&event["mail"], &event["reject"]["reason"]);
-            let (id, recipients) = (&mail["messageId"], &mail["destination"]);
+            let mail = &event["mail"];
+            let reason = &event["reject"]["reason"];
+            let id = &mail["messageId"];
+            let recipients = &mail["destination"];
             events.extend(by_recipient(id, recipients, kind, reason));
         }
     }
@@ -87,7 +89,8 @@ pub(super) fn posted(endpoint: &Endpoint) -> Vec<Event> {
 
 /// Fetches and verifies the statement of every day since `first_day`.
 pub(super) async fn statements(cluster: &Cluster, first_day: Date) -> Result<Vec<Statement>> {
-    let (mut statements, mut day) = (Vec::new(), first_day);
+    let mut statements = Vec::new();
+    let mut day = first_day;
     while day <= today() {
         statements.push(statement(cluster, day.to_string()).await?);
         day = day.tomorrow()?;
@@ -97,7 +100,8 @@ pub(super) async fn statements(cluster: &Cluster, first_day: Date) -> Result<Vec
 
 async fn statement(cluster: &Cluster, day: String) -> Result<Statement> {
     let layout = &cluster.layout;
-    let (file, keys) = (layout.root.join("statement"), layout.root.join("trace-keys"));
+    let file = layout.root.join("statement");
+    let keys = layout.root.join("trace-keys");
     let shown = cluster.admin_json(&["statement", "--day", &day]).await?;
     fs::write(&file, shown.to_string())?;
     let mut list_keys = Command::from(layout.admin());

@@ -14,7 +14,8 @@ fn replies(down: &[u64]) -> Replies {
             ..Default::default()
         });
         if down.contains(&node_id) {
-            let (since_ms, cause) = (1000, "connection refused".to_owned());
+            let since_ms = 1000;
+            let cause = "connection refused".to_owned();
             let unreachable = v1::UnreachableNode { node_id, since_ms };
             replies.unreachable.push(unreachable);
             replies.unreached.push(v1::UnreachedNode { address, cause });
@@ -65,7 +66,8 @@ fn a_replica_that_is_not_in_sync_does_not_count_and_its_node_is_named_once() {
         }
         let page = ClusterStatus::new(&replies, true);
         let titles: Vec<_> = page.findings.iter().map(|f| f.title.as_str()).collect();
-        let (shard, titles) = (&page.groups[0], titles.join("; "));
+        let shard = &page.groups[0];
+        let titles = titles.join("; ");
         let may_fail = &page.stats[2].value;
         let found: [&str; 4] = [shard.state, may_fail, &shard.replicas[1].name, &titles];
         assert_eq!(found, expected);

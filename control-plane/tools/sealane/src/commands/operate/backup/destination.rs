@@ -60,7 +60,8 @@ impl Destination {
         let Some(url) = S3Url::object(to)? else {
             return Ok(Self::File(Some(OutputFile::create(to, encryption)?)));
         };
-        let (object, ciphertext) = (Object::new(url)?, Spool::default());
+        let object = Object::new(url)?;
+        let ciphertext = Spool::default();
         let cipher = encryption.map(|encryption| encryption.encrypt(ciphertext.clone()));
         Ok(Self::Object {
             cipher: cipher.transpose()?,

@@ -48,7 +48,8 @@ impl Object {
     /// Returns the names that begin with `start`, of the objects directly below this prefix.
     pub(super) async fn list(&self, start: &str) -> anyhow::Result<Vec<String>> {
         let prefix = self.url.child(start).key().to_string();
-        let (mut names, mut page_token) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut page_token = None;
         for _ in 0..MAX_LIST_PAGES {
             let options =
                 PaginatedListOptions { delimiter: Some("/".into()), page_token, ..PaginatedListOptions::default() };

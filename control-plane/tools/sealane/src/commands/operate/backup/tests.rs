@@ -91,11 +91,13 @@ fn an_encrypted_file_reads_back_whatever_its_length() {
 
 #[test]
 fn clones_of_an_encrypted_file_can_seek_and_read_in_turns() {
-    let (scratch, content) = (Scratch::new(), text(3 * CHUNK));
+    let scratch = Scratch::new();
+    let content = text(3 * CHUNK);
     scratch.encrypt(&content);
     let file = InputFile::open(&scratch.path(), Some(&scratch.passphrase(b"horse"))).unwrap();
     for at in [3 * CHUNK - 100, 0, CHUNK - 50, 2 * CHUNK, CHUNK, 7] {
-        let (mut clone, mut read) = (file.clone(), [0; 100]);
+        let mut clone = file.clone();
+        let mut read = [0; 100];
         clone.seek(SeekFrom::Start(at as u64)).unwrap();
         clone.read_exact(&mut read).unwrap();
         assert_eq!(read, content[at..at + 100], "at byte {at}");

@@ -16,7 +16,8 @@ use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn volume(config: &ControlPlaneConfig) -> Vec<Finding> {
-    let (subject, folder) = ("volume", &config.data_dir);
+    let subject = "volume";
+    let folder = &config.data_dir;
     let path = folder.display();
     vec![match nix::sys::statvfs::statvfs(folder) {
         Ok(found) => space(&path.to_string(), found.blocks_available() * found.fragment_size(), config.disk_reserve),

@@ -85,7 +85,8 @@ async fn search(args: &ListArgs, connection: &Connection) -> anyhow::Result<v1::
     let cluster = connection.cluster().await?;
     let mut request =
         v1::ListMessagesRequest { filter: Some(args.filter()), limit: args.limit, page_token: args.page_token.clone() };
-    let (mut messages, mut gaps) = (Vec::new(), v1::Gaps::default());
+    let mut messages = Vec::new();
+    let mut gaps = v1::Gaps::default();
     let dropped_refusals = loop {
         let page = cluster.list_messages(&request).await.map_err(call_error)?;
         let listed = u32::try_from(page.messages.len()).unwrap_or(u32::MAX);

@@ -217,7 +217,8 @@ mod tests {
     fn only_a_certified_message_that_stays_is_an_error() {
         let mut done = v1::ChangeMessagesReply { delivering: vec!["A".into()], ..Default::default() };
         assert!(check_withdrawn(&done).is_ok());
-        (done.not_withdrawn, done.accepted) = (vec!["A".into()], vec!["A".into()]);
+        done.not_withdrawn = vec!["A".into()];
+        done.accepted = vec!["A".into()];
         assert!(check_withdrawn(&done).is_err());
         let text = change(Action::Return).format_result(&done, &[], "");
         assert_eq!(

@@ -78,7 +78,8 @@ pub(super) async fn send(
 impl RestoreJob {
     /// Copies each key to where relays will look for it among `shards` shards, if those are more than before.
     pub(super) async fn move_keys(&self, shards: u32) -> anyhow::Result<()> {
-        let (before, mut archive) = (self.catalog.header.shards, self.archive());
+        let before = self.catalog.header.shards;
+        let mut archive = self.archive();
         if shards == before {
             return Ok(());
         }

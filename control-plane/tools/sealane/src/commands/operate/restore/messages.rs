@@ -134,7 +134,8 @@ async fn message(
     let parts = m.parts();
     let id = Bytes::copy_from_slice(m.id.as_bytes());
     let mut read_chunk = |part| archive.read_chunk(m.id, part).map_err(anyhow::Error::from);
-    let (mut chunks, mut body) = (0, Bytes::new());
+    let mut chunks = 0;
+    let mut body = Bytes::new();
     if let [only] = parts.as_slice() {
         body = read_chunk(only)?;
     } else {

@@ -165,7 +165,8 @@ impl RestoreJob {
         if known.is_complete {
             return Ok(());
         }
-        let (mut batches, mut progress) = (Batches::new(self, shard, known.received)?, Progress::new());
+        let mut batches = Batches::new(self, shard, known.received)?;
+        let mut progress = Progress::new();
         loop {
             let batch = batches.next_batch()?;
             let is_last = batch.is_last;
@@ -189,7 +190,8 @@ impl RestoreJob {
         if known.is_complete {
             return Ok(());
         }
-        let (mut batches, mut progress) = (Batches::new(self, 0, known.received)?, Progress::new());
+        let mut batches = Batches::new(self, 0, known.received)?;
+        let mut progress = Progress::new();
         let mut is_last = false;
         while !is_last {
             let batch = batches.next_batch()?;

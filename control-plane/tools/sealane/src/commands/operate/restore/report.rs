@@ -43,7 +43,8 @@ pub(super) fn confirm(summary: &BackupSummary, status: &v1::ClusterStatusReply, 
 
 /// Prints the result of `restore --abandon`.
 pub(super) fn abandoned(output: Output, record: &v1::RestoreRecord) {
-    let (name, at) = (HEXLOWER.encode(&record.backup), date(record.ended_at_ms));
+    let name = HEXLOWER.encode(&record.backup);
+    let at = date(record.ended_at_ms);
     let value = json!({ "backup": name, "abandonedAt": at });
     print(output, &value, || format!("abandoned {at}: the mail that was not restored stays missing\nbackup {name}"));
 }
@@ -63,7 +64,8 @@ pub(super) struct Report<'a> {
 impl Report<'_> {
     /// Returns the result. `before` says that an earlier run has done the restore.
     pub(super) fn outcome(&self, record: &v1::RestoreRecord, before: bool) -> super::Outcome {
-        let (name, revision) = (HEXLOWER.encode(&self.summary.catalog.digest), self.summary.policy.revision);
+        let name = HEXLOWER.encode(&self.summary.catalog.digest);
+        let revision = self.summary.policy.revision;
         let trace_log = record.rows.as_ref().map(|rows| &rows.trace_log);
         let repeat = format!(
             "what happened after {} is unknown: repeat every later revocation of a certificate or an API key, every withdrawal of a message, and every sealane message forget",

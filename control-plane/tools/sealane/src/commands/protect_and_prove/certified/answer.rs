@@ -55,7 +55,8 @@ pub(super) fn run(args: &AnswerArgs, connection: &Connection, accepts: bool) -> 
 
 fn letter(offer: &Offer, accepts: bool, now: u64) -> String {
     let Offer { tx, from, to, .. } = offer;
-    let (word, id) = (if accepts { "ACCEPT" } else { "REFUSE" }, hex(&offer.id()));
+    let word = if accepts { "ACCEPT" } else { "REFUSE" };
+    let id = hex(&offer.id());
     let at = i64::try_from(now).ok();
     let at = at.and_then(|now| jiff::Timestamp::from_second(now).ok());
     let date = at.unwrap_or_default().strftime("%a, %d %b %Y %H:%M:%S +0000");

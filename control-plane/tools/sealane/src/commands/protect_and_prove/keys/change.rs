@@ -73,7 +73,8 @@ fn with_keys(current: v1::PolicySet, new: &[(&PathBuf, ImportedKey)]) -> anyhow:
         Some(Kind::UserKey(user)) => Some((user.name, user.smime)),
         _ => None,
     });
-    let (mut stored, mut changed) = (stored.collect::<BTreeMap<_, _>>(), BTreeMap::new());
+    let mut stored = stored.collect::<BTreeMap<_, _>>();
+    let mut changed = BTreeMap::new();
     for (file, key) in new {
         let addresses = key.addresses.iter().filter_map(|address| user_key_name(address));
         let is_outsider = |address: &String| Mailbox::parse(address).is_ok_and(|mailbox| policy.is_outsider(&mailbox));
@@ -99,7 +100,8 @@ pub(super) async fn add(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (mut password, mut keys) = (password_file.map(import::first_line).transpose()?, Vec::new());
+    let mut password = password_file.map(import::first_line).transpose()?;
+    let mut keys = Vec::new();
     for file in files {
         keys.extend(import::open(file, &mut password)?.into_iter().map(|key| (file, key)));
     }
@@ -141,7 +143,8 @@ impl Selection {
                     && own.addresses.iter().any(|address| user_key_name(address).as_ref() == Some(&self.address))
             })
         };
-        let (mut request, mut count) = (v1::PolicyApplyRequest::default(), 0);
+        let mut request = v1::PolicyApplyRequest::default();
+        let mut count = 0;
         for mut document in documents {
             let before = smime_keys(&document).count();
             match &mut document.kind {
@@ -180,8 +183,10 @@ pub(super) async fn remove(
     connection: &Connection,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (cluster, address) = (connection.entries()?, &selection.address);
-    let (mut removed, mut is_confirmed) = (0, yes || !std::io::stdin().is_terminal());
+    let cluster = connection.entries()?;
+    let address = &selection.address;
+    let mut removed = 0;
+    let mut is_confirmed = yes || !std::io::stdin().is_terminal();
     let reply = change_policy(&cluster, |current| {
         let request;
         (request, removed) = selection.removal(current.documents);

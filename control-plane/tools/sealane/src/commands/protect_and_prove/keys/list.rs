@@ -76,7 +76,8 @@ impl Row {
 }
 
 fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
-    let (origin, mut rows) = (document_key(document), Vec::new());
+    let origin = document_key(document);
+    let mut rows = Vec::new();
     let mut add_own = |kind, owner: Option<&str>, keys: &[v1::SmimeKey]| {
         for own in keys.iter().flat_map(|key| SigningCertificate::from_pem(key.certificate_pem.as_bytes())) {
             let owner = owner.or(own.addresses.first().map(String::as_str)).unwrap_or_default();
@@ -123,9 +124,11 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
 type Revoked = std::collections::BTreeSet<(String, Vec<u8>)>;
 
 fn revoked(set: &v1::PolicySet) -> anyhow::Result<Revoked> {
-    let (policy, mut all) = (sealane_policy::PolicySnapshot::from_wire(set)?, Revoked::new());
+    let policy = sealane_policy::PolicySnapshot::from_wire(set)?;
+    let mut all = Revoked::new();
     for rule in policy.protections().iter() {
-        let (x, trust) = (rule.document(), sealane_content::Trust::default());
+        let x = rule.document();
+        let trust = sealane_content::Trust::default();
         let mut certificates = sealane_content::Recipients::from_pem(x.recipients_pem.as_bytes()).unwrap_or_default();
         certificates.revoke(&trust.with_revocations(x.revocations_pem.as_bytes()).unwrap_or_default());
         all.extend(certificates.revoked().map(|fingerprint| (x.name.clone(), fingerprint)));
@@ -149,7 +152,8 @@ async fn of_traces(cluster: &Cluster) -> anyhow::Result<Vec<Row>> {
     let listed = cluster.ask_first(ask).await.map_err(call_error)?;
     let row = |line: &String, usage| {
         let mut parts = line.split('+');
-        let (name, id) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let name = parts.next().unwrap_or_default();
+        let id = parts.next().unwrap_or_default();
         Row::new(KeyKind::Trace, name, "generated", usage, id.to_owned())
     };
     let mut rows: Vec<_> = listed.keys.iter().map(|line| row(line, "sign traces")).collect();

@@ -149,7 +149,8 @@ async fn reinstate(file: &Path, connection: &Connection, output: Output) -> anyh
     let revocation = reply.await?.revocation.unwrap_or_default();
     connection.note_revocation(&revocation.identity, Some(&revocation));
     print(output, &to_json(&revocation), || {
-        let (identity, file) = (&revocation.identity, file.display());
+        let identity = &revocation.identity;
+        let file = file.display();
         format!("{identity} is accepted with {file}; its old certificates stay revoked")
     });
     Ok(())
@@ -180,7 +181,8 @@ async fn list(connection: &Connection, output: Output) -> anyhow::Result<()> {
         for r in &all {
             let is_reinstated = !r.accepted_keys.is_empty();
             let reinstated = if is_reinstated { "yes" } else { "no" };
-            let (at, by) = (date(r.at_ms), short_name(&r.actor));
+            let at = date(r.at_ms);
+            let by = short_name(&r.actor);
             t.add_row([&r.identity, &at, &by, reinstated, &r.reason]);
         }
         t.to_string()

@@ -250,7 +250,8 @@ fn describe_outcome(recipient: &Section) -> String {
         return line("to", &text);
     }
     if recipient.is_pickup() {
-        let (at, reply) = (recipient.get("at"), recipient.get("reply"));
+        let at = recipient.get("at");
+        let reply = recipient.get("reply");
         return line("to", &format!("{text}, by pick-up, recorded at {at} ({reply})"));
     }
     let at = match recipient.get("state") {

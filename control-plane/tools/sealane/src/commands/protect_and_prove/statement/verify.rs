@@ -48,7 +48,8 @@ pub(crate) fn is_called_by(arguments: &[OsString]) -> bool {
 pub(crate) fn run(args: &VerifyArgs, output: Output) -> u8 {
     match examine(args) {
         Ok(Ok(found)) => {
-            let (statement, key) = (&found.statement, &found.key_id);
+            let statement = &found.statement;
+            let key = &found.key_id;
             let value = json!({ "status": "verified", "key": key, "statement": found.json });
             print(output, &value, || format!("{}\nSigned by {key}.", describe(statement)));
             if statement.is_balanced() { 0 } else { EXIT_UNBALANCED }

@@ -47,12 +47,14 @@ pub(crate) async fn run(args: LearnArgs, connection: &Connection, output: Option
     let set = current_within(&entries, NODE_TIMEOUT).await;
     let set = set.map_err(call_error)?;
     let policy = PolicySnapshot::from_wire(&set).context("the policy in force")?;
-    let (mut pages, mut values) = (Vec::new(), Vec::new());
+    let mut pages = Vec::new();
+    let mut values = Vec::new();
     for partner in all {
         let Some(p) = partner.proposal(&policy, args.least) else {
             continue;
         };
-        let (domain, messages) = (partner.domain, p.messages);
+        let domain = partner.domain;
+        let messages = p.messages;
         let yaml = to_yaml(&[document(&set, &domain, &p)]);
         let reason = p.reason.replace('\n', "\n# ");
         let days = args.days;

@@ -181,7 +181,8 @@ fn json_of_log(log: &InLog) -> Value {
 
 /// Describes a record's position in the log, and who cosigned the log.
 pub(super) fn describe_log_position(log: &InLog) -> String {
-    let (entry, entries) = (log.entry + 1, log.entries);
+    let entry = log.entry + 1;
+    let entries = log.entries;
     let position = format!("in the log {}: entry {entry} of {entries}", log.origin);
     format!("{position}\n{}", cosigners(&log.cosigned))
 }

@@ -15,7 +15,9 @@ use std::{
 
 /// Validates policy files as `apply` does, without contacting a cluster, and prints warnings.
 pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
-    let (now, file, mut drafts) = (now_ms() / 1000, files.label(), Vec::new());
+    let now = now_ms() / 1000;
+    let file = files.label();
+    let mut drafts = Vec::new();
     for (name, text) in files.read()? {
         let draft = Draft::parse(&text, &name)?;
         for (n, document) in draft.documents().iter().enumerate() {
@@ -60,7 +62,8 @@ fn try_cases(documents: &[v1::Document], now: u64) -> anyhow::Result<Option<Stri
         let policy = PolicySnapshot::new(0, documents.iter().cloned())?;
         let failing = sealane_policy_check::failing_cases(&policy, now);
         ensure!(failing.is_empty(), "{}", failing.join("\n"));
-        let (count, max) = (policy.trials().count(), sealane_policy::MAX_CASES);
+        let count = policy.trials().count();
+        let max = sealane_policy::MAX_CASES;
         ensure!(count <= max, "the Expectations have {count} cases, and a policy may have {max}");
     }
     Ok(None)

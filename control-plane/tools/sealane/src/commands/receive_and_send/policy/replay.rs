@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 /// Returns the replay, or says on standard error why there is none. The dry run stands without it.
 pub(super) async fn run(connection: &Connection, request: &v1::PolicyApplyRequest) -> Option<Replay> {
     let replayed = async {
-        let (base, cluster) = (current(connection).await?, connection.cluster().await?);
+        let base = current(connection).await?;
+        let cluster = connection.cluster().await?;
         anyhow::Ok(Box::pin(replay::replay(&cluster, base.documents, request)).await?)
     };
     let replayed = replayed.await.inspect_err(|why| warn([format!("recent mail was not replayed: {why:#}")])).ok()?;

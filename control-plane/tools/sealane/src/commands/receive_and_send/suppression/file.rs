@@ -12,7 +12,8 @@ pub(super) type Entry = (String, Option<Reason>);
 /// Parses one address of a file. SMTP tolerates separators in a local part, but here they need angle
 /// brackets, because `1042,ann@example.org` is far more often a row of a table.
 fn address(text: &str) -> Result<String, String> {
-    let (mailbox, text) = (super::mailbox(text)?, text.trim());
+    let mailbox = super::mailbox(text)?;
+    let text = text.trim();
     if text.starts_with(['<', '"']) || (mailbox.is_plain() && !text.contains('|')) {
         return Ok(mailbox.as_given().to_owned());
     }
@@ -41,7 +42,8 @@ fn table(text: &str) -> anyhow::Result<Vec<Entry>> {
         .from_reader(text.as_bytes());
     let is_list = text.lines().any(|line| address(line).is_ok());
     // A row without an address is a mistake, unless a heading follows and so shows it to be a title.
-    let (mut entries, mut mistake) = (Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut mistake = None;
     for row in reader.records() {
         let row = row?;
         let is_preamble = entries.is_empty() && !row.as_slice().contains('@');
@@ -79,7 +81,8 @@ fn delimiter(text: &str) -> u8 {
 
 /// Whether a cell names the column of addresses. One with a dot is rather a mistyped address.
 fn is_heading(cell: &str) -> bool {
-    let (cell, words) = (cell.to_lowercase(), ["mail", "address", "recipient"]);
+    let cell = cell.to_lowercase();
+    let words = ["mail", "address", "recipient"];
     !cell.contains('.') && words.iter().any(|word| cell.contains(word))
 }
 
@@ -114,7 +117,8 @@ mod tests {
 
     #[test]
     fn lists_and_tables_give_their_addresses_and_reasons() {
-        let (bounce, complaint) = (Some(Reason::Bounce), Some(Reason::Complaint));
+        let bounce = Some(Reason::Bounce);
+        let complaint = Some(Reason::Complaint);
         for (text, reason) in [
             ("\u{feff}Ann@b.example\r\n\r\n", None),
             (" <Ann@b.example.> \r", None),

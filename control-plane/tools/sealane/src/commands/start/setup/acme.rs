@@ -92,7 +92,8 @@ impl AcmeSettings {
 
 /// Returns the text of a file of certificates, which setup then writes for everybody to read.
 fn read_ca(path: &Path) -> anyhow::Result<String> {
-    let (file, name) = (PemFile::read(path)?, path.display());
+    let file = PemFile::read(path)?;
+    let name = path.display();
     file.certificates()?;
     let text = String::from_utf8(file.bytes().to_vec());
     let text = text.with_context(|| format!("{name}: no PEM file"))?;

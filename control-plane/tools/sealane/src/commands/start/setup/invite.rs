@@ -318,7 +318,8 @@ mod tests {
 
     #[test]
     fn a_peer_is_added_once_and_only_to_a_line_that_setup_wrote() {
-        let (text, start) = ("cluster:\n  bootstrap: true\n  peers: []\nidentity:\n", "  peers: [");
+        let text = "cluster:\n  bootstrap: true\n  peers: []\nidentity:\n";
+        let start = "  peers: [";
         let one = with_peer(text, start, "10.0.0.2:7000").unwrap();
         assert!(one.contains("\n  peers: [\"10.0.0.2:7000\"]\n"), "{one}");
         assert_eq!(with_peer(&one, start, "10.0.0.2:7000").unwrap(), one);

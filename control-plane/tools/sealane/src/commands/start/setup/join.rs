@@ -70,7 +70,8 @@ fn parts(
     programs: Option<&Path>,
 ) -> anyhow::Result<Vec<FileSet>> {
     let stem = |name: String| format!("/etc/sealane/{name}");
-    let (control, relay) = (stem(machine.control_name()), stem(machine.relay_name()));
+    let control = stem(machine.control_name());
+    let relay = stem(machine.relay_name());
     let mut parts = vec![
         FileSet::text(Target::open(CA), invitation.ca.clone()),
         plan::given(&control, Owner::Control, &invitation.control_plane),

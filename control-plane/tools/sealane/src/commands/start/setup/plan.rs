@@ -128,7 +128,8 @@ impl Machine {
         let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
         let https = self.has_https().then(|| format!("  https: \"{}\"\n", self.wildcard_address(443)));
         let pickup = self.pickup_url.as_deref().map(|url| format!("pickup:\n  url: {}\n", quoted(url)));
-        let (https, pickup) = (https.unwrap_or_default(), pickup.unwrap_or_default());
+        let https = https.unwrap_or_default();
+        let pickup = pickup.unwrap_or_default();
         let certificate = match &self.acme {
             Some(acme) => acme.configuration(),
             None => format!("  certificate: {PUBLIC}.crt\n  key: {PUBLIC}.key\n"),

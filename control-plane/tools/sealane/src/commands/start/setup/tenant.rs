@@ -150,7 +150,8 @@ impl Tenant {
     fn cases(&self) -> String {
         const FAR: &str = "someone@elsewhere.example";
         let address = |local: &str| quoted(&format!("{local}@{}", self.domains[0]));
-        let (own, rewritten) = (&address("postmaster"), &address("SRS0=HHH=TT=elsewhere.example=someone"));
+        let own = &address("postmaster");
+        let rewritten = &address("SRS0=HHH=TT=elsewhere.example=someone");
         let tenant = &format!("submitter: {}", self.name());
         let (certificate, received) = match self.provider {
             Provider::Microsoft { .. } => {
@@ -166,8 +167,9 @@ impl Tenant {
                 "X-MS-Exchange-CrossTenant-Id: 11111111-1111-4111-8111-111111111111, {TENANT_SECRET_FIELD}: another"
             ),
         );
-        let (submitted, forwarded, incoming) =
-            ("{ origin: submitted }", "{ origin: forwarded }", "{ origin: incoming }");
+        let submitted = "{ origin: submitted }";
+        let forwarded = "{ origin: forwarded }";
+        let incoming = "{ origin: incoming }";
         let case = |client: &str, from: &str, to: &str, expect: &str| {
             format!("  - {{ {client}, from: {from}, to: {to}, expect: {expect} }}\n")
         };
@@ -308,7 +310,8 @@ mod tests {
             let policy = PolicySnapshot::new(1, documents).unwrap();
             assert!(policy.trials().count() > 12);
             assert_eq!(sealane_policy_check::failing_cases(&policy, 0), [""; 0]);
-            let (steps, secret) = (tenant.steps("mx.example.org", &text), quoted_after(SECRET_PREFIX, &text));
+            let steps = tenant.steps("mx.example.org", &text);
+            let secret = quoted_after(SECRET_PREFIX, &text);
             assert!(steps.contains("close the tenant"), "{steps}");
             assert_eq!(secret.is_some_and(|secret| steps.contains(&secret)), option != ID);
             assert!(tenant.steps("mx.example.org", "").contains("was kept"));

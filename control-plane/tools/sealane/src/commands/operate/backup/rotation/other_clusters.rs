@@ -26,7 +26,8 @@ pub(super) async fn spare(
     own: &str,
     connection: &Connection,
 ) -> Vec<String> {
-    let (mut deletable, mut foreign) = (Vec::new(), Vec::new());
+    let mut deletable = Vec::new();
+    let mut foreign = Vec::new();
     for name in expired {
         let file = InputFile::open(&args.dir.join(&name), Some(passphrase));
         let header = file.map(|mut file| Catalog::read_header(&mut file));
@@ -46,7 +47,8 @@ pub(super) async fn spare(
     if foreign.is_empty() {
         return deletable;
     }
-    let (now, began) = (Timestamp::now(), cluster_began(own, connection).await);
+    let now = Timestamp::now();
+    let began = cluster_began(own, connection).await;
     let count = foreign.len();
     for (number, (name, why)) in (1..).zip(foreign) {
         let made = time_of(&args.name, &name).unwrap_or(now);

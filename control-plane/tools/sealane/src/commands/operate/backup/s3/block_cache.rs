@@ -77,7 +77,9 @@ mod tests {
 
     /// Reads the given blocks. Returns the number of fetches, and of those that a read waited for.
     fn fetches(count: u64, reads: impl Iterator<Item = u64>) -> (u64, u64) {
-        let (mut cache, mut all, mut awaited) = (BlockCache::new(count), 0, 0);
+        let mut cache = BlockCache::new(count);
+        let mut all = 0;
+        let mut awaited = 0;
         for index in reads {
             let block = cache.get(index, |fetched| {
                 assert!(fetched < count);

@@ -32,7 +32,8 @@ impl Failure {
     }
 
     pub(super) fn of_connection(server: &str, error: &https::Error) -> Self {
-        let (server, cause) = (server.to_owned(), error.to_string());
+        let server = server.to_owned();
+        let cause = error.to_string();
         let tls = match error {
             https::Error::Tls(error) => error.get_ref().and_then(|e| e.downcast_ref()),
             _ => None,

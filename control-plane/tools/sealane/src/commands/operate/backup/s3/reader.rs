@@ -117,7 +117,8 @@ impl Version {
     }
 
     async fn block(self: Arc<Self>, index: u64) -> anyhow::Result<Bytes> {
-        let (url, start) = (&self.url, index * BLOCK_BYTES);
+        let url = &self.url;
+        let start = index * BLOCK_BYTES;
         let changed = || anyhow!("{url} was replaced while it was read: run the command again");
         let options = GetOptions::new()
             .with_range(Some(start..self.size.min(start + BLOCK_BYTES)))

@@ -169,9 +169,11 @@ mod tests {
             [("", [Some("SHA256"), Some(DIGEST)]), ("AWS_REQUEST_CHECKSUM_CALCULATION=when_required", [None; 2])]
         {
             let variables = format!("{KEY} AWS_ENDPOINT_URL=https://127.0.0.1 {others}");
-            let (builder, recorder) = (builder(&variables).unwrap(), Recorder::default());
+            let builder = builder(&variables).unwrap();
+            let recorder = Recorder::default();
             let builder = builder.with_http_connector(recorder.clone());
-            let (store, key) = (builder.with_bucket_name("b").build().unwrap(), "k".into());
+            let store = builder.with_bucket_name("b").build().unwrap();
+            let key = "k".into();
             let id = store.create_multipart(&key).await.unwrap();
             store.put_part(&key, &id, 0, "abc".into()).await.unwrap();
 

@@ -89,7 +89,8 @@ impl Upload {
         let index = self.next_index();
         ensure!(index < MAX_PARTS, "{}: the backup is too large for one object: write it to a file", self.object.url);
         self.wait_until_in_flight(MAX_PARTS_IN_FLIGHT - 1).await?;
-        let (Object { store, url }, id) = (self.object.clone(), self.id.clone());
+        let Object { store, url } = self.object.clone();
+        let id = self.id.clone();
         let content = std::mem::take(&mut self.buffer);
         self.in_flight.spawn(async move {
             let part = store.put_part(url.key(), &id, index, content.into()).await;
