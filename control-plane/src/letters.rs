@@ -165,9 +165,10 @@ impl<'a> Letters<'a> {
 
     /// Returns the step that says whether a recipient or its destination is held.
     pub(crate) fn hold_step(self, m: &StoredMessage, recipient: u32) -> Result<LetterStepKind, Status> {
-        Ok(match is_held(m, recipient) || self.is_destination_held(mailbox(m, recipient))? {
-            true => LetterStepKind::Held,
-            false => LetterStepKind::Released,
+        Ok(if is_held(m, recipient) || self.is_destination_held(mailbox(m, recipient))? {
+            LetterStepKind::Held
+        } else {
+            LetterStepKind::Released
         })
     }
 

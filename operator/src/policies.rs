@@ -117,10 +117,7 @@ pub(crate) async fn sync(
     let Selection { current: policies, retired, emptied, incomplete, has_release } =
         releases::select(context, cluster).await?;
     let has_none = policies.is_empty() && retired.is_empty() && emptied.is_empty() && incomplete.is_none();
-    let extent = match has_none {
-        true => Extent::Submitters,
-        false => Extent::AllKinds,
-    };
+    let extent = if has_none { Extent::Submitters } else { Extent::AllKinds };
     if has_none && !(is_restored && has_release) {
         if let Some(control) = control {
             update_owners(control, Idle::Release).await;

@@ -236,10 +236,8 @@ async fn change(
     let input = plan.build_input(valid, apis, encrypted);
     let stored = cluster.status.as_ref().map_or(&[][..], |s| &s.conditions);
     let awaits_restore = blocks_clients(valid, seen.observed.relays.is_some(), stored);
-    let objects = match awaits_restore {
-        true => build::build(&input).objects_during_restore(),
-        false => build::build(&input).objects(),
-    };
+    let objects =
+        if awaits_restore { build::build(&input).objects_during_restore() } else { build::build(&input).objects() };
     let job = build::restore_job(&input);
     let mut kinds = build::kinds(apis);
     kinds.extend(backups::in_use(cluster).then(build::cron_job_api));

@@ -77,10 +77,7 @@ impl Cluster {
         &self,
         request: &v1::OpenEvidenceRequest,
     ) -> Result<(v1::OpenEvidenceReply, Vec<v1::UnreachedNode>), CallError> {
-        let max_bytes = match request.page {
-            true => MAX_PAGE_RESPONSE_BYTES,
-            false => MAX_RESPONSE_BYTES,
-        };
+        let max_bytes = if request.page { MAX_PAGE_RESPONSE_BYTES } else { MAX_RESPONSE_BYTES };
         let answers = self.ask_all(NODE_TIMEOUT, |channel| {
             let request = request.clone();
             let client = EvidenceClient::new(channel);

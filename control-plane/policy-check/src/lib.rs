@@ -87,10 +87,7 @@ pub fn copy_warnings(documents: &[v1::Document], now: u64) -> Vec<String> {
         let has_key = |name: String| certificates.find(&name, now).is_some() || keyring.find(&name, now).is_some();
         if !policy.domains().canonical(&mailbox).names().any(has_key) {
             let (document, rule) = rule.key().split_once('/').unwrap_or_default();
-            let result = match protection.pickup {
-                true => "it gets only links for pick-up",
-                false => "its copies are held",
-            };
+            let result = if protection.pickup { "it gets only links for pick-up" } else { "its copies are held" };
             warnings.push(format!(
                 "Flow/{document}: rules: {rule}: copyTo: Protection/{} requires encryption for {mailbox}, \
                  and has no key for it: unless one is published, {result}",

@@ -49,10 +49,7 @@ pub async fn fetch(cluster: &Cluster, id: MessageId, recipient: &str, decryption
     if reply.delivery.is_empty() {
         return Err(FetchError::Unknown(id));
     }
-    let html = match reply.page.is_empty() {
-        true => of_older_node(&reply).ok_or(VerifyError::Changed)?,
-        false => reply.page,
-    };
+    let html = if reply.page.is_empty() { of_older_node(&reply).ok_or(VerifyError::Changed)? } else { reply.page };
     let verified = verify(html.as_bytes(), None)?;
     if verified.statement.recipients.is_empty() {
         return Err(FetchError::NotARecipient(recipient.to_owned()));

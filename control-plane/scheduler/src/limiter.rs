@@ -83,19 +83,13 @@ impl Limiter {
 
     /// Returns how many more leases mail of `class` may get.
     pub(crate) fn room(&self, class: Class, limit: Limit, now_ms: u64) -> u32 {
-        let max_leases = match self.answers {
-            true => limit.leases,
-            false => limit.leases.min(limit.first),
-        };
+        let max_leases = if self.answers { limit.leases } else { limit.leases.min(limit.first) };
         let allowed = self.backoff.allows(max_leases, now_ms);
         if self.refuses() {
             // The probe is one message of any class. It does not wait for older attempts, because one
             // of those may hang for minutes.
             let is_probing = self.in_flight > 0 && self.probed_ms.is_some_and(|at| now_ms < at + PROBE_TIMEOUT_MS);
-            return match is_probing {
-                true => 0,
-                false => allowed.min(limit.leases.saturating_sub(self.in_flight)),
-            };
+            return if is_probing { 0 } else { allowed.min(limit.leases.saturating_sub(self.in_flight)) };
         }
         if self.is_stalled() {
             // One attempt at a time finds out whether the host has begun to answer.

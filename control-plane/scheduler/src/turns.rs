@@ -25,17 +25,11 @@ pub(crate) struct Due {
 
 impl Due {
     pub(crate) fn highest(self) -> Class {
-        self.other.unwrap_or(match self.bulk {
-            true => Class::Bulk,
-            false => Class::Normal,
-        })
+        self.other.unwrap_or(if self.bulk { Class::Bulk } else { Class::Normal })
     }
 
     pub(crate) fn lowest(self) -> Class {
-        match self.bulk {
-            true => Class::Bulk,
-            false => self.highest(),
-        }
+        if self.bulk { Class::Bulk } else { self.highest() }
     }
 }
 

@@ -168,9 +168,10 @@ fn text_terms(addresses: &[Field], text: &str, today_ms: u64) -> Vec<Term> {
     // A pasted subject may have words that no record has: those beyond its recorded length, a later
     // tag, or punctuation. Plain words need no such alternative, which costs a pass over the subjects.
     let is_plain = |c: char| c.is_alphanumeric() || " @.-".contains(c);
-    let pasted = match text.len() <= MAX_SUBJECT_BYTES && text.chars().all(is_plain) {
-        true => Vec::new(),
-        false => subject_term(text).texts,
+    let pasted = if text.len() <= MAX_SUBJECT_BYTES && text.chars().all(is_plain) {
+        Vec::new()
+    } else {
+        subject_term(text).texts
     };
     let mut terms = Vec::new();
     for word in typed::words(text) {

@@ -79,10 +79,7 @@ mod tests {
     /// `replicas` of them. The others are spares.
     fn settled(replicas: u32, zones: &[&str]) -> Registry {
         let voters: Vec<u64> = (1..=replicas.into()).collect();
-        let state = |id| match voters.contains(&id) {
-            true => State::Active,
-            false => State::Spare,
-        };
+        let state = |id| if voters.contains(&id) { State::Active } else { State::Spare };
         let nodes: Vec<_> = (1..).zip(zones).map(|(id, _)| (id, state(id))).collect();
         let mut r = registry(&nodes, &[(0, &voters)]);
         for (node, zone) in r.nodes.values_mut().zip(zones) {

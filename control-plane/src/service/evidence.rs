@@ -50,9 +50,10 @@ fn unreadable(e: TableError) -> Status {
 /// Fails while a group is receiving the records of a backup, because nothing may be signed about
 /// incomplete ones.
 pub(crate) fn check_complete(group: &impl ReadTables) -> Result<(), Status> {
-    match restore::awaits_rows(group).map_err(unreadable)? {
-        true => Err(Status::unavailable("the records of a backup are being restored")),
-        false => Ok(()),
+    if restore::awaits_rows(group).map_err(unreadable)? {
+        Err(Status::unavailable("the records of a backup are being restored"))
+    } else {
+        Ok(())
     }
 }
 

@@ -310,10 +310,7 @@ fn forget<T: WriteTables>(
         return Ok(true);
     }
     let behind = prefix_end(id.as_bytes());
-    let first = match stays {
-        true => [id.as_bytes().as_slice(), &[0]].concat(),
-        false => id.as_bytes().to_vec(),
-    };
+    let first = if stays { [id.as_bytes().as_slice(), &[0]].concat() } else { id.as_bytes().to_vec() };
     let rows = s.tables.scan(Table::History, &first, &behind, *room)?;
     for (key, _) in &rows {
         s.tables.delete(Table::History, key);

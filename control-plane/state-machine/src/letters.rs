@@ -164,9 +164,10 @@ fn is_final(part: &v1::MessageHistoryPart, copy: &Letter) -> bool {
 
 /// Returns how some recipients have left the queue, which an older build did not tell group 0.
 fn untold_end(m: &v1::MessageHistory, part: &v1::MessageHistoryPart) -> Option<Kind> {
-    let is_deleted = match has_result(part) {
-        true => part.reply.as_ref().is_some_and(|reply| reply.text == DELETED_BY_ADMINISTRATOR),
-        false => m.ended_at_ms > 0,
+    let is_deleted = if has_result(part) {
+        part.reply.as_ref().is_some_and(|reply| reply.text == DELETED_BY_ADMINISTRATOR)
+    } else {
+        m.ended_at_ms > 0
     };
     if is_deleted || (m.returned && part.state() == State::Expired) {
         return Some(Kind::Withdrawn);

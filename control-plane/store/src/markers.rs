@@ -118,10 +118,7 @@ pub(crate) fn add_encryption(files: &dyn Files) -> Result<(), StoreError> {
 
 /// Records that rows may have the erasable layout.
 pub(crate) fn add_erasable_layout(files: &dyn Files) -> Result<(), StoreError> {
-    change_format(files, |format| match is_encrypted(format) {
-        true => ERASABLE_ENCRYPTED,
-        false => ERASABLE,
-    })
+    change_format(files, |format| if is_encrypted(format) { ERASABLE_ENCRYPTED } else { ERASABLE })
 }
 
 /// Writes the format even if it is unchanged, because an earlier process may have died before it

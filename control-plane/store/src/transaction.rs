@@ -133,10 +133,7 @@ impl ApplyTxn {
             if let Some(applied) = &self.applied {
                 group.put_meta(batch, MetaField::Applied, &applied.encode());
             }
-            let purged = match self.released.is_empty() {
-                true => None,
-                false => group.purged()?,
-            };
+            let purged = if self.released.is_empty() { None } else { group.purged()? };
             for index in &self.released {
                 let key = index_key(group.id(), *index);
                 if mutant!(DropsBodyBeforePurge) || purged.is_some_and(|p| *index <= p.index) {

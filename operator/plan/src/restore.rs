@@ -181,9 +181,10 @@ fn run<'a>(i: &RestoreInput<'a>, job: Option<&'a Job>) -> (RestoreProgress, Opti
     let progress = |reason, message: String| RestoreProgress::new(Restoring, reason, message);
     let running = progress(reason::RESTORING, format!("Job {name} is restoring the backup"));
     let Some(job) = job else {
-        return match i.can_start {
-            true => (running, i.wanted.map(JobAction::Create)),
-            false => (awaiting_control_plane(Restoring), None),
+        return if i.can_start {
+            (running, i.wanted.map(JobAction::Create))
+        } else {
+            (awaiting_control_plane(Restoring), None)
         };
     };
     let digest = |job: &'a Job| job.annotations().get(SPEC_ANNOTATION);

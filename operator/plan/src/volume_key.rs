@@ -57,11 +57,12 @@ pub fn check(
             (reason::WRONG_KEY, format!("lacks the key of {}", locked.join(", ")))
         }
     };
-    let advice = match is_encrypted {
-        true => format!(
+    let advice = if is_encrypted {
+        format!(
             "Do not restart any control-plane pod, because it could not open its volume. Put the old key back. If it is lost, store a new key in the Secret, and repeat `kubectl sealane -n {namespace} encryption rotate` while the pods run, until VolumeKeyReady is true"
-        ),
-        false => "Correct the Secret, or delete it".to_owned(),
+        )
+    } else {
+        "Correct the Secret, or delete it".to_owned()
     };
     is(Some(false), reason, format!("Secret {name} {problem}. {advice}. Until then the operator changes no pod"))
 }

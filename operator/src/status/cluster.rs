@@ -112,9 +112,12 @@ pub(crate) fn members(
         all.find(|n| n.node_id == m.id && n.name == m.name)
     };
     // A node that does not answer may be down for want of the very key that it last reported.
-    let fingerprint = |id: u64| match replies.answered.contains(&id) {
-        true => replies.volume_keys.get(&id).cloned(),
-        false => old().find(|m| m.id == id)?.volume_key_fingerprint.clone(),
+    let fingerprint = |id: u64| {
+        if replies.answered.contains(&id) {
+            replies.volume_keys.get(&id).cloned()
+        } else {
+            old().find(|m| m.id == id)?.volume_key_fingerprint.clone()
+        }
     };
     let mut all: Vec<MemberStatus> = cluster
         .members

@@ -80,10 +80,7 @@ impl ConfigError {
 
 /// Blames `field` unless a rule `holds`.
 pub fn check(holds: bool, field: &str, reason: &str) -> Result<(), ConfigError> {
-    match holds {
-        true => Ok(()),
-        false => Err(ConfigError::field(field, reason)),
-    }
+    if holds { Ok(()) } else { Err(ConfigError::field(field, reason)) }
 }
 
 /// Blames `field` for the error in `result`, with all its causes.

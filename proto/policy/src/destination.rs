@@ -138,9 +138,7 @@ impl Destination {
 /// `smtpsRelay` default to `secure`: with the usual `encrypt`, an impostor would get the password,
 /// or be taken for the partner.
 fn default_tls(entry: Option<&v1::Route>) -> v1::TlsRequirement {
-    let level = match entry.is_some_and(|r| r.login.is_some() || r.smtps_relay) {
-        true => Level::Secure,
-        false => Level::Unspecified,
-    };
+    let level =
+        if entry.is_some_and(|r| r.login.is_some() || r.smtps_relay) { Level::Secure } else { Level::Unspecified };
     v1::TlsRequirement { level: level.into(), ..Default::default() }
 }

@@ -119,10 +119,7 @@ impl Directory {
             Schema::ActiveDirectory => ACTIVE_DIRECTORY,
             Schema::Openldap | Schema::Unspecified => OPENLDAP,
         };
-        let filter = |given: String, default: &str| match given.is_empty() {
-            true => default.to_owned(),
-            false => given,
-        };
+        let filter = |given: String, default: &str| if given.is_empty() { default.to_owned() } else { given };
         let attributes = |given: Option<v1::DirectoryAttributes>, default: &[&str]| match given {
             Some(given) => given.names,
             None => default.iter().map(ToString::to_string).collect(),

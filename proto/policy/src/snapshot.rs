@@ -99,9 +99,10 @@ impl PolicySnapshot {
         let mut own_mail = Vec::new();
         for ((_, document), rules) in flow {
             for rule in rules {
-                match rule.own_mail {
-                    true => own_mail.push(FlowRule::new(&document, rule)),
-                    false => out.flow.push(Arc::new(FlowRule::new(&document, rule))),
+                if rule.own_mail {
+                    own_mail.push(FlowRule::new(&document, rule))
+                } else {
+                    out.flow.push(Arc::new(FlowRule::new(&document, rule)))
                 }
             }
         }

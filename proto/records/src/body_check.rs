@@ -41,10 +41,7 @@ impl BodyCheck {
 
     /// Returns a hasher that computes all that [`Self::matches`] compares.
     pub fn hasher(&self) -> BodyHasher {
-        match self.sha256.is_empty() {
-            true => BodyHasher::default(),
-            false => BodyHasher::with_sha256(),
-        }
+        if self.sha256.is_empty() { BodyHasher::default() } else { BodyHasher::with_sha256() }
     }
 
     /// Returns whether `found` has each value that this check has. An empty check matches nothing.

@@ -15,10 +15,7 @@ impl v1::Reply {
 
     /// Returns `protection` as statements and logged outcomes have it.
     pub fn stated_protection(&self) -> &str {
-        match self.has_decryption() {
-            true => "",
-            false => &self.protection,
-        }
+        if self.has_decryption() { "" } else { &self.protection }
     }
 
     /// Makes a reply that is not secret look the same whether or not the content was decrypted.

@@ -96,10 +96,7 @@ impl v1::DmarcRow {
 impl v1::ReceivedDmarcReport {
     /// Returns the domain in whose name the mail of `row` was sent, which may lie below that of the report.
     pub fn author<'a>(&'a self, row: &'a v1::DmarcRow) -> &'a str {
-        match is_within(&row.header_from, &self.domain) {
-            true => &row.header_from,
-            false => &self.domain,
-        }
+        if is_within(&row.header_from, &self.domain) { &row.header_from } else { &self.domain }
     }
 
     /// Returns the day under which the report is shown: that of the middle of its period.

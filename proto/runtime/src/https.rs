@@ -39,10 +39,7 @@ pub struct Server<'a> {
 
 impl<'a> From<&'a ServiceUrl> for Server<'a> {
     fn from(url: &'a ServiceUrl) -> Self {
-        let route = match url.is_tls {
-            true => Route::Configured,
-            false => Route::ConfiguredPlain,
-        };
+        let route = if url.is_tls { Route::Configured } else { Route::ConfiguredPlain };
         let host = url.host.as_str();
         let port = url.port;
         Self { host, port, route }

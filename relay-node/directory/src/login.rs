@@ -147,9 +147,10 @@ fn names<'a>(entry: &'a Entry, directory: &'a Directory) -> Vec<&'a str> {
 
 pub(crate) fn user(name: &str, addresses: &[Mailbox]) -> DirectoryUser {
     // The name goes into the entry record, which operators print.
-    let name = match name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
-        true => sanitize(name.as_bytes(), MAX_NAME_BYTES),
-        false => name.to_owned(),
+    let name = if name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
+        sanitize(name.as_bytes(), MAX_NAME_BYTES)
+    } else {
+        name.to_owned()
     };
     DirectoryUser::new(name, addresses)
 }

@@ -164,10 +164,7 @@ impl GroupExpansion<'_> {
                 }
             }
         }
-        match self.pending.is_empty() {
-            true => Ok(self.listing),
-            false => Err(Stop::TooLarge),
-        }
+        if self.pending.is_empty() { Ok(self.listing) } else { Err(Stop::TooLarge) }
     }
 
     async fn visit(&mut self, entry: Entry) -> Result<(), Stop> {
@@ -184,18 +181,16 @@ impl GroupExpansion<'_> {
             }
             self.add_primary_members(&entry).await?;
         }
-        match self.listing.mailboxes.len().max(self.listing.groups.len()) > MAX_RECIPIENTS {
-            true => Err(Stop::TooLarge),
-            false => Ok(()),
+        if self.listing.mailboxes.len().max(self.listing.groups.len()) > MAX_RECIPIENTS {
+            Err(Stop::TooLarge)
+        } else {
+            Ok(())
         }
     }
 
     fn add_members(&mut self, group: &Entry, attribute: &str) -> Result<(), Stop> {
         let may_have_uid = attribute.eq_ignore_ascii_case("uniqueMember");
-        let members = group.values(attribute).map(|value| match may_have_uid {
-            true => without_uid(value),
-            false => value,
-        });
+        let members = group.values(attribute).map(|value| if may_have_uid { without_uid(value) } else { value });
         // Some groups have an empty member, because their class demands at least one.
         members.filter(|member| !member.is_empty()).try_for_each(|member| self.add_member(member))
     }
@@ -270,14 +265,17 @@ impl GroupExpansion<'_> {
         let directory = self.directory;
         let attributes = self.attributes;
         let condition = &directory.recipient_filter;
-        let searches = members.iter().map(|member| match member.contains('=') {
-            true => Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes },
-            false => Search {
-                base: &directory.base,
-                scope: Scope::Subtree,
-                filter: entry::name_filter(directory, condition, member),
-                attributes,
-            },
+        let searches = members.iter().map(|member| {
+            if member.contains('=') {
+                Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes }
+            } else {
+                Search {
+                    base: &directory.base,
+                    scope: Scope::Subtree,
+                    filter: entry::name_filter(directory, condition, member),
+                    attributes,
+                }
+            }
         });
         let searches: Vec<_> = searches.collect();
         let results = self.connection.search_batch(&searches).await?;

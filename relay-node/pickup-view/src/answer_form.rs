@@ -47,10 +47,7 @@ impl AnswerForm {
         let parts = Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary.ok_or(FormFault::Malformed)?);
         // All input is there, so the parser never waits.
         let form = Self::read(parts).now_or_never().unwrap_or(Err(FormFault::Malformed))?;
-        match form.text.trim().is_empty() && form.files.is_empty() {
-            true => Err(FormFault::Empty),
-            false => Ok(form),
-        }
+        if form.text.trim().is_empty() && form.files.is_empty() { Err(FormFault::Empty) } else { Ok(form) }
     }
 
     async fn read(mut parts: Multipart<'_>) -> Result<Self, FormFault> {

@@ -40,9 +40,12 @@ impl<'a> Images<'a> {
             let mut url = "data:".to_owned();
             return append(&image, &mut url).map(|()| url);
         }
-        let is_target = |file: &Part<'_>| match scheme.eq_ignore_ascii_case("cid") {
-            true => !rest.is_empty() && (file.id == rest_decoded || file.id == rest),
-            false => file.location == source,
+        let is_target = |file: &Part<'_>| {
+            if scheme.eq_ignore_ascii_case("cid") {
+                !rest.is_empty() && (file.id == rest_decoded || file.id == rest)
+            } else {
+                file.location == source
+            }
         };
         let files = self.files.iter().enumerate();
         let targets = files.filter(|(_, file)| file.scope.message == scope.message && is_target(file));

@@ -83,10 +83,7 @@ impl<'a> Outline<'a> {
             self.omit(Omission::Damaged);
         }
         if part.media_type.is_empty() {
-            part.media_type.push_str(match position.is_in_digest {
-                true => "message/rfc822",
-                false => "text/plain",
-            });
+            part.media_type.push_str(if position.is_in_digest { "message/rfc822" } else { "text/plain" });
         }
         if position.is_forwarded {
             self.blocks.push(Block::Forwarded(part.clone()));
@@ -165,10 +162,7 @@ impl<'a> Outline<'a> {
             return self.visit_layer(entity.into(), inside);
         }
         let smime_type = part.parameter("smime-type").to_ascii_lowercase();
-        self.omit(match smime_type.ends_with("enveloped-data") {
-            true => Omission::Encrypted,
-            false => Omission::Format,
-        });
+        self.omit(if smime_type.ends_with("enveloped-data") { Omission::Encrypted } else { Omission::Format });
         self.list(part);
     }
 

@@ -8,10 +8,11 @@ pub fn plain_html(text: &str) -> String {
     let mut html = String::with_capacity(text.len());
     for run in paragraphs.chunk_by(|one, next| has_columns(one) == has_columns(next)) {
         let escaped = escape(&run.concat());
-        match run.iter().copied().any(has_columns) {
+        if run.iter().copied().any(has_columns) {
             // A parser drops the first line end in this element.
-            true => html.extend(["<pre tabindex=\"0\">\n", &escaped, "</pre>"]),
-            false => html.push_str(&escaped),
+            html.extend(["<pre tabindex=\"0\">\n", &escaped, "</pre>"])
+        } else {
+            html.push_str(&escaped)
         }
     }
     html

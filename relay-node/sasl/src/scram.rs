@@ -59,10 +59,7 @@ fn decode_saslname(escaped: &str) -> Result<String, Fault> {
         };
         out.push_str(rest);
     }
-    match out.is_empty() || out.chars().any(char::is_control) {
-        true => Err(Malformed("SCRAM: bad user name")),
-        false => Ok(out),
-    }
+    if out.is_empty() || out.chars().any(char::is_control) { Err(Malformed("SCRAM: bad user name")) } else { Ok(out) }
 }
 
 impl ClientFirst {

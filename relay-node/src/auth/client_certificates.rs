@@ -71,9 +71,10 @@ impl ClientCertVerifier for OptionalClientAuth {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match is_verifiable(cert) {
-            true => verify_tls12_signature(message, cert, dss, &self.0),
-            false => Ok(HandshakeSignatureValid::assertion()),
+        if is_verifiable(cert) {
+            verify_tls12_signature(message, cert, dss, &self.0)
+        } else {
+            Ok(HandshakeSignatureValid::assertion())
         }
     }
     fn verify_tls13_signature(
@@ -82,9 +83,10 @@ impl ClientCertVerifier for OptionalClientAuth {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match is_verifiable(cert) {
-            true => verify_tls13_signature(message, cert, dss, &self.0),
-            false => Ok(HandshakeSignatureValid::assertion()),
+        if is_verifiable(cert) {
+            verify_tls13_signature(message, cert, dss, &self.0)
+        } else {
+            Ok(HandshakeSignatureValid::assertion())
         }
     }
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -159,9 +159,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         };
         self.wait_for_trace_key(lease).await;
 
-        let opened = match decrypts {
-            true => Box::pin(self.decrypt(lease, policy, message)).await?,
-            false => Opened::Unchanged(message, None),
+        let opened = if decrypts {
+            Box::pin(self.decrypt(lease, policy, message)).await?
+        } else {
+            Opened::Unchanged(message, None)
         };
         if let Some(rule) = learning {
             let (Opened::Unchanged(message, _) | Opened::Decrypted(message, _)) = &opened;

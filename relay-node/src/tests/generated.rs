@@ -159,10 +159,7 @@ impl Site {
     }
 
     async fn send(&self, letter: &Letter) -> Replies {
-        let client = match letter.is_submission {
-            true => accept::tests::submitter(),
-            false => accept::tests::mx_client(),
-        };
+        let client = if letter.is_submission { accept::tests::submitter() } else { accept::tests::mx_client() };
         let recipients = letter.recipients.iter().map(|(a, orcpt)| (text(*a), *orcpt));
         let recipients: Vec<_> = recipients.collect();
         let shown: Vec<_> = letter.shown.iter().map(|a| text(*a)).collect();
@@ -220,10 +217,7 @@ impl Case {
         let random = &mut StdRng::seed_from_u64(seed);
         let has_directory = random.random();
         let before = Rules::new(random, has_directory);
-        let after = match random.random() {
-            true => before.clone(),
-            false => Rules::new(random, has_directory),
-        };
+        let after = if random.random() { before.clone() } else { Rules::new(random, has_directory) };
         let letter = Letter::new(random);
         Self { letter, before, after }
     }
@@ -404,10 +398,7 @@ async fn generated_mail_leaves_as_the_policy_of_its_acceptance_promised() {
             continue;
         };
 
-        let after = match case.before == case.after {
-            true => before,
-            false => site.policy(&case.after, 3 * seed + 2),
-        };
+        let after = if case.before == case.after { before } else { site.policy(&case.after, 3 * seed + 2) };
         site.relay.apply(&after);
         let (fates, count) = site.deliver(queued).await;
         case.judge_fates(&replies, &fates, count);

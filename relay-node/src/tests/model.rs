@@ -93,10 +93,7 @@ impl Rules {
             (None, Some(members)) if asks_directory => members.to_vec(),
             (None, _) => vec![address],
         };
-        let rest = |next| match next == address {
-            true => vec![Vec::new()],
-            false => self.paths(next, asks_directory),
-        };
+        let rest = |next| if next == address { vec![Vec::new()] } else { self.paths(next, asks_directory) };
         let whole = |rest: Vec<_>| [vec![address], rest].concat();
         next.into_iter().flat_map(rest).map(whole).collect()
     }

@@ -152,10 +152,7 @@ fn count(bed: &Testbed, probe: &Probe, case: &Case, sender: &Sender, folder: &Pa
     let messages = case.messages as f64;
     let mut row = Row { case: case.name, size: case.size, ..Row::default() };
     for (name, pid) in &pids {
-        let program = match Tier::Relays.has(name) {
-            true => &mut row.relay_node,
-            false => &mut row.control_plane,
-        };
+        let program = if Tier::Relays.has(name) { &mut row.relay_node } else { &mut row.control_plane };
         let profile = folder.join(format!("{}.{name}.callgrind", case.name));
         program.add_share(probe.read(*pid, &profile)?, messages);
     }

@@ -62,10 +62,8 @@ impl Server {
     }
 
     fn verdict(&mut self) {
-        let verdict = match self.next_decision() {
-            true => Verdict::Accept,
-            false => Verdict::Reply(Reply::new(550, (5, 7, 1), "no")),
-        };
+        let verdict =
+            if self.next_decision() { Verdict::Accept } else { Verdict::Reply(Reply::new(550, (5, 7, 1), "no")) };
         self.session.handle(Event::Verdict(verdict));
     }
 
@@ -91,10 +89,8 @@ impl Server {
                 Action::Authenticate { .. } | Action::Respond { .. } => {
                     assert!(self.secure && !self.authenticated);
                     self.authenticated = self.next_decision();
-                    let outcome = match self.authenticated {
-                        true => AuthOutcome::Accepted("ann".into()),
-                        false => AuthOutcome::Rejected,
-                    };
+                    let outcome =
+                        if self.authenticated { AuthOutcome::Accepted("ann".into()) } else { AuthOutcome::Rejected };
                     self.session.handle(Event::Auth(outcome));
                 }
                 Action::CheckMail { .. } | Action::CheckRcpt { .. } | Action::BeginData => {

@@ -372,10 +372,7 @@ impl Session {
             let login = format!("{} {}", base64(name), base64(password));
             dialogue == format!("AUTH PLAIN {plain}") || dialogue == format!("AUTH LOGIN {login}")
         });
-        Ok(match good {
-            true => "235 2.7.0 welcome\r\n".to_owned(),
-            false => format!("535 5.7.8 not with {dialogue}\r\n"),
-        })
+        Ok(if good { "235 2.7.0 welcome\r\n".to_owned() } else { format!("535 5.7.8 not with {dialogue}\r\n") })
     }
 
     /// Runs an exchange whose token is too long for the AUTH command. A token is good if it begins

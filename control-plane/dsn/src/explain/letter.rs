@@ -52,10 +52,7 @@ fn failure(f: &Outcome<'_>, reply: &v1::Reply, letter: &Letter) -> Option<Event>
 }
 
 fn pickup_cause(letter: &Letter) -> PickupCause {
-    match letter.is_kept {
-        true => PickupCause::Undelivered,
-        false => PickupCause::NoKey,
-    }
+    if letter.is_kept { PickupCause::Undelivered } else { PickupCause::NoKey }
 }
 
 fn obstacle(f: &Outcome<'_>, letter: &Letter) -> Obstacle {

@@ -26,9 +26,10 @@ fn claim(recipients: &[&Section], received: &[&str], is_restored: bool) -> Strin
         // The lost cluster may have delivered it after the backup.
         "submission: no delivery is known"
     } else if let Some(outcomes) = letter_outcomes(recipients) {
-        return match any("letter-kind", "certified") {
-            true => format!("certified mail: {outcomes}"),
-            false => format!("pick-up: {outcomes}"),
+        return if any("letter-kind", "certified") {
+            format!("certified mail: {outcomes}")
+        } else {
+            format!("pick-up: {outcomes}")
         };
     } else if is_opened {
         "pick-up by some recipients"

@@ -141,9 +141,10 @@ pub(super) fn receipt_with(
     let answer = answer_to(&offer);
     let mut steps = vec![("offer", offer.id())];
     let hash = sha256(answer.as_bytes());
-    match is_accepted {
-        true => steps.extend([("accept", hash), ("release", *secret.bytes())]),
-        false => steps.push(("refuse", hash)),
+    if is_accepted {
+        steps.extend([("accept", hash), ("release", *secret.bytes())])
+    } else {
+        steps.push(("refuse", hash))
     }
     let entries: Vec<String> =
         steps.iter().map(|(step, value)| certified::entry(&offer.tx, step, value, NOW * 1000)).collect();

@@ -169,10 +169,7 @@ impl Scheduler {
         let limiter = refusing.or(counting).unwrap_or(domain);
         // The relays that deliver bulk mail have the connection slots. Another one would have to wait
         // until a slot has moved.
-        let prefer = match charge.class != Class::Bulk && limiter.has_bulk_leases() {
-            true => NO_RELAY,
-            false => item.prefer,
-        };
+        let prefer = if charge.class != Class::Bulk && limiter.has_bulk_leases() { NO_RELAY } else { item.prefer };
         let destination = self.names.get(item.destination);
         let sender = self.senders.get(item.sender);
         let suits = |relay: &str| limits.suits(relay, destination, sender);

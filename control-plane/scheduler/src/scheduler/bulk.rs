@@ -16,10 +16,8 @@ impl Scheduler {
             let name = sender.submitter.as_str();
             senders.contains(name) != self.bulk_senders.contains(name)
         };
-        let changed: Vec<Name> = match senders == self.bulk_senders {
-            true => Vec::new(),
-            false => self.senders.matching(has_changed).collect(),
-        };
+        let changed: Vec<Name> =
+            if senders == self.bulk_senders { Vec::new() } else { self.senders.matching(has_changed).collect() };
         self.bulk_senders = senders;
         if changed.is_empty() {
             return;
@@ -53,17 +51,19 @@ impl Scheduler {
 
     /// Returns the class in which the leases of a sender's mail are counted.
     pub(super) fn class_of(&self, sender: &SenderKey) -> Class {
-        match sender.is_own_bulk || self.bulk_senders.contains(sender.submitter.as_str()) {
-            true => Class::Bulk,
-            false => Class::Normal,
+        if sender.is_own_bulk || self.bulk_senders.contains(sender.submitter.as_str()) {
+            Class::Bulk
+        } else {
+            Class::Normal
         }
     }
 
     /// Returns the lowest class of mail that may take more of the relays' credit.
     pub(super) fn lowest_class_with_credit(&self) -> Class {
-        match self.bulk_leases < self.relays.free_credits() * BULK_LEASES_PER_FREE_CREDIT {
-            true => Class::Bulk,
-            false => Class::Normal,
+        if self.bulk_leases < self.relays.free_credits() * BULK_LEASES_PER_FREE_CREDIT {
+            Class::Bulk
+        } else {
+            Class::Normal
         }
     }
 }

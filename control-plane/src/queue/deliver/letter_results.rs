@@ -96,10 +96,7 @@ impl ResultRecorder {
 
 /// Returns the step of a letter whose message leaves the queue.
 fn ending(m: &StoredMessage) -> Kind {
-    match m.record.returned {
-        true => Kind::Withdrawn,
-        false => Kind::Ended,
-    }
+    if m.record.returned { Kind::Withdrawn } else { Kind::Ended }
 }
 
 /// Whether the shard will take this result.

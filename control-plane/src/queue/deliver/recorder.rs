@@ -90,9 +90,10 @@ impl ResultRecorder {
     /// Stores the cause and the scope of each failure in its reply.
     fn classify(&self, report: &mut v1::Report) {
         let policy = self.policy.current().parsed;
-        match report.recipients.len() > MAX_INLINE_RECIPIENTS {
-            true => sealane_runtime::blocking::in_place(|| policy.destinations().classify(report)),
-            false => policy.destinations().classify(report),
+        if report.recipients.len() > MAX_INLINE_RECIPIENTS {
+            sealane_runtime::blocking::in_place(|| policy.destinations().classify(report))
+        } else {
+            policy.destinations().classify(report)
         }
     }
 
@@ -180,10 +181,7 @@ impl ResultRecorder {
                 } else {
                     schedule.lifetime_ms
                 };
-                let steered = |end| match is_pickup {
-                    true => end,
-                    false => message.record.steered_expiry(stored, end),
-                };
+                let steered = |end| if is_pickup { end } else { message.record.steered_expiry(stored, end) };
                 let end = steered(gaps.after(message.record.begins_at_ms(), lifetime));
                 if may_expire && now >= end {
                     result.outcome = Outcome::Failed.into();

@@ -33,10 +33,7 @@ impl Dispatch {
         self.follow_policy();
         let policy = self.0.policy.current().parsed;
         // The relay's policy may be of another revision than ours.
-        let provider = match policy.may_have_provider(&found.destination) {
-            true => found.provider.as_str(),
-            false => "",
-        };
+        let provider = if policy.may_have_provider(&found.destination) { found.provider.as_str() } else { "" };
         let now = self.steady_ms();
         self.index().scheduler.learn_provider(&found.destination, provider, now);
         self.0.work.notify_one();

@@ -165,9 +165,10 @@ impl AdminRpc {
         if is_leased && !numbers.is_empty() {
             return Ok(Withdrawal::Busy);
         }
-        Ok(match certified::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
-            true => Withdrawal::Done,
-            false => Withdrawal::Accepted,
+        Ok(if certified::withdraw(&self.groups, &self.proposer, m.id, &numbers).await? {
+            Withdrawal::Done
+        } else {
+            Withdrawal::Accepted
         })
     }
 

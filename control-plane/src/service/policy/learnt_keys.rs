@@ -40,9 +40,10 @@ impl LearntKeysRpc {
         let groups = &self.proposer.groups;
         let meta = self.proposer.groups.meta();
         let may_lag = !leader_only && (groups.holds(GroupId::META) || meta.view().leader_contact);
-        match meta.leads().is_some() || may_lag {
-            true => Ok(meta.clone()),
-            false => Err(Status::unavailable("this node does not lead group 0")),
+        if meta.leads().is_some() || may_lag {
+            Ok(meta.clone())
+        } else {
+            Err(Status::unavailable("this node does not lead group 0"))
         }
     }
 

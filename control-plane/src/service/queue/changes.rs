@@ -169,10 +169,7 @@ impl AdminRpc {
             let mut is_pending = false;
             if waiting.len() < chosen.len() {
                 is_pending = after_attempt && return_after_attempt(group, &m, target, actor).await;
-                let list = match is_pending {
-                    true => &mut reply.after_attempt,
-                    false => &mut reply.delivering,
-                };
+                let list = if is_pending { &mut reply.after_attempt } else { &mut reply.delivering };
                 list.push(id.to_string());
             }
             let waits = !waiting.is_empty();

@@ -84,10 +84,7 @@ pub(crate) fn count<T: WriteTables>(
     if is_over(day, s.now) || u64::from(day) * DAY > s.now + DAY {
         return Ok(refused("day", "its reports are sent, or it has not begun"));
     }
-    let kind = match request.dmarc.is_empty() {
-        true => ReportKind::Tls,
-        false => ReportKind::Dmarc,
-    };
+    let kind = if request.dmarc.is_empty() { ReportKind::Tls } else { ReportKind::Dmarc };
     let counter = counter_key(day, &o.relay);
     let last: v1::TlsCounterRecord = get(s.tables, table(kind), &counter)?.unwrap_or_default();
     if last.session == request.session && request.sequence <= last.sequence {

@@ -190,8 +190,5 @@ pub fn time(
     let stamped = Stamped { text, path: path.into_text(), checkpoint: head.text, token: timestamp.token.to_vec() };
     // The history drops the replies of a message with very many different outcomes. Their text can
     // then no longer be written as it was logged.
-    Ok(match stamped.is_in_checkpoint() {
-        true => OutcomeTime::Stamped(stamped),
-        false => OutcomeTime::NotLogged,
-    })
+    Ok(if stamped.is_in_checkpoint() { OutcomeTime::Stamped(stamped) } else { OutcomeTime::NotLogged })
 }

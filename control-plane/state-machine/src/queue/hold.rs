@@ -93,10 +93,7 @@ pub(crate) fn hold<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::HoldOp) -
                 r.due_ms = due;
             }
         })?;
-        match reason.is_empty() {
-            true => Ok(0),
-            false => lease_epoch(s, id, m),
-        }
+        if reason.is_empty() { Ok(0) } else { lease_epoch(s, id, m) }
     })?;
     if reason.is_empty() {
         audit(s, &o.actor, "release", &names(&done));

@@ -73,12 +73,11 @@ fn a_body_whose_key_is_lost_or_exchanged_is_damage() {
         erasure::store(&s.group(SHARD), 1, "queued");
         let stored = s.core.erasable.inner();
         let mut batch = stored.batch();
-        match is_lost {
-            true => batch.delete(SM, &body_key_row(1)),
-            false => {
-                let other = stored.get(BODY, &index_key(SHARD, 2)).unwrap().unwrap();
-                batch.put(BODY, &index_key(SHARD, 1), &other);
-            }
+        if is_lost {
+            batch.delete(SM, &body_key_row(1))
+        } else {
+            let other = stored.get(BODY, &index_key(SHARD, 2)).unwrap().unwrap();
+            batch.put(BODY, &index_key(SHARD, 1), &other);
         }
         let _written = batch.write(engine::WhenStalled::Wait).unwrap();
         let mut scrub = s.scrub();

@@ -138,9 +138,10 @@ pub fn handling_facts(reply: Option<&v1::Reply>) -> Vec<(&'static str, String)> 
 pub fn tls_text(tls: Option<&v1::TlsFacts>, reply: Option<&v1::Reply>) -> String {
     let row = reply.map_or("", |r| r.tls_row.as_str());
     let (version, verification) = tls.map_or(("", ""), |t| (&t.version, &t.verification));
-    let tls = match reply.is_some_and(v1::Reply::is_from_unix_socket) {
-        true => "none (Unix socket)".to_owned(),
-        false => tls::text::session(version, row, verification),
+    let tls = if reply.is_some_and(v1::Reply::is_from_unix_socket) {
+        "none (Unix socket)".to_owned()
+    } else {
+        tls::text::session(version, row, verification)
     };
     match reply.filter(|r| r.handling.is_none()).map_or("", |r| r.protection.as_str()) {
         "" => tls,

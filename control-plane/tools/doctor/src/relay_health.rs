@@ -78,10 +78,7 @@ fn dnssec(reports: &[v1::RelayReport]) -> Vec<Finding> {
 
 /// Returns the finding for a hook of which `failure` is true, such as "it refuses connections".
 pub fn hook_failure(hook: &str, failure: &str, fails_open: bool) -> Finding {
-    let effect = match fails_open {
-        true => "its mail passes unchecked",
-        false => "its mail is deferred",
-    };
+    let effect = if fails_open { "its mail passes unchecked" } else { "its mail is deferred" };
     warn("hook", format!("{hook}: {failure}, so {effect}"), "start or repair it, or correct `checks.hooks`")
 }
 

@@ -162,9 +162,10 @@ impl Layout {
     #[must_use]
     pub fn pickup_url(&self) -> Option<String> {
         let address = self.relays.first()?.https?;
-        Some(match address.ip().is_unspecified() {
-            true => format!("https://localhost:{}", address.port()),
-            false => format!("https://{address}"),
+        Some(if address.ip().is_unspecified() {
+            format!("https://localhost:{}", address.port())
+        } else {
+            format!("https://{address}")
         })
     }
 

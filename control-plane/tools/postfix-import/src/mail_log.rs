@@ -121,11 +121,10 @@ impl MailLog {
         }
         let is_own = |(client, sum): &(&String, &Session)| sum.has_login || is_submitter(policy, client);
         let (own, mut others): (Vec<_>, Vec<_>) = self.plain_clients.iter().partition(is_own);
-        let note = match main.offers_starttls {
-            true => "It used no TLS, so its mail would be refused. Switch STARTTLS on in it.",
-            false => {
-                "Postfix offers it no STARTTLS. Set smtpd_tls_security_level = may with a certificate, and import a later log."
-            }
+        let note = if main.offers_starttls {
+            "It used no TLS, so its mail would be refused. Switch STARTTLS on in it."
+        } else {
+            "Postfix offers it no STARTTLS. Set smtpd_tls_security_level = may with a certificate, and import a later log."
         };
         for (client, sum) in own {
             add(Outcome::NotPossible, &format!("client {client}, messages: {}", sum.messages), note);

@@ -113,9 +113,10 @@ async fn execute(mode: Mode) -> Result<(), Failure> {
         }
         Mode::Send(call, end) => {
             let input = input::read(io::stdin().lock(), end, config::MAX_MESSAGE_BYTES)?;
-            match socket.exists() {
-                true => ask(&socket, &Request::Send(call), &input).await,
-                false => direct::send(&load()?, &call, &input).await,
+            if socket.exists() {
+                ask(&socket, &Request::Send(call), &input).await
+            } else {
+                direct::send(&load()?, &call, &input).await
             }
         }
         Mode::Manage(request) => ask(&socket, &request, &[]).await,

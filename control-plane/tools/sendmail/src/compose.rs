@@ -177,10 +177,7 @@ fn recipients(call: &Call, fields: &[Field<'_>]) -> Result<Vec<String>, Failure>
         };
         // The earlier recipients of a resent message already have it (RFC 5322 section 3.6.6).
         let resent = values(["Resent-To", "Resent-Cc", "Resent-Bcc"]);
-        lists.extend(match resent.is_empty() {
-            true => values(["To", "Cc", "Bcc"]),
-            false => resent,
-        });
+        lists.extend(if resent.is_empty() { values(["To", "Cc", "Bcc"]) } else { resent });
     }
     let all = lists.iter().flat_map(|list| address_list::addresses(list));
     let all: Vec<String> = all.take(MAX_RECIPIENTS + 1).collect();

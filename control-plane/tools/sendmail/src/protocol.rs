@@ -108,9 +108,10 @@ pub(crate) async fn read<T: DeserializeOwned>(
 /// Reads `length` bytes. Memory is taken as they arrive, and not because the peer has announced them.
 async fn read_part(stream: &mut (impl AsyncRead + Unpin), length: u64) -> io::Result<Vec<u8>> {
     let mut part = Vec::new();
-    match stream.take(length).read_to_end(&mut part).await? as u64 == length {
-        true => Ok(part),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    if stream.take(length).read_to_end(&mut part).await? as u64 == length {
+        Ok(part)
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 

@@ -74,10 +74,7 @@ impl Connection {
                 peer: PeerKind::Submission,
                 login: config.login.as_ref().map(|c| Arc::new(c.login())),
             }),
-            stream: match relay.has_implicit_tls() {
-                true => secure(Box::new(tcp)).await?,
-                false => Box::new(tcp),
-            },
+            stream: if relay.has_implicit_tls() { secure(Box::new(tcp)).await? } else { Box::new(tcp) },
             timeout,
         };
         loop {

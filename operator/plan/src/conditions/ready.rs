@@ -42,9 +42,10 @@ pub(super) fn ready(v: &ClusterView<'_>) -> DesiredCondition {
         return is(works, paused.reason, &paused.message);
     }
     let Some((reason, message)) = obstacle(v) else {
-        return match v.relays_await_policy {
-            true => is(true, reason::NO_POLICY, "all pods are running, and mail is accepted once there is a policy"),
-            false => is(true, reason::READY, "all pods are up to date and ready"),
+        return if v.relays_await_policy {
+            is(true, reason::NO_POLICY, "all pods are running, and mail is accepted once there is a policy")
+        } else {
+            is(true, reason::READY, "all pods are up to date and ready")
         };
     };
     // Tools show only this message, and the problem in Degraded is often why the wait does not end.

@@ -8,9 +8,10 @@ pub(super) fn resolve_bind(label: &str, document: &mut Value, values: &Verifiers
     let Some(bind) = document.get_mut("bind").filter(|bind| bind.is_object()) else {
         return Ok(());
     };
-    match fill_in(label, "bind", "password", bind, values)? {
-        true => Ok(()),
-        false => Err(format!("{label}: bind.passwordSecretRef: write {{ name, key }} of a Secret")),
+    if fill_in(label, "bind", "password", bind, values)? {
+        Ok(())
+    } else {
+        Err(format!("{label}: bind.passwordSecretRef: write {{ name, key }} of a Secret"))
     }
 }
 

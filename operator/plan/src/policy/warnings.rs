@@ -17,9 +17,10 @@ pub(super) fn of(policy: &PolicyInput, hints: &[String]) -> Vec<String> {
         for hint in hints.iter().filter_map(|hint| hint.strip_prefix(&prefix)) {
             // Any field may come from a Secret, and a hint quotes values.
             let field = hint.split(':').next().unwrap_or_default();
-            all.push(match has_secrets {
-                true => format!("{prefix}{field}: has a warning that could quote a Secret: `sealane doctor` shows it"),
-                false => format!("{prefix}{hint}"),
+            all.push(if has_secrets {
+                format!("{prefix}{field}: has a warning that could quote a Secret: `sealane doctor` shows it")
+            } else {
+                format!("{prefix}{hint}")
             });
         }
     }

@@ -127,10 +127,7 @@ pub(crate) fn manifest(entry: &v1::EntryRecord) -> Vec<(&'static str, String)> {
         let value = format!("{} {} {}", hex(&a.sha256), a.size, a.name);
         lines.push(("attachment", value));
     }
-    let extent = match manifest.incomplete {
-        true => "incomplete",
-        false => "complete",
-    };
+    let extent = if manifest.incomplete { "incomplete" } else { "complete" };
     lines.push(("attachments", extent.to_owned()));
     lines
 }
@@ -223,10 +220,7 @@ impl Statement {
             return;
         }
         for (check, is_planned) in m.content_checks() {
-            match is_planned {
-                true => self.line("planned", &plan(check)),
-                false => self.line("content", &check.line()),
-            }
+            if is_planned { self.line("planned", &plan(check)) } else { self.line("content", &check.line()) }
         }
         for rule in &entry.access_rules {
             self.line("access-rule", rule);
@@ -243,10 +237,7 @@ impl Statement {
         let protection = reply.stated_protection().to_owned();
         let reply_text = if names_other { "" } else { reply.text.as_str() };
         let reply_text = with_reason(&[&code.unwrap_or_default(), &reply.enhanced, reply_text], "");
-        let over = match reply.is_from_unix_socket() {
-            true => "unix-socket".to_owned(),
-            false => record::tls(session, " "),
-        };
+        let over = if reply.is_from_unix_socket() { "unix-socket".to_owned() } else { record::tls(session, " ") };
         for (name, value) in [
             ("taken-by", reply.remote),
             ("over", over),

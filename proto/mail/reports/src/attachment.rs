@@ -120,8 +120,5 @@ pub(crate) fn unpack(decoder: impl Read, max_bytes: usize) -> Result<Vec<u8>, Re
 }
 
 fn within<T: AsRef<[u8]>>(bytes: T, max_bytes: usize) -> Result<T, ReadError> {
-    match bytes.as_ref().len() <= max_bytes {
-        true => Ok(bytes),
-        false => Err(Limit::Unpacked(max_bytes.div_ceil(1 << 20)).into()),
-    }
+    if bytes.as_ref().len() <= max_bytes { Ok(bytes) } else { Err(Limit::Unpacked(max_bytes.div_ceil(1 << 20)).into()) }
 }

@@ -144,10 +144,7 @@ impl Condition {
         };
         let steps = analysis.steps(&expression.expr)?;
         let excess = if steps > MAX_STEPS {
-            let patterns = match analysis.has_large_pattern {
-                true => ", or its patterns simpler",
-                false => "",
-            };
+            let patterns = if analysis.has_large_pattern { ", or its patterns simpler" } else { "" };
             Some(format!("may take {steps} steps, at most {MAX_STEPS} are allowed: make its lists shorter{patterns}"))
         } else if cost::bytes(&expression.expr, MAX_NAMES as u64) > MAX_COST_BYTES {
             Some(format!(

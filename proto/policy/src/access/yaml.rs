@@ -371,9 +371,10 @@ fn is_written_empty(field: &str, rule: &AccessRule) -> bool {
 
 /// The inverse of [`take_words`].
 pub(crate) fn written_words(field: &str, words: Words, rule: &AccessRule) -> Entries {
-    match is_written_empty(field, rule) {
-        true => Entries(Some(Words::default())),
-        false => Entries(Some(words).filter(|words| !words.is_empty())),
+    if is_written_empty(field, rule) {
+        Entries(Some(Words::default()))
+    } else {
+        Entries(Some(words).filter(|words| !words.is_empty()))
     }
 }
 

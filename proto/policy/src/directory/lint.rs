@@ -25,10 +25,8 @@ pub(crate) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
             let is_final = |name: &str| protocol(name) == Some(DirectoryProtocol::Dovecot);
             let first = all.find(|(_, directory)| *directory == x.directory || is_final(directory));
             let shadowed = first.filter(|(first, _)| *first != x.name).map(|(first, directory)| {
-                let what = match directory == x.directory {
-                    true => "all its users log in as",
-                    false => "Dovecot decides all logins for",
-                };
+                let what =
+                    if directory == x.directory { "all its users log in as" } else { "Dovecot decides all logins for" };
                 format!("directory: {what} Submitter/{first}, which comes first")
             });
             let unchecked = (!senders::is_strict(x))
@@ -47,14 +45,11 @@ fn rewriting(name: &str, policy: &PolicySnapshot) -> Option<&'static str> {
     let is_implied = directory.protocol == DirectoryProtocol::Ldap
         && directory.deliver_to == DeliverTo::Unspecified
         && policy.domains().iter().any(|(_, domain)| domain.directory == name);
-    is_implied.then_some(match directory.reads_proxy_addresses() {
-        true => {
-            "deliverTo: mail goes to an entry's first address, even if that is a private one in \
-             `mail`: write primarySmtp, or recipient for a check only, or firstAddress"
-        }
-        false => {
-            "deliverTo: mail goes to an entry's first address, even if that is a shared or private \
-             one: write recipient for a check only, or firstAddress"
-        }
+    is_implied.then_some(if directory.reads_proxy_addresses() {
+        "deliverTo: mail goes to an entry's first address, even if that is a private one in \
+         `mail`: write primarySmtp, or recipient for a check only, or firstAddress"
+    } else {
+        "deliverTo: mail goes to an entry's first address, even if that is a shared or private \
+         one: write recipient for a check only, or firstAddress"
     })
 }

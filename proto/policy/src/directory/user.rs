@@ -88,10 +88,7 @@ impl DirectoryUser {
         field: &str,
         author: &Mailbox,
     ) -> Result<(), Reply> {
-        match self.may_use(policy, submitter, author) {
-            true => Ok(()),
-            false => Err(author_refusal(field, author)),
-        }
+        if self.may_use(policy, submitter, author) { Ok(()) } else { Err(author_refusal(field, author)) }
     }
 
     fn may_use(&self, policy: &PolicySnapshot, submitter: &str, mailbox: &Mailbox) -> bool {

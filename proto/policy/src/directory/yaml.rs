@@ -177,10 +177,7 @@ fn stored_filter(text: &str) -> String {
         let bare: String = part.split_whitespace().collect();
         filter.push_str(if is_syntax(&bare) { &bare } else { part });
     }
-    match filter.is_empty() || filter.starts_with('(') {
-        true => filter,
-        false => format!("({filter})"),
-    }
+    if filter.is_empty() || filter.starts_with('(') { filter } else { format!("({filter})") }
 }
 
 impl YamlDirectory {

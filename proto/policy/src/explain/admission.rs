@@ -39,14 +39,10 @@ pub(super) fn sender(
         let why = "nobody logs in, and the client is in no submitter's network";
         return Err(Refusal::new(&reply, source("", "networks")).because(Some(why)));
     };
-    let is_known = match given.is_identified {
-        true => policy.submitters().senders(name).is_some(),
-        false => {
-            out.by_network
-                || client.is_directory_user
-                || policy.submitters().can_log_in(name)
-                || policy.tenants().has(name)
-        }
+    let is_known = if given.is_identified {
+        policy.submitters().senders(name).is_some()
+    } else {
+        out.by_network || client.is_directory_user || policy.submitters().can_log_in(name) || policy.tenants().has(name)
     };
     if !is_known {
         let reply = Reply::new(535, (5, 7, 8), "Authentication credentials invalid");

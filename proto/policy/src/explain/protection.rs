@@ -81,10 +81,7 @@ fn describe(
     let signer = author.and_then(Mailbox::domain).filter(|own| plan.signers.contains(own));
     let signer = signer.unwrap_or(&plan.domain);
     let document = format!("Protection/{signer}");
-    let signing = match plan.signers.contains(signer) {
-        true => signs(policy, mail, signer, author, given),
-        false => Ok(false),
-    };
+    let signing = if plan.signers.contains(signer) { signs(policy, mail, signer, author, given) } else { Ok(false) };
     let is_signed = match signing {
         Ok(false) if plan.is_signature_asked => {
             let text = format!(
@@ -235,9 +232,10 @@ fn encrypts(policy: &PolicySnapshot, part: Vec<Addressee<'_>>, out: &mut Explana
         let prevents = |to: &Addressee<'_>| {
             to.owed.encryption == Encryption::Never || matches!(to.key, Key::Missing | Key::OtherFormat)
         };
-        return Ok(match others.is_empty() || others.iter().any(prevents) {
-            true => Some(false),
-            false => others.iter().all(|to| to.key == Key::Usable).then_some(true),
+        return Ok(if others.is_empty() || others.iter().any(prevents) {
+            Some(false)
+        } else {
+            others.iter().all(|to| to.key == Key::Usable).then_some(true)
         });
     };
     let rule = needy.rule;

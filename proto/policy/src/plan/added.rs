@@ -185,9 +185,10 @@ impl PolicySnapshot {
             });
             numbers.push(*number);
         }
-        match envelope.recipients.len() + new.len() > MAX_RECIPIENTS + 1 {
-            true => Err(TooManyMembers),
-            false => Ok((numbers, new)),
+        if envelope.recipients.len() + new.len() > MAX_RECIPIENTS + 1 {
+            Err(TooManyMembers)
+        } else {
+            Ok((numbers, new))
         }
     }
 

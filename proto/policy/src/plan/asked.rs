@@ -37,10 +37,7 @@ impl PolicySnapshot {
         let stored = mail.stored.filter(|plan| plan.is_pickup_answer)?;
         let domain = DomainName::parse(&stored.protecting_domain).ok()?;
         let owed = |to: &FinalRecipient| Owed {
-            encryption: match self.domains().is_local(&to.mailbox) {
-                true => Encryption::Never,
-                false => Encryption::Required,
-            },
+            encryption: if self.domains().is_local(&to.mailbox) { Encryption::Never } else { Encryption::Required },
             documents: vec![domain.clone()],
             ..Owed::default()
         };

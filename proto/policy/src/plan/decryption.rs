@@ -47,9 +47,8 @@ impl Entitlements {
     /// the users' keys that the message lists, each as its document and an address in its certificate.
     pub fn new(policy: &PolicySnapshot, mail: &Mail<'_>, are_copies: bool, user_keys: &[(DomainName, String)]) -> Self {
         let domains = policy.domains();
-        let names = mail.recipients.iter().map(|to| match domains.is_local(&to.mailbox) {
-            true => domains.canonical(&to.mailbox).names().collect(),
-            false => Vec::new(),
+        let names = mail.recipients.iter().map(|to| {
+            if domains.is_local(&to.mailbox) { domains.canonical(&to.mailbox).names().collect() } else { Vec::new() }
         });
         let mut all = Self { names: names.collect(), by_document: BTreeMap::new(), claims: Vec::new() };
         for (document, address) in user_keys {

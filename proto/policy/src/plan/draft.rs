@@ -227,10 +227,7 @@ impl Draft {
             domain: domain.to_string(),
             recipients: numbers.clone(),
         };
-        let asked = match self.has_reply_address {
-            true => v1::AskedEncryption::Required,
-            false => v1::AskedEncryption::None,
-        };
+        let asked = if self.has_reply_address { v1::AskedEncryption::Required } else { v1::AskedEncryption::None };
         let plan = v1::DeliveryPlan {
             forwarded: self.may_be_forwarded(policy),
             asked_encryption: asked.into(),

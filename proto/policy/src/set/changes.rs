@@ -207,9 +207,12 @@ fn text(value: &Value) -> String {
 }
 
 fn one_line(s: &str) -> String {
-    let visible = |c: char| match c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
+    let visible = |c: char| {
+        if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
     };
     s.chars().map(visible).collect()
 }

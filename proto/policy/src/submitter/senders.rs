@@ -95,10 +95,7 @@ pub(crate) fn stored(word: Option<Word>, directory: &str) -> Result<AuthorCheck,
 
 /// Writes the field `from`, unless it has its default.
 pub(crate) fn readable(document: &SubmitterDocument) -> Option<Word> {
-    let check = match is_strict(document) {
-        true => AuthorCheck::Strict,
-        false => AuthorCheck::Any,
-    };
+    let check = if is_strict(document) { AuthorCheck::Strict } else { AuthorCheck::Any };
     (check != default_author_check(&document.directory)).then(|| Word(name_of(check, NAMES)))
 }
 

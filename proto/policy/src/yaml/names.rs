@@ -48,9 +48,10 @@ pub fn parse_key(key: &str) -> Result<String, String> {
     let names = crate::yaml::kinds();
     let any = || format!("write one of {}", names.join(", "));
     let Some((kind, name)) = key.split_once('/') else {
-        return Err(match names.contains(&key) {
-            true => format!("names no {key}: write {key}/name"),
-            false => format!("write Kind/name, such as {}/{key}", names[0]),
+        return Err(if names.contains(&key) {
+            format!("names no {key}: write {key}/name")
+        } else {
+            format!("write Kind/name, such as {}/{key}", names[0])
         });
     };
     if !names.contains(&kind) {

@@ -27,10 +27,7 @@ pub fn hop_facts(
         mx: resolved.mx,
         host: resolved.evidence(&hop.evidence_key()).security,
         // MTA-STS applies only to MX hosts (RFC 8461 section 4.1), not to relay ports.
-        sts: match hop.smtps_relay {
-            true => StsPolicy::None,
-            false => resolved.sts(&hop.host),
-        },
+        sts: if hop.smtps_relay { StsPolicy::None } else { resolved.sts(&hop.host) },
         policy,
         require_tls,
         tls_required_no: tls_optional,

@@ -96,10 +96,7 @@ impl Writer<'_> {
                 self.tokens(selector, Context::Selector)?;
                 self.out.push(',');
                 // These would select the scope itself, or its siblings.
-                match self.out[start..].trim_start().starts_with([',', '+', '~']) {
-                    true => refused(),
-                    false => Ok(()),
-                }
+                if self.out[start..].trim_start().starts_with([',', '+', '~']) { refused() } else { Ok(()) }
             })
         });
         input.expect_curly_bracket_block()?;

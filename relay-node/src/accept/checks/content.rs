@@ -148,9 +148,10 @@ impl Job {
             }
             let found = findings.len();
             findings.extend(encrypted.clone());
-            let verdict = match self.postponed.iter().any(|own| own.rule == rule.name) {
-                true => verdict::evaluate_encryption(rule, &findings),
-                false => verdict::evaluate(rule, &findings),
+            let verdict = if self.postponed.iter().any(|own| own.rule == rule.name) {
+                verdict::evaluate_encryption(rule, &findings)
+            } else {
+                verdict::evaluate(rule, &findings)
             };
             if let Err(Violation { reply, hold }) = verdict {
                 match rule.otherwise() {

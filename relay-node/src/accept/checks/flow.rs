@@ -201,9 +201,10 @@ impl Run {
             let old = blocking::if_large(staged.len(), || author::of(staged));
             let rewrite = cx.envelope.draft.rewrite(&cx.envelope.policy, target, old.as_ref());
             let leaves_protection = |new| content::would_lose_protection(cx, staged, new);
-            match signature != DemandedSignature::None || rewrite.address().is_some_and(leaves_protection) {
-                true => self.withheld.push(Action::RewriteFrom(target).name()),
-                false => self.rewrite = rewrite,
+            if signature != DemandedSignature::None || rewrite.address().is_some_and(leaves_protection) {
+                self.withheld.push(Action::RewriteFrom(target).name())
+            } else {
+                self.rewrite = rewrite;
             }
             edits.set_author(self.rewrite.author.as_deref());
         }

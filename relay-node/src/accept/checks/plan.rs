@@ -90,9 +90,8 @@ impl Check for Planning {
         let authors = &self.authors;
         let checked = draft.check_requests(policy, authors, envelope);
         checked.map_err(|reply| Refused { reply, why: Refusal::Content })?;
-        let work = |envelope: &v1::Envelope| match draft.may_be_protected(policy) {
-            true => envelope.recipients.len() * RECIPIENT_BYTES,
-            false => 0,
+        let work = |envelope: &v1::Envelope| {
+            if draft.may_be_protected(policy) { envelope.recipients.len() * RECIPIENT_BYTES } else { 0 }
         };
         blocking::if_large(work(envelope), || draft.store_paths(policy, authors, envelope));
         resolve_copies(cx, envelope).await;

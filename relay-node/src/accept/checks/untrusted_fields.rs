@@ -17,10 +17,7 @@ impl Check for RemoveUntrusted {
     fn data(&mut self, cx: Context<'_>, _: MessageId) -> Needs {
         let envelope = cx.envelope;
         self.0 = envelope.policy.untrusted_fields(envelope.client.submitter.as_deref(), &envelope.draft);
-        match self.0 == UntrustedFields::default() {
-            true => Needs::Envelope,
-            false => Needs::Header,
-        }
+        if self.0 == UntrustedFields::default() { Needs::Envelope } else { Needs::Header }
     }
 
     async fn header(&mut self, _: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {

@@ -218,12 +218,13 @@ impl Transaction {
         let mut rejected = Vec::new();
         let mut first_rule = None;
         for (mailbox, parameters) in recipients {
-            let (refused, rule) = match is_looping(mailbox) {
-                true => (looping(), None),
-                false => match self.add_recipient(mailbox.clone(), parameters).await {
+            let (refused, rule) = if is_looping(mailbox) {
+                (looping(), None)
+            } else {
+                match self.add_recipient(mailbox.clone(), parameters).await {
                     Ok(()) => continue,
                     Err(refusal) => (refusal.refused, refusal.rule),
-                },
+                }
             };
             let rule = rule.map(|rule| rule.name).unwrap_or_default();
             let refused = match refused.reply {

@@ -111,10 +111,7 @@ impl<'a> Turns<'a> {
             name,
             limits,
             sources: (SourceKey::of((source, domain)), SourceKey::of(source)),
-            priority: match is_bulk {
-                true => Priority::Bulk,
-                false => Priority::Normal,
-            },
+            priority: if is_bulk { Priority::Bulk } else { Priority::Normal },
             lease,
             hosts,
             domain_binds_hosts,

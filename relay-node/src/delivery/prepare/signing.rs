@@ -188,10 +188,7 @@ pub(super) async fn read_as_sent<C: ControlPlane>(
                 }
             }
         }
-        match is_enough(&message) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
+        if is_enough(&message) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     if whole.await?
         && let Some(converter) = &mut converter

@@ -24,9 +24,10 @@ async fn the_next_hop_is_asked_before_the_250_and_only_about_what_nobody_else_kn
     tokio::spawn(async move {
         while let Some(question) = questions.recv().await {
             let mailbox = question.mailbox.to_string();
-            let answer = match mailbox.starts_with("gone@") {
-                true => CalloutResult::Rejected(Reply::new(550, (5, 1, 1), "no such user")),
-                false => CalloutResult::Accepted,
+            let answer = if mailbox.starts_with("gone@") {
+                CalloutResult::Rejected(Reply::new(550, (5, 1, 1), "no such user"))
+            } else {
+                CalloutResult::Accepted
             };
             received.lock().unwrap().push(mailbox);
             question.answer.send(answer).unwrap();

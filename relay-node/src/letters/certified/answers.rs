@@ -117,9 +117,10 @@ impl Certifier {
         let Some(delivery) = meant else {
             return Ok(());
         };
-        let fault = match policy.trusts_signatures(&delivery.offer.to, &delivery.offer.from) {
-            true => AnswerFault::NotAReply,
-            false => AnswerFault::NoTrust,
+        let fault = if policy.trusts_signatures(&delivery.offer.to, &delivery.offer.from) {
+            AnswerFault::NotAReply
+        } else {
+            AnswerFault::NoTrust
         };
         self.explain(delivery, &fault, policy).await
     }

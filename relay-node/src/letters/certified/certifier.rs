@@ -173,9 +173,10 @@ impl Certifier {
         let mut states = Vec::with_capacity(lease.envelope.recipients.len());
         let mut sorted = Partition::default();
         for recipient in &lease.envelope.recipients {
-            let state = match recipient.awaits_pickup {
-                true => self.follow(lease, recipient, false).await,
-                false => Box::pin(self.offered(control, lease, policy, recipient)).await,
+            let state = if recipient.awaits_pickup {
+                self.follow(lease, recipient, false).await
+            } else {
+                Box::pin(self.offered(control, lease, policy, recipient)).await
             };
             states.push((recipient, state));
         }

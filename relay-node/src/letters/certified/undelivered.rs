@@ -15,10 +15,7 @@ use std::slice;
 /// it when only the time to read it is left.
 fn is_given_up(outcome: &RecipientOutcome, lease: &Lease, policy: &PolicySnapshot) -> bool {
     let retry = policy.destinations().retry(lease.envelope.destination.as_str());
-    let length_ms = match outcome.tls_caused {
-        true => retry.tls_lifetime_ms.min(retry.lifetime_ms),
-        false => retry.lifetime_ms,
-    };
+    let length_ms = if outcome.tls_caused { retry.tls_lifetime_ms.min(retry.lifetime_ms) } else { retry.lifetime_ms };
     outcome.is_from_next_hop()
         && match outcome.kind {
             OutcomeKind::Delivered => false,

@@ -59,9 +59,10 @@ impl Site {
         }
         let keys = dkim_keys(&sent);
         assert_eq!(record.dkim_keys, keys);
-        match keys.is_empty() {
-            true => assert!(line("dkim").starts_with("not signed by the relay: "), "{statement}"),
-            false => assert_eq!(line("dkim"), format!("signed with {}", keys.join(", "))),
+        if keys.is_empty() {
+            assert!(line("dkim").starts_with("not signed by the relay: "), "{statement}")
+        } else {
+            assert_eq!(line("dkim"), format!("signed with {}", keys.join(", ")))
         }
     }
 }

@@ -101,9 +101,10 @@ impl Site {
                 let command = format!("cms -decrypt -in mail -recip {name}.pem -inkey {name}.key -out open");
                 openssl(&self.folder, &command).is_ok()
             };
-            let readers = match text.contains(TEXT) {
-                true => vec!["anybody"],
-                false => ["ann", "bob", "vault"].into_iter().filter(can_read).collect(),
+            let readers = if text.contains(TEXT) {
+                vec!["anybody"]
+            } else {
+                ["ann", "bob", "vault"].into_iter().filter(can_read).collect()
             };
             let recipients = received.envelope.recipients.join(" ").replace("@b.example", "");
             all.push(format!("{recipients}: {}", readers.join(" ")));

@@ -67,10 +67,7 @@ pub(super) fn transition(t: &impl ReadTables, op: &v1::PickupOp, now: u64) -> Re
     }
     is_over |= record.closed;
     let mut reply = v1::PickupReply { letter: letter.map(Box::new), ..Default::default() };
-    reply.set_state(match is_offer {
-        true => offer_state(offer, is_over),
-        false => message_state(&record, is_over),
-    });
+    reply.set_state(if is_offer { offer_state(offer, is_over) } else { message_state(&record, is_over) });
     let mut answer = None;
     match step {
         Step::Register(_) => record.closed = is_over && !is_offer,
@@ -195,9 +192,10 @@ fn act(
     let is_kept = reply.letter.as_deref().is_some_and(Letter::is_readable);
     let is_answer = kind == PickupKind::Offer && decision(visit).is_some();
     let is_answered = matches!(reply.state(), PickupState::Accepted | PickupState::Refused) || acceptance_waits(reply);
-    let is_open = match is_answered {
-        true => is_kept && !is_answer,
-        false => matches!(reply.state(), PickupState::Waiting | PickupState::Opened),
+    let is_open = if is_answered {
+        is_kept && !is_answer
+    } else {
+        matches!(reply.state(), PickupState::Waiting | PickupState::Opened)
     };
     match visit.action() {
         // The relay repeats its call because the reply was lost, for example with the leader.

@@ -156,9 +156,10 @@ impl Tables {
         let mut options = CompactOptions::default();
         // `ForceOptimized` would skip the files that this compaction has just written, but RocksDB
         // then also skips all older files behind them (`CompactionPicker::CompactRange`).
-        options.set_bottommost_level_compaction(match rewrite {
-            true => BottommostLevelCompaction::Force,
-            false => BottommostLevelCompaction::Skip,
+        options.set_bottommost_level_compaction(if rewrite {
+            BottommostLevelCompaction::Force
+        } else {
+            BottommostLevelCompaction::Skip
         });
         // Let automatic compactions continue, or writes would stall.
         options.set_exclusive_manual_compaction(false);

@@ -17,10 +17,7 @@ pub struct Tally {
 
 impl Tally {
     fn add(&mut self, row: &v1::DmarcRow) {
-        match row.passes() {
-            true => add(&mut self.passing, row.messages),
-            false => add(&mut self.failing, row.messages),
-        }
+        if row.passes() { add(&mut self.passing, row.messages) } else { add(&mut self.failing, row.messages) }
     }
 
     pub fn messages(self) -> u64 {

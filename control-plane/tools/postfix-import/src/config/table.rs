@@ -97,9 +97,12 @@ impl Tables {
     /// Looks up a key as `postmap -q` does.
     pub(crate) fn find(&self, key: &str) -> Option<&Entry> {
         let folded = key.to_lowercase();
-        self.0.iter().find_map(|table| match table.index.is_empty() {
-            true => table.entries.iter().find(|entry| entry.key.matches(key)),
-            false => table.entries.get(*table.index.get(&folded)?),
+        self.0.iter().find_map(|table| {
+            if table.index.is_empty() {
+                table.entries.iter().find(|entry| entry.key.matches(key))
+            } else {
+                table.entries.get(*table.index.get(&folded)?)
+            }
         })
     }
 
@@ -145,10 +148,7 @@ fn read(postfix: &Postfix<'_>, origin: &Origin, name: &str) -> Result<Table, Str
         Ok(logical_lines(&postfix.text(argument).map_err(unreadable)?))
     };
     let place = |line: usize, key: &str| {
-        let place = match is_inline {
-            true => origin.part(key),
-            false => Origin::new(argument, line, key),
-        };
+        let place = if is_inline { origin.part(key) } else { Origin::new(argument, line, key) };
         postfix.report.uses(&place, &format!("table {kind}"));
         place
     };

@@ -281,9 +281,10 @@ impl<'a> Clients<'a> {
         let report = self.site.main.report;
         let mut is_complete = evaluations.iter().all(|e| e.doubts.is_empty());
         for alike in evaluations.chunk_by(Evaluation::has_same_rules) {
-            let via = match alike.len() == evaluations.len() {
-                true => Via::default(),
-                false => Via(alike.iter().map(|e| e.listener).collect()),
+            let via = if alike.len() == evaluations.len() {
+                Via::default()
+            } else {
+                Via(alike.iter().map(|e| e.listener).collect())
             };
             for rule in alike.iter().take(1).flat_map(|e| &e.rules) {
                 let when = rule.when.clone().with_test(test);
@@ -299,8 +300,5 @@ impl<'a> Clients<'a> {
 
 /// Returns those of `networks` from which the listener can be reached.
 fn reachable(listener: &Listener<'_>, networks: Vec<Network>) -> Vec<Network> {
-    match listener.address.ip().is_loopback() {
-        true => networks::intersect(&networks, &networks::loopback()),
-        false => networks,
-    }
+    if listener.address.ip().is_loopback() { networks::intersect(&networks, &networks::loopback()) } else { networks }
 }

@@ -31,11 +31,10 @@ pub(super) fn tables(main: Scope<'_>, name: &str, class: &str, note: &str) -> Ta
     let lines = unused.entries().map(|entry| &entry.origin);
     for origin in lines.chain([&parameter.origin]) {
         let note = format!("{} leaves out {class}.", classes.origin.item);
-        match has(&class.replace("envelope", "header")) {
-            true => {
-                main.report.not_possible(origin, "Addresses cannot be rewritten in the header alone. Use a milter.")
-            }
-            false => main.report.not_needed(origin, &note),
+        if has(&class.replace("envelope", "header")) {
+            main.report.not_possible(origin, "Addresses cannot be rewritten in the header alone. Use a milter.")
+        } else {
+            main.report.not_needed(origin, &note)
         }
     }
     Tables::default()

@@ -47,10 +47,7 @@ pub(super) struct Via(pub(super) Vec<&'static str>);
 impl Via {
     /// Returns the roles that clients can have on these listeners.
     pub(super) fn roles(&self) -> &'static [&'static str] {
-        match self.0.is_empty() || self.0.contains(&MX) {
-            true => &[MX, SUBMISSION],
-            false => &[SUBMISSION],
-        }
+        if self.0.is_empty() || self.0.contains(&MX) { &[MX, SUBMISSION] } else { &[SUBMISSION] }
     }
 
     pub(super) fn to_fields(&self) -> Fields {
@@ -186,9 +183,10 @@ fn interface(scope: Scope<'_>, service: &str) -> IpAddr {
     } else {
         scope.report.not_needed(&protocols.origin, "Both address families are used.");
     }
-    let any = match protocols.words().iter().any(|p| ["all", "ipv6"].contains(p)) {
-        true => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-        false => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+    let any = if protocols.words().iter().any(|p| ["all", "ipv6"].contains(p)) {
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED)
+    } else {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED)
     };
     let addresses: Option<Vec<IpAddr>> = interfaces.words().into_iter().map(parse).collect();
     match addresses.as_deref() {

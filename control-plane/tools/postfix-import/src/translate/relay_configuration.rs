@@ -75,9 +75,10 @@ fn hostname(main: Scope<'_>) -> Option<String> {
 
 /// Rounds a number of bytes up to a unit of the configuration.
 fn size(bytes: u64) -> String {
-    match bytes.is_multiple_of(1 << 20) {
-        true => format!("{}MiB", bytes >> 20),
-        false => format!("{}KiB", bytes.div_ceil(1 << 10)),
+    if bytes.is_multiple_of(1 << 20) {
+        format!("{}MiB", bytes >> 20)
+    } else {
+        format!("{}KiB", bytes.div_ceil(1 << 10))
     }
 }
 

@@ -15,15 +15,17 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
     built_in::report(main, listeners);
     for service in &main.postfix.services {
         let is_idle = TRANSPORTS.contains(&service.command.as_str()) && !main.report.has_outcome(&service.origin);
-        let (outcome, note) = match is_idle && !service.overrides.is_empty() && !router.transports.is_complete() {
-            true => (Outcome::Differs, "It is not imported, but a table that cannot be read may select it."),
-            false => service_outcome(service),
+        let (outcome, note) = if is_idle && !service.overrides.is_empty() && !router.transports.is_complete() {
+            (Outcome::Differs, "It is not imported, but a table that cannot be read may select it.")
+        } else {
+            service_outcome(service)
         };
         main.report.otherwise(&service.origin, outcome, note);
         for (name, setting) in &service.overrides {
-            match is_idle {
-                true => main.report.otherwise(&setting.origin, outcome, note),
-                false => report_setting(main.of(Some(service)), name, setting),
+            if is_idle {
+                main.report.otherwise(&setting.origin, outcome, note)
+            } else {
+                report_setting(main.of(Some(service)), name, setting)
             }
         }
     }

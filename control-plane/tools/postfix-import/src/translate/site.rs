@@ -68,10 +68,8 @@ fn origin(main: Scope<'_>) -> Option<String> {
     let note = "It is the defaultDomain of Submitters, and completes the addresses in tables.";
     let myorigin = main.take("myorigin", note);
     // Debian's Postfix reads the name from a file, usually /etc/mailname.
-    let name = match myorigin.value.starts_with('/') {
-        true => main.postfix.text(&myorigin.value),
-        false => Ok(myorigin.value.clone()),
-    };
+    let name =
+        if myorigin.value.starts_with('/') { main.postfix.text(&myorigin.value) } else { Ok(myorigin.value.clone()) };
     let origin = name.and_then(|text| {
         let name = names::domain(text.lines().next().unwrap_or_default().trim());
         let name = name.filter(|name| !is_placeholder(name));

@@ -6,16 +6,18 @@ use std::net::IpAddr;
 pub(super) fn path(scope: Scope<'_>, name: &str) -> String {
     let queue = scope.get("queue_directory").value;
     // A service in a chroot finds even an absolute path below the queue directory.
-    let path = match name.starts_with('/') && !scope.is_chrooted() {
-        true => name.to_owned(),
-        false => format!("{queue}/{}", name.trim_start_matches('/')),
+    let path = if name.starts_with('/') && !scope.is_chrooted() {
+        name.to_owned()
+    } else {
+        format!("{queue}/{}", name.trim_start_matches('/'))
     };
-    let step = match path.starts_with(&format!("{queue}/private/")) {
-        true => format!(
+    let step = if path.starts_with(&format!("{queue}/private/")) {
+        format!(
             "Move the socket {path} to a folder that the account sealane-relay may \
                          enter, and change the imported path."
-        ),
-        false => format!("Let the account sealane-relay write to the socket {path}."),
+        )
+    } else {
+        format!("Let the account sealane-relay write to the socket {path}.")
     };
     scope.report.needs_step(&Origin::built_in("sockets"), &step);
     path

@@ -39,10 +39,7 @@ pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(
     }
     let refused = message.envelope.refused.iter();
     let refused: Vec<String> = refused.map(|r| format!("{}: {}", r.recipient, r.reply)).collect();
-    match refused.is_empty() {
-        true => Ok(()),
-        false => Err(exit.because(refused.join("; "))),
-    }
+    if refused.is_empty() { Ok(()) } else { Err(exit.because(refused.join("; "))) }
 }
 
 fn is_unknown_recipient(outcome: &RecipientOutcome) -> bool {

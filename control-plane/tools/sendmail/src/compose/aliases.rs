@@ -116,10 +116,7 @@ impl Expansion<'_> {
             return Ok(());
         }
         let members = alias_file::members(self.table.get(&name).map_or("", |value| value));
-        match self.members(&name, &name, members) {
-            true => Ok(()),
-            false => self.add(address),
-        }
+        if self.members(&name, &name, members) { Ok(()) } else { self.add(address) }
     }
 
     /// Expands the members in `source`, which is the alias `name` or a file. Returns whether any was usable.

@@ -21,9 +21,10 @@ pub fn ciphertext(message: &[u8]) -> Option<Cow<'_, [u8]>> {
     if try_decrypt(&inside, None, None).err() == Some(NotDecrypted::NotMimeEncrypted) {
         return None;
     }
-    Some(match inside.len() == message.len() {
-        true => Cow::Borrowed(message),
-        false => Cow::Owned([split(message).message, split(&inside).content].concat()),
+    Some(if inside.len() == message.len() {
+        Cow::Borrowed(message)
+    } else {
+        Cow::Owned([split(message).message, split(&inside).content].concat())
     })
 }
 

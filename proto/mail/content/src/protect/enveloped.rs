@@ -92,9 +92,10 @@ pub(super) fn encrypt(mut bytes: Vec<u8>, certificates: &[&[u8]], format: Format
     recipients.sort();
     let has_agreement = recipients.iter().any(|r| r.first() == Some(&KEY_AGREE_RECIPIENT));
     // The versions are those of RFC 5083 section 2.1 and RFC 5652 section 6.1.
-    let (kind, version) = match format.aes_gcm {
-        true => (oid::AUTH_ENVELOPED_DATA, 0),
-        false => (oid::ENVELOPED_DATA, if has_agreement { 2 } else { 0 }),
+    let (kind, version) = if format.aes_gcm {
+        (oid::AUTH_ENVELOPED_DATA, 0)
+    } else {
+        (oid::ENVELOPED_DATA, if has_agreement { 2 } else { 0 })
     };
     let (algorithm, tag) = encipher(&mut bytes, &secret, format)?;
     // Each value ends with the next one. The last of them is [0] IMPLICIT OCTET STRING, which the tag follows.

@@ -135,9 +135,12 @@ impl Finding {
     /// Whether `message` is the one that was offered. Returns `None` if the key was not released.
     pub fn is_about(&self, message: &[u8]) -> Option<bool> {
         let secret = self.secret.as_ref()?;
-        let has_same_extra = || match secret.covers_extra() {
-            true => secret.covering(message) == *secret,
-            false => !self.has_unproven_fields(message) || !Fields::new(message).any(is_suspect),
+        let has_same_extra = || {
+            if secret.covers_extra() {
+                secret.covering(message) == *secret
+            } else {
+                !self.has_unproven_fields(message) || !Fields::new(message).any(is_suspect)
+            }
         };
         Some(secret.content(message) == self.offer.content && has_same_extra())
     }
@@ -361,11 +364,10 @@ pub fn verify(
     let is_restored = kinds(&proof.log).any(|kind| kind == StepKind::Restore);
     let signers = if is_restored { keys } else { &own };
     let Some((head, head_key)) = note::open(&proof.checkpoint, signers) else {
-        return invalid(match is_restored {
-            true => {
-                "the head of the log is signed with none of the keys that are trusted: the cluster was restored, and has a new one"
-            }
-            false => "the head of the log is not signed with the key of the offer",
+        return invalid(if is_restored {
+            "the head of the log is signed with none of the keys that are trusted: the cluster was restored, and has a new one"
+        } else {
+            "the head of the log is not signed with the key of the offer"
         });
     };
     let mut steps = steps(proof, &offer.tx, head)?;

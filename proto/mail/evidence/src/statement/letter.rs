@@ -63,10 +63,13 @@ fn outcome(letter: &Letter, m: &v1::MessageHistory, state: State) -> &'static st
     let backup = m.entry.as_ref().and_then(|entry| entry.backup.as_ref());
     let is_restored = backup.is_some_and(|backup| backup.unknown.is_some());
     match letter.state() {
-        LetterState::Accepted if letter.opened_at_ms > 0 => match letter.is_withdrawn {
-            true => "accepted and opened, then withdrawn",
-            false => "accepted and opened",
-        },
+        LetterState::Accepted if letter.opened_at_ms > 0 => {
+            if letter.is_withdrawn {
+                "accepted and opened, then withdrawn"
+            } else {
+                "accepted and opened"
+            }
+        }
         LetterState::Accepted => match state_name(m, state) {
             "delivered" => "accepted and delivered",
             _ if is_restored => "accepted, no delivery is known",

@@ -36,10 +36,7 @@ pub fn read(message: &[u8]) -> Results {
 /// Reads the reports in a file, which is a saved message or its attachment.
 pub fn read_file(content: &[u8]) -> Results {
     let is_markup = || xml::decode(prolog(content)).trim_start().starts_with('<');
-    match is_packed(content) || is_markup() {
-        true => Reader::read_all([content], None),
-        false => read(content),
-    }
+    if is_packed(content) || is_markup() { Reader::read_all([content], None) } else { read(content) }
 }
 
 fn prolog(content: &[u8]) -> &[u8] {

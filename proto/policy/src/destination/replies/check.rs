@@ -60,10 +60,7 @@ fn each(field: &'static str, entries: &[String], check: impl Fn(&str) -> Result<
 }
 
 fn require(holds: bool, value: &str, why: &str) -> Result<(), String> {
-    match holds {
-        true => Ok(()),
-        false => Err(format!("{value:?} {why}")),
-    }
+    if holds { Ok(()) } else { Err(format!("{value:?} {why}")) }
 }
 
 fn one_of(name: &str, names: &'static [&'static str]) -> Result<(), String> {

@@ -83,10 +83,8 @@ impl YamlReplyRule {
         });
         let scope = self.scope.unwrap_or_else(|| Scope::Recipient.name().into());
         let is_unknown = self.cause == Cause::UnknownRecipient.name();
-        let default_bounce = match is_unknown && scope == Scope::Recipient.name() {
-            true => Bounce::Permanent,
-            false => Bounce::Transient,
-        };
+        let default_bounce =
+            if is_unknown && scope == Scope::Recipient.name() { Bounce::Permanent } else { Bounce::Transient };
         v1::ReplyRule {
             stages: stored(self.stage),
             codes: stored(codes.collect()),

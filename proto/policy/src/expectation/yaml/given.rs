@@ -114,9 +114,10 @@ impl YamlGiven {
         let listing =
             |list: &StatedListing| (Word(list.zone.clone()), word(&list.answer).unwrap_or(Word("false".to_owned())));
         let recipient = |stated: &StatedRecipient| {
-            let answer = match stated.members.is_empty() {
-                true => YamlAnswer::Exists(stated.exists),
-                false => YamlAnswer::Members(stated.members.clone()),
+            let answer = if stated.members.is_empty() {
+                YamlAnswer::Exists(stated.exists)
+            } else {
+                YamlAnswer::Members(stated.members.clone())
             };
             (Word(stated.address.clone()), answer)
         };

@@ -43,9 +43,10 @@ pub(in crate::accept::checks) async fn demanded_signature(
     let verified = blocking::run(move || {
         let mut findings = trusts.iter().flat_map(|t| sealane_content::check(&content, t, now));
         if !findings.any(|finding| finding.signed == Signed::Pass) {
-            match asks_inside && super::inner::is_postponed(&content) {
-                true => DemandedSignature::OverBody,
-                false => DemandedSignature::None,
+            if asks_inside && super::inner::is_postponed(&content) {
+                DemandedSignature::OverBody
+            } else {
+                DemandedSignature::None
             }
         } else if sealane_content::signs_header(&content) {
             DemandedSignature::OverHeader

@@ -39,10 +39,7 @@ fn value(old: &[u8], author: &str) -> String {
         (None, Some((_, comment))) => format!("{author} ({}", comment.trim_end()),
         (None, None) => author.to_owned(),
     };
-    match names_only(&with_name, author) {
-        true => with_name.trim_start().to_owned(),
-        false => author.to_owned(),
-    }
+    if names_only(&with_name, author) { with_name.trim_start().to_owned() } else { author.to_owned() }
 }
 
 fn names_only(value: &str, author: &str) -> bool {

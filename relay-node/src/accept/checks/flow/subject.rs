@@ -61,10 +61,11 @@ fn field(prefix: &str, value: &[u8]) -> Vec<u8> {
     let ends_encoded = words.rsplit(' ').next().is_some_and(text::needs_encoding);
     let begins_encoded = value.starts_with(b"=?");
     let mut field = "Subject: ".to_owned();
-    field += &match ends_encoded && begins_encoded {
+    field += &if ends_encoded && begins_encoded {
         // White space between encoded-words is dropped, so the prefix's own must be encoded too.
-        true => text::encode_all(prefix),
-        false => text::encode(words),
+        text::encode_all(prefix)
+    } else {
+        text::encode(words)
     };
     let is_encoded = ends_encoded || begins_encoded;
     let max = if is_encoded { MAX_ENCODED_LINE } else { MAX_LINE };

@@ -20,10 +20,7 @@ struct Overtakes(u32);
 impl Overtakes {
     /// Returns the priority that goes first if both are waiting.
     fn first(&self) -> Priority {
-        match self.0 < MAX_OVERTAKES {
-            true => Priority::Normal,
-            false => Priority::Bulk,
-        }
+        if self.0 < MAX_OVERTAKES { Priority::Normal } else { Priority::Bulk }
     }
 
     fn served(&mut self, priority: Priority, bulk_waits: bool) {

@@ -140,10 +140,7 @@ fn quoted(text: &str, secrets: [&str; 2]) -> String {
         let mut parts = secret.as_bytes().windows(secret.len().clamp(1, MIN_ECHO_BYTES));
         parts.any(|part| memchr::memmem::find(line.as_bytes(), part).is_some())
     };
-    match secrets.into_iter().any(is_repeated) {
-        true => "not shown, because it repeats a secret".to_owned(),
-        false => line,
-    }
+    if secrets.into_iter().any(is_repeated) { "not shown, because it repeats a secret".to_owned() } else { line }
 }
 
 #[cfg(test)]

@@ -204,9 +204,10 @@ impl Screens {
 
     fn deadline(&self, ms: u64) -> Fact {
         Fact {
-            label: match self.is_offer() {
-                true => self.pick("Answer by", "Frist"),
-                false => self.pick("Available until", "Abrufbar bis"),
+            label: if self.is_offer() {
+                self.pick("Answer by", "Frist")
+            } else {
+                self.pick("Available until", "Abrufbar bis")
             },
             value: self.style.date(ms / 1000),
         }

@@ -133,9 +133,10 @@ impl Run {
 
     pub(super) async fn long_partition(&mut self) -> Result<String> {
         let should_flow = self.rng.random_bool(0.5);
-        let (names, others) = match should_flow {
-            true => (self.pick_minority().await?, self.cluster.layout.names()),
-            false => (self.cluster.disk_names(), self.cluster.disk_names()),
+        let (names, others) = if should_flow {
+            (self.pick_minority().await?, self.cluster.layout.names())
+        } else {
+            (self.cluster.disk_names(), self.cluster.disk_names())
         };
         let links = self.proxies()?;
         for name in &names {

@@ -82,9 +82,10 @@ fn results(checks: &[v1::MailCheck]) -> Vec<(&str, &str)> {
         let best = all.min_by_key(|check| DKIM_RESULTS.iter().position(|word| *word == check.result));
         (method, best.map_or("none", |check| &check.result))
     };
-    match checks.iter().any(|check| check.method == "spf") {
-        true => ["spf", "dkim", "dmarc", "arc"].map(result).into(),
-        false => Vec::new(),
+    if checks.iter().any(|check| check.method == "spf") {
+        ["spf", "dkim", "dmarc", "arc"].map(result).into()
+    } else {
+        Vec::new()
     }
 }
 

@@ -89,9 +89,10 @@ pub(super) fn of_message(events: Vec<Event>) -> Vec<Item> {
             EventKind::Attempted(attempt) => attempted(attempt, at),
             EventKind::Letter { recipient, step } => letter_step(&recipient, step, at),
             EventKind::GivenUp { recipients, by_administrator, bounce_id } => {
-                let title = match by_administrator {
-                    true => "Bounced by an administrator",
-                    false => "Bounced because its time in the queue ran out",
+                let title = if by_administrator {
+                    "Bounced by an administrator"
+                } else {
+                    "Bounced because its time in the queue ran out"
                 };
                 let to = abridged(&recipients);
                 Item {

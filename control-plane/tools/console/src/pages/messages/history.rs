@@ -170,10 +170,7 @@ impl History {
                 "" => format!("Message from {from}"),
                 subject => subject.to_owned(),
             },
-            subtitle: match to.is_empty() {
-                true => format!("From {from}"),
-                false => format!("From {from} to {}", abridged(&to)),
-            },
+            subtitle: if to.is_empty() { format!("From {from}") } else { format!("From {from} to {}", abridged(&to)) },
             is_queued: false,
             gaps: Gaps::new(None),
             token: String::new(),
@@ -234,9 +231,10 @@ fn own_verdict(recipient: &message::Recipient<'_>) -> String {
         return of_queue;
     };
     let status = capitalized(&letter::status(record));
-    match letter::is_sent_as_mail(record) || matches!(state, MailState::Held | MailState::Deleted) {
-        true => format!("{status}. {of_queue}"),
-        false => format!("{status}."),
+    if letter::is_sent_as_mail(record) || matches!(state, MailState::Held | MailState::Deleted) {
+        format!("{status}. {of_queue}")
+    } else {
+        format!("{status}.")
     }
 }
 

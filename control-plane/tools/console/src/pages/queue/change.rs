@@ -223,9 +223,10 @@ async fn change_all(visit: &Visit, order: &Order, reason: &str, progress: &mut P
         if order.covers_later_mail(visit) {
             let waiting = Box::pin(cluster.select(&all_mail_for(destination))).await?;
             let is_hold = order.button.action == Action::Hold;
-            let changed = match is_hold {
-                true => queue::hold_destination(cluster, destination, reason).await?,
-                false => queue::release_destination(cluster, destination).await?,
+            let changed = if is_hold {
+                queue::hold_destination(cluster, destination, reason).await?
+            } else {
+                queue::release_destination(cluster, destination).await?
             };
             // A hold on the destination covers its queued messages, whose own holds stay as they are.
             if is_hold || !changed.is_empty() {

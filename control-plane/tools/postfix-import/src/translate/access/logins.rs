@@ -47,10 +47,7 @@ pub(super) fn listeners<'l, 'a>(listeners: &'l Listeners<'a>) -> Vec<&'l Listene
             _ => report.not_needed(&origin, "Only Submitters can log in."),
         }
     }
-    match submission.is_empty() {
-        true => Vec::from_iter(listeners.mx().filter(|l| l.offers_logins())),
-        false => submission,
-    }
+    if submission.is_empty() { Vec::from_iter(listeners.mx().filter(|l| l.offers_logins())) } else { submission }
 }
 
 /// Reports why nobody can log in yet.

@@ -39,9 +39,10 @@ pub(super) fn read(scope: Scope<'_>) -> Vec<Network> {
             if element.origin != list.origin {
                 report.translated(&element.origin, "networks of a Submitter.");
             }
-            match element.is_excluded {
-                true => excluded.insert_all(&matched),
-                false => found.extend(excluded.subtract_from(&matched)),
+            if element.is_excluded {
+                excluded.insert_all(&matched)
+            } else {
+                found.extend(excluded.subtract_from(&matched))
             }
             continue;
         }

@@ -53,9 +53,10 @@ impl Pass<'_, '_> {
         let classes = self.scope.get("smtpd_restriction_classes");
         for restriction in vocabulary::parse(list, implied, &classes.words()) {
             let origin = origin.part(&restriction.label());
-            let feature = match classes.words().contains(&restriction.name) {
-                true => "custom class".to_owned(),
-                false => format!("restriction {}", restriction.current_name()),
+            let feature = if classes.words().contains(&restriction.name) {
+                "custom class".to_owned()
+            } else {
+                format!("restriction {}", restriction.current_name())
             };
             self.scope.report.uses(&origin, &feature);
             self.position.1 += usize::from(depth == 0);
@@ -223,10 +224,8 @@ impl Pass<'_, '_> {
             if depth > 0 {
                 report.differs(origin, "It applies to all mail of users who log in.");
             }
-            let check = match name.starts_with("reject_known") {
-                true => SenderCheck::OwnedAddresses,
-                false => SenderCheck::AllAddresses,
-            };
+            let check =
+                if name.starts_with("reject_known") { SenderCheck::OwnedAddresses } else { SenderCheck::AllAddresses };
             self.result.sender_checks.push((check, origin.clone()));
             return Vec::new();
         }

@@ -31,10 +31,7 @@ pub(super) fn add(site: &Site<'_>, listeners: &Listeners<'_>, is_gateway: bool, 
                     that lack afterFlow.";
         flow.report.not_possible(&outgoing.origin, note);
     }
-    let roles: &[&str] = match is_gateway && !has_milters {
-        true => &[MX, SUBMISSION],
-        false => &[SUBMISSION],
-    };
+    let roles: &[&str] = if is_gateway && !has_milters { &[MX, SUBMISSION] } else { &[SUBMISSION] };
     let tables = site.main.tables("smtp_header_checks", RULES);
     add_table(site, &tables, &Via::default(), roles, flow);
 }

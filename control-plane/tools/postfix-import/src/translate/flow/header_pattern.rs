@@ -58,14 +58,12 @@ impl HeaderPattern {
             return is_present;
         }
         let pattern = format!("^{}", self.value);
-        let (text, when_missing) = match self.includes_space {
-            true => (format!("(' ' + {field})"), " "),
-            false => (field, ""),
-        };
+        let (text, when_missing) = if self.includes_space { (format!("(' ' + {field})"), " ") } else { (field, "") };
         let test = format!("{text}.matches({})", literal(&pattern));
-        match Regex::new(&pattern).is_ok_and(|regex| regex.is_match(when_missing)) {
-            true => format!("{is_present} && {test}"),
-            false => test,
+        if Regex::new(&pattern).is_ok_and(|regex| regex.is_match(when_missing)) {
+            format!("{is_present} && {test}")
+        } else {
+            test
         }
     }
 }

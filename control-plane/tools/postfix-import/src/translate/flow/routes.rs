@@ -45,9 +45,10 @@ impl Routes<'_, '_> {
             }
         }
         let lines = select(site, &tables, Lookup::Address(Field::From));
-        let lines = match site.main.get("smtp_sender_dependent_authentication").is_yes() {
-            true => with_logins(lines, &tables, &router.logins(site.main)),
-            false => merged(lines),
+        let lines = if site.main.get("smtp_sender_dependent_authentication").is_yes() {
+            with_logins(lines, &tables, &router.logins(site.main))
+        } else {
+            merged(lines)
         };
         for line in lines.iter().rev() {
             let mut hop = default.clone();

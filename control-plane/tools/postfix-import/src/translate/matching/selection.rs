@@ -140,10 +140,8 @@ fn exact(site: &Site<'_>, key: &str, lookup: Lookup, subdomains: bool) -> Option
             Some((Query::Domain(0), when))
         }
         (Some((user, _)), _) => {
-            let query = match site.delimiter.is_some_and(|c| user.contains(c)) {
-                true => Query::WithExtension,
-                false => Query::Whole,
-            };
+            let query =
+                if site.delimiter.is_some_and(|c| user.contains(c)) { Query::WithExtension } else { Query::Whole };
             let when = match names::address(key) {
                 Some(address) => Condition::of(field, [address])?,
                 None if user.is_empty() => return None,

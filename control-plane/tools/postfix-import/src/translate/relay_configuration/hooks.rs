@@ -90,8 +90,9 @@ fn report_local_milters(main: Scope<'_>, listeners: &Listeners<'_>) {
     let local = main.get("non_smtpd_milters");
     let is_same = |l: &Listener<'_>| l.scope.get("smtpd_milters").words() == local.words();
     let note = "Local programs send by SMTP, and pass the milters of that listener instead.";
-    match listeners.all().iter().all(is_same) {
-        true => main.report.not_needed(&local.origin, note),
-        false => main.report.differs(&local.origin, note),
+    if listeners.all().iter().all(is_same) {
+        main.report.not_needed(&local.origin, note)
+    } else {
+        main.report.differs(&local.origin, note)
     }
 }

@@ -170,9 +170,10 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
                         mailbox server, or give it a Flow route to a machine that does."
                 .to_owned());
         };
-        let address = match word.starts_with('@') {
-            true => site.qualify(&format!("{user}{word}")),
-            false => site.qualify(word.trim_start_matches('\\')),
+        let address = if word.starts_with('@') {
+            site.qualify(&format!("{user}{word}"))
+        } else {
+            site.qualify(word.trim_start_matches('\\'))
         };
         // Sealane would send mail for a name such as `localhost` to the default route.
         address

@@ -108,9 +108,10 @@ impl Router<'_> {
     /// Returns the table of logins, if the delivery agent logs in at all.
     pub(crate) fn logins(&self, scope: Scope<'_>) -> Tables {
         let note = "login of a route.";
-        match scope.take("smtp_sasl_auth_enable", note).is_yes() {
-            true => scope.tables("smtp_sasl_password_maps", note),
-            false => Tables::default(),
+        if scope.take("smtp_sasl_auth_enable", note).is_yes() {
+            scope.tables("smtp_sasl_password_maps", note)
+        } else {
+            Tables::default()
         }
     }
 

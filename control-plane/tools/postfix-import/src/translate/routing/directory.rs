@@ -126,10 +126,8 @@ impl LdapTable {
         };
         let lowered = self.filter().to_ascii_lowercase();
         let is_microsoft = ["proxyaddresses", "samaccountname", "useraccountcontrol"];
-        let schema = match is_microsoft.iter().any(|word| lowered.contains(word)) {
-            true => "activeDirectory",
-            false => "openldap",
-        };
+        let schema =
+            if is_microsoft.iter().any(|word| lowered.contains(word)) { "activeDirectory" } else { "openldap" };
         let base = self.get("search_base", "");
         let method = self.get("bind", "yes");
         if base.contains('%') || method == "sasl" {

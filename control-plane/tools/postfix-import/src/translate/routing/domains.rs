@@ -334,9 +334,10 @@ fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<C
         let key = match &element.key {
             Some(Key::Exact(key)) if key.contains('@') => continue,
             Some(Key::Exact(key)) if list.origin.is_default() && element.is_from_table => {
-                match mentioned.contains(key.as_str()) {
-                    true => key,
-                    false => continue,
+                if mentioned.contains(key.as_str()) {
+                    key
+                } else {
+                    continue;
                 }
             }
             Some(Key::Exact(key)) => key,

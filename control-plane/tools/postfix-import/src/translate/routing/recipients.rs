@@ -190,9 +190,10 @@ fn add_listed(site: &Site<'_>, tables: &Tables, class: Class, domains: &mut Doma
     }
     for (name, users) in users {
         if let Some(domain) = domains.get_mut(&name) {
-            domain.recipients = match users.contains(&"") {
-                true => Recipients::Any,
-                false => Recipients::Listed(users.into_iter().map(str::to_owned).collect()),
+            domain.recipients = if users.contains(&"") {
+                Recipients::Any
+            } else {
+                Recipients::Listed(users.into_iter().map(str::to_owned).collect())
             };
         }
     }

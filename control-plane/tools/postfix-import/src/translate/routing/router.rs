@@ -105,10 +105,7 @@ impl<'a> Router<'a> {
     pub(crate) fn hop(&self, domains: &Domains, name: &str) -> Hop {
         let subdomains = self.main.matches_subdomains("transport_maps");
         let keys = std::iter::once(name).chain(names::parents(name));
-        let keys = keys.map(|key| match subdomains {
-            true => key.trim_start_matches('.'),
-            false => key,
-        });
+        let keys = keys.map(|key| if subdomains { key.trim_start_matches('.') } else { key });
         let entry = keys.chain(["*"]).find_map(|key| self.transports.find_exact(key));
         let hop = self.class_hop(domains.class(name), name);
         match entry {
@@ -132,10 +129,7 @@ impl<'a> Router<'a> {
     /// `slow_destination_rate_delay`, or else the one for all transports.
     pub(super) fn transport_setting(&self, hop: &Hop, suffix: &str) -> Parameter {
         let own = self.main.get(&format!("{}_{suffix}", hop.transport));
-        match own.origin.is_default() {
-            true => self.main.get(&format!("default_{suffix}")),
-            false => own,
-        }
+        if own.origin.is_default() { self.main.get(&format!("default_{suffix}")) } else { own }
     }
 
     /// Whether local(8) gets the mail of this domain, and so applies `alias_maps`.

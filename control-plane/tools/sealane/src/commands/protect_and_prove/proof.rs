@@ -67,9 +67,10 @@ pub(crate) async fn run(args: ProofArgs, connection: &Connection, output: Output
         for warning in &warnings {
             eprintln!("warning: {warning}");
         }
-        let advice = match warnings.is_empty() {
-            true => "open it in a browser, print it, or send it on",
-            false => "open it in a browser, and check whom it names",
+        let advice = if warnings.is_empty() {
+            "open it in a browser, print it, or send it on"
+        } else {
+            "open it in a browser, and check whom it names"
         };
         lines.push(format!("{}: {advice}", to.display()));
     }

@@ -53,10 +53,7 @@ pub(crate) struct PostfixArgs {
 pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> anyhow::Result<()> {
     let ImportCommand::Postfix(args) = command;
     let files = PostfixFiles::new(&args.dir, args.root)?;
-    let passwords = match args.with_passwords {
-        true => Passwords::Include,
-        false => Passwords::Omit,
-    };
+    let passwords = if args.with_passwords { Passwords::Include } else { Passwords::Omit };
     let read = |path: &str| files.read(path);
     let mut log = None;
     for path in &args.log {
@@ -73,9 +70,10 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
 }
 
 fn read_log(path: &Path, log: &mut MailLog) -> anyhow::Result<()> {
-    let mut input: Box<dyn BufRead> = match path.as_os_str() == "-" {
-        true => Box::new(std::io::stdin().lock()),
-        false => Box::new(BufReader::new(File::open(path)?)),
+    let mut input: Box<dyn BufRead> = if path.as_os_str() == "-" {
+        Box::new(std::io::stdin().lock())
+    } else {
+        Box::new(BufReader::new(File::open(path)?))
     };
     ensure!(!input.fill_buf()?.starts_with(b"\x1f\x8b"), "it is compressed: pipe it through zcat, and write --log -");
     let mut line = Vec::new();

@@ -33,9 +33,10 @@ impl ClientSession {
         }
         let closes = r.code == 421;
         if let Some(outcome) = self.next_undecided() {
-            *outcome = Some(match r.is_positive() {
-                true => RecipientOutcome::Delivered(r),
-                false => RecipientOutcome::Failed(Failure::from_reply(r).at(Stage::EndOfData)),
+            *outcome = Some(if r.is_positive() {
+                RecipientOutcome::Delivered(r)
+            } else {
+                RecipientOutcome::Failed(Failure::from_reply(r).at(Stage::EndOfData))
             });
         }
         if closes {

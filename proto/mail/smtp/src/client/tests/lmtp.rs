@@ -18,10 +18,7 @@ fn at_content(chunked: bool) -> ClientSession {
     let envelope = "250 ok\r\n250 ok\r\n550 unknown\r\n250 ok\r\n250 ok\r\n";
     let data = if chunked { "" } else { "354 go\r\n" };
     let (_, actions) = receive(&mut s, &format!("{envelope}{data}"));
-    let expected = match chunked {
-        true => Action::SendChunk("BDAT 0 LAST\r\n".into()),
-        false => Action::SendBody,
-    };
+    let expected = if chunked { Action::SendChunk("BDAT 0 LAST\r\n".into()) } else { Action::SendBody };
     assert_eq!(actions, [expected]);
     s
 }

@@ -34,10 +34,7 @@ struct Cluster(Shared);
 impl StsPolicyStore for Cluster {
     fn stored_policy<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Option<StsPolicy>, String>> {
         let world = self.0.lock().unwrap();
-        let stored = match world.silent {
-            true => Err("no answer".to_owned()),
-            false => Ok(world.stored.get(domain).cloned()),
-        };
+        let stored = if world.silent { Err("no answer".to_owned()) } else { Ok(world.stored.get(domain).cloned()) };
         Box::pin(async { stored })
     }
     fn save_policy<'a>(&'a self, domain: &'a str, policy: &'a StsPolicy) -> BoxFuture<'a, ()> {

@@ -55,12 +55,13 @@ impl Screens {
             ));
         }
         page.code_label = self.pick("Code (8 digits)", "Code (8 Ziffern)");
-        page.code_buttons = match self.is_offer() {
-            true => vec![
+        page.code_buttons = if self.is_offer() {
+            vec![
                 button("accept", "primary", self.pick("Accept", "Annehmen")),
                 button("refuse", "secondary", self.pick("Refuse", "Ablehnen")),
-            ],
-            false => vec![button("open", "primary", self.pick("Open the message", "Nachricht öffnen"))],
+            ]
+        } else {
+            vec![button("open", "primary", self.pick("Open the message", "Nachricht öffnen"))]
         };
         let label = self.pick("Send the code again", "Code noch einmal senden");
         page.send_button = Some(button("code", "quiet", label));

@@ -22,10 +22,7 @@ pub(super) fn paragraph(m: &v1::MessageHistory) -> String {
             table.add_row([std::mem::take(&mut to), label.to_owned(), text]);
         }
     }
-    match table.is_empty() {
-        true => String::new(),
-        false => format!("\n\nWhat was done to the content:\n{}", table.trim_fmt()),
-    }
+    if table.is_empty() { String::new() } else { format!("\n\nWhat was done to the content:\n{}", table.trim_fmt()) }
 }
 
 pub(super) fn check_json(c: &v1::MailCheck) -> Value {

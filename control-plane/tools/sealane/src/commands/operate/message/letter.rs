@@ -61,9 +61,6 @@ fn paragraph(mailbox: &str, letter: &v1::Letter) -> String {
         steps.add_row([when(step.at_ms), s.title, s.mail_id, s.host, s.tls, s.reply]);
     }
     let until = deadline_ms(letter).map(|ms| format!(", open until {}", when(ms))).unwrap_or_default();
-    let cut = match letter.is_partial || letter.omitted_steps > 0 {
-        true => ", some steps left out",
-        false => "",
-    };
+    let cut = if letter.is_partial || letter.omitted_steps > 0 { ", some steps left out" } else { "" };
     format!("\n\nThe letter to {mailbox}{until}{cut}:\n{steps}")
 }

@@ -78,9 +78,10 @@ impl Report<'_> {
             "withoutKeys": self.missing, "allRecords": trace_log.is_some(), "traceLog": trace_log,
             "unknownFrom": date(self.backup_at_ms), "warning": repeat, "damaged": self.summary.damaged().0,
         });
-        let what = match before {
-            true => format!("nothing to do: it was restored {}", date(record.ended_at_ms)),
-            false => "restored".to_owned(),
+        let what = if before {
+            format!("nothing to do: it was restored {}", date(record.ended_at_ms))
+        } else {
+            "restored".to_owned()
         };
         let mut text = format!(
             "{what}: {} messages, policy revision {revision}, into cluster {}\nbackup {name}",

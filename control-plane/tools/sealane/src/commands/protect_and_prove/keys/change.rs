@@ -34,9 +34,10 @@ const MIN_FINGERPRINT_DIGITS: usize = 8;
 /// Reads the beginning of a fingerprint, also as openssl prints it.
 pub(super) fn parse_fingerprint(text: &str) -> Result<String, String> {
     let digits = text.replace([':', ' '], "").to_ascii_lowercase();
-    match digits.len() >= MIN_FINGERPRINT_DIGITS && digits.bytes().all(|b| b.is_ascii_hexdigit()) {
-        true => Ok(digits),
-        false => Err(format!("write at least {MIN_FINGERPRINT_DIGITS} hexadecimal digits")),
+    if digits.len() >= MIN_FINGERPRINT_DIGITS && digits.bytes().all(|b| b.is_ascii_hexdigit()) {
+        Ok(digits)
+    } else {
+        Err(format!("write at least {MIN_FINGERPRINT_DIGITS} hexadecimal digits"))
     }
 }
 

@@ -37,9 +37,10 @@ pub(super) fn describe(c: &Comparison) -> String {
             .to_owned();
     }
     let word = |is_same: bool| if is_same { "same" } else { "DIFFERENT" };
-    let mut lines = vec![match c.is_same() {
-        true => "The copy is the message that the server accepted.".to_owned(),
-        false => "The copy is NOT the message that the server accepted.".to_owned(),
+    let mut lines = vec![if c.is_same() {
+        "The copy is the message that the server accepted.".to_owned()
+    } else {
+        "The copy is NOT the message that the server accepted.".to_owned()
     }];
     let mut add = |name: &str, value: &str| lines.push(format!("  {name:<11} {}", sanitize(value)));
     add("header", word(c.header));

@@ -278,12 +278,11 @@ fn describe_stamp(stamp: Option<&Stamp>) -> String {
 /// Describes the page from its statement, which unlike the tables is tied to the time stamps.
 fn describe(report: &Report, args: &VerifyArgs) -> String {
     let statement = &report.page.statement;
-    let verdict = match report.page.is_whole {
-        true => "The whole page is as the server signed it.",
-        false => {
-            "Only the statement in this page is signed. Its tables are NOT covered, and may have been \
-             changed.\nRely on these lines, or ask for a new page."
-        }
+    let verdict = if report.page.is_whole {
+        "The whole page is as the server signed it."
+    } else {
+        "Only the statement in this page is signed. Its tables are NOT covered, and may have been \
+         changed.\nRely on these lines, or ask for a new page."
     };
     let mut lines = vec![verdict.to_owned(), line("signed by", &report.page.key.id())];
     for name in ["id", "from", "given-from", "given-author", "subject"] {

@@ -42,10 +42,7 @@ impl PostfixFiles {
     /// Returns the value of `$config_directory`.
     pub(super) fn directory(&self) -> String {
         let text = self.directory.display().to_string();
-        match text.contains([' ', ',', '$', '{']) {
-            true => PLACEHOLDER.to_owned(),
-            false => text,
-        }
+        if text.contains([' ', ',', '$', '{']) { PLACEHOLDER.to_owned() } else { text }
     }
 
     pub(super) fn read(&self, name: &str) -> Result<Vec<u8>, String> {

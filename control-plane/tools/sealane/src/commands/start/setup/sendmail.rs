@@ -20,9 +20,10 @@ pub(super) fn files(machine: &Machine, domains: &[String]) -> Option<FileSet> {
         None => format!("  trustedCas: {}.crt\n", plan::PUBLIC),
     };
     // A served domain has mailboxes and aliases of its own, which /etc/aliases must not override.
-    let local_names = match domains.contains(&machine.hostname) {
-        true => String::new(),
-        false => format!("localNames: [{}]\n", quoted(&machine.hostname)),
+    let local_names = if domains.contains(&machine.hostname) {
+        String::new()
+    } else {
+        format!("localNames: [{}]\n", quoted(&machine.hostname))
     };
     let configuration = format!(
         "# Written by sealane. docs/sendmail.md describes every field. After a change: systemctl restart {UNIT}\n\

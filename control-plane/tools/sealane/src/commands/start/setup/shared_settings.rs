@@ -65,9 +65,12 @@ pub(crate) struct SharedSettings {
 impl SharedSettings {
     /// Reads those of this machine, which need not run a control-plane node.
     pub(super) fn read() -> anyhow::Result<Self> {
-        let read = |file: &str| match Path::new(file).exists() {
-            true => local_config::read(Path::new(file)).map(Fields::of),
-            false => Ok(Fields::default()),
+        let read = |file: &str| {
+            if Path::new(file).exists() {
+                local_config::read(Path::new(file)).map(Fields::of)
+            } else {
+                Ok(Fields::default())
+            }
         };
         Ok(Self { control_plane: read(CONFIG)?, relay_node: read(RELAY_CONFIG)? })
     }
