@@ -231,8 +231,8 @@ impl<'a> Letters<'a> {
         let recipients = envelope.map(|e| e.recipients).unwrap_or_default();
         let mut steps = Vec::new();
         for (n, recipient) in (0u32..).zip(&recipients) {
-            let mut failures = report.failures.iter();
-            let Some(failure) = failures.find(|f| f.address.eq_ignore_ascii_case(&recipient.mailbox)) else {
+            let Some(failure) = report.failures.iter().find(|f| f.address.eq_ignore_ascii_case(&recipient.mailbox))
+            else {
                 continue;
             };
             let step = LetterStep {

@@ -26,8 +26,7 @@ pub fn check() -> Result<(), MissingInstructions> {
 
 /// Takes the name of each required instruction set, and whether the processor has it.
 fn judge(required: &[(&'static str, bool)]) -> Result<(), MissingInstructions> {
-    let missing = required.iter().filter(|(_, is_present)| !is_present);
-    let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
+    let missing: Vec<_> = required.iter().filter(|(_, is_present)| !is_present).map(|(name, _)| *name).collect();
     if missing.is_empty() { Ok(()) } else { Err(MissingInstructions(missing)) }
 }
 

@@ -65,8 +65,7 @@ async fn list(
 }
 
 fn is_owned(object: &impl Resource, valid: &ValidCluster) -> bool {
-    let mut owners = object.owner_references().iter();
-    owners.any(|o| o.controller == Some(true) && o.uid == valid.uid())
+    object.owner_references().iter().any(|o| o.controller == Some(true) && o.uid == valid.uid())
 }
 
 /// Fails if an object of this name exists and is not ours. Applying would take it over, and it

@@ -66,8 +66,7 @@ pub(crate) async fn observe(
         list(context, names, names::CONTROL, "list volumes of the control plane").await?;
     let secrets = certificates::secrets(context, valid).await?;
     let now = Timestamp::now();
-    let pods = pods.iter().filter_map(|p| facts::pod(names, p, now));
-    let pods: Vec<_> = pods.collect();
+    let pods: Vec<_> = pods.iter().filter_map(|p| facts::pod(names, p, now)).collect();
     let mut set = stateful_set.as_ref().map(facts::stateful_set);
     if let (Some(object), Some(set)) = (&stateful_set, &mut set) {
         set.problem = creation_failure(context, names, object, set.replicas, &pods).await;

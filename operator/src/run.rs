@@ -121,8 +121,10 @@ async fn controllers(args: &RunArgs, context: Arc<Context>, stop: CancellationTo
             controller::orphans(scope, context.clone(), stop.clone()),
         ]
     });
-    let signing = scopes.iter().filter(|_| args.sign_user_certificates);
-    let signing = signing.map(|scope| users::requests(scope, context.clone(), stop.clone()));
+    let signing = scopes
+        .iter()
+        .filter(|_| args.sign_user_certificates)
+        .map(|scope| users::requests(scope, context.clone(), stop.clone()));
     let all = join_all(all.chain(signing));
     let deadline = async {
         stop.cancelled().await;

@@ -44,8 +44,7 @@ pub struct Message {
 impl Message {
     /// Returns the non-empty chunks of the body, in order.
     pub fn parts(&self) -> Vec<v1::BodyPart> {
-        let parts = self.record.body.iter();
-        parts.filter(|p| p.length > 0).copied().collect()
+        self.record.body.iter().filter(|p| p.length > 0).copied().collect()
     }
 }
 

@@ -7,8 +7,7 @@ impl Cluster {
     /// Returns the cluster as `person` reaches it through this console. It shares the connections
     /// of `self`, and is cheap enough to be made for each request.
     pub fn acting_for(&self, person: &Person) -> Self {
-        let nodes = self.nodes.iter();
-        let nodes = nodes.map(|(address, channel)| (address.clone(), channel.acting_for(person)));
+        let nodes = self.nodes.iter().map(|(address, channel)| (address.clone(), channel.acting_for(person)));
         Self::new(nodes.collect())
     }
 

@@ -141,8 +141,7 @@ impl Cluster {
 /// the most attempts.
 fn keep_newest(best: &mut BTreeMap<Vec<u8>, v1::MessageHistory>, m: v1::MessageHistory) {
     let rank = |m: &v1::MessageHistory| {
-        let attempts = m.recipients.iter();
-        let attempts = attempts.map(|p| u64::from(p.attempts) * p.recipients.len() as u64);
+        let attempts = m.recipients.iter().map(|p| u64::from(p.attempts) * p.recipients.len() as u64);
         (m.ended_at_ms, attempts.sum::<u64>(), m.steps.len())
     };
     match best.get(&*m.id) {

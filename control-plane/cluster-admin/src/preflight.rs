@@ -57,8 +57,7 @@ impl Preflight {
                     "the addresses lead to two clusters. {address}: {cause}. {TWO_CLUSTERS_ADVICE}"
                 )));
             }
-            let unreached = survey.unreached.into_iter();
-            let superseded = unreached.filter(|node| node.cause == SUPERSEDED);
+            let superseded = survey.unreached.into_iter().filter(|node| node.cause == SUPERSEDED);
             Ok(superseded.map(|node| node.address).collect::<Vec<_>>())
         };
         let learn = nodes.learn_revoked_nodes(&self.revocations);

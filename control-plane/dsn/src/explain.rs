@@ -27,8 +27,7 @@ pub(crate) struct Explanation {
 
 pub(crate) fn explanation(r: &Dsn<'_>) -> Explanation {
     let recipients = |form: fn(&str) -> String| -> Vec<(String, Event)> {
-        let all = r.outcomes.iter();
-        all.map(|f| (form(&f.recipient.mailbox), event(f, r))).collect()
+        r.outcomes.iter().map(|f| (form(&f.recipient.mailbox), event(f, r))).collect()
     };
     let report = Report {
         host: r.reporting_mta,

@@ -76,8 +76,7 @@ pub fn compare(statement: &Statement, file: &[u8]) -> Result<Comparison, CopyErr
     let mut files: Vec<_> = own.attachments.into_iter().map(|file| (file.name, hex(&file.sha256))).collect();
     let mut attachments = Vec::new();
     for recorded in statement.attachments() {
-        let mut candidates = files.iter();
-        let at = candidates.position(|(name, hash)| *name == recorded.name && *hash == recorded.sha256);
+        let at = files.iter().position(|(name, hash)| *name == recorded.name && *hash == recorded.sha256);
         let found = at.map(|at| files.remove(at));
         attachments.push((recorded, found.is_some()));
     }

@@ -161,8 +161,7 @@ impl Leases {
 
     /// Returns the messages of a shard that have leases.
     pub(crate) fn of_shard(&self, shard: ShardId) -> impl Iterator<Item = MessageId> {
-        let shard = self.shards.get(&shard).into_iter();
-        shard.flat_map(|s| s.keys().copied())
+        self.shards.get(&shard).into_iter().flat_map(|s| s.keys().copied())
     }
 
     /// Frees the map of a shard whose leases have all been removed.

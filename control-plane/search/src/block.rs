@@ -124,9 +124,8 @@ impl Block {
     }
 
     fn retain_matches(&self, term: &Term, rows: &mut Vec<usize>) {
-        let texts = term.texts.iter();
-        let scans = texts.filter_map(|(field, finder)| self.columns[*field as usize].scan(finder));
-        let mut scans: Vec<Scan<'_>> = scans.collect();
+        let mut scans: Vec<Scan<'_>> =
+            term.texts.iter().filter_map(|(field, finder)| self.columns[*field as usize].scan(finder)).collect();
         let needs_text = !term.texts.is_empty();
         rows.retain(|number| {
             let row = &self.rows[*number];

@@ -31,9 +31,12 @@ impl CallerView {
         }
         // The reply to the end of the content is shared by all recipients of a transaction. The
         // hidden ones may be in other events, so any address that this one does not show counts.
-        let shown = event.recipients.iter();
-        let shown = shown.chain([&mail.sender, &mail.message_id]);
-        let shown: HashSet<String> = shown.flat_map(|text| address_words(text)).collect();
+        let shown: HashSet<String> = event
+            .recipients
+            .iter()
+            .chain([&mail.sender, &mail.message_id])
+            .flat_map(|text| address_words(text))
+            .collect();
         if let Some(reply) = &mut event.reply
             && !address_words(&reply.text).all(|word| shown.contains(&word))
         {

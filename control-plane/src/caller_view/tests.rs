@@ -47,8 +47,7 @@ pub(crate) fn message(submitter: &str, sender: &str) -> StoredMessage {
 }
 
 fn mailboxes(envelope: Option<&v1::Envelope>) -> Vec<&str> {
-    let recipients = envelope.unwrap().recipients.iter();
-    recipients.map(|r| r.mailbox.as_str()).collect()
+    envelope.unwrap().recipients.iter().map(|r| r.mailbox.as_str()).collect()
 }
 
 #[test]

@@ -139,8 +139,7 @@ mod tests {
     }
 
     fn accepted(statement: &Statement) -> Vec<(Option<&str>, u64)> {
-        let accounts = statement.accounts.iter();
-        accounts.map(|(h, a)| (h.submitter(), a.accepted)).collect()
+        statement.accounts.iter().map(|(h, a)| (h.submitter(), a.accepted)).collect()
     }
 
     #[test]

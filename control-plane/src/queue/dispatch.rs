@@ -207,8 +207,7 @@ impl Dispatch {
     /// Returns the shards whose index is complete, each with a lower bound on its message ids.
     pub(crate) fn led(&self) -> Vec<(GroupId, Option<MessageId>)> {
         let index = self.index();
-        let shards = index.built_shards().into_iter();
-        shards.map(|group| (group, index.floor(group))).collect()
+        index.built_shards().into_iter().map(|group| (group, index.floor(group))).collect()
     }
 
     /// Returns the relays that have a delivery stream to this node.

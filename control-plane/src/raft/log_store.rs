@@ -136,11 +136,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let mut long = false;
-        let entries = entries.into_iter().map(|e| {
-            long |= codec::is_long(&e);
-            codec::stored_entry(e)
-        });
-        let entries = entries.collect();
+        let entries = entries
+            .into_iter()
+            .map(|e| {
+                long |= codec::is_long(&e);
+                codec::stored_entry(e)
+            })
+            .collect();
         let done = Box::new(move |r: Result<(), StoreError>| callback.io_completed(r.map_err(io_error)));
         let append = || self.store.append(entries, done);
         let appended = if long { blocking::in_place(append) } else { append() };

@@ -222,8 +222,7 @@ fn append_request(to: &v1::RaftAddress, sync: &ReplicaSync, r: &AppendEntriesReq
 
 /// Returns the total size of the entries in a request, in bytes.
 fn bytes(request: &v1::AppendRequest) -> usize {
-    let entries = request.entries.iter();
-    entries.map(|e| e.header.len() + e.body.len()).sum()
+    request.entries.iter().map(|e| e.header.len() + e.body.len()).sum()
 }
 
 fn append_result(r: v1::AppendReply) -> AppendOutcome {

@@ -64,8 +64,7 @@ pub struct GroupView {
 impl GroupView {
     /// Returns whether this node leads, and finds that the replica of `node` is not in sync.
     pub(crate) fn is_out_of_sync(&self, node: u64) -> bool {
-        let mut replicas = self.replicas.iter();
-        replicas.any(|r| r.node_id == node && r.state() != State::InSync)
+        self.replicas.iter().any(|r| r.node_id == node && r.state() != State::InSync)
     }
 
     /// Returns whether the leader can give `node` a new role: its replica is in sync, and it has

@@ -199,8 +199,7 @@ struct Volume(TempDir);
 impl Volume {
     fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let dirs = ["", "db", "db/wal"].map(|dir| fs::read_dir(self.0.path().join(dir)));
-        let paths = dirs.into_iter().flatten().flatten();
-        let paths = paths.map(|entry| entry.unwrap().path());
+        let paths = dirs.into_iter().flatten().flatten().map(|entry| entry.unwrap().path());
         paths.map(|path| (path.clone(), fs::read(path).unwrap_or_default())).collect()
     }
 
@@ -248,8 +247,7 @@ impl Volume {
 }
 
 fn lines<'a>(report: &'a str, keyword: &str) -> Vec<&'a str> {
-    let lines = report.lines();
-    lines.filter(|line| line.starts_with(keyword)).collect()
+    report.lines().filter(|line| line.starts_with(keyword)).collect()
 }
 
 fn lost_content(n: u8) -> String {

@@ -323,8 +323,7 @@ impl AdminService for AdminRpc {
         let r = request.into_inner();
         let group = self.held(GroupId(r.group))?;
         let found = blocking::in_place(|| queries::audit(&group.store().reader(), r.after));
-        let entries = found.map_err(storage)?.into_iter();
-        let entries = entries.map(|(index, record)| v1::AuditEntry {
+        let entries = found.map_err(storage)?.into_iter().map(|(index, record)| v1::AuditEntry {
             index,
             at_ms: record.at_ms,
             actor: record.actor,

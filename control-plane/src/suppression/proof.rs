@@ -56,8 +56,7 @@ pub(crate) fn event(
     if report.feedback_type.is_empty() {
         // Original-Recipient does not count: a list or a group outlives the failure of one member.
         let address = canonical(recipient);
-        let mut failures = report.failures.iter();
-        let failure = failures.find(|failure| canonical(&failure.address) == address);
+        let failure = report.failures.iter().find(|failure| canonical(&failure.address) == address);
         let failure = failure.ok_or(Unproven::Ignored("the DSN is about another address"))?;
         event.set_kind(Kind::Bounced);
         event.late = true;
@@ -72,8 +71,7 @@ pub(crate) fn event(
     } else {
         return Err(Unproven::Ignored("the report is not a complaint"));
     }
-    let mut parts = message.recipients.iter();
-    let part = parts.find(|part| part.recipients.contains(&number));
+    let part = message.recipients.iter().find(|part| part.recipients.contains(&number));
     match part.map(v1::MessageHistoryPart::state) {
         Some(State::Delivered) => Ok(event),
         Some(State::Leased) => Err(Unproven::TooEarly),

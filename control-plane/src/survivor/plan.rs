@@ -68,8 +68,7 @@ impl Plan {
                 is_voter: report.is_none_or(|report| report.voters.contains(&me)),
             });
         }
-        let nodes = registry.nodes.values();
-        let others = nodes.filter(|node| node.id != me && !registry.refused(node.id));
+        let others = registry.nodes.values().filter(|node| node.id != me && !registry.refused(node.id));
         Ok(Self { identity, others: others.cloned().collect(), replicas, missing })
     }
 }

@@ -193,8 +193,7 @@ pub fn is_held(t: &impl ReadTables, domain: &str) -> Result<bool, TableError> {
 
 /// Returns the held destination domains with their hold records.
 pub fn holds(t: &impl ReadTables) -> Result<BTreeMap<String, v1::HoldRecord>, TableError> {
-    let rows = t.scan(Table::Hold, b"", b"", ALL)?.into_iter();
-    let rows = rows.map(|(key, v)| {
+    let rows = t.scan(Table::Hold, b"", b"", ALL)?.into_iter().map(|(key, v)| {
         let name = String::from_utf8_lossy(&key).into_owned();
         Ok((name, decode(Table::Hold, v)?))
     });

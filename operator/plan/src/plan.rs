@@ -228,8 +228,7 @@ impl Plan {
 
     /// Returns the problem of a restore that cannot continue without intervention.
     pub fn failed_restore(&self) -> Option<&Problem> {
-        let mut problems = self.problems.iter();
-        problems.find(|p| p.reason == reason::RESTORE_FAILED)
+        self.problems.iter().find(|p| p.reason == reason::RESTORE_FAILED)
     }
 
     /// Records a transient failure. No step is taken, and the next pass retries everything.

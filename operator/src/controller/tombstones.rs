@@ -33,8 +33,7 @@ impl Tombstones {
             }
             Event::InitApply(cluster) => drop(self.unlisted.remove(&key(cluster))),
             Event::InitDone => {
-                let deleted = std::mem::take(&mut self.unlisted).into_values();
-                let kept = deleted.flat_map(|cluster| self.keep(cluster));
+                let kept = std::mem::take(&mut self.unlisted).into_values().flat_map(|cluster| self.keep(cluster));
                 return std::iter::once(event).chain(kept).collect();
             }
         }

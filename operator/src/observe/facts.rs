@@ -120,10 +120,7 @@ pub(super) fn pod(names: &Names, p: &Pod, now: Timestamp) -> Option<PodFacts> {
     let containers = status.container_statuses.unwrap_or_default();
     let state = |c: &ContainerStatus| c.state.clone().unwrap_or_default();
     let waiting = containers.iter().find_map(|c| state(c).waiting);
-    let not = |type_: &str| {
-        let mut all = conditions.iter();
-        all.find(|c| c.type_ == type_ && c.status == "False")
-    };
+    let not = |type_: &str| conditions.iter().find(|c| c.type_ == type_ && c.status == "False");
     let long_since = |t: Option<&Time>| t.is_some_and(|t| now.duration_since(t.0) > STUCK_TIMEOUT);
     let (problem, stuck) = if long_since(p.metadata.deletion_timestamp.as_ref()) {
         let why = "it is stuck in Terminating: its Node is unreachable, or a finalizer blocks it";

@@ -100,17 +100,13 @@ pub(crate) fn members(
     let old = || cluster.status.iter().flat_map(|s| &s.members);
     let ready = |name: &str| {
         let ordinal = names.ordinal(name);
-        let mut pods = observed.pods.iter();
-        pods.any(|p| Some(p.ordinal) == ordinal && p.ready && !p.terminating)
+        observed.pods.iter().any(|p| Some(p.ordinal) == ordinal && p.ready && !p.terminating)
     };
     let (Some(replies), Some(cluster)) = (replies, &observed.cluster) else {
         let stale = old().cloned();
         return stale.map(|m| MemberStatus { ready: ready(&m.name), ..m }).collect();
     };
-    let info = |m: &MemberFacts| {
-        let mut all = replies.nodes.nodes.iter();
-        all.find(|n| n.node_id == m.id && n.name == m.name)
-    };
+    let info = |m: &MemberFacts| replies.nodes.nodes.iter().find(|n| n.node_id == m.id && n.name == m.name);
     // A node that does not answer may be down for want of the very key that it last reported.
     let fingerprint = |id: u64| {
         if replies.answered.contains(&id) {

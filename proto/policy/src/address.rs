@@ -25,8 +25,7 @@ impl CanonicalAddress {
 
     /// Returns the address as text: first whole, and then without one extension after the other.
     pub fn names(&self) -> impl Iterator<Item = String> {
-        let local_parts = self.local_parts.iter();
-        local_parts.map(|local| format!("{local}@{}", self.domain))
+        self.local_parts.iter().map(|local| format!("{local}@{}", self.domain))
     }
 
     /// Returns the address as text, without its extensions.

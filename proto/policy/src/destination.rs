@@ -95,8 +95,10 @@ impl Destination {
         retry: RetrySchedule,
         limits: Limits,
     ) -> Self {
-        let fallbacks = route.iter().flat_map(|route| &route.fallbacks);
-        let fallbacks = fallbacks.map(|entry| Self::new(Some(entry), tls, retry.clone(), limits));
+        let fallbacks = route
+            .iter()
+            .flat_map(|route| &route.fallbacks)
+            .map(|entry| Self::new(Some(entry), tls, retry.clone(), limits));
         Self {
             fallbacks: fallbacks.collect(),
             route: route.filter(|route| !route.mx).map(|route| v1::Route { fallbacks: Vec::new(), ..route.clone() }),

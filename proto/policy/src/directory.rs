@@ -109,8 +109,7 @@ impl Directory {
     }
 
     fn reads_proxy_addresses(&self) -> bool {
-        let mut names = self.address_attributes.iter();
-        names.any(|name| name.eq_ignore_ascii_case(Self::PROXY_ADDRESSES))
+        self.address_attributes.iter().any(|name| name.eq_ignore_ascii_case(Self::PROXY_ADDRESSES))
     }
 
     /// Fills in the defaults of a validated document.
@@ -188,8 +187,7 @@ impl Directories {
     /// Returns the name of each submitter that has a directory, and the name of that directory, in
     /// the order in which a login tries them.
     pub fn submitters(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.by_submitter.iter();
-        all.map(|(submitter, directory)| (submitter.as_str(), directory.as_str()))
+        self.by_submitter.iter().map(|(submitter, directory)| (submitter.as_str(), directory.as_str()))
     }
 }
 

@@ -225,8 +225,7 @@ impl PolicySnapshot {
         // Mail without a sender of its own has the keys of its author's domain.
         let first = rules.first().filter(|_| self.lacks_own_sender(mail));
         let of_author = first.and_then(|(rule, _)| domain_of(rule)).filter(|own| authors.contains(own));
-        let concerned = rules.iter().filter_map(|(rule, _)| domain_of(rule));
-        let concerned: Vec<_> = concerned.take(MAX_KEY_DOCUMENTS).collect();
+        let concerned: Vec<_> = rules.iter().filter_map(|(rule, _)| domain_of(rule)).take(MAX_KEY_DOCUMENTS).collect();
         for (owed, names) in owed.iter_mut().zip(graph.names()) {
             owed.names = names;
             // The stored plan does not say which document asked for this recipient.
@@ -298,8 +297,8 @@ impl PolicySnapshot {
                 continue;
             }
             let applies = |to: &CanonicalAddress| rule.applies(sender.as_ref(), std::slice::from_ref(to));
-            let mut stored = mail.stored.iter().flat_map(|plan| &plan.content_rules);
-            let stored = stored.find(|covered| covered.rule == document.name);
+            let stored =
+                mail.stored.iter().flat_map(|plan| &plan.content_rules).find(|covered| covered.rule == document.name);
             let name: Arc<str> = document.name.as_str().into();
             let each = mail.recipients.iter().zip(graph.covered(applies));
             for (owed, (recipient, is_covered)) in owed.iter_mut().zip(each) {
@@ -328,8 +327,11 @@ impl PolicySnapshot {
     fn store_plan(&self, mail: &Mail<'_>, plan: &ProtectionPlan, record: &mut v1::DeliveryPlan) {
         record.protecting_domain = plan.domain.to_string();
         store_encryption(&mail.recipients, &plan.owed, record);
-        let deciding = plan.owed.iter().filter(|owed| owed.encryption == Encryption::Required);
-        let deciding = deciding.filter_map(|owed| self.protections().of(owed.documents.first()?));
+        let deciding = plan
+            .owed
+            .iter()
+            .filter(|owed| owed.encryption == Encryption::Required)
+            .filter_map(|owed| self.protections().of(owed.documents.first()?));
         record.link_lifetime_ms = deciding.map(|rule| rule.document().link_lifetime_ms).max().unwrap_or(0);
         let sender = mail.given_sender().map(|from| self.domains().canonical(&from));
         let mut covered: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
@@ -391,8 +393,10 @@ impl PolicySnapshot {
 
 /// Returns the domains of a message's authors, and then that of the document in its `stored` plan.
 fn all_authors(authors: &[DomainName], stored: Option<&v1::DeliveryPlan>) -> Vec<DomainName> {
-    let stored = stored.iter().flat_map(|plan| plan.authors.iter().chain([&plan.protecting_domain]));
-    let stored = stored.flat_map(|name| DomainName::parse(name));
+    let stored = stored
+        .iter()
+        .flat_map(|plan| plan.authors.iter().chain([&plan.protecting_domain]))
+        .flat_map(|name| DomainName::parse(name));
     authors.iter().cloned().chain(stored).collect()
 }
 

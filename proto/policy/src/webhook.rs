@@ -67,8 +67,7 @@ fn allows(filter: &[String], value: &str) -> bool {
 
 /// Returns the webhooks that get events about the mail of `submitter`, as "Webhook/name".
 pub(crate) fn explain(policy: &PolicySnapshot, submitter: Option<&str>) -> Vec<String> {
-    let all = policy.webhooks.iter();
-    let matching = all.filter(|x| allows(&x.submitters, submitter.unwrap_or_default()));
+    let matching = policy.webhooks.iter().filter(|x| allows(&x.submitters, submitter.unwrap_or_default()));
     matching.map(|x| format!("Webhook/{}", x.name)).collect()
 }
 

@@ -9,8 +9,7 @@ impl v1::FlowDelivery {
 
     /// Returns the route that a rule chose for the recipient with this number.
     pub fn route_of(&self, recipient: u32) -> Option<&v1::FlowRoute> {
-        let mut routes = self.routes.iter();
-        routes.find(|route| route.recipients.binary_search(&recipient).is_ok())
+        self.routes.iter().find(|route| route.recipients.binary_search(&recipient).is_ok())
     }
 }
 

@@ -28,8 +28,7 @@ impl v1::DeliveryPlan {
 
     /// Returns the names of the Content rules that ask for the inner signature for this recipient.
     pub fn inner_signature_rules(&self, recipient: u32) -> impl Iterator<Item = &str> {
-        let rules = self.inner_signatures.iter();
-        let covering = rules.filter(move |c| c.recipients.binary_search(&recipient).is_ok());
+        let covering = self.inner_signatures.iter().filter(move |c| c.recipients.binary_search(&recipient).is_ok());
         covering.map(|c| c.rule.as_str())
     }
 

@@ -228,8 +228,7 @@ struct Offsets(BTreeMap<u64, (i64, u64)>);
 
 impl Offsets {
     fn since(&self, oldest: u64) -> impl Iterator<Item = i64> {
-        let all = self.0.values();
-        all.filter(move |(_, at)| *at >= oldest).map(|(ahead, _)| *ahead)
+        self.0.values().filter(move |(_, at)| *at >= oldest).map(|(ahead, _)| *ahead)
     }
 
     fn corrected(&self, own: i64, oldest: u64) -> i64 {

@@ -241,8 +241,11 @@ impl ServerCertVerifier for ServerTrust {
             };
             let key = &key.subject_public_key.data;
             let signature = dss.signature();
-            let all = ALGORITHMS.mapping.iter();
-            let mut fitting = all.filter(|(scheme, _)| *scheme == dss.scheme).flat_map(|(_, algorithms)| *algorithms);
+            let mut fitting = ALGORITHMS
+                .mapping
+                .iter()
+                .filter(|(scheme, _)| *scheme == dss.scheme)
+                .flat_map(|(_, algorithms)| *algorithms);
             if fitting.any(|a| a.verify_signature(key, message, signature).is_ok()) {
                 Ok(HandshakeSignatureValid::assertion())
             } else {

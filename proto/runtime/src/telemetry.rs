@@ -84,8 +84,8 @@ pub fn filter(config: &TelemetryConfig) -> Result<EnvFilter, ConfigError> {
         ["openraft::raft::raft_inner", "openraft::raft::stream_append", "openraft::core::heartbeat::worker"];
     let text = config.log_filter.as_deref();
     let text = text.unwrap_or("info,openraft=error,opentelemetry=off");
-    let silenced = STOPPED_GROUP.iter().filter(|target| !text.contains(*target));
-    let silenced: String = silenced.flat_map(|target| [target, "=off,"]).collect();
+    let silenced: String =
+        STOPPED_GROUP.iter().filter(|target| !text.contains(*target)).flat_map(|target| [target, "=off,"]).collect();
     let filter = EnvFilter::try_new(silenced + text);
     sealane_config::blame("telemetry.logFilter", filter)
 }

@@ -92,8 +92,7 @@ impl Facts<'_> {
 
     fn built_in(&self, prose: &Prose) -> Verdict {
         let provider = Provider::of_host(self.host);
-        let mut rows = table::ROWS.iter();
-        let found = rows.find(|row| {
+        let found = table::ROWS.iter().find(|row| {
             row.origin == self.origin
                 && row.provider.is_none_or(|wanted| Some(wanted) == provider)
                 && !(row.needs_host && self.host.is_empty())

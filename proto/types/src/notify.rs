@@ -80,8 +80,7 @@ impl fmt::Display for Notify {
         if self.0 & NEVER != 0 {
             return f.write_str("NEVER");
         }
-        let words = KEYWORDS.iter().filter(|(_, bit)| self.has(*bit));
-        let words: Vec<&str> = words.map(|(name, _)| *name).collect();
+        let words: Vec<&str> = KEYWORDS.iter().filter(|(_, bit)| self.has(*bit)).map(|(name, _)| *name).collect();
         f.write_str(&words.join(","))
     }
 }

@@ -28,11 +28,14 @@ impl Document<'_> {
     /// Returns the value of a top-level `key: value` line without parsing the document. It is used
     /// to name an unparsable document in an error.
     pub fn peek_value(&self, key: &str) -> Option<&str> {
-        let values = self.text.lines().filter_map(|line| {
-            let value = line.strip_prefix(key)?.strip_prefix(": ")?;
-            value.split(" #").next()
-        });
-        let mut values = values.map(|v| v.trim().trim_matches(['"', '\'']));
+        let mut values = self
+            .text
+            .lines()
+            .filter_map(|line| {
+                let value = line.strip_prefix(key)?.strip_prefix(": ")?;
+                value.split(" #").next()
+            })
+            .map(|v| v.trim().trim_matches(['"', '\'']));
         values.next().filter(|value| !value.is_empty())
     }
 

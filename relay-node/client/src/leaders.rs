@@ -209,8 +209,8 @@ mod tests {
 
     /// Advertises the node as the leader of `shards`. `full` means that it is out of disk space.
     fn advertise(leaders: &Leaders, link: &Link, shards: &[u32], full: bool) {
-        let claims = shards.iter().map(|shard| v1::LeaderClaim { shard: *shard, term: 1, full, takes_checksum: true });
-        let claims = claims.collect();
+        let claims =
+            shards.iter().map(|shard| v1::LeaderClaim { shard: *shard, term: 1, full, takes_checksum: true }).collect();
         leaders.advertise(link, &v1::Leading { claims });
     }
 

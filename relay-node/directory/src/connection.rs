@@ -146,8 +146,7 @@ impl Connection {
     /// References to other servers are ignored. Active Directory adds some to every search from the
     /// root of a domain, and following one would send the password to a host that nobody named.
     pub(crate) async fn search_batch(&mut self, searches: &[Search<'_>]) -> Result<Vec<Found>, Failure> {
-        let requests = searches.iter().map(Request::search);
-        let requests = requests.collect::<Result<_, _>>()?;
+        let requests = searches.iter().map(Request::search).collect::<Result<_, _>>()?;
         self.results(requests).await
     }
 

@@ -89,9 +89,8 @@ impl Query for LoginQuery<'_> {
         if directory.protocol == DirectoryProtocol::Dovecot {
             return dovecot::log_in(directory, connection, self).await;
         }
-        let attributes = directory.login_attributes.iter();
-        let attributes = attributes.chain(&directory.address_attributes);
-        let attributes: Vec<&str> = attributes.map(String::as_str).collect();
+        let attributes: Vec<&str> =
+            directory.login_attributes.iter().chain(&directory.address_attributes).map(String::as_str).collect();
         let search = Search {
             base: &directory.base,
             scope: Scope::Subtree,
@@ -141,8 +140,7 @@ impl Query for LoginQuery<'_> {
 }
 
 fn names<'a>(entry: &'a Entry, directory: &'a Directory) -> Vec<&'a str> {
-    let attributes = directory.login_attributes.iter();
-    attributes.flat_map(|name| entry.values(name)).collect()
+    directory.login_attributes.iter().flat_map(|name| entry.values(name)).collect()
 }
 
 pub(crate) fn user(name: &str, addresses: &[Mailbox]) -> DirectoryUser {

@@ -270,7 +270,6 @@ fn entry(mut parts: impl Iterator<Item = StructureTag>) -> Option<Entry> {
         let decode = if is_sid { sid } else { text };
         Some((description, values.filter_map(decode).collect()))
     };
-    let attributes = parts.next()?.expect_constructed()?.into_iter();
-    let attributes = attributes.map(attribute).collect::<Option<_>>()?;
+    let attributes = parts.next()?.expect_constructed()?.into_iter().map(attribute).collect::<Option<_>>()?;
     Some(Entry { dn, attributes })
 }

@@ -53,8 +53,11 @@ impl RecipientQuery<'_> {
     async fn search(&self, directory: &Directory, connection: &mut Connection) -> Result<DirectoryAnswer, Failure> {
         let address = self.0.address.as_str();
         let is_check = directory.deliver_to == DeliverTo::Recipient;
-        let configured = directory.address_attributes.iter();
-        let configured = configured.chain(if is_check { &[] } else { directory.member_attributes.as_slice() });
+        let configured = directory.address_attributes.iter().chain(if is_check {
+            &[]
+        } else {
+            directory.member_attributes.as_slice()
+        });
         let fixed = RESTRICTIONS.into_iter().chain(["objectClass", OBJECT_SID]);
         let mut attributes: Vec<&str> = configured.map(String::as_str).collect();
         attributes.extend(fixed);
@@ -97,15 +100,13 @@ impl RecipientQuery<'_> {
 }
 
 fn is_unreadable(entry: &Entry, directory: &Directory) -> bool {
-    let mut names = directory.address_attributes.iter();
-    names.all(|name| entry.values(name).next().is_none())
+    directory.address_attributes.iter().all(|name| entry.values(name).next().is_none())
 }
 
 fn is_group(entry: &Entry, directory: &Directory) -> bool {
     let is_class = |class: &str| GROUP_CLASSES.iter().any(|c| c.eq_ignore_ascii_case(class));
     let has_class = entry.values("objectClass").any(is_class);
-    let mut names = directory.member_attributes.iter();
-    names.any(|name| has_class || entry.values(name).next().is_some())
+    directory.member_attributes.iter().any(|name| has_class || entry.values(name).next().is_some())
 }
 
 /// Whether `dn` is `base` or lies below it, ignoring letter case and spaces.
@@ -265,19 +266,21 @@ impl GroupExpansion<'_> {
         let directory = self.directory;
         let attributes = self.attributes;
         let condition = &directory.recipient_filter;
-        let searches = members.iter().map(|member| {
-            if member.contains('=') {
-                Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes }
-            } else {
-                Search {
-                    base: &directory.base,
-                    scope: Scope::Subtree,
-                    filter: entry::name_filter(directory, condition, member),
-                    attributes,
+        let searches: Vec<_> = members
+            .iter()
+            .map(|member| {
+                if member.contains('=') {
+                    Search { base: member, scope: Scope::Base, filter: condition.clone(), attributes }
+                } else {
+                    Search {
+                        base: &directory.base,
+                        scope: Scope::Subtree,
+                        filter: entry::name_filter(directory, condition, member),
+                        attributes,
+                    }
                 }
-            }
-        });
-        let searches: Vec<_> = searches.collect();
+            })
+            .collect();
         let results = self.connection.search_batch(&searches).await?;
         let mut all = Vec::new();
         for (search, (entries, outcome)) in searches.iter().zip(results) {

@@ -110,18 +110,20 @@ impl KeySet {
         let read: Value = serde_json::from_slice(json).map_err(|e| format!("is not valid JSON: {e}"))?;
         let keys = read.get("keys").and_then(Value::as_array);
         let keys = keys.ok_or("has no \"keys\" array: save the JWK Set that the issuer publishes at its jwks_uri")?;
-        let usable = keys.iter().filter_map(|key| {
-            let jwk = key.as_object()?;
-            let signs = string_member(jwk, "use").is_none_or(|used| used == "sig");
-            let alg = match string_member(jwk, "alg") {
-                None => None,
-                Some(name) => Some(algorithm(name)?),
-            };
-            let kid = string_member(jwk, "kid").map(str::to_owned);
-            let key = public_key(jwk)?;
-            signs.then_some(Jwk { kid, alg, key })
-        });
-        let usable: Vec<_> = usable.collect();
+        let usable: Vec<_> = keys
+            .iter()
+            .filter_map(|key| {
+                let jwk = key.as_object()?;
+                let signs = string_member(jwk, "use").is_none_or(|used| used == "sig");
+                let alg = match string_member(jwk, "alg") {
+                    None => None,
+                    Some(name) => Some(algorithm(name)?),
+                };
+                let kid = string_member(jwk, "kid").map(str::to_owned);
+                let key = public_key(jwk)?;
+                signs.then_some(Jwk { kid, alg, key })
+            })
+            .collect();
         if usable.is_empty() {
             return Err("has no public key that signs with RS, PS, ES or EdDSA".to_owned());
         }
@@ -129,8 +131,7 @@ impl KeySet {
     }
 
     fn verifies(&self, kid: Option<&str>, alg: Algorithm, signing_input: &[u8], signature: &[u8]) -> bool {
-        let mut keys = self.0.iter();
-        keys.any(|jwk| jwk.matches(kid, alg) && jwk.key.verifies(alg, signing_input, signature))
+        self.0.iter().any(|jwk| jwk.matches(kid, alg) && jwk.key.verifies(alg, signing_input, signature))
     }
 }
 

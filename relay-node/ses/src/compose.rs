@@ -37,9 +37,8 @@ pub(crate) fn compose(out: &mut Vec<u8>, simple: Simple) -> Result<(), Error> {
     }
     out.extend_from_slice(b"MIME-Version: 1.0\r\n");
     let has_html = simple.html.is_some();
-    let attachments = simple.attachments.into_iter();
     let (related, attached): (Vec<_>, Vec<_>) =
-        attachments.partition(|a| has_html && a.is_inline && a.content_id.is_some());
+        simple.attachments.into_iter().partition(|a| has_html && a.is_inline && a.content_id.is_some());
     let root = match (simple.text, simple.html) {
         (Some(text), Some(html)) => {
             let parts = vec![Part::Text("plain", text), Part::Text("html", html)];

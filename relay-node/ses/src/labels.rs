@@ -92,8 +92,7 @@ impl Labels {
         if self.tags.iter().any(|tag| tag.name.is_empty()) {
             return Err(Error::missing("The name of a tag"));
         }
-        let texts = self.tags.iter().flat_map(|tag| [&tag.name, &tag.value]);
-        let mut texts = texts.chain([&self.configuration_set]);
+        let mut texts = self.tags.iter().flat_map(|tag| [&tag.name, &tag.value]).chain([&self.configuration_set]);
         if texts.any(|text| text.contains(char::is_control)) {
             let problem = "must not contain control characters";
             return Err(Error::invalid("Tags and ConfigurationSetName", problem));

@@ -51,8 +51,8 @@ pub(crate) struct Attachment {
 /// Decodes a binary parameter. Padding is optional, and the lines that `base64` writes are accepted.
 pub(crate) fn base64(parameter: &str, text: &str) -> Result<Vec<u8>, Error> {
     let decoded = BASE64.decode(text.as_bytes()).or_else(|_| {
-        let unpadded = text.trim_end().trim_end_matches('=').bytes();
-        let compact: Vec<u8> = unpadded.filter(|b| !b.is_ascii_whitespace()).collect();
+        let compact: Vec<u8> =
+            text.trim_end().trim_end_matches('=').bytes().filter(|b| !b.is_ascii_whitespace()).collect();
         BASE64_NOPAD.decode(&compact)
     });
     decoded.map_err(|_| Error::invalid(parameter, "is not Base64"))

@@ -30,8 +30,8 @@ pub enum Reason {
 
 impl Reason {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let mut all = [Self::Bounce, Self::Complaint].into_iter();
-        let found = all.find(|reason| reason.as_str().eq_ignore_ascii_case(text));
+        let found =
+            [Self::Bounce, Self::Complaint].into_iter().find(|reason| reason.as_str().eq_ignore_ascii_case(text));
         found.ok_or_else(|| Error::invalid("Reason", "must be BOUNCE or COMPLAINT"))
     }
 

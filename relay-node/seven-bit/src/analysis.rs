@@ -246,8 +246,7 @@ impl Armour {
             return;
         }
         let wanted = ARMOUR.get(self.matched..).unwrap_or_default();
-        let same = bytes.iter().zip(wanted).take_while(|(a, b)| a == b);
-        let same = same.count();
+        let same = bytes.iter().zip(wanted).take_while(|(a, b)| a == b).count();
         self.found |= same == wanted.len();
         self.differs = same < bytes.len();
         self.matched += same;

@@ -167,14 +167,12 @@ fn spaced(value: &[u8]) -> Vec<(&[u8], &[u8])> {
 }
 
 fn text(value: &[u8]) -> Vec<Word<'_>> {
-    let words = spaced(value).into_iter();
-    let words = words.map(|(space, word)| Word::encodable(space, word, Cow::Borrowed(word)));
+    let words = spaced(value).into_iter().map(|(space, word)| Word::encodable(space, word, Cow::Borrowed(word)));
     words.collect()
 }
 
 fn plain_words(value: &[u8]) -> Vec<Word<'_>> {
-    let words = spaced(value).into_iter();
-    let words = words.map(|(space, word)| Word::plain(space, word));
+    let words = spaced(value).into_iter().map(|(space, word)| Word::plain(space, word));
     words.collect()
 }
 

@@ -167,8 +167,7 @@ impl ClientCaVerifier {
             || role == Role::MailServer && self.is_server_certificate(own, intermediates, now);
         let names = parsed.subject_alternative_name().ok().flatten();
         let names = names.filter(|_| is_trusted).map(|extension| {
-            let all = extension.value.general_names.iter();
-            let texts = all.filter_map(|name| match name {
+            let texts = extension.value.general_names.iter().filter_map(|name| match name {
                 GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
                     Some((*text).to_owned())
                 }

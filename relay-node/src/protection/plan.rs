@@ -288,8 +288,7 @@ impl OutboundMessage {
             |r: &&Addressee| lookup.covers(r.owed.encryption) && matches!(r.learnt, Learnt::Nothing | Learnt::Invalid);
         // An expired key in the policy also counts: the operator has to supply its successor, and a
         // published key must not replace it.
-        let unknown = self.recipients.iter().filter(wanted);
-        let unknown = unknown.filter(|r| keys.looks_up(r) && !keys.lists(r));
+        let unknown = self.recipients.iter().filter(wanted).filter(|r| keys.looks_up(r) && !keys.lists(r));
         unknown.flat_map(Addressee::lookup_addresses).collect()
     }
 
@@ -309,8 +308,7 @@ impl OutboundMessage {
                 && !demands.iter().any(Demand::asks_for_encryption);
         if !facts.is_encrypted && !is_exempt {
             (plan.encryption, plan.keys) = self.encryption(&demands, keys, signers, facts, discovered, now)?;
-            let demanding = demands.iter().filter(|d| d.asks_for_encryption());
-            let demanding = demanding.filter(|_| plan.encryption.is_some());
+            let demanding = demands.iter().filter(|d| d.asks_for_encryption()).filter(|_| plan.encryption.is_some());
             plan.encrypted_for_rules = demanding.map(|d| d.to.number).collect();
             let mut waiting =
                 self.recipients.iter().filter(|r| plan.encryption.is_some() || r.learnt == Learnt::Unreachable);

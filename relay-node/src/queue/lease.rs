@@ -109,8 +109,8 @@ impl Lease {
 
     /// Describes the message to the planner.
     pub(crate) fn mail(&self) -> Mail<'_> {
-        let recipients = self.envelope.recipients.iter();
-        let recipients = recipients.map(|r| FinalRecipient::new(r.number, r.mailbox.clone(), &r.orcpt));
+        let recipients =
+            self.envelope.recipients.iter().map(|r| FinalRecipient::new(r.number, r.mailbox.clone(), &r.orcpt));
         Mail {
             stored: self.plan.as_deref(),
             ..Mail::new(&self.envelope.submitter, &self.envelope.reverse_path, recipients.collect())

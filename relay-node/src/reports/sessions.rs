@@ -194,8 +194,7 @@ mod tests {
         add_sending_addresses(&mut taken[0]).await;
         let policy = &taken[0].policies[0];
         assert_eq!(policy.successful, 1);
-        let failures = policy.failures.iter();
-        let failures: Vec<_> = failures.map(|f| (f.result.as_str(), f.sessions)).collect();
+        let failures: Vec<_> = policy.failures.iter().map(|f| (f.result.as_str(), f.sessions)).collect();
         let expected = [
             ("starttls-not-supported", 1),
             ("certificate-expired", 2),

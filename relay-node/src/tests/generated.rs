@@ -160,8 +160,7 @@ impl Site {
 
     async fn send(&self, letter: &Letter) -> Replies {
         let client = if letter.is_submission { accept::tests::submitter() } else { accept::tests::mx_client() };
-        let recipients = letter.recipients.iter().map(|(a, orcpt)| (text(*a), *orcpt));
-        let recipients: Vec<_> = recipients.collect();
+        let recipients: Vec<_> = letter.recipients.iter().map(|(a, orcpt)| (text(*a), *orcpt)).collect();
         let shown: Vec<_> = letter.shown.iter().map(|a| text(*a)).collect();
         let author = letter.author;
         let shown = shown.join(", ");
@@ -293,8 +292,7 @@ impl Case {
 
     fn judge_fates(&self, replies: &Replies, fates: &Fates, count: usize) {
         let Self { letter, before, after } = self;
-        let accepted = letter.recipients.iter().zip(&replies.recipients);
-        let accepted = accepted.filter(|(_, refusal)| refusal.is_none());
+        let accepted = letter.recipients.iter().zip(&replies.recipients).filter(|(_, refusal)| refusal.is_none());
         let paths: Vec<_> = accepted.flat_map(|((to, _), _)| before.paths(*to, true)).collect();
         let ends = |paths: &[Vec<Address>]| Addresses::from_iter(paths.iter().flat_map(|p| p.last().copied()));
         let requested = ends(&paths);

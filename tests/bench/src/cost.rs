@@ -97,14 +97,12 @@ pub(crate) struct Report {
 pub(crate) fn run(names: &[String], percent: u16, bytes_only: bool, build: &Path, folder: &Path) -> Result<Report> {
     let defaults = DEFAULT_CASES.map(str::to_owned);
     let names = if names.is_empty() { &defaults } else { names };
-    let cases = names.iter().map(|name| Ok(shortened(name)?.scaled(percent)));
-    let cases = cases.collect::<Result<Vec<_>>>()?;
+    let cases = names.iter().map(|name| Ok(shortened(name)?.scaled(percent))).collect::<Result<Vec<_>>>()?;
     let probe = Probe::new(build)?;
     std::fs::create_dir_all(folder)?;
     let mut rows = Vec::new();
     for sharing in cases.chunk_by(Case::leaves_cluster_for) {
-        let senders = sharing.iter().map(Sender::new);
-        let senders = senders.collect::<Result<Vec<_>>>()?;
+        let senders = sharing.iter().map(Sender::new).collect::<Result<Vec<_>>>()?;
         let bed = run::start(&sharing[0], probe.programs(), &senders[0], RAFT)?;
         if !bytes_only {
             bed.pids()?.into_values().try_for_each(Probe::instrument)?;

@@ -121,8 +121,7 @@ impl Testbed {
 
     /// Makes all control-plane nodes active, and waits until each has its share of the replicas.
     async fn activate_spares(&self) -> Result<()> {
-        let nodes = self.cluster.layout.control_planes.iter();
-        let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+        let names: Vec<&str> = self.cluster.layout.control_planes.iter().map(|node| node.name.as_str()).collect();
         for &name in &names {
             // The command fails until the node has joined, and leaves an active node as it is.
             let add = ["node", "add", name, "--no-wait"];
@@ -303,8 +302,7 @@ impl Testbed {
 
     fn work<'a>(&'a self, case: &'a Case, messages: Vec<Vec<u8>>) -> Work<'a> {
         let targets = if case.api {
-            let relays = self.cluster.layout.relays.iter();
-            relays.filter_map(|relay| relay.https).collect()
+            self.cluster.layout.relays.iter().filter_map(|relay| relay.https).collect()
         } else if case.submitted {
             self.targets(ListenerKind::Submission)
         } else {

@@ -126,8 +126,7 @@ fn with_history(cluster: Builder, ended: usize) -> Builder {
 }
 
 fn resident(bed: &Testbed) -> Result<BTreeMap<String, u64>> {
-    let pids = bed.pids()?.into_iter();
-    pids.map(|(name, pid)| Ok((name, process::resident(pid)?))).collect()
+    bed.pids()?.into_iter().map(|(name, pid)| Ok((name, process::resident(pid)?))).collect()
 }
 
 /// Runs `case` alternately on an empty cluster and on `backlog`, and returns the figures of each,

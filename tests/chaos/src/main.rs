@@ -117,8 +117,7 @@ async fn main() -> Result<ExitCode> {
                 (DiskFault::Squeezed, AffectedNodes::Everywhere),
                 (DiskFault::Filled, AffectedNodes::Everywhere),
             ];
-            let all = affected_nodes.into_iter().flat_map(|p| faults.map(|fault| (fault, p)));
-            let all = all.chain(more);
+            let all = affected_nodes.into_iter().flat_map(|p| faults.map(|fault| (fault, p))).chain(more);
             let cases = chosen(all, |(fault, affected)| format!("{fault:?} {affected:?}"), &args.only)?;
             Box::pin(space::run(&cases)).await?.hold()?;
         }

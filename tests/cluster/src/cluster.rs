@@ -188,8 +188,7 @@ impl Cluster {
     pub async fn metric(&self, name: &str, series: &str) -> Result<u64> {
         let address = self.layout.metrics(name).with_context(|| format!("no process is called {name}"))?;
         let page = http_get(address, "/metrics").await?;
-        let mut lines = page.lines();
-        let value = lines.find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
         Ok(value.map(str::parse).transpose()?.unwrap_or(0))
     }
 

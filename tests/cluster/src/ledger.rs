@@ -209,8 +209,9 @@ impl Ledger {
                 *first = (*first).min(*at_ms);
             }
         }
-        let entries = records.entries.values();
-        let mut delays: Vec<u64> = entries
+        let mut delays: Vec<u64> = records
+            .entries
+            .values()
             .filter(|entry| of_interest(&entry.offer))
             .filter_map(|entry| {
                 let accepted = entry.accepted_ms.filter(|at| (from_ms..to_ms).contains(at))?;

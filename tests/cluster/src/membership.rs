@@ -173,8 +173,7 @@ pub async fn grow_and_shrink(builder: Builder, connections: usize, pause: Durati
         wait::until("relays reach it", STEP_TIMEOUT, || async {
             for relay in ["relay-node-1", "relay-node-2"] {
                 let log = cluster.log(relay);
-                let mut lines = log.lines();
-                let open = lines.any(|l| l.contains("submit stream open") && l.contains(&address));
+                let open = log.lines().any(|l| l.contains("submit stream open") && l.contains(&address));
                 ensure!(open, "{relay} has no stream to {address}");
             }
             Ok(())

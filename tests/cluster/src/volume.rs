@@ -133,10 +133,7 @@ impl VolumeCopy {
     fn places_of(&self, marker: &str) -> impl Iterator<Item = &str> {
         let hex = [HEXLOWER, HEXUPPER].map(|digits| digits.encode(marker.as_bytes()));
         let forms = [&hex[..], &[marker.to_owned()]].concat();
-        let has_marker = move |bytes: &[u8]| {
-            let mut forms = forms.iter();
-            forms.any(|form| memmem::find(bytes, form.as_bytes()).is_some())
-        };
+        let has_marker = move |bytes: &[u8]| forms.iter().any(|form| memmem::find(bytes, form.as_bytes()).is_some());
         let found = self.parts.iter().filter(move |(_, part)| has_marker(part));
         found.map(|(place, _)| place.as_str())
     }

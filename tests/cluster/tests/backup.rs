@@ -307,8 +307,7 @@ async fn a_backup_under_load_is_restored_whole_and_a_damaged_one_not_at_all() ->
     println!("{compared} messages are as they were; {} wait", there.len());
 
     // All restored mail must be delivered unchanged.
-    let still = there.iter().filter(|(_, m)| !to(m, "stuck")).map(|(id, _)| id.as_str());
-    let still: Vec<&str> = still.collect();
+    let still: Vec<&str> = there.iter().filter(|(_, m)| !to(m, "stuck")).map(|(id, _)| id.as_str()).collect();
     change(&target, &["hold", "--reason", "all together"], &still).await?;
     change(&target, &["release"], &still).await?;
     target.drained(Duration::from_secs(60)).await?;

@@ -57,8 +57,7 @@ async fn a_node_that_comes_back_keeps_its_bodies_and_delivers_them() -> Result<(
     cluster.start(&away)?;
     let kept: usize = wait::until("a snapshot of the shard", STEP_TIMEOUT, || async {
         let log = cluster.log_since(&away, from);
-        let mut lines = log.lines();
-        let line = lines.find(|line| line.contains("snapshot installed group=1 "));
+        let line = log.lines().find(|line| line.contains("snapshot installed group=1 "));
         let kept = line.and_then(|line| line.split_once("kept_bodies="));
         Ok(kept.context("none yet")?.1.parse()?)
     })

@@ -62,10 +62,7 @@ async fn a_partitioned_follower_is_not_ready_and_deposes_no_leader() -> Result<(
     // With two groups and three nodes, at least one node leads no group.
     let mut cluster =
         Cluster::builder().alone().relays(1).settings(|settings| settings.shards = 1).links().start().await?;
-    let names: Vec<String> = {
-        let nodes = cluster.layout.control_planes.iter();
-        nodes.map(|node| node.name.clone()).collect()
-    };
+    let names: Vec<String> = { cluster.layout.control_planes.iter().map(|node| node.name.clone()).collect() };
     let leaders = [cluster.leader_and_follower(0).await?.0, cluster.leader_and_follower(1).await?.0];
     let follower = names.iter().find(|name| !leaders.contains(name)).context("a node that leads nothing")?.clone();
     let metrics = cluster.layout.metrics(&follower).context("metrics")?;

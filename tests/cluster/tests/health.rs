@@ -99,8 +99,7 @@ async fn counted_as_out_of_sync(cluster: &Cluster, missing: usize) -> Result<()>
     let status = cluster.admin_json(&["cluster", "status"]).await?;
     ensure!(status["toleratedFailures"] == tolerated, "{status}");
     let replicas = status["groups"][1]["replicas"].as_array();
-    let replicas = replicas.context("replicas")?.iter();
-    let in_sync = replicas.filter(|r| r["state"] == "in-sync" && r["lag"].is_u64());
+    let in_sync = replicas.context("replicas")?.iter().filter(|r| r["state"] == "in-sync" && r["lag"].is_u64());
     ensure!(in_sync.count() == 3 - missing, "{status}");
     let mut metrics = String::new();
     for node in &cluster.layout.control_planes {
@@ -108,8 +107,7 @@ async fn counted_as_out_of_sync(cluster: &Cluster, missing: usize) -> Result<()>
     }
     for (name, value) in [("sealane_replicas_out_of_sync", missing), ("sealane_tolerated_failures", tolerated)] {
         let series = format!("{name}{{group=\"1\"}} ");
-        let values = metrics.lines().filter_map(|l| l.strip_prefix(&series));
-        let values: Vec<&str> = values.collect();
+        let values: Vec<&str> = metrics.lines().filter_map(|l| l.strip_prefix(&series)).collect();
         ensure!(values == [value.to_string()], "{name}: {values:?}");
     }
     Ok(())

@@ -52,8 +52,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Waits for the message that carries `token`.
 async fn arrived(cluster: &Cluster, token: &str) -> Result<Received> {
     wait::until(&format!("{token} in the sink"), TIMEOUT, || async {
-        let mut all = cluster.sink.store().list()?.into_iter();
-        all.find(|one| one.bytes().is_ok_and(|bytes| ledger::token(&bytes).as_deref() == Some(token)))
+        cluster
+            .sink
+            .store()
+            .list()?
+            .into_iter()
+            .find(|one| one.bytes().is_ok_and(|bytes| ledger::token(&bytes).as_deref() == Some(token)))
             .context("not there")
     })
     .await
@@ -397,8 +401,12 @@ async fn an_operator_holds_releases_and_retries() -> Result<()> {
         Ok(list)
     })
     .await?;
-    let to = list["messages"].as_array().context("messages")?.iter();
-    let to: Vec<&str> = to.filter_map(|m| m["recipients"][0]["mailbox"].as_str()).collect();
+    let to: Vec<&str> = list["messages"]
+        .as_array()
+        .context("messages")?
+        .iter()
+        .filter_map(|m| m["recipients"][0]["mailbox"].as_str())
+        .collect();
     ensure!(to == ["a@one.example", "b@one.example", "c@two.example"], "oldest first: {to:?}");
     let changed = |reply: &serde_json::Value| reply["changed"].as_array().map_or(0, Vec::len);
 

@@ -67,8 +67,8 @@ async fn fill_all_shards(cluster: &Cluster) -> Result<()> {
         for id in ids(&list) {
             shards.entry(shard_of(&id)).or_default().push(id);
         }
-        let surplus = shards.values().flat_map(|ids| ids.iter().skip(PER_SHARD));
-        let surplus: Vec<&str> = surplus.map(String::as_str).collect();
+        let surplus: Vec<&str> =
+            shards.values().flat_map(|ids| ids.iter().skip(PER_SHARD)).map(String::as_str).collect();
         if !surplus.is_empty() {
             let delete = [&["queue", "delete", "--yes"], &surplus[..]].concat();
             cluster.admin_json(&delete).await?;

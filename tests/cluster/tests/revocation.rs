@@ -38,8 +38,7 @@ fn is_refused(command: &mut Command, reason: &str) -> Result<()> {
 
 /// Returns a command of the identity `name` that knows only the address of `node`.
 fn ask_only(cluster: &Cluster, name: &str, node: &str) -> Result<Command> {
-    let mut nodes = cluster.layout.control_planes.iter();
-    let address = nodes.find(|n| n.name == node).context("node")?.listen;
+    let address = cluster.layout.control_planes.iter().find(|n| n.name == node).context("node")?.listen;
     let mut command = cluster.layout.cli_as(name);
     command.args(["policy", "get", "--control", &address.to_string()]);
     Ok(command)

@@ -256,8 +256,7 @@ async fn a_helpdesk_of_one_domain_sees_and_changes_nothing_of_another() -> Resul
     ensure!(count(&released["changed"]) == 2, "{released}");
     wait::until("the mail of team A, and its copies", TIMEOUT, || async {
         let arrived = cluster.sink.store().list()?;
-        let arrived = arrived.iter().flat_map(|m| &m.envelope.recipients);
-        let mut arrived: Vec<&str> = arrived.map(String::as_str).collect();
+        let mut arrived: Vec<&str> = arrived.iter().flat_map(|m| &m.envelope.recipients).map(String::as_str).collect();
         arrived.sort_unstable();
         ensure!(arrived == [ANN, ANN, ARCHIVE, ARCHIVE], "{arrived:?}");
         Ok(())

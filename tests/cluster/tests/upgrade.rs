@@ -101,8 +101,7 @@ fn old_cluster() -> Result<Builder> {
 fn cluster_version(cluster: &Cluster) -> Result<u64> {
     let list = tools::run(Build::New.admin(cluster)?.args(["node", "list"]))?;
     let list: Value = serde_json::from_slice(&list.stdout)?;
-    let nodes = list["nodes"].as_array().context("nodes")?.iter();
-    let nodes = nodes.filter(|node| node["kind"] == "control-plane");
+    let nodes = list["nodes"].as_array().context("nodes")?.iter().filter(|node| node["kind"] == "control-plane");
     let versions = nodes.filter_map(|node| node["clusterVersion"].as_u64());
     // The builds of cluster version 8 do not show it.
     Ok(versions.max().unwrap_or(8))
@@ -129,8 +128,11 @@ async fn stop_mail(cluster: &Cluster, load: load::Running, held: usize) -> Resul
 async fn leaders_in_place(cluster: &mut Cluster) -> Result<()> {
     wait::until("leaders in place", TIMEOUT, || async {
         let list = cluster.admin_json(&["node", "list"]).await?;
-        let mut nodes = list["nodes"].as_array().context("nodes")?.iter();
-        let in_place = nodes.all(|node| node["shardLeads"] == node["wantedShardLeads"]);
+        let in_place = list["nodes"]
+            .as_array()
+            .context("nodes")?
+            .iter()
+            .all(|node| node["shardLeads"] == node["wantedShardLeads"]);
         ensure!(in_place && list["settled"] == true, "{list}");
         Ok(())
     })

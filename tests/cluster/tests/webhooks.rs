@@ -69,8 +69,8 @@ async fn listed(cluster: &Cluster, waiting: u64) -> Result<Value> {
 async fn named_by_doctor(cluster: &Cluster) -> Result<()> {
     wait::until("a finding of doctor", LIMIT, || async {
         let report = cluster.admin_json(&["doctor", "--no-dns"]).await?;
-        let mut checks = report["checks"].as_array().context("checks")?.iter();
-        let check = checks.find(|check| check["subject"] == "Webhook/app");
+        let check =
+            report["checks"].as_array().context("checks")?.iter().find(|check| check["subject"] == "Webhook/app");
         let text = check.and_then(|check| check["text"].as_str());
         let is_named = text.is_some_and(|text| text.starts_with("failing: HTTP status 503"));
         ensure!(is_named, "{report}");

@@ -74,10 +74,9 @@ impl Fuzzer {
 
     /// Returns the samples of all targets as inputs for [`Self::run`].
     pub fn seeds(&self) -> impl Iterator<Item = Vec<u8>> {
-        (0..).zip(self.targets).flat_map(|(index, target)| {
-            let samples = target.samples.iter();
-            samples.map(move |sample| [&[index], *sample].concat())
-        })
+        (0..)
+            .zip(self.targets)
+            .flat_map(|(index, target)| target.samples.iter().map(move |sample| [&[index], *sample].concat()))
     }
 }
 

@@ -28,8 +28,8 @@ impl Socketmap {
         let listener = UnixListener::bind(server.socket()).unwrap();
         fs::set_permissions(server.folder.path(), Permissions::from_mode(0o755)).unwrap();
         fs::set_permissions(server.socket(), Permissions::from_mode(0o666)).unwrap();
-        let replies = replies.iter().map(|&(request, reply)| (request.to_owned(), reply.to_owned()));
-        let replies: HashMap<_, _> = replies.collect();
+        let replies: HashMap<_, _> =
+            replies.iter().map(|&(request, reply)| (request.to_owned(), reply.to_owned())).collect();
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let mut stream = BufReader::new(stream);

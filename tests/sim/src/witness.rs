@@ -245,8 +245,7 @@ impl Witness {
 
     fn durable(&self, group: GroupId, index: u64) -> Vec<Durable> {
         let disks = self.lock().disks.clone();
-        let all = disks.iter();
-        all.filter_map(|d| Durable::of(d, group, index)).collect()
+        disks.iter().filter_map(|d| Durable::of(d, group, index)).collect()
     }
 
     fn membership(disk: &Disk, group: GroupId) -> Option<v1::Membership> {

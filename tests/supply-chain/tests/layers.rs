@@ -210,8 +210,8 @@ fn nodes_link_no_unoptimised_crate() {
     let manifest = std::fs::read_to_string(super::root().join("Cargo.toml")).unwrap();
     let manifest: serde_json::Value = basic_toml::from_str(&manifest).unwrap();
     let overrides = manifest["profile"]["dev"]["package"].as_object().unwrap();
-    let unoptimised = overrides.iter().filter(|(_, o)| o["opt-level"] == 0);
-    let unoptimised: BTreeSet<&str> = unoptimised.map(|(name, _)| name.as_str()).collect();
+    let unoptimised: BTreeSet<&str> =
+        overrides.iter().filter(|(_, o)| o["opt-level"] == 0).map(|(name, _)| name.as_str()).collect();
     assert!(unoptimised.contains("sealane"), "{unoptimised:?}");
 
     let tree = cargo(&[
@@ -246,8 +246,11 @@ fn libraries_stay_with_their_owners() {
 #[test]
 fn proto_holds_exactly_the_crates_that_programs_of_different_folders_share() {
     let members = members();
-    let programs = members.iter().filter(|m| PROGRAMS.contains(&&*m.name));
-    let programs: Vec<_> = programs.map(|program| (program.folder(), linked_by(&program.name, &members))).collect();
+    let programs: Vec<_> = members
+        .iter()
+        .filter(|m| PROGRAMS.contains(&&*m.name))
+        .map(|program| (program.folder(), linked_by(&program.name, &members)))
+        .collect();
     for member in members.iter().filter(|m| !TESTS.contains(&&*m.name)) {
         let users = programs.iter().filter(|(_, l)| l.contains(&member.name));
         let folders: Vec<_> = BTreeSet::from_iter(users.map(|(folder, _)| folder.as_str())).into_iter().collect();

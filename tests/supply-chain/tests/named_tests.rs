@@ -56,11 +56,13 @@ fn every_test_that_a_page_names_exists() {
 fn every_recommendation_of_rfc_2505_is_shown_by_a_test() {
     let text = fs::read_to_string(super::root().join("docs/rfc2505.md")).unwrap();
     for section in RECOMMENDATIONS {
-        let rows = text.lines().filter(|line| {
-            let rest = line.strip_prefix(&format!("| 2.{section}"));
-            rest.is_some_and(|rest| rest.starts_with([' ', '.']))
-        });
-        let rows: Vec<&str> = rows.collect();
+        let rows: Vec<&str> = text
+            .lines()
+            .filter(|line| {
+                let rest = line.strip_prefix(&format!("| 2.{section}"));
+                rest.is_some_and(|rest| rest.starts_with([' ', '.']))
+            })
+            .collect();
         assert!(!rows.is_empty(), "2.{section} has no row");
         assert!(rows.iter().all(|row| !named(row).is_empty()), "{rows:?}");
     }

@@ -64,8 +64,7 @@ fn no_manifest_turns_the_mutants_on() {
             assert!(dependency.features.is_empty(), "{}", package.name);
             users += 1;
         }
-        let named = package.features.values().flatten();
-        let named: Vec<_> = named.filter(|f| f.contains(CRATE)).collect();
+        let named: Vec<_> = package.features.values().flatten().filter(|f| f.contains(CRATE)).collect();
         assert!(named.is_empty(), "{}: {named:?}", package.name);
     }
     assert!(users >= 5, "only {users} crates can be broken");

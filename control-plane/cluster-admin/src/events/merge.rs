@@ -105,8 +105,7 @@ impl Merge {
 
     /// Whether every event has been taken that the shards had when they were last asked.
     pub(super) fn is_drained(&self) -> bool {
-        let mut shards = self.shards.iter();
-        shards.all(|shard| shard.events.is_empty() && !shard.has_more)
+        self.shards.iter().all(|shard| shard.events.is_empty() && !shard.has_more)
     }
 
     /// Returns the position of each shard, in the order of their numbers.

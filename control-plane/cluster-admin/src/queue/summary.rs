@@ -82,8 +82,7 @@ fn merge(replies: Vec<v1::SummarizeQueueReply>, limit: usize) -> v1::QueueSummar
     summary.total_destinations = summary.total_destinations.max(known);
     let mut all: Vec<v1::DestinationSummary> = all.into_values().collect();
     all.sort_by_key(|d| Reverse(d.waiting));
-    let shown = all.into_iter().enumerate();
-    let shown = shown.filter(|(n, d)| *n < limit || !d.hold.is_empty());
+    let shown = all.into_iter().enumerate().filter(|(n, d)| *n < limit || !d.hold.is_empty());
     summary.destinations = shown.map(|(_, d)| d).collect();
     summary
 }

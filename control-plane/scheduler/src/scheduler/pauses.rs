@@ -262,8 +262,7 @@ impl Scheduler {
     pub fn parked(&self, id: MessageId, destination: &str, now_ms: u64) -> Option<(BlockReason, &LastError)> {
         let item = self.items.find(id, self.names.find(destination)?);
         let item = item.filter(|item| item.state == ItemState::Parked)?;
-        let keys = self.pause_keys_of(&item).iter();
-        let pauses = keys.filter_map(|(_, key)| self.pauses.get(key));
+        let pauses = self.pause_keys_of(&item).iter().filter_map(|(_, key)| self.pauses.get(key));
         let pause = pauses.max_by_key(|pause| pause.limiter.backoff.held_until())?;
         let blocked = match pause.limiter.backoff.held_until() {
             Some(until) if until > now_ms => Blocked::Until(until),

@@ -105,8 +105,7 @@ impl ResultRecorder {
         let Some(Answer::Leased(leased)) = committed.ok().and_then(|c| c.reply.result) else {
             return false;
         };
-        let granted = leased.granted.into_iter().flat_map(|g| g.recipients);
-        let granted: Vec<u32> = granted.collect();
+        let granted: Vec<u32> = leased.granted.into_iter().flat_map(|g| g.recipients).collect();
         let over = results(message, |n, _, _| granted.contains(&n));
         let ended = self.end(group, message, leased.epoch, over, Op::Results);
         match ended.await {

@@ -21,8 +21,7 @@ impl Failures {
         report: Option<&v1::EnqueueOp>,
     ) -> Self {
         let envelope = message.record.envelope.as_ref();
-        let failed = results.iter().filter(|r| r.outcome() == Outcome::Failed);
-        let failed = failed.filter_map(|r| {
+        let failed = results.iter().filter(|r| r.outcome() == Outcome::Failed).filter_map(|r| {
             let n = usize::try_from(r.recipient).ok()?;
             let mailbox = envelope?.recipients.get(n)?.mailbox.clone();
             let reply = r.reply.clone().unwrap_or_default();

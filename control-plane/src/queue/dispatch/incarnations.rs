@@ -120,8 +120,7 @@ impl Dispatch {
 
     /// Notes which incarnation of the relay sent this hello, and whether it is stopping.
     pub(crate) fn learn_incarnation(&self, relay: &str, session: u64, hello: &v1::DeliverHello) {
-        let groups = self.0.groups.iter();
-        let applied = groups.map(|g| (g.id(), g.view().applied)).collect();
+        let applied = self.0.groups.iter().map(|g| (g.id(), g.view().applied)).collect();
         self.incarnations().hello(relay, session, hello, applied);
     }
 

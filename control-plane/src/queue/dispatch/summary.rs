@@ -62,8 +62,7 @@ impl Dispatch {
         }
         let mut all: Vec<(String, DomainCounts)> = all.into_iter().collect();
         all.sort_unstable_by(|(a, m), (b, n)| n.all.waiting().cmp(&m.all.waiting()).then(a.cmp(b)));
-        let shown = all.iter().enumerate();
-        let shown = shown.filter(|(at, (name, _))| *at < limit || rules.holds.contains_key(name));
+        let shown = all.iter().enumerate().filter(|(at, (name, _))| *at < limit || rules.holds.contains_key(name));
         let destinations = shown.map(|(_, (name, counts))| self.summed_up(name, counts, &rules, now));
         let shards = self.index().built_shards();
         v1::SummarizeQueueReply {

@@ -31,8 +31,8 @@ pub(super) async fn check(cluster: &Cluster, registry: &Registry, named: &str, s
         return Ok(());
     };
     let is_missing = |id: &&u64| !answered.contains(id) || group.out_of_sync(**id).is_some();
-    let missing = group.voters.iter().filter(is_missing);
-    let missing: Vec<&str> = missing.filter_map(|id| Some(&registry.nodes.get(id)?.name[..])).collect();
+    let missing: Vec<&str> =
+        group.voters.iter().filter(is_missing).filter_map(|id| Some(&registry.nodes.get(id)?.name[..])).collect();
     if missing.is_empty() {
         // The group has too few replicas to lose one, which the state machine explains.
         return Ok(());

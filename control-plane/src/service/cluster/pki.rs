@@ -140,8 +140,7 @@ impl PkiService for PkiRpc {
         _: Request<v1::ListRevokedNodesRequest>,
     ) -> Result<Response<v1::ListRevokedNodesReply>, Status> {
         let list = self.revocations().current();
-        let nodes = list.revocations.iter().filter(|r| guards::is_node(r));
-        let nodes = nodes.map(|revocation| v1::Revocation {
+        let nodes = list.revocations.iter().filter(|r| guards::is_node(r)).map(|revocation| v1::Revocation {
             actor: String::new(),
             reason: String::new(),
             ..revocation.clone()

@@ -43,8 +43,7 @@ impl Throttle for ThrottleRpc {
             };
         }
         let mut decided = decided.into_iter();
-        let wait_ms = known.into_iter().map(|k| k.or_else(|| decided.next()));
-        let wait_ms: Option<Vec<u64>> = wait_ms.collect();
+        let wait_ms: Option<Vec<u64>> = known.into_iter().map(|k| k.or_else(|| decided.next())).collect();
         let wait_ms = wait_ms.ok_or_else(|| Status::internal("a question has no answer"))?;
         Ok(Response::new(v1::ThrottleReply { wait_ms }))
     }

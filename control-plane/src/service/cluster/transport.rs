@@ -34,8 +34,8 @@ impl TransportRpc {
         let rows = days.iter().flat_map(|day| &day.reports).flat_map(|r| &r.rows);
         let named: BTreeSet<IpAddr> = rows.filter_map(|row| row.source_ip.parse().ok()).collect();
         let policy = self.policy.current().parsed;
-        let egress = policy.egress_addresses().iter();
-        let egress = egress.filter(|address| address.parse().is_ok_and(|ip| named.contains(&ip)));
+        let egress =
+            policy.egress_addresses().iter().filter(|address| address.parse().is_ok_and(|ip| named.contains(&ip)));
         let relays = self.dispatch.relays().into_iter().map(|relay| relay.name);
         let relays = self.relay_reports.of(relays, Instant::now());
         let hostnames = relays.into_iter().map(|report| report.hostname);

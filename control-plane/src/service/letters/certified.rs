@@ -72,16 +72,19 @@ pub(crate) fn proof(meta: &impl ReadTables, r: &v1::CertifiedRecord) -> Result<S
         return Ok(String::new());
     };
     let size = signer::proven_size(r);
-    let logged = r.entries.iter().map(|index| {
-        let entry = evidence::entry(meta, *index)?.unwrap_or_default();
-        let path = files::inclusion(meta, *index, size)?;
-        Ok(Logged {
-            entry: String::from_utf8_lossy(&entry).into_owned(),
-            index: *index,
-            path: path.iter().map(|hash| hex(hash)).collect(),
+    let logged = r
+        .entries
+        .iter()
+        .map(|index| {
+            let entry = evidence::entry(meta, *index)?.unwrap_or_default();
+            let path = files::inclusion(meta, *index, size)?;
+            Ok(Logged {
+                entry: String::from_utf8_lossy(&entry).into_owned(),
+                index: *index,
+                path: path.iter().map(|hash| hex(hash)).collect(),
+            })
         })
-    });
-    let logged = logged.collect::<Result<Vec<_>, TableError>>()?;
+        .collect::<Result<Vec<_>, TableError>>()?;
     // The two differ for a delivery that was continued from a backup.
     let signers = [&r.offer, &head].map(|signed| keys.signer_of(signed));
     let mut lines: Vec<String> = signers.into_iter().flatten().map(PublicKey::line).collect();

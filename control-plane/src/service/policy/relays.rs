@@ -11,8 +11,8 @@ impl PolicyRpc {
     /// Checks those of `documents` that differ from the `old` ones. Every relay has a stream to every
     /// node, so this node knows them all.
     pub(super) fn check_relays(&self, documents: &[v1::Document], old: &[v1::Document]) -> Result<(), Status> {
-        let relays = self.dispatch.relays().into_iter();
-        let relays = relays.map(|relay| (self.dispatch.relay_version(&relay.name), relay.name));
+        let relays =
+            self.dispatch.relays().into_iter().map(|relay| (self.dispatch.relay_version(&relay.name), relay.name));
         let Some((version, name)) = relays.min().filter(|(v, _)| *v < CLUSTER_VERSION) else {
             return Ok(());
         };

@@ -164,8 +164,8 @@ impl AdminRpc {
                 whole.push(id);
                 continue;
             }
-            let waiting = chosen.iter().filter(|(_, state)| *state != State::Leased);
-            let waiting: Vec<u32> = waiting.map(|(number, _)| *number).collect();
+            let waiting: Vec<u32> =
+                chosen.iter().filter(|(_, state)| *state != State::Leased).map(|(number, _)| *number).collect();
             let mut is_pending = false;
             if waiting.len() < chosen.len() {
                 is_pending = after_attempt && return_after_attempt(group, &m, target, actor).await;

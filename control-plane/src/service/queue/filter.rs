@@ -51,8 +51,9 @@ impl Filter {
         id.truncate(id.floor_char_boundary(MESSAGE_ID));
         let destination = r.destination.trim().trim_end_matches('.');
         let [destination, from, to] = [destination, &r.from, &r.to].map(str::to_ascii_lowercase);
-        let texts = [&destination, &from, &to, &id, &r.hold, &r.submitter].into_iter();
-        let texts = texts.filter(|text| !matches!(text.as_str(), "" | "<>"));
+        let texts = [&destination, &from, &to, &id, &r.hold, &r.submitter]
+            .into_iter()
+            .filter(|text| !matches!(text.as_str(), "" | "<>"));
         Self {
             texts: texts.filter_map(|text| search(text)).collect(),
             destination,

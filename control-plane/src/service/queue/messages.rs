@@ -157,8 +157,7 @@ impl AdminRpc {
                 sha256 = digest.ok().flatten().unwrap_or_default();
             }
         }
-        let open = message.recipients.iter().zip(&m.recipients);
-        let open = open.filter(|(_, r)| is_open(r));
+        let open = message.recipients.iter().zip(&m.recipients).filter(|(_, r)| is_open(r));
         Ok(v1::ShowMessageReply {
             entry: m.record.entry.clone(),
             trace: m.record.trace.clone(),
@@ -193,8 +192,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
     let envelope = m.record.envelope.clone().unwrap_or_default();
     let entry = m.record.entry.clone().unwrap_or_default();
     let now = why.now().wall_ms;
-    let recipients = m.recipients.iter().zip(&envelope.recipients).enumerate();
-    let recipients = recipients.map(|(n, (r, given))| {
+    let recipients = m.recipients.iter().zip(&envelope.recipients).enumerate().map(|(n, (r, given))| {
         let mut why = why.of(m, n);
         if why.reason_kind == Reason::Paused && view.scope.is_limited() {
             // The full text quotes the destination's last reply, which may be to another team.

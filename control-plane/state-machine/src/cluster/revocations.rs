@@ -161,8 +161,7 @@ fn describe(change: &Change) -> (&'static str, String) {
     let hex = |key: &Bytes| key.iter().map(|b| format!("{b:02x}")).collect::<String>();
     match change {
         Change::Revoke(r) => {
-            let excepted = r.accepted_keys.iter();
-            let excepted: String = excepted.map(|k| format!(", except key {}", hex(k))).collect();
+            let excepted: String = r.accepted_keys.iter().map(|k| format!(", except key {}", hex(k))).collect();
             let colon = if r.reason.is_empty() { "" } else { ": " };
             let detail = format!("{}{excepted}{colon}{}", r.identity, r.reason);
             ("pki.revoke", detail)

@@ -77,8 +77,7 @@ pub(crate) fn remove_sender(t: &mut impl WriteTables, key: &[u8]) -> Result<bool
 /// Returns all stored clients, including those that have expired.
 pub(crate) fn all(t: &impl ReadTables) -> Result<Vec<v1::TlsRefusal>, TableError> {
     let rows = t.scan(Table::TlsRefusal, b"", b"", MAX_CLIENTS + MAX_CLIENTS_PER_COMMAND)?;
-    let rows = rows.into_iter();
-    rows.map(|(_, v)| decode(Table::TlsRefusal, v)).collect()
+    rows.into_iter().map(|(_, v)| decode(Table::TlsRefusal, v)).collect()
 }
 
 /// Deletes expired and surplus clients. Scanning the whole table is affordable, because a relay

@@ -64,6 +64,5 @@ pub(crate) fn is_full(t: &impl ReadTables, o: &v1::CountWarmUpRequest) -> Result
 pub(crate) fn of_domain(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1::WarmUpRecord>, TableError> {
     let prefix = prefix(u32::try_from(now_ms / DAY).unwrap_or(u32::MAX), domain);
     let rows = t.scan(Table::WarmUp, &prefix, &prefix_end(&prefix), MAX_QUERY_ROWS)?;
-    let records = rows.into_iter();
-    records.map(|(_, v)| decode(Table::WarmUp, v)).collect()
+    rows.into_iter().map(|(_, v)| decode(Table::WarmUp, v)).collect()
 }

@@ -93,8 +93,7 @@ pub(crate) fn close<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<Answe
 fn rows(t: &impl ReadTables, first: u64, last: u64) -> Result<Vec<(u64, Hash, Option<MessageId>)>, TableError> {
     let from = key(RECORD, &[&first.to_be_bytes()]);
     let to = key(RECORD, &[&last.to_be_bytes(), &[0]]);
-    let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter();
-    let rows = rows.map(|(at, row)| {
+    let rows = t.scan(TABLE, &from, &to, MAX_BATCH_RECORDS)?.into_iter().map(|(at, row)| {
         let id = row.get(32..).filter(|id| !id.is_empty());
         let id = id.map(MessageId::from_slice).transpose();
         let id = id.map_err(|_| broken(TABLE))?;

@@ -93,8 +93,8 @@ pub fn to_show(t: &impl ReadTables) -> Result<Option<v1::CheckpointRecord>, Tabl
 /// signatures.
 pub fn covering(t: &impl ReadTables, entry: u64) -> Result<Option<v1::CheckpointRecord>, TableError> {
     let from = row_key(entry.saturating_add(1));
-    let rows = t.scan(TABLE, &from, &[NODE_KEY], 2)?.into_iter();
-    let mut heads = rows.map(|(_, row)| decode::<v1::CheckpointRecord>(TABLE, row));
+    let mut heads =
+        t.scan(TABLE, &from, &[NODE_KEY], 2)?.into_iter().map(|(_, row)| decode::<v1::CheckpointRecord>(TABLE, row));
     let Some(first) = heads.next().transpose()? else {
         return Ok(None);
     };
@@ -105,8 +105,10 @@ pub fn covering(t: &impl ReadTables, entry: u64) -> Result<Option<v1::Checkpoint
 
 /// Returns the public co-signing keys of the control-plane nodes, as lines of a key file.
 pub fn cosigners(t: &impl ReadTables) -> Result<Vec<String>, TableError> {
-    let rows = t.scan(TABLE, &[NODE_KEY], &[NODE_KEY + 1], ALL)?.into_iter();
-    let rows = rows.map(|(_, row)| String::from_utf8(row.into()).map_err(|_| broken(TABLE)));
+    let rows = t
+        .scan(TABLE, &[NODE_KEY], &[NODE_KEY + 1], ALL)?
+        .into_iter()
+        .map(|(_, row)| String::from_utf8(row.into()).map_err(|_| broken(TABLE)));
     rows.collect()
 }
 

@@ -13,8 +13,7 @@ const ALL: usize = 10_000;
 
 /// Returns all trace keys, oldest first.
 pub fn keys(t: &impl ReadTables) -> Result<Vec<v1::TraceKeyRecord>, TableError> {
-    let rows = t.scan(Table::TraceKey, b"", b"", ALL)?.into_iter();
-    rows.map(|(_, row)| decode(Table::TraceKey, row)).collect()
+    t.scan(Table::TraceKey, b"", b"", ALL)?.into_iter().map(|(_, row)| decode(Table::TraceKey, row)).collect()
 }
 
 /// Returns the public half of a stored key.

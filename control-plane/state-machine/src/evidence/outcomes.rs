@@ -135,8 +135,7 @@ pub(super) fn delete(t: &mut impl WriteTables, index: u64) -> Result<(), TableEr
 
 /// Writes the text of a recipient's outcome again, from the history `m`.
 fn text(salt_key: &[u8], id: MessageId, m: &v1::MessageHistory, recipient: u32) -> Option<String> {
-    let mut parts = m.recipients.iter();
-    let part = parts.find(|part| part.recipients.contains(&recipient))?;
+    let part = m.recipients.iter().find(|part| part.recipients.contains(&recipient))?;
     let writer = Writer::new(salt_key, id, m.envelope.as_ref()?, m.entry.as_ref()?);
     writer.text(&Outcome {
         recipient,

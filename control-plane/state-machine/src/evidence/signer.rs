@@ -85,8 +85,10 @@ impl TraceKeys {
     pub fn signatures<'a>(&'a self, text: &'a str) -> impl Iterator<Item = String> + 'a {
         let newest = self.private.first().map(|key| key.public().name());
         let names = [text.lines().next(), newest];
-        let keys = self.private.iter();
-        keys.filter(move |key| names.contains(&Some(key.public().name()))).map(|key| note::signature_line(text, key))
+        self.private
+            .iter()
+            .filter(move |key| names.contains(&Some(key.public().name())))
+            .map(|key| note::signature_line(text, key))
     }
 
     /// Returns the signed checkpoint for the proof of a delivery, or `None` if the key of its offer

@@ -55,8 +55,7 @@ impl Deliveries {
                 continue;
             };
             let host = reply.remote.split(' ').next().unwrap_or_default();
-            let numbers = part.recipients.iter();
-            let recipients = numbers.filter_map(|n| given.get(usize::try_from(*n).ok()?));
+            let recipients = part.recipients.iter().filter_map(|n| given.get(usize::try_from(*n).ok()?));
             let domains: BTreeSet<String> = recipients.map(v1::Recipient::domain).collect();
             kinds.extend(domains.into_iter().map(|domain| {
                 let of_reply = [host, &tls.verification, &reply.tls_row];

@@ -57,8 +57,7 @@ pub fn configured(t: &impl ReadTables) -> Result<(u64, Vec<Webhook>), TableError
 
 /// Returns the names of the webhooks among keys of the form "Kind/name".
 fn names<'a>(keys: impl IntoIterator<Item = &'a String>) -> BTreeSet<&'a str> {
-    let keys = keys.into_iter();
-    keys.filter_map(|key| key.strip_prefix(PREFIX)).collect()
+    keys.into_iter().filter_map(|key| key.strip_prefix(PREFIX)).collect()
 }
 
 /// Returns the refusal of a policy change that would leave too many webhooks.

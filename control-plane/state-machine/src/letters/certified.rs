@@ -63,8 +63,7 @@ pub fn is_known(t: &impl ReadTables, id: MessageId, recipient: u32) -> Result<bo
 /// ids.
 pub fn list(t: &impl ReadTables, behind: &[u8], limit: usize) -> Result<Vec<v1::CertifiedRecord>, TableError> {
     let from = [behind, &[0]].concat();
-    let rows = t.scan(TABLE, &from, b"", limit)?.into_iter();
-    let rows = rows.map(|(_, row)| crate::records::decode(TABLE, row));
+    let rows = t.scan(TABLE, &from, b"", limit)?.into_iter().map(|(_, row)| crate::records::decode(TABLE, row));
     rows.collect()
 }
 

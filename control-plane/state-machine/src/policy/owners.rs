@@ -129,8 +129,7 @@ pub fn check(
     let Some(key) = unlisted.filter(|_| scope == Scope::WholePolicy) else {
         return Ok(());
     };
-    let names = record.owners.iter().map(|owner| owner.name.as_str());
-    let mut names: Vec<&str> = names.take(MAX_NAMES).collect();
+    let mut names: Vec<&str> = record.owners.iter().map(|owner| owner.name.as_str()).take(MAX_NAMES).collect();
     if record.owners.len() > MAX_NAMES {
         names.push("and others");
     }

@@ -51,8 +51,7 @@ fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
             keys.collect()
         }
         Some(Kind::Protection(protection)) => {
-            let smime = protection.smime.iter_mut().chain(&mut protection.smime_users);
-            let smime = smime.map(|key| NeededSecret {
+            let smime = protection.smime.iter_mut().chain(&mut protection.smime_users).map(|key| NeededSecret {
                 field: "sign.smime.key",
                 public: key.certificate_pem.as_bytes(),
                 value: &mut key.key_pem,

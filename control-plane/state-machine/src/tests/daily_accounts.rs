@@ -83,8 +83,7 @@ fn restored(submitter: &str, n: u8, states: &[State]) -> Op {
 fn read(log: &Log, day: u32) -> (DayState, Accounts) {
     let found = daily_accounts::day(&log.tables, day).unwrap();
     let state = found.state();
-    let accounts = found.accounts.into_iter();
-    let accounts = accounts.map(|held| (held.holder, held.account.unwrap()));
+    let accounts = found.accounts.into_iter().map(|held| (held.holder, held.account.unwrap()));
     (state, accounts.collect())
 }
 

@@ -138,8 +138,7 @@ impl Groups {
 
     /// Returns the size of a table's keys and values in all groups, in bytes.
     pub(super) fn bytes(&self, table: Table) -> u64 {
-        let groups = self.tables.iter();
-        let rows = groups.flat_map(|t| t.scan(table, b"", b"", usize::MAX).unwrap());
+        let rows = self.tables.iter().flat_map(|t| t.scan(table, b"", b"", usize::MAX).unwrap());
         rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
     }
 }

@@ -26,8 +26,7 @@ fn history_of(log: &Log, n: u8) -> v1::MessageHistory {
 }
 
 fn states(m: &v1::MessageHistory) -> Vec<(Vec<u32>, State, u32)> {
-    let parts = m.recipients.iter();
-    let parts = parts.map(|p| (p.recipients.clone(), p.state(), p.attempts));
+    let parts = m.recipients.iter().map(|p| (p.recipients.clone(), p.state(), p.attempts));
     parts.collect()
 }
 

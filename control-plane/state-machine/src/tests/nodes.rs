@@ -193,8 +193,7 @@ fn a_replacement_takes_exactly_the_replicas_of_the_lost_node() {
     assert_eq!(log.change(Action::Replace, "b", "d"), d);
     assert_eq!((log.state(b), log.state(d)), (State::Removed, State::Active));
     let leader_and_all = |g: v1::GroupPlacement| {
-        let nodes = g.nodes.into_iter().map(|n| if n == b { d } else { n });
-        let nodes: Vec<u64> = nodes.collect();
+        let nodes: Vec<u64> = g.nodes.into_iter().map(|n| if n == b { d } else { n }).collect();
         (g.group, nodes[0], nodes.into_iter().collect::<BTreeSet<_>>())
     };
     let of = |p: v1::PlacementRecord| p.groups.into_iter().map(leader_and_all).collect::<Vec<_>>();

@@ -76,8 +76,7 @@ fn every_kind(secret: impl Fn(u8) -> String) -> Vec<v1::Document> {
 }
 
 fn documents_at(log: &Log, revision: u64) -> Vec<v1::Document> {
-    let encoded = at(log, revision).unwrap().into_values();
-    encoded.map(|d| v1::Document::decode(d).unwrap()).collect()
+    at(log, revision).unwrap().into_values().map(|d| v1::Document::decode(d).unwrap()).collect()
 }
 
 /// Returns whether any row of any table contains `text`.

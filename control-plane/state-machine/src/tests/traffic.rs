@@ -37,8 +37,7 @@ fn buckets(log: &Log) -> Vec<TrafficBucket> {
 
 /// Returns the start of each bucket relative to `START`, and its accepted recipients.
 fn accepted(log: &Log) -> Vec<(u64, u64)> {
-    let all = buckets(log).into_iter();
-    all.map(|b| (b.start_ms - START, b.accepted)).collect()
+    buckets(log).into_iter().map(|b| (b.start_ms - START, b.accepted)).collect()
 }
 
 /// Counts refusals as the handler of an entry at time `now` does.

@@ -95,8 +95,7 @@ fn the_replaced_secrets_of_a_webhook_are_erased() {
     change(&mut log, &["a"], "current", &[]);
     let is_in_history = |log: &Log| {
         let rows = log.tables.scan(Table::PolicyHistory, b"", b"", usize::MAX);
-        let mut rows = rows.unwrap().into_iter();
-        rows.any(|(_, row)| row.windows(8).any(|part| part == b"replaced"))
+        rows.unwrap().into_iter().any(|(_, row)| row.windows(8).any(|part| part == b"replaced"))
     };
     assert!(is_in_history(&log));
     let erase = Op::ErasePolicySecrets(v1::ErasePolicySecretsOp { through: 2 });

@@ -183,8 +183,7 @@ impl Database {
         }
         let position = wal.extent().end;
         let logged = wal.append(&changes)?;
-        let passing = changes.iter().filter(|c| wal.held.write_through(c, position));
-        let passing: Vec<&Change> = passing.collect();
+        let passing: Vec<&Change> = changes.iter().filter(|c| wal.held.write_through(c, position)).collect();
         self.tables.write(passing, Some(wal.extent()))?;
         let mut state = self.state();
         state.overlay.settle(&changes, &logged);

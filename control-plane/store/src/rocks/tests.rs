@@ -61,8 +61,7 @@ fn range<'a>(family: Family, from: &'a [u8], to: &'a [u8]) -> Range<'a> {
 
 fn rows(model: &Model, range: &Range<'_>) -> Vec<OwnedRow> {
     let within = |key: &[u8]| range.from <= key && key < range.to;
-    let rows = model.iter();
-    let rows = rows.filter(|((family, key), _)| *family == range.family && within(key));
+    let rows = model.iter().filter(|((family, key), _)| *family == range.family && within(key));
     rows.map(|((_, k), v)| (k.clone(), v.clone())).collect()
 }
 

@@ -236,8 +236,11 @@ mod tests {
     fn keys_are_listed_for_all_submitters_or_for_one_that_exists() {
         let policy = policy_with("[{ id: old }, { id: new }]");
         let listed = |name| {
-            let all = list(&policy, name).unwrap().into_iter();
-            all.map(|key| format!("{} {}", key.submitter, key.id)).collect::<Vec<_>>()
+            list(&policy, name)
+                .unwrap()
+                .into_iter()
+                .map(|key| format!("{} {}", key.submitter, key.id))
+                .collect::<Vec<_>>()
         };
         assert_eq!(listed(None), ["app other", "web old", "web new"]);
         assert_eq!(listed(Some("app")), ["app other"]);

@@ -13,8 +13,7 @@ const HOST_PREFIX: &str = "__Host-";
 /// Returns the name and value of each cookie of a request.
 pub(crate) fn all(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     // Split the bytes, because another application's cookie need not be ASCII.
-    let fields = headers.get_all(COOKIE).into_iter();
-    let cookies = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+    let cookies = headers.get_all(COOKIE).into_iter().flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     cookies.filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='))
 }
 

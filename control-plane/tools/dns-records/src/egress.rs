@@ -123,8 +123,7 @@ impl Sources {
     /// Returns the address and PTR records of the EHLO names. Some may be among those of `hosts`.
     pub(crate) fn records(&self, hosts: &[Host]) -> Vec<Record> {
         let is_known = |name: &String| self.named.contains_key(name) || hosts.iter().any(|host| host.name == *name);
-        let named = self.named.iter();
-        let named = named.map(|(name, addresses)| (name, addresses.iter().copied().collect()));
+        let named = self.named.iter().map(|(name, addresses)| (name, addresses.iter().copied().collect()));
         let translated = self.translated.iter().filter(|name| !is_known(name));
         let all = named.chain(translated.map(|name| (name, Vec::new())));
         all.flat_map(|(name, addresses)| {

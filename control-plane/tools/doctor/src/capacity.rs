@@ -106,12 +106,14 @@ fn reach(subject: &str, reach: &Reach, settings: Settings) -> Finding {
 fn free_space(volumes: &[Volume]) -> Finding {
     let subject = "free space";
     let lines: Vec<String> = volumes.iter().map(describe).collect();
-    let too_small = volumes.iter().filter_map(|volume| match volume.outlook {
-        // A failure names the volume too, but this finding must not read "ok".
-        Outlook::Full | Outlook::Fills { is_too_small: true, .. } => Some(volume.node.as_str()),
-        _ => None,
-    });
-    let too_small: Vec<&str> = too_small.collect();
+    let too_small: Vec<&str> = volumes
+        .iter()
+        .filter_map(|volume| match volume.outlook {
+            // A failure names the volume too, but this finding must not read "ok".
+            Outlook::Full | Outlook::Fills { is_too_small: true, .. } => Some(volume.node.as_str()),
+            _ => None,
+        })
+        .collect();
     if too_small.is_empty() {
         return ok(subject, lines.join("\n"));
     }

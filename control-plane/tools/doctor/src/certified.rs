@@ -35,8 +35,11 @@ async fn open_offers(cluster: &Cluster) -> (Vec<Offer>, bool) {
         });
         // A cluster that cannot list deliveries is too old to have any, or is reported elsewhere.
         let page = page.await.unwrap_or_default();
-        let open = page.records.iter().filter(|r| r.state() == State::Offered);
-        let open = open.filter(|r| !page.offers_with_link.contains(&r.offer_id));
+        let open = page
+            .records
+            .iter()
+            .filter(|r| r.state() == State::Offered)
+            .filter(|r| !page.offers_with_link.contains(&r.offer_id));
         uses_pickup |= !page.offers_with_link.is_empty();
         offers.extend(open.filter_map(|record| {
             let (text, _) = record.offer.rsplit_once("\n\n")?;

@@ -36,8 +36,7 @@ fn routes_of(document: &v1::Document) -> Vec<(String, &v1::Route)> {
             Kind::Domain(v1::DomainDocument { route, .. }) | Kind::Destination(v1::DestinationDocument { route, .. }),
         ) => route.iter().map(|route| (key.clone(), route)).collect(),
         Some(Kind::Flow(flow)) => {
-            let rules = flow.rules.iter();
-            let routed = rules.filter_map(|rule| rule.when.as_ref().zip(rule.route.as_ref()));
+            let routed = flow.rules.iter().filter_map(|rule| rule.when.as_ref().zip(rule.route.as_ref()));
             let named = routed.map(|(when, route)| (format!("{key}: {}", when.name), route));
             named.collect()
         }

@@ -46,8 +46,7 @@ fn shortage_or_move(view: &ClusterView) -> Option<Finding> {
             warn(SUBJECT, &head.shortage, help)
         });
     }
-    let moving = view.groups.iter().filter(|group| !placed(group));
-    let moving: Vec<String> = moving.map(group_name).collect();
+    let moving: Vec<String> = view.groups.iter().filter(|group| !placed(group)).map(group_name).collect();
     let text = format!("replicas of {} are moving", moving.join(", "));
     (!moving.is_empty()).then(|| warn(SUBJECT, text, "wait: sealane cluster status"))
 }

@@ -29,8 +29,11 @@ fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]
         findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
     }
     // A shard without a quorum has a finding of its own.
-    let missing = groups.iter().filter(|g| g.quorum && g.waiting > 0 && !examined.contains(&g.group));
-    let missing: Vec<String> = missing.map(|g| g.group.to_string()).collect();
+    let missing: Vec<String> = groups
+        .iter()
+        .filter(|g| g.quorum && g.waiting > 0 && !examined.contains(&g.group))
+        .map(|g| g.group.to_string())
+        .collect();
     if !missing.is_empty() {
         let text = format!(
             "not checked: the mail of shard {}, whose leader is newly elected or runs an older version",

@@ -78,8 +78,7 @@ mod tests {
 
     #[test]
     fn make_run_builds_all_that_a_local_cluster_needs() {
-        let mut lines = include_str!("../../../../Makefile").lines();
-        let built = lines.find_map(|line| line.strip_prefix("LOCAL := "));
+        let built = include_str!("../../../../Makefile").lines().find_map(|line| line.strip_prefix("LOCAL := "));
         let needed = LOCAL.map(|name| format!("--bin {name}")).join(" ");
         assert_eq!(built, Some(needed.as_str()));
     }

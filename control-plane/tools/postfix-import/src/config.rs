@@ -105,8 +105,7 @@ impl<'a> Postfix<'a> {
 
     /// Returns the internal service with this name, such as a transport.
     pub(crate) fn service(&self, name: &str) -> Option<&Service> {
-        let mut services = self.services.iter();
-        services.find(|service| service.name == name && service.kind != "inet")
+        self.services.iter().find(|service| service.name == name && service.kind != "inet")
     }
 
     pub(crate) fn is_variable(&self, origin: &Origin) -> bool {

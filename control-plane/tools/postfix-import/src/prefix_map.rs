@@ -66,8 +66,7 @@ impl<V: Clone> PrefixMap<V> {
     /// Whether a key of one map covers a key of the other.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let (small, large) = by_size(self, other);
-        let mut keys = small.0.keys();
-        keys.any(|key| large.covers(key) || large.has_within(key))
+        small.0.keys().any(|key| large.covers(key) || large.has_within(key))
     }
 
     /// Returns the entries of each map that the other covers.

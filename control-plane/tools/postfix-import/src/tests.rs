@@ -96,8 +96,11 @@ impl Imported {
 
     /// Returns each mailbox with its first next hop, for mail from inside.
     fn deliveries(&self, from: &str, to: &str) -> String {
-        let all = self.explain(INSIDE, from, to, &[]).deliveries.into_iter();
-        let all = all.map(|d| format!("{} {}", d.mailbox, d.next_hop.unwrap_or("mx".into())));
+        let all = self
+            .explain(INSIDE, from, to, &[])
+            .deliveries
+            .into_iter()
+            .map(|d| format!("{} {}", d.mailbox, d.next_hop.unwrap_or("mx".into())));
         all.collect::<Vec<_>>().join(", ")
     }
 

@@ -104,8 +104,8 @@ impl Connection {
     /// Returns channels to the configured addresses and to all other members of the cluster,
     /// because not every node holds every shard.
     pub(crate) async fn all_nodes(&self) -> anyhow::Result<Vec<(String, NodeChannel)>> {
-        let configured = self.current_channels().await?.into_iter();
-        let mut all: Vec<_> = configured.map(|(a, channel)| (a, channel.into())).collect();
+        let mut all: Vec<_> =
+            self.current_channels().await?.into_iter().map(|(a, channel)| (a, channel.into())).collect();
         for node in self.members().await? {
             if !all.iter().any(|(a, _)| *a == node.address) {
                 all.push((node.address.clone(), self.member(&node)?));

@@ -49,8 +49,7 @@ mod tests {
     fn every_command_is_in_exactly_one_group() {
         let program = Cli::command();
         let mut defined: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
-        let listed = GROUPS.iter().flat_map(|(_, names)| names.split(' '));
-        let mut listed: Vec<&str> = listed.collect();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
         defined.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, defined);

@@ -179,8 +179,8 @@ fn recipients(call: &Call, fields: &[Field<'_>]) -> Result<Vec<String>, Failure>
         let resent = values(["Resent-To", "Resent-Cc", "Resent-Bcc"]);
         lists.extend(if resent.is_empty() { values(["To", "Cc", "Bcc"]) } else { resent });
     }
-    let all = lists.iter().flat_map(|list| address_list::addresses(list));
-    let all: Vec<String> = all.take(MAX_RECIPIENTS + 1).collect();
+    let all: Vec<String> =
+        lists.iter().flat_map(|list| address_list::addresses(list)).take(MAX_RECIPIENTS + 1).collect();
     match all.len() {
         0 if call.reads_recipients => Err(Exit::DataErr.because("the header names no recipient")),
         0 => Err(Exit::Usage.because("name a recipient, or use -t")),

@@ -35,8 +35,10 @@ fn names() -> Vec<String> {
 fn names_in(hostname: &str, hosts: &str) -> Vec<String> {
     // A line of hosts(5) may list web sites too. Only the host name with a domain is another name of the machine.
     let prefix = format!("{}.", hostname.to_ascii_lowercase());
-    let lines = hosts.lines().filter_map(|line| line.split('#').next());
-    let lines = lines.filter(|line| line.split_whitespace().any(|name| name == hostname));
+    let lines = hosts
+        .lines()
+        .filter_map(|line| line.split('#').next())
+        .filter(|line| line.split_whitespace().any(|name| name == hostname));
     let qualified = lines.flat_map(|line| line.split_whitespace().skip(1));
     let qualified = qualified.filter(|name| name.to_ascii_lowercase().starts_with(&prefix));
     let short = hostname.split_once('.').map(|(short, _)| short);

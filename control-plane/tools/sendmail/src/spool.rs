@@ -86,8 +86,7 @@ impl Spool {
     pub(crate) fn add(&mut self, id: SpoolId, message: &Message, now: Instant) -> Result<(), Failure> {
         let owner = &message.envelope.owner;
         let bytes = file::encode(message);
-        let own = self.entries.values();
-        let own = own.filter(|entry| entry.owner() == Some(owner.uid));
+        let own = self.entries.values().filter(|entry| entry.owner() == Some(owner.uid));
         let (count, used) = own.fold((0, 0), |(count, used), e| (count + 1, used + e.size));
         let size = bytes.len() as u64;
         if count >= self.limits.messages_per_user || used + size > self.limits.size_per_user.0 {
@@ -107,10 +106,12 @@ impl Spool {
     /// Returns the messages that are due: the oldest of each account, then the second of each, and so on. So the
     /// backlog of one account does not delay the others.
     pub(crate) fn due(&self, now: Instant) -> Vec<SpoolId> {
-        let due = self.entries.iter();
-        let due = due.filter(|(_, entry)| entry.is_pending() && entry.due <= now);
-        let mut due: Vec<_> =
-            due.filter_map(|(id, e)| e.envelope.as_ref().map(|e| (e.arrived_s, e.owner.uid.0, *id))).collect();
+        let mut due: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.is_pending() && entry.due <= now)
+            .filter_map(|(id, e)| e.envelope.as_ref().map(|e| (e.arrived_s, e.owner.uid.0, *id)))
+            .collect();
         due.sort_unstable();
         let mut turns = BTreeMap::<u32, usize>::new();
         let mut turn = |owner| *turns.entry(owner).and_modify(|n| *n += 1).or_default();

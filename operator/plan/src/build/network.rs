@@ -116,8 +116,7 @@ fn telemetry(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
 /// authority, and to those that the spec lists. A NetworkPolicy cannot name hosts, so any address is
 /// allowed.
 fn outside(c: &ValidCluster) -> Option<NetworkPolicyEgressRule> {
-    let witnesses = trace_log::witnesses(c.spec()).iter();
-    let mut numbers: BTreeSet<u16> = witnesses.filter_map(|w| port_of(&w.url)).collect();
+    let mut numbers: BTreeSet<u16> = trace_log::witnesses(c.spec()).iter().filter_map(|w| port_of(&w.url)).collect();
     let authority = trace_log::timestamps(c.spec());
     numbers.extend(authority.and_then(port_of));
     numbers.extend(&c.spec().network_policy.control_plane_egress_ports);

@@ -231,7 +231,6 @@ fn recheck_at(f: &CertInput, trusted: &[Trust]) -> u64 {
     let a = &f.authority;
     let leaves = f.identities.iter().filter_map(|i| i.leaf.as_ref());
     let renewals = leaves.map(|l| l.cert.renew_at()).chain(a.signing.as_ref().map(CertFacts::renew_at));
-    let waits = trusted.iter().flat_map(|t| [t.since, t.unused_since]);
-    let waits = waits.flatten().map(|at| at.saturating_add(f.mount));
+    let waits = trusted.iter().flat_map(|t| [t.since, t.unused_since]).flatten().map(|at| at.saturating_add(f.mount));
     renewals.chain(waits).filter(|at| *at > f.now).min().unwrap_or(f.now.saturating_add(f.mount))
 }

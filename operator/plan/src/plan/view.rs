@@ -130,8 +130,8 @@ impl<'a> View<'a> {
 
     /// Names the groups in which the member with this id is a voter that is not in sync.
     fn out_of_sync(&self, id: u64) -> Option<String> {
-        let groups = self.groups().iter().filter(|g| g.out_of_sync.contains(&id));
-        let groups: Vec<String> = groups.map(|g| g.group.to_string()).collect();
+        let groups: Vec<String> =
+            self.groups().iter().filter(|g| g.out_of_sync.contains(&id)).map(|g| g.group.to_string()).collect();
         (!groups.is_empty()).then(|| format!("not in sync in groups {}", groups.join(", ")))
     }
 

@@ -188,8 +188,10 @@ fn relay_nodes_do_not_start_with_the_backups_policy_while_there_is_another() {
 #[test]
 fn the_job_has_an_identity_and_network_access_only_while_it_may_run() {
     let mentions = |w: &World| -> Vec<String> {
-        let all = build::build(&input(&w.cluster())).objects().into_iter();
-        all.filter(|o| json!(o).to_string().contains("restore"))
+        build::build(&input(&w.cluster()))
+            .objects()
+            .into_iter()
+            .filter(|o| json!(o).to_string().contains("restore"))
             .map(|o| format!("{}/{}", o.types.as_ref().unwrap().kind, o.name_any()))
             .collect()
     };

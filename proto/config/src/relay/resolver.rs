@@ -99,8 +99,7 @@ impl ResolverConfig {
 
     /// Parses the names of the insecure zones.
     pub fn insecure_zones(&self) -> Result<Vec<DomainName>, ConfigError> {
-        let zones = self.insecure_zones.iter().map(|text| zone(text));
-        let zones = zones.collect::<Result<_, _>>();
+        let zones = self.insecure_zones.iter().map(|text| zone(text)).collect::<Result<_, _>>();
         zones.map_err(|e| ConfigError::field("resolver.insecureZones", e))
     }
 }

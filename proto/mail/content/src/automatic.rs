@@ -13,8 +13,10 @@ pub fn is_invitation(message: &[u8]) -> bool {
 pub fn is_automatic_reply(message: &[u8]) -> bool {
     let entity = Entity::parse(message);
     let is_labelled = |keyword: &str| {
-        let mut values = entity.all("auto-submitted").into_iter();
-        values.any(|value| value.trim_start().to_ascii_lowercase().starts_with(keyword))
+        entity
+            .all("auto-submitted")
+            .into_iter()
+            .any(|value| value.trim_start().to_ascii_lowercase().starts_with(keyword))
     };
     is_labelled("auto-replied")
         || (is_labelled("auto-generated") && !entity.all("in-reply-to").is_empty())

@@ -71,8 +71,7 @@ pub(crate) fn evaluate(
 }
 
 fn intermediates(others: &[&[u8]]) -> Vec<Certificate> {
-    let others = others.iter().filter(|der| der.len() <= MAX_CERTIFICATE_BYTES);
-    let others = others.take(MAX_INTERMEDIATES);
+    let others = others.iter().filter(|der| der.len() <= MAX_CERTIFICATE_BYTES).take(MAX_INTERMEDIATES);
     others.flat_map(|der| Certificate::parse(der)).collect()
 }
 

@@ -152,8 +152,8 @@ fn published(folder: &Path, signers: &[Signer]) -> Unbound {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap_or_else(|e| panic!("unbound: {e}. `make packages-test` installs it"));
-    let mut log = BufReader::new(unbound.stderr.take().unwrap()).lines();
-    let started = log.any(|line| line.unwrap().contains("start of service"));
+    let started =
+        BufReader::new(unbound.stderr.take().unwrap()).lines().any(|line| line.unwrap().contains("start of service"));
     assert!(started, "unbound does not start");
     Unbound(unbound)
 }

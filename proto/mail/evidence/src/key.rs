@@ -196,8 +196,7 @@ impl Keys {
     /// Parses a key file with one key per line. Empty lines and lines that begin with `#` are
     /// ignored.
     pub fn parse(file: &str) -> Result<Self, KeyError> {
-        let lines = file.lines().enumerate();
-        let lines = lines.map(|(n, line)| (n + 1, line.trim().trim_start_matches('\u{feff}')));
+        let lines = file.lines().enumerate().map(|(n, line)| (n + 1, line.trim().trim_start_matches('\u{feff}')));
         let keys = lines
             .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
             .map(|(n, line)| PublicKey::parse(line).map_err(|why| KeyError::Line(n, why)))

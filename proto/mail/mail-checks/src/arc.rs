@@ -13,8 +13,7 @@ pub(crate) fn has_weak(message: &AuthenticatedMessage<'_>) -> bool {
 
 /// Returns the failure of a chain that would cost too much to verify.
 pub(crate) fn over_limit(message: &AuthenticatedMessage<'_>) -> Option<Finding> {
-    let mut signatures = message.ams_headers.iter();
-    let is_over = signatures.any(|field| has_too_many_names(&field.header.h));
+    let is_over = message.ams_headers.iter().any(|field| has_too_many_names(&field.header.h));
     is_over.then(|| Finding::new("arc", "fail", TOO_MANY_NAMES))
 }
 

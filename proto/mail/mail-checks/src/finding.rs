@@ -100,8 +100,10 @@ impl Facts {
     /// Recovers the results from the methods and results of the findings that were recorded.
     pub fn of_recorded<'a>(findings: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Self {
         let result = |method| {
-            let mut all = RESULTS.into_iter();
-            all.find(|result| findings.clone().any(|found| found == (method, *result))).unwrap_or("none")
+            RESULTS
+                .into_iter()
+                .find(|result| findings.clone().any(|found| found == (method, *result)))
+                .unwrap_or("none")
         };
         Self { spf: result("spf"), dkim: result("dkim"), dmarc: result("dmarc"), arc: result("arc") }
     }

@@ -130,8 +130,7 @@ pub struct Mail {
 impl Mail {
     /// Returns the name under which the client counts as logged in, if it does.
     fn login(&self, settings: &Settings) -> Option<&str> {
-        let mut names = [self.user.as_str(), self.submitter.as_str()].into_iter();
-        let name = names.find(|name| !name.is_empty());
+        let name = [self.user.as_str(), self.submitter.as_str()].into_iter().find(|name| !name.is_empty());
         name.filter(|_| settings.trust_is_login || !self.is_trusted)
     }
 

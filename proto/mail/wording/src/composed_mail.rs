@@ -63,8 +63,7 @@ impl ComposedMail {
 
     /// Adds a table of the rows that have a value.
     pub(crate) fn facts(&mut self, rows: &[(&'static str, &str)]) {
-        let rows = rows.iter().map(|(label, value)| (*label, one_line(value)));
-        let rows = rows.filter(|(_, value)| !value.is_empty());
+        let rows = rows.iter().map(|(label, value)| (*label, one_line(value))).filter(|(_, value)| !value.is_empty());
         self.blocks.push(Block::Facts(rows.collect()));
     }
 
@@ -110,8 +109,7 @@ pub(crate) fn without_keyword(line: &str) -> String {
 
 /// Splits a text at its empty lines.
 fn paragraphs(text: &str) -> Vec<Vec<String>> {
-    let lines = text.lines().map(|line| without_keyword(&one_line(line)));
-    let lines: Vec<String> = lines.collect();
+    let lines: Vec<String> = text.lines().map(|line| without_keyword(&one_line(line))).collect();
     let groups = lines.split(String::is_empty);
     let groups = groups.filter(|group| !group.is_empty());
     groups.map(<[String]>::to_vec).collect()

@@ -50,8 +50,7 @@ impl ContentReads {
 
     /// Returns the variables with their values. `fields` has a value for each of `self.fields`.
     pub(super) fn variables(&self, fields: &[&str], size: u64) -> Vec<(String, Value)> {
-        let fields = self.fields.iter().zip(fields);
-        let fields = fields.map(|(name, text)| (variable(name), Value::from(*text)));
+        let fields = self.fields.iter().zip(fields).map(|(name, text)| (variable(name), Value::from(*text)));
         let size = Value::Int(i64::try_from(size).unwrap_or(i64::MAX));
         let size = self.has_size.then(|| (SIZE.to_owned(), size));
         fields.chain(size).collect()

@@ -107,8 +107,7 @@ impl<'a> Scope<'a> {
             }
             Expr::Select(select) => self.charge(&select.operand.expr, &mut cost),
             Expr::List(list) => {
-                let items = list.elements.iter();
-                let items = items.map(|item| self.charge(&item.expr, &mut cost));
+                let items = list.elements.iter().map(|item| self.charge(&item.expr, &mut cost));
                 let item = items.fold(Size::default(), Size::either);
                 Size::list(list.elements.len() as u64, item)
             }

@@ -83,11 +83,14 @@ impl Rule {
     pub(super) fn compile(document: &str, spec: v1::AccessRule, dialect: Dialect) -> Self {
         let condition = Condition::read(&spec.condition, dialect);
         let condition = condition.ok().flatten().map(Arc::new);
-        let lists = spec.lists.iter().map(|list| {
-            let answers = networks(&list.answers);
-            (Lookup::List(list.zone.clone()), answers, list.weight)
-        });
-        let lists: Vec<_> = lists.collect();
+        let lists: Vec<_> = spec
+            .lists
+            .iter()
+            .map(|list| {
+                let answers = networks(&list.answers);
+                (Lookup::List(list.zone.clone()), answers, list.weight)
+            })
+            .collect();
         let mut lookups: Vec<Lookup> = lists.iter().map(|(l, ..)| l.clone()).collect();
         let reads = |name| condition.as_ref().is_some_and(|c| c.reads(name));
         if !spec.client_name.is_empty() || reads("clientName") {

@@ -438,8 +438,7 @@ fn lint_says_where_it_stops_comparing_rules() {
     };
     let rules = (0..150).map(rule).collect::<Vec<_>>().join("\n");
     let all = hints(&parsed(&format!("{SERVED}kind: Access\nname: a\nrules:\n{rules}\n")).unwrap());
-    let ends = all.iter().filter(|hint| hint.contains("the search ends"));
-    let ends: Vec<&String> = ends.collect();
+    let ends: Vec<&String> = all.iter().filter(|hint| hint.contains("the search ends")).collect();
     assert_eq!(ends.len(), 1, "{all:?}");
     assert!(ends[0].starts_with("Access/a: rules: r141: from this rule on"), "{all:?}");
 }

@@ -282,9 +282,12 @@ impl YamlRule {
             None if then == Decision::Greylist => DEFAULT_GREYLIST_DELAY_MS,
             None => 0,
         };
-        let per = self.per.into_texts().into_iter();
-        let per = per.map(|word| parse_keyword("per", &word, PER));
-        let per = per.collect::<Result<Vec<Per>, ConversionError>>()?;
+        let per = self
+            .per
+            .into_texts()
+            .into_iter()
+            .map(|word| parse_keyword("per", &word, PER))
+            .collect::<Result<Vec<Per>, ConversionError>>()?;
         let recipients = match &self.count {
             Some(word) => parse_keyword("count", &word.0, COUNTED)?,
             None => false,

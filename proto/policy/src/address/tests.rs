@@ -57,8 +57,7 @@ fn policy(documents: &str) -> PolicySnapshot {
 }
 
 fn access_rules(rules: &[&str]) -> PolicySnapshot {
-    let rules = rules.iter().enumerate();
-    let rules: Vec<String> = rules.map(|(n, r)| format!("{{name: r{n}, {r}}}")).collect();
+    let rules: Vec<String> = rules.iter().enumerate().map(|(n, r)| format!("{{name: r{n}, {r}}}")).collect();
     policy(&format!("kind: Access\nname: a\nrules: [{}]\n", rules.join(", ")))
 }
 

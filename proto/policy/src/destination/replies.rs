@@ -44,8 +44,7 @@ impl Destinations {
             _ => Vec::new(),
         };
         let stages: Vec<Vec<Stage>> = given.iter().map(|rule| stages(rule)).collect();
-        let rules = given.iter().zip(&stages);
-        let rules: Vec<_> = rules.filter_map(|(r, stages)| rule(r, stages)).collect();
+        let rules: Vec<_> = given.iter().zip(&stages).filter_map(|(r, stages)| rule(r, stages)).collect();
         let mut verdict = facts.verdict_with(&rules);
         if outcome != Outcome::Failed {
             verdict.bounce = Bounce::Transient;
@@ -68,8 +67,7 @@ impl Destinations {
 }
 
 fn stages(given: &v1::ReplyRule) -> Vec<Stage> {
-    let names = given.stages.iter();
-    names.filter_map(|name| Stage::from_name(name)).collect()
+    given.stages.iter().filter_map(|name| Stage::from_name(name)).collect()
 }
 
 /// Converts a rule. This succeeds for every rule that has passed [`check`].

@@ -56,8 +56,12 @@ impl PolicySnapshot {
     /// Returns the domain in whose name a relay sends DMARC reports, or `None` if it must send none. It has
     /// an active DKIM key, and is the domain of the relay's `hostname` or else one that sends reports.
     pub fn dmarc_report_submitter(&self, hostname: &str) -> Option<&str> {
-        let sending = self.domains().iter().filter(|(_, d)| d.sends_dmarc_reports);
-        let mut sending = sending.map(|(name, _)| name.trim_start_matches('.')).peekable();
+        let mut sending = self
+            .domains()
+            .iter()
+            .filter(|(_, d)| d.sends_dmarc_reports)
+            .map(|(name, _)| name.trim_start_matches('.'))
+            .peekable();
         sending.peek()?;
         let mut documents = with_parents(hostname).chain(sending).filter_map(|name| self.dkim_keys().of(name));
         let signing = documents.find(|document| document.keys.iter().any(in_use))?;

@@ -58,10 +58,10 @@ pub fn complete_address_secrets(
     stored: &[v1::Document],
     mut random: impl FnMut() -> [u8; SECRET_BYTES],
 ) -> bool {
-    let known = stored
+    let known: HashMap<_, _> = stored
         .iter()
-        .filter_map(|old| secret(old).filter(|secret| !secret.is_empty()).map(|secret| (document_key(old), secret)));
-    let known: HashMap<_, _> = known.collect();
+        .filter_map(|old| secret(old).filter(|secret| !secret.is_empty()).map(|secret| (document_key(old), secret)))
+        .collect();
     let mut was_missing = false;
     for document in documents.iter_mut().filter(|new| secret(new).is_some_and(String::is_empty)) {
         let kept = known.get(&document_key(document)).map(|kept| (*kept).clone());

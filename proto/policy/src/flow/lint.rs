@@ -137,8 +137,8 @@ fn about_route(route: &v1::Route, when: &v1::AccessRule, policy: &PolicySnapshot
             out.push(format!("{named} is an alias, and routes go by the final mailbox: name its members in `to`"));
         }
     }
-    let domains = when.to.iter().filter_map(|to| Some(to.rsplit_once('@')?.1));
-    let mut domains = domains.chain(when.to.is_empty().then_some("*"));
+    let mut domains =
+        when.to.iter().filter_map(|to| Some(to.rsplit_once('@')?.1)).chain(when.to.is_empty().then_some("*"));
     let level = |domain| policy.destination_via(domain, Some(route)).tls.level();
     if route.logins().next().is_some() && domains.any(|domain| level(domain) == Level::Encrypt) {
         out.push("with tls.level encrypt any server that answers gets the password: write secure".to_owned());

@@ -62,10 +62,8 @@ impl ReceivedMessage {
             if all.len() * values.len() > MAX_COMBINATIONS {
                 return None;
             }
-            let longer = all.iter().flat_map(|chosen| {
-                let values = values.iter();
-                values.map(move |value| [chosen.as_slice(), &[*value]].concat())
-            });
+            let longer =
+                all.iter().flat_map(|chosen| values.iter().map(move |value| [chosen.as_slice(), &[*value]].concat()));
             all = longer.collect();
         }
         Some(all)

@@ -35,8 +35,7 @@ pub(crate) fn keep_passwords(document: &mut v1::Document, stored: &[v1::Document
         Some(Kind::Flow(old)) if old.name == flow.name => Some(&old.rules),
         _ => None,
     });
-    let old = old.into_iter().flatten();
-    let old: Vec<_> = old.filter_map(destination_of).collect();
+    let old: Vec<_> = old.into_iter().flatten().filter_map(destination_of).collect();
     let mut kept = false;
     for rule in &mut flow.rules {
         let Some(mut destination) = destination_of(rule) else {

@@ -60,8 +60,8 @@ impl PolicySnapshot {
 
     /// Routes the copies of a message, and marks those about which a directory has to be asked.
     pub(super) fn plan_copies(&self, envelope: &mut v1::Envelope) {
-        let copies = envelope.flow.iter().flat_map(|flow| &flow.copies);
-        let copies: Vec<_> = copies.filter_map(|n| recipient(envelope, *n)).collect();
+        let copies: Vec<_> =
+            envelope.flow.iter().flat_map(|flow| &flow.copies).filter_map(|n| recipient(envelope, *n)).collect();
         for copy in copies {
             self.plan_added(envelope, &copy);
         }
@@ -170,8 +170,7 @@ impl PolicySnapshot {
         number: u32,
         mailboxes: &'a [Mailbox],
     ) -> Result<(Vec<u32>, Vec<NewRecipient<'a>>), TooManyMembers> {
-        let others = FinalRecipient::all(&envelope.recipients).into_iter();
-        let others = others.filter(|other| other.number != number);
+        let others = FinalRecipient::all(&envelope.recipients).into_iter().filter(|other| other.number != number);
         let mut known: HashMap<_, _> = others.map(|o| (self.domains().identity(&o.mailbox), o.number)).collect();
         let count = u32::try_from(envelope.recipients.len()).unwrap_or(u32::MAX);
         let mut free = [number].into_iter().chain(count..);

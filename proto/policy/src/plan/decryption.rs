@@ -134,8 +134,12 @@ impl Entitlements {
             (true, all) => served().any(|index| all.is_none_or(|all| !all[index].has_domain_keys)),
         };
         let mut seen = HashSet::new();
-        let open = self.claims.iter().filter(is_open).map(|claim| &claim.address);
-        let open = open.filter(|address| seen.insert(address.to_string()));
+        let open = self
+            .claims
+            .iter()
+            .filter(is_open)
+            .map(|claim| &claim.address)
+            .filter(|address| seen.insert(address.to_string()));
         open.take(MAX_EXPANSIONS).cloned().collect()
     }
 

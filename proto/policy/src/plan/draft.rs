@@ -114,8 +114,7 @@ impl Draft {
         let ExpandedRecipient { named, mailboxes, paths, behind } = recipient;
         let is_alias = mailboxes.iter().ne([&named]);
         let count = mailboxes.len();
-        let mailboxes = mailboxes.into_iter();
-        let mut new: Vec<_> = mailboxes.map(|m| (policy.domains().identity(&m), m)).collect();
+        let mut new: Vec<_> = mailboxes.into_iter().map(|m| (policy.domains().identity(&m), m)).collect();
         new.retain(|(identity, _)| !self.known.contains(identity));
         if self.recipients.len() + new.len() > MAX_RECIPIENTS || !self.paths.try_add(paths) {
             return Err(TooManyRecipients);

@@ -33,8 +33,11 @@ impl Protections {
                 documents.entry(name.clone()).or_insert_with(|| v1::ProtectionDocument { name, ..Default::default() });
             document.smime_users.extend(user.smime);
         }
-        let lists = contents.iter().map(|rule| &rule.document().revocations_pem);
-        let lists: BTreeSet<_> = lists.filter(|list| !list.trim().is_empty()).collect();
+        let lists: BTreeSet<_> = contents
+            .iter()
+            .map(|rule| &rule.document().revocations_pem)
+            .filter(|list| !list.trim().is_empty())
+            .collect();
         let mut all = Self::default();
         for mut document in documents.into_values() {
             if !document.recipients_pem.is_empty() || document.learning.is_some() {

@@ -266,8 +266,12 @@ impl YamlProtection {
         let no_keys = (pickup || encrypt.learn.is_some()) && none_given && !encrypt.look_up;
         let (smime, smime_users) = sign.smime.map(YamlSmime::into_wire).transpose()?.unwrap_or_default();
         let kinds = [INVITATIONS, AUTOMATIC_REPLIES].map(|name| (name, name));
-        let exempt = self.exempt.into_texts().into_iter().map(|text| parse_keyword("exempt", &text, kinds));
-        let exempt = exempt.collect::<Result<Vec<_>, _>>()?;
+        let exempt = self
+            .exempt
+            .into_texts()
+            .into_iter()
+            .map(|text| parse_keyword("exempt", &text, kinds))
+            .collect::<Result<Vec<_>, _>>()?;
         let algorithms = self.algorithms.unwrap_or_default();
         let (link_lifetime_ms, answers) = self.pickup.unwrap_or_default().into_wire()?;
         let mut document = ProtectionDocument {

@@ -227,8 +227,7 @@ fn shortened(text: &str) -> String {
 /// Formats the items of `list` that are not in `other`. Returns `None` if there are none.
 fn only_in(list: &[Value], other: &[Value]) -> Option<String> {
     let other: BTreeSet<String> = other.iter().map(text).collect();
-    let only = list.iter().map(text).filter(|item| !other.contains(item));
-    let only: Vec<String> = only.collect();
+    let only: Vec<String> = list.iter().map(text).filter(|item| !other.contains(item)).collect();
     let joined = only.join(", ");
     let shown = match joined.char_indices().nth(MAX_VALUE_CHARS) {
         Some(_) => format!("{} ({} in all)", shortened(&joined), only.len()),

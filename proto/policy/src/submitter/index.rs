@@ -93,8 +93,8 @@ impl Submitters {
 
     /// Returns the argon2id verifier of each password of a submitter, the current one first.
     pub fn verifiers(&self, name: &str) -> impl Iterator<Item = &str> {
-        let submitter = self.documents.get(name).into_iter();
-        let all = submitter.flat_map(|s| [&s.password_verifier, &s.previous_password_verifier]);
+        let all =
+            self.documents.get(name).into_iter().flat_map(|s| [&s.password_verifier, &s.previous_password_verifier]);
         all.map(String::as_str).filter(|verifier| !verifier.is_empty())
     }
 

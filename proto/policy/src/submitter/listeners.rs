@@ -43,9 +43,11 @@ pub(crate) fn stored(given: Option<Words>) -> Result<Vec<i32>, ConversionError> 
     let Some(given) = given else {
         return Ok(Vec::new());
     };
-    let words = given.into_texts().into_iter();
-    let listeners = words.map(|word| parse_keyword("listener", &word, LISTENERS));
-    let mut listeners = listeners.collect::<Result<Vec<_>, _>>()?;
+    let mut listeners = given
+        .into_texts()
+        .into_iter()
+        .map(|word| parse_keyword("listener", &word, LISTENERS))
+        .collect::<Result<Vec<_>, _>>()?;
     listeners.sort();
     listeners.dedup();
     match listeners[..] {

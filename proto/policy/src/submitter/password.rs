@@ -28,8 +28,8 @@ pub fn verifiers_of(password: &str, salt: &[u8; 16]) -> Result<String, String> {
 /// Like [`verifiers_of`], followed by the verifiers of a `previous` password, if there is one. Both get the
 /// same salt, because SCRAM announces it before the client has shown which password it has.
 pub fn verifiers_of_both(password: &str, previous: Option<&str>, salt: &[u8; 16]) -> Result<String, String> {
-    let all = [password].into_iter().chain(previous);
-    let all: Result<Vec<String>, String> = all.map(|password| verifiers_of(password, salt)).collect();
+    let all: Result<Vec<String>, String> =
+        [password].into_iter().chain(previous).map(|password| verifiers_of(password, salt)).collect();
     Ok(all?.join(" "))
 }
 

@@ -62,9 +62,13 @@ mod tests {
     #[test]
     fn every_kind_has_a_schema() {
         let schema = schema();
-        let kinds = schema["oneOf"].as_array().unwrap().iter();
-        let kinds = kinds.map(|k| k.pointer("/properties/kind/const").unwrap());
-        let kinds: Vec<&str> = kinds.filter_map(Value::as_str).collect();
+        let kinds: Vec<&str> = schema["oneOf"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|k| k.pointer("/properties/kind/const").unwrap())
+            .filter_map(Value::as_str)
+            .collect();
         assert_eq!(kinds, crate::yaml::kinds());
     }
 }

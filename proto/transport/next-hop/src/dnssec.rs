@@ -63,8 +63,7 @@ struct LocalValidation {
 
 impl LocalValidation {
     fn start(options: &ResolverOptions) -> Result<Self, NetError> {
-        let zones = options.insecure_zones.iter();
-        let zones = zones.map(|zone| Name::from_ascii(format!("{zone}.")));
+        let zones = options.insecure_zones.iter().map(|zone| Name::from_ascii(format!("{zone}.")));
         let insecure_zones = zones.collect::<Result<Vec<_>, _>>()?;
         let pool = Pool::open(&options.nameservers, options.query_timeout)?;
         let validator = Arc::new(Validator::start(options, pool.clone(), &insecure_zones)?);

@@ -26,7 +26,6 @@ const HOST_SUFFIXES: [(&str, Provider); 6] = [
 impl Provider {
     pub(super) fn of_host(host: &str) -> Option<Self> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let mut all = HOST_SUFFIXES.into_iter();
-        all.find_map(|(suffix, provider)| host.ends_with(suffix).then_some(provider))
+        HOST_SUFFIXES.into_iter().find_map(|(suffix, provider)| host.ends_with(suffix).then_some(provider))
     }
 }

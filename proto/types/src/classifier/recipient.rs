@@ -67,8 +67,9 @@ impl Spellings {
     /// Returns `token` without its punctuation, if that is the recipient's address.
     fn address_in<'a>(&self, token: &'a str) -> Option<&'a str> {
         let bare = token.trim_matches(is_delimiter);
-        let mut candidates = [bare, bare.trim_matches(['.', '\'', '"'])].into_iter();
-        candidates.find(|text| self.addresses.iter().any(|a| a.eq_ignore_ascii_case(text)))
+        [bare, bare.trim_matches(['.', '\'', '"'])]
+            .into_iter()
+            .find(|text| self.addresses.iter().any(|a| a.eq_ignore_ascii_case(text)))
     }
 }
 

@@ -441,8 +441,7 @@ impl LeaseTable {
     fn scan(&self) {
         let now = Instant::now();
         let mut t = self.lock();
-        let late = t.held.iter().filter(|(_, h)| now > h.until + GRACE);
-        let late = late.map(|(k, h)| (*k, h.is_over(now)));
+        let late = t.held.iter().filter(|(_, h)| now > h.until + GRACE).map(|(k, h)| (*k, h.is_over(now)));
         let (over, unacknowledged): (Vec<_>, Vec<_>) = late.partition(|(_, over)| *over);
         let ended = !over.is_empty() || !unacknowledged.is_empty();
         for (key, _) in unacknowledged {

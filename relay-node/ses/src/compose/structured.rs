@@ -75,8 +75,8 @@ impl Syntax {
                 Ok(())
             }
             Self::Addresses => {
-                let addresses = split_addresses(value).into_iter().map(Address::parse);
-                let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
+                let addresses =
+                    split_addresses(value).into_iter().map(Address::parse).collect::<Result<Vec<_>, _>>()?;
                 if addresses.iter().any(|address| address.mailbox.is_international()) {
                     return refuse("must have ASCII before each '@': use ReplyToAddresses or Raw content");
                 }

@@ -191,8 +191,8 @@ fn only_the_phrases_of_a_structured_field_are_encoded() {
     let list = "J\u{f6}, A <r@a.example>, \"b@, c\" <s@a.example>";
     let mail = compose(&with_header("reply-to", list));
     let message = MessageParser::default().parse(&mail.content).unwrap();
-    let found = message.reply_to().unwrap().iter();
-    let found: Vec<_> = found.map(|to| (to.name().unwrap(), to.address().unwrap())).collect();
+    let found: Vec<_> =
+        message.reply_to().unwrap().iter().map(|to| (to.name().unwrap(), to.address().unwrap())).collect();
     assert_eq!(found, [("J\u{f6}, A", "r@a.example"), ("b@, c", "s@a.example")]);
     for (name, target) in
         [("Sender", "<r@a.example>"), ("Disposition-Notification-To", "<r@a.example>"), ("List-Id", "<news.a.example>")]

@@ -92,8 +92,8 @@ impl FlowRules {
     async fn look_up(&mut self, cx: Context<'_>, to: &Recipient) -> Result<(), Refused> {
         let Context { acceptor, envelope } = cx;
         let needed = envelope.policy.flow_lookups(&recipient_facts(cx, to));
-        let missing = needed.keys().filter(|lookup| !self.findings.has(lookup));
-        let missing = missing.map(|lookup| (*lookup).clone()).collect();
+        let missing =
+            needed.keys().filter(|lookup| !self.findings.has(lookup)).map(|lookup| (*lookup).clone()).collect();
         let resolver = &acceptor.resolver;
         let client = envelope.client.ip();
         let from = &envelope.reverse_path;
@@ -179,8 +179,7 @@ impl Run {
 
     /// Reads the fields that conditions need, and makes the edits unless they must wait for the end.
     async fn header(&mut self, cx: Context<'_>, staged: &Bytes) -> Result<Verdict, Refused> {
-        let names = self.candidates.iter().flat_map(|c| c.rule().fields());
-        let names = names.map(String::as_str).collect();
+        let names = self.candidates.iter().flat_map(|c| c.rule().fields()).map(String::as_str).collect();
         self.field_bytes = fields::read(staged, &names, &mut self.message)?;
         if self.needs() == Needs::WholeBody {
             return Ok(Verdict::Accept);

@@ -118,6 +118,5 @@ fn applying<'a, T>(hooks: &'a [Configured<T>], client: &Client) -> Vec<&'a Confi
             config.mx
         }
     };
-    let all = hooks.iter();
-    all.filter(|(_, config)| config.is_on(listener) && filters_client(config)).collect()
+    hooks.iter().filter(|(_, config)| config.is_on(listener) && filters_client(config)).collect()
 }

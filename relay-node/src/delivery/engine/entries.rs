@@ -133,9 +133,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             None if must_verify => refusal_if_unverified(requirements, hop),
             refusal => refusal,
         };
-        let refused = resolved.hops.iter();
-        let refused = refused.filter_map(|h| Some((h.clone(), refusal(h)?)));
-        let refused: Vec<_> = refused.collect();
+        let refused: Vec<_> = resolved.hops.iter().filter_map(|h| Some((h.clone(), refusal(h)?))).collect();
         let sts = match resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce) {
             false => StsState::NotEnforced,
             true if refused.is_empty() => StsState::Enforced,

@@ -215,8 +215,7 @@ impl SlotTable {
     pub(crate) fn request(&self, scope: Scope) -> QuotaRequest {
         let now = self.0.now_ms();
         let mut table = self.0.lock();
-        let entries = table.iter_mut();
-        let named = entries.filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
+        let named = table.iter_mut().filter(|(_, entry)| scope == Scope::All || entry.is_urgent(now));
         let needs = named.map(|(name, entry)| {
             entry.queue.remove_cancelled();
             let need = entry.quota.need(entry.waiting(), entry.wanted.counts(), now);

@@ -39,8 +39,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let recipients = part.envelope.recipients.drain(..);
             let mut by_number: HashMap<_, _> = recipients.map(|r| (r.number, r)).collect();
             for outbound in messages {
-                let recipients = outbound.recipients.iter();
-                let recipients = recipients.filter_map(|r| by_number.remove(&r.number));
+                let recipients = outbound.recipients.iter().filter_map(|r| by_number.remove(&r.number));
                 all.push(part.with_recipients(recipients.collect()));
             }
         }

@@ -25,8 +25,7 @@ impl Ledger {
 
     /// Notes the deliveries among the outcomes of a transaction.
     pub(crate) fn note_delivered(&self, outcomes: &[RecipientOutcome]) {
-        let delivered = outcomes.iter().filter(|o| o.kind == OutcomeKind::Delivered);
-        let delivered = delivered.map(|o| (o.number, o.clone()));
+        let delivered = outcomes.iter().filter(|o| o.kind == OutcomeKind::Delivered).map(|o| (o.number, o.clone()));
         self.lock().delivered.extend(delivered);
     }
 

@@ -83,12 +83,10 @@ impl Pool {
         }
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let oldest = |waiting: &[(Instant, Connection)]| {
-            let own = waiting.iter().enumerate();
-            let own = own.filter(|(_, (_, c))| c.is_at(destination));
+            let own = waiting.iter().enumerate().filter(|(_, (_, c))| c.is_at(destination));
             own.map(|(n, (until, _))| (*until, n)).min()
         };
-        let all = idle.iter_mut();
-        let found = all.filter_map(|(_, waiting)| Some((oldest(waiting)?, waiting)));
+        let found = idle.iter_mut().filter_map(|(_, waiting)| Some((oldest(waiting)?, waiting)));
         let ((_, n), waiting) = found.min_by_key(|(at, _)| *at)?;
         // If this empties the list, the next call of `over` removes it from the map.
         Some(waiting.remove(n).1)

@@ -35,8 +35,8 @@ async fn exchanges(all: Vec<(u16, &'static str, Script)>, authority: &Authority)
         }
         break listeners;
     };
-    let servers = listeners.into_iter().zip(all);
-    let servers: Vec<_> = servers.map(|(l, (.., script))| FakeServer::start_on(l, script)).collect();
+    let servers: Vec<_> =
+        listeners.into_iter().zip(all).map(|(l, (.., script))| FakeServer::start_on(l, script)).collect();
     let dns = dns_server(move |name, kind| {
         let mut preferences: Vec<_> = records.iter().map(|(n, _)| *n).collect();
         preferences.dedup();

@@ -68,8 +68,7 @@ impl OfflineDelivery {
             let content = sent.content.made.as_ref().map_or(body, |made| &made.bytes);
             let content = String::from_utf8([&form.fields()[..], content].concat()).unwrap();
             let part = part.clone();
-            let recipients = part.envelope.recipients.iter();
-            let handling = recipients.map(|r| form.handling(&prepared, r.number)).collect();
+            let handling = part.envelope.recipients.iter().map(|r| form.handling(&prepared, r.number)).collect();
             leaving.push(Leaving { part, content, way, handling });
         }
         let mut reports = self.bench.control.reports.lock().unwrap();

@@ -336,8 +336,7 @@ async fn await_validation(order: &mut Order, rejected: &mut Vec<v1::AcmeRejectio
             pause = MAX_POLL_PAUSE.min(pause * 2);
         }
         if authorization.status != AuthorizationStatus::Valid {
-            let mut challenges = authorization.challenges.iter();
-            let problem = challenges.find_map(|challenge| challenge.error.as_ref());
+            let problem = authorization.challenges.iter().find_map(|challenge| challenge.error.as_ref());
             let error = problem.map_or("the CA did not finish the validation", describe);
             rejected.push(rejection(&name, error));
         }

@@ -58,8 +58,7 @@ async fn send(relay: &Relay, client: &mut Client<impl AsyncRead + AsyncWrite + U
     match client.say(&format!("From: {from}\r\n\r\n.")).await {
         250 => {
             let (enqueue, _) = relay.kept.lock().unwrap().pop().unwrap();
-            let recipients = enqueue.envelope.unwrap().recipients.into_iter();
-            let mailboxes: Vec<_> = recipients.map(|r| r.mailbox).collect();
+            let mailboxes: Vec<_> = enqueue.envelope.unwrap().recipients.into_iter().map(|r| r.mailbox).collect();
             mailboxes.join(" ").replace("@clinic.example", "")
         }
         code => code.to_string(),

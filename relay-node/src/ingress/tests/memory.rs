@@ -21,8 +21,7 @@ impl Memory {
     pub(super) fn failures(&self) -> Vec<u32> {
         let memory = self.0.lock().unwrap();
         let rows = memory.0.scan(Table::Throttle, b"", &[254], usize::MAX);
-        let records = rows.unwrap().into_iter();
-        let failures = records.map(|(_, v)| v1::ThrottleRecord::decode(v).unwrap().failures);
+        let failures = rows.unwrap().into_iter().map(|(_, v)| v1::ThrottleRecord::decode(v).unwrap().failures);
         failures.filter(|n| *n > 0).collect()
     }
 }

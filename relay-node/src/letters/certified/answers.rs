@@ -102,8 +102,11 @@ impl Certifier {
             return Ok(());
         };
         let _permit = self.permits.acquire().await?;
-        let records = self.store.find_offers(&author).await?.into_iter();
-        let open: Vec<_> = records
+        let open: Vec<_> = self
+            .store
+            .find_offers(&author)
+            .await?
+            .into_iter()
             .filter(|record| !record.to_letter().acceptance_waits)
             .filter_map(|record| offer_of(&record.offer).map(|offer| Delivery { offer, record }))
             .collect();

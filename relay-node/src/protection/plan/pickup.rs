@@ -40,8 +40,7 @@ impl OutboundMessage {
         // be sent to anybody without a key.
         let is_required = |r: &Addressee| r.owed.encryption == Encryption::Required;
         let is_encrypted = others.iter().any(|(_, r)| is_required(r));
-        let pickups = keyless.into_iter();
-        let pickups = pickups.filter(|(_, r)| is_encrypted || is_required(r));
+        let pickups = keyless.into_iter().filter(|(_, r)| is_encrypted || is_required(r));
         pickups.map(|(n, _)| n).collect()
     }
 

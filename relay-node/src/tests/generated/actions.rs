@@ -83,8 +83,7 @@ impl Case {
         let copies = self.before.archive.iter().flat_map(|a| self.before.paths(*a, true));
         // The sender's own recipients do not wait for the directory to say who else gets the message.
         // Nor does a copy that is reached without a group. Others take only the paths that still exist then.
-        let later = self.before.archive.iter();
-        let later: Vec<_> = later.flat_map(|a| self.after.paths(*a, true)).collect();
+        let later: Vec<_> = self.before.archive.iter().flat_map(|a| self.after.paths(*a, true)).collect();
         let has_group = |path: &Vec<_>| path.iter().any(|a| self.before.members(*a).is_some());
         let direct = copies.clone().filter(|path| !has_group(path));
         let direct = Addresses::from_iter(direct.flat_map(|path| path.last().copied()));

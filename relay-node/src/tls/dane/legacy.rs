@@ -164,8 +164,11 @@ fn matching_name(leaf: &X509Certificate<'_>, wanted: &[ServerName<'_>]) -> Resul
         let common_names = leaf.subject().iter_common_name();
         presented.extend(common_names.map(|cn| String::from_utf8_lossy(cn.as_slice()).into_owned()));
     }
-    let hosts = wanted.iter().filter(|name| matches!(name, ServerName::DnsName(_)));
-    let hosts: Vec<_> = hosts.map(|name| name.to_str().to_ascii_lowercase()).collect();
+    let hosts: Vec<_> = wanted
+        .iter()
+        .filter(|name| matches!(name, ServerName::DnsName(_)))
+        .map(|name| name.to_str().to_ascii_lowercase())
+        .collect();
     let found = hosts.iter().find(|host| presented.iter().any(|id| identifies(id, host)));
     found.cloned().ok_or_else(|| mismatch(&presented, &hosts))
 }

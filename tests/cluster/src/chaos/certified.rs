@@ -106,8 +106,7 @@ pub async fn run(plan: &Plan) -> Result<()> {
         let log = log(&cluster).await?;
         let ended: BTreeSet<&str> =
             log.iter().filter(|step| LAST_STEPS.contains(&step.step.as_str())).map(|step| step.tx.as_str()).collect();
-        let open = deliveries.iter().filter(|d| !ended.contains(d.tx.as_str()));
-        let open = open.count();
+        let open = deliveries.iter().filter(|d| !ended.contains(d.tx.as_str())).count();
         ensure!(open == 0, "{open} are missing");
         Ok(log)
     })

@@ -465,8 +465,7 @@ impl Run {
         ensure!(verdict.phantoms.is_empty(), "phantoms: {:?}", verdict.phantoms);
         // Exempt faults of a relay node: its clients wait for it, which causes a gap despite the
         // quorum.
-        let mut relays = self.cluster.layout.relays.iter();
-        let is_relay = relays.any(|relay| what.starts_with(&relay.name));
+        let is_relay = self.cluster.layout.relays.iter().any(|relay| what.starts_with(&relay.name));
         ensure!(
             gap < MAX_ACCEPT_GAP || is_relay || !fault.leaves_a_quorum(),
             "nobody was answered for {gap:.1?}, though a quorum was there"

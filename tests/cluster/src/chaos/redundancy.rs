@@ -132,7 +132,6 @@ async fn apply_submitter(cluster: &Cluster, options: &[&str]) -> Result<()> {
 async fn shard_indexes(cluster: &Cluster, field: &str) -> Result<BTreeMap<u64, u64>> {
     let status = cluster.admin_json(&["cluster", "status"]).await?;
     let groups = status.get("groups").and_then(Value::as_array);
-    let indexes = groups.context("groups")?.iter();
-    let indexes = indexes.map(|group| (number(group, "group"), number(group, field)));
+    let indexes = groups.context("groups")?.iter().map(|group| (number(group, "group"), number(group, field)));
     Ok(indexes.filter(|(group, _)| *group != 0).collect())
 }

@@ -130,8 +130,7 @@ fn pids(cluster: &Cluster) -> Result<BTreeMap<String, u32>> {
 
 /// Counts the 452 replies for lack of storage.
 fn insufficient_storage(verdict: &Verdict) -> usize {
-    let description = verdict.refusals.iter();
-    description.filter(|(text, _)| text.contains("452 4.3.1")).map(|(_, times)| *times).sum()
+    verdict.refusals.iter().filter(|(text, _)| text.contains("452 4.3.1")).map(|(_, times)| *times).sum()
 }
 
 /// Returns the number of messages that a node has acknowledged as durable, from its metrics.

@@ -224,8 +224,7 @@ async fn drained(cluster: &Cluster, limit: Duration) -> Result<u64> {
 fn log_findings(cluster: &Cluster) -> BTreeMap<String, usize> {
     let mut counts_by_line = BTreeMap::new();
     for line in ["panicked at", "nobody looked after", " ERROR "] {
-        let names = cluster.layout.names().into_iter();
-        let counts = names.map(|name| cluster.log(&name).matches(line).count());
+        let counts = cluster.layout.names().into_iter().map(|name| cluster.log(&name).matches(line).count());
         counts_by_line.insert(line.trim().to_owned(), counts.sum());
     }
     counts_by_line

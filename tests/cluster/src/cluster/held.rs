@@ -34,8 +34,7 @@ impl Cluster {
         let list = ["queue", "list", "--reason", "held", "--limit", "1000"];
         let list = self.admin_json(&list).await?;
         let messages = list.get("messages").and_then(Value::as_array);
-        let held = messages.context("messages")?.iter();
-        let held = held.filter(|message| message.to_string().contains(REASON));
+        let held = messages.context("messages")?.iter().filter(|message| message.to_string().contains(REASON));
         let ids: Vec<&str> = held.filter_map(|m| m.get("id")?.as_str()).collect();
         if !ids.is_empty() {
             let release = [&["queue", "release"][..], &ids].concat();

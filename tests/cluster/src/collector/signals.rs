@@ -48,8 +48,7 @@ impl LogsService for Recorder {
         &self,
         request: Request<ExportLogsServiceRequest>,
     ) -> Result<Response<ExportLogsServiceResponse>, Status> {
-        let resources = request.into_inner().resource_logs.into_iter();
-        let scopes = resources.flat_map(|resource| resource.scope_logs);
+        let scopes = request.into_inner().resource_logs.into_iter().flat_map(|resource| resource.scope_logs);
         let records = scopes.flat_map(|scope| scope.log_records);
         self.received().logs.extend(records.map(|record| LogRecord {
             message: record.body.map(super::text).unwrap_or_default(),
@@ -65,8 +64,7 @@ impl MetricsService for Recorder {
         &self,
         request: Request<ExportMetricsServiceRequest>,
     ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
-        let resources = request.into_inner().resource_metrics.into_iter();
-        let scopes = resources.flat_map(|resource| resource.scope_metrics);
+        let scopes = request.into_inner().resource_metrics.into_iter().flat_map(|resource| resource.scope_metrics);
         let metrics = scopes.flat_map(|scope| scope.metrics);
         self.received().metrics.extend(metrics.map(|m| m.name));
         Ok(Response::new(ExportMetricsServiceResponse::default()))

@@ -48,8 +48,7 @@ pub(super) fn judge(records: &Records) -> Verdict {
         let stored = queue_ids.get(token.as_str()).map_or(0, BTreeSet::len);
         one(entry, &arrived, &reported, stored, &mut verdict);
     }
-    let unmatched = dsns.values().flatten();
-    let unmatched = unmatched.map(|dsn| format!("{dsn:?}: of nothing that was offered"));
+    let unmatched = dsns.values().flatten().map(|dsn| format!("{dsn:?}: of nothing that was offered"));
     verdict.false_dsns.extend(unmatched);
     let phantoms = deliveries.keys().map(|token| (*token).to_owned());
     verdict.phantoms.extend(phantoms);

@@ -75,8 +75,7 @@ pub(super) async fn printed(cluster: &Cluster, line: &str) -> Result<Vec<Value>>
     let arguments: Vec<&str> = line.split(' ').chain(["-o", "json"]).collect();
     let output = cli(&cluster.layout, &arguments).await?;
     ensure!(output.status.success(), "{line}: {output:?}");
-    let values = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-    values.collect::<Result<_, _>>().context(line.to_owned())
+    serde_json::Deserializer::from_slice(&output.stdout).into_iter().collect::<Result<_, _>>().context(line.to_owned())
 }
 
 async fn messages(cluster: &Cluster) -> Result<Vec<Value>> {

@@ -36,8 +36,7 @@ async fn prove(cluster: &Cluster, sink: &Sink, local: &str) -> Result<String> {
     let verify = ["trace", "verify", text(&letter), "--keys", text(&keys)];
     let in_log = [&verify[..], &["--proof", text(&proof), "--cosigned", "1"]].concat();
     wait::until("a proof that verifies", TIMEOUT, || async {
-        let mut all = sink.store().list()?.into_iter();
-        let arrived = all.find(|m| m.envelope.recipients == [format!("{local}@{SERVED}")]);
+        let arrived = sink.store().list()?.into_iter().find(|m| m.envelope.recipients == [format!("{local}@{SERVED}")]);
         fs::write(&letter, arrived.context("not delivered")?.bytes()?)?;
         fs::write(&keys, cli(&cluster.layout, &["trace", "keys"]).await?.stdout)?;
         let trace = cluster.admin_json(&verify).await?;
@@ -68,8 +67,8 @@ async fn all_follow(cluster: &Cluster, old: &Value) -> Result<()> {
         let status = cluster.admin_json(&["cluster", "status"]).await?;
         ensure!(status["clusterId"] != old["clusterId"], "{status}");
         let list = cluster.admin_json(&["node", "list"]).await?;
-        let mut nodes = list["nodes"].as_array().context("nodes")?.iter();
-        let relay = nodes.find(|n| n["name"] == RELAY).context("no relay")?;
+        let relay =
+            list["nodes"].as_array().context("nodes")?.iter().find(|n| n["name"] == RELAY).context("no relay")?;
         ensure!(relay["policyRevision"] == old["policyRevision"], "{list}");
         Ok(())
     })

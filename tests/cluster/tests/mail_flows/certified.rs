@@ -33,14 +33,17 @@ async fn a_domain_accepts_certified_mail_and_a_third_party_verifies_the_receipt(
 
     let letter = arrived(&cluster, &token).await?.bytes()?;
     let receipt = wait::until("the receipt", TIMEOUT, || async {
-        let mails = cluster.sink.store().list()?.into_iter();
-        let mut mails = mails.filter_map(|mail| String::from_utf8(mail.bytes().ok()?.to_vec()).ok());
+        let mut mails = cluster
+            .sink
+            .store()
+            .list()?
+            .into_iter()
+            .filter_map(|mail| String::from_utf8(mail.bytes().ok()?.to_vec()).ok());
         mails.find(|mail| mail.contains("\r\nSubject: Receipt: ")).context("not there")
     })
     .await?;
     ensure!(receipt.contains(&format!("\r\nTo: {from}\r\n")), "{receipt}");
-    let mails = cluster.sink.store().list()?.into_iter();
-    let plain = mails.filter(|mail| {
+    let plain = cluster.sink.store().list()?.into_iter().filter(|mail| {
         let text = mail.bytes().map(|o| String::from_utf8_lossy(&o).into_owned());
         text.is_ok_and(|text| text.contains("I agree."))
     });

@@ -13,8 +13,7 @@ async fn answer(listener: &TcpListener) -> Result<()> {
         ensure!(stream.read_line(&mut head).await? > 0, "{head}");
     }
     let head = head.to_lowercase();
-    let mut lines = head.lines();
-    let length = lines.find_map(|line| line.strip_prefix("content-length: "));
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut request = vec![0; length.context("no Content-Length")?.parse()?];
     stream.read_exact(&mut request).await?;
     let body = if String::from_utf8(request)?.contains(r#"["Subject","Offer"]"#) {

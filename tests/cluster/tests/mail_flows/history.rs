@@ -120,8 +120,7 @@ async fn an_ended_message_is_known_by_its_message_id_with_every_attempt() -> Res
     let page = String::from_utf8(shown.stdout)?;
     println!("{page}");
     ensure!(page.contains(&format!("returned, report {bounce}")), "{page}");
-    let nodes = cluster.layout.control_planes.iter();
-    let log: String = nodes.map(|node| cluster.log(&node.name)).collect();
+    let log: String = cluster.layout.control_planes.iter().map(|node| cluster.log(&node.name)).collect();
     let given_up = |line: &&str| line.contains("recipient given up");
     let given_up: Vec<&str> = log.lines().filter(given_up).collect();
     ensure!(given_up.len() == 1, "{given_up:?}");

@@ -224,8 +224,7 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
     }
     // The bounce for Carol quotes the token too, and may arrive first.
     let letter = wait::until("Bob's letter", TIMEOUT, || async {
-        let mut all = cluster.sink.store().list()?.into_iter();
-        let found = all.find(|mail| {
+        let found = cluster.sink.store().list()?.into_iter().find(|mail| {
             let found = mail.bytes().ok().and_then(|bytes| ledger::token(&bytes));
             mail.envelope.recipients == [to_bob] && found.as_ref() == Some(&token)
         });
@@ -241,8 +240,8 @@ async fn an_answer_on_the_page_gives_one_outcome_although_the_leader_dies() -> R
     word_in_mail(&cluster, SENDER, |word| word == "--assurance").await?;
 
     let list = cluster.admin_json(&["certified", "list"]).await?;
-    let mut deliveries = list["deliveries"].as_array().context("no list")?.iter();
-    let delivery = deliveries.find(|d| d["to"] == to_bob).context("no delivery")?;
+    let delivery =
+        list["deliveries"].as_array().context("no list")?.iter().find(|d| d["to"] == to_bob).context("no delivery")?;
     ensure!(delivery["log"].as_array().map(Vec::len) == Some(3), "{delivery}");
     let folder = tempfile::tempdir()?;
     let receipt = folder.path().join("receipt.json");

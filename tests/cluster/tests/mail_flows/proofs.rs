@@ -36,8 +36,9 @@ pub(crate) async fn diagnosed(cluster: &Cluster, folder: &Path, level: &str, tex
 /// Returns the commands in the `<pre>` elements of a page, as its reader would copy them.
 fn commands_of(page: &str) -> Vec<String> {
     let unescape = |text: &str| {
-        let escaped = ['"', '\'', '<', '>', '&'].into_iter();
-        escaped.fold(text.to_owned(), |text, c| text.replace(&format!("&#{};", u32::from(c)), &c.to_string()))
+        ['"', '\'', '<', '>', '&']
+            .into_iter()
+            .fold(text.to_owned(), |text, c| text.replace(&format!("&#{};", u32::from(c)), &c.to_string()))
     };
     let elements = page.split("<pre>").filter_map(|rest| rest.split_once("</pre>"));
     elements.map(|(text, _)| unescape(text)).collect()

@@ -30,8 +30,7 @@ async fn submit(here: &Cluster, to: &str) -> Result<String> {
 /// Waits until a message has arrived at the cluster's sink, and returns it.
 async fn arrived(cluster: &Cluster, token: &str) -> Result<Vec<u8>> {
     wait::until(&format!("{token} in the sink"), TIMEOUT, || async {
-        let all = cluster.sink.store().list()?.into_iter();
-        let mut all = all.filter_map(|one| one.bytes().ok());
+        let mut all = cluster.sink.store().list()?.into_iter().filter_map(|one| one.bytes().ok());
         let found = all.find(|bytes| ledger::token(bytes).as_deref() == Some(token));
         found.context("not there")
     })
@@ -54,8 +53,7 @@ fn verified(clusters: [&Cluster; 2], message: &[u8]) -> Result<(Option<i32>, Vec
     verify.args(["trace", "verify", "-o", "json", "--keys"]);
     let output = verify.arg(keys).arg(file).output()?;
     let found: Value = serde_json::from_slice(&output.stdout)?;
-    let hops = found["hops"].as_array().context("hops")?.iter();
-    let signed = hops.filter(|hop| hop["signer"] != "");
+    let signed = found["hops"].as_array().context("hops")?.iter().filter(|hop| hop["signer"] != "");
     let describe = |hop: &Value| {
         let signer = hop["signer"].as_str()?.split('/').next()?;
         Some(format!("{signer}: {}", hop["status"].as_str()?))

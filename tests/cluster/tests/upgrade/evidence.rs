@@ -42,8 +42,7 @@ async fn deliver(cluster: &Cluster, ledger: &Arc<Ledger>) -> Result<Vec<u8>> {
     let load = Load::new(cluster.targets(ListenerKind::Submission), 1);
     load::run(load.to_domain(&domain).messages(1), ledger).await;
     wait::until("the delivery", TIMEOUT, || async {
-        let mut delivered = cluster.sink.store().list()?.into_iter();
-        let found = delivered.find(|one| one.envelope.recipients[0].contains(&domain));
+        let found = cluster.sink.store().list()?.into_iter().find(|one| one.envelope.recipients[0].contains(&domain));
         found.context("not delivered")?.bytes()
     })
     .await

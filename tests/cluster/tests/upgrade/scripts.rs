@@ -75,8 +75,7 @@ END
 
 /// Returns the command lines that a build of this cluster version understands.
 fn lines(version: u64) -> impl Iterator<Item = &'static str> {
-    let all = include_str!("commands.txt").lines();
-    let all = all.filter(|line| !line.starts_with('#'));
+    let all = include_str!("commands.txt").lines().filter(|line| !line.starts_with('#'));
     all.filter_map(move |line| {
         let marked = line.split_once(": ");
         match marked.and_then(|(since, rest)| Some((since.parse::<u64>().ok()?, rest))) {
@@ -188,10 +187,8 @@ pub(super) fn run(
         fs::write(folder.path().join(file), &output.stdout)?;
         all.push(Outcome::new(line, output.status.code(), &output.stdout));
     }
-    let successes = all.iter().filter(|o| o.shape.contains("exit code Some(0)"));
-    let successes = successes.count();
-    let values = all.iter().map(|o| o.values.len());
-    let values: usize = values.sum();
+    let successes = all.iter().filter(|o| o.shape.contains("exit code Some(0)")).count();
+    let values: usize = all.iter().map(|o| o.values.len()).sum();
     println!("the {build:?} sealane: {} lines, {successes} succeed, {values} values", all.len());
     ensure!(successes > lines().count() / 2, "vacuous: most commands fail");
     Ok(Outcomes { all, old_version })
@@ -209,10 +206,8 @@ fn differences(
     let corrections: Vec<&Correction> = newer.flat_map(|(_, list)| *list).collect();
     for ((before, after), found) in before.all.iter().zip(&after.all).zip(&found.all) {
         let line = &found.line;
-        let is_corrected = |item: &str| {
-            let mut corrected = corrections.iter();
-            corrected.any(|(command, path, _)| line.contains(command) && item.contains(path))
-        };
+        let is_corrected =
+            |item: &str| corrections.iter().any(|(command, path, _)| line.contains(command) && item.contains(path));
         let lost = part(before).intersection(part(after));
         let lost = lost.filter(|item| !part(found).contains(*item) && !is_corrected(item));
         all.extend(lost.map(|item| format!("`{line}` lacks {item}")));
@@ -244,8 +239,10 @@ pub(super) fn check_coverage(program: &Path, version: u64, path: &[&str]) -> Res
     let help = tools::run(Command::new(program).args(path).arg("-h"))?;
     let help = String::from_utf8(help.stdout)?;
     // The commands follow the usage, under one heading or in groups.
-    let listed = help.lines().skip_while(|line| !line.starts_with("Usage:"));
-    let listed = listed.take_while(|line| !matches!(*line, "Arguments:" | "Options:"));
+    let listed = help
+        .lines()
+        .skip_while(|line| !line.starts_with("Usage:"))
+        .take_while(|line| !matches!(*line, "Arguments:" | "Options:"));
     for name in listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
         if !matches!(name, "" | "help") {
             check_coverage(program, version, &[path, &[name]].concat())?;

@@ -46,8 +46,11 @@ fn metrics() -> BTreeSet<String> {
             .split_once("sub_registry_with_prefix(")
             .and_then(|(_, behind)| literal(behind))
             .map_or(String::new(), |prefix| format!("{prefix}_"));
-        let in_sets = text.lines().filter(|line| line.contains("\" => ")).filter_map(literal);
-        let in_sets = in_sets.filter(|name| name.starts_with("sealane_"));
+        let in_sets = text
+            .lines()
+            .filter(|line| line.contains("\" => "))
+            .filter_map(literal)
+            .filter(|name| name.starts_with("sealane_"));
         for name in text.split(".register(").skip(1).filter_map(literal).chain(in_sets) {
             for form in ["", "_total", "_bucket", "_sum", "_count"] {
                 names.insert(format!("{prefix}{name}{form}"));

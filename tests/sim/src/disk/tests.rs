@@ -54,8 +54,7 @@ fn a_death_leaves_a_beginning_of_the_log_that_may_end_anywhere() {
         let power = seed % 2 == 0;
         disk.crash(if power { Death::Power } else { Death::Kill });
         let v = disk.lock();
-        let left = v.live.get(inspect::BODIES).into_iter().flatten();
-        let left: Vec<u8> = left.map(|(key, _)| key[0]).collect();
+        let left: Vec<u8> = v.live.get(inspect::BODIES).into_iter().flatten().map(|(key, _)| key[0]).collect();
         assert!(left.iter().copied().eq((0u8..).take(left.len())));
         let lost: usize = sizes[left.len()..].iter().map(|size| size + 1).sum();
         let of_power = if power { lost as u64 } else { 0 };

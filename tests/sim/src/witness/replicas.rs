@@ -47,8 +47,7 @@ impl Witness {
     /// Returns the index up to which all voters of a group have durably purged their logs.
     pub(crate) fn purged(&self, group: GroupId) -> Option<u64> {
         let (_, voters) = self.last_commit(group)?;
-        let disks = self.durable(group, 0).into_iter();
-        let of_voters = disks.filter(|d| voters.contains(&d.node));
+        let of_voters = self.durable(group, 0).into_iter().filter(|d| voters.contains(&d.node));
         of_voters.map(|d| d.purged.map(|at| at.index)).min()?
     }
 

@@ -101,7 +101,6 @@ impl Index {
         if !std::mem::take(&mut self.has_retry) {
             return Vec::new();
         }
-        let relays = self.relays.iter();
-        relays.map(|(name, r)| (name.clone(), r.events.clone())).collect()
+        self.relays.iter().map(|(name, r)| (name.clone(), r.events.clone())).collect()
     }
 }

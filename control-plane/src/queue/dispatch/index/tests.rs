@@ -328,8 +328,7 @@ fn a_message_is_found_by_each_of_its_recipients_however_they_stand() {
         index.replace(id(), Some(m), &at(0, 0));
         let wanted = BloomFilter::default().with_recipient(to);
         let all = index.candidates(GroupId(1), &wanted, "example.org", 0);
-        let all = all.expect("built").into_iter();
-        let found = all.filter(|c| c.ids == [id()]);
+        let found = all.expect("built").into_iter().filter(|c| c.ids == [id()]);
         found.map(|c| c.wait_state).collect::<Vec<_>>()
     };
     assert_eq!(standings(&m, "a@exa"), [WaitState::Deferred]);

@@ -84,8 +84,7 @@ fn identity(
     seen: &[v1::CertificateFacts],
 ) -> Result<String, Refusal> {
     let name = &request.name;
-    let given = request.stolen.iter().chain(&request.except);
-    let given: BTreeSet<&str> = given.map(|c| &*c.identity).collect();
+    let given: BTreeSet<&str> = request.stolen.iter().chain(&request.except).map(|c| &*c.identity).collect();
     if let Some(other) = given.iter().find(|identity| !stands_for(name, identity)) {
         return Err(Refusal::OtherIdentity { name: name.clone(), given: (*other).to_owned() });
     }
@@ -119,8 +118,7 @@ pub(super) fn revocation(
     if request.stolen.iter().any(|c| accepted_keys.contains(&c.key)) {
         return Err(Refusal::ExceptedStolen);
     }
-    let used = seen.iter().filter(|c| c.identity == identity);
-    let used = used.chain(&request.stolen).map(|c| c.key.clone());
+    let used = seen.iter().filter(|c| c.identity == identity).chain(&request.stolen).map(|c| c.key.clone());
     let (excepted, stolen_keys): (Vec<_>, Vec<_>) = used.partition(|k| accepted_keys.contains(k));
     if stolen_keys.is_empty() && !excepted.is_empty() && !request.force {
         return Err(Refusal::NothingRevoked(identity));

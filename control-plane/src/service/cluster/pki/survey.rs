@@ -29,8 +29,7 @@ impl Survey {
     pub(super) async fn take(proposer: &Proposer) -> Result<Self, Status> {
         let groups = &proposer.groups;
         let registry = groups.registry();
-        let others = registry.nodes.values();
-        let others = others.filter(|n| n.id != groups.node_id() && !registry.refused(n.id));
+        let others = registry.nodes.values().filter(|n| n.id != groups.node_id() && !registry.refused(n.id));
         let asked = others.map(|node| async move { (node, ask(proposer, node).await) });
         let mut survey = Self::default();
         survey.add(own_reply(proposer));

@@ -45,8 +45,7 @@ pub(super) fn due_order(state: &v1::AcmeState, wanted: &[String], now: u64) -> O
     // Only a renewal drops names. Otherwise relays with different revisions of the policy would
     // keep replacing each other's certificate.
     let unwanted = covered.iter().filter(|n| !renews && !wanted.contains(n));
-    let names = kept.iter().copied().chain(unwanted).chain(added);
-    let mut names: Vec<String> = names.cloned().collect();
+    let mut names: Vec<String> = kept.iter().copied().chain(unwanted).chain(added).cloned().collect();
     // The sort is stable, so only a relay's name can displace one that the certificate has.
     names.sort_by_key(|name| !is_host(name));
     names.truncate(MAX_NAMES);

@@ -59,8 +59,7 @@ pub(crate) fn forget<T: WriteTables>(
     }
     let expired = s.clock.events.unwrap_or_default().expired;
     let sequences: BTreeSet<u64> = o.sequences.iter().copied().collect();
-    let redactions = o.redactions.iter().map(|r| (r.sequence, r));
-    let redactions: BTreeMap<u64, &v1::EventRedaction> = redactions.collect();
+    let redactions: BTreeMap<u64, &v1::EventRedaction> = o.redactions.iter().map(|r| (r.sequence, r)).collect();
     let changed: BTreeSet<&u64> = sequences.iter().chain(redactions.keys()).collect();
     let mut position = expired;
     let mut erased = 0;

@@ -123,8 +123,7 @@ fn is_party(table: Table, value: Bytes, person: &impl Person) -> Result<bool, Ta
 
 /// Returns the keys of the clients without TLS whose last sender is the person.
 pub fn find_tls_clients(meta: &impl ReadTables, person: &impl Person) -> Result<Vec<Bytes>, TableError> {
-    let clients = tls_refusals::all(meta)?.into_iter();
-    let own = clients.filter(|client| person.has_address(&client.sender));
+    let own = tls_refusals::all(meta)?.into_iter().filter(|client| person.has_address(&client.sender));
     Ok(own.map(|client| client.network.into()).collect())
 }
 

@@ -69,8 +69,7 @@ fn the_other_recipient_keeps_its_history_its_events_and_its_time_stamp() {
     assert_eq!(replies(&m.recipients), [(vec![1], REMOVED)]);
     let steps = m.steps.iter().flat_map(|step| &step.parts);
     assert_eq!((m.steps.len(), replies(steps)), (1, vec![(vec![1], "busy")]));
-    let left = all_events(&groups).into_iter();
-    let left: Vec<_> = left.map(|e| (e.kind().word(), e.recipients.join(" "))).collect();
+    let left: Vec<_> = all_events(&groups).into_iter().map(|e| (e.kind().word(), e.recipients.join(" "))).collect();
     let expected = [("accepted", BOB), ("forgotten", ""), ("delayed", BOB), ("delivered", BOB)];
     assert_eq!(left, expected.map(|(kind, to)| (kind, to.to_owned())));
 

@@ -18,8 +18,7 @@ const ADDRESSES: [&str; 4] = [MARKER, "a@b.example", "r0@c.example", "bob@b.exam
 /// Returns the tables that have this address in a key or a value.
 fn holders(groups: &Groups, address: &'static str) -> BTreeSet<Table> {
     let holds = |table: &Table| {
-        let all = groups.tables.iter();
-        let mut rows = all.flat_map(|t| t.scan(*table, b"", b"", usize::MAX).unwrap());
+        let mut rows = groups.tables.iter().flat_map(|t| t.scan(*table, b"", b"", usize::MAX).unwrap());
         rows.any(|(key, value)| Exact(address).occurs_in(&[key, value].concat()))
     };
     Table::ALL.into_iter().filter(holds).collect()

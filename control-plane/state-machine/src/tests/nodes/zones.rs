@@ -15,8 +15,7 @@ impl Log {
         queries::nodes(&self.tables).unwrap()
     }
     fn active_names(&self) -> Vec<String> {
-        let nodes = self.nodes().into_iter();
-        let active = nodes.filter(|n| n.state() == State::Active);
+        let active = self.nodes().into_iter().filter(|n| n.state() == State::Active);
         active.map(|n| n.name).collect()
     }
     /// Counts the nodes that `is_counted` selects in each zone.

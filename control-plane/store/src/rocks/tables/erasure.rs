@@ -236,8 +236,7 @@ impl Tables {
     }
 
     fn files(&self, family: Family) -> Result<Vec<TableFile>, StoreError> {
-        let files = self.db.live_files()?.into_iter();
-        let files = files.filter(|file| file.column_family_name == family);
+        let files = self.db.live_files()?.into_iter().filter(|file| file.column_family_name == family);
         Ok(files.map(TableFile::from).collect())
     }
 }

@@ -272,13 +272,12 @@ fn attempt(m: &v1::MessageHistory, part: &v1::MessageHistoryPart) -> Attempt {
 }
 
 fn mailboxes(m: &v1::MessageHistory, part: &v1::MessageHistoryPart) -> Vec<String> {
-    let numbers = part.recipients.iter();
-    numbers.map(|n| mailbox(m, *n).to_owned()).collect()
+    part.recipients.iter().map(|n| mailbox(m, *n).to_owned()).collect()
 }
 
 fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Waiting> {
-    let queued = queued.into_iter().flat_map(|message| &message.recipients);
-    let queued: BTreeMap<&str, &v1::QueuedRecipient> = queued.map(|r| (r.mailbox.as_str(), r)).collect();
+    let queued: BTreeMap<&str, &v1::QueuedRecipient> =
+        queued.into_iter().flat_map(|message| &message.recipients).map(|r| (r.mailbox.as_str(), r)).collect();
     let mut by_reason: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for part in &m.recipients {
         let state = DeliveryState::of(m, part.state());
@@ -299,8 +298,8 @@ fn waiting(m: &v1::MessageHistory, queued: Option<&v1::QueuedMessage>) -> Vec<Wa
             by_reason.entry((reason, owed, plan)).or_default().push(address);
         }
     }
-    let groups = by_reason.into_iter();
-    groups
+    by_reason
+        .into_iter()
         .map(|(((reason_kind, reason), owed, plan), recipients)| Waiting {
             recipients,
             reason_kind,

@@ -93,8 +93,7 @@ fn findings_after_timeout(status: Option<v1::ClusterStatusReply>, silent: &[v1::
         return vec![no_cluster(unreached::Unreachable::new(silent).to_string())];
     };
     let mut findings = Vec::new();
-    let stuck = status.groups.iter().filter(|group| !group.quorum);
-    let stuck: Vec<_> = stuck.map(group_name).collect();
+    let stuck: Vec<_> = status.groups.iter().filter(|group| !group.quorum).map(group_name).collect();
     if !stuck.is_empty() {
         let text = format!("no quorum: {}", stuck.join(", "));
         findings.push(fail("quorum", text, "start the nodes that are down"));

@@ -50,8 +50,7 @@ fn find<'a>(policy: &'a v1::PolicySet, key: &str) -> Result<&'a v1::Document, St
 }
 
 fn redacted_yaml(document: &v1::Document) -> String {
-    let shown = redacted(vec![document.clone()]).into_iter();
-    shown.map(|document| document.yaml).collect()
+    redacted(vec![document.clone()]).into_iter().map(|document| document.yaml).collect()
 }
 
 pub(super) fn document_url(key: &str) -> String {

@@ -100,8 +100,7 @@ fn reason_choices(selected: &str) -> Vec<Choice> {
 
 /// Fails with `InvalidArgument`, as a node does for the fields that it checks.
 fn parse_reason(name: &str) -> Result<Reason, Status> {
-    let mut reasons = REASONS.into_iter();
-    let found = reasons.find(|reason| reason.name().eq_ignore_ascii_case(name));
+    let found = REASONS.into_iter().find(|reason| reason.name().eq_ignore_ascii_case(name));
     found.ok_or_else(|| Status::invalid_argument("reason: choose one from the list"))
 }
 

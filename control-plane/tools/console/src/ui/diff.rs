@@ -67,8 +67,7 @@ mod tests {
     #[test]
     fn a_change_is_shown_with_its_line_numbers_and_three_lines_around_it() {
         let diff = Diff::new("a\nb\nc\nd\ne\n", "a\nb\nc\nd\nE\n");
-        let lines = diff.hunks.iter().flatten();
-        let lines = lines.map(|l| format!("{}|{}|{}{}", l.old, l.new, l.sign, l.text));
+        let lines = diff.hunks.iter().flatten().map(|l| format!("{}|{}|{}{}", l.old, l.new, l.sign, l.text));
         let expected = ["2|2|b", "3|3|c", "4|4|d", "5||-e", "|5|+E"];
         assert_eq!(lines.collect::<Vec<_>>(), expected);
         let same = Diff::new("a\n", "a\n").to_string();

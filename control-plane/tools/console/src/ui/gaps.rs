@@ -13,10 +13,10 @@ pub struct Gaps {
 
 impl Gaps {
     pub fn new(gaps: Option<&v1::Gaps>) -> Self {
-        let shards = gaps.iter().flat_map(|gaps| &gaps.missing_shards);
-        let shards: Vec<_> = shards.map(|shard| format!("shard {shard}")).collect();
-        let nodes = gaps.iter().flat_map(|gaps| &gaps.unreached);
-        let nodes = nodes.map(|node| format!("{}: {}", node.address, node.cause));
+        let shards: Vec<_> =
+            gaps.iter().flat_map(|gaps| &gaps.missing_shards).map(|shard| format!("shard {shard}")).collect();
+        let nodes =
+            gaps.iter().flat_map(|gaps| &gaps.unreached).map(|node| format!("{}: {}", node.address, node.cause));
         Self { missing_shards: shards.join(", "), unreached: nodes.collect() }
     }
 }

@@ -64,13 +64,16 @@ impl TimeSeries {
         let values = intervals.iter().flat_map(|interval| &interval.values);
         let division = division(values.map(|count| count.0).max().unwrap_or(0));
         let top = u128::from(division) * u128::from(DIVISIONS);
-        let lines = series.iter().enumerate().map(|(index, series)| Line {
-            label: series.label.clone(),
-            tone: series.tone,
-            total: sum(&series.counts),
-            points: points(&intervals, index, top),
-        });
-        let lines = lines.collect();
+        let lines = series
+            .iter()
+            .enumerate()
+            .map(|(index, series)| Line {
+                label: series.label.clone(),
+                tone: series.tone,
+                total: sum(&series.counts),
+                points: points(&intervals, index, top),
+            })
+            .collect();
         let x_step_ms = step_ms.saturating_mul(length as u64) / DIVISIONS;
         let x_label = |n: u64| {
             let ms = start_ms.saturating_add(x_step_ms * n);

@@ -93,20 +93,24 @@ struct ShardRecords<'a> {
 pub(super) fn assess(replies: &[v1::NodeCapacity]) -> Option<Assessment> {
     let first = replies.first()?;
     let shards = best_replicas(replies);
-    let history = shards.iter().map(|&(node, shard)| ShardRecords {
-        node,
-        limits: node.history.unwrap_or_default(),
-        kept: shard.history,
-        today: shard.recent.map_or(0, |mail| mail.messages),
-    });
-    let history: Vec<_> = history.collect();
-    let events = shards.iter().map(|&(node, shard)| ShardRecords {
-        node,
-        limits: node.events.unwrap_or_default(),
-        kept: shard.events,
-        today: shard.recent.map_or(0, |mail| mail.events),
-    });
-    let events: Vec<_> = events.collect();
+    let history: Vec<_> = shards
+        .iter()
+        .map(|&(node, shard)| ShardRecords {
+            node,
+            limits: node.history.unwrap_or_default(),
+            kept: shard.history,
+            today: shard.recent.map_or(0, |mail| mail.messages),
+        })
+        .collect();
+    let events: Vec<_> = shards
+        .iter()
+        .map(|&(node, shard)| ShardRecords {
+            node,
+            limits: node.events.unwrap_or_default(),
+            kept: shard.events,
+            today: shard.recent.map_or(0, |mail| mail.events),
+        })
+        .collect();
     let history_reach = reach(&history, first.history.unwrap_or_default(), first.shards);
 
     let trace_ages = shards.iter().map(|(_, shard)| shard.oldest_trace_age_ms);

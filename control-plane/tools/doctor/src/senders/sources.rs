@@ -26,8 +26,11 @@ pub(super) fn sending_domains(policy: &v1::PolicySet) -> Vec<String> {
     let mut all: BTreeSet<String> = domains(policy).into_iter().collect();
     for document in &policy.documents {
         if let Some(Kind::Submitter(submitter)) = &document.kind {
-            let named = submitter.senders.iter().filter_map(|s| s.rsplit_once('@'));
-            let named = named.filter(|(_, domain)| DomainName::parse(domain).is_ok());
+            let named = submitter
+                .senders
+                .iter()
+                .filter_map(|s| s.rsplit_once('@'))
+                .filter(|(_, domain)| DomainName::parse(domain).is_ok());
             all.extend(named.map(|(_, domain)| stored(domain)));
         }
     }
@@ -76,8 +79,7 @@ impl<'a> Sources<'a> {
                 return all;
             }
         }
-        let submitters = self.submitters.iter();
-        let users = submitters.filter(|s| policy.submitters().may_send_from(&s.name, domain));
+        let users = self.submitters.iter().filter(|s| policy.submitters().may_send_from(&s.name, domain));
         let own: Vec<Option<&v1::Egress>> = users.map(|s| s.egress.as_ref()).collect();
         for egress in own.iter().flatten() {
             self.add(egress, &mut all);
@@ -134,8 +136,7 @@ fn relay_sources(hosts: &[Host], relays: &[v1::RelayReport]) -> BTreeSet<Source>
             all.insert(Source::Host(host.name.clone()));
         }
     }
-    let reported = relays.iter().map(|relay| host_name(&relay.hostname));
-    let reported = reported.filter(|name| DomainName::parse(name).is_ok());
+    let reported = relays.iter().map(|relay| host_name(&relay.hostname)).filter(|name| DomainName::parse(name).is_ok());
     let unlisted = reported.filter(|name| hosts.iter().all(|host| host.name != *name));
     all.extend(unlisted.map(Source::Host));
     if all.is_empty() {

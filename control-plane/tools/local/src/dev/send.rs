@@ -16,8 +16,7 @@ const RECIPIENT: &str = "you@remote.example";
 /// Submits a message to the first relay node that runs, and prints its reply.
 pub(super) fn send(dir: &Path) -> Result<ExitCode> {
     let state = RunFolder::open(dir, false)?.state()?;
-    let mut relays = state.layout.relays.iter();
-    let relay = relays.find(|relay| state.processes.contains_key(&relay.name));
+    let relay = state.layout.relays.iter().find(|relay| state.processes.contains_key(&relay.name));
     let relay = relay.context("no relay node runs")?;
     let reply = runtime()?.block_on(submit(relay.submission)).with_context(|| format!("sending to {}", relay.name))?;
     println!("{} accepted a message for {RECIPIENT}: {reply}", relay.name);

@@ -135,8 +135,11 @@ fn plan(folder: &RunFolder, args: &RunArgs) -> Result<State> {
 fn free_ports(state: &State) -> Result<()> {
     let layout = &state.layout;
     let control = layout.control_planes.iter().flat_map(|node| [node.listen, node.metrics]);
-    let relays = layout.relays.iter().flat_map(|node| [node.mx, node.submission, node.submissions, node.metrics]);
-    let relays = relays.chain(layout.relays.iter().filter_map(|node| node.https));
+    let relays = layout
+        .relays
+        .iter()
+        .flat_map(|node| [node.mx, node.submission, node.submissions, node.metrics])
+        .chain(layout.relays.iter().filter_map(|node| node.https));
     let mut seen = Vec::new();
     for address in control.chain(relays).chain([state.sink]) {
         ensure!(!seen.contains(&address), "{address} is planned twice: choose other ports");

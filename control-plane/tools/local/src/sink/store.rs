@@ -113,8 +113,7 @@ impl Store {
     /// # Errors
     /// When the folder cannot be read.
     pub fn list(&self) -> Result<Vec<Received>> {
-        let files = self.files()?.into_iter();
-        files.map(|file| self.received(file)).collect()
+        self.files()?.into_iter().map(|file| self.received(file)).collect()
     }
 
     /// The files of all messages, oldest name first.

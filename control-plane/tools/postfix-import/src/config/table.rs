@@ -108,8 +108,7 @@ impl Tables {
 
     /// Like [`Self::find`], but skips patterns, as Postfix does for parts of an address.
     pub(crate) fn find_exact(&self, key: &str) -> Option<&Entry> {
-        let mut tables = self.0.iter();
-        tables.find_map(|table| table.entries.get(*table.index.get(key)?))
+        self.0.iter().find_map(|table| table.entries.get(*table.index.get(key)?))
     }
 }
 

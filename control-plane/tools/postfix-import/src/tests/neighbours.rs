@@ -45,8 +45,7 @@ fn a_policy_service_that_a_hook_cannot_replace_is_reported() {
         ("end_of_data", "check_policy_service unix:/p", NotPossible),
     ] {
         let imported = with_logins(&format!("smtpd_{list}_restrictions = {restrictions}"), "");
-        let mut findings = imported.result.findings.iter();
-        let finding = findings.find(|f| f.item.contains("check_policy_service"));
+        let finding = imported.result.findings.iter().find(|f| f.item.contains("check_policy_service"));
         assert_eq!(finding.unwrap().outcome, expected, "{restrictions}");
     }
 }

@@ -230,8 +230,7 @@ fn a_tls_requirement_that_is_weakened_is_reported() {
             ),
         ],
     );
-    let findings = imported.result.findings.iter();
-    let lines = findings.filter(|f| f.file.ends_with("/p") || f.file.ends_with("/r"));
+    let lines = imported.result.findings.iter().filter(|f| f.file.ends_with("/p") || f.file.ends_with("/r"));
     let outcomes: Vec<Outcome> = lines.map(|f| f.outcome).collect();
     assert_eq!(outcomes, [Outcome::NotPossible; 5]);
     assert_eq!(imported.outcome("smtp_tls_mandatory_protocols"), Outcome::NotPossible);

@@ -44,8 +44,7 @@ impl<'a> Site<'a> {
 
     /// Returns the addresses that a bare user name stands for as the key of a table.
     pub(super) fn own_addresses(&self, user: &str) -> impl Iterator<Item = String> {
-        let own = self.own_domains.iter();
-        own.filter_map(move |domain| names::address(&format!("{user}@{domain}")))
+        self.own_domains.iter().filter_map(move |domain| names::address(&format!("{user}@{domain}")))
     }
 
     /// Returns the full address for the result of a table, which may lack its domain.

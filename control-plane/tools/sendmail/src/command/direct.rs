@@ -37,8 +37,8 @@ pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(
             return Err(Exit::TempFail.because(attempt.deferred.unwrap_or_default()));
         }
     }
-    let refused = message.envelope.refused.iter();
-    let refused: Vec<String> = refused.map(|r| format!("{}: {}", r.recipient, r.reply)).collect();
+    let refused: Vec<String> =
+        message.envelope.refused.iter().map(|r| format!("{}: {}", r.recipient, r.reply)).collect();
     if refused.is_empty() { Ok(()) } else { Err(exit.because(refused.join("; "))) }
 }
 

@@ -55,8 +55,7 @@ pub(crate) fn check(read: &ReadFile<'_>, path: &Path) -> Vec<String> {
     };
     let mut warnings = Vec::new();
     for (name, value) in entries {
-        let faults = alias_file::members(&value).into_iter();
-        let faults = faults.filter_map(|member| match member {
+        let faults = alias_file::members(&value).into_iter().filter_map(|member| match member {
             Member::Address(_) => None,
             Member::Include(file) => include(read, &file).err(),
             Member::Delivery(target) => deliver(&target).err(),

@@ -111,8 +111,7 @@ impl<'a> Authority<'a> {
                 (words, false)
             }
         };
-        let authors = named.iter().map(|address| self.permit(address));
-        let mut authors = authors.collect::<Result<Vec<_>, _>>()?;
+        let mut authors = named.iter().map(|address| self.permit(address)).collect::<Result<Vec<_>, _>>()?;
         let is_unchanged = authors.iter().map(Mailbox::as_given).eq(&named);
         let shows_no_other =
             |text: &str| text.matches(AT_SIGNS).count() == named.len() && !text.contains(char::is_control);

@@ -385,8 +385,7 @@ impl Model {
     pub(super) fn raise_copies(&mut self, copies: u32) {
         self.copies = copies;
         while self.active().len() < usize::try_from(copies).unwrap() {
-            let mut members = self.members.iter_mut();
-            let spare = members.find(|m| m.state == MemberState::Spare);
+            let spare = self.members.iter_mut().find(|m| m.state == MemberState::Spare);
             spare.expect("too few nodes").state = MemberState::Active;
         }
     }

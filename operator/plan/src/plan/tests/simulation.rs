@@ -146,8 +146,12 @@ impl Model {
             PlanStep::RemoveMember { name } => {
                 let spare = self.state_of(name) == Some(MemberState::Spare);
                 let n = self.names.ordinal(name).unwrap();
-                let highest = self.members.iter().filter(|m| m.state != MemberState::Removed);
-                let highest = highest.filter_map(|m| self.names.ordinal(&m.name)).max();
+                let highest = self
+                    .members
+                    .iter()
+                    .filter(|m| m.state != MemberState::Removed)
+                    .filter_map(|m| self.names.ordinal(&m.name))
+                    .max();
                 assert_eq!(highest, Some(n), "not the highest one");
                 assert!(n >= self.wanted.replicas);
                 if !spare {

@@ -39,8 +39,7 @@ impl NameConstraints {
 /// Returns every name of a certificate to which constraints apply. That includes each address
 /// that could be matched with From, wherever it stands.
 pub(super) fn constrained_names(certificate: &Certificate) -> Vec<GeneralName> {
-    let addresses = certificate.addresses.iter();
-    let addresses = addresses.map(|address| GeneralName::Email(address.to_lowercase()));
+    let addresses = certificate.addresses.iter().map(|address| GeneralName::Email(address.to_lowercase()));
     let subject = Some(certificate.subject.clone()).filter(|name| !name.is_empty());
     let alternatives = certificate.extensions.alternative_names.iter().cloned();
     let subject = subject.map(GeneralName::Directory);

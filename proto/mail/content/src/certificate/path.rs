@@ -127,8 +127,11 @@ impl<'a> Search<'a> {
         self.searched_bytes.spend(bytes * self.path.len())?;
         let trusted = self.trust.roots.iter().map(|root| (root, true));
         let has_room = self.path.len() + 1 < MAX_PATH_LENGTH;
-        let untrusted = self.issuers.iter().map(|issuer| (*issuer, false));
-        let untrusted = untrusted.filter(|(issuer, _)| has_room && !self.would_loop(issuer));
+        let untrusted = self
+            .issuers
+            .iter()
+            .map(|issuer| (*issuer, false))
+            .filter(|(issuer, _)| has_room && !self.would_loop(issuer));
         let candidates = trusted.chain(untrusted);
         let candidates = candidates.filter(|(issuer, _)| issuer.subject == last.issuer);
         let mut rejection = Rejection::Untrusted;
@@ -147,8 +150,7 @@ impl<'a> Search<'a> {
     }
 
     fn would_loop(&self, issuer: &Certificate) -> bool {
-        let mut path = self.path.iter();
-        path.any(|c| c.subject == issuer.subject && c.public_key_info == issuer.public_key_info)
+        self.path.iter().any(|c| c.subject == issuer.subject && c.public_key_info == issuer.public_key_info)
     }
 
     /// Checks a path that ends in a trusted certificate.
@@ -243,8 +245,7 @@ impl<'a> Search<'a> {
         let is_old_root = self.is_anchor(at)
             && extensions.is_ca.is_none()
             && (extensions.key_usage.is_some() || issuer.version == 1 && issuer.is_self_issued());
-        let below = self.path[1..at].iter().filter(|c| !c.is_self_issued());
-        let below = below.count();
+        let below = self.path[1..at].iter().filter(|c| !c.is_self_issued()).count();
         let cause = if !issuer.is_ca() && !is_old_root {
             "is not that of a CA, as it lacks basicConstraints with CA:TRUE"
         } else if !issuer.allows(KeyUsage::KeyCertSign) {

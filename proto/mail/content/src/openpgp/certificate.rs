@@ -170,8 +170,7 @@ impl Certificate {
     /// When its last signing key expires, in seconds since 1970. `None`: one never does, or all
     /// are revoked.
     pub(crate) fn ends(&self) -> Option<u64> {
-        let keys = self.keys().into_iter();
-        let signing = keys.filter(|key| key.is_for_signing && !key.is_revoked);
+        let signing = self.keys().into_iter().filter(|key| key.is_for_signing && !key.is_revoked);
         let ends: Option<Vec<u64>> = signing.map(|key| key.expires).collect();
         ends?.into_iter().max()
     }

@@ -28,8 +28,9 @@ impl RecipientKey {
     /// The newest encryption key of a certificate with an accepted algorithm. With `now`, the key
     /// also has to be valid at that time.
     pub(crate) fn of(certificate: &Certificate, now: Option<u64>) -> Option<Self> {
-        let keys = certificate.keys().into_iter();
-        let newest = keys
+        let newest = certificate
+            .keys()
+            .into_iter()
             .filter(|bound| now.map_or(bound.is_for_encryption, |now| bound.may_encrypt(now)))
             .filter(|bound| can_encrypt(&bound.key))
             .max_by_key(|bound| bound.key.created())?;

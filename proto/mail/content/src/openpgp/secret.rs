@@ -121,8 +121,7 @@ impl OpenpgpKey {
 
     /// Expired and revoked keys decrypt too: senders may still have an old copy.
     fn decryption_keys(&self) -> impl Iterator<Item = &PrivateKey> {
-        let keys = self.keys.iter();
-        keys.filter(|(bound, key)| bound.is_for_encryption && key.can_decrypt()).map(|(_, key)| key)
+        self.keys.iter().filter(|(bound, key)| bound.is_for_encryption && key.can_decrypt()).map(|(_, key)| key)
     }
 
     /// The keys that a session key packet may be for.

@@ -65,15 +65,13 @@ impl SignaturePacket {
 
     /// The subpackets that the signature covers.
     pub(super) fn hashed(&self) -> impl Iterator<Item = &SubpacketData> {
-        let config = self.0.config().into_iter();
-        let subpackets = config.flat_map(SignatureConfig::hashed_subpackets);
+        let subpackets = self.0.config().into_iter().flat_map(SignatureConfig::hashed_subpackets);
         subpackets.map(|subpacket| &subpacket.data)
     }
 
     /// Whether a subpacket is critical and not understood (section 5.2.3.7). We know no notation.
     pub(super) fn has_unknown_critical_subpacket(&self) -> bool {
-        let config = self.0.config().into_iter();
-        let mut subpackets = config.flat_map(SignatureConfig::hashed_subpackets);
+        let mut subpackets = self.0.config().into_iter().flat_map(SignatureConfig::hashed_subpackets);
         subpackets.any(|subpacket| {
             subpacket.is_critical
                 && matches!(

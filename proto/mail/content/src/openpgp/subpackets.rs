@@ -45,8 +45,7 @@ fn parse_by_subpacket(body: &[u8]) -> Option<Signature> {
         _ => return None,
     };
     let mut area = || {
-        let length = rest.split_off(..length_bytes)?.iter();
-        let length = length.fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
+        let length = rest.split_off(..length_bytes)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte));
         split_area(rest.split_off(..length)?)
     };
     let hashed = area()?;

@@ -68,8 +68,7 @@ fn verify_with(
     context: Context<'_>,
 ) -> Option<Signature> {
     let policy = |why: String| Some(Signature::new(Signed::Policy, why).by(certificate.name()));
-    let mut keys = certificate.keys().into_iter();
-    let Some(bound) = keys.find(|bound| bound.key.identifiers() == key.identifiers()) else {
+    let Some(bound) = certificate.keys().into_iter().find(|bound| bound.key.identifiers() == key.identifiers()) else {
         let why = certificate.refusal()?;
         return policy(format!("the signer's key is not accepted: {why}"));
     };

@@ -87,8 +87,8 @@ fn encipher(bytes: &mut Vec<u8>, secret: &[u8], format: Format) -> Result<(Vec<u
 pub(super) fn encrypt(mut bytes: Vec<u8>, certificates: &[&[u8]], format: Format) -> Result<Vec<u8>, ProtectError> {
     let mut secret = [0; AES_256_KEY_LEN];
     rand::fill(&mut secret).map_err(failed)?;
-    let recipients = certificates.iter().map(|c| recipient_info(c, &secret, format));
-    let mut recipients = recipients.collect::<Result<Vec<_>, _>>()?;
+    let mut recipients =
+        certificates.iter().map(|c| recipient_info(c, &secret, format)).collect::<Result<Vec<_>, _>>()?;
     recipients.sort();
     let has_agreement = recipients.iter().any(|r| r.first() == Some(&KEY_AGREE_RECIPIENT));
     // The versions are those of RFC 5083 section 2.1 and RFC 5652 section 6.1.

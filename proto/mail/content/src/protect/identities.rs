@@ -142,8 +142,8 @@ impl Identities {
     pub fn signer(&self, author: &[String], now: u64) -> Result<Option<&SigningKey>, ProtectError> {
         let best = |addresses: &[String]| {
             for address in addresses {
-                let keys = self.of(address)?.into_iter().map(|found| &found.signing);
-                let keys = keys.filter(|key| key.own.is_for_signing);
+                let keys =
+                    self.of(address)?.into_iter().map(|found| &found.signing).filter(|key| key.own.is_for_signing);
                 let best = keys.max_by_key(|key| (key.check_signing(now).is_ok(), key.own.validity));
                 if best.is_some() {
                     return Ok(best);
@@ -219,7 +219,6 @@ impl Identities {
 
     /// Returns the usable identities of these addresses. Expired ones still decrypt.
     fn all_of<'a>(&'a self, addresses: &'a [String]) -> impl Iterator<Item = &'a Identity> {
-        let all = addresses.iter();
-        all.flat_map(|address| self.of(address).unwrap_or_default())
+        addresses.iter().flat_map(|address| self.of(address).unwrap_or_default())
     }
 }

@@ -82,8 +82,11 @@ impl CertifiedPartner {
 
     /// Returns where its issuer publishes a CRL, unless the certificate names no HTTP address for one.
     pub fn crl_source(&self) -> Option<CrlSource> {
-        let names = self.path[0].extensions.distribution_points.iter();
-        let urls = names.filter_map(|name| str::from_utf8(ber::Reader(name).expect(URI).ok()?.content).ok());
+        let urls = self.path[0]
+            .extensions
+            .distribution_points
+            .iter()
+            .filter_map(|name| str::from_utf8(ber::Reader(name).expect(URI).ok()?.content).ok());
         let is_http = |url: &&str| {
             let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
             url.len() <= MAX_URL_BYTES && ["http", "https"].iter().any(|known| known.eq_ignore_ascii_case(scheme))

@@ -92,8 +92,7 @@ pub fn read_pkcs12(file: &[u8], password: &str) -> Result<Vec<ImportedKey>, Pkcs
         )));
     }
     let certificates: Vec<&Certificate> = archive.certs.iter().map(|bag| &bag.cert).collect();
-    let keys = archive.keys.iter();
-    keys.map(|bag| import(bag.key.as_der(), &certificates).map_err(Pkcs12Error::Unusable)).collect()
+    archive.keys.iter().map(|bag| import(bag.key.as_der(), &certificates).map_err(Pkcs12Error::Unusable)).collect()
 }
 
 /// Finds the certificate by the key itself, because the attributes that link them are optional.

@@ -66,8 +66,7 @@ impl Recipient {
     }
 
     fn has_address(&self, wanted: &str) -> bool {
-        let mut addresses = self.certificate.addresses.iter();
-        addresses.any(|known| address::is_same(known, wanted))
+        self.certificate.addresses.iter().any(|known| address::is_same(known, wanted))
     }
 }
 
@@ -186,8 +185,7 @@ impl Recipients {
     /// even one of their domain. [`Self::find`] never has a key for them.
     pub fn signing_only(&self) -> Vec<String> {
         let addresses = |is_for_encryption: bool| -> BTreeSet<String> {
-            let all = self.0.iter();
-            let all = all.filter(|r| r.suitability.is_some() == is_for_encryption);
+            let all = self.0.iter().filter(|r| r.suitability.is_some() == is_for_encryption);
             // An issuer's certificate may have an address, but it is not listed to get mail.
             let all = all.filter(|r| is_for_encryption || !r.certificate.allows(KeyUsage::KeyCertSign));
             let all = all.flat_map(|r| &r.certificate.addresses);

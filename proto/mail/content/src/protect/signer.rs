@@ -190,9 +190,13 @@ impl SigningKey {
         let attribute = |name, value: &[u8]| sequence(&[&id(name), &ber::encode(ber::SET, value)]);
         // The ciphers are in the order of preference (RFC 8551 section 2.5.2). The user's own program may be what
         // decrypts an answer, so GCM is offered only to those who get it.
-        let gcm = format.aes_gcm.then_some(oid::AES_256_GCM).into_iter();
-        let ciphers = gcm.chain([oid::AES_256_CBC, oid::AES_128_CBC]);
-        let ciphers: Vec<u8> = ciphers.flat_map(|cipher| sequence(&[&id(cipher)])).collect();
+        let ciphers: Vec<u8> = format
+            .aes_gcm
+            .then_some(oid::AES_256_GCM)
+            .into_iter()
+            .chain([oid::AES_256_CBC, oid::AES_128_CBC])
+            .flat_map(|cipher| sequence(&[&id(cipher)]))
+            .collect();
         let mut attributes = vec![
             attribute(oid::SMIME_CAPABILITIES, &sequence(&[&ciphers])),
             attribute(oid::CONTENT_TYPE, &id(oid::DATA)),

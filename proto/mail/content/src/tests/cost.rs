@@ -78,8 +78,8 @@ fn pem_fields_beyond_the_limit_are_not_kept() {
 #[test]
 fn md2_is_not_computed_over_long_texts() {
     let example = include_str!("pem/rfc1421-figure-4");
-    let fields = example.lines().skip(2).take_while(|line| !line.is_empty());
-    let fields: String = fields.map(|line| format!("{line}\r\n")).collect();
+    let fields: String =
+        example.lines().skip(2).take_while(|line| !line.is_empty()).map(|line| format!("{line}\r\n")).collect();
     let fields = fields.replace("RSA-MD5", "RSA-MD2");
     for (bytes, expected) in [(110_000, Signed::Fail), (1_100_000, Signed::Policy)] {
         let message = pem(&fields, &"x".repeat(bytes));

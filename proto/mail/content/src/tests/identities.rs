@@ -24,8 +24,7 @@ fn identities(openssl: &Openssl, default: Option<&str>, users: &[&str]) -> Ident
 }
 
 fn addresses(local_parts: &[&str]) -> Vec<String> {
-    let all = local_parts.iter();
-    all.map(|local| format!("{local}@law.example")).collect()
+    local_parts.iter().map(|local| format!("{local}@law.example")).collect()
 }
 
 /// Issues another certificate for the key of `name`, with other options than the usual ones.

@@ -144,8 +144,7 @@ fn is_restricted(after: &[String]) -> bool {
 
 /// Returns the lines that the author wrote, trimmed and in lower case. A quoted line becomes empty.
 fn own_lines(text: &str) -> Vec<String> {
-    let lines = text.lines();
-    let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim().to_lowercase());
+    let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim().to_lowercase());
     let begins_quote = |line: &str| QUOTE_STARTS.iter().any(|start| line.starts_with(start));
     // With inline OpenPGP, the text still has its armor.
     let lines = lines.skip_while(|line| line.is_empty() || line == "-----begin pgp signed message-----");

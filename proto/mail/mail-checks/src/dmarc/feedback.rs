@@ -82,8 +82,7 @@ fn results<'a>(report: &'a Report, method: &'a str) -> impl Iterator<Item = v1::
             result: finding.result.to_owned(),
         }
     };
-    let findings = report.findings.iter();
-    findings.filter(move |f| f.method == method && !f.about().is_empty()).map(result)
+    report.findings.iter().filter(move |f| f.method == method && !f.about().is_empty()).map(result)
 }
 
 fn published(record: &Record) -> Option<v1::DmarcPolicy> {

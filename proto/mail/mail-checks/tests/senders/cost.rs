@@ -10,8 +10,7 @@ async fn a_signature_that_names_too_many_fields_is_not_verified() {
     let arc = sealed(&world.list, "list.example", MESSAGE);
     for (method, result, message) in [("dkim", "policy", &dkim), ("arc", "fail", &arc)] {
         // The tag `h=`, as opposed to the end of `bh=` or of a base64 value.
-        let tags = [" h=", "\th=", ";h="].into_iter();
-        let at = tags.filter_map(|tag| message.find(tag)).min().unwrap();
+        let at = [" h=", "\th=", ";h="].into_iter().filter_map(|tag| message.find(tag)).min().unwrap();
         let (before, after) = message.split_at(at + 3);
         for names in [many(5000), many(50_000), long(10_000), long(100_000)] {
             let message = format!("{before}{names}{after}");

@@ -25,8 +25,7 @@ fn message(author: &str) -> String {
 async fn outcome(checker: &Checker, from: &str, message: &str) -> String {
     let report = check(checker, &session(ELSEWHERE, from), message, &[]).await;
     let finding = report.findings.iter().find(|f| f.method == "dmarc");
-    let mut properties = finding.unwrap().properties.iter();
-    let (_, policy) = properties.find(|(name, _)| *name == "polrec.p").unwrap();
+    let (_, policy) = finding.unwrap().properties.iter().find(|(name, _)| *name == "polrec.p").unwrap();
     let outcome = format!("{} {policy}", report.facts.dmarc);
     assert_eq!(report.refusal().is_some(), outcome == "fail reject");
     outcome.trim_end().to_owned()

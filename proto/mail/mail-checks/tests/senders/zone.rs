@@ -56,8 +56,7 @@ impl Zone {
         if name.ends_with("broken.example") {
             return Err(ResponseCode::ServFail);
         }
-        let records = self.0.get(name).ok_or(ResponseCode::NXDomain)?.iter();
-        let records = records.filter(|data| data.record_type() == kind);
+        let records = self.0.get(name).ok_or(ResponseCode::NXDomain)?.iter().filter(|data| data.record_type() == kind);
         Ok(records.cloned().collect())
     }
 

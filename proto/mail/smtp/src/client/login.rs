@@ -163,8 +163,7 @@ fn opening(mechanism: &str, response: String) -> Vec<String> {
 
 /// Removes all white space, so that a secret is found even if the server wrapped it across lines.
 fn without_white_space(text: &str) -> Vec<u8> {
-    let bytes = text.bytes();
-    bytes.filter(|b| !b.is_ascii_whitespace()).collect()
+    text.bytes().filter(|b| !b.is_ascii_whitespace()).collect()
 }
 
 #[cfg(test)]

@@ -30,8 +30,7 @@ fn rejected_commands_are_recorded_without_secrets() {
     let mut p = Peer::new(Listener::Submission);
     p.send("EHLO a.example\r\nMAIL FROM:<a@b.example>\r\nAUTH PLAIN AGRlbW8Ac2VjcmV0\r\n");
     let take_refusals = |p: &mut Peer| {
-        let refused = p.session.take_refused().into_iter();
-        let refused = refused.map(|r| (r.command, r.reply.code, r.in_clear));
+        let refused = p.session.take_refused().into_iter().map(|r| (r.command, r.reply.code, r.in_clear));
         refused.collect::<Vec<_>>()
     };
     let in_clear = |command: &str| (command.to_owned(), 530, true);

@@ -59,8 +59,7 @@ fn with(mut r: v1::RecipientReport, change: impl Fn(&mut v1::Reply)) -> v1::Reci
 fn classified(policy: &str, domain: &str, all: Vec<v1::RecipientReport>) -> Vec<v1::Reply> {
     let mut report = v1::Report { destination: domain.into(), recipients: all, ..Default::default() };
     snapshot(policy).destinations().classify(&mut report);
-    let recipients = report.recipients.into_iter();
-    recipients.map(|r| r.reply.unwrap()).collect()
+    report.recipients.into_iter().map(|r| r.reply.unwrap()).collect()
 }
 
 fn built_in(r: v1::RecipientReport) -> v1::Reply {

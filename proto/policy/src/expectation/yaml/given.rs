@@ -90,9 +90,10 @@ impl YamlGiven {
                 members: members.collect::<Result<_, _>>()?,
             })
         };
-        let results = RESULTS.into_iter().zip([self.spf, self.dkim, self.dmarc, self.arc]);
-        let results =
-            results.filter_map(|(method, result)| Some(StatedResult { method: method.to_owned(), result: result?.0 }));
+        let results = RESULTS
+            .into_iter()
+            .zip([self.spf, self.dkim, self.dmarc, self.arc])
+            .filter_map(|(method, result)| Some(StatedResult { method: method.to_owned(), result: result?.0 }));
         Ok(StatedFacts {
             client_name: self.client_name.map(|text| name("given.clientName", &text)).transpose()?,
             from_domain: text(self.from_domain),

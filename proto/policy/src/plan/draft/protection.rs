@@ -93,8 +93,12 @@ impl Draft {
         policy: &PolicySnapshot,
         envelope: &v1::Envelope,
     ) -> Vec<v1::CoveredRecipients> {
-        let rules = self.content_rules.iter().filter_map(|name| policy.contents().get(name));
-        let mut rules = rules.filter(|rule| rule.document().signed_inside).peekable();
+        let mut rules = self
+            .content_rules
+            .iter()
+            .filter_map(|name| policy.contents().get(name))
+            .filter(|rule| rule.document().signed_inside)
+            .peekable();
         if rules.peek().is_none() {
             return Vec::new();
         }

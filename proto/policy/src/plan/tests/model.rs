@@ -79,8 +79,8 @@ fn generated_mail_is_owed_what_any_path_and_either_policy_asks_for() {
         let after = Model::new(random);
         let policy = before.policy();
         let named = random.addresses(3);
-        let expanded = named.iter().flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap());
-        let expanded: Vec<_> = expanded.collect();
+        let expanded: Vec<_> =
+            named.iter().flat_map(|a| policy.domains().mailboxes(&mailbox(&text(*a))).unwrap()).collect();
         let mailboxes = (0..ADDRESSES).filter(|a| expanded.contains(&mailbox(&text(*a))));
         let mailboxes: Vec<_> = mailboxes.collect();
         // An earlier hop has sent an ORCPT that says nothing.

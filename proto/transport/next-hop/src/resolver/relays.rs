@@ -36,8 +36,7 @@ impl Resolver {
                 );
                 return None;
             }
-            let addresses = found.value.all.into_iter();
-            let addresses = addresses.filter(|ip| self.guard.permits(*ip, HopSource::Exchange));
+            let addresses = found.value.all.into_iter().filter(|ip| self.guard.permits(*ip, HopSource::Exchange));
             let hops = addresses.map(|ip| Hop {
                 implicit_tls: true,
                 smtps_relay: true,

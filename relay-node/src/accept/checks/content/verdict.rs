@@ -221,8 +221,7 @@ mod tests {
     fn the_entry_record_lists_each_finding_or_their_absence() {
         let rule = ContentDocument { name: "court".to_owned(), ..Default::default() };
         let text = |findings: &[Finding]| {
-            let all = checks(&rule, findings).into_iter();
-            let all = all.map(|c| {
+            let all = checks(&rule, findings).into_iter().map(|c| {
                 assert_eq!(c.rule, "court");
                 format!("{} {} {} {}", c.kind, c.signed, c.signer, c.reason)
             });

@@ -32,15 +32,13 @@ impl FlowRules {
         let has_acted = |rule: &FlowRule| earlier.rules.iter().any(|key| key == rule.key());
         if let Some(run) = &mut run {
             let mut outside = ReceivedMessage::default();
-            let names = run.candidates.iter().flat_map(|c| c.rule().fields());
-            let names = names.map(String::as_str).collect();
+            let names = run.candidates.iter().flat_map(|c| c.rule().fields()).map(String::as_str).collect();
             fields::read(earlier.message, &names, &mut outside)?;
             run.field_bytes = fields::read(content, &names, &mut run.message)?;
             run.message.size = Some(earlier.message.len() as u64);
             for found in run.matches(|_| true, earlier.results)? {
                 // Any other condition would now see the edits of rules, and not the message as it arrived.
-                let mut fields = found.rule.fields().iter();
-                let is_changed = fields.any(|name| !outside.agrees_with(&run.message, name));
+                let is_changed = found.rule.fields().iter().any(|name| !outside.agrees_with(&run.message, name));
                 if found.rule.fields().is_empty() {
                     // The entry record may not name all rules.
                     repeated.push(found.rule.key().to_owned());

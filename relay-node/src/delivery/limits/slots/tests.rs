@@ -190,10 +190,7 @@ async fn urgent_requests_cover_only_quotas_that_are_exhausted_or_returned() {
     let slots = relay();
     let mut table = Table::of(1, None);
     let limits = limits(1);
-    let named = |scope| {
-        let needs = slots.request(scope).needs().into_iter();
-        needs.map(|need| need.destination).collect::<Vec<_>>()
-    };
+    let named = |scope| slots.request(scope).needs().into_iter().map(|need| need.destination).collect::<Vec<_>>();
     let turn = first_turn(&slots, &mut table, "r", &limits).await;
     let _idle = turn.open().unwrap();
     drop(turn);

@@ -83,8 +83,13 @@ fn suites_for(kind: &str) -> CryptoProvider {
 /// Returns a client provider that supports signatures of only one key type.
 fn signatures_of(kind: &str) -> CryptoProvider {
     let mut provider = everything();
-    let all = provider.signature_verification_algorithms.mapping.iter();
-    let known: Vec<_> = all.filter(|(scheme, _)| format!("{scheme:?}").starts_with(kind)).copied().collect();
+    let known: Vec<_> = provider
+        .signature_verification_algorithms
+        .mapping
+        .iter()
+        .filter(|(scheme, _)| format!("{scheme:?}").starts_with(kind))
+        .copied()
+        .collect();
     assert!(!known.is_empty());
     provider.signature_verification_algorithms.mapping = known.leak();
     provider

@@ -90,8 +90,7 @@ pub(super) fn with_session(response: Response, path: &str, session: &[u8]) -> Re
 
 /// Returns the session token of a request, which is empty if it has none.
 pub(super) fn session(fields: &HeaderMap) -> Bytes {
-    let values = fields.get_all(header::COOKIE).iter();
-    let mut cookies = values.filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(';'));
+    let mut cookies = fields.get_all(header::COOKIE).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(';'));
     let token = cookies.find_map(|c| c.trim().strip_prefix(COOKIE)?.strip_prefix('='));
     let token = token.and_then(|token| HEXLOWER.decode(token.as_bytes()).ok());
     token.unwrap_or_default().into()

@@ -132,8 +132,8 @@ pub(super) fn judge(observations: &Observations) -> Result<Counts> {
                 wrong.push(format!("{has} {what} of {delivery:?}"));
             }
         }
-        let steps = observations.log.iter().filter(|step| step.tx == delivery.tx);
-        let mut steps: Vec<&str> = steps.map(|step| step.step.as_str()).collect();
+        let mut steps: Vec<&str> =
+            observations.log.iter().filter(|step| step.tx == delivery.tx).map(|step| step.step.as_str()).collect();
         // An offer can be replaced until it is sent, so the log may have several in a row.
         steps.dedup();
         let expected: &[&str] = match state {

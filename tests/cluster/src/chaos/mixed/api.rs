@@ -167,8 +167,7 @@ impl Peers {
         self.endpoint.check()?;
 
         let stream = self.follower.stream();
-        let repeated = requests.iter().filter(|request| request.ids.len() > 1);
-        let repeated = repeated.count();
+        let repeated = requests.iter().filter(|request| request.ids.len() > 1).count();
         let posts = self.endpoint.requests();
         let counts = judge::count_by_kind(&stream.events);
         println!(

@@ -69,10 +69,7 @@ impl Run {
         let cluster = &self.cluster;
         wait::until(&format!("{args:?}"), RECOVERY_TIMEOUT, || async {
             let states = states(cluster).await?;
-            let is = |(name, state): &(&str, &str)| {
-                let mut all = states.iter();
-                all.any(|(known, _, now)| known == name && now == state)
-            };
+            let is = |(name, state): &(&str, &str)| states.iter().any(|(known, _, now)| known == name && now == state);
             if wanted.iter().all(is) {
                 return Ok(());
             }

@@ -150,8 +150,7 @@ pub(crate) async fn mail(cluster: &Cluster, to: &str, words: &str) -> Result<Str
         (is_for && text.contains(words)).then_some(text)
     };
     wait::until(&format!("{words:?} for {to}"), TIMEOUT, || async {
-        let all = cluster.sink.store().list()?.into_iter();
-        all.rev().find_map(found).context("not there")
+        cluster.sink.store().list()?.into_iter().rev().find_map(found).context("not there")
     })
     .await
 }
@@ -274,8 +273,12 @@ async fn accepted_refused_and_unanswered_offers_each_have_evidence() -> Result<(
     }
     mail(&cluster, &alice, &format!("{ben} refuses this certified message")).await?;
     mail(&cluster, &alice, &format!("{eve} did not accept this certified message in time")).await?;
-    let all = cluster.sink.store().list()?.into_iter();
-    let all = all.filter(|one| one.bytes().is_ok_and(|o| String::from_utf8_lossy(&o).contains(TEXT)));
+    let all = cluster
+        .sink
+        .store()
+        .list()?
+        .into_iter()
+        .filter(|one| one.bytes().is_ok_and(|o| String::from_utf8_lossy(&o).contains(TEXT)));
     let mut readers: Vec<String> =
         all.filter(|one| !one.envelope.reverse_path.is_empty()).flat_map(|one| one.envelope.recipients).collect();
     readers.sort();

@@ -4,8 +4,7 @@ use super::*;
 impl Site {
     /// Returns the texts that the next hop has received.
     pub(super) fn received(&self) -> Result<Vec<String>> {
-        let mails = self.cluster.sink.store().list()?.into_iter();
-        mails.map(|mail| Ok(String::from_utf8(mail.bytes()?)?)).collect()
+        self.cluster.sink.store().list()?.into_iter().map(|mail| Ok(String::from_utf8(mail.bytes()?)?)).collect()
     }
 
     /// Sends the shop an encrypted message from outside, and returns its id.

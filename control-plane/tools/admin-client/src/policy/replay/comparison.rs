@@ -141,10 +141,7 @@ impl<'a> Comparison<'a> {
             return Some(format!("how the client logged in, for Submitter/{name}"));
         }
         let verdicts_differ = verdict(both[0]).0 != verdict(both[1]).0;
-        let has_accepted = |rule: &Source| {
-            let mut accepting = mail.accepted_by.iter();
-            accepting.any(|key| Source::of_rule("Access", key) == *rule)
-        };
+        let has_accepted = |rule: &Source| mail.accepted_by.iter().any(|key| Source::of_rule("Access", key) == *rule);
         for (this, other) in [(both[1], both[0]), (both[0], both[1])] {
             for open in this.open_facts() {
                 // An open fact may refuse mail that was refused, but has not refused mail that was accepted.

@@ -40,8 +40,7 @@ impl AuditPage {
     pub(super) fn new(trail: v1::AuditTrail, search: Search) -> Self {
         let searched = trail.records.len();
         let words = search.q.to_lowercase();
-        let all = trail.records.into_iter().rev();
-        let all = all.filter_map(|record| record.entry).map(entry);
+        let all = trail.records.into_iter().rev().filter_map(|record| record.entry).map(entry);
         let found: Vec<Entry> = all.filter(|entry| entry.has_all(&words)).collect();
         let total = found.len();
         let first = if search.skip < total { search.skip } else { 0 };

@@ -143,8 +143,7 @@ impl Replies {
             let advice = advice.to_owned();
             findings.push(Finding { tone, title, advice });
         };
-        let stuck = self.status.groups.iter().filter(|group| !can_commit(group));
-        let stuck: Vec<_> = stuck.map(group_name).collect();
+        let stuck: Vec<_> = self.status.groups.iter().filter(|group| !can_commit(group)).map(group_name).collect();
         if !stuck.is_empty() {
             let advice = "These groups accept and deliver nothing until a majority of their \
                 replicas are in sync. Start the nodes that are down.";

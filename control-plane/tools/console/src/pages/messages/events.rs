@@ -19,8 +19,10 @@ pub(super) struct Fact {
 
 /// Returns the facts that have a value.
 pub(super) fn facts<const N: usize>(all: [(&'static str, &str); N]) -> Vec<Fact> {
-    let known = all.into_iter().filter(|(_, value)| !value.is_empty());
-    let known = known.map(|(label, value)| Fact { label, value: value.to_owned() });
+    let known = all
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(label, value)| Fact { label, value: value.to_owned() });
     known.collect()
 }
 

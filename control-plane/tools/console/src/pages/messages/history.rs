@@ -78,12 +78,14 @@ impl History {
         }
         let proof_path = format!("{}/proof", message_url(&id.to_string()));
         let has_own_proofs = may_see_proof && recipients.len() > 1;
-        let rows = recipients.iter().map(|r| Recipient {
-            mailbox: with_unicode(r.mailbox),
-            badge: Badge::of_recipient(state(r), r.letter),
-            proof_url: has_own_proofs.then(|| ui::url(&proof_path, &[("recipient", r.mailbox)])),
-        });
-        let rows = rows.collect();
+        let rows = recipients
+            .iter()
+            .map(|r| Recipient {
+                mailbox: with_unicode(r.mailbox),
+                badge: Badge::of_recipient(state(r), r.letter),
+                proof_url: has_own_proofs.then(|| ui::url(&proof_path, &[("recipient", r.mailbox)])),
+            })
+            .collect();
         let waits = timeline.waiting.into_iter().map(|waiting| Wait {
             badge: Badge::of_reason(waiting.reason_kind),
             recipients: abridged(&waiting.recipients),

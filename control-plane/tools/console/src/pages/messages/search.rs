@@ -53,8 +53,7 @@ impl Search {
 
     /// Fails with `InvalidArgument`, as a node does for the conditions that it checks.
     pub(super) fn filter(&self) -> Result<v1::MessageFilter, Status> {
-        let states = MailState::named(&self.state).into_iter();
-        let states: Vec<i32> = states.map(i32::from).collect();
+        let states: Vec<i32> = MailState::named(&self.state).into_iter().map(i32::from).collect();
         if states.is_empty() && !self.state.is_empty() {
             let mistake = "state: choose one from the list";
             return Err(Status::invalid_argument(mistake));

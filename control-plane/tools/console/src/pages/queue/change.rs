@@ -35,8 +35,7 @@ pub(super) struct Order {
 impl Order {
     pub(super) fn parse(form: &Form) -> Result<Self, StatusPage> {
         let destinations = form.all("destination");
-        let destinations = destinations.iter().map(|d| queue::destination(d.trim()));
-        let destinations: BTreeSet<String> = destinations.collect();
+        let destinations: BTreeSet<String> = destinations.iter().map(|d| queue::destination(d.trim())).collect();
         // To the cluster, an empty destination means all of them.
         if destinations.contains("") || destinations.len() > MAX_DESTINATIONS {
             let detail = format!("destination: give up to {MAX_DESTINATIONS} domains");

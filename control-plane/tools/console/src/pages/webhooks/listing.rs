@@ -43,8 +43,7 @@ impl Listing {
     /// `token` is the CSRF token, for a person who may send test events.
     pub(super) fn new(overview: &v1::WebhookOverview, now_ms: u64, token: Option<&str>) -> Self {
         let is_complete = overview.gaps.iter().all(|g| g.missing_shards.is_empty());
-        let all = overview.webhooks.iter();
-        let rows = all.filter_map(|status| row(status, now_ms, is_complete));
+        let rows = overview.webhooks.iter().filter_map(|status| row(status, now_ms, is_complete));
         Self {
             gaps: Gaps::new(overview.gaps.as_ref()),
             rows: rows.collect(),

@@ -110,8 +110,12 @@ fn add_table(site: &Site<'_>, tables: &Tables, via: &Via, roles: &[&str], flow: 
                 flow.report.differs(&entry.origin, "Flow rules do not see the relay's own Received field.");
             }
             let test = pattern.expression(name);
-            let others = before.iter().filter(|(_, other)| other.conflicts_with(effect));
-            let others: Vec<&String> = others.flat_map(|(test, _)| test).take(MAX_EXCLUDED).collect();
+            let others: Vec<&String> = before
+                .iter()
+                .filter(|(_, other)| other.conflicts_with(effect))
+                .flat_map(|(test, _)| test)
+                .take(MAX_EXCLUDED)
+                .collect();
             match action(site, entry, &pattern, name, flow) {
                 Ok(Some(action)) => {
                     let is_removal = effect == Effect::Removal && pattern.matches_any_value();

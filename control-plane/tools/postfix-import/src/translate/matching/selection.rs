@@ -184,6 +184,5 @@ fn pattern(tests: &[Test], lookup: Lookup) -> Condition {
         Lookup::Access(field) | Lookup::Address(field) => all_match(field.name()),
         Lookup::Recipient => all_match("to"),
     };
-    let expressions = expressions.into_iter();
-    expressions.fold(Condition::default(), Condition::with_test)
+    expressions.into_iter().fold(Condition::default(), Condition::with_test)
 }

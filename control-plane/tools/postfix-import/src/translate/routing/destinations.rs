@@ -179,8 +179,8 @@ fn retry(main: Scope<'_>) -> Option<Fields> {
 }
 
 fn span(seconds: u64) -> String {
-    let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter();
-    let mut whole = units.filter(|(factor, _)| seconds.is_multiple_of(*factor));
+    let mut whole =
+        [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter().filter(|(factor, _)| seconds.is_multiple_of(*factor));
     let (factor, unit) = whole.next().unwrap_or((1, 's'));
     format!("{}{unit}", seconds / factor)
 }

@@ -181,9 +181,10 @@ impl Domains {
         for (name, domain) in &self.all {
             // Postfix leaves DMARC to a milter.
             let document = Fields::document("Domain", name).with("dmarc", "observe");
-            let aliases = domain.aliases.iter();
-            let aliases =
-                aliases.fold(Fields::default(), |all, (alias, members)| all.with(alias, Value::list(members)));
+            let aliases = domain
+                .aliases
+                .iter()
+                .fold(Fields::default(), |all, (alias, members)| all.with(alias, Value::list(members)));
             if let Some(target) = &domain.alias_of {
                 let document = document.with("aliasOf", target);
                 policy.add(&document.with_some("aliases", aliases.non_empty()));

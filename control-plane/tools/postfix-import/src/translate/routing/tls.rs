@@ -71,8 +71,7 @@ fn of_nexthop(scope: Scope<'_>, nexthop: &str, is_mx: bool) -> (Origin, Option<F
         scope.report.differs(&origin, "Only the level is imported.");
     }
     report_attributes(scope, &origin, &words);
-    let matches = words.iter().filter_map(|word| word.strip_prefix("match="));
-    let matches: Vec<&str> = matches.collect();
+    let matches: Vec<&str> = words.iter().filter_map(|word| word.strip_prefix("match=")).collect();
     let level = |name: &str| Fields::default().with("level", name);
     let (tls, note) = match words.first().map(|w| w.to_ascii_lowercase()).as_deref() {
         None | Some("none" | "may" | "dane") => {
@@ -142,8 +141,7 @@ fn certificate_names(scope: Scope<'_>, origin: &Origin, matches: &[&str]) -> Opt
 
 /// Returns the fingerprints if all of them have the length of SHA-256.
 fn pins(matches: &[&str]) -> Option<Value> {
-    let pins = matches.iter().flat_map(|list| list.split('|'));
-    let pins: Vec<String> = pins.map(|pin| pin.replace(':', "")).collect();
+    let pins: Vec<String> = matches.iter().flat_map(|list| list.split('|')).map(|pin| pin.replace(':', "")).collect();
     let is_pin = |pin: &String| pin.len() == 64 && pin.chars().all(|c| c.is_ascii_hexdigit());
     (!pins.is_empty() && pins.iter().all(is_pin)).then(|| Value::list(pins))
 }

@@ -20,8 +20,7 @@ pub(crate) struct AuditArgs {
 pub(crate) async fn run(args: &AuditArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let trail = connection.cluster().await?.audit_trail(args.limit).await?;
     report_gaps(trail.gaps.as_ref());
-    let all = trail.records.into_iter();
-    let all: Vec<_> = all.filter_map(|r| Some((r.group, r.entry?))).collect();
+    let all: Vec<_> = trail.records.into_iter().filter_map(|r| Some((r.group, r.entry?))).collect();
     let records = all.iter().map(|(group, e)| {
         json!({ "at": date(e.at_ms), "actor": e.actor, "action": e.action, "detail": e.detail, "group": group })
     });

@@ -44,8 +44,7 @@ async fn service(file: &Path) -> anyhow::Result<()> {
 }
 
 async fn local(args: &ConsoleArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let channels = connection.channels()?.into_iter();
-    let nodes = channels.map(|(address, channel)| (address, channel.into()));
+    let nodes = connection.channels()?.into_iter().map(|(address, channel)| (address, channel.into()));
     let print_link = move |link: &str| {
         print(output, &json!({ "url": link }), || {
             format!("Open the console with this link, which works once. Ctrl-C ends it.\n\n  {link}\n")

@@ -69,8 +69,7 @@ async fn keys(connection: &Connection) -> anyhow::Result<()> {
     if asked.replies.is_empty() {
         bail!("no control-plane node answered");
     }
-    let asked = asked.replies.into_iter();
-    let keys: BTreeSet<String> = asked.flat_map(|a| [a.keys, a.cosigners].concat()).collect();
+    let keys: BTreeSet<String> = asked.replies.into_iter().flat_map(|a| [a.keys, a.cosigners].concat()).collect();
     if keys.is_empty() {
         bail!("there is no key yet: it is generated when the first relay starts");
     }

@@ -95,8 +95,8 @@ fn keys_of(document: v1::Document) -> Option<v1::DkimKeyDocument> {
 async fn documents(connection: &Connection, domain: Option<&str>) -> anyhow::Result<(u64, Vec<v1::DkimKeyDocument>)> {
     let set = current(connection).await?;
     let wanted = domain.map(stored);
-    let all = set.documents.into_iter().filter_map(keys_of);
-    let all = all.filter(|d| wanted.as_ref().is_none_or(|name| *name == d.name));
+    let all =
+        set.documents.into_iter().filter_map(keys_of).filter(|d| wanted.as_ref().is_none_or(|name| *name == d.name));
     Ok((set.revision, all.collect()))
 }
 

@@ -51,8 +51,7 @@ pub(crate) async fn run(command: WebhookCommand, connection: &Connection, output
 
 fn list(overview: &v1::WebhookOverview, output: Output) {
     report_gaps(overview.gaps.as_ref());
-    let all = overview.webhooks.iter();
-    let all = all.filter_map(|w| w.webhook.as_ref().zip(w.state.as_ref()));
+    let all = overview.webhooks.iter().filter_map(|w| w.webhook.as_ref().zip(w.state.as_ref()));
     let rows: Vec<Value> = all.clone().map(|(w, state)| as_json(w, state)).collect();
     let missing = missing_shards(overview.gaps.as_ref());
     let value = json!({ "webhooks": rows, "missingShards": missing });

@@ -73,8 +73,8 @@ fn as_json(state: &v1::AcmeState) -> Value {
     });
     let order = state.order.as_ref();
     let order = order.map(|o| json!({ "relay": o.relay, "names": o.names, "startedAt": date(o.started_ms) }));
-    let failing = state.failing_names.iter();
-    let failing = failing.map(|f| json!({ "name": f.name, "failure": f.backoff.as_ref().map(backoff) }));
+    let failing =
+        state.failing_names.iter().map(|f| json!({ "name": f.name, "failure": f.backoff.as_ref().map(backoff) }));
     json!({
         "directory": state.directory, "keySha256": key_digest(state), "certificate": certificate,
         "order": order, "failure": state.backoff.as_ref().map(backoff),

@@ -251,8 +251,8 @@ pub(crate) fn run(command: ContextCommand, connection: &Connection, output: Outp
 }
 
 fn list(store: &ContextStore, output: Output) {
-    let all = store.names().into_iter();
-    let all: Vec<(&str, &Entry)> = all.filter_map(|name| Some((name, store.find(name).ok()?))).collect();
+    let all: Vec<(&str, &Entry)> =
+        store.names().into_iter().filter_map(|name| Some((name, store.find(name).ok()?))).collect();
     let contexts = all.iter().map(|(name, e)| {
         json!({ "name": name, "current": *name == store.current(), "control": e.control,
             "cert": e.cert, "key": e.key, "ca": e.ca })

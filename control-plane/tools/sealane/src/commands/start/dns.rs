@@ -60,8 +60,7 @@ pub(crate) async fn run(
          sub{domain}"
     );
     let host_name = |n: &String| full_name("--hostname", &stored(n.trim().trim_end_matches('.')));
-    let names = args.hostname.iter().map(host_name);
-    let names = names.collect::<anyhow::Result<Vec<_>>>()?;
+    let names = args.hostname.iter().map(host_name).collect::<anyhow::Result<Vec<_>>>()?;
     let policy = current(connection).await?;
     if !has_records(&policy, &domain) {
         bail!("{domain} has no Domain or DkimKey document: sealane policy get lists them");

@@ -296,8 +296,7 @@ enum Stage {
 pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
     let hostname = full_name("--hostname", &args.hostname)?;
-    let domains = args.domain.iter().map(|d| full_name("--domain", d));
-    let domains = domains.collect::<anyhow::Result<Vec<_>>>()?;
+    let domains = args.domain.iter().map(|d| full_name("--domain", d)).collect::<anyhow::Result<Vec<_>>>()?;
     args.route.as_deref().map(split_route).transpose()?;
     let tenant = args.tenant.settings(&domains, args.route.as_deref())?;
     // A mistake in the file is reported before the machine is changed.

@@ -89,8 +89,7 @@ pub(super) fn pod(kubectl: &Kubectl, cluster: &Cluster) -> anyhow::Result<String
 /// Prefers a ready pod. Without a quorum none is ready, and a running one can still tell why.
 fn choose_pod(pods: &[Value]) -> Option<&str> {
     let is_ready = |pod: &Value| {
-        let mut conditions = items(pod, "/status/conditions").iter();
-        conditions.any(|c| text(c, "/type") == "Ready" && text(c, "/status") == "True")
+        items(pod, "/status/conditions").iter().any(|c| text(c, "/type") == "Ready" && text(c, "/status") == "True")
     };
     let runs = |pod: &&Value| {
         let mut containers = items(pod, "/status/containerStatuses").iter();

@@ -55,8 +55,7 @@ impl Request {
     /// Returns the final event that each recipient must have.
     fn outcomes(&self) -> impl Iterator<Item = Event> {
         let id = self.ids.first().map_or("", String::as_str);
-        let recipients = self.recipients.iter();
-        recipients.map(move |(to, kind)| Event::new(id, to, *kind))
+        self.recipients.iter().map(move |(to, kind)| Event::new(id, to, *kind))
     }
 }
 
@@ -225,8 +224,7 @@ fn gaps(places: &[(u64, u64)]) -> Vec<String> {
 }
 
 fn wrong_events(seen: &Observations<'_>) -> Vec<String> {
-    let outcomes = seen.requests.iter().flat_map(Request::outcomes);
-    let outcomes = outcomes.chain(withdrawals(seen).into_iter().cloned());
+    let outcomes = seen.requests.iter().flat_map(Request::outcomes).chain(withdrawals(seen).into_iter().cloned());
     let with_acceptance = |end: Event| [end.with_kind(Kind::Accepted), end];
     let expected: Vec<Event> = outcomes.flat_map(with_acceptance).collect();
     let found = seen.stream.iter().filter(|e| e.kind != Kind::Delayed);

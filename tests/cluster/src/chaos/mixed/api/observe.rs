@@ -58,8 +58,7 @@ fn by_recipient(id: &Value, recipients: &Value, kind: Kind, reason: &Value) -> V
     let id = id.as_str().unwrap_or_default();
     let is_withdrawn = kind == Kind::Deleted && *reason == "withdrawn";
     let kind = if is_withdrawn { Kind::Withdrawn } else { kind };
-    let recipients = recipients.as_array().into_iter().flatten();
-    let recipients = recipients.filter_map(Value::as_str);
+    let recipients = recipients.as_array().into_iter().flatten().filter_map(Value::as_str);
     recipients.map(|to| Event::new(id, to, kind)).collect()
 }
 

@@ -55,8 +55,7 @@ pub(super) async fn run(args: RotateArgs, connection: &Connection, output: Outpu
             // A prefix has no lock. Two runs at once would delete each other's backups if both could
             // delete a later one.
             Some(prefix) => {
-                let names = prefix.list(&format!("{}-", args.name)).await?.into_iter();
-                names.filter(|name| *name < new).collect()
+                prefix.list(&format!("{}-", args.name)).await?.into_iter().filter(|name| *name < new).collect()
             }
             None => listing::files(&args.dir)?,
         };

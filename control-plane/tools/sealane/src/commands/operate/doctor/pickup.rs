@@ -11,8 +11,7 @@ const SUBJECT: &str = "pick-up";
 /// Returns nothing if neither the relay node nor the policy uses pick-up.
 pub(super) fn check(relay: &RelayConfig, policy: Option<&v1::PolicySet>) -> Option<Finding> {
     let Some(url) = &relay.pickup.url else {
-        let mut documents = policy?.documents.iter();
-        let name = documents.find_map(|document| match &document.kind {
+        let name = policy?.documents.iter().find_map(|document| match &document.kind {
             Some(Kind::Protection(protection)) if protection.pickup => Some(&protection.name),
             _ => None,
         })?;

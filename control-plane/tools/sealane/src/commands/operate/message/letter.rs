@@ -50,8 +50,7 @@ pub(super) fn to_json(letter: &v1::Letter) -> Value {
 
 /// Formats a paragraph for each recipient that has a letter, each after an empty line.
 pub(super) fn paragraphs(m: &v1::MessageHistory) -> String {
-    let all = recipients(m).into_iter();
-    all.filter_map(|r| Some(paragraph(r.mailbox, r.letter?))).collect()
+    recipients(m).into_iter().filter_map(|r| Some(paragraph(r.mailbox, r.letter?))).collect()
 }
 
 fn paragraph(mailbox: &str, letter: &v1::Letter) -> String {

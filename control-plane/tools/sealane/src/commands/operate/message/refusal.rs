@@ -14,8 +14,7 @@ pub(super) fn show(refusal: &v1::RefusalRecord, output: Output) {
     let at = date(MessageId::from_slice(&refusal.id).map_or(0, MessageId::time_ms));
     let entry = refusal.entry.clone().unwrap_or_default();
     let envelope = refusal.envelope.clone().unwrap_or_default();
-    let to = envelope.recipients.iter().map(|r| r.mailbox.as_str());
-    let to: Vec<&str> = to.collect();
+    let to: Vec<&str> = envelope.recipients.iter().map(|r| r.mailbox.as_str()).collect();
     let value = json!({
         "messages": [], "more": false,
         "refusal": {

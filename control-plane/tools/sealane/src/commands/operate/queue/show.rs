@@ -99,8 +99,11 @@ fn format_text(reply: &v1::ShowMessageReply) -> String {
         let mut last = r.last_reply.as_ref().map_or(String::new(), |l| {
             let rule = rule_name(&l.tls_row);
             let about = [("", &l.remote), ("TLS rule ", &rule)];
-            let about = about.iter().filter(|(_, value)| !value.is_empty());
-            let about: Vec<_> = about.map(|(what, value)| format!("{what}{value}")).collect();
+            let about: Vec<_> = about
+                .iter()
+                .filter(|(_, value)| !value.is_empty())
+                .map(|(what, value)| format!("{what}{value}"))
+                .collect();
             match about.join("; ").as_str() {
                 "" => last_reply(l),
                 about => format!("{} ({about})", last_reply(l)),

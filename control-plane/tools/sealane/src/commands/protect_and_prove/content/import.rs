@@ -141,8 +141,7 @@ fn check_domain(entries: &[Entry], domain: &str) -> anyhow::Result<()> {
 /// Returns the only domain in which every certificate with addresses has one.
 fn common_domain(entries: &[Entry]) -> anyhow::Result<String> {
     let domains = entries.iter().map(|entry| {
-        let addresses = entry.key.addresses.iter();
-        addresses.filter_map(|address| Some(address.rsplit_once('@')?.1)).collect::<BTreeSet<_>>()
+        entry.key.addresses.iter().filter_map(|address| Some(address.rsplit_once('@')?.1)).collect::<BTreeSet<_>>()
     });
     let common = domains.filter(|set| !set.is_empty()).reduce(|a, b| &a & &b);
     match Vec::from_iter(common.unwrap_or_default()).as_slice() {

@@ -70,11 +70,14 @@ async fn change_policy(
 /// Returns the UserKey documents that have the `new` keys beside those in `current`.
 fn with_keys(current: v1::PolicySet, new: &[(&PathBuf, ImportedKey)]) -> anyhow::Result<Vec<v1::Document>> {
     let policy = PolicySnapshot::from_wire(&current)?;
-    let stored = current.documents.into_iter().filter_map(|document| match document.kind {
-        Some(Kind::UserKey(user)) => Some((user.name, user.smime)),
-        _ => None,
-    });
-    let mut stored = stored.collect::<BTreeMap<_, _>>();
+    let mut stored = current
+        .documents
+        .into_iter()
+        .filter_map(|document| match document.kind {
+            Some(Kind::UserKey(user)) => Some((user.name, user.smime)),
+            _ => None,
+        })
+        .collect::<BTreeMap<_, _>>();
     let mut changed = BTreeMap::new();
     for (file, key) in new {
         let addresses = key.addresses.iter().filter_map(|address| user_key_name(address));

@@ -170,8 +170,12 @@ async fn of_nodes(cluster: &Cluster) -> Vec<Row> {
     let reports = cluster.ask_all(NODE_TIMEOUT, ask).await.replies.into_iter().flat_map(|reply| reply.reports);
     let relays: BTreeMap<_, _> = reports.map(|report| (report.relay, report.identity_expires_ms)).collect();
     let relays = relays.into_iter().map(|(name, ms)| (name, "relay identity", ms));
-    let nodes = cluster.survey(NODE_TIMEOUT).await.identity_expiries().into_iter();
-    let nodes = nodes.map(|(address, ms)| (address, "control-plane identity", ms));
+    let nodes = cluster
+        .survey(NODE_TIMEOUT)
+        .await
+        .identity_expiries()
+        .into_iter()
+        .map(|(address, ms)| (address, "control-plane identity", ms));
     let row = |(name, usage, ms): (String, _, u64)| {
         Row::new(KeyKind::Node, &name, "the cluster's CA", usage, String::new()).until((ms > 0).then_some(ms))
     };

@@ -15,8 +15,7 @@ pub(super) fn compare(statement: &Statement, path: &Path) -> anyhow::Result<Comp
 }
 
 pub(super) fn to_json(c: &Comparison) -> Value {
-    let attachments = c.attachments.iter();
-    let attachments = attachments.map(|(a, matches)| json!({ "name": a.name, "matches": matches }));
+    let attachments = c.attachments.iter().map(|(a, matches)| json!({ "name": a.name, "matches": matches }));
     json!({
         "matches": c.is_same(),
         "headerMatches": c.header,

@@ -162,8 +162,7 @@ pub(super) fn recipient_json(recipient: &Section) -> Value {
 }
 
 fn answer_of<'r>(report: &'r Report, recipient: &Section) -> Option<&'r CertifiedAnswer> {
-    let mut answers = report.page.answers.iter();
-    answers.find(|answer| answer.recipient.eq_ignore_ascii_case(recipient.get("to")))
+    report.page.answers.iter().find(|answer| answer.recipient.eq_ignore_ascii_case(recipient.get("to")))
 }
 
 fn describe_answer(answer: &CertifiedAnswer) -> String {
@@ -196,8 +195,8 @@ fn to_json(report: &Report, args: &VerifyArgs) -> Value {
         });
         recipients.push(value);
     }
-    let attachments = statement.attachments().into_iter();
-    let attachments = attachments.map(|a| json!({ "name": a.name, "size": a.size, "sha256": a.sha256 }));
+    let attachments =
+        statement.attachments().into_iter().map(|a| json!({ "name": a.name, "size": a.size, "sha256": a.sha256 }));
     let status = if report.page.is_whole { "verified" } else { "partial" };
     let from = statement.message.get("from").trim_matches(['<', '>']);
     json!({

@@ -39,8 +39,7 @@ pub(super) fn begin(
 
 /// Returns the keys that are waiting for their DNS records to be published.
 pub(super) fn pending(document: &v1::DkimKeyDocument) -> impl Iterator<Item = &v1::DkimKey> {
-    let keys = document.keys.iter();
-    keys.filter(|k| k.state() == State::Pending)
+    document.keys.iter().filter(|k| k.state() == State::Pending)
 }
 
 /// Activates the pending keys and retires the active ones, whose records must stay published until

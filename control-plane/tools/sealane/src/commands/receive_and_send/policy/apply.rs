@@ -77,8 +77,7 @@ pub(super) async fn run(args: ApplyArgs, connection: &Connection, output: Output
         Some(request) => replay::run(connection, &request).await,
         None => None,
     };
-    let missing = args.remove.into_iter();
-    let missing: Vec<String> = missing.filter(|k| !reply.removed.contains(k)).collect();
+    let missing: Vec<String> = args.remove.into_iter().filter(|k| !reply.removed.contains(k)).collect();
     print_result(&reply, args.dry_run, &missing, replayed.as_ref(), output);
     if args.wait {
         wait::until_in_force(connection, reply.revision).await?;

@@ -125,8 +125,8 @@ fn save(text: &str) -> anyhow::Result<PathBuf> {
 
 /// Runs the editor command in VISUAL or EDITOR, or else `vi`, on `path` and waits for it to exit.
 fn open_editor(path: &Path) -> anyhow::Result<()> {
-    let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|v| std::env::var(v).ok());
-    let mut named = named.filter(|e| !e.trim().is_empty());
+    let mut named =
+        ["VISUAL", "EDITOR"].into_iter().filter_map(|v| std::env::var(v).ok()).filter(|e| !e.trim().is_empty());
     let editor = named.next().unwrap_or_else(|| "vi".to_owned());
     let mut words = editor.split_whitespace();
     let program = words.next().unwrap_or("vi");

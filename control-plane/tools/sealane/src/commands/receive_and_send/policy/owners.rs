@@ -16,8 +16,7 @@ pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Resu
         Scope::Listed => ("listed", "You may change all other documents."),
         Scope::WholePolicy => ("wholePolicy", "The operator removes all other documents, except DKIM keys."),
     };
-    let owners = record.owners.iter();
-    let owners = owners.map(|o| json!({ "relayPolicy": o.name, "documents": o.documents }));
+    let owners = record.owners.iter().map(|o| json!({ "relayPolicy": o.name, "documents": o.documents }));
     let value = json!({ "protected": scope, "owners": Value::from_iter(owners) });
     print(output, &value, || {
         if record.owners.is_empty() {

@@ -149,8 +149,7 @@ impl fmt::Display for Refusal {
 
 /// Limits a text from the server, and removes what would control the terminal.
 fn printable(text: Option<&str>) -> String {
-    let chars = text.unwrap_or_default().chars();
-    let chars = chars.filter(|c| !c.is_control());
+    let chars = text.unwrap_or_default().chars().filter(|c| !c.is_control());
     chars.take(MAX_QUOTED_CHARS).collect()
 }
 
